@@ -170,7 +170,15 @@ func (s *structure) openPart(ctx context.Context, d *directory, number int, firs
 	if first != nil {
 		h.part.Id, dict = first.part.Id, &pbDictOptions{Cache: s.dict.Cache}
 	}
-	found, err := s.askToOpen(ctx, open, nil)
+	// With the epoch, the node neither opens nor makes a structure in bytes that belong to another region by now.
+	err := region.confirm(ctx, region.Address, region.Length)
+	if errors.Is(err, NotFound) {
+		err = errMoved
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	found, err := s.askToOpen(ctx, open, region.epochs)
 	if errors.Is(err, NotFound) {
 		if first == nil && dict != nil {
 			if dict, err = s.findRest(ctx, region, open.Part); err != nil {
@@ -178,9 +186,7 @@ func (s *structure) openPart(ctx context.Context, d *directory, number int, firs
 			}
 		}
 		open.Dict, open.Jobs, open.Log = dict, s.jobs, s.log
-		if err = region.confirm(ctx, region.Address, region.Length); err == nil { // else it might be made in the bytes of another region
-			found, err = s.askToOpen(ctx, open, region.epochs)
-		}
+		found, err = s.askToOpen(ctx, open, region.epochs)
 	}
 	if errors.Is(err, NotFound) || errors.Is(err, Aborted) {
 		err = s.judgeMissing(ctx, first, h, err)

@@ -297,3 +297,30 @@ func TestDictIsNotMadeInAnotherRegion(t *testing.T) {
 		t.Errorf("the byte at %#x of another region was written to (%v)", used, err)
 	}
 }
+
+// A dictionary is not taken for another one, whose region has taken the place of its own meanwhile.
+func TestDictIsNotTakenForAnother(t *testing.T) {
+	s, g := serve(t, 1, "8MiB")
+	ctx, made := patient(t), NewRegion{Name: "dict/one", Length: 1 << 20, OnNode: true}
+	first, err := g.CreateRegion(ctx, made)
+	check(t, err)
+	var instead *Region
+	other := open(t, s.Config)
+	other.AddHook(Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
+		if call.Op == "open_part" && instead == nil {
+			made.Name = "dict/two"
+			check(t, g.DropRegion(ctx, "dict/one"))
+			instead, err = g.CreateRegion(ctx, made)
+			check(t, err)
+			check(t, g.Dict("two").Put(ctx, "y", 2))
+		}
+		return next(ctx)
+	}})
+	check(t, other.Dict("one").Put(ctx, "x", 1))
+	if instead == nil || instead.Address != first.Address {
+		t.Fatal(first, instead)
+	}
+	if count, err := g.Dict("two").Len(ctx); count != 1 || err != nil {
+		t.Errorf("the other dictionary has %d entries (%v)", count, err)
+	}
+}

@@ -329,7 +329,10 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     open.jobs = opening->make && opening->kind == HOME_JOBS ? &jobs : NULL;
     open.log = opening->make && opening->kind == HOME_LOG ? &log : NULL;
     open.count = opening->count;
-    enum mcomp_status status = call_node(grid, WIRE_OP_OPEN_PART, split_node(&grid->segment, part->address), &open, take_opened, &opened, timeout_ms, error);
+    struct query query = query_of(WIRE_OP_OPEN_PART, &open, take_opened, &opened);
+    query.request.region_epoch = opening->region_epoch;
+    struct submission wanted = {.kind = WIRE_OP_OPEN_PART, .node = split_node(&grid->segment, part->address), .query = &query};
+    enum mcomp_status status = call_now(grid, &wanted, timeout_ms, NULL, error);
     part->id = opened.id;
     return status;
 }

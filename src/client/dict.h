@@ -78,6 +78,7 @@ struct dict_opening {
     uint32_t parts;    /* and the next; 0: 1 */
     uint32_t attempts; /* of a new queue */
     bool count;        /* fill all of state or jobs */
+    uint64_t region_epoch; /* of the request; 0: any */
     enum home_kind found; /* out: what the region holds */
     struct mcomp_dict_state state;
     struct mcomp_jobs_counts jobs;
@@ -85,7 +86,7 @@ struct dict_opening {
 };
 
 /** Sets part->id, which is 0 before, but for later parts that of the first one. Errors: NOT_FOUND: the region is empty;
- *  FAILED_PRECONDITION: it holds no structure. */
+ *  FAILED_PRECONDITION: it holds no structure; ABORTED: the node has another epoch. */
 MUST_CHECK enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct dict_opening *opening, uint32_t timeout_ms,
                                             struct mcomp_error *error);
 

@@ -115,6 +115,11 @@ static uint64_t to_send(uint64_t epoch)
     return epoch == REGION_EPOCH_NONE ? 0 : epoch ? epoch : UINT64_MAX;
 }
 
+uint64_t region_io_request_epoch(const struct region_epoch *epoch)
+{
+    return to_send(atomic_load(&epoch->remote));
+}
+
 void region_io_guard(struct mcomp_txn *txn, const struct region_epoch *epochs)
 {
     txn->epochs = epochs;
@@ -135,7 +140,7 @@ static bool lies_on(const struct region_items *region, uint32_t node)
 uint64_t region_io_epoch_to_send(const struct mcomp_txn *txn, uint32_t node)
 {
     const struct region_epoch *epochs = txn->region && lies_on(txn->region, node) ? txn->region->epochs : txn->epochs;
-    return epochs ? to_send(atomic_load(&epochs[node].remote)) : 0;
+    return epochs ? region_io_request_epoch(&epochs[node]) : 0;
 }
 
 static enum mcomp_status confirm(const struct mcomp_txn *txn, uint64_t end_ns, struct mcomp_error *error)

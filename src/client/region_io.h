@@ -36,6 +36,9 @@ void region_io_get_epoch(struct mcomp *grid, uint32_t node, struct region_epoch 
 /** Whether that is still the same. */
 bool region_io_is_current(const struct mcomp *grid, uint32_t node, const struct region_epoch *epoch);
 
+/** Request.region_epoch for a region that was seen with this epoch. */
+uint64_t region_io_request_epoch(const struct region_epoch *epoch);
+
 /** Have the node tell its epoch; renew: have it begin another one. Errors: as mcomp_node_status(); PERMISSION_DENIED. */
 MUST_CHECK enum mcomp_status region_io_ask_epoch(struct mcomp *grid, uint32_t node, bool renew, uint32_t timeout_ms, struct mcomp_error *error);
 

@@ -6,9 +6,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/crc32.h"
 #include "base/units.h"
 #include "client/region_io.h"
+#include "region/epochs.h"
 #include "region/grid.h"
 #include "region/handle.h"
 
@@ -74,6 +76,7 @@ struct found {
     uint32_t number;
     struct mcomp_region_info region;
     struct wire_part part;
+    uint64_t region_epoch; /* of its node, at which the region was there */
 };
 
 /** The length of a new part; 0: to be chosen. */
@@ -133,7 +136,7 @@ static enum mcomp_status create(const struct mcomp_dict *dict, const char *name,
 
 /* ---- finding it ---- */
 
-/** Find the region of a part, or create it unless it must exist. */
+/** Find the region of a part, or create it unless it must exist. Errors: ABORTED: it was dropped meanwhile, or part 0 was. */
 static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct found *first, struct found *found, uint64_t end_ns, struct mcomp_error *error)
 {
     char name[MCOMP_REGION_NAME_BYTES];
@@ -148,8 +151,12 @@ static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct
         return status;
     found->region = *mcomp_region_info(region);
     found->part = (struct wire_part){.address = found->region.address, .length = found->region.bytes, .id = first ? first->part.id : 0};
-    mcomp_region_close(region);
     uint64_t segment = mcomp_segment_size(dict->grid), node = found->part.address / segment;
+    status = region_confirm_node(region, (uint32_t)node, region_io_left_ms(end_ns), error);
+    found->region_epoch = region_io_request_epoch(&region->epochs[node]);
+    mcomp_region_close(region);
+    if (status != MCOMP_OK)
+        return status == MCOMP_NOT_FOUND ? (error->status = MCOMP_ABORTED) : status;
     if ((found->part.address + found->part.length - 1) / segment != node)
         return refuse(error, MCOMP_FAILED_PRECONDITION, "the region %s extends from node %" PRIu64 " to the next, and it has to be on one: save the "
                       "region to a file, drop it, create it again with --node, and load the file", name, node);
@@ -188,11 +195,12 @@ static enum mcomp_status find_rest(const struct mcomp_dict *dict, struct found *
     return status;
 }
 
-/** Have its node open it, or make what is to be there. */
+/** Have its node open it, or make what is to be there. Errors: ABORTED: the bytes may belong to another region by now. */
 static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_make, struct found *found, struct dict_opening *opening, uint64_t end_ns,
                                    struct mcomp_error *error)
 {
     opening->make = false;
+    opening->region_epoch = found->region_epoch;
     opening->kind = dict->home.kind;
     opening->cache = dict->cache;
     opening->parts = found->number ? 1 : dict->nodes;
@@ -222,7 +230,7 @@ static bool is_unchanged(const struct found *now, const struct found *then)
     return region_is_same(&now->region, &then->region) && now->region.bytes == then->region.bytes;
 }
 
-/** A later part is not this dictionary's. OK: because it was dropped meanwhile, or the part is longer. */
+/** A later part is not this dictionary's. Errors: ABORTED: because it was dropped meanwhile, or the part is longer. */
 static enum mcomp_status judge_other(const struct mcomp_dict *dict, const struct found *first, const struct found *later, uint64_t end_ns,
                                      struct mcomp_error *error)
 {
@@ -231,31 +239,26 @@ static enum mcomp_status judge_other(const struct mcomp_dict *dict, const struct
     enum mcomp_status status = find_region(dict, NULL, &now, end_ns, error);
     if (status == MCOMP_OK && region_is_same(&now.region, &first->region))
         status = find_region(dict, &now, &later_now, end_ns, error);
-    if (status == MCOMP_ABORTED)
-        return MCOMP_OK;
-    if (status != MCOMP_OK || !is_unchanged(&later_now, later))
+    if (status != MCOMP_OK)
         return status;
+    if (!is_unchanged(&later_now, later))
+        return refuse(error, MCOMP_ABORTED, "the region %s has changed while it was opened", later->region.name);
     return refuse(error, MCOMP_FAILED_PRECONDITION, "the region %s is left from an earlier dictionary %s: run 'mcomp region drop %s', which drops this one, "
                   "too", later->region.name, strchr(dict->region, '/') + 1, dict->region);
 }
 
-/** The other parts of a dictionary on several nodes. A missing one is created, as its creator has not finished. *again: it was dropped meanwhile. */
-static enum mcomp_status find_later(const struct mcomp_dict *dict, const struct found *first, struct dict_opening *all, struct home_part *later, bool *again,
-                                    uint64_t end_ns, struct mcomp_error *error)
+/** The other parts of a dictionary on several nodes. A missing one is created, as its creator has not finished. Errors: ABORTED: regions have changed. */
+static enum mcomp_status find_later(const struct mcomp_dict *dict, const struct found *first, struct dict_opening *all, struct home_part *later, uint64_t end_ns,
+                                    struct mcomp_error *error)
 {
     for (uint32_t number = 1; number < all->state.parts; number++) {
         struct found found = {.number = number};
         struct dict_opening opening = {.count = all->count};
         enum mcomp_status status = find_region(dict, first, &found, end_ns, error);
-        *again = status == MCOMP_ABORTED;
-        if (*again)
-            return MCOMP_OK;
         if (status == MCOMP_OK)
             status = open_part(dict, true, &found, &opening, end_ns, error);
-        if (status == MCOMP_NOT_FOUND) {
-            *again = true;
+        if (status == MCOMP_NOT_FOUND)
             return judge_other(dict, first, &found, end_ns, error);
-        }
         if (status != MCOMP_OK)
             return status;
         later[number - 1] = (struct home_part){.part = found.part};
@@ -288,34 +291,40 @@ static enum mcomp_status find_first(const struct mcomp_dict *dict, struct found 
     return MCOMP_OK;
 }
 
+/** Errors: ABORTED: regions have changed meanwhile. */
+static enum mcomp_status find_all(struct mcomp_dict *dict, struct dict_opening *opening, uint64_t end_ns, struct mcomp_error *error)
+{
+    uint32_t troubles = dict_home_troubles(&dict->home);
+    struct found first = {0};
+    struct err err;
+    *opening = (struct dict_opening){.count = opening->count};
+    enum mcomp_status status = find_first(dict, &first, opening, end_ns, error);
+    if (status != MCOMP_OK)
+        return status;
+    uint32_t others = opening->state.parts > 1 ? opening->state.parts - 1 : 0;
+    struct home_part *later = others ? calloc(others, sizeof *later) : NULL;
+    if (others && !later)
+        return refuse(error, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    status = find_later(dict, &first, opening, later, end_ns, error);
+    if (status == MCOMP_OK)
+        dict_home_set(&dict->home, &first.part, later, others, troubles);
+    else
+        free(later);
+    return status;
+}
+
 enum mcomp_status dict_find(struct mcomp_dict *dict, struct dict_opening *opening, uint32_t timeout_ms, struct mcomp_error *error)
 {
     uint64_t end_ns = region_io_end_ns(dict->grid, timeout_ms);
-    const bool count = opening->count;
     struct mcomp_error own;
+    struct err err;
     error = error ? error : &own;
-    for (;;) {
-        uint32_t troubles = dict_home_troubles(&dict->home);
-        struct found first = {0};
-        bool again = false;
-        *opening = (struct dict_opening){.count = count};
-        enum mcomp_status status = find_first(dict, &first, opening, end_ns, error);
-        if (status != MCOMP_OK)
+    do {
+        enum mcomp_status status = find_all(dict, opening, end_ns, error);
+        if (status != MCOMP_ABORTED)
             return status;
-        uint32_t others = opening->state.parts > 1 ? opening->state.parts - 1 : 0;
-        struct home_part *later = others ? calloc(others, sizeof *later) : NULL;
-        struct err err;
-        if (others && !later)
-            return refuse(error, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        status = find_later(dict, &first, opening, later, &again, end_ns, error);
-        if (status == MCOMP_OK && !again) {
-            dict_home_set(&dict->home, &first.part, later, others, troubles);
-            return MCOMP_OK;
-        }
-        free(later);
-        if (status != MCOMP_OK)
-            return status;
-    }
+    } while (clock_mono_ns() < end_ns);
+    return refuse(error, MCOMP_DEADLINE_EXCEEDED, "timed out opening %s, as regions changed at each attempt: try again", dict->region);
 }
 
 bool dict_has_moved(struct mcomp_dict *dict, const struct wire_part *part)

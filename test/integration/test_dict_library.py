@@ -11,7 +11,9 @@ import unittest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 import case  # noqa: E402
+import wire  # noqa: E402
 from grid import Grid, program, sanitized  # noqa: E402
+from relay import Relay  # noqa: E402
 from waiting import PATIENCE_S  # noqa: E402
 
 MIB = 1 << 20
@@ -66,6 +68,35 @@ class Library(unittest.TestCase):
                     self.grid.start(0)
                 self.assertEqual(user.wait(PATIENCE_S), 0)
             self.assertEqual(counted(), wanted)
+
+    def put_while_replaced(self, at: int, *commands: tuple[str, ...]) -> None:
+        """Put a key into the dictionary `one`. Before the node gets its request number `at` to open that, the region is dropped and the commands run."""
+        self.open(1)
+        self.grid.mcomp("region", "create", "dict/one", "1MiB", "--node", "0")
+        asked = 0
+
+        def replace(body: bytes) -> bytes:
+            nonlocal asked
+            if "open_part" in wire.decode("Request", body):
+                asked += 1
+                if asked == at:
+                    for command in (("region", "drop", "dict/one", "--yes"), *commands):
+                        self.grid.mcomp(*command)
+            return body
+        with Relay(self.grid, replace):
+            self.grid.mcomp("dict", "put", "one", "x", "1")
+            self.assertGreater(asked, at)
+            self.assertEqual(self.grid.mcomp("dict", "get", "one", "x").stdout.strip(), "1")
+        self.grid.write_config()
+
+    def test_none_is_made_in_a_region_that_has_replaced_its_own(self) -> None:
+        self.put_while_replaced(2, ("region", "create", "data", "1MiB", "--node", "0"))
+        with self.grid.connect(0) as node:
+            self.assertEqual(node.read(0, 4096), bytes(4096))
+
+    def test_none_is_taken_for_another_that_has_replaced_it(self) -> None:
+        self.put_while_replaced(1, ("region", "create", "dict/two", "1MiB", "--node", "0"), ("dict", "put", "two", "y", "2"))
+        self.assertNotEqual(self.grid.mcomp("dict", "get", "two", "x", check=False).returncode, 0)
 
 
 if __name__ == "__main__":
