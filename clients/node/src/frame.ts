@@ -24,14 +24,15 @@ export function encodeRequest(id: number, timeoutMs: number, op: Op, regionEpoch
     return new BinaryWriter().bytes(toBinary(RequestSchema, create(RequestSchema, {id: BigInt(id), timeoutMs, regionEpoch, op}))).finish();
 }
 
-/** A get or put of a dictionary. */
+/** A get of a dictionary, or a transaction that consists of one put. */
 function encodeStep(id: number, timeoutMs: number, op: Op): Uint8Array | undefined {
     if (op?.case === "dictGet")
         return encodeGet(id, timeoutMs, op.value as DictGet);
     if (op?.case !== "executeSteps")
         return undefined;
-    const {id: name, items, waitMs} = op.value as Execute, {part, step} = items!.steps[0]!;
-    return step.case === "dictPut" && !waitMs ? encodePut(id, timeoutMs, name!, part!, step.value) : undefined;
+    const {id: name, items, waitMs} = op.value as Execute, {compares, reads, writes, adds, steps} = items!, {part, step} = steps[0]!;
+    const isAlone = steps.length === 1 && compares.length + reads.length + writes.length + adds.length === 0;
+    return step.case === "dictPut" && isAlone && !waitMs ? encodePut(id, timeoutMs, name!, part!, step.value) : undefined;
 }
 
 const head = Buffer.alloc(128); // more than stands before the data of any Write
@@ -79,12 +80,13 @@ export function encodeRange(kind: "read" | "write", id: number, timeoutMs: numbe
 const WRITTEN = [STATUS << 3, Status.OK, WRITE << 3 | WireType.LengthDelimited, 0]; // behind the id, in an answer OK to a write
 const written = create(WriteResultSchema);
 
-/** Errors: what fromBinary() throws when the bytes are no such message. */
+/** The memory of body may be used again at once: the response has its own. Only the `answer` of a transaction may still be a part of body.
+ *  Errors: what fromBinary() throws when the bytes are no such message. */
 export function decodeResponse(body: Uint8Array): Response {
     const {value: id, end} = getVarint(body, 1, body.length), isExact = id >= 0 && id <= Number.MAX_SAFE_INTEGER;
     if (body[0] === ID << 3 && isExact && body.length === end + WRITTEN.length && WRITTEN.every((byte, i) => body[end + i] === byte))
         return {$typeName: "mcomp.v1.Response", id: BigInt(id), status: Status.OK, message: "", result: {case: "write", value: written}};
-    return decodeAnswer(body) ?? fromBinary(ResponseSchema, body);
+    return decodeAnswer(body) ?? fromBinary(ResponseSchema, Buffer.from(body));
 }
 
 /** A varint read from bytes. value is -1 when more bytes must come, -2 when it is none of 64 bits; above 2^53 it is not exact. */

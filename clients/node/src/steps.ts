@@ -76,7 +76,7 @@ function takeValue(from: Unpacker): Value {
         const kind = from.is(TEXTS.data) ? "data" : from.is(TEXTS.text) ? "text" : from.is(TEXTS.json) ? "json" : undefined;
         if (!kind)
             throw unusual;
-        found.value = {case: kind, value: from.bytes()};
+        found.value = {case: kind, value: Buffer.from(from.bytes())};
     }
     return found;
 }

@@ -63,6 +63,17 @@ describe("dictionaries", () => {
         assert.equal((await failure(grid.dict("no names").get("x", options))).status, "INVALID_ARGUMENT");
     }));
 
+    test("give their entries to a loop that makes other calls", shared(async (grid) => {
+        const one = grid.dict<string>("one"), stored = new Map(["ana", "bo", "cy"].map((key) => [key, `value of ${key}`])), found = new Map<string, string>();
+        for (const [key, value] of stored)
+            await one.set(key, value, options);
+        for await (const [key, value] of one) {
+            found.set(key, value);
+            await grid.read(0, 1000, options); // its answer arrives in the same memory as the entries did
+        }
+        assert.deepEqual(found, stored);
+    }));
+
     test("limit", shared(async (grid) => {
         const logins = grid.limiter("logins", 3, {perMs: 1e9});
         for (let left = 2; left >= 0; left--)

@@ -61,7 +61,7 @@ test("transactions", () => {
 
 test("answers", () => {
     const pack = (result: MessageInitShape<typeof ResponseSchema>["result"], status = Status.OK) =>
-        toBinary(ResponseSchema, create(ResponseSchema, {id: 7n, status, result}));
+        Buffer.from(toBinary(ResponseSchema, create(ResponseSchema, {id: 7n, status, result})));
     const entry = {value: {value: {case: "text", value: Buffer.alloc(300, "x")}}, version: 1n << 45n, leftMs: 5n} as const;
     const usual = [pack({case: "dictGet", value: {entry}}), pack({case: "dictGet", value: {}}),
         pack({case: "transaction", value: {outcome: 1, steps: [{found: true, version: 9n}]}}),

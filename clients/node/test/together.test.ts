@@ -38,6 +38,17 @@ describe("transactions with steps", () => {
         assert.equal(await counts.get("all"), 1);
     }));
 
+    test("that begin with a set() are sent as a whole", shared(async (grid) => {
+        const people = grid.dict<string>("people"), begun = (value: string) => grid.transaction().set(people, "ana", value);
+        assert.equal((await begun("refused").compareWord(WORD, 1).commit()).committed, false);
+        assert.equal(await people.get("ana"), undefined);
+        await begun("written").writeWord(WORD, 5).commitOrThrow();
+        assert.deepEqual((await begun("added").add(WORD, 1).commitOrThrow()).befores, [5n]);
+        assert.equal((await begun("read").read(WORD, 8).commitOrThrow()).reads[0]!.readBigUInt64LE(), 6n);
+        await begun("first").set(people, "bo", "second").commitOrThrow();
+        assert.deepEqual([await people.get("ana"), await people.get("bo")], ["first", "second"]);
+    }));
+
     test("let full regions grow, and find new ones", shared(async (grid) => {
         const one = grid.dict<string | number>("one", {size: MIB}), other = grid.dict<number>("other", {size: MIB});
         for (let turn = 0; turn < 60; turn++) {
