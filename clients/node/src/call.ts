@@ -56,8 +56,8 @@ export function stopListening(signal: AbortSignal, one: Abortable): void {
 
 /** Something that a user awaits. While it is under way it keeps the process alive. */
 export abstract class Call<Result> implements Timed<Call<unknown>> {
-    next: Call<unknown> | undefined; // of the grid's
-    previous: Call<unknown> | undefined;
+    next: Call<unknown> | undefined = undefined; // of the grid's
+    previous: Call<unknown> | undefined = undefined;
     readonly timeoutMs: number;
     /** On the clock of now(). */
     readonly deadline: number;
@@ -158,7 +158,7 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
 
 /** A call that consists of pieces on one or more nodes. */
 export class PlainCall extends Call<void> implements PieceOwner {
-    private readonly pieces = new Set<Piece>();
+    private readonly pieces: Piece[] = []; // that have not ended. Usually there is one, for which a Set would take longer
     private readonly notes: Note[] = [];
     private failure: Why | undefined;
 
@@ -168,14 +168,14 @@ export class PlainCall extends Call<void> implements PieceOwner {
     }
 
     protected override touches(): ReturnType<Call<void>["touches"]> {
-        return {ranges: this.ranges, on: [...this.pieces].map((piece) => piece.conn!.node)};
+        return {ranges: this.ranges, on: this.pieces.map((piece) => piece.conn!.node)};
     }
 
     /** Before run(): a part of it. */
     add(node: number, piece: Piece): void {
         piece.conn ??= this.context.conn(node);
         piece.deadline = this.deadline;
-        this.pieces.add(piece);
+        this.pieces.push(piece);
     }
 
     protected begin(): void {
@@ -185,11 +185,15 @@ export class PlainCall extends Call<void> implements PieceOwner {
     }
 
     pieceCut(first: Piece): void {
-        this.pieces.add(first);
+        this.pieces.push(first);
     }
 
     pieceDone(piece: Piece): void {
-        this.pieces.delete(piece);
+        const {pieces} = this, at = pieces.indexOf(piece);
+        if (at === pieces.length - 1)
+            pieces.pop();
+        else if (at >= 0)
+            pieces.splice(at, 1);
         this.finishIfDone();
     }
 
@@ -228,12 +232,12 @@ export class PlainCall extends Call<void> implements PieceOwner {
             this.note(piece, piece.state !== "sent" && !piece.sentBefore);
             piece.conn!.abandon(piece);
         }
-        this.pieces.clear();
+        this.pieces.length = 0;
         this.finishIfDone();
     }
 
     private finishIfDone(): void {
-        if (this.pieces.size > 0 || !this.isUnderWay())
+        if (this.pieces.length > 0 || !this.isUnderWay())
             return;
         if (this.failure)
             this.fail({...this.failure, ranges: sumUp(this.ranges, this.notes)});

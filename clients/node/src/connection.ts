@@ -29,6 +29,7 @@ const WINDOW_PIECES = 20480; // a node lets 16384 wait for locks, and a release 
 const RECEIVE_BYTES = 256 * 1024;
 const PROBE_AFTER = 1;     // ms: a connection idle for this long is looked at before something is written that may not be repeated
 const CLOSE_TIME = 1000;   // ms: that a node has for what it has been sent, before the connection is cut
+const SETTLED = Promise.resolve();
 
 /** What a node says, for people. */
 function explain(response: Response): Why {
@@ -86,6 +87,7 @@ export class Connection implements FrameSink, Watched {
     touchedAt = 0;
     private probing = false;
     private flushPlanned = false;
+    private isCrowded = false;        // several requests were under way when it sent last
     private closed = false;
 
     /** scouts: it is to find out whether this process serves, and nothing else. */
@@ -132,16 +134,21 @@ export class Connection implements FrameSink, Watched {
         this.plan();
     }
 
-    /** Send soon: what is submitted until then goes in the same batch. */
+    /** Send soon: what is submitted until then goes in the same batch. The next tick comes after all promises, and so gathers more; a promise costs less. */
     private plan(): void {
         if (this.flushPlanned || this.closed)
             return;
         this.flushPlanned = true;
-        process.nextTick(() => {
-            this.flushPlanned = false;
-            this.flush();
-        });
+        if (this.isCrowded)
+            process.nextTick(this.flushAsPlanned);
+        else
+            void SETTLED.then(this.flushAsPlanned);
     }
+
+    private readonly flushAsPlanned = (): void => {
+        this.flushPlanned = false;
+        this.flush();
+    };
 
     private setTimer(at: number, callback: () => void): void {
         clearTimeout(this.timer);
@@ -180,7 +187,7 @@ export class Connection implements FrameSink, Watched {
             if (this.epoch === epoch)
                 callback(...args);
         };
-        const onread = {buffer: Buffer.allocUnsafeSlow(RECEIVE_BYTES),
+        const onread = {buffer: new Uint8Array(RECEIVE_BYTES),
             callback: (bytes: number, buffer: Uint8Array) => this.onBytes(epoch, buffer.subarray(0, bytes))};
         const options = {host: this.addresses.shift()!, port, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEPALIVE, onread};
         const socket = this.context.identity ? this.connectSecurely(options) : connect(options as NetConnectOpts);
@@ -384,6 +391,7 @@ export class Connection implements FrameSink, Watched {
                 outbox.put(data);
             this.latest = piece;
         }
+        this.isCrowded = this.underWay.size > 1;
         if (outbox.inFlight === 0)
             this.movedAt = time;
         outbox.flush();

@@ -6,21 +6,21 @@ const OLD_NODE = 1n; // it refuses nothing
 
 /** Of some nodes, by their numbers. */
 export class Epochs {
-    private readonly known = new Map<number, bigint>();
+    private readonly known: (bigint | undefined)[] = [];
 
     /** undefined: not known. */
     get(node: number): bigint | undefined {
-        return this.known.get(node);
+        return this.known[node];
     }
 
     /** What the node tells, or what get() gave. */
     set(node: number, told: bigint): void {
-        this.known.set(node, told || OLD_NODE);
+        this.known[node] = told || OLD_NODE;
     }
 
     /** For a request. */
     of(node: number): bigint {
-        const epoch = this.known.get(node) ?? 0n;
+        const epoch = this.known[node] ?? 0n;
         return epoch === OLD_NODE ? 0n : epoch;
     }
 }

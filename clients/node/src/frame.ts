@@ -5,6 +5,7 @@ import {create, fromBinary, type MessageInitShape, toBinary} from "@bufbuild/pro
 import {BinaryWriter, WireType} from "@bufbuild/protobuf/wire";
 import {type DictGet, type Execute, RequestSchema, type Response, ResponseSchema, Status, WriteResultSchema} from "./gen/mcomp_pb.js";
 import {encodeExecute} from "./items.js";
+import {packer, packHead} from "./packer.js";
 import {decodeAnswer, encodeGet, encodePut} from "./steps.js";
 
 /** What a request asks for. */
@@ -13,7 +14,7 @@ export type Op = MessageInitShape<typeof RequestSchema>["op"];
 /** A message may be so much longer than the data in it. */
 export const FRAME_OVERHEAD = 65536;
 
-const ID = 1, TIMEOUT = 2, REGION_EPOCH = 3, STATUS = 2, READ = 9, WRITE = 10; // fields of requests and answers
+const ID = 1, STATUS = 2, READ = 9, WRITE = 10; // fields of requests and answers
 
 /** The frame of any request. It is valid until the next call. */
 export function encodeRequest(id: number, timeoutMs: number, op: Op, regionEpoch = 0n): Uint8Array {
@@ -35,46 +36,18 @@ function encodeStep(id: number, timeoutMs: number, op: Op): Uint8Array | undefin
     return step.case === "dictPut" && isAlone && !waitMs ? encodePut(id, timeoutMs, name!, part!, step.value) : undefined;
 }
 
-const head = Buffer.alloc(128); // more than stands before the data of any Write
-
-/** Write a number as a varint whose last byte is the one before head[end]. Returns where it begins. */
-function putBefore(end: number, value: number | bigint): number {
-    let bytes = 1;
-    if (typeof value === "bigint" && value <= Number.MAX_SAFE_INTEGER)
-        value = Number(value);
-    if (typeof value === "bigint") {
-        for (let rest = value >> 7n; rest > 0n; rest >>= 7n)
-            bytes++;
-        for (let i = 0; i < bytes; i++, value >>= 7n)
-            head[end - bytes + i] = Number(value & 127n) | (i + 1 < bytes ? 128 : 0);
-        return end - bytes;
-    }
-    for (let rest = value; rest >= 128; rest /= 128)
-        bytes++;
-    for (let i = 0; i < bytes; i++, value = Math.floor(value / 128))
-        head[end - bytes + i] = value % 128 | (i + 1 < bytes ? 128 : 0);
-    return end - bytes;
-}
-
-/** The same with a field; one that is 0 is left out. */
-function putField(end: number, tag: number, value: number | bigint): number {
-    return value > 0 ? putBefore(putBefore(end, value), tag) : end;
-}
-
 /** The frame of a Read, or that of a Write up to its data, which is to follow. It is valid until the next call. */
 export function encodeRange(kind: "read" | "write", id: number, timeoutMs: number, address: bigint, length: number,
     regionEpoch = 0n): Uint8Array {
-    const end = head.length, isWrite = kind === "write", behind = isWrite ? length : 0; // from the last byte to the first: so all lengths are known
-    let at = putField(end, 2 << 3 | (isWrite ? WireType.LengthDelimited : WireType.Varint), length);
-    at = putField(at, 1 << 3 | WireType.Varint, address);
-    at = putBefore(putBefore(at, end - at + behind), (isWrite ? WRITE : READ) << 3 | WireType.LengthDelimited);
-    if (regionEpoch > 0n) {
-        head.writeBigUInt64LE(regionEpoch, at - 8);
-        head[at -= 9] = REGION_EPOCH << 3 | WireType.Bit64;
-    }
-    at = putField(at, TIMEOUT << 3 | WireType.Varint, timeoutMs);
-    at = putField(at, ID << 3 | WireType.Varint, id);
-    return head.subarray(putBefore(at, end - at + behind));
+    packer.begin();
+    const {end} = packer, behind = kind === "write" ? length : 0;
+    if (behind > 0)
+        packer.message(2, end, behind);
+    else
+        packer.number(2, length);
+    packer.word(1, address);
+    packer.message(kind === "write" ? WRITE : READ, end, behind);
+    return packHead(id, timeoutMs, regionEpoch, behind);
 }
 
 const WRITTEN = [STATUS << 3, Status.OK, WRITE << 3 | WireType.LengthDelimited, 0]; // behind the id, in an answer OK to a write

@@ -29,7 +29,7 @@ import {checkMap, type Diagnosis, type Fields, fieldsOf, type OperationStats, ty
     type WriteMap} from "./look.js";
 import {MessagePiece, type MultiPart, MultiPiece, ReadPiece, WritePiece} from "./piece.js";
 import {Places} from "./places.js";
-import {type Items, Plan} from "./plan.js";
+import {Plan} from "./plan.js";
 import {roomyFolder} from "./portable.js";
 import type {Region} from "./region.js";
 import {type NewPart, type NewRegion, Regions} from "./regions.js";
@@ -277,29 +277,28 @@ export class Grid extends EventEmitter {
         return reads;
     }
 
-    /** A transaction on one word. Returns what came of it, and whether it was committed. */
-    private async changeWord(operation: string, address: Integer, items: (range: {address: bigint; length: number}) => Partial<Items>, options: CallOptions):
-        Promise<{plan: Plan; committed: boolean}> {
+    /** The address of a word that is to be changed. */
+    private wordAt(address: Integer): bigint {
         const at = toBigInt(address, "address");
-        checkRange(this.context, at, WORD_BYTES);
         checkWord(this.context, at);
         this.checkOpen();
-        const plan = new Plan(items({address: at, length: WORD_BYTES}), this.context);
-        return {plan, committed: await new Run(this.context, plan, options, this.timeoutMs, true, operation).run()};
+        return at;
     }
 
     /** Add delta, modulo 2^64, to the unsigned 64-bit little-endian integer at address, atomically and once. Returns the value before. The word need not be
      *  aligned, but lies on one node. Errors: INVALID_ARGUMENT if it does not; `isOutcomeUnknown` tells whether it may have been done. */
     async fetchAdd(address: Integer, delta: Integer, options: CallOptions = {}): Promise<bigint> {
-        const word = toWord(delta, "delta"), {plan} = await this.changeWord("fetch_add", address, (range) => ({adds: [{...range, delta: word}]}), options);
+        const word = toWord(delta, "delta"), plan = new Plan({adds: [{address: this.wordAt(address), length: WORD_BYTES, delta: word}]}, this.context);
+        await new Run(this.context, plan, options, this.timeoutMs, true, "fetch_add").run();
         return plan.befores[0]!;
     }
 
     /** If the 64-bit little-endian integer at address equals expected, store desired, atomically and once. Errors: as {@link fetchAdd}. */
     async compareAndSwap(address: Integer, expected: Integer, desired: Integer, options: CallOptions = {}): Promise<SwapResult> {
-        const before = toWord(expected, "expected"), after = toWord(desired, "desired");
-        const {plan, committed} = await this.changeWord("compare_and_swap", address,
-            (range) => ({compares: [{...range, expected: wordBytes(before)}], writes: [{...range, data: wordBytes(after)}]}), options);
+        const before = toWord(expected, "expected"), after = toWord(desired, "desired"), at = this.wordAt(address);
+        const plan = new Plan({compares: [{address: at, length: WORD_BYTES, expected: wordBytes(before)}],
+            writes: [{address: at, length: WORD_BYTES, data: wordBytes(after)}]}, this.context);
+        const committed = await new Run(this.context, plan, options, this.timeoutMs, true, "compare_and_swap").run();
         return {swapped: committed, found: committed ? before : plan.compares()[0]!.found!.readBigUInt64LE()};
     }
 

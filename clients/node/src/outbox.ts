@@ -8,6 +8,8 @@ import type {Socket} from "node:net";
 const BUFFER_BYTES = 128 * 1024;
 const BUFFERS = 4; // that the socket has at once
 const FREE = 33;   // that are kept to be used again: a frame of the usual max_message
+const SHORT_BYTES = 4096;
+const NOTHING = Buffer.alloc(0);
 
 interface Filled {
     readonly buffer: Buffer;
@@ -22,9 +24,13 @@ export class Outbox {
     private readonly held: Filled[] = [];
     /** Buffers that the socket has not yet taken. */
     inFlight = 0;
+    /** Then the socket never takes a buffer at once. */
+    private readonly isEncrypted: boolean;
 
-    /** onRoom: a buffer has come free. */
-    constructor(private readonly socket: Socket, private readonly onRoom: () => void) {}
+    /** onRoom: a buffer that was in flight has come free. */
+    constructor(private readonly socket: Socket, private readonly onRoom: () => void) {
+        this.isEncrypted = "encrypted" in socket;
+    }
 
     /** Another frame may begin. */
     isOpen(): boolean {
@@ -66,17 +72,34 @@ export class Outbox {
 
     private handOver(): void {
         while (this.held.length > 0 && this.inFlight < BUFFERS) {
-            const {buffer, bytes} = this.held.shift()!;
-            this.inFlight++;
-            this.socket.write(buffer.subarray(0, bytes), (error) => {
-                this.inFlight--;
-                if (this.free.length < FREE)
-                    this.free.push(buffer);
-                if (error)
-                    return;
-                this.handOver();
-                this.onRoom();
-            });
+            const {buffer, bytes} = this.held.shift()!, {socket} = this, data = buffer.subarray(0, bytes);
+            if (bytes > SHORT_BYTES || this.inFlight > 0 || this.isEncrypted) {
+                this.writeAndWait(data, buffer);
+                continue;
+            }
+            socket.write(data); // it usually takes all at once, and a callback would cost a tick
+            if (socket.writableLength === 0)
+                this.recycle(buffer);
+            else
+                this.writeAndWait(NOTHING, buffer);
         }
+    }
+
+    /** The buffer is in use until the socket has taken data, and all that came before. */
+    private writeAndWait(data: Uint8Array, buffer: Buffer): void {
+        this.inFlight++;
+        this.socket.write(data, (error) => {
+            this.inFlight--;
+            this.recycle(buffer);
+            if (error)
+                return;
+            this.handOver();
+            this.onRoom();
+        });
+    }
+
+    private recycle(buffer: Buffer): void {
+        if (this.free.length < FREE)
+            this.free.push(buffer);
     }
 }

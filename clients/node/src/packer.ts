@@ -6,6 +6,10 @@ const ROOM = 65536;
 const SPARE = 256; // more than stands in front of what hasRoom() was asked for: tags, lengths, the name of a transaction
 const VARINT = 0, FIXED = 1, BYTES = 2; // types of fields
 
+// One word, seen in several ways: arithmetic with bigints takes longer.
+const word = BigUint64Array.of(1n), halves = new Uint32Array(word.buffer), wordView = new DataView(word.buffer);
+const LOW = halves.indexOf(1); // depends on the processor
+
 /** Writes a message from its last byte to the first, so that all lengths are known. */
 export class Packer {
     private readonly room = new Uint8Array(ROOM);
@@ -32,12 +36,21 @@ export class Packer {
             room[--this.at] = value;
             return;
         }
-        let bytes = 1;
-        for (let rest = value; rest >= 128; rest = Math.floor(rest / 128))
-            bytes++;
-        this.at -= bytes;
-        for (let i = 0; i < bytes; i++, value = Math.floor(value / 128))
-            room[this.at + i] = value % 128 | (i + 1 < bytes ? 128 : 0);
+        if (value > 0xffffffff)
+            this.long(value >>> 0, Math.floor(value / 2 ** 32));
+        else
+            this.long(value, 0);
+    }
+
+    /** A varint of 128 or more, given as two halves of 32 bits. */
+    private long(low: number, high: number): void {
+        const {room} = this, last = this.at - 1, bits = high === 0 ? 32 - Math.clz32(low) : 64 - Math.clz32(high);
+        for (let at = this.at -= Math.ceil(bits / 7); at < last; at++) {
+            room[at] = low & 127 | 128;
+            low = low >>> 7 | high << 25;
+            high >>>= 7;
+        }
+        room[last] = low;
     }
 
     /** Below 2^53. 0 is left out. */
@@ -48,22 +61,15 @@ export class Packer {
         this.varint(field << 3 | VARINT);
     }
 
-    /** Of 64 bits. 0 is left out. */
+    /** From 0 to 2^64 - 1. 0 is left out. */
     word(field: number, value: bigint): void {
-        if (value <= Number.MAX_SAFE_INTEGER) {
-            this.number(field, Number(value));
+        word[0] = value;
+        const low = halves[LOW]!, high = halves[1 - LOW]!;
+        if (high === 0) {
+            this.number(field, low);
             return;
         }
-        const high = Number(value >> 32n); // not 0
-        let bytes = Math.ceil((64 - Math.clz32(high)) / 7), low = Number(value & 0xffffffffn), rest = high;
-        const from = this.at - bytes;
-        for (this.at = from; bytes > 1; bytes--) {
-            this.room[this.at++] = low & 127 | 128;
-            low = (low >>> 7 | rest << 25) >>> 0;
-            rest >>>= 7;
-        }
-        this.room[this.at] = low;
-        this.at = from;
+        this.long(low, high);
         this.varint(field << 3 | VARINT);
     }
 
@@ -81,9 +87,9 @@ export class Packer {
         this.varint(field << 3 | BYTES);
     }
 
-    /** What was written since `end` is this field. */
-    message(field: number, end: number): void {
-        this.varint(end - this.at);
+    /** What was written since `end` is this field, together with so many bytes that are sent behind the frame. */
+    message(field: number, end: number, behind = 0): void {
+        this.varint(end - this.at + behind);
         this.varint(field << 3 | BYTES);
     }
 
@@ -97,9 +103,9 @@ export class Packer {
         this.at = end;
     }
 
-    /** With its length in front. It is valid until the next begin(). */
-    frame(): Uint8Array {
-        this.varint(ROOM - this.at);
+    /** With its length in front, which includes so many bytes behind it. It is valid until the next begin(). */
+    frame(behind: number): Uint8Array {
+        this.varint(ROOM - this.at + behind);
         return this.room.subarray(this.at);
     }
 }
@@ -108,11 +114,11 @@ export class Packer {
 export const packer = new Packer();
 
 /** What stands in front of the operation of a request, and its length. It is valid until the next begin(). */
-export function packHead(id: number, timeoutMs: number, regionEpoch = 0n): Uint8Array {
+export function packHead(id: number, timeoutMs: number, regionEpoch = 0n, behind = 0): Uint8Array {
     packer.fixed(3, regionEpoch);
     packer.number(2, timeoutMs);
     packer.number(1, id);
-    return packer.frame();
+    return packer.frame(behind);
 }
 
 /** Name of a transaction. */
@@ -126,6 +132,13 @@ export function packName(name: TxnName): void {
     packer.number(2, name.lane);
     packer.number(1, name.session);
     packer.message(1, end);
+}
+
+/** The 64-bit little-endian integer at a place. */
+export function takeWord(data: Uint8Array, at: number): bigint {
+    for (let i = 0; i < 8; i++)
+        wordView.setUint8(i, data[at + i]!);
+    return wordView.getBigUint64(0, true);
 }
 
 /** A message is not as Unpacker takes it: the generated code has to. */

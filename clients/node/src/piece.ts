@@ -45,11 +45,11 @@ export abstract class Piece implements Listed<Piece> {
     sentBefore = false;
     /** On the wire, while it is sent or a ghost. */
     id = 0;
-    conn: Connection | undefined;
+    conn: Connection | undefined = undefined;
     /** When the node need not begin any more, on the clock of now(). */
     deadline = Infinity;
-    next: Piece | undefined; // of those that wait
-    previous: Piece | undefined;
+    next: Piece | undefined = undefined; // of those that wait
+    previous: Piece | undefined = undefined;
 
     /** at: where its bytes begin, counted over the ranges of the call. */
     constructor(public owner: PieceOwner, public at = 0) {}

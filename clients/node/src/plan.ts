@@ -4,9 +4,10 @@ import type {MessageInitShape} from "@bufbuild/protobuf";
 import type {Context} from "./context.js";
 import {McompError, MEMORY_GONE, type Outcome, type RangeOutcome} from "./errors.js";
 import type {ItemsSchema, TransactionResult} from "./gen/mcomp_pb.js";
+import {takeWord} from "./packer.js";
 import {RANGES_MAX} from "./piece.js";
 import {allWith} from "./ranges.js";
-import {bytesOnNode, findOverlap, nodeOf, WORD_BYTES} from "./split.js";
+import {bytesOf, findOverlap, nodeOf, splitRange, WORD_BYTES} from "./split.js";
 
 /** What became of one compare of a transaction. `unknown`: another one failed before its node said anything about this one. */
 export interface CompareResult {
@@ -28,31 +29,30 @@ export interface Items {
     readonly adds: readonly (Range & {readonly delta: bigint})[];
 }
 
-type Kind = keyof Items;
-const KINDS: readonly Kind[] = ["compares", "reads", "writes", "adds"];
-
 /** A part of an item, on one node. */
 interface Part extends Range {
     /** Number of the item among those of its kind. */
     readonly number: number;
-    /** Bytes from the beginning of the item. */
-    readonly offset: number;
 }
 
-const NONE: readonly Range[] = [];
+const NONE: readonly never[] = [];
 
-/** The parts on one node. */
-export class Share implements Record<Kind, Part[]> {
-    readonly compares: Part[] = [];
-    readonly reads: Part[] = [];
-    readonly writes: Part[] = [];
-    readonly adds: Part[] = [];
+/** The parts on one node. Those of compares, writes and adds are sent as they are. */
+export class Share {
+    readonly compares: (Part & {readonly expected: Uint8Array})[] = [];
+    /** offset: bytes from the beginning of the item. */
+    readonly reads: (Part & {readonly offset: number})[] = [];
+    readonly writes: (Range & {readonly data: Uint8Array})[] = [];
+    readonly adds: (Part & {readonly delta: bigint})[] = [];
     /** Bytes that stand for what steps change: two that change the same have the same. */
     readonly touched: readonly Range[] = NONE;
-    ranges = 0;
     bytes = 0;
 
     constructor(readonly node: number) {}
+
+    get ranges(): number {
+        return this.compares.length + this.reads.length + this.writes.length + this.adds.length;
+    }
 
     /** The caller waits for something that the node tells when it commits. */
     get hasAnswer(): boolean {
@@ -67,6 +67,7 @@ export class Share implements Record<Kind, Part[]> {
 
 /** What is known of a compare: it holds when all of its parts do. */
 interface Verdict {
+    readonly parts: number;
     partsLeft: number;
     result: CompareResult["result"];
     found: Buffer | undefined;
@@ -104,70 +105,103 @@ export abstract class Work {
 
 export class Plan extends Work {
     /** In order of nodes. */
-    override readonly shares: Share[];
+    override readonly shares: Share[] = [];
     /** Filled when it is committed. */
-    readonly reads: Buffer[];
-    readonly befores: bigint[];
-    private readonly items: Items;
-    private verdicts: Verdict[] = [];
+    readonly reads: Buffer[] = [];
+    readonly befores: bigint[] = [];
+    /** The writes and the adds. */
+    private readonly changed: Range[] = [];
+    private readonly verdicts: Verdict[] = [];
 
-    /** Copies what is given: what is sent again must be the same. Errors: McompError INVALID_ARGUMENT: writes or adds overlap, a node's share is too
-     *  large, or the memory of an item was taken away. */
-    constructor({compares = [], reads = [], writes = [], adds = []}: Partial<Items>, context: Context) {
+    /** Copies what is given: what is sent again must be the same. The word of an add lies on one node. Errors: McompError INVALID_ARGUMENT: writes or adds
+     *  overlap, a node's share is too large, or the memory of an item was taken away. */
+    constructor({compares = NONE, reads = NONE, writes = NONE, adds = NONE}: Partial<Items>, context: Context) {
         super();
-        const items = this.items = {
-            compares: compares.map((item) => ({...item, expected: Buffer.from(item.expected)})), reads: [...reads],
-            writes: writes.map((item) => ({...item, data: Buffer.from(item.data)})), adds: [...adds],
-        }, shares = new Map<number, Share>();
-        for (const kind of KINDS)
-            items[kind].forEach((item, number) => this.cut(kind, item, number, context, shares));
-        this.shares = [...shares.values()].sort((a, b) => a.node - b.node);
-        this.reads = items.reads.map((item) => Buffer.alloc(item.length));
-        this.befores = items.adds.map(() => 0n);
-        this.check(context.config.maxMessage);
-        this.forget();
+        for (const item of compares)
+            this.addCompare(item, context);
+        for (const item of reads)
+            this.addRead(item, context);
+        for (const item of writes)
+            this.addWrite(item, context);
+        for (const item of adds)
+            this.addAdd(item, context);
+        this.check(context.config.maxMessage, compares.some(({expected, length}) => expected.length !== length)
+            || writes.some(({data, length}) => data.length !== length));
+    }
+
+    private addCompare({address, length, expected}: Items["compares"][number], context: Context): void {
+        const number = this.verdicts.length, copy = Buffer.from(expected), slices = splitRange(context, address, length);
+        this.verdicts.push({parts: slices.length, partsLeft: slices.length, result: length === 0 ? "held" : "unknown", found: undefined});
+        for (const slice of slices)
+            this.shareOn(slice.node, slice.length).compares.push({number, address: slice.address, length: slice.length, expected: bytesOf(copy, slice)});
+    }
+
+    private addRead(item: Range, context: Context): void {
+        const number = this.reads.push(Buffer.alloc(item.length)) - 1;
+        for (const {node, address, length, offset} of splitRange(context, item.address, item.length))
+            this.shareOn(node, length).reads.push({number, address, length, offset});
+    }
+
+    private addWrite(item: Items["writes"][number], context: Context): void {
+        const copy = Buffer.from(item.data);
+        this.changed.push(item);
+        for (const slice of splitRange(context, item.address, item.length))
+            this.shareOn(slice.node, slice.length).writes.push({address: slice.address, length: slice.length, data: bytesOf(copy, slice)});
+    }
+
+    private addAdd(item: Items["adds"][number], context: Context): void {
+        const {address, length, delta} = item, number = this.befores.push(0n) - 1;
+        this.changed.push(item);
+        this.shareOn(nodeOf(context, address), length).adds.push({number, address, length, delta});
+    }
+
+    /** The share of a node, which gets so many more bytes. */
+    protected shareOn(node: number, bytes: number): Share {
+        const {shares} = this;
+        let at = shares.length;
+        while (at > 0 && shares[at - 1]!.node >= node)
+            at--;
+        if (at === shares.length)
+            shares.push(this.makeShare(node));
+        else if (shares[at]!.node !== node)
+            shares.splice(at, 0, this.makeShare(node));
+        shares[at]!.bytes += bytes;
+        return shares[at]!;
     }
 
     protected makeShare(node: number): Share {
         return new Share(node);
     }
 
-    private cut(kind: Kind, item: Range, number: number, context: Context, shares: Map<number, Share>): void {
-        for (let offset = 0; offset < item.length;) {
-            const address = item.address + BigInt(offset), node = nodeOf(context, address), length = bytesOnNode(context, address, item.length - offset);
-            const share = shares.get(node) ?? this.makeShare(node);
-            shares.set(node, share);
-            share[kind].push({number, address, length, offset});
-            share.ranges++;
-            share.bytes += length;
-            offset += length;
-        }
-    }
-
-    private check(maxMessage: number): void {
-        const refuse = (text: string, node?: number) => new McompError({status: "INVALID_ARGUMENT", text, node, ranges: this.changes("notDone")});
+    private check(maxMessage: number, isMemoryGone: boolean): void {
         for (const {node, ranges, bytes} of this.shares) {
             if (ranges > RANGES_MAX)
-                throw refuse(`the transaction has ${ranges} ranges on node ${node}; the maximum is ${RANGES_MAX}`, node);
+                throw this.refuse(`the transaction has ${ranges} ranges on node ${node}; the maximum is ${RANGES_MAX}`, node);
             if (bytes > maxMessage)
-                throw refuse(`the transaction has ${bytes} bytes on node ${node}; the maximum is ${maxMessage} (max_message)`, node);
+                throw this.refuse(`the transaction has ${bytes} bytes on node ${node}; the maximum is ${maxMessage} (max_message)`, node);
         }
-        if (this.items.compares.some((item) => item.expected.length !== item.length) || this.items.writes.some((item) => item.data.length !== item.length))
+        if (isMemoryGone)
             throw new McompError({...MEMORY_GONE, ranges: this.changes("notDone")});
-        const at = findOverlap([...this.items.writes, ...this.items.adds]);
+        const at = findOverlap(this.changed);
         if (at !== undefined)
-            throw refuse(`two of the transaction's writes and adds overlap at 0x${at.toString(16)}`);
+            throw this.refuse(`two of the transaction's writes and adds overlap at 0x${at.toString(16)}`);
+    }
+
+    private refuse(text: string, node?: number): McompError {
+        return new McompError({status: "INVALID_ARGUMENT", text, node, ranges: this.changes("notDone")});
     }
 
     /** The ranges of the writes and adds. */
     override changes(outcome: Outcome): RangeOutcome[] {
-        return allWith(outcome, [...this.items.writes, ...this.items.adds]);
+        return allWith(outcome, this.changed);
     }
 
     override forget(): void {
-        this.verdicts = this.items.compares.map(({length}) => ({partsLeft: 0, result: length === 0 ? "held" : "unknown", found: undefined}));
-        for (const share of this.shares)
-            share.compares.forEach((part) => this.verdicts[part.number]!.partsLeft++);
+        for (const verdict of this.verdicts) {
+            verdict.partsLeft = verdict.parts;
+            verdict.result = verdict.parts === 0 ? "held" : "unknown";
+            verdict.found = undefined;
+        }
     }
 
     override compares(): CompareResult[] {
@@ -175,13 +209,7 @@ export class Plan extends Work {
     }
 
     override message({compares, reads, writes, adds}: Share): MessageInitShape<typeof ItemsSchema> {
-        const {items} = this, data = (bytes: Uint8Array, part: Part) => bytes.subarray(part.offset, part.offset + part.length);
-        return {
-            compares: compares.map((part) => ({address: part.address, expected: data(items.compares[part.number]!.expected, part)})),
-            reads: reads.map((part) => ({address: part.address, length: BigInt(part.length)})),
-            writes: writes.map((part) => ({address: part.address, data: data(items.writes[part.number]!.data, part)})),
-            adds: adds.map((part) => ({address: part.address, delta: items.adds[part.number]!.delta})),
-        };
+        return {compares, reads: reads.map(({address, length}) => ({address, length: BigInt(length)})), writes, adds};
     }
 
     override takeData(share: Share, {answer}: TransactionResult): boolean {
@@ -197,9 +225,8 @@ export class Plan extends Work {
             this.reads[part.number]!.set(answer.subarray(at, at + part.length), part.offset);
             at += part.length;
         }
-        const view = new DataView(answer.buffer, answer.byteOffset, answer.length);
         for (const part of share.adds) {
-            this.befores[part.number] = view.getBigUint64(at, true);
+            this.befores[part.number] = takeWord(answer, at);
             at += WORD_BYTES;
         }
         return true;
@@ -210,9 +237,9 @@ export class Plan extends Work {
             const part = share.compares[index], bytes = found[i] ?? new Uint8Array();
             if (!part || (bytes.length > 0 && bytes.length !== part.length))
                 return false;
-            const verdict = this.verdicts[part.number]!, isWhole = part.length === this.items.compares[part.number]!.length;
+            const verdict = this.verdicts[part.number]!;
             verdict.result = "differed";
-            if (isWhole && bytes.length > 0)
+            if (verdict.parts === 1 && bytes.length > 0)
                 verdict.found = Buffer.from(bytes);
             return true;
         });

@@ -9,7 +9,7 @@ import type {Grid, SwapResult} from "./grid.js";
 import {withJSON} from "./json.js";
 import {ReadPiece, WritePiece} from "./piece.js";
 import type {CommitOptions} from "./run.js";
-import {type Integer, splitRange, toBigInt, toLength, WORD_BYTES} from "./split.js";
+import {type Integer, nodeOf, splitRange, toBigInt, toLength, WORD_BYTES} from "./split.js";
 import {checkBytes, Transaction} from "./transaction.js";
 import type {Watch} from "./watch.js";
 
@@ -34,16 +34,25 @@ export interface Place {
     readonly length: number;
 }
 
+/** The options for a part of a call that has to end at the deadline. */
+function until(deadline: number, {signal, attempts, waitMs}: CommitOptions, epochs?: Epochs): CommitOptions {
+    return {timeoutMs: Math.max(1, deadline - now()), signal, attempts, waitMs, epochs};
+}
+
 /** A range of the grid with a name. What lies beyond it is refused with OUT_OF_RANGE. When it was dropped, or an older snapshot was restored that does not have
  *  it, calls fail with NOT_FOUND and change nothing: its bytes may belong to another region by then. An {@link address} notices nothing. */
 export class Region {
     readonly info: RegionInfo;
     /** @internal What the nodes had when the directory was seen to have it. */
     readonly epochs = new Epochs();
+    /** Its node, if it lies on a single one. */
+    private readonly onlyNode: readonly [number] | undefined;
 
     /** @internal Use {@link Grid.region} or {@link Grid.createRegion}. */
     constructor(private readonly grid: Grid, private readonly context: Context, private readonly defaultMs: number, private readonly entry: Entry) {
+        const node = nodeOf(context, entry.address);
         this.info = infoOf(entry);
+        this.onlyNode = node === nodeOf(context, entry.address + entry.length - 1n) ? [node] : undefined;
     }
 
     /** The address of a part of it, for calls that take addresses, such as a transaction on several regions, which should have a {@link Transaction.fence} for
@@ -71,13 +80,13 @@ export class Region {
     /** As {@link Grid.fetchAdd}. */
     async fetchAdd(offset: Integer, delta: Integer, options: CallOptions = {}): Promise<bigint> {
         const address = this.address(offset, WORD_BYTES);
-        return this.change([{address, length: WORD_BYTES}], options, (within) => this.grid.fetchAdd(address, delta, within));
+        return await this.change([{address, length: WORD_BYTES}], options, (within) => this.grid.fetchAdd(address, delta, within));
     }
 
     /** As {@link Grid.compareAndSwap}. */
     async compareAndSwap(offset: Integer, expected: Integer, desired: Integer, options: CallOptions = {}): Promise<SwapResult> {
         const address = this.address(offset, WORD_BYTES);
-        return this.change([{address, length: WORD_BYTES}], options, (within) => this.grid.compareAndSwap(address, expected, desired, within));
+        return await this.change([{address, length: WORD_BYTES}], options, (within) => this.grid.compareAndSwap(address, expected, desired, within));
     }
 
     /** As {@link Grid.transaction}, with offsets instead of addresses:
@@ -109,12 +118,13 @@ export class Region {
 
     /** What a node does not do because its epoch is another one by now is done once the region was seen to be there. */
     private async move(Kind: typeof ReadPiece | typeof WritePiece, address: bigint, data: Uint8Array, options: CallOptions): Promise<void> {
-        const deadline = now() + checkTimeout(options.timeoutMs ?? this.defaultMs), left = () => ({...options, timeoutMs: Math.max(1, deadline - now())});
-        for (let parts = [{at: address, data}], part; (part = parts.pop());) {
-            const {at, data} = part;
-            await this.ensure([{address: at, length: data.length}], left);
+        const deadline = now() + checkTimeout(options.timeoutMs ?? this.defaultMs);
+        for (let parts = [{address, length: data.length, data}], part; (part = parts.pop());) {
+            const {address: at, data} = part;
+            if (!this.isUsable(part))
+                await this.ensure([part], deadline, options);
             try {
-                await this.grid.transfer(Kind, at, data, left(), this.epochs);
+                await this.grid.transfer(Kind, at, data, until(deadline, options), this.epochs);
             } catch (error) {
                 if (!hasStatus(error, "ABORTED"))
                     throw error;
@@ -122,16 +132,21 @@ export class Region {
                 if (error.isOutcomeUnknown) // of a write whose connection was lost besides
                     throw new McompError({status: "UNAVAILABLE", text, node, ranges});
                 parts = ranges.filter(({outcome}) => outcome === "notDone").map(({address: from, length}) =>
-                    ({at: from, data: data.subarray(Number(from - at), Number(from - at + length))})).concat(parts);
+                    ({address: from, length: Number(length), data: data.subarray(Number(from - at), Number(from - at + length))})).concat(parts);
             }
         }
     }
 
+    /** A range that was in the region can be used without a look at the directory. */
+    private isUsable({address, length}: Place): boolean {
+        return this.info.length === this.entry.length && this.isCurrent(address, length);
+    }
+
     /** The region is there, and has these ranges. Errors: NOT_FOUND; OUT_OF_RANGE: an older snapshot was restored, in which it is shorter. */
-    private async ensure(places: readonly Place[], left: () => CallOptions): Promise<void> {
+    private async ensure(places: readonly Place[], deadline: number, options: CallOptions): Promise<void> {
         for (const {address, length} of places) {
             if (!this.isCurrent(address, length))
-                await this.confirm(address, length, left());
+                await this.confirm(address, length, until(deadline, options));
             this.address(address - this.info.address, length);
         }
     }
@@ -139,14 +154,11 @@ export class Region {
     /** @internal Do a transaction that has these ranges of the region. */
     async change<Result>(places: readonly Place[], options: CommitOptions, run: (within: CommitOptions) => Promise<Result>): Promise<Result> {
         const deadline = now() + checkTimeout(options.timeoutMs ?? this.defaultMs + (options.waitMs ?? 0));
-        const left = () => ({...options, timeoutMs: Math.max(1, deadline - now())});
         for (;;) {
-            await this.ensure(places, left);
-            const epochs = new Epochs(); // of no other nodes, as that of a lock
-            for (const node of places.flatMap(({address, length}) => this.nodesOf(address, length)))
-                epochs.set(node, this.epochs.get(node)!);
+            if (!places.every((place) => this.isUsable(place)))
+                await this.ensure(places, deadline, options);
             try {
-                return await run({...left(), epochs});
+                return await run(until(deadline, options, this.epochsOf(places)));
             } catch (error) { // ABORTED: a node has another epoch by now, or others were in the way
                 if (!hasStatus(error, "ABORTED") || error.isOutcomeUnknown || places.every(({address, length}) => this.isCurrent(address, length)))
                     throw error;
@@ -154,8 +166,19 @@ export class Region {
         }
     }
 
-    private nodesOf(address: bigint, length: number): number[] {
-        return [...splitRange(this.context, address, length)].map(({node}) => node);
+    /** Those of the nodes of these ranges, and of no other node, such as that of a lock. */
+    private epochsOf(places: readonly Place[]): Epochs {
+        const epochs = new Epochs();
+        for (const {address, length} of places) {
+            for (const node of this.nodesOf(address, length))
+                epochs.set(node, this.epochs.get(node)!);
+        }
+        return epochs;
+    }
+
+    /** Of a range of the region. */
+    private nodesOf(address: bigint, length: number): readonly number[] {
+        return this.onlyNode && length > 0 ? this.onlyNode : splitRange(this.context, address, length).map(({node}) => node);
     }
 
     /** @internal Nothing has happened since it was confirmed. */

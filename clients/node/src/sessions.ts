@@ -108,16 +108,15 @@ export class SessionPool {
 
     /** One with a free lane. Doubtful ones that nothing is under way in are asked for anew. */
     private findOpen(): Session | undefined {
-        let found: Session | undefined;
         for (const session of this.sessions) {
             if (session.state !== "open" || session.free.length === 0)
                 continue;
             if (!session.isDoubtful)
-                found ??= session;
-            else if (!found && session.busy === 0)
+                return session;
+            if (session.busy === 0)
                 session.ask();
         }
-        return found;
+        return undefined;
     }
 
     /** The request for a session that is being opened. */

@@ -4,7 +4,7 @@ import {McompError} from "./errors.js";
 
 /** Bytes of the word that add and compare-and-swap work on. */
 export const WORD_BYTES = 8;
-const U64 = 1n << 64n;
+const U64 = 1n << 64n, I64_LEAST = -(1n << 63n);
 
 /** What one must know of an array to find an address in it. */
 export interface Shape {
@@ -40,13 +40,15 @@ export function toBigInt(value: Integer, what: string): bigint {
 /** A 64-bit word: from -2^63 to 2^64 - 1, negative ones in two's complement. Errors: TypeError, RangeError. */
 export function toWord(value: Integer, what: string): bigint {
     const word = toBigInt(value, what);
-    if (word >= U64 || word < -(U64 >> 1n))
+    if (word >= U64 || word < I64_LEAST)
         throw new RangeError(`${what} = ${word} does not fit 64 bits: give a value from -2^63 to 2^64-1`);
     return word < 0n ? word + U64 : word;
 }
 
 /** A length in bytes. Errors: TypeError, RangeError. */
 export function toLength(value: Integer, what = "length"): number {
+    if (typeof value === "number" && Number.isSafeInteger(value) && value > 0)
+        return value;
     const length = toBigInt(value, what);
     if (length < 0n || length > BigInt(Number.MAX_SAFE_INTEGER))
         throw new RangeError(`${what} = ${length} is no length: give 0 to 2^53-1 bytes`);
@@ -67,10 +69,11 @@ export function checkRange(shape: Shape, address: bigint, length: number, what =
 /** A word must lie on one node. Errors: McompError OUT_OF_RANGE, INVALID_ARGUMENT. */
 export function checkWord(shape: Shape, address: bigint, what = ""): void {
     checkRange(shape, address, WORD_BYTES, what);
+    if (bytesOnNode(shape, address, WORD_BYTES) === WORD_BYTES)
+        return;
     const node = nodeOf(shape, address);
-    if (bytesOnNode(shape, address, WORD_BYTES) < WORD_BYTES)
-        throw new McompError({status: "INVALID_ARGUMENT", ranges: [{address, length: BigInt(WORD_BYTES), outcome: "notDone"}],
-            text: `${what}the word at ${hex(address)} spans nodes ${node} and ${node + 1}; it must be on a single node`});
+    throw new McompError({status: "INVALID_ARGUMENT", ranges: [{address, length: BigInt(WORD_BYTES), outcome: "notDone"}],
+        text: `${what}the word at ${hex(address)} spans nodes ${node} and ${node + 1}; it must be on a single node`});
 }
 
 /** The node that has the byte at address, which lies in the grid. */
@@ -80,24 +83,31 @@ export function nodeOf(shape: Shape, address: bigint): number {
 
 /** How many of `length` bytes from address on lie on the node that has the first. */
 export function bytesOnNode(shape: Shape, address: bigint, length: number): number {
-    const left = shape.segmentSize - address % shape.segmentSize;
-    return BigInt(length) <= left ? length : Number(left);
+    return Math.min(length, Number(shape.segmentSize - address % shape.segmentSize));
 }
 
 /** Cut a range into pieces, each on one node and at most maxBytes long, as long as can be, in order of addresses.
  *  Errors: McompError OUT_OF_RANGE. */
-export function* splitRange(shape: Shape, address: bigint, length: number, maxBytes = Infinity): Generator<Slice> {
+export function splitRange(shape: Shape, address: bigint, length: number, maxBytes = Infinity): Slice[] {
     checkRange(shape, address, length);
+    const slices: Slice[] = [];
     for (let offset = 0; offset < length;) {
-        const at = address + BigInt(offset);
-        const here = Math.min(bytesOnNode(shape, at, length - offset), maxBytes);
-        yield {node: nodeOf(shape, at), address: at, length: here, offset};
+        const at = offset === 0 ? address : address + BigInt(offset), here = Math.min(bytesOnNode(shape, at, length - offset), maxBytes);
+        slices.push({node: nodeOf(shape, at), address: at, length: here, offset});
         offset += here;
     }
+    return slices;
+}
+
+/** The bytes of a slice, given those of its range. */
+export function bytesOf(data: Uint8Array, {offset, length}: Slice): Uint8Array {
+    return length === data.length ? data : data.subarray(offset, offset + length);
 }
 
 /** Where two of these ranges overlap; undefined: nowhere. */
 export function findOverlap(ranges: readonly {address: bigint; length: number}[]): bigint | undefined {
+    if (ranges.length < 2)
+        return undefined;
     const sorted = ranges.filter((range) => range.length > 0).sort((a, b) => (a.address < b.address ? -1 : a.address > b.address ? 1 : 0));
     for (let i = 1; i < sorted.length; i++) {
         const before = sorted[i - 1]!, range = sorted[i]!;

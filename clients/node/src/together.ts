@@ -76,14 +76,11 @@ class Together extends Plan {
     constructor(items: Items, context: Context, private readonly steps: readonly StepItem[], readonly spots: readonly Spot[]) {
         super(items, context);
         spots.forEach(({node, part}, number) => {
-            let share = this.shares.find((one) => one.node === node) as TogetherShare | undefined;
-            if (!share)
-                this.shares.push(share = new TogetherShare(node));
+            const share = this.shareOn(node, 0) as TogetherShare;
             share.steps.push(number);
             const key = keyOf(steps[number]!.step); // a queue or log has one end that all change
             share.touched.push({address: part.address + (key ? BigInt(crc32(key)) % part.length : 0n), length: 1});
         });
-        this.shares.sort((a, b) => a.node - b.node);
     }
 
     protected override makeShare(node: number): Share {

@@ -73,26 +73,29 @@ function isThere(data: Uint8Array): boolean {
 export class Transaction {
     private readonly items: {readonly [Kind in keyof Items]: Items[Kind][number][]} = {compares: [], reads: [], writes: [], adds: []};
     private readonly steps: StepItem[] = [];
-    private readonly fences = new Map<number, Why>(); // by the numbers of their compares: what is wrong when they differ
+    private readonly fences: {readonly compare: number; readonly why: Why}[] = []; // why: what is wrong when that compare differs
 
     private readonly places: Place[] = []; // in the region, with addresses
 
     /** @internal Use {@link Grid.transaction} or {@link Region.transaction}. region: items get offsets into it. */
     constructor(private readonly context: Context, private readonly defaultMs: number, private readonly region?: Region) {}
 
-    private range(kind: keyof Items, address: Integer, length: number): Place {
+    /** The address in the grid of the next item of a kind. */
+    private place(kind: keyof Items, address: Integer, length: number): bigint {
         const at = this.region ? this.region.address(address, length) : toBigInt(address, "address"), what = `${kind}[${this.items[kind].length}]: `;
-        checkRange(this.context, at, length, what);
         if (kind === "adds")
             checkWord(this.context, at, what);
+        else
+            checkRange(this.context, at, length, what);
         if (this.region)
             this.places.push({address: at, length});
-        return {address: at, length};
+        return at;
     }
 
     /** The bytes at address must be these. */
     compare(address: Integer, expected: Uint8Array): this {
-        this.items.compares.push({...this.range("compares", address, checkBytes(expected, "expected").length), expected});
+        const {length} = checkBytes(expected, "expected");
+        this.items.compares.push({address: this.place("compares", address, length), length, expected});
         return this;
     }
 
@@ -107,7 +110,7 @@ export class Transaction {
         const why: Why = "guarded" in held ? {status: "ABORTED", text: `the lock at 0x${held.address.toString(16)} is lost; nothing was changed`}
             : {status: "NOT_FOUND", text: `region ${held.info.name} was dropped, or an older snapshot was restored; nothing was changed`};
         for (const {address, bytes} of "guarded" in held ? [held.guarded] : held.fences) {
-            this.fences.set(this.items.compares.length, why);
+            this.fences.push({compare: this.items.compares.length, why});
             this.items.compares.push({address, length: bytes.length, expected: bytes});
         }
         return this;
@@ -115,13 +118,15 @@ export class Transaction {
 
     /** Read bytes; they are in `reads` of the result. */
     read(address: Integer, length: Integer): this {
-        this.items.reads.push(this.range("reads", address, toLength(length)));
+        const bytes = toLength(length);
+        this.items.reads.push({address: this.place("reads", address, bytes), length: bytes});
         return this;
     }
 
     /** Write bytes. */
     write(address: Integer, data: Uint8Array): this {
-        this.items.writes.push({...this.range("writes", address, checkBytes(data).length), data});
+        const {length} = checkBytes(data);
+        this.items.writes.push({address: this.place("writes", address, length), length, data});
         return this;
     }
 
@@ -139,7 +144,7 @@ export class Transaction {
         if (where instanceof Dictionary)
             return this.step(where.adding(what as Key, by, options));
         const address = where, delta = what as Integer;
-        this.items.adds.push({...this.range("adds", address, WORD_BYTES), delta: toWord(delta, "delta")});
+        this.items.adds.push({address: this.place("adds", address, WORD_BYTES), length: WORD_BYTES, delta: toWord(delta, "delta")});
         return this;
     }
 
@@ -187,7 +192,7 @@ export class Transaction {
      *  DEADLINE_EXCEEDED, UNAVAILABLE and others. Unless `isOutcomeUnknown`, nothing was changed, and will not be; else it may have been committed, or may
      *  yet be, as a whole. */
     async commit(options: CommitOptions = {}): Promise<CommitResult> {
-        return this.region ? this.region.change(this.places, options, (within) => this.commitNow(within)) : this.commitNow(options);
+        return await (this.region ? this.region.change(this.places, options, (within) => this.commitNow(within)) : this.commitNow(options));
     }
 
     /** Commit, where compares should hold: if one fails, that is an error, as in the other languages.
@@ -202,20 +207,22 @@ export class Transaction {
     }
 
     private async commitNow(options: CommitOptions): Promise<CommitResult> {
-        const found = this.steps.length > 0 ? await commitTogether(this.items, [...this.steps], this.context, options, this.defaultMs)
-            : await this.commitItems(options), {plan} = found;
-        if (found.committed)
-            return {committed: true, reads: plan.reads, befores: plan.befores, ...(found.steps && {steps: found.steps})};
-        const compares = plan.compares();
-        for (const [number, why] of this.fences) {
-            if (compares[number]!.result === "differed")
-                throw new McompError({...why, ranges: plan.changes("notDone")});
-        }
-        return {committed: false, compares, ...(found.refused && {refused: found.refused})};
+        if (this.steps.length > 0)
+            return this.resultOf(await commitTogether(this.items, [...this.steps], this.context, options, this.defaultMs));
+        const plan = new Plan(this.items, this.context);
+        return this.resultOf({plan, committed: await new Run(this.context, plan, options, this.defaultMs).run()});
     }
 
-    private async commitItems(options: CommitOptions): Promise<TogetherResult> {
-        const plan = new Plan(this.items, this.context);
-        return {plan, committed: await new Run(this.context, plan, options, this.defaultMs).run()};
+    /** Errors: that of a fence which has not held. */
+    private resultOf({plan, committed, steps, refused}: TogetherResult): CommitResult {
+        const {reads, befores} = plan;
+        if (committed)
+            return steps ? {committed, reads, befores, steps} : {committed, reads, befores};
+        const compares = plan.compares();
+        for (const {compare, why} of this.fences) {
+            if (compares[compare]!.result === "differed")
+                throw new McompError({...why, ranges: plan.changes("notDone")});
+        }
+        return {committed, compares, ...(refused && {refused})};
     }
 }

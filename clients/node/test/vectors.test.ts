@@ -99,7 +99,7 @@ describe("split.json", () => {
     for (const {name, segment_size, nodes, max_message, address, length, pieces, error} of vectors<SplitCase>("split.json")) {
         test(name, () => {
             const shape = {segmentSize: BigInt(segment_size), size: BigInt(segment_size) * BigInt(nodes)};
-            const split = () => [...splitRange(shape, BigInt(address), Number(length), Number(max_message))];
+            const split = () => splitRange(shape, BigInt(address), Number(length), Number(max_message));
             if (error)
                 assert.throws(split, hasStatus(error));
             else
