@@ -333,7 +333,7 @@ export class Grid extends EventEmitter {
 
     /** Ask a node something that changes nothing. take: undefined if the answer makes no sense. conn: default that of all calls. */
     private async ask<Kind extends ResultKind, Value>(node: number, op: Op, kind: Kind, take: (result: ResultOf<Kind>) => Value | undefined,
-        options: CallOptions, conn?: Connection): Promise<{value: Value; roundTripMs: number}> {
+        options: CommitOptions, conn?: Connection): Promise<{value: Value; roundTripMs: number}> {
         const call = this.begin(operationName(op!.case!), [], options);
         let value: Value | undefined, end = 0;
         if (!this.config.nodes[node])
@@ -342,7 +342,7 @@ export class Grid extends EventEmitter {
             value = result.case === kind ? take(result.value as ResultOf<Kind>) : undefined;
             end = now();
             return value !== undefined;
-        });
+        }, options.epochs);
         piece.conn = conn;
         call.add(node, piece);
         await call.run();

@@ -9,7 +9,7 @@ import type {Op} from "./frame.js";
 import {type OpenPartResult, type Part, PartSchema, type Response} from "./gen/mcomp_pb.js";
 import type {Grid} from "./grid.js";
 import {numberOfPart, partOf, regionOfPart, wholeOf} from "./parts.js";
-import {hasStatus} from "./region.js";
+import {hasStatus, type Region} from "./region.js";
 import {type Integer, nodeOf, toBigInt} from "./split.js";
 
 const LENGTH_LEAST = 1n << 20n, BLOCK_BYTES = 1n << 16n;
@@ -92,25 +92,26 @@ export abstract class Home {
     }
 
     /** The region of a part, which may be new. Errors: NOT_FOUND: part 0 was dropped. */
-    private async findRegion(part: number, first: Opened | undefined, options: CallOptions): Promise<RegionInfo> {
+    private async findRegion(part: number, first: Opened | undefined, options: CallOptions): Promise<Region> {
         const {grid, context} = this.access, name = regionOfPart(this.region, part), parts = BigInt(first?.result.dict?.options?.parts ?? this.nodes);
         const each = this.length === undefined || parts === 1n ? this.length : roundUp((this.length + parts - 1n) / parts, BLOCK_BYTES);
-        const {info} = await grid.region(name, options).catch((error: unknown) => {
+        const region = await grid.region(name, options).catch((error: unknown) => {
             if (!hasStatus(error, "NOT_FOUND"))
                 throw error;
             return grid.createOnOneNode(name, {length: each && each < LENGTH_LEAST ? LENGTH_LEAST : each, skip: part, beside: first?.info,
                 check: (node) => this.checkRelease(node, options)}, options);
         });
-        if (nodeOf(context, info.address) !== nodeOf(context, info.address + info.length - 1n))
+        const {address, length} = region.info;
+        if (nodeOf(context, address) !== nodeOf(context, address + length - 1n))
             throw fail("FAILED_PRECONDITION", `the region ${name} extends to a second node, and it has to be on one: save the region to a file, drop `
                 + "it, create it again with --node, and load the file");
-        return info;
+        return region;
     }
 
     /** It is not what it was when it was found: it was dropped, or is longer. */
-    private async hasChanged({name, id, length}: RegionInfo, options: CallOptions): Promise<boolean> {
+    private async hasChanged({name, id, createdNs, length}: RegionInfo, options: CallOptions): Promise<boolean> {
         const now = (await this.access.grid.regions(options)).find((one) => one.name === name);
-        return now?.id !== id || now.length !== length;
+        return now?.id !== id || now.createdNs !== createdNs || now.length !== length;
     }
 
     /** How to make part 0, which is not there. If its node has lost its memory, the other parts, whose regions are younger, still belong to the dictionary: it
@@ -136,18 +137,22 @@ export abstract class Home {
         const made: Made = first ? {dict: {cache: first.result.dict!.options!.cache}} : this.made;
         let info: RegionInfo | undefined;
         try {
-            const {address, length, name} = info = await this.findRegion(part, first, options);
-            const wanted = create(PartSchema, {address, length, id: first?.result.id ?? 0n});
-            const region = info, result = await this.openPart(wanted, {count}, options).catch(async (error: unknown) => {
+            const region = await this.findRegion(part, first, options), seen = info = region.info, {address, length, name} = seen;
+            // With the region's epoch, the node neither opens nor makes a structure in bytes that belong to another region by now.
+            const ask = (id: bigint, how: Partial<Made>) => region.change([{address, length: Number(length)}], options,
+                (within) => this.openPart(create(PartSchema, {address, length, id}), {count, ...how}, within));
+            const wanted = first?.result.id ?? 0n, result = await ask(wanted, {}).catch(async (error: unknown) => {
                 if (!hasStatus(error, "NOT_FOUND"))
                     throw error;
                 if (first || !("dict" in made))
-                    return this.openPart(wanted, {count, ...made}, options);
-                const {id, dict} = await this.findRest(region, made.dict, options);
-                return this.openPart(create(PartSchema, {address, length, id}), {count, dict}, options);
+                    return ask(wanted, made);
+                const {id, dict} = await this.findRest(seen, made.dict, options);
+                return ask(id, {dict});
             });
             return {info, result, spot: {region: name, node: nodeOf(this.access.context, address), part: create(PartSchema, {address, length, id: result.id})}};
         } catch (error) {
+            if (info && hasStatus(error, "OUT_OF_RANGE") && await this.hasChanged(info, options)) // a restore has made it shorter
+                return undefined;
             if (!hasStatus(error, "NOT_FOUND"))
                 throw error;
             if (!info || await this.hasChanged(info, options) || (first && await this.hasChanged(first.info, options)))

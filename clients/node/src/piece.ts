@@ -252,14 +252,15 @@ export class MessagePiece extends Piece {
     readonly bytes = 0;
     sentAt = 0;
 
-    /** onResult: takes the result; false: it does not fit. */
-    constructor(owner: PieceOwner, private readonly op: Op, private readonly onResult: (result: Response["result"]) => boolean) {
+    /** onResult: takes the result; false: it does not fit. epochs: of the region that it is about. */
+    constructor(owner: PieceOwner, private readonly op: Op, private readonly onResult: (result: Response["result"]) => boolean,
+        private readonly epochs?: Epochs) {
         super(owner);
     }
 
     encode(id: number, timeoutMs: number): Frame {
         this.sentAt = now();
-        return {head: encodeRequest(id, timeoutMs, this.op)};
+        return {head: encodeRequest(id, timeoutMs, this.op, this.epochs?.of(this.conn!.node))};
     }
 
     take(response: Response): boolean {

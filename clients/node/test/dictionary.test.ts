@@ -2,10 +2,21 @@
 // Dictionaries, caches and limiters on real servers, also while these are killed.
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
-import type {Dictionary} from "../src/index.js";
+import type {Dictionary, Grid} from "../src/index.js";
 import {failure, PATIENCE, TestGrid} from "./lib.js";
 
 const MIB = 1 << 20, options = {timeoutMs: PATIENCE};
+
+/** Have something happen right before a client sends its OpenPart of this number, counted from 1. */
+function beforeOpenPart(grid: Grid, number: number, happen: () => Promise<void>): void {
+    const ask = grid["ask"].bind(grid);
+    let asked = 0;
+    grid["ask"] = async (node, op, ...rest) => {
+        if (op?.case === "openPart" && ++asked === number)
+            await happen();
+        return ask(node, op, ...rest);
+    };
+}
 
 describe("dictionaries", () => {
     const shared = TestGrid.shared({nodes: 2, segment_size: 16 * MIB});
@@ -97,6 +108,33 @@ describe("dictionaries", () => {
             assert.equal(await one.add("bo", 1, options), i === 2 ? 2 : 1);
             assert.equal(await other.has("ana", options), i === 2);
         }
+    }));
+
+    test("are not made in another region that takes the place of their own", shared(async (grid, servers) => {
+        const length = MIB, first = await grid.createRegion("dict/one", {length, node: 0}, options);
+        const other = await servers.open();
+        beforeOpenPart(other, 2, async () => { // the first question is whether there is one
+            await grid.dropRegion("dict/one", options);
+            await grid.createRegion("data", {length, node: 0}, options);
+        });
+        await other.dict("one").set("x", 1, options).finally(() => other.close());
+        const instead = await grid.region("data", options);
+        assert.equal(instead.info.address, first.info.address);
+        assert.ok((await instead.read()).equals(Buffer.alloc(length)), "the other region was written to");
+        assert.equal(await grid.dict("one").get("x", options), 1);
+    }));
+
+    test("are not taken for another one whose region takes the place of their own", shared(async (grid, servers) => {
+        const length = MIB, first = await grid.createRegion("dict/one", {length, node: 0}, options);
+        const other = await servers.open();
+        beforeOpenPart(other, 1, async () => {
+            await grid.dropRegion("dict/one", options);
+            await grid.createRegion("dict/two", {length, node: 0}, options);
+            await grid.dict("two").set("y", 2, options);
+        });
+        await other.dict("one").set("x", 1, options).finally(() => other.close());
+        assert.equal((await grid.region("dict/two", options)).info.address, first.info.address);
+        assert.deepEqual([await grid.dict("one").count(options), await grid.dict("two").count(options)], [1, 1]);
     }));
 
     test("grow, and caches drop their oldest entries", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid) => {
