@@ -88,12 +88,17 @@ def view_of(data: Data, writable: bool = False) -> memoryview:
         return PickleBuffer(data).raw()
 
 
-def word(value: int) -> bytes:
-    """A 64-bit number, signed or unsigned, as it stands in the grid."""
+def unsigned(value: int) -> int:
+    """A 64-bit number, signed or unsigned, modulo 2^64."""
     value = operator.index(value)
     if not -(1 << 63) <= value < 1 << 64:
         raise InvalidArgument(f"{value} does not fit into 64 bits")
-    return (value % (1 << 64)).to_bytes(wire.WORD_BYTES, "little")
+    return value % (1 << 64)
+
+
+def word(value: int) -> bytes:
+    """A 64-bit number, signed or unsigned, as it stands in the grid."""
+    return unsigned(value).to_bytes(wire.WORD_BYTES, "little")
 
 
 # ---- bytes ----
@@ -165,19 +170,22 @@ class Swap(NamedTuple):
         return self.swapped
 
 
-def _run(plan: Plan, value: Callable[[Op], T], attempts: int = 0, need_found: bool = False) -> Call[T]:
-    return Call(plan.changed, lambda engine, timeout: Run(engine, timeout, plan, attempts, need_found).begin(), value, plan=plan)
+def run_plan(plan: Plan, value: Callable[[Op], T], attempts: int = 0, need_found: bool = False) -> Call[T]:
+    """A transaction. The last two are those of Run."""
+    return Call(plan.changed, lambda engine, timeout: Run(engine, timeout, plan, attempts, need_found).begin(), value, None, plan)
 
 
-def run_plan(plan: Plan, attempts: int) -> Call[Any]:
-    """A transaction that was planned elsewhere."""
-    return _run(plan, result, attempts)
+def _addition(config: Config, address: int, delta: int) -> Item:
+    return Item(ADD, check_word(config, address, "the word"), wire.WORD_BYTES, b"", unsigned(delta))
+
+
+def _before(op: Op) -> int:
+    return int.from_bytes(result(op).shares[0].answer, "little")
 
 
 def fetch_add(config: Config, address: int, delta: int) -> Call[int]:
     """Its value is that before the addition."""
-    call = Items(config).add(address, delta)._commit(0)
-    return Call(call.changed, call.start, lambda op: call.value(op).adds[0], plan=call.plan).named("fetch_add")
+    return run_plan(Plan(config, (_addition(config, address, delta),)), _before).named("fetch_add")
 
 
 def compare_and_swap(config: Config, address: int, expected: int, desired: int) -> Call[Swap]:
@@ -191,7 +199,7 @@ def compare_and_swap(config: Config, address: int, expected: int, desired: int) 
             return Swap(True, expected % (1 << 64))
         except CompareFailed as error:
             return Swap(False, int.from_bytes(error.mismatches[0].found or b"", "little"))
-    return _run(plan, value, need_found=True).named("compare_and_swap")
+    return run_plan(plan, value, need_found=True).named("compare_and_swap")
 
 
 # ---- transactions ----
@@ -213,6 +221,11 @@ class Committed(_Found):
         made = cls(reads, adds)
         made.steps = steps
         return made
+
+
+def _committed(op: Op) -> Committed:
+    plan: Plan = result(op)
+    return Committed(plan.reads(), plan.adds())
 
 
 Me = TypeVar("Me", bound="Items")
@@ -238,13 +251,10 @@ class Items:
         self._places.append((address, length))
         return address
 
-    def _add(self: Me, item: Item) -> Me:
-        self._items.append(item)
-        return self
-
     def _range(self: Me, kind: int, address: int, length: int, data: bytes = b"") -> Me:
         address, length = check_range(self._config, address, length, ("the compare", "the read", "the write")[kind])
-        return self._add(Item(kind, address, length, data))
+        self._items.append(Item(kind, address, length, data))
+        return self
 
     def compare(self: Me, address: int, expected: Data) -> Me:
         """The bytes at the address must be these. An int is expected as a 64-bit number."""
@@ -262,8 +272,8 @@ class Items:
 
     def add(self: Me, address: int, delta: int) -> Me:
         """Add to the 64-bit little-endian integer at the address, modulo 2^64. It lies on one node, and need not be aligned."""
-        address = check_word(self._config, self._locate(address, wire.WORD_BYTES), "the word")
-        return self._add(Item(ADD, address, wire.WORD_BYTES, delta=int.from_bytes(word(delta), "little")))
+        self._items.append(_addition(self._config, self._locate(address, wire.WORD_BYTES), delta))
+        return self
 
     def fence(self: Me, held: Lock | Named) -> Me:
         """Let it fail, with :class:`CompareFailed`, if a lock is lost, or a region gone. Put that into each transaction that changes what the lock protects,
@@ -284,14 +294,11 @@ class Items:
         return (yield from self._within(lambda: self._commit(attempts, wait)))
 
     def _commit(self, attempts: int, wait: float = 0.0) -> Call[Committed]:
-        def value(op: Op) -> Committed:
-            plan: Plan = result(op)
-            return Committed(plan.reads(), plan.adds())
         plan = Plan(self._config, self._items)
+        call = run_plan(plan, _committed, attempts)
         if wait:
             plan.wait(wait)
-        call = _run(plan, value, attempts)
-        call.waits = plan.wait_ms > 0
+            call.waits = plan.wait_ms > 0
         return call
 
 

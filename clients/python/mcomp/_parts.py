@@ -13,12 +13,11 @@ from typing import TYPE_CHECKING, Any, Union
 
 from . import _regions as regions
 from . import _wire as wire
-from ._calls import Call, result
+from ._calls import Call, result, run_plan
 from ._coordinator import Reason, Says
 from ._ops import NodeOp, Question
 from ._plan import Plan, Share
 from ._regions import RegionInfo, Steps
-from ._transact import Run
 from .errors import AlreadyExists, Error, FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted, Status, make_error
 
 if TYPE_CHECKING:
@@ -111,24 +110,20 @@ class PartOp(NodeOp):
 
 
 class StepShare(Share):
-    """What the node has to do, and its answer."""
+    """What the node has to do, and its answer. It has no ranges."""
 
-    def __init__(self, node: int, step: bytes) -> None:
-        super().__init__(node, {})
-        self.found: Any = None  # StepResult
-        self.refusal = 0
-        self.items: list[wire.Buffer] = [wire.field(b"\x2a", step)]
+    length = refusal = 0
+    found: Any = None  # StepResult
 
-    @property
-    def length(self) -> int:
-        return 0
+    def __init__(self, node: int, step: bytes) -> None:  # pylint: disable=super-init-not-called
+        self.node, self.step = node, step
 
     @property
     def has_answer(self) -> bool:
         return True
 
     def pack(self) -> list[wire.Buffer]:
-        return list(self.items)
+        return [wire.field(b"\x2a", self.step)]
 
     def take_step(self, data: bytearray, end: int, number: int) -> bool:
         found = wire.take_step(data, end, number)
@@ -160,12 +155,12 @@ class Refused(Error):
 
 
 class StepPlan(Plan):
-    """A transaction that consists of one step."""
+    """A transaction that consists of one step, so there is nothing to cut or to check."""
 
     request = wire.EXECUTE_STEPS
 
-    def __init__(self, config: Config, address: int, length: int, step: bytes) -> None:
-        super().__init__(config, [])
+    def __init__(self, config: Config, address: int, length: int, step: bytes) -> None:  # pylint: disable=super-init-not-called
+        self.mismatches = {}
         self.share = StepShare(address // config.segment_size, step)
         self.shares = [self.share]
         self.changed = [(address, length)]
@@ -362,7 +357,7 @@ class Part:
             if wait:
                 plan.wait(max(0.0, end - time.monotonic()))
             try:
-                yield self._commit(plan).named(kind)
+                yield run_plan(plan, result).named(kind)
                 return plan.share.found
             except Refused as error:
                 if error.refusal != FULL:
@@ -370,10 +365,6 @@ class Part:
                 yield from self.make_longer(whole, part)
             except NotFound:
                 self.forget(whole)
-
-    @staticmethod
-    def _commit(plan: StepPlan) -> Call[Any]:
-        return Call(plan.changed, lambda engine, timeout: Run(engine, timeout, plan).begin(), result, plan=plan)
 
     def opened(self) -> Steps[Place]:
         """Where it is, as far as is known. Other threads and tasks may learn meanwhile that it is elsewhere."""

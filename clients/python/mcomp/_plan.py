@@ -2,13 +2,16 @@
 """What a transaction does, node by node, and what comes of it."""
 from __future__ import annotations
 
+import io
 import math
 import operator
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import struct
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 from . import _wire as wire
 from ._coordinator import Reason, Says
+from ._ops import NO_EPOCHS, Epochs
 from .config import Config
 from .errors import CompareFailed, Error, InvalidArgument, Mismatch, Outcome, OutOfRange, Span
 
@@ -16,6 +19,8 @@ if TYPE_CHECKING:
     from ._turns import Turn
 
 COMPARE, READ, WRITE, ADD = range(4)
+TAGS = b"\x0a\x12\x1a\x22"  # of these in the message Items
+_KIND = operator.attrgetter("kind")
 WAIT_MAX_S = 60
 SHOWN_BYTES = 64  # of what was compared, in messages; a node tells no more of what it found
 
@@ -30,19 +35,10 @@ class Item:
         self.data = data  # what is expected, or written
         self.delta = delta  # of an add
 
-
-class Part:
-    """Of an item what lies on one node."""
-
-    __slots__ = ("address", "length", "data", "delta", "number", "whole", "got")
-
-    def __init__(self, item: Item, number: int, address: int, length: int) -> None:
-        at = address - item.address
-        self.address, self.length = address, length
-        self.data, self.delta = item.data[at:at + length], item.delta
-        self.number = number  # of the item among those of its kind
-        self.whole = length == item.length
-        self.got = b""  # what was read, or was there before an add
+    def cut(self, config: Config) -> list[Item]:
+        """One for each node that has bytes of it. The word of an add lies on one node."""
+        return [Item(self.kind, address, length, self.data[address - self.address:address - self.address + length])
+                for _, address, length in config.by_node(self.address, self.length)]
 
 
 class Plan:
@@ -50,27 +46,31 @@ class Plan:
 
     request = wire.EXECUTE  # how it is sent if it has one node
     share_type: type[Share]
+    items: Sequence[Item] = ()  # in the order of the calls
+    turn: Turn | None = None  # that a thread has waited for before it began; then the transaction takes no other
+    wait_ms = 0  # that the node may wait for the compares
+    epochs: Epochs = NO_EPOCHS  # of the region that it is for
 
     def __init__(self, config: Config, items: Sequence[Item]) -> None:
-        self.config = config
-        self.turn: Turn | None = None  # that a thread has waited for before it began; then the transaction takes no other
-        self.changed = [(item.address, item.length) for item in items if item.kind in (WRITE, ADD) and item.length]
+        self.config, self.items = config, tuple(items)
+        self.changed: list[tuple[int, int]] = []
         self.mismatches: dict[int, bytes | None] = {}  # of the last attempt: number of a compare, and what was there if that is known
-        self.parts: tuple[list[list[Part]], ...] = ([], [], [], [])  # of each kind, of each item
         shares: dict[int, Share] = {}
+        size, compares = config.segment_size, 0
         for item in items:
-            kind = self.parts[item.kind]
-            parts = [(node, Part(item, len(kind), address, length)) for node, address, length in config.by_node(item.address, item.length)]
-            kind.append([part for _, part in parts])
-            for node, part in parts:
+            for part in (item,) if 0 < item.length <= size - item.address % size else item.cut(config):
+                node = part.address // size
                 if node not in shares:
                     shares[node] = self.share_type(node, self.mismatches)
-                shares[node].parts[item.kind].append(part)
-        self.shares = [shares[node] for node in sorted(shares)]
-        self.wait_ms = 0  # that the node may wait for the compares
-        self.epochs: Mapping[int, int] = {}  # by node: of the region that it is for (_epochs.py)
-        if items:
-            self._check()
+                shares[node].add(part, compares, part is item)
+            if item.kind == COMPARE:
+                compares += 1
+            elif item.kind != READ and item.length:
+                self.changed.append((item.address, item.length))
+        self.shares = [*shares.values()]
+        if len(shares) > 1:
+            self.shares.sort(key=operator.attrgetter("node"))
+        self._check()
 
     def wait(self, seconds: float) -> None:
         """Let the node wait until all compares succeed. Raises InvalidArgument, ValueError."""
@@ -82,13 +82,12 @@ class Plan:
 
     def _check(self) -> None:
         for share in self.shares:
-            ranges = sum(map(len, share.parts))
-            if ranges > wire.MULTI_RANGES_MAX:
-                raise self._refused(f"the transaction has {ranges} ranges on node {share.node}; the maximum is {wire.MULTI_RANGES_MAX}")
+            if len(share.parts) > wire.MULTI_RANGES_MAX:
+                raise self._refused(f"the transaction has {len(share.parts)} ranges on node {share.node}; the maximum is {wire.MULTI_RANGES_MAX}")
             if share.length > self.config.max_message:
                 raise self._refused(f"the transaction has {share.length} bytes on node {share.node}; at most {self.config.max_message} (max_message) "
                                     "are possible")
-        overlap = find_overlap(self.changed)
+        overlap = find_overlap(self.changed) if len(self.changed) > 1 else None
         if overlap is not None:
             raise self._refused(f"two of the transaction's writes and adds overlap at {overlap:#x}")
 
@@ -111,26 +110,48 @@ class Plan:
     def ranges(self) -> Iterator[tuple[int, int, bool]]:
         """All that it touches: address, length, whether it is changed."""
         for share in self.shares:
-            for kind, parts in enumerate(share.parts):
-                for part in parts:
-                    yield part.address, part.length, kind in (WRITE, ADD)
+            for part in share.parts:
+                yield part.address, part.length, part.kind in (WRITE, ADD)
 
     def reads(self) -> list[bytes]:
         """What was read, when it is committed."""
-        return [b"".join(part.got for part in parts) for parts in self.parts[READ]]
+        reads = [item for item in self.items if item.kind == READ]
+        if not reads:
+            return []
+        answers = {share.node: io.BytesIO(share.answer) for share in self.shares}
+        return [b"".join([answers[node].read(length) for node, _, length in self.config.by_node(item.address, item.length)]) for item in reads]
 
     def adds(self) -> list[int]:
         """The values before the additions, when it is committed."""
-        return [int.from_bytes(parts[0].got, "little") for parts in self.parts[ADD]]
+        if len(self.shares) == 1:
+            return list(self.shares[0].before())
+        found = {share.node: iter(share.before()) for share in self.shares}
+        return [next(found[item.address // self.config.segment_size]) for item in self.items if item.kind == ADD]
 
 
 class Share:
-    """What one node has to do: parts of each kind, in the order of the calls."""
+    """What one node has to do, and its answer."""
+
+    answer = b""  # what was read, and behind that the values before the additions
 
     def __init__(self, node: int, mismatches: dict[int, bytes | None]) -> None:
         self.node = node
         self.mismatches = mismatches  # the plan's. Not the plan itself: such a circle would be left to the garbage collector
-        self.parts: tuple[list[Part], ...] = ([], [], [], [])
+        self.parts: list[Item] = []  # what it has of each item, in the order of the calls
+        self.compares: list[tuple[int, int, bool]] = []  # of each: its length here, its number in the transaction, and whether that is all of it
+        self.adds = 0
+        self.length = 0  # bytes of all ranges together
+        self.answer_length = 0
+
+    def add(self, part: Item, compares: int, whole: bool) -> None:
+        """An item, or the part of one that lies on this node. The transaction has so many compares before it."""
+        self.parts.append(part)
+        self.length += part.length
+        if part.kind == COMPARE:
+            self.compares.append((part.length, compares, whole))
+        elif part.kind != WRITE:
+            self.answer_length += part.length
+            self.adds += part.kind == ADD
 
     @property
     def prepare(self) -> int:
@@ -138,25 +159,22 @@ class Share:
         return wire.PREPARE
 
     @property
-    def length(self) -> int:
-        """Bytes of all ranges together."""
-        return sum([part.length for kind in self.parts for part in kind])
-
-    @property
     def has_answer(self) -> bool:
         """The node has something to say besides that it is done."""
-        return bool(self.parts[READ] or self.parts[ADD])
-
-    @property
-    def answer_length(self) -> int:
-        """Bytes that are read, and those of the values before additions."""
-        return sum([part.length for part in self.parts[READ] + self.parts[ADD]])
+        return self.answer_length > 0
 
     def pack(self) -> list[wire.Buffer]:
-        """The message Items."""
-        compares, reads, writes, adds = self.parts
-        return wire.items([(part.address, part.data) for part in compares], [(part.address, part.length) for part in reads],
-                          [(part.address, part.data) for part in writes], [(part.address, part.delta) for part in adds])
+        """The message Items. Long data is not copied."""
+        made: list[wire.Buffer] = []
+        text = bytearray()
+        for part in sorted(self.parts, key=_KIND) if len(self.parts) > 1 else self.parts:
+            text += wire.item(TAGS[part.kind], part.address, len(part.data), part.length if part.kind == READ else part.delta)
+            if len(part.data) < wire.LONG_BYTES:
+                text += part.data
+            else:
+                made += text, part.data
+                text = bytearray()
+        return [*made, text] if text else made
 
     def take_step(self, data: bytearray, end: int, number: int) -> bool:  # pylint: disable=unused-argument
         """Keep the result of its only step, if all there is up to `end` is a short answer to this request, which says that it is committed."""
@@ -168,26 +186,25 @@ class Share:
             return self.take_data(result.answer)
         return says is not Says.ABORTED or reason is not Reason.COMPARE or self._take_failed(result)
 
-    def take_data(self, answer: bytes | bytearray) -> bool:
+    def take_data(self, answer: bytes) -> bool:
         """Keep what was read. False: it does not fit what was asked."""
-        parts = self.parts[READ] + self.parts[ADD]
-        if len(answer) != sum(part.length for part in parts):
+        if len(answer) != self.answer_length:
             return False
-        at = 0
-        for part in parts:
-            part.got = bytes(answer[at:at + part.length])
-            at += part.length
+        self.answer = answer
         return True
 
+    def before(self) -> tuple[int, ...]:
+        """The values before its additions."""
+        return struct.unpack_from(f"<{self.adds}Q", self.answer, self.answer_length - self.adds * wire.WORD_BYTES)
+
     def _take_failed(self, result: Any) -> bool:
-        compares = self.parts[COMPARE]
-        if not result.failed_compares or max(result.failed_compares) >= len(compares):
+        if not result.failed_compares or max(result.failed_compares) >= len(self.compares):
             return False
         for index, found in zip(result.failed_compares, list(result.found) + [b""] * len(result.failed_compares)):
-            part = compares[index]
-            if found and len(found) != part.length:
+            length, number, whole = self.compares[index]
+            if found and len(found) != length:
                 return False
-            self.mismatches[part.number] = found if found and part.whole else None
+            self.mismatches[number] = found if found and whole else None
         return True
 
 
@@ -207,10 +224,9 @@ def _shown(data: bytes) -> str:
 
 def explain_mismatch(plan: Plan, one: Mismatch) -> str:
     """Which compare it was, what it found, and what it should have found."""
-    parts = plan.parts[COMPARE][one.compare]
-    expected = b"".join(part.data for part in parts)
+    item = [item for item in plan.items if item.kind == COMPARE][one.compare]
     found = "other bytes" if one.found is None else _shown(one.found)
-    return f"compare {one.compare}, at {parts[0].address:#x}, found {found} instead of {_shown(expected)}"
+    return f"compare {one.compare}, at {item.address:#x}, found {found} instead of {_shown(item.data)}"
 
 
 def compare_failed(plan: Plan) -> CompareFailed:

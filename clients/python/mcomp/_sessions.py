@@ -31,10 +31,11 @@ OPENING, OPEN, DEAD = range(3)
 class Lane:
     """One of a session's."""
 
-    __slots__ = ("session", "number", "sequence")
+    __slots__ = ("session", "id", "sequence")
 
     def __init__(self, session: Session, number: int) -> None:
-        self.session, self.number = session, number
+        self.session = session
+        self.id = wire.lane_id(session.number, number, session.generation)
         self.sequence = 0  # of the last transaction in it; 0: none
 
     def give(self, finished: bool) -> None:
@@ -189,14 +190,14 @@ def find(conn: Connection, ask: bool) -> Session | None:
     return None
 
 
-def take_lane(conn: Connection) -> tuple[Lane, Session]:
+def take_lane(conn: Connection) -> Lane:
     """A lane of a session that find() gives, which takes its next sequence."""
     session = find(conn, False)
     assert session is not None
     lane = session.free.pop()
     session.busy += 1
     lane.sequence += 1
-    return lane, session
+    return lane
 
 
 def nobody_waits(conn: Connection) -> None:

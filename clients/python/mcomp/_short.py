@@ -106,10 +106,8 @@ def _take_result(engine: Engine, plan: Plan, number: int, count: int) -> Op | No
     share, op = plan.shares[0], Op.__new__(Op)
     op.done, op.value = True, plan
     if plan.request == wire.EXECUTE:
-        length = share.answer_length
-        head = wire.execute_answer(number, length)
-        if count == len(head) + length and engine.buffer.startswith(head):
-            share.take_data(engine.buffer[len(head):count])
+        head = wire.execute_answer(number, share.answer_length)
+        if engine.buffer.startswith(head, 0, count) and share.take_data(bytes(engine.buffer_view[len(head):count])):
             return op
     elif share.take_step(engine.buffer, count, number):
         return op
@@ -145,7 +143,7 @@ def execute(engine: Engine, plan: Plan, start: Callable[[Engine, float], Op], ti
         return start(engine, timeout)
     session, conn, lane, begin = found, found.conn, found.free[-1], engine.now
     number = conn.take_id()
-    name = wire.transaction_id(session.number, lane.number, session.generation, lane.sequence + 1)
+    name = wire.transaction_id(lane.id, lane.sequence + 1)
     frame = wire.execute_request(number, milliseconds(vote_end(begin, begin + timeout) - begin), name, plan.shares[0].pack(), 0, plan.request,
                                  plan.epochs.get(conn.node, 0))
 

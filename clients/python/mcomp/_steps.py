@@ -184,7 +184,7 @@ class TransactionItems(calls.Items):
     def add(self: Me, address: Any, *given: Any, **options: Any) -> Me:
         """Add to the 64-bit little-endian integer at the address, modulo 2^64. It lies on one node, and need not be aligned. Or add to a number in a
         dictionary, as :meth:`Dictionary.add`."""
-        if isinstance(address, (Dictionary, AsyncDictionary)):
+        if not isinstance(address, int) and isinstance(address, (Dictionary, AsyncDictionary)):  # the test for an abstract class is slow
             return self._add_to_entry(address, *given, **options)
         return super().add(address, *given, **options)
 
@@ -226,7 +226,7 @@ class TransactionItems(calls.Items):
             places = [whole.of(one.key) for whole, one in zip(wholes, self._steps)]
             plan = StepsPlan(self._config, self._items, self._steps, places)
             try:
-                yield from self._within(functools.partial(calls.run_plan, plan, attempts))
+                yield from self._within(functools.partial(calls.run_plan, plan, calls.result, attempts))
             except StepRefused as error:
                 if error.reason != "full":
                     raise

@@ -300,8 +300,8 @@ class Run(Op):
 
 def take_name(conn: Connection) -> tuple[sessions.Lane, bytes]:
     """A lane of this node, and the name that the transaction has there."""
-    lane, session = sessions.take_lane(conn)
-    return lane, wire.transaction_id(session.number, lane.number, session.generation, lane.sequence)
+    lane = sessions.take_lane(conn)
+    return lane, wire.transaction_id(lane.id, lane.sequence)
 
 
 def encode_execute(plan: Plan, share: Share, piece: Piece, timeout_ms: int, name: bytes) -> list[wire.Buffer]:

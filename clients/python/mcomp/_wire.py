@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import functools
 import os
+import struct
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple, Union
 
@@ -22,6 +23,8 @@ LONG_BYTES = 4096  # to copy less costs less than another buffer does
 #: Ids below are for Hello and for what nobody waits for. From here to ID_LAST each id is a varint of three bytes, which makes headers of one length.
 ID_HELLO = 1
 ID_FIRST, ID_LAST = 1 << 14, (1 << 21) - 1
+ID_BYTES = 4  # of the field, with its tag
+_FOUR_BYTES = struct.Struct("4B").pack
 
 #: Numbers of Request.op, and of Response.result but for the transaction's.
 READ, WRITE, MULTI, STATUS = 9, 10, 13, 14
@@ -66,17 +69,21 @@ RESULTS = {one.number: MESSAGES[one.message_type.full_name] for one in Response.
 
 # ---- frames ----
 
-@functools.lru_cache(maxsize=4096)
-def varint(value: int) -> bytes:
+def _varint(value: int) -> bytes:
     """The shortest varint of an unsigned 64-bit number."""
     if value < 0x80:
         return bytes((value,))
+    if value < 0x4000:
+        return (value >> 7 << 8 | value & 0x7f | 0x80).to_bytes(2, "little")
     out = bytearray()
     while value > 0x7f:
         out.append(value & 0x7f | 0x80)
         value >>= 7
     out.append(value)
     return bytes(out)
+
+
+varint = functools.lru_cache(maxsize=4096)(_varint)  # lengths and addresses come again and again
 
 
 def take_varint(data: Buffer, at: int, end: int) -> tuple[int, int]:
@@ -123,30 +130,34 @@ def peek_frame(data: Buffer, at: int, end: int, limit: int) -> tuple[int, int]:
 
 def _id(number: int) -> bytes:
     """The field of an id of ID_FIRST … ID_LAST."""
-    return bytes((0x08, number & 0x7f | 0x80, number >> 7 & 0x7f | 0x80, number >> 14))
-
-
-def _head(number: int, timeout_ms: int, epoch: int = 0) -> bytes:
-    head = _id(number) + b"\x10" + varint(timeout_ms) if timeout_ms else _id(number)
-    return head + b"\x19" + epoch.to_bytes(8, "little") if epoch else head
+    return _FOUR_BYTES(0x08, number & 0x7f | 0x80, number >> 7 & 0x7f | 0x80, number >> 14)
 
 
 def _field(tag: bytes, value: int) -> bytes:
     return tag + varint(value) if value else b""
 
 
+@functools.lru_cache(maxsize=256)
+def _head(kind: int, timeout_ms: int, epoch: int) -> bytes:
+    """What a request has between its id and the length of its operation. epoch: Request.region_epoch."""
+    return _field(b"\x10", timeout_ms) + (b"\x19" + epoch.to_bytes(8, "little") if epoch else b"") + varint(kind << 3 | 2)
+
+
+def ask_request(number: int, timeout_ms: int, kind: int, body: bytes, epoch: int = 0, more: int = 0) -> bytes:
+    """The frame of a request of this kind, whose message is packed already. more: so many bytes of the message follow, and are not in the result."""
+    head, size = _head(kind, timeout_ms, epoch), len(body) + more
+    length = varint(size)
+    return b"".join((varint(ID_BYTES + len(head) + len(length) + size), _id(number), head, length, body))
+
+
 def read_request(number: int, timeout_ms: int, address: int, length: int, epoch: int = 0) -> bytes:
-    """The frame of a Read. epoch: Request.region_epoch."""
-    read = _field(b"\x08", address) + _field(b"\x10", length)
-    body = _head(number, timeout_ms, epoch) + b"\x4a" + varint(len(read)) + read
-    return varint(len(body)) + body
+    """The frame of a Read."""
+    return ask_request(number, timeout_ms, READ, _field(b"\x08", address) + _field(b"\x10", length), epoch)
 
 
 def write_request(number: int, timeout_ms: int, address: int, length: int, epoch: int = 0) -> bytes:
     """What stands before the data in the frame of a Write."""
-    write = _field(b"\x08", address) + _field(b"\x12", length)
-    body = _head(number, timeout_ms, epoch) + b"\x52" + varint(len(write) + length) + write
-    return varint(len(body) + length) + body
+    return ask_request(number, timeout_ms, WRITE, _field(b"\x08", address) + _field(b"\x12", length), epoch, length)
 
 
 def multi_request(number: int, timeout_ms: int, reads: Sequence[tuple[int, int]], writes: Sequence[tuple[int, memoryview]],
@@ -167,46 +178,23 @@ def multi_request(number: int, timeout_ms: int, reads: Sequence[tuple[int, int]]
         total += len(text) + len(data)
         buffers += [text, data]
         text = bytearray()
-    total += len(text)
-    body = _head(number, timeout_ms, epoch) + b"\x6a" + varint(total)
-    return [varint(len(body) + total) + body, *buffers, text]
+    return [ask_request(number, timeout_ms, MULTI, b"", epoch, total + len(text)), *buffers, text]
 
 
-def items(compares: Iterable[tuple[int, bytes]], reads: Iterable[tuple[int, int]], writes: Iterable[tuple[int, bytes]],
-          adds: Iterable[tuple[int, int]]) -> list[Buffer]:
-    """The message Items: (address, expected), (address, length), (address, data), (address, delta). Long data is not copied."""
-    made: list[Buffer] = []
-    text = bytearray()
-
-    def put(tag: bytes, address: int, rest: bytes, data: bytes = b"") -> None:
-        nonlocal text
-        inner = _field(b"\x08", address) + rest
-        text += tag + varint(len(inner) + len(data)) + inner
-        if len(data) < LONG_BYTES:
-            text += data
-        else:
-            made.extend((text, data))
-            text = bytearray()
-    for address, data in compares:
-        put(b"\x0a", address, _field(b"\x12", len(data)), data)
-    for address, length in reads:
-        put(b"\x12", address, _field(b"\x10", length))
-    for address, data in writes:
-        put(b"\x1a", address, _field(b"\x12", len(data)), data)
-    for address, delta in adds:
-        put(b"\x22", address, _field(b"\x10", delta))
-    return [*made, text] if text else made
+def item(tag: int, address: int, data_bytes: int, number: int) -> bytes:
+    """A field of the message Items. That of a compare or write lacks its data, which has so many bytes. number: the length of a read, the delta of an add."""
+    inner = _field(b"\x08", address) + (b"\x12" + varint(data_bytes) if data_bytes else _field(b"\x10", number))
+    return b"%c%b%b" % (tag, varint(len(inner) + data_bytes), inner)
 
 
-def transaction_id(session: int, lane: int, generation: int, sequence: int) -> bytes:
-    """The message TransactionId."""
-    return _field(b"\x08", session) + _field(b"\x10", lane) + b"\x19" + generation.to_bytes(8, "little") + _field(b"\x20", sequence)
+def lane_id(session: int, lane: int, generation: int) -> bytes:
+    """What the message TransactionId has before its sequence."""
+    return _field(b"\x08", session) + _field(b"\x10", lane) + b"\x19" + generation.to_bytes(8, "little")
 
 
-def ask_request(number: int, timeout_ms: int, kind: int, body: bytes) -> bytes:
-    """The frame of a request of this kind, whose message is packed already."""
-    text = _head(number, timeout_ms) + varint(kind << 3 | 2) + varint(len(body)) + body
-    return varint(len(text)) + text
+def transaction_id(lane: bytes, sequence: int) -> bytes:
+    """The message TransactionId. lane: of lane_id()."""
+    return lane + b"\x20" + _varint(sequence)  # which never comes again
 
 
 def field(tag: bytes, data: bytes) -> bytes:
@@ -214,21 +202,19 @@ def field(tag: bytes, data: bytes) -> bytes:
     return tag + varint(len(data)) + data
 
 
-def _transaction_request(number: int, timeout_ms: int, kind: int, name: bytes, what: list[Buffer], rest: bytes, epoch: int = 0) -> list[Buffer]:
-    """what: Items, which may be nothing; rest: what comes behind them; epoch: Request.region_epoch."""
+def _items_request(number: int, timeout_ms: int, kind: int, name: bytes, what: list[Buffer], rest: bytes, epoch: int) -> list[Buffer]:
+    """what: Items, which may be nothing; rest: what comes behind them."""
+    if len(what) == 1 and len(what[0]) < LONG_BYTES:
+        return [ask_request(number, timeout_ms, kind, b"\x0a%c%b\x12%b%b%b" % (len(name), name, varint(len(what[0])), what[0], rest), epoch)]
     size = sum(map(len, what))
-    text = b"\x0a" + varint(len(name)) + name + (b"\x12" + varint(size) if kind in (EXECUTE, PREPARE, EXECUTE_STEPS, PREPARE_STEPS) else b"")
-    head = _head(number, timeout_ms, epoch) + varint(kind << 3 | 2) + varint(len(text) + size + len(rest)) + text
-    frame = varint(len(head) + size + len(rest)) + head
-    if len(what) == 1 and size < LONG_BYTES:
-        return [b"".join((frame, *what, rest))]
-    return [frame, *what, rest] if rest else [frame, *what]
+    head = ask_request(number, timeout_ms, kind, field(b"\x0a", name) + b"\x12" + varint(size), epoch, size + len(rest))
+    return [head, *what, rest] if rest else [head, *what]
 
 
 def execute_request(number: int, timeout_ms: int, name: bytes, what: list[Buffer], wait_ms: int = 0, kind: int = EXECUTE,
                     epoch: int = 0) -> list[Buffer]:
     """The frame of an Execute, or of one with a step. Here and below name is a TransactionId, and what are Items."""
-    return _transaction_request(number, timeout_ms, kind, name, what, _field(b"\x18", wait_ms), epoch)
+    return _items_request(number, timeout_ms, kind, name, what, b"\x18" + varint(wait_ms) if wait_ms else b"", epoch)
 
 
 def prepare_request(number: int, timeout_ms: int, name: bytes, what: list[Buffer], participants: Iterable[tuple[int, bytes]],
@@ -238,29 +224,36 @@ def prepare_request(number: int, timeout_ms: int, name: bytes, what: list[Buffer
     for node, there in participants:
         inner = _field(b"\x08", node) + b"\x12" + varint(len(there)) + there
         rest += b"\x1a" + varint(len(inner)) + inner
-    return _transaction_request(number, timeout_ms, kind, name, what, rest, epoch)
+    return _items_request(number, timeout_ms, kind, name, what, rest, epoch)
 
 
 def decide_request(number: int, timeout_ms: int, name: bytes, commit: bool, want_answer: bool) -> list[Buffer]:
     """The frame of a Decide."""
-    return _transaction_request(number, timeout_ms, DECIDE, name, [], _field(b"\x10", commit) + _field(b"\x18", want_answer))
+    return [ask_request(number, timeout_ms, DECIDE, field(b"\x0a", name) + _field(b"\x10", commit) + _field(b"\x18", want_answer))]
 
 
 def resolve_request(number: int, timeout_ms: int, name: bytes, want_answer: bool) -> list[Buffer]:
     """The frame of a Resolve."""
-    return _transaction_request(number, timeout_ms, RESOLVE, name, [], _field(b"\x10", want_answer))
+    return [ask_request(number, timeout_ms, RESOLVE, field(b"\x0a", name) + _field(b"\x10", want_answer))]
 
 
 # ---- responses ----
 
 _OK = {kind: b"\x10\x01" + varint(kind << 3 | 2) for kind in RESULTS}  # status and tag of the result
+_COMMITTED = b"\x08\x01"  # TransactionResult.outcome
+
+
+@functools.lru_cache(maxsize=1024)
+def _around_id(kind: int, fields: bytes, tag: bytes, length: int) -> tuple[bytes, bytes]:
+    """What stands before and behind the id in an OK answer. Its result has some fields, and then, unless the tag is empty, one whose bytes are left out."""
+    result = fields + tag + varint(length) if tag else fields
+    behind = _OK[kind] + varint(len(result) + length) + result
+    return varint(ID_BYTES + len(behind) + length), behind
 
 
 def read_answer(number: int, length: int) -> bytes:
     """What stands before the data in the answer to a Read, as nodes send it."""
-    data = b"\x0a" + varint(length)
-    behind = b"\x10\x01\x4a" + varint(len(data) + length) + data
-    return varint(4 + len(behind) + length) + _id(number) + behind
+    return _id(number).join(_around_id(READ, b"", b"\x0a", length))
 
 
 def write_answer(number: int) -> bytes:
@@ -270,9 +263,7 @@ def write_answer(number: int) -> bytes:
 
 def execute_answer(number: int, length: int) -> bytes:
     """What stands before the data that was read, if there is any, in the answer to an Execute that is committed, as nodes send it."""
-    result = b"\x08\x01" + _field(b"\x2a", length)
-    behind = b"\x10\x01\xd2\x01" + varint(len(result) + length) + result
-    return varint(4 + len(behind) + length) + _id(number) + behind
+    return _id(number).join(_around_id(TRANSACTION_RESULT, _COMMITTED, b"\x2a" if length else b"", length))
 
 
 def take_step(data: bytearray, end: int, number: int) -> bytes | None:
@@ -280,8 +271,7 @@ def take_step(data: bytearray, end: int, number: int) -> bytes | None:
     size = end - 14  # what stands before it
     if not 0 <= size < 0x70:
         return None
-    head = bytes((end - 1,)) + _id(number) + b"\x10\x01\xd2\x01" + bytes((size + 4,)) + b"\x08\x01\x3a" + bytes((size,))
-    return bytes(data[14:end]) if data.startswith(head) else None
+    return bytes(data[14:end]) if data.startswith(_id(number).join(_around_id(TRANSACTION_RESULT, _COMMITTED, b"\x3a", size))) else None
 
 
 def take_result(data: bytearray, end: int, number: int, kind: int) -> Any:
