@@ -112,7 +112,8 @@ static const struct {
 static void measure(const char *name, const struct places *places, double seconds)
 {
     static double rates[CALLS][TURNS_MAX];
-    unsigned turns = (unsigned)(seconds * 1e9 / (double)(CALLS * TURN_NS)) + 1;
+    uint64_t turn_of_all_ns = CALLS * TURN_NS;
+    unsigned turns = (unsigned)(seconds * 1e9 / (double)turn_of_all_ns) + 1;
     if (turns > TURNS_MAX)
         turns = TURNS_MAX;
     for (size_t call = 0; call < CALLS; call++)

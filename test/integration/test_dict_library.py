@@ -80,13 +80,13 @@ class Library(unittest.TestCase):
             if "open_part" in wire.decode("Request", body):
                 asked += 1
                 if asked == at:
-                    for command in (("region", "drop", "dict/one", "--yes"), *commands):
+                    for command in (("region", "drop", "dict/one"), *commands):
                         self.grid.mcomp(*command)
             return body
         with Relay(self.grid, replace):
             self.grid.mcomp("dict", "put", "one", "x", "1")
             self.assertGreater(asked, at)
-            self.assertEqual(self.grid.mcomp("dict", "get", "one", "x").stdout.strip(), "1")
+            self.assertEqual(self.grid.mcomp("dict", "get", "one", "x").stdout.strip(), b"1")
         self.grid.write_config()
 
     def test_none_is_made_in_a_region_that_has_replaced_its_own(self) -> None:
