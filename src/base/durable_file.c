@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "base/access.h"
 #include "base/durable_file.h"
+#include "base/file_permissions.h"
 
 #include <errno.h>
 #include <fcntl.h>

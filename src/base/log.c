@@ -11,8 +11,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/access.h"
 #include "base/clock.h"
+#include "base/file_permissions.h"
 #include "base/text.h"
 
 #define LINE_BYTES_MAX 2048u /* below PIPE_BUF, so that a pipe takes a line whole or not at all */

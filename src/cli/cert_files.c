@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/access.h"
+#include "base/file_permissions.h"
 #include "cli/out.h"
 
 #define KEY_MODE 0600

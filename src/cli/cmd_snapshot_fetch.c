@@ -8,15 +8,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/access.h"
+#include "base/file_permissions.h"
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/file_fetch.h"
 #include "cli/interrupt.h"
 #include "cli/local_file.h"
-#include "cli/snapshot_argument.h"
 #include "cli/out.h"
 #include "cli/output.h"
+#include "cli/snapshot_argument.h"
 
 #define PIECE_BYTES (1u << 20)
 

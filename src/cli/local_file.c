@@ -11,7 +11,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-#include "base/access.h"
+#include "base/file_permissions.h"
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/out.h"

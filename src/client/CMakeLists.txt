@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 mcomp_part(client
-  call.c clients.c conn.c connect.c copies.c dict.c dict_home.c dict_near.c discover.c error.c
-  failover_probe.c gather.c grid.c hello.c jobs.c local.c lock.c lock_session.c log.c map.c
+  call.c clients.c conn.c connect.c copies.c dict.c dict_home.c dict_local.c discover.c error.c
+  failover_probe.c local_multi.c grid.c hello.c jobs.c local.c lock.c lock_session.c log.c map.c
   multi.c node_status.c op.c open.c operations.c piece.c plan.c pool.c query.c queue.c receive.c recover.c region_io.c restore.c route.c run.c
   send.c sessions.c socket.c span.c split.c stats.c submit.c txn.c txn_attempt.c txn_call.c txn_execute.c txn_message.c
   txn_queueing.c txn_run.c txn_steps.c watch.c

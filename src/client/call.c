@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/call.h"
 
-#include "client/gather.h"
 #include "client/local.h"
+#include "client/local_multi.h"
 #include "client/operation_functions.h"
 #include "client/queue.h"
 #include "client/submit.h"
@@ -107,7 +107,7 @@ enum mcomp_status mcomp_compare_and_swap(struct mcomp *grid, uint64_t address, u
 enum mcomp_status mcomp_multi(struct mcomp *grid, const struct mcomp_range *ranges, size_t count, uint32_t timeout_ms,
                               struct mcomp_error *error)
 {
-    if (gather(grid, ranges, count))
+    if (local_multi(grid, ranges, count))
         return MCOMP_OK;
     struct submission wanted = {.kind = WIRE_OP_MULTI, .ranges = ranges, .operand = count};
     return call_now(grid, &wanted, timeout_ms, NULL, error);

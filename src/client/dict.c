@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "client/call.h"
-#include "client/dict_near.h"
+#include "client/dict_local.h"
 #include "client/dict_request.h"
 #include "client/operation_functions.h"
 #include "client/piece.h"
@@ -219,12 +219,12 @@ enum mcomp_status dict_send_now(struct mcomp *grid, struct dict_request *request
 }
 
 /** false: ask the server. */
-static bool get_near(struct mcomp *grid, struct dict_home *home, const struct wire_step *step, const struct dict_wish *wish, enum mcomp_status *status,
+static bool get_local(struct mcomp *grid, struct dict_home *home, const struct wire_step *step, const struct dict_wish *wish, enum mcomp_status *status,
                      struct mcomp_error *error)
 {
     const struct wire_part part = dict_home_part_of_key(home, step->key, step->key_bytes);
-    struct near_entry entry;
-    if (!dict_get_near(grid, &part, step->key, step->key_bytes, &entry))
+    struct local_entry entry;
+    if (!dict_local_get(grid, &part, step->key, step->key_bytes, &entry))
         return false;
     *status = entry.found ? MCOMP_OK : error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such key");
     return !entry.found || !wish->value || dict_keep_value(&entry.value, wish->value);
@@ -234,7 +234,7 @@ enum mcomp_status dict_now(struct mcomp *grid, struct dict_home *home, struct wi
                            struct mcomp_error *error)
 {
     enum mcomp_status status;
-    if (step->kind == WIRE_STEP_GET && grid->local && get_near(grid, home, step, wish, &status, error))
+    if (step->kind == WIRE_STEP_GET && grid->local && get_local(grid, home, step, wish, &status, error))
         return status;
     struct dict_request *request = make_request(grid, home, step, wish);
     if (!request)

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/submit.h"
 
-#include "client/gather.h"
 #include "client/local.h"
+#include "client/local_multi.h"
 #include "client/op.h"
 
 #define COARSE_FROM_MS 100u /* longer time-outs use the cheap clock, which is up to a tick behind */
@@ -191,7 +191,7 @@ enum mcomp_status mcomp_queue_compare_and_swap(struct mcomp_queue *queue, uint64
 enum mcomp_status mcomp_queue_multi(struct mcomp_queue *queue, const struct mcomp_range *ranges, size_t count, uint32_t timeout_ms,
                                     mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    if (gather(queue->grid, ranges, count))
+    if (local_multi(queue->grid, ranges, count))
         count = 0; /* nothing is left to do but to call back */
     struct submission wanted = {.kind = WIRE_OP_MULTI, .ranges = ranges, .operand = count};
     return submit_later(queue, &wanted, timeout_ms, callback, arg, error);

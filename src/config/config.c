@@ -8,7 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/access.h"
+#include "base/file_permissions.h"
 #include "config/internal.h"
 
 #define DEFAULT_PATH "mcomp.cfg"

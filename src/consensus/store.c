@@ -11,8 +11,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/access.h"
 #include "base/durable_file.h"
+#include "base/file_permissions.h"
 #include "consensus/store_file.h"
 
 #define SLACK_BYTES (256u << 10) /* of a file that need not be written anew */

@@ -10,8 +10,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/access.h"
 #include "base/crc32c.h"
+#include "base/file_permissions.h"
 #include "base/le.h"
 
 #define FILE_NAME "log"

@@ -11,9 +11,9 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-#include "base/access.h"
 #include "base/crc32c.h"
 #include "base/durable_file.h"
+#include "base/file_permissions.h"
 #include "base/le.h"
 #include "base/lock_guard.h"
 #include "base/log.h"

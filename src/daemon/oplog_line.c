@@ -9,7 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/access.h"
+#include "base/file_permissions.h"
 
 size_t oplog_line_format(const struct oplog_line *line, char text[OPLOG_LINE_BYTES])
 {

@@ -248,8 +248,8 @@ static enum mcomp_status judge_other(const struct mcomp_dict *dict, const struct
 }
 
 /** The other parts of a dictionary on several nodes. A missing one is created, as its creator has not finished. Errors: ABORTED: regions have changed. */
-static enum mcomp_status find_later(const struct mcomp_dict *dict, const struct found *first, struct dict_opening *all, struct home_part *later, uint64_t end_ns,
-                                    struct mcomp_error *error)
+static enum mcomp_status find_later(const struct mcomp_dict *dict, const struct found *first, struct dict_opening *all, struct home_part *later,
+                                    uint64_t end_ns, struct mcomp_error *error)
 {
     for (uint32_t number = 1; number < all->state.parts; number++) {
         struct found found = {.number = number};

@@ -11,9 +11,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/access.h"
 #include "base/crc32c.h"
 #include "base/durable_file.h"
+#include "base/file_permissions.h"
 
 #define NOTE_BYTES_MAX 4096u /* later versions may say more */
 #define FIRST_LINE "mcomp memory 1\n"

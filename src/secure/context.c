@@ -12,7 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/access.h"
+#include "base/file_permissions.h"
 #include "secure/internal.h"
 
 #define CHAIN_BYTES_MAX 32768 /* of certificates that a stranger may send */

@@ -13,7 +13,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/access.h"
+#include "base/file_permissions.h"
 #include "secure/internal.h"
 
 #define SERIAL_BYTES 16u      /* chosen at random, so that no list has to be kept */

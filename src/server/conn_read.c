@@ -8,9 +8,9 @@
 #include <sys/socket.h>
 
 #include "base/clock.h"
-#include "server/conn.h"
 #include "segment/journaled.h"
-#include "server/dict_short.h"
+#include "server/conn.h"
+#include "server/dict_fast_path.h"
 #include "server/io_thread.h"
 #include "server/throttle.h"
 #include "server/turns.h"
@@ -19,7 +19,7 @@
 #define LARGE_FRAME_BYTES (IO_IN_BYTES / 2) /* larger frames are received into a buffer of their own */
 #define HESITATION_NS 100000000u           /* a client that sends nothing for so long in the middle of a frame makes room for others, if they need it */
 #define REST_BYTES_MAX 16384u               /* the rest of a longer request takes longer to come */
-#define AHEAD DICT_SHORT_MAX                /* requests decoded before the first of them is executed */
+#define AHEAD DICT_FAST_PATH_MAX            /* requests decoded before the first of them is executed */
 
 /** Before Hello, clients have no reason to send much. */
 static uint64_t frame_limit(const struct conn *conn)
@@ -220,7 +220,7 @@ static unsigned run_keys(struct conn *conn, const struct request *requests, cons
     reply.caller = &conn->caller;
     reply.at = io->out + io->out_used;
     reply.limit = io->out + IO_OUT_BYTES;
-    unsigned done = dict_short_execute(&io->with, requests, keys, count, &reply);
+    unsigned done = dict_fast_path_execute(&io->with, requests, keys, count, &reply);
     turns_count(io, (uint64_t)done * TURN_REQUEST_BYTES);
     io->out_used = (size_t)(reply.at - io->out);
     conn->has_sessions |= done > 0;

@@ -3,7 +3,7 @@
 #ifndef SERVER_DICT_MESSAGE_H
 #define SERVER_DICT_MESSAGE_H
 
-#include "server/queue.h"
+#include "server/job_queue.h"
 
 MUST_CHECK enum mcomp_status dict_check_part(const struct node *node, const Mcomp__V1__Part *part, struct err *err);
 MUST_CHECK enum mcomp_status dict_check_key(const ProtobufCBinaryData *key, struct err *err);
@@ -24,15 +24,15 @@ void dict_put_value(Mcomp__V1__Value *to, const struct dict_value *value);
 /** Bytes and text as they are, up to so many bytes; numbers become eight bytes, in the message itself. In op_steps.c. */
 MUST_CHECK enum mcomp_status dict_take_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err);
 
-/** Check a step, and make of it one of several (several.h): all but where it is done, and its answer. In op_steps.c. */
-MUST_CHECK enum mcomp_status steps_take(const Mcomp__V1__Step *from, struct queue_txn *txn, struct err *err);
+/** Check a step, and make of it one of several (multi_step.h): all but where it is done, and its answer. In op_steps.c. */
+MUST_CHECK enum mcomp_status steps_take(const Mcomp__V1__Step *from, struct job_queue_txn *txn, struct err *err);
 
 /** The steps of a transaction cannot be done now, for example because a region was lengthened. But they may have been done before, and only the answer was
  *  lost: then *said is what the record says. message: EXECUTE or PREPARE. The session is locked. In op_steps.c. */
 bool steps_were_done(const struct executor *with, enum txn_message message, const struct lane_id *id, uint64_t owner, struct txn_said *said);
 
 /** Does this node take a value of this length? */
-MUST_CHECK enum mcomp_status steps_check_length(const struct node *node, const struct queue_txn *txn, struct err *err);
+MUST_CHECK enum mcomp_status steps_check_length(const struct node *node, const struct job_queue_txn *txn, struct err *err);
 
 /** For each entry of some blocks, from the slot *from on, which becomes that of the next call; 0: that was all. False from visit(): out of memory.
  *  only_keys: long values are not read, and `visit` must not look at values. */

@@ -9,8 +9,8 @@
 #include "base/clock.h"
 #include "base/le.h"
 #include "segment/journaled.h"
-#include "server/dict_spot.h"
-#include "server/long_meeting.h"
+#include "server/dict_lookup.h"
+#include "server/long_value_refs.h"
 #include "server/structure_table.h"
 
 #define US_PER_MS 1000u
@@ -37,7 +37,7 @@ enum segment_outcome dictionary_read(const struct executor *with, const struct d
     enum segment_outcome outcome = segment_read(with->node->segment, at->offset, sizeof head, head, with->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    if (dict_spot_take_head(at, head, dict, err) != MCOMP_OK)
+    if (dict_lookup_take_head(at, head, dict, err) != MCOMP_OK)
         return SEGMENT_UNDONE;
     structure_table_note(with->node->structures, dict->id, at->offset, at->length);
     return SEGMENT_DONE;
@@ -85,7 +85,7 @@ enum segment_outcome dictionary_make_log(const struct executor *with, const stru
 
 /* What is done with the block of a key, while that, the head and the word of its slot stand still. */
 struct doing {
-    struct dict_spot spot;
+    struct dict_lookup spot;
     struct dictionary_value *value; /* of a read */
     bool *found;
     const struct dict_step *step; /* of a change */
@@ -97,18 +97,18 @@ static enum step_says run_get(struct segment_step *step, const uint8_t *bytes)
 {
     struct doing *doing = step->arg;
     struct dictionary_value *value = doing->value;
-    const uint8_t *block = dict_spot_look(&doing->spot, bytes);
+    const uint8_t *block = dict_lookup_look(&doing->spot, bytes);
     if (!block)
         return STEP_NOTHING;
     uint64_t hash = dict_hash(&doing->spot.dict, doing->spot.key, doing->spot.key_bytes);
     enum dict_says says = dict_get(block, hash, doing->spot.key, doing->spot.key_bytes, doing->spot.now_us / US_PER_MS, &value->entry);
     if (says == DICT_DAMAGED) {
-        dict_spot_damaged(doing->spot.with, (uint64_t)(block - bytes), doing->spot.err);
+        dict_lookup_damaged(doing->spot.with, (uint64_t)(block - bytes), doing->spot.err);
         return STEP_NOTHING;
     }
     *doing->found = says == DICT_DONE;
     if (*doing->found) {
-        dict_spot_note_read(&doing->spot, block, value->entry.key);
+        dict_lookup_note_read(&doing->spot, block, value->entry.key);
         memcpy(value->bytes, value->entry.value.data, value->entry.value.bytes);
         value->entry.value.data = value->bytes;
     }
@@ -120,13 +120,13 @@ static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
     struct doing *doing = step->arg;
     struct dict_change *change = &doing->change;
     struct dict_answer answer;
-    const uint8_t *block = dict_spot_look(&doing->spot, bytes);
+    const uint8_t *block = dict_lookup_look(&doing->spot, bytes);
     if (!block)
         return STEP_NOTHING;
     enum dict_says says = dict_do(block, doing->step, doing->spot.now_us, change, &answer);
     doing->spot.is_full = says == DICT_NO_ROOM;
     if (says == DICT_DAMAGED)
-        dict_spot_damaged(doing->spot.with, (uint64_t)(block - bytes), doing->spot.err);
+        dict_lookup_damaged(doing->spot.with, (uint64_t)(block - bytes), doing->spot.err);
     if (doing->spot.is_full && doing->spot.is_hopeless) {
         change->refusal = DICT_FULL;
         says = DICT_REFUSED;
@@ -135,10 +135,10 @@ static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
     if (says != DICT_DONE)
         return says == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
     if (__builtin_expect(doing->spot.dict.has_pieces && doing->txn->meeting, 0) &&
-        !long_meet(doing->txn->meeting, doing->spot.with->may_sleep, doing->step->hash, answer.has_value ? &answer.value : NULL, &answer.gone))
+        !long_refs_note(doing->txn->meeting, doing->spot.with->may_sleep, doing->step->hash, answer.has_value ? &answer.value : NULL, &answer.gone))
         return STEP_NOTHING;
     if (doing->step->kind == DICT_RENEW && answer.has_value)
-        dict_spot_note_read(&doing->spot, block, answer.value.data - doing->step->key_bytes);
+        dict_lookup_note_read(&doing->spot, block, answer.value.data - doing->step->key_bytes);
     for (uint32_t i = 0; i < change->store_count; i++)
         step->store[i] = (struct step_store){(uint64_t)(block - bytes) + change->store[i].at, change->store[i].bytes, change->store[i].data};
     step->store_count = change->store_count;
@@ -150,7 +150,7 @@ _Static_assert(DICT_STORES_MAX <= STEP_STORES_MAX, "all stores of a dictionary f
 /* Get without permits, as most gets can. False: a writer stores there, or it is no plain case: look with permits. */
 static bool get_at_a_glance(struct doing *doing)
 {
-    struct dict_spot *spot = &doing->spot;
+    struct dict_lookup *spot = &doing->spot;
     const struct segment *segment = spot->with->node->segment;
     struct dictionary_value *value = doing->value;
     struct dict *dict = &spot->dict;
@@ -160,7 +160,7 @@ static bool get_at_a_glance(struct doing *doing)
     if (!bytes)
         return false;
     memcpy(head, bytes, sizeof head);
-    if (!segment_stood_still(segment, &glance) || dict_spot_take_head(spot->at, head, dict, spot->err) != MCOMP_OK)
+    if (!segment_stood_still(segment, &glance) || dict_lookup_take_head(spot->at, head, dict, spot->err) != MCOMP_OK)
         return false;
     uint64_t hash = dict_hash(dict, spot->key, spot->key_bytes);
     spot->slot = dict_slot(dict, hash);
@@ -178,7 +178,7 @@ static bool get_at_a_glance(struct doing *doing)
     if (says == DICT_DAMAGED || !segment_stood_still(segment, &glance))
         return false;
     if (says == DICT_DONE)
-        dict_spot_note_read(spot, bytes, value->entry.key);
+        dict_lookup_note_read(spot, bytes, value->entry.key);
     value->entry.value.data = value->bytes;
     *doing->found = says == DICT_DONE && (value->entry.end_ms == 0 || value->entry.end_ms > dictionary_now_us() / US_PER_MS); /* most need no clock */
     return true;
@@ -188,7 +188,7 @@ static bool get_at_a_glance(struct doing *doing)
 static void make_step(struct segment_step *step, struct doing *doing, bool write)
 {
     step->span[0] = (struct step_span){doing->spot.at->offset, DICT_HEAD_BYTES, false};
-    step->span_count = 1 + dict_spot_spans(&doing->spot, step->span + 1, write);
+    step->span_count = 1 + dict_lookup_spans(&doing->spot, step->span + 1, write);
     step->answer_bytes = 0;
     step->store_bytes = 0;
     step->run = write ? run_step : run_get;
@@ -227,7 +227,7 @@ enum segment_outcome dictionary_get(const struct executor *with, const struct di
     }
     doing.spot.now_us = dictionary_now_us();
     do {
-        outcome = dict_spot_find(&doing.spot);
+        outcome = dict_lookup_find(&doing.spot);
         if (outcome != SEGMENT_DONE)
             return outcome;
         struct segment_step step;
@@ -274,7 +274,7 @@ enum segment_outcome dictionary_do(const struct executor *with, struct dictionar
     doing.spot.attempts = 0;
     err->code = MCOMP_OK;
     for (;;) {
-        enum segment_outcome outcome = dict_spot_find(&doing.spot);
+        enum segment_outcome outcome = dict_lookup_find(&doing.spot);
         if (outcome != SEGMENT_DONE)
             return outcome;
         step->hash = doing.spot.hash;
@@ -283,7 +283,7 @@ enum segment_outcome dictionary_do(const struct executor *with, struct dictionar
             return outcome;
         if (!doing.spot.is_full)
             continue;
-        outcome = dict_spot_make_room(&doing.spot);
+        outcome = dict_lookup_make_room(&doing.spot);
         if (outcome != SEGMENT_DONE)
             return outcome;
     }
@@ -352,7 +352,7 @@ enum segment_outcome dictionary_read_run(const struct executor *with, const stru
             return SEGMENT_UNDONE;
         }
     }
-    dict_spot_damaged(with, at->offset + dict_slot_at(run->slot), err);
+    dict_lookup_damaged(with, at->offset + dict_slot_at(run->slot), err);
     return SEGMENT_UNDONE;
 }
 
@@ -368,7 +368,7 @@ enum segment_outcome dictionary_count(const struct executor *with, const struct 
         if (outcome != SEGMENT_DONE)
             return outcome;
         if (!dict_count(head, &counts)) {
-            dict_spot_damaged(with, offset, err);
+            dict_lookup_damaged(with, offset, err);
             return SEGMENT_UNDONE;
         }
         all->entries += counts.entries;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Dictionaries in the segment: carries out what src/structures works out. Knows no message. queue.h does the same for queues of jobs. */
+/** Dictionaries in the segment: carries out what src/structures works out. Knows no message. job_queue.h does the same for queues of jobs. */
 #ifndef SERVER_DICTIONARY_H
 #define SERVER_DICTIONARY_H
 
@@ -45,7 +45,7 @@ struct dictionary_value {
 MUST_CHECK enum segment_outcome dictionary_get(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes,
                                                struct dictionary_value *value, bool *found, struct err *err);
 
-struct long_meeting;
+struct long_refs;
 
 /** A transaction that consists of one step. */
 struct dictionary_txn {
@@ -57,7 +57,7 @@ struct dictionary_txn {
     uint32_t answer_bytes;
     void (*encode)(const struct dictionary_txn *txn, const struct dict_answer *answer); /* fill all answer_bytes. Must not wait */
     bool is_full;              /* there is no room: refuse the step if it needs some */
-    struct long_meeting *meeting; /* what it has met of long values; NULL: none is there */
+    struct long_refs *meeting; /* what it has met of long values; NULL: none is there */
     struct txn_said said;      /* out. COMPARE: failed_compare is the enum dict_refusal, with STEP_REFUSAL */
 };
 /** Makes room if there is none. Long values: call long_steps_do() instead. */

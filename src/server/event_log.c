@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "segment/journaled.h"
-#include "server/dict_spot.h"
+#include "server/dict_lookup.h"
 #include "server/structure_table.h"
 
 #define US_PER_MS 1000u
@@ -14,31 +14,31 @@
 #define ROUNDS_MAX 1000u  /* looks at a log that others append to meanwhile. After so many, it is damaged */
 #define ROUNDS_AT_ONCE 4u /* on an I/O thread */
 
-static uint64_t place_of(const struct dict_spot *spot, uint32_t block)
+static uint64_t place_of(const struct dict_lookup *spot, uint32_t block)
 {
     return spot->at->offset + dict_block_at(&spot->dict, block);
 }
 
-static enum segment_outcome say_damaged(const struct dict_spot *spot, uint32_t block)
+static enum segment_outcome say_damaged(const struct dict_lookup *spot, uint32_t block)
 {
-    dict_spot_damaged(spot->with, place_of(spot, block), spot->err);
+    dict_lookup_damaged(spot->with, place_of(spot, block), spot->err);
     return SEGMENT_UNDONE;
 }
 
-static enum segment_outcome say_longer(const struct dict_spot *spot)
+static enum segment_outcome say_longer(const struct dict_lookup *spot)
 {
     (void)err_set(spot->err, MCOMP_NOT_FOUND, "the region may be longer by now: look its name up, and open it again");
     return SEGMENT_UNDONE;
 }
 
 /* A log is never full, so no program would look whether its region was lengthened. Therefore those are refused that know a shorter one than others. */
-enum segment_outcome event_log_find(struct dict_spot *spot)
+enum segment_outcome event_log_find(struct dict_lookup *spot)
 {
     const struct executor *with = spot->with;
     enum segment_outcome outcome = segment_read(with->node->segment, spot->at->offset, sizeof spot->head, spot->head, with->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    if (dict_spot_take_head(spot->at, spot->head, &spot->dict, spot->err) != MCOMP_OK)
+    if (dict_lookup_take_head(spot->at, spot->head, &spot->dict, spot->err) != MCOMP_OK)
         return SEGMENT_UNDONE;
     struct structure_table *table = with->node->structures;
     if (spot->at->id == 0)
@@ -49,7 +49,7 @@ enum segment_outcome event_log_find(struct dict_spot *spot)
     return SEGMENT_DONE;
 }
 
-bool event_log_stands(struct dict_spot *spot, const uint8_t *bytes)
+bool event_log_stands(struct dict_lookup *spot, const uint8_t *bytes)
 {
     spot->moved = memcmp(bytes + spot->at->offset, spot->head, sizeof spot->head) != 0;
     return !spot->moved;
@@ -58,7 +58,7 @@ bool event_log_stands(struct dict_spot *spot, const uint8_t *bytes)
 /* ---- appending ---- */
 
 struct appending {
-    struct dict_spot spot;
+    struct dict_lookup spot;
     struct dictionary_txn *txn;
     uint64_t now_ms;
     bool is_full;
@@ -87,7 +87,7 @@ _Static_assert(EVENTS_STORES <= STEP_STORES_MAX, "all stores of an append fit");
 
 static enum segment_outcome execute_append(struct appending *appending)
 {
-    const struct dict_spot *spot = &appending->spot;
+    const struct dict_lookup *spot = &appending->spot;
     const struct executor *with = spot->with;
     struct dictionary_txn *txn = appending->txn;
     struct segment_step step = {.span = {{spot->at->offset, DICT_HEAD_BYTES, false}, {place_of(spot, spot->dict.current), DICT_BLOCK_BYTES, true}},
@@ -103,7 +103,7 @@ static enum segment_outcome execute_append(struct appending *appending)
 
 /* The log goes on in the next block. */
 struct turning {
-    struct dict_spot *spot;
+    struct dict_lookup *spot;
     struct events_ring ring;
     struct events_block closed, opened;
 };
@@ -111,7 +111,7 @@ struct turning {
 static enum step_says run_turn(struct segment_step *step, const uint8_t *bytes)
 {
     struct turning *turning = step->arg;
-    struct dict_spot *spot = turning->spot;
+    struct dict_lookup *spot = turning->spot;
     uint64_t full = place_of(spot, spot->dict.current);
     if (!event_log_stands(spot, bytes))
         return STEP_NOTHING;
@@ -127,7 +127,7 @@ static enum step_says run_turn(struct segment_step *step, const uint8_t *bytes)
 }
 
 /* Before entries are overwritten, a program has to look up how long the region is, if regions have changed since that was done. */
-enum segment_outcome event_log_go_on(struct dict_spot *spot)
+enum segment_outcome event_log_go_on(struct dict_lookup *spot)
 {
     const struct executor *with = spot->with;
     struct turning turning = {.spot = spot, .ring = events_next_block(&spot->dict)};
@@ -171,7 +171,7 @@ enum segment_outcome event_log_append(const struct executor *with, struct dictio
 /* ---- reading ---- */
 
 /* Copy the first bytes of a block. */
-static enum segment_outcome read_block_head(const struct dict_spot *spot, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
+static enum segment_outcome read_block_head(const struct dict_lookup *spot, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
 {
     return segment_read(spot->with->node->segment, place_of(spot, block), DICT_BLOCK_HEAD_BYTES, head, spot->with->may_sleep);
 }
@@ -182,7 +182,7 @@ static bool look_at_block(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEA
 }
 
 /* What the block says that is being filled. UNDONE without an error: the log has gone on meanwhile. */
-static enum segment_outcome read_newest(struct dict_spot *spot, struct events_block *newest)
+static enum segment_outcome read_newest(struct dict_lookup *spot, struct events_block *newest)
 {
     uint8_t head[DICT_BLOCK_HEAD_BYTES];
     enum segment_outcome outcome = read_block_head(spot, spot->dict.current, head);
@@ -193,21 +193,21 @@ static enum segment_outcome read_newest(struct dict_spot *spot, struct events_bl
     return newest->is_closed ? SEGMENT_UNDONE : SEGMENT_DONE;
 }
 
-static enum segment_outcome no_memory(const struct dict_spot *spot)
+static enum segment_outcome no_memory(const struct dict_lookup *spot)
 {
     (void)err_set(spot->err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
     return SEGMENT_UNDONE;
 }
 
 /* The later of this one, and of the last record of what was read in a block. */
-static uint64_t last_record(const struct dict_spot *spot, uint32_t block, uint64_t position)
+static uint64_t last_record(const struct dict_lookup *spot, uint32_t block, uint64_t position)
 {
     uint64_t seen = spot->with->node->journal ? segment_journal_seen(spot->with->node->segment, place_of(spot, block), DICT_BLOCK_BYTES) : 0;
     return seen > position ? seen : position;
 }
 
 /* Copy entries of a block without permits, as nearly always works. False: look with them. */
-static bool select_at_a_glance(const struct dict_spot *spot, uint32_t block, uint64_t number, uint32_t entries, struct events_run *run, uint8_t **copy)
+static bool select_at_a_glance(const struct dict_lookup *spot, uint32_t block, uint64_t number, uint32_t entries, struct events_run *run, uint8_t **copy)
 {
     const struct segment *segment = spot->with->node->segment;
     struct segment_glance glance = {0};
@@ -218,7 +218,7 @@ static bool select_at_a_glance(const struct dict_spot *spot, uint32_t block, uin
     return segment_stood_still(segment, &glance);
 }
 
-static enum segment_outcome select_entries(const struct dict_spot *spot, uint32_t block, uint64_t number, uint32_t entries, struct events_run *run,
+static enum segment_outcome select_entries(const struct dict_lookup *spot, uint32_t block, uint64_t number, uint32_t entries, struct events_run *run,
                                            uint8_t **copy)
 {
     const struct executor *with = spot->with;
@@ -238,7 +238,7 @@ static enum segment_outcome select_entries(const struct dict_spot *spot, uint32_
 }
 
 /* One look at the log. UNDONE without an error: others have appended so much meanwhile that it makes no sense. */
-static enum segment_outcome try_to_read(struct dict_spot *spot, struct event_log_reading *reading)
+static enum segment_outcome try_to_read(struct dict_lookup *spot, struct event_log_reading *reading)
 {
     uint64_t number = reading->after + 1;
     struct events_run run;
@@ -254,7 +254,7 @@ static enum segment_outcome try_to_read(struct dict_spot *spot, struct event_log
     if (run.entries == 0)
         return SEGMENT_UNDONE;
     if (run.number != number) { /* it is gone, but only if the log has not gone on meanwhile, are those after it gone, too */
-        struct dict_spot now = *spot;
+        struct dict_lookup now = *spot;
         outcome = event_log_find(&now);
         if (outcome != SEGMENT_DONE || memcmp(now.head, spot->head, sizeof now.head) != 0)
             return outcome == SEGMENT_DONE ? SEGMENT_UNDONE : outcome;
@@ -269,7 +269,7 @@ static enum segment_outcome try_to_read(struct dict_spot *spot, struct event_log
 }
 
 /* The same, but there may be nothing to read. */
-static enum segment_outcome look_for_entries(struct dict_spot *spot, void *arg)
+static enum segment_outcome look_for_entries(struct dict_lookup *spot, void *arg)
 {
     struct event_log_reading *reading = arg;
     reading->place = place_of(spot, spot->dict.current);
@@ -287,14 +287,14 @@ static enum segment_outcome look_for_entries(struct dict_spot *spot, void *arg)
     return SEGMENT_UNDONE;
 }
 
-static enum segment_outcome look_at_ends(struct dict_spot *spot, void *arg)
+static enum segment_outcome look_at_ends(struct dict_lookup *spot, void *arg)
 {
     const struct executor *with = spot->with;
     struct event_log_state *state = arg;
     struct events_block newest, oldest;
     uint8_t begin[EVENTS_TIME_BYTES];
     uint32_t block = events_oldest_block(&spot->dict);
-    struct dict_spot now = *spot;
+    struct dict_lookup now = *spot;
     enum segment_outcome outcome = read_newest(spot, &newest);
     if (outcome == SEGMENT_DONE)
         outcome = segment_read(with->node->segment, place_of(spot, block), sizeof begin, begin, with->may_sleep);
@@ -316,7 +316,7 @@ static enum segment_outcome look_at_ends(struct dict_spot *spot, void *arg)
 }
 
 /* Look until what was seen makes sense. The function returns UNDONE without an error if the log has gone on meanwhile. */
-static enum segment_outcome look_again_and_again(struct dict_spot *spot, enum segment_outcome (*look)(struct dict_spot *spot, void *arg), void *arg)
+static enum segment_outcome look_again_and_again(struct dict_lookup *spot, enum segment_outcome (*look)(struct dict_lookup *spot, void *arg), void *arg)
 {
     spot->err->code = MCOMP_OK;
     for (uint32_t rounds = 0; rounds < ROUNDS_MAX; rounds++) {
@@ -333,11 +333,11 @@ static enum segment_outcome look_again_and_again(struct dict_spot *spot, enum se
 
 enum segment_outcome event_log_state(const struct executor *with, const struct dictionary *at, struct event_log_state *state, struct err *err)
 {
-    return look_again_and_again(&(struct dict_spot){.with = with, .at = at, .err = err}, look_at_ends, state);
+    return look_again_and_again(&(struct dict_lookup){.with = with, .at = at, .err = err}, look_at_ends, state);
 }
 
 enum segment_outcome event_log_read(const struct executor *with, const struct dictionary *at, struct event_log_reading *reading, struct err *err)
 {
     reading->most = reading->most && reading->most < READ_ENTRIES ? reading->most : READ_ENTRIES;
-    return look_again_and_again(&(struct dict_spot){.with = with, .at = at, .err = err}, look_for_entries, reading);
+    return look_again_and_again(&(struct dict_lookup){.with = with, .at = at, .err = err}, look_for_entries, reading);
 }

@@ -3,21 +3,21 @@
 #ifndef SERVER_EVENT_LOG_H
 #define SERVER_EVENT_LOG_H
 
-#include "server/dict_spot.h"
+#include "server/dict_lookup.h"
 #include "structures/events.h"
 
 /** As dictionary_do(), for the step DICT_APPEND. The number of the new entry is in the answer. */
 MUST_CHECK enum segment_outcome event_log_append(const struct executor *with, struct dictionary_txn *txn, struct err *err);
 
-/* What several.h needs of an append. */
+/* What multi_step.h needs of an append. */
 
 /** Find the block that is being filled. */
-MUST_CHECK enum segment_outcome event_log_find(struct dict_spot *spot);
+MUST_CHECK enum segment_outcome event_log_find(struct dict_lookup *spot);
 /** The head stands still. False: it is not as it was, so spot->moved is set. */
-MUST_CHECK bool event_log_stands(struct dict_spot *spot, const uint8_t *bytes);
+MUST_CHECK bool event_log_stands(struct dict_lookup *spot, const uint8_t *bytes);
 /** The block is full: go on in the next one. It is a transaction of its own, which changes no entry but those that are overwritten. DONE also if another thread
  *  has done it. */
-MUST_CHECK enum segment_outcome event_log_go_on(struct dict_spot *spot);
+MUST_CHECK enum segment_outcome event_log_go_on(struct dict_lookup *spot);
 
 struct event_log_state {
     uint64_t first, next; /* numbers of the oldest entry, and of the next to come; the same: it is empty */

@@ -10,10 +10,10 @@
 
 #include "base/lock_guard.h"
 #include "base/log_limit.h"
-#include "server/delay.h"
 #include "server/fair_queue.h"
-#include "server/spin_for_backup.h"
+#include "server/scheduling_delay.h"
 #include "server/server.h"
+#include "server/spin_for_backup.h"
 
 #define IO_IN_BYTES (256u << 10)  /* one receive; frames up to half of it are executed where they were received */
 #define IO_OUT_BYTES (256u << 10) /* one batch of responses */

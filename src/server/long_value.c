@@ -4,8 +4,8 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "server/long_block.h"
-#include "server/long_meeting.h"
+#include "server/long_value_block.h"
+#include "server/long_value_refs.h"
 
 #define BESIDE_BYTES (4u << 10) /* what a record has beside a value */
 
@@ -120,7 +120,7 @@ static enum dict_says read_piece(struct long_block *block, const uint8_t *bytes)
     if (value.bytes != block->to_bytes)
         return DICT_DAMAGED;
     memcpy(block->to, value.data, value.bytes);
-    dict_spot_note_read(&block->spot, bytes, value.data - sizeof *block->spot.piece);
+    dict_lookup_note_read(&block->spot, bytes, value.data - sizeof *block->spot.piece);
     return says;
 }
 

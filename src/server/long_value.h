@@ -4,7 +4,7 @@
 #ifndef SERVER_LONG_VALUE_H
 #define SERVER_LONG_VALUE_H
 
-#include "server/dict_spot.h"
+#include "server/dict_lookup.h"
 #include "structures/dict_long.h"
 
 /** The longest value that this node takes: a request has to hold it, and so does the record of an answer. */

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/text.h"
-#include "server/new_memory.h"
+#include "server/first_start.h"
 
 static bool snapshot_cb(void *arg, bool now)
 {
@@ -27,12 +27,12 @@ static void learn_back_cb(void *arg, const struct note_back *back)
 static enum mcomp_status come_back_cb(void *arg, struct err *err)
 {
     struct lost_memory *lost = arg;
-    return journal_return_decide(&lost->journal, 0, err);
+    return journal_recovery_decide(&lost->journal, 0, err);
 }
 
 static uint64_t settle_cb(void *arg)
 {
-    return new_memory_settle(arg);
+    return first_start_settle(arg);
 }
 
 enum mcomp_status lost_memory_open(struct lost_memory *lost, const struct config *config, uint32_t node, bool second, const struct config_endpoint *listen_at,
@@ -64,7 +64,7 @@ void lost_memory_close(struct lost_memory *lost)
     lost->recovery = NULL;
 }
 
-static void tell_journal(const struct journal_return *back, Mcomp__V1__RecoverResult *result, struct lost_memory_texts *texts)
+static void tell_journal(const struct journal_recovery *back, Mcomp__V1__RecoverResult *result, struct lost_memory_texts *texts)
 {
     result->has_journal = back->waits;
     result->journal_ns = back->waits ? back->age_ns : 0;
@@ -86,7 +86,7 @@ enum mcomp_status lost_memory_answer(struct lost_memory *lost, const Mcomp__V1__
     if (question->back_round)
         state_note_learn_back(&lost->note, &(struct note_back){question->back_file, question->back_round});
     if (question->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_MARK)
-        code = journal_return_decide(&lost->journal, question->saved_file, err);
+        code = journal_recovery_decide(&lost->journal, question->saved_file, err);
     else if (question->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL && !lost->journal.waits)
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "this node has no journal to come back from, or has come back");
     else if (question->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED)

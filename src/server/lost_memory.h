@@ -6,7 +6,7 @@
 
 #include "mcomp.pb-c.h"
 #include "recover/recovery.h"
-#include "server/journal_return.h"
+#include "server/journal_recovery.h"
 #include "server/state_note.h"
 
 /** Owner: main() or failover_run(). */
@@ -14,7 +14,7 @@ struct lost_memory {
     const struct config *config; /* borrowed */
     uint32_t node;
     struct state_note note;
-    struct journal_return journal;
+    struct journal_recovery journal;
     struct recovery *recovery; /* owned */
     _Atomic uint64_t returned_ns; /* when the node got bytes of a snapshot in place of lost ones, since 1970; 0: it did not in this process */
     _Atomic uint64_t returned_moment_ns; /* with returned_ns: they came from the journals, and are of this moment; 0: they are those of a snapshot */

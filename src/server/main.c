@@ -5,17 +5,17 @@
 #include "base/log.h"
 #include "base/signals.h"
 #include "base/units.h"
+#include "copies/council_member.h"
 #include "daemon/daemon.h"
-#include "daemon/tls_accept.h"
-#include "secure/context.h"
 #include "daemon/rights.h"
+#include "daemon/tls_accept.h"
 #include "recover/note.h"
+#include "secure/context.h"
 #include "segment/segment.h"
 #include "server/failover.h"
 #include "server/node_journal.h"
-#include "server/single.h"
+#include "server/standalone.h"
 #include "server/tenants.h"
-#include "copies/council_member.h"
 
 #define OTHER_DESCRIPTORS (64u + TENANTS_RESERVED + TENANTS_LEAVING_MAX) /* besides max_connections; 64: listening sockets, loops, logs, the segment */
 
@@ -62,14 +62,14 @@ static int serve_node(const struct config *config, uint32_t node, const struct d
     const struct config_endpoint *listen_at = daemon_listen_at(given, own->second ? &self->second_address : &self->address);
     const struct failover_options role = {.config = config, .node = node, .side = own->second ? COUNCIL_SECOND : COUNCIL_HOME, .listen_at = listen_at,
                                       .restore_path = own->restore_path, .metrics_port = metrics_port};
-    const struct single_options single = {.config = config, .node = node, .listen_at = listen_at, .restore_path = own->restore_path,
+    const struct standalone_options single = {.config = config, .node = node, .listen_at = listen_at, .restore_path = own->restore_path,
                                           .metrics_port = metrics_port};
     struct err err;
     rights_start(config);
     uint32_t others = council_member_connections_max(config) + OTHER_DESCRIPTORS + (context_own() ? 2 * DOOR_GUESTS_MAX : 0); /* metrics have a door, too */
     daemon_need_descriptors(config->server.max_connections + others,
                             "fewer file descriptors than max_connections needs: raise the hard limit or lower max_connections");
-    enum mcomp_status code = config->copies > 1 ? failover_run(&role, &err) : single_run(&single, &err);
+    enum mcomp_status code = config->copies > 1 ? failover_run(&role, &err) : standalone_run(&single, &err);
     bool in_time = code != MCOMP_ABORTED || !signals_ask_to_end();
     if (code != MCOMP_OK && in_time) {
         log_err(LOG_ERROR, "main", "start", "", &err);

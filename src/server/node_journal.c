@@ -15,7 +15,7 @@
 #include "journal/journal.h"
 #include "segment/changes.h"
 #include "segment/journaled.h"
-#include "server/journal_return.h"
+#include "server/journal_recovery.h"
 #include "server/state_note.h"
 
 #define TMPFS 0x01021994 /* linux/magic.h */
@@ -251,40 +251,40 @@ static enum mcomp_status find_for_memory(struct node_journal *own, const struct 
 
 /** The journal may lack what other nodes know of: its end is decided with them. */
 static enum mcomp_status wait_for_others(struct node_journal *own, const struct config *config, uint32_t node, struct state_note *note,
-                                         struct journal_return *back, struct err *err)
+                                         struct journal_recovery *back, struct err *err)
 {
     log_line(LOG_WARN, "journal", "replay", "",
              "this node lost its memory (a reboot, or /dev/shm was emptied): how far its journal counts depends on the other nodes");
     journal_close(own->file);
     own->file = NULL;
     note->is_missed = true;
-    return journal_return_wait(back, config, node, err);
+    return journal_recovery_wait(back, config, node, err);
 }
 
 /** The memory is gone, or there was none, or it was made in place of lost memory and is of no use. */
 static enum mcomp_status find_alone(struct node_journal *own, const struct config *config, const struct segment_options *options,
-                                    const struct segment_found *found, struct state_note *note, struct journal_return *back, struct err *err)
+                                    const struct segment_found *found, struct state_note *note, struct journal_recovery *back, struct err *err)
 {
     struct journal_mark mark;
     uint64_t noted = note->note.journal;
-    enum journal_return_end end = journal_return_take(back, &mark);
+    enum journal_recovery_end end = journal_recovery_take(back, &mark);
     if (!own->file && noted)
         return refuse_missing(config, options->node, false, err);
     if (!is_whole(own->file))
         return make(own, config, options, err);
     if (noted && noted != journal_facts(own->file)->id)
         return refuse_other(config, options->node, "the last memory", err);
-    if (end == JOURNAL_RETURN_UNDECIDED && config->nodes > 1 && journal_facts(own->file)->lags)
+    if (end == JOURNAL_RECOVERY_UNDECIDED && config->nodes > 1 && journal_facts(own->file)->lags)
         return wait_for_others(own, config, options->node, note, back, err);
     enum mcomp_status code = found->exists ? segment_remove(options->grid, options->node, err) : MCOMP_OK;
     if (code == MCOMP_OK)
-        code = replay(own, config, options, end == JOURNAL_RETURN_MARK ? &mark : NULL, err);
+        code = replay(own, config, options, end == JOURNAL_RECOVERY_MARK ? &mark : NULL, err);
     own->came_back = code == MCOMP_OK;
     return code == MCOMP_OK ? go_on(own, config, options, journal_synced(own->file), err) : code;
 }
 
 enum mcomp_status node_journal_find(struct node_journal *own, const struct config *config, const struct segment_options *options, struct state_note *note,
-                                    struct journal_return *back, struct err *err)
+                                    struct journal_recovery *back, struct err *err)
 {
     struct segment_found found;
     enum mcomp_status code = segment_find(options->grid, options->node, &found, err);

@@ -11,7 +11,7 @@
 #include "segment/segment.h"
 
 struct feed;
-struct journal_return;
+struct journal_recovery;
 struct state_note;
 
 /** Zeroed: there is none. */
@@ -30,7 +30,7 @@ struct node_journal {
  *  Errors: FAILED_PRECONDITION what is there does not fit together, and only a person can tell what counts; ABORTED the process was asked to end; those of the
  *  disk, DATA_LOSS. All name the remedy. */
 MUST_CHECK enum mcomp_status node_journal_find(struct node_journal *own, const struct config *config, const struct segment_options *options,
-                                               struct state_note *note, struct journal_return *back, struct err *err);
+                                               struct state_note *note, struct journal_recovery *back, struct err *err);
 
 /** The segment is open, and not in use yet: record all changes from now on. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status node_journal_open(struct node_journal *own, const struct config *config, struct segment *segment, struct feed *feed,

@@ -6,10 +6,10 @@
 #include "server/dict_message.h"
 #include "server/dictionary.h"
 #include "server/event_log.h"
-#include "server/long_meeting.h"
-#include "server/long_scan.h"
-#include "server/long_step.h"
 #include "server/long_value.h"
+#include "server/long_value_refs.h"
+#include "server/long_value_scan.h"
+#include "server/long_value_step.h"
 
 #define SCAN_BYTES (48u << 10)       /* a DictScan ends when it has so many bytes of blocks, */
 #define SCAN_RUNS 4096u              /* or has looked at so many blocks */

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "server/dict_message.h"
-#include "server/queue_count.h"
+#include "server/job_count.h"
 #include "structures/dict_long.h"
 
 #define US_PER_MS 1000u
@@ -95,7 +95,7 @@ static bool take_job(struct visiting *visiting, const struct dict_entry *entry, 
 {
     bool is_job = jobs_of_entry(entry, job);
     visiting->is_damaged |= !is_job;
-    job->due_us = is_job ? jobs_due_us(job, queue_started_us()) : 0;
+    job->due_us = is_job ? jobs_due_us(job, job_queue_started_us()) : 0;
     return is_job;
 }
 
@@ -109,7 +109,7 @@ static enum segment_outcome end_visit(const struct visiting *visiting, enum segm
 
 enum segment_outcome jobs_count(const struct executor *with, const struct dictionary *at, Mcomp__V1__JobState *state, struct err *err)
 {
-    struct queue_counts counts = {0};
+    struct job_counts counts = {0};
     struct dict dict;
     uint64_t now_us;
     uint8_t *copy = arena_alloc(with->arena, DICT_BLOCK_BYTES);
@@ -118,9 +118,9 @@ enum segment_outcome jobs_count(const struct executor *with, const struct dictio
         return SEGMENT_UNDONE;
     }
     enum segment_outcome outcome = dictionary_read(with, at, &dict, err);
-    outcome = outcome == SEGMENT_DONE ? queue_now(with, at, &now_us) : outcome;
+    outcome = outcome == SEGMENT_DONE ? job_queue_now(with, at, &now_us) : outcome;
     for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict.used; block++)
-        outcome = queue_count_block(with, at, &dict, block, now_us, copy, &counts, err);
+        outcome = job_count_block(with, at, &dict, block, now_us, copy, &counts, err);
     state->waiting = counts.waiting;
     state->delayed = counts.delayed;
     state->taken = counts.taken;
@@ -156,7 +156,7 @@ enum executed run_job_scan(const struct executor *with, const struct wire_reques
     uint64_t next = scan->from;
     struct err err;
     at.kind = DICTIONARY_QUEUE;
-    enum segment_outcome outcome = queue_now(with, &at, &visiting.now_us);
+    enum segment_outcome outcome = job_queue_now(with, &at, &visiting.now_us);
     outcome = outcome == SEGMENT_DONE ? dict_scan(with, &at, &next, false, scan_one, &visiting, &err) : outcome;
     outcome = end_visit(&visiting, outcome, &err);
     if (outcome != SEGMENT_DONE)

@@ -67,7 +67,7 @@ static void know_round(const struct node *node, uint32_t round)
 static enum mcomp_status settle_journal(const struct node *node, const struct segment_restore *restore, struct err *err)
 {
     if (node->lost->journal.waits)
-        return journal_return_give_up(&node->lost->journal, node->config, node->number, err);
+        return journal_recovery_give_up(&node->lost->journal, node->config, node->number, err);
     if (restore->file != SEGMENT_RESTORE_JOURNAL || !node->journal)
         return MCOMP_OK;
     if (!feed_wait(node->feed)) /* the journal has to have taken back what followed that moment */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** execute_steps: a transaction that consists of a step on a dictionary or a queue. op_several.c has those with several steps, or with other items. */
+/** execute_steps: a transaction that consists of a step on a dictionary or a queue. op_multi_step.c has those with several steps, or with other items. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -7,8 +7,8 @@
 #include "base/varint.h"
 #include "server/dict_message.h"
 #include "server/event_log.h"
-#include "server/long_step.h"
 #include "server/long_value.h"
+#include "server/long_value_step.h"
 #include "server/request.h"
 
 /* ---- checks ---- */
@@ -141,7 +141,7 @@ static enum mcomp_status take_wanted(const Mcomp__V1__Step *from, struct wanted 
     return code == MCOMP_UNIMPLEMENTED ? take_step(from, &wanted->dict, err) : code;
 }
 
-enum mcomp_status steps_check_length(const struct node *node, const struct queue_txn *txn, struct err *err)
+enum mcomp_status steps_check_length(const struct node *node, const struct job_queue_txn *txn, struct err *err)
 {
     const struct dict_value *value = txn->step.kind ? &txn->step.value : &txn->txn.step.value;
     if (txn->txn.step.kind == DICT_APPEND || value->bytes <= DICT_VALUE_BYTES_MAX || value->bytes <= long_value_most(node))
@@ -161,7 +161,7 @@ enum mcomp_status check_steps(const struct node *node, const struct wire_request
     if (code == MCOMP_OK)
         code = take_wanted(items->steps[0], &wanted, err);
     if (code == MCOMP_OK)
-        code = steps_check_length(node, &(struct queue_txn){.txn.step = wanted.dict, .step = wanted.job}, err);
+        code = steps_check_length(node, &(struct job_queue_txn){.txn.step = wanted.dict, .step = wanted.job}, err);
     if (code == MCOMP_OK && execute->wait_ms && wanted.job.kind != JOB_TAKE)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms: only job_take can wait");
     if (code == MCOMP_OK && execute->wait_ms > WAIT_MS_MAX)
@@ -228,7 +228,7 @@ static void put_answer(const struct dictionary_txn *txn, const Mcomp__V1__StepRe
     memset(at, 0, (size_t)(txn->answer + txn->answer_bytes - at));
 }
 
-static void encode_job(const struct queue_txn *txn, const struct job *job)
+static void encode_job(const struct job_queue_txn *txn, const struct job *job)
 {
     Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
     struct jobs_shown shown;
@@ -275,7 +275,7 @@ static void encode(const struct dictionary_txn *txn, const struct dict_answer *a
     put_answer(txn, &result);
 }
 
-enum mcomp_status steps_take(const Mcomp__V1__Step *from, struct queue_txn *txn, struct err *err)
+enum mcomp_status steps_take(const Mcomp__V1__Step *from, struct job_queue_txn *txn, struct err *err)
 {
     struct wanted wanted;
     enum mcomp_status code = take_wanted(from, &wanted, err);
@@ -373,23 +373,24 @@ static enum executed finish(const struct executor *with, const struct wire_reque
 }
 
 /** What is known of the queue by now, as the waiting requests need it. */
-static void note_news(const struct queue_txn *txn, struct wait_for *wait)
+static void note_news(const struct job_queue_txn *txn, struct wait_for *wait)
 {
-    const struct queue_news *news = &txn->news;
+    const struct job_queue_news *news = &txn->news;
     wait->kind = WAIT_JOB;
-    wait->place = queue_place(&txn->txn.at);
+    wait->place = job_queue_place(&txn->txn.at);
     wait->seen = news->seen;
     wait->due_ns = news->due_us == 0 ? 0 : clock_mono_ns() + (news->due_us > news->now_us ? (news->due_us - news->now_us) * 1000 : 0);
 }
 
 /** Other requests that wait for the same queue have come earlier. */
-static bool has_to_stand_in_row(const struct executor *with, const struct queue_txn *txn, const struct reply *reply)
+static bool has_to_stand_in_row(const struct executor *with, const struct job_queue_txn *txn, const struct reply *reply)
 {
     bool has_turn = reply->grow && reply->kept->waiter.row; /* without grow() nothing was kept */
-    return txn->waits && !has_turn && waiting_has_row(with->node->waiting, queue_place(&txn->txn.at)) && (!txn->txn.id || txn_is_new(with->node, txn->txn.id));
+    return txn->waits && !has_turn && waiting_has_row(with->node->waiting, job_queue_place(&txn->txn.at)) &&
+           (!txn->txn.id || txn_is_new(with->node, txn->txn.id));
 }
 
-static enum executed run_job(const struct executor *with, const struct wire_request *request, struct reply *reply, struct queue_txn *txn)
+static enum executed run_job(const struct executor *with, const struct wire_request *request, struct reply *reply, struct job_queue_txn *txn)
 {
     struct err err;
     enum segment_outcome outcome = long_steps_do(with, reply, &(struct long_steps){txn, 1, NULL}, &err);
@@ -400,7 +401,7 @@ static enum executed run_job(const struct executor *with, const struct wire_requ
     return finish(with, request, reply, &txn->txn, outcome, &err);
 }
 
-static enum executed run(const struct executor *with, const struct wire_request *request, struct reply *reply, struct queue_txn *txn)
+static enum executed run(const struct executor *with, const struct wire_request *request, struct reply *reply, struct job_queue_txn *txn)
 {
     struct err err;
     if (txn->step.kind)
@@ -425,9 +426,9 @@ enum executed run_steps(const struct executor *with, const struct wire_request *
     const Mcomp__V1__Execute *execute = request->full->execute_steps;
     const Mcomp__V1__Step *step = execute->items->steps[0];
     uint8_t answer[RESULT_BYTES + DICT_VALUE_BYTES_MAX];
-    struct queue_txn txn = {.txn = {.at = dict_place(node, step->part), .owner = reply->caller->owner, .answer = answer, .encode = encode},
+    struct job_queue_txn txn = {.txn = {.at = dict_place(node, step->part), .owner = reply->caller->owner, .answer = answer, .encode = encode},
                             .encode = encode_job};
-    struct long_meeting meeting;
+    struct long_refs meeting;
     struct wanted wanted;
     struct lane_id id;
     struct err err;
@@ -445,7 +446,7 @@ enum executed run_steps(const struct executor *with, const struct wire_request *
     }
     txn.waits = execute->wait_ms && may_wait(execute, &reply->wait);
     if (has_to_stand_in_row(with, &txn, reply)) {
-        reply->wait = (struct wait_for){.kind = WAIT_JOB, .place = queue_place(&txn.txn.at), .until_ns = reply->wait.until_ns, .due_ns = 1};
+        reply->wait = (struct wait_for){.kind = WAIT_JOB, .place = job_queue_place(&txn.txn.at), .until_ns = reply->wait.until_ns, .due_ns = 1};
         return EXECUTED_WAIT;
     }
     if (!execute->id)

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "server/several.h"
+#include "server/multi_step.h"
 #include "server/tenants.h"
 
 #define HEAD_BYTES 192u /* a response of these without failed compares and bytes; or with one of the texts below */
@@ -176,7 +176,7 @@ static enum executed put_refused(const struct wire_request *request, struct repl
     Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
     result.outcome = MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_ABORTED;
     result.reason = MCOMP__V1__TRANSACTION_RESULT__REASON__REASON_COMPARE;
-    result.refusal = (Mcomp__V1__Refusal)several_refusal(recorded, &result.refused_step);
+    result.refusal = (Mcomp__V1__Refusal)multi_step_refusal(recorded, &result.refused_step);
     reply->aborted = true;
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_TRANSACTION, &result);
 }

@@ -106,14 +106,14 @@ operation_run run_open_part, run_dict_get, run_dict_scan;
 /* op_jobs.c */
 operation_check check_job_scan;
 operation_run run_job_scan;
-/* op_log.c */
+/* op_event_log.c */
 operation_check check_log_read;
 operation_run run_log_read;
 /* op_steps.c: execute_steps with one step; its size with all */
 operation_check check_steps;
 operation_size size_steps, size_steps_reply;
 operation_run run_steps;
-/* op_several.c: execute_steps, also with several steps or other items, and prepare_steps */
+/* op_multi_step.c: execute_steps, also with several steps or other items, and prepare_steps */
 operation_check check_several;
 operation_size size_several_reply;
 operation_run run_several;

@@ -12,8 +12,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/access.h"
 #include "base/clock.h"
+#include "base/file_permissions.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "daemon/oplog_line.h"

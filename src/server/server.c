@@ -12,21 +12,21 @@
 #include "base/log.h"
 #include "base/text.h"
 #include "base/varint.h"
+#include "copies/council_member.h"
+#include "copies/primary.h"
 #include "secure/context.h"
 #include "segment/changes.h"
 #include "segment/journaled.h"
 #include "segment/transaction.h"
 #include "server/conn.h"
-#include "server/snapshot_agent.h"
-#include "server/structure_table.h"
+#include "server/first_start.h"
 #include "server/io_thread.h"
+#include "server/load_snapshot.h"
 #include "server/lock_service.h"
 #include "server/lost_memory.h"
-#include "server/new_memory.h"
+#include "server/snapshot_agent.h"
+#include "server/structure_table.h"
 #include "server/txn_cleanup.h"
-#include "server/load_snapshot.h"
-#include "copies/council_member.h"
-#include "copies/primary.h"
 #include "snapshot/file.h"
 #include "structures/dict.h"
 
@@ -209,11 +209,11 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
     if (code == MCOMP_OK && server->config.copies == 1) {
         const struct segment_options options = server_segment_options(&server->config, server->node.number, server->side);
         if (file && !state_note_knows_file(&server->node.lost->note, file)) /* the journal's data is to be replaced anyway */
-            server->node.lost->journal.end = JOURNAL_RETURN_ALL;
+            server->node.lost->journal.end = JOURNAL_RECOVERY_ALL;
         code = node_journal_find(&server->journal, &server->config, &options, &server->node.lost->note, &server->node.lost->journal, err);
     }
     if (code == MCOMP_OK && !server->restore_path && !server->row.had_backup)
-        new_memory_check(server->node.lost, server->side == COUNCIL_SECOND);
+        first_start_check(server->node.lost, server->side == COUNCIL_SECOND);
     if (code == MCOMP_OK)
         code = open_segment(server, file, &restore, err);
     if (restore) {

@@ -56,7 +56,7 @@ void state_note_learn_back(struct state_note *memory, const struct note_back *ba
  *  state_note_keep(). */
 void state_note_compare_back(struct state_note *memory, struct segment *segment);
 
-/** The memory begins with zeros, and not all nodes could be asked whether it had bytes (new_memory.h). To be followed by state_note_keep(). */
+/** The memory begins with zeros, and not all nodes could be asked whether it had bytes (first_start.h). To be followed by state_note_keep(). */
 void state_note_begin_with_zeros(struct state_note *memory);
 /** When it did, nanoseconds since 1970; 0: it did not, or that is settled. Any thread, like the next. */
 uint64_t state_note_zeros(struct state_note *memory);

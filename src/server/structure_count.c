@@ -56,8 +56,8 @@ static void count_block(uint8_t *copy, const struct executor *with, const struct
     counts->entries += found.entries;
     counts->used_bytes += found.used_bytes;
     counts->dropped += found.dropped;
-    if (dict->attempts && found.entries > 0 && queue_now(with, at, &now_us) == SEGMENT_DONE)
-        counts->is_damaged |= queue_count_block(with, at, dict, block, now_us, copy, &counts->jobs, &err) == SEGMENT_UNDONE;
+    if (dict->attempts && found.entries > 0 && job_queue_now(with, at, &now_us) == SEGMENT_DONE)
+        counts->is_damaged |= job_count_block(with, at, dict, block, now_us, copy, &counts->jobs, &err) == SEGMENT_UNDONE;
 }
 
 /** Of a log, all is known at once. */

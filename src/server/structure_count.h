@@ -3,7 +3,7 @@
 #ifndef SERVER_STRUCTURE_COUNT_H
 #define SERVER_STRUCTURE_COUNT_H
 
-#include "server/queue_count.h"
+#include "server/job_count.h"
 #include "server/structure_table.h"
 
 struct structure_counts {
@@ -11,7 +11,7 @@ struct structure_counts {
     bool is_queue, is_cache, is_log;
     uint64_t entries, used_bytes, room_bytes, dropped; /* as in struct dictionary_counts. Of a log: dropped to make room for others */
     uint64_t refused;         /* as in struct structure_place */
-    struct queue_counts jobs;
+    struct job_counts jobs;
     bool is_damaged;
 };
 

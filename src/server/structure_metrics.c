@@ -66,7 +66,7 @@ static void put_jobs(FILE *out, const struct structure_counts *list, size_t coun
 {
     fputs("# HELP mcomp_queue_jobs Jobs by their state.\n# TYPE mcomp_queue_jobs gauge\n", out);
     for (size_t i = 0; i < count; i++) {
-        const struct queue_counts *jobs = &list[i].jobs;
+        const struct job_counts *jobs = &list[i].jobs;
         const struct {
             const char *state;
             uint64_t count;

@@ -8,8 +8,8 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "base/access.h"
 #include "base/clock.h"
+#include "base/file_permissions.h"
 #include "base/text.h"
 #include "snapd/exchange.h"
 #include "snapd/listing.h"

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "base/access.h"
+#include "base/file_permissions.h"
 #include "base/log.h"
 #include "snapd/copying.h"
 

@@ -12,7 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/access.h"
+#include "base/file_permissions.h"
 #include "snapshot/format.h"
 #include "snapshot/retention.h"
 

@@ -9,10 +9,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/access.h"
 #include "base/crc32c.h"
-#include "snapshot/reader.h"
+#include "base/file_permissions.h"
 #include "base/varint.h"
+#include "snapshot/reader.h"
 
 #define SPARE_SLOTS 2u
 

@@ -11,8 +11,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/access.h"
 #include "base/crc32c.h"
+#include "base/file_permissions.h"
 #include "snapshot/format.h"
 #include "snapshot/sink.h"
 

@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
-#include "base/access.h"
 #include "base/err.h"
+#include "base/file_permissions.h"
 
 static void set_gives_code_and_text(void **state)
 {

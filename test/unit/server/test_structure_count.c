@@ -10,7 +10,7 @@
 #define REGION_BYTES (UINT64_C(1) << 20)
 #define JOBS 1500u /* more than a block has room for */
 
-static void encode(const struct queue_txn *txn, const struct job *job)
+static void encode(const struct job_queue_txn *txn, const struct job *job)
 {
     (void)txn;
     (void)job;
@@ -39,9 +39,9 @@ static void put_jobs(const struct executor *with, const struct dictionary *at)
     uint8_t answer[8] = {0};
     struct err err;
     for (uint32_t i = 0; i < JOBS; i++) {
-        struct queue_txn txn = {.txn = {.at = *at, .answer = answer, .answer_bytes = sizeof answer}, .encode = encode,
+        struct job_queue_txn txn = {.txn = {.at = *at, .answer = answer, .answer_bytes = sizeof answer}, .encode = encode,
                                 .step = {.kind = JOB_PUT, .value = {DICT_DATA, sizeof value, value}, .after_ms = i % 3 == 0 ? 3600000 : 0}};
-        assert_int_equal(queue_do(with, &txn, &err), SEGMENT_DONE);
+        assert_int_equal(job_queue_do(with, &txn, &err), SEGMENT_DONE);
         assert_int_equal(txn.txn.said.answer.says, TXN_COMMITTED);
     }
 }

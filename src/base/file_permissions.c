@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/file_permissions.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <pwd.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/text.h"
+
+#define PATH_SHOWN 160u /* bytes */
+
+const char *access_user(uid_t user, char text[ACCESS_USER_BYTES])
+{
+    struct passwd entry, *found = NULL;
+    char names[1024];
+    if (getpwuid_r(user, &entry, names, sizeof names, &found) == 0 && found)
+        snprintf(text, ACCESS_USER_BYTES, "user %.40s (%u)", found->pw_name, (unsigned)user);
+    else
+        snprintf(text, ACCESS_USER_BYTES, "user %u", (unsigned)user);
+    return text;
+}
+
+bool access_close(int fd)
+{
+    struct stat st;
+    return fstat(fd, &st) == 0 && ((st.st_mode & (S_IROTH | S_IWOTH)) == 0 || fchmod(fd, st.st_mode & S_IRWXU) == 0);
+}
+
+static bool may(const char *path, int mode)
+{
+    return faccessat(AT_FDCWD, path, mode, AT_EACCESS) == 0;
+}
+
+/** Cut the last name off. false: there is none. */
+static bool go_up(char path[PATH_MAX])
+{
+    char *slash = strrchr(path, '/');
+    if (!slash && strcmp(path, ".") != 0)
+        snprintf(path, PATH_MAX, ".");
+    else if (slash && slash > path)
+        *slash = 0;
+    else if (slash && slash[1])
+        slash[1] = 0;
+    else
+        return false;
+    return true;
+}
+
+/** Leave in `path` what keeps us out: the first folder that we may not enter, else the file itself, else the folder that it is in or would be in.
+ *  false: none of these does. */
+static bool find_obstacle(char path[PATH_MAX])
+{
+    for (char *slash = path[0] ? strchr(path + 1, '/') : NULL; slash; slash = strchr(slash + 1, '/')) {
+        *slash = 0;
+        if (!may(path, X_OK) && errno == EACCES)
+            return true;
+        *slash = '/';
+    }
+    while (may(path, F_OK) ? may(path, R_OK | W_OK) : errno == ENOENT)
+        if (!go_up(path))
+            return false;
+    return true;
+}
+
+static void explain(const char *given, char *text, size_t room)
+{
+    char path[PATH_MAX], owner[ACCESS_USER_BYTES], self[ACCESS_USER_BYTES];
+    struct stat st;
+    snprintf(path, sizeof path, "%s", given);
+    text[0] = 0;
+    if (!find_obstacle(path) || stat(path, &st) != 0)
+        return;
+    const char *kind = S_ISDIR(st.st_mode) ? "folder" : "file";
+    if (strlen(path) > PATH_SHOWN)
+        path[text_whole(path, PATH_SHOWN)] = 0;
+    if (st.st_uid == geteuid())
+        snprintf(text, room, "; %s %.160s belongs to this user, but has the mode %04o: change it (chmod)", kind, path, (unsigned)st.st_mode & 07777);
+    else
+        snprintf(text, room, "; %s %.160s belongs to %s, this process runs as %s: run it as that user, or give the %s to this one (chown)", kind, path,
+                 access_user(st.st_uid, owner), access_user(geteuid(), self), kind);
+}
+
+/** Name the first folder on the way that is missing, if one is. */
+static void explain_missing(const char *given, char *text, size_t room)
+{
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s", given);
+    for (char *slash = path[0] ? strchr(path + 1, '/') : NULL; slash; slash = strchr(slash + 1, '/')) {
+        *slash = 0;
+        if (!may(path, F_OK) && errno == ENOENT) {
+            if (strlen(path) > PATH_SHOWN)
+                path[text_whole(path, PATH_SHOWN)] = 0;
+            snprintf(text, room, "; there is no folder %.160s: make it, or correct the path", path);
+            return;
+        }
+        *slash = '/';
+    }
+}
+
+enum mcomp_status err_path(struct err *err, int sys_errno, const char *path, const char *format, ...)
+{
+    char what[ERR_TEXT_BYTES + 1], why[ERR_TEXT_BYTES] = "";
+    va_list args;
+    va_start(args, format);
+    vsnprintf(what, sizeof what, format, args);
+    va_end(args);
+    enum mcomp_status code = err_sys(err, sys_errno, "%s", what);
+    if (sys_errno == EROFS)
+        snprintf(why, sizeof why, "; take another folder, or allow it (systemd: ReadWritePaths=; a container: a volume)");
+    else if (sys_errno == EACCES || sys_errno == EPERM)
+        explain(path, why, sizeof why);
+    else if (sys_errno == ENOENT)
+        explain_missing(path, why, sizeof why);
+    err_append(err, why);
+    return code;
+}
+
+void err_add_place(struct err *err, const char *path)
+{
+    char text[ERR_TEXT_BYTES] = "", here[PATH_MAX];
+    if (!err || err->sys_errno != ENOENT)
+        return;
+    explain_missing(path, text, sizeof text);
+    if (*text) /* err_path() has said so */
+        return;
+    if (*path == '/' || !getcwd(here, sizeof here))
+        snprintf(text, sizeof text, "; correct the path");
+    else
+        snprintf(text, sizeof text, "; correct the path, which begins at %.160s", here);
+    err_append(err, text);
+}

@@ -1,0 +1,236 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The short way of gets and puts, beside threads that move entries to other blocks: nothing is lost, and what it leaves to others was not done. */
+#include "fixture.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "server/dict_fast_path.h"
+#include "server/dictionary.h"
+#include "txn.h"
+
+#define SEGMENT_BYTES (UINT64_C(4) << 20)
+#define REGION_BYTES (UINT64_C(3) << 20)
+#define ROUNDS 10u
+#define BATCH 15u
+#define BATCHES 40u
+#define KEYS (BATCH * BATCHES) /* of each thread */
+#define VALUE_BYTES 1000u
+#define REPLIES_BYTES (BATCH * 2 * VALUE_BYTES)
+#define MOVING_KEYS 2000u /* more than fit into the first blocks */
+
+static const struct dictionary at = {.length = REGION_BYTES};
+static uint8_t value[VALUE_BYTES];
+
+static struct lane_id other; /* for who moves entries */
+
+static void open_node(struct fixture *fixture, struct node *node)
+{
+    struct err err;
+    *node = (struct node){.size = SEGMENT_BYTES, .max_message = DICTIONARY_MESSAGE_BYTES_MIN};
+    fixture->options.size = SEGMENT_BYTES;
+    fixture->options.redo_bytes = DICTIONARY_MESSAGE_BYTES_MIN;
+    fixture_open(fixture);
+    node->segment = fixture->segment;
+    assert_int_equal(txn_sessions_open(&node->sessions, node->segment, FIXTURE_WRITERS, &err), MCOMP_OK);
+    assert_int_equal(restore_gate_open(&node->gate, node->segment, FIXTURE_WRITERS, &err), MCOMP_OK);
+}
+
+static void close_node(const struct node *node)
+{
+    restore_gate_close(node->gate);
+    txn_sessions_close(node->sessions);
+}
+
+struct filler {
+    struct node *node;
+    uint32_t number;
+    uint32_t short_ones, others; /* out */
+};
+
+/** A batch of requests as a connection has it. */
+struct batch {
+    struct request request[BATCH];
+    struct wire_key key[BATCH];
+    char name[BATCH][32];
+    uint8_t id[16]; /* the field */
+};
+
+static void make_batch(struct batch *batch, enum wire_step_kind kind, uint32_t number, uint32_t first, struct lane_id *id)
+{
+    memset(batch, 0, sizeof *batch);
+    memcpy(batch->id, "\x08\x07", 2);
+    for (uint32_t i = 0; i < BATCH; i++) {
+        batch->request[i] = (struct request){.body = batch->id, .is_valid = true, .has_key = true};
+        struct wire_key *key = &batch->key[i];
+        *key = (struct wire_key){.kind = kind, .id_bytes = 2, .part = {.length = REGION_BYTES}, .key = (const uint8_t *)batch->name[i]};
+        key->key_bytes = (uint32_t)snprintf(batch->name[i], sizeof batch->name[i], "%u %u", number, first + i);
+        if (kind == WIRE_STEP_GET)
+            continue;
+        key->value_type = WIRE_VALUE_DATA;
+        key->value = value;
+        key->value_bytes = VALUE_BYTES;
+        key->lane = *id;
+        id->sequence++;
+    }
+}
+
+static void encode_nothing(const struct dictionary_txn *txn, const struct dict_answer *answer)
+{
+    (void)txn;
+    (void)answer;
+}
+
+/** The same by the general way, which is what follows where the short one ends. It must find the key absent, and the transaction new. */
+static void put_otherwise(const struct executor *with, const struct wire_key *key)
+{
+    uint8_t answer[8] = {0};
+    struct dictionary_txn txn = {.at = at, .id = &key->lane, .answer = answer, .answer_bytes = sizeof answer, .encode = encode_nothing};
+    struct err err;
+    txn.step = (struct dict_step){.kind = DICT_PUT, .key = key->key, .key_bytes = key->key_bytes, .value = {DICT_DATA, VALUE_BYTES, value}, .if_absent = true};
+    segment_session_lock(with->node->segment, key->lane.session);
+    DONE(dictionary_do(with, &txn, &err));
+    segment_session_unlock(with->node->segment, key->lane.session);
+    MC_ASSERT(txn.said.fresh && txn.said.answer.says == TXN_COMMITTED);
+}
+
+static void *fill(void *arg)
+{
+    struct filler *filler = arg;
+    struct stats *stats = aligned_alloc(_Alignof(struct stats), sizeof *stats);
+    struct traffic traffic = {0};
+    const struct caller caller = {.connection = 1, .traffic = &traffic};
+    const struct executor with = {.node = filler->node, .writer = filler->number, .stats = stats, .may_sleep = true};
+    struct lane_id id = txn_open(filler->node->segment, (uint8_t)(filler->number + 1));
+    struct batch batch;
+    uint8_t replies[REPLIES_BYTES];
+    MC_ASSERT(stats != NULL);
+    memset(stats, 0, sizeof *stats);
+    for (uint32_t first = 0; first < KEYS; first += BATCH) {
+        make_batch(&batch, WIRE_STEP_PUT, filler->number, first, &id);
+        for (uint32_t i = 0; i < BATCH;) {
+            struct reply reply = {.caller = &caller, .at = replies, .limit = replies + sizeof replies};
+            uint32_t done = dict_fast_path_execute(&with, batch.request + i, batch.key + i, BATCH - i, &reply);
+            MC_ASSERT((reply.at > replies) == (done > 0));
+            filler->short_ones += done;
+            i += done;
+            if (i == BATCH)
+                break;
+            put_otherwise(&with, &batch.key[i++]);
+            filler->others++;
+        }
+    }
+    MC_ASSERT(stat_get(&stats->operation[WIRE_OP_EXECUTE_STEPS].count) == filler->short_ones && stat_get(&traffic.count[TRAFFIC_WRITES]) == filler->short_ones);
+    free(stats);
+    return NULL;
+}
+
+/** All keys are there, and gets find them. */
+static void check_all(const struct executor *with)
+{
+    struct traffic traffic = {0};
+    const struct caller caller = {.connection = 1, .traffic = &traffic};
+    struct batch batch;
+    struct dictionary_counts counts;
+    struct dict dict;
+    struct err err;
+    uint8_t replies[REPLIES_BYTES];
+    DONE(dictionary_read(with, &at, &dict, &err));
+    DONE(dictionary_count(with, &at, &dict, &counts, &err));
+    assert_int_equal(counts.entries, FIXTURE_WRITERS * KEYS);
+    for (uint32_t i = 0; i < FIXTURE_WRITERS * BATCHES && !UNDER_TSAN; i++) {
+        struct reply reply = {.caller = &caller, .at = replies, .limit = replies + sizeof replies};
+        make_batch(&batch, WIRE_STEP_GET, i / BATCHES, i % BATCHES * BATCH, NULL);
+        assert_int_equal(dict_fast_path_execute(with, batch.request, batch.key, BATCH, &reply), BATCH);
+        assert_true(reply.at - replies > BATCH * VALUE_BYTES);
+    }
+}
+
+static void no_put_is_lost(void **state)
+{
+    struct fixture *fixture = *state;
+    struct filler filler[FIXTURE_WRITERS];
+    pthread_t thread[FIXTURE_WRITERS];
+    struct node node;
+    static struct stats stats;
+    struct err err;
+    uint32_t short_ones = 0, others = 0;
+    open_node(fixture, &node);
+    const struct executor with = {.node = &node, .stats = &stats, .may_sleep = true};
+    for (uint32_t round = 0; round < fixture_rounds(ROUNDS); round++) {
+        static const uint8_t zeros[STRIPE_BYTES];
+        for (uint64_t offset = 0; offset < REGION_BYTES; offset += sizeof zeros)
+            DONE(segment_write(node.segment, 0, offset, sizeof zeros, zeros, true));
+        DONE(dictionary_make(&with, &at, &(struct dict_options){false, 1}, &err));
+        for (uint32_t i = 0; i < FIXTURE_WRITERS; i++) {
+            filler[i] = (struct filler){&node, i, 0, 0};
+            assert_int_equal(pthread_create(&thread[i], NULL, fill, &filler[i]), 0);
+        }
+        for (uint32_t i = 0; i < FIXTURE_WRITERS; i++) {
+            assert_int_equal(pthread_join(thread[i], NULL), 0);
+            short_ones += filler[i].short_ones;
+            others += filler[i].others;
+        }
+        check_all(&with);
+    }
+    print_message("%u puts went the short way, %u did not\n", short_ones, others);
+    assert_true(others > 0 && (short_ones > others || UNDER_TSAN)); /* some found their block full */
+    close_node(&node);
+}
+
+/* ---- entries that move between the look at the table and the permits ---- */
+
+static const struct executor *mover; /* not NULL: has them moved when the short way looks at the clock, which is between the two */
+
+uint64_t __real_dictionary_now_us(void);
+uint64_t __wrap_dictionary_now_us(void);
+uint64_t __wrap_dictionary_now_us(void)
+{
+    const struct executor *with = mover;
+    mover = NULL;
+    for (uint32_t i = 0; with && i < MOVING_KEYS; i++) {
+        char name[16];
+        const struct wire_key key = {.key = (const uint8_t *)name, .key_bytes = (uint32_t)snprintf(name, sizeof name, "%u", i), .lane = other};
+        other.sequence++;
+        put_otherwise(with, &key);
+    }
+    return __real_dictionary_now_us();
+}
+
+static void puts_follow_entries_that_move(void **state)
+{
+    struct node node;
+    struct batch batch;
+    static struct stats stats;
+    struct traffic traffic = {0};
+    struct err err;
+    uint8_t replies[REPLIES_BYTES];
+    open_node(*state, &node);
+    const struct executor with = {.node = &node, .stats = &stats, .may_sleep = true}, second = {.node = &node, .stats = &stats, .writer = 1, .may_sleep = true};
+    const struct caller caller = {.connection = 1, .traffic = &traffic};
+    struct lane_id id = txn_open(node.segment, 1);
+    other = txn_open(node.segment, 2);
+    DONE(dictionary_make(&with, &at, &(struct dict_options){false, 1}, &err));
+    make_batch(&batch, WIRE_STEP_PUT, 0, 0, &id);
+    mover = &second;
+    struct reply reply = {.caller = &caller, .at = replies, .limit = replies + sizeof replies};
+    uint32_t done = dict_fast_path_execute(&with, batch.request, batch.key, BATCH, &reply);
+    assert_true(!mover || UNDER_TSAN); /* there the short way is never taken */
+    mover = NULL;
+    assert_int_equal(done, 0);
+    for (uint32_t i = 0; i < BATCH; i++)
+        put_otherwise(&with, &batch.key[i]);
+    make_batch(&batch, WIRE_STEP_GET, 0, 0, NULL);
+    reply.at = replies;
+    assert_int_equal(dict_fast_path_execute(&with, batch.request, batch.key, BATCH, &reply), UNDER_TSAN ? 0 : BATCH);
+    assert_true(UNDER_TSAN || reply.at - replies > BATCH * VALUE_BYTES);
+    close_node(&node);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(no_put_is_lost, fixture_setup, fixture_teardown),
+                                       cmocka_unit_test_setup_teardown(puts_follow_entries_that_move, fixture_setup, fixture_teardown)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,123 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Threads move amounts between two dictionaries, and store entries that need room in the same transactions: nothing is lost or counted twice. */
+#include "fixture.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/le.h"
+#include "server/multi_step.h"
+
+#define SEGMENT_BYTES (UINT64_C(8) << 20)
+#define REGION_BYTES (UINT64_C(2) << 20)
+#define ROUNDS 5u
+#define MOVES 400u     /* of each thread */
+#define ACCOUNTS 20u   /* few, so that threads and steps meet */
+#define NOTES 3u       /* of each move */
+#define NOTE_BYTES 500u
+#define STEPS (2 + NOTES)
+
+struct mover {
+    struct node *node;
+    uint32_t number;
+    const struct dictionary *at; /* two */
+};
+
+static void encode_nothing(const struct dictionary_txn *txn, const struct dict_answer *answer)
+{
+    (void)answer;
+    txn->answer[0] = 0; /* its length */
+}
+
+static void *move(void *arg)
+{
+    static const uint8_t note[NOTE_BYTES];
+    const struct mover *mover = arg;
+    struct arena arena;
+    arena_init(&arena);
+    const struct executor with = {.node = mover->node, .writer = mover->number, .may_sleep = true, .arena = &arena};
+    struct err err;
+    for (uint32_t i = 0; i < MOVES; i++) {
+        struct job_queue_txn step[STEPS];
+        uint8_t account[2] = {(uint8_t)(i * 7 % ACCOUNTS), (uint8_t)(i % ACCOUNTS)}, delta[2][8], answer[STEPS];
+        char key[NOTES][32];
+        for (uint32_t k = 0; k < STEPS; k++)
+            step[k] = (struct job_queue_txn){.txn = {.at = mover->at[k % 2], .answer_bytes = 1, .encode = encode_nothing}};
+        for (uint32_t k = 0; k < 2; k++) {
+            le64_put(delta[k], k ? i : UINT64_C(0) - i);
+            step[k].txn.step = (struct dict_step){.kind = DICT_ADD, .key = &account[k], .key_bytes = 1, .value = {DICT_INTEGER, 8, delta[k]}};
+        }
+        for (uint32_t k = 0; k < NOTES; k++) {
+            uint32_t bytes = (uint32_t)snprintf(key[k], sizeof key[k], "%u %u %u", mover->number, i, k);
+            step[2 + k].txn.step = (struct dict_step){.kind = DICT_PUT, .key = (const uint8_t *)key[k], .key_bytes = bytes,
+                                                      .value = {DICT_DATA, NOTE_BYTES, note}, .if_absent = true};
+        }
+        struct multi_step several = {.step = step, .step_count = STEPS, .answer = answer, .answer_bytes = STEPS};
+        DONE(multi_step_do(&with, &several, &err));
+        MC_ASSERT(several.said.answer.says == TXN_COMMITTED);
+        arena_reset(&arena);
+    }
+    arena_close(&arena);
+    return NULL;
+}
+
+/** The sum of all accounts of a dictionary. */
+static uint64_t sum_of(const struct executor *with, const struct dictionary *at)
+{
+    uint64_t sum = 0;
+    for (uint8_t account = 0; account < ACCOUNTS; account++) {
+        struct dictionary_value value;
+        struct err err;
+        bool found = false;
+        DONE(dictionary_get(with, at, &account, 1, &value, &found, &err));
+        sum += found ? le64_get(value.bytes) : 0;
+    }
+    return sum;
+}
+
+static void nothing_is_lost_between_dictionaries(void **state)
+{
+    struct fixture *fixture = *state;
+    struct mover mover[FIXTURE_WRITERS];
+    pthread_t thread[FIXTURE_WRITERS];
+    struct node node = {0};
+    struct err err;
+    fixture->options.size = SEGMENT_BYTES;
+    fixture->options.redo_bytes = DICTIONARY_MESSAGE_BYTES_MIN;
+    fixture_open(fixture);
+    node.segment = fixture->segment;
+    assert_int_equal(txn_sessions_open(&node.sessions, node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
+    const struct executor with = {.node = &node, .may_sleep = true};
+    const struct dictionary at[2] = {{.length = REGION_BYTES}, {.offset = 2 * REGION_BYTES, .length = REGION_BYTES}};
+    for (uint32_t round = 0; round < fixture_rounds(ROUNDS); round++) {
+        static const uint8_t zeros[STRIPE_BYTES];
+        for (uint64_t offset = 0; offset < SEGMENT_BYTES; offset += sizeof zeros)
+            DONE(segment_write(node.segment, 0, offset, sizeof zeros, zeros, true));
+        for (uint32_t i = 0; i < 2; i++)
+            DONE(dictionary_make(&with, &at[i], &(struct dict_options){false, 1}, &err));
+        for (uint32_t i = 0; i < FIXTURE_WRITERS; i++) {
+            mover[i] = (struct mover){&node, i, at};
+            assert_int_equal(pthread_create(&thread[i], NULL, move, &mover[i]), 0);
+        }
+        for (uint32_t i = 0; i < FIXTURE_WRITERS; i++)
+            assert_int_equal(pthread_join(thread[i], NULL), 0);
+        uint64_t moved = FIXTURE_WRITERS * (uint64_t)MOVES * (MOVES - 1) / 2, entries = 0;
+        assert_int_equal(sum_of(&with, &at[0]), UINT64_C(0) - moved);
+        assert_int_equal(sum_of(&with, &at[1]), moved);
+        for (uint32_t i = 0; i < 2; i++) {
+            struct dictionary_counts counts;
+            struct dict dict;
+            DONE(dictionary_read(&with, &at[i], &dict, &err));
+            DONE(dictionary_count(&with, &at[i], &dict, &counts, &err));
+            entries += counts.entries;
+        }
+        assert_int_equal(entries, FIXTURE_WRITERS * MOVES * NOTES + 2 * ACCOUNTS);
+    }
+    txn_sessions_close(node.sessions);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(nothing_is_lost_between_dictionaries, fixture_setup, fixture_teardown)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
