@@ -203,7 +203,7 @@ static __attribute__((noinline)) unsigned run_journaled(struct conn *conn, const
 /** The short reads and writes at the front of these requests. */
 static unsigned run_short(struct conn *conn, const struct request *requests, unsigned count)
 {
-    if (!is_plain(requests) || conn->unusual || (conn->rights && rights_are_old(conn->rights)))
+    if (!is_plain(conn->io->with.node, requests) || conn->unusual || (conn->rights && rights_are_old(conn->rights)))
         return 0;
     if (__builtin_expect(conn->io->with.node->journal != NULL, 0))
         return run_journaled(conn, requests, count);

@@ -307,7 +307,7 @@ unsigned execute_short(const struct executor *with, const struct request *reques
     struct tally reads = {0}, writes = {0};
     unsigned done = 0;
     struct err refusal; /* execute() tells it */
-    for (; done < count && is_plain(request); done++, request++) {
+    for (; done < count && is_plain(node, request); done++, request++) {
         const struct wire_request *message = &request->message;
         uint64_t offset = message->address - node->base, length = message->length;
         if (offset >= node->size || length > node->size - offset || length > length_max || (size_t)(reply->limit - out) < WIRE_HEADER_BYTES + length)

@@ -23,11 +23,20 @@ struct executor {
 /** Check and execute a request, and count it if it is done. */
 enum executed execute(const struct executor *with, const struct wire_request *request, struct reply *reply);
 
-/** Is it a read or a write of addresses? As a rule, it came from wire_take_short_request(), and then it is. */
-static inline bool is_plain(const struct request *request)
+#define OLD_EPOCH_TEXT "the region may have been dropped, or the node was restored, since the client looked it up: look it up again"
+
+/** Whether a request, which is inside the gate, is for a region that may have lost its bytes to another one since the client looked it up. */
+static inline bool is_old_epoch(const struct node *node, uint64_t region_epoch)
+{
+    return __builtin_expect(region_epoch != 0, 0) && region_epoch != segment_region_epoch(node->segment);
+}
+
+/** Is it a read or a write, of addresses or of a region that still has its bytes? The second counts only inside the gate. */
+static inline bool is_plain(const struct node *node, const struct request *request)
 {
     const struct wire_request *message = &request->message;
-    return request->id_bytes || (request->is_valid && (message->op == WIRE_OP_READ || message->op == WIRE_OP_WRITE) && !message->region_epoch);
+    return request->id_bytes ||
+           (request->is_valid && (message->op == WIRE_OP_READ || message->op == WIRE_OP_WRITE) && !is_old_epoch(node, message->region_epoch));
 }
 
 /** The same for the short reads and writes at the front of a batch, with the common checks made once. The first is_plain(), the
@@ -45,14 +54,6 @@ void execute_sent(const struct executor *with, const struct wire_request *reques
 
 /** Count a request that was answered, and write it to the operation log. */
 void execute_count(const struct executor *with, const struct wire_request *request, const struct reply *reply, uint64_t payload);
-
-#define OLD_EPOCH_TEXT "the region may have been dropped, or the node was restored, since the client looked it up: look it up again"
-
-/** Whether a request, which is inside the gate, is for a region that may have lost its bytes to another one since the client looked it up. */
-static inline bool is_old_epoch(const struct node *node, uint64_t region_epoch)
-{
-    return __builtin_expect(region_epoch != 0, 0) && region_epoch != segment_region_epoch(node->segment);
-}
 
 /** Let the processor fetch what a request will touch, which may be anywhere: nothing has been checked. */
 void execute_prefetch(const struct node *node, const struct wire_request *request);
