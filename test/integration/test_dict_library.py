@@ -91,8 +91,7 @@ class Library(unittest.TestCase):
 
     def test_none_is_made_in_a_region_that_has_replaced_its_own(self) -> None:
         self.put_while_replaced(2, ("region", "create", "data", "1MiB", "--node", "0"))
-        with self.grid.connect(0) as node:
-            self.assertEqual(node.read(0, 4096), bytes(4096))
+        self.assertEqual(self.grid.mcomp("read", "--raw", "data", "4096").stdout, bytes(4096))
 
     def test_none_is_taken_for_another_that_has_replaced_it(self) -> None:
         self.put_while_replaced(1, ("region", "create", "dict/two", "1MiB", "--node", "0"), ("dict", "put", "two", "y", "2"))
