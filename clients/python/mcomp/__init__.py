@@ -15,9 +15,10 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
+from ._blocking import Region, Transaction
 from ._calls import Committed, Swap
 from ._dicts import Allowance, Dictionary, Limiter
-from ._grid import Grid, Transaction
+from ._grid import Grid
 from ._hooks import CallInfo, Hook, hooks
 from ._jobs import Job, JobCounts, Queue
 from ._locks import Lock, LockHolder, LockState
@@ -28,7 +29,7 @@ from ._version import VERSION
 from ._watch import Watch
 from ._watched import Change, ChangeKind
 from .config import Config, Endpoint
-from ._regions import Region, RegionInfo
+from ._regions import RegionInfo
 from .snapshot import Snapshot, SnapshotHeader
 from .errors import (Aborted, AlreadyExists, Closed, CompareFailed, ConfigError, Conflict, DataLoss, Error, FailedPrecondition, InvalidArgument,
                      KeyNotFound, Mismatch, NotFound, Outcome, OutOfRange, PermissionDenied, ProtocolError, ReadOnly, ResourceExhausted, Span, Status,

@@ -16,8 +16,8 @@ from .errors import FailedPrecondition
 import numpy as np  # behind _strided, which says what to do without it
 
 if TYPE_CHECKING:
+    from ._blocking import Region
     from ._grid import Grid
-    from ._regions import Region
 
 LOOP_BYTES = 1 << 20  # a loop over an array reads about so much at a time
 #: Functions of numpy that change their first argument, and those that look at its form only.

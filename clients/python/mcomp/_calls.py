@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import operator
 import re
-from collections.abc import Generator, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from pickle import PickleBuffer
 from typing import TYPE_CHECKING, Any, Callable, Generic, NamedTuple, TypeVar, Union
 
@@ -281,17 +281,6 @@ class Items:
         for address, expected in held.fences:
             self._range(COMPARE, address, len(expected), expected)
         return self
-
-    def _within(self, make: Callable[[], Call[T]]) -> Generator[Call[Any], Any, T]:
-        """Do what was planned; if it is for a region, only as long as that is there."""
-        from ._epochs import execute
-        if self._region is None:
-            found: T = yield make()
-            return found
-        return (yield from execute(self._region, self._places, make))
-
-    def _commit_within(self, attempts: int, wait: float) -> Generator[Call[Any], Any, Committed]:
-        return (yield from self._within(lambda: self._commit(attempts, wait)))
 
     def _commit(self, attempts: int, wait: float = 0.0) -> Call[Committed]:
         plan = Plan(self._config, self._items)

@@ -55,7 +55,9 @@ RESEND = (socket.IPPROTO_TCP, 44, 1000) if sys.platform == "linux" else None  # 
 
 def milliseconds(seconds: float) -> int:
     """For Request.timeout_ms."""
-    return 0 if seconds == math.inf else max(1, min(math.ceil(seconds * 1000), TIMEOUT_MS_MAX))
+    if seconds < TIMEOUT_MS_MAX // 1000:
+        return math.ceil(seconds * 1000) if seconds > 0 else 1
+    return TIMEOUT_MS_MAX if seconds < math.inf else 0
 
 
 class Connection(Receiver):

@@ -3,45 +3,63 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
-from ._calls import Call, Items, move, multi, read, read_and_write, status
+from . import _calls as calls
+from ._calls import Call, Items, Swap, move, multi, read, read_and_write, status
+from ._ops import Epochs
 from ._plan import WAIT_MAX_S
 from ._regions import ENTRY_BYTES, HEADER, IN_USE, PAGE_BYTES, Directory, Steps, load
+from ._wire import WORD_BYTES
 from .errors import Aborted, CompareFailed, Error, NotFound, Status, TimedOut, make_error
 
 if TYPE_CHECKING:
     from ._regions import Named
+    from .config import Config
 
 T = TypeVar("T")
 Places = Sequence[tuple[int, memoryview]]  # address, and the bytes that are written or read there
+Ranges = Sequence[tuple[int, int]]  # address and length
 MARGIN_S = 0.4  # so long before the caller's time is over a node says that the bytes are still others, at most
 
 
-def _nodes(region: Named, places: Sequence[tuple[int, int]]) -> set[int]:
-    config = region.grid.config
-    return {node for address, length in places for node, _, _ in config.by_node(address, length)}
-
-
-def _is_current(region: Named, nodes: set[int]) -> bool:
-    """Nothing has happened since it was confirmed."""
-    known = region.grid._options.region_epochs
-    return all(node in known and region.epochs.get(node) == known[node] for node in nodes)
-
-
-def confirm(region: Named, places: Sequence[tuple[int, int]]) -> Steps[None]:
-    """Know the epochs of the nodes that have these ranges, and then see that the region is still there, unless that is so already. Raises NotFound; OutOfRange,
-    if an older snapshot was restored, in which it is shorter."""
-    nodes = _nodes(region, places)
-    if not _is_current(region, nodes):
-        yield from _look(region, nodes)
+def _current(region: Named, places: Ranges) -> Epochs | None:
+    """The epochs of the nodes that have these ranges. None: something has happened since the region was confirmed there."""
+    options, info, epochs = region.grid._options, region.info, {}
+    size = options.config.segment_size
     for address, length in places:
-        region.address(address - region.info.address, length)
+        end = address + length
+        if end > info.address + info.length:
+            return None
+        while address < end:
+            node = address // size
+            epoch = epochs[node] = region.epochs.get(node, -1)
+            if epoch != options.region_epochs.get(node):
+                return None
+            address = (node + 1) * size
+    return epochs
 
 
-def _look(region: Named, nodes: set[int]) -> Steps[None]:
+def are_old(region: Named, epochs: Epochs) -> bool:
+    """A node has told of another epoch than these."""
+    return not epochs.items() <= region.grid._options.region_epochs.items()
+
+
+def confirm(region: Named, places: Ranges) -> Steps[Epochs]:
+    """Know the epochs of the nodes that have these ranges, and then see that the region is still there, unless that is so already. Returns the epochs.
+    Raises NotFound; OutOfRange, if an older snapshot was restored, in which it is shorter."""
+    epochs = _current(region, places)
+    if epochs is None:
+        epochs = yield from _look(region, {node for place in places for node, _, _ in region.grid.config.by_node(*place)})
+        for address, length in places:
+            region.address(address - region.info.address, length)
+    return epochs
+
+
+def _look(region: Named, nodes: set[int]) -> Steps[Epochs]:
     config, known, info = region.grid.config, region.grid._options.region_epochs, region.info
     for node in nodes:
         if node not in known:
@@ -65,14 +83,16 @@ def _look(region: Named, nodes: set[int]) -> Steps[None]:
     if entry.info.length < info.length:
         region.info = dataclasses.replace(info, length=entry.info.length, shape=entry.info.shape)
     region.epochs.update(fresh)
+    return fresh
 
 
 def fetch(region: Named, address: int, length: int) -> Steps[bytes]:
     """Read from a region. Raises NotFound if it is gone."""
+    places = [(address, length)]
     while True:
-        yield from confirm(region, [(address, length)])
+        epochs = _current(region, places) or (yield from confirm(region, places))
         try:
-            found: bytes = yield read(region.grid.config, address, length, region.epochs)
+            found: bytes = yield read(region.grid.config, address, length, epochs)
             return found
         except Aborted:
             pass  # a node has another epoch by now
@@ -81,9 +101,10 @@ def fetch(region: Named, address: int, length: int) -> Steps[bytes]:
 def transfer(region: Named, places: Places, write: bool) -> Steps[None]:
     """Read or write some ranges of a region. Raises NotFound if it is gone."""
     while places:
-        yield from confirm(region, [(address, len(view)) for address, view in places])
+        ranges = [(address, len(view)) for address, view in places]
+        epochs = _current(region, ranges) or (yield from confirm(region, ranges))
         try:
-            yield _begin(region, places, write)
+            yield _begin(region.grid.config, places, write, epochs)
             return
         except Aborted as error:
             if error.unknown:  # a write whose connection was lost besides
@@ -92,13 +113,13 @@ def transfer(region: Named, places: Places, write: bool) -> Steps[None]:
                 places = _left(places, error.not_done)
 
 
-def _begin(region: Named, places: Places, write: bool) -> Call[None]:
+def _begin(config: Config, places: Places, write: bool, epochs: Epochs) -> Call[None]:
     if len(places) == 1:
-        return move(region.grid.config, *places[0], write, region.epochs)
-    return multi(region.grid.config, () if write else places, places if write else (), region.epochs)
+        return move(config, *places[0], write, epochs)
+    return multi(config, () if write else places, places if write else (), epochs)
 
 
-def _left(places: Places, ranges: Sequence[tuple[int, int]]) -> Places:
+def _left(places: Places, ranges: Ranges) -> Places:
     """The parts that lie in some ranges."""
     left = []
     for address, view in places:
@@ -109,32 +130,44 @@ def _left(places: Places, ranges: Sequence[tuple[int, int]]) -> Places:
     return left
 
 
-def execute(region: Named, places: Sequence[tuple[int, int]], make: Callable[[], Call[T]]) -> Steps[T]:
+def execute(region: Named, places: Ranges, make: Callable[[], Call[T]]) -> Steps[T]:
     """Do a transaction, of which these ranges lie in the region. Raises NotFound if that is gone."""
-    nodes = _nodes(region, places)
     while True:
-        yield from confirm(region, places)
+        epochs = _current(region, places) or (yield from confirm(region, places))
         call = make()
         assert call.plan is not None
-        call.plan.epochs = {node: region.epochs[node] for node in nodes}
+        call.plan.epochs = epochs
         try:
             found: T = yield call
             return found
         except CompareFailed:
             raise
         except Aborted as error:
-            if error.unknown or _is_current(region, nodes):
+            if error.unknown or not are_old(region, epochs):
                 raise  # others were in the way
 
 
-def wait(region: Named, offset: int, expected: Any, end: float) -> Steps[None]:
-    """Until the bytes are the expected ones, or that time has come."""
+def fetch_add(region: Named, offset: int, delta: int) -> Steps[int]:
+    """Add to a word of the region."""
+    address = region.address(offset, WORD_BYTES)
+    return execute(region, [(address, WORD_BYTES)], lambda: calls.fetch_add(region.grid.config, address, delta))
+
+
+def compare_and_swap(region: Named, offset: int, expected: int, desired: int) -> Steps[Swap]:
+    """Replace a word of the region."""
+    address = region.address(offset, WORD_BYTES)
+    return execute(region, [(address, WORD_BYTES)], lambda: calls.compare_and_swap(region.grid.config, address, expected, desired))
+
+
+def wait(region: Named, offset: int, expected: Any, timeout: float | None) -> Steps[None]:
+    """Until the bytes are the expected ones, or the time is over."""
+    end = time.monotonic() + region.grid._options.seconds(timeout)
     items = Items(region.grid.config, region).compare(offset, expected)
     while True:
         left = max(0.0, end - time.monotonic())
         seconds = left - min(left / 2, MARGIN_S) if left < float("inf") else left
         try:
-            yield from items._commit_within(0, seconds)
+            yield from execute(region, items._places, functools.partial(items._commit, 0, seconds))
             return
         except Aborted as error:
             if seconds <= WAIT_MAX_S:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import itertools
 import math
 import os
 import queue
@@ -18,7 +17,8 @@ from typing import TYPE_CHECKING, Any, Callable, TypeVar, Union
 
 from . import _calls as calls
 from . import _regions as named
-from ._calls import Call, Committed, Data, Swap
+from ._blocking import Region, Transaction
+from ._calls import Call, Data, Swap
 from ._connection import Connection
 from ._dicts import Dictionaries
 from ._jobs import Queues
@@ -31,10 +31,9 @@ from ._look import Diagnosis, OperationStats, WriteMap
 from ._ops import Op
 from ._places import Places
 from ._portable import POLLIN, POLLOUT, call_after_fork, new_poll, roomy_folder
-from ._regions import Region, RegionInfo
+from ._regions import RegionInfo
 from ._short import INTERRUPTED, ask, check_fork, exchange, execute
 from ._status import NodeStatus, PreparedTransaction
-from ._steps import TransactionItems
 from ._transact import inherit
 from ._turns import HELD_S, Turn, Turns
 from ._url import File, Files, Url, find, is_url
@@ -54,7 +53,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Where = Union[Config, str, "os.PathLike[str]", None]
 TIMEOUT_S, CONNECT_TIMEOUT_S, SESSIONS_MAX = 10.0, 2.0, 64
-POLL_MS_MAX = 3600000
+POLL_S_MAX = 3600  # of one wait; the caller then waits again
 OF_ITS_OWN = ("_closed", "_locker", "_watches", "_sessions", "_idle", "_unmade", "_patient", "_lost", "_waiting", "_lock",
               "_turns")  # of a grid in each process
 LOOK_AGAIN_S = 0.5  # who was to tell a waiting thread may have been interrupted just then
@@ -158,7 +157,9 @@ class _Session(Watcher):
 
     def wait(self, seconds: float) -> list[tuple[int, int]]:
         """For something to happen, at most so long."""
-        events: list[tuple[int, int]] = self.poll.poll(max(0, min(math.ceil(seconds * 1000), POLL_MS_MAX)) if seconds < math.inf else None)
+        if seconds > POLL_S_MAX:
+            seconds = POLL_S_MAX
+        events: list[tuple[int, int]] = self.poll.poll(math.ceil(seconds * 1000) if seconds > 0 else 0)
         self.engine.now = time.monotonic()
         return events
 
@@ -222,33 +223,6 @@ def _after_fork() -> None:
 
 
 call_after_fork(_after_fork)
-
-
-class Transaction(TransactionItems):
-    """Compares, reads, writes and adds on any nodes, all or nothing: if each compare finds the bytes that it expects, all the rest is done, at one
-    instant; else nothing is. It may also change dictionaries and queues of jobs. Made by :meth:`Grid.transaction`. Belongs to one thread at a time; may be
-    committed again and again."""
-
-    def __init__(self, grid: Grid, region: Region | None = None) -> None:
-        super().__init__(grid.config, region)
-        self._grid = grid
-
-    def commit(self, *, attempts: int = 0, wait: float = 0.0, timeout: float | None = None) -> Committed:
-        """Do it. Where others are in the way it is tried again, as often as the time-out allows, or at most so many attempts.
-
-        ``wait``: if a compare fails, let the node wait until all succeed, for up to so many seconds, at most 60, in addition to the usual time-out. So a
-        program waits for work, say, without asking again and again. Needs all items on one node. If another transaction is faster, this one
-        waits on. When the time is over, this raises :class:`CompareFailed`.
-
-        Raises :class:`CompareFailed`, :class:`StepRefused`, :class:`Conflict`, or another :class:`Error`, whose ``unknown`` is empty unless the outcome is.
-        """
-        if self._steps:
-            return self._grid._steps_within(self._commit_steps(attempts, wait), timeout)
-        if wait and timeout is None:
-            timeout = self._grid._options.timeout + wait
-        if self._region is not None:
-            return self._grid._steps_within(self._commit_within(attempts, wait), timeout)
-        return self._grid._run(self._commit(attempts, wait), timeout)
 
 
 class Grid(Dictionaries, Queues, Logs):
@@ -567,12 +541,11 @@ class Grid(Dictionaries, Queues, Logs):
         self._steps(named.drop(self.config, name), timeout)
 
     def _steps(self, steps: named.Steps[T], timeout: float | None) -> T:
-        return named.run(steps, lambda call: self._run(call, timeout))
+        return named.run(steps, self._run, self._options.seconds(timeout), for_all=False)
 
     def _steps_within(self, steps: named.Steps[T], timeout: float | None) -> T:
         """All of them within the time-out."""
-        end = time.monotonic() + self._options.seconds(timeout)
-        return named.run(steps, lambda call: self._run(call, max(0.0, end - time.monotonic())))
+        return named.run(steps, self._run, self._options.seconds(timeout), for_all=True)
 
     # ---- sessions ----
 
@@ -734,7 +707,7 @@ class Grid(Dictionaries, Queues, Logs):
         if self._options.hooks and not call.is_told:
             with Telling.of(self._options.hooks, self.config, call):
                 return self._run(call, timeout)
-        held = _Held(call.waits)
+        held = _HeldLong() if call.waits else _Held()
         turn = None
         try:
             left = self._options.seconds(timeout)
@@ -762,11 +735,16 @@ class Grid(Dictionaries, Queues, Logs):
 
 
 class _Held(list["_Session | None"]):
-    """What a call holds: a session, None for one that is to be made, or nothing yet. waits: for others, perhaps long."""
+    """What a call holds: a session, None for one that is to be made, or nothing yet."""
 
-    def __init__(self, waits: bool) -> None:
-        super().__init__()
-        self.waits = waits
+    __slots__ = ()
+    waits = False
+
+
+class _HeldLong(_Held):
+    """The same for a call that waits for others, perhaps long."""
+
+    waits = True
 
 
 class _Waiting:
@@ -789,7 +767,7 @@ def _wait(bell: queue.SimpleQueue[None], seconds: float) -> None:
 def _move(source: list[_Session | None], to: list[_Session | None]) -> bool:
     """Move the last to another list, if there is one. It is never in none, and never in both: this is one call, which nothing can come between."""
     try:
-        to.extend(itertools.islice(iter(source.pop, to), 1))
+        to.extend(map(list.pop, (source,)))
     except IndexError:
         return False
     return True

@@ -10,18 +10,12 @@ import re
 import struct
 import time
 from collections.abc import Awaitable, Generator, Sequence
-from typing import TYPE_CHECKING, Any, Callable, NamedTuple, TypeVar
+from typing import Any, Callable, NamedTuple, TypeVar
 
-from ._calls import Call, Data, Items, Swap, compare_and_swap, fetch_add, new_region_epoch, read, view_of
-from ._wire import WORD_BYTES
+from ._calls import Call, Items, new_region_epoch, read
 from .config import Config
 from .errors import (AlreadyExists, CompareFailed, DataLoss, Error, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, PermissionDenied,
                      ResourceExhausted, Status)
-
-if TYPE_CHECKING:
-    from ._array import GridArray
-    from ._grid import Grid, Transaction
-    from ._watch import Watch
 
 T = TypeVar("T")
 Steps = Generator[Call[Any], Any, T]
@@ -527,86 +521,10 @@ class Named:
         entry, at = Entry(self.info.place, IN_USE, self.info).encode(), self.grid.config.size - PAGE_BYTES - (self.info.place + 1) * ENTRY_BYTES
         return (at, entry[:24]), (at + 40, entry[40:48])  # id, state, flags and address; time of creation
 
-    def _fetch_add(self, offset: int, delta: int) -> Steps[int]:
-        from ._epochs import execute
-        address = self.address(offset, WORD_BYTES)
-        return execute(self, [(address, WORD_BYTES)], lambda: fetch_add(self.grid.config, address, delta))
-
-    def _compare_and_swap(self, offset: int, expected: int, desired: int) -> Steps[Swap]:
-        from ._epochs import execute
-        address = self.address(offset, WORD_BYTES)
-        return execute(self, [(address, WORD_BYTES)], lambda: compare_and_swap(self.grid.config, address, expected, desired))
-
-    def _wait(self, offset: int, expected: Data | int, timeout: float | None) -> Steps[None]:
-        from ._epochs import wait
-        return wait(self, offset, expected, time.monotonic() + self.grid._options.seconds(timeout))
-
     def _renew(self, now: RegionInfo) -> None:
         if now.id != self.info.id:
             raise NotFound(f"region {now.name} was dropped, and there is another of that name")
         self.info = now
-
-
-class Region(Named):
-    """A range of the grid with a name, made by :meth:`mcomp.Grid.region` and :meth:`mcomp.Grid.create_region`. What lies beyond it is refused with
-    :class:`OutOfRange`. When the region was dropped, or an older snapshot was restored that does not have it, calls raise :class:`NotFound`, and change
-    nothing: its bytes may belong to another region by then. An :meth:`address` is a number, which notices nothing."""
-
-    def __init__(self, grid: Grid, info: RegionInfo) -> None:
-        super().__init__(info)
-        self.grid = grid
-
-    def read(self, offset: int = 0, length: int | None = None, *, timeout: float | None = None) -> bytes:
-        """So many bytes, or all that follow."""
-        from ._epochs import fetch
-        length = self._rest(offset, length)
-        found: bytes = self.grid._steps_within(fetch(self, self.address(offset, length), length), timeout)
-        return found
-
-    def write(self, offset: int, data: Data, *, timeout: float | None = None) -> None:
-        """As :meth:`mcomp.Grid.write`."""
-        from ._epochs import transfer
-        view = view_of(data)
-        self.grid._steps_within(transfer(self, [(self.address(offset, len(view)), view)], True), timeout)
-
-    def fetch_add(self, offset: int, delta: int, *, timeout: float | None = None) -> int:
-        """Add to the 64-bit number there, and return its value before, as :meth:`mcomp.Grid.fetch_add`."""
-        before: int = self.grid._steps_within(self._fetch_add(offset, delta), timeout)
-        return before
-
-    def compare_and_swap(self, offset: int, expected: int, desired: int, *, timeout: float | None = None) -> Swap:
-        """Replace the 64-bit number there if it is the expected one, as :meth:`mcomp.Grid.compare_and_swap`."""
-        swap: Swap = self.grid._steps_within(self._compare_and_swap(offset, expected, desired), timeout)
-        return swap
-
-    def transaction(self) -> Transaction:
-        """As :meth:`mcomp.Grid.transaction`, with offsets instead of addresses::
-
-            before = region.transaction().compare(0, 100).add(0, -40).add(8, 40).commit().adds
-        """
-        from ._grid import Transaction
-        return Transaction(self.grid, self)
-
-    def wait(self, offset: int, expected: Data | int, *, timeout: float | None = None) -> None:
-        """Until the bytes there are these, which have to be on one node; an int stands for a 64-bit number. Raises :class:`TimedOut`. Writers are not slowed
-        down."""
-        self.grid._steps_within(self._wait(offset, expected, timeout), timeout)
-
-    def watch(self, offset: int = 0, length: int | None = None) -> Watch:
-        """As :meth:`mcomp.Grid.watch`. Changes have addresses of the grid. Raises :class:`NotFound` as soon as the region is gone."""
-        from ._watch import Watch
-        length = self._rest(offset, length)
-        return Watch(self.grid, self.address(offset, length), length, self)
-
-    def array(self, *, views: bool = True) -> GridArray:
-        """The array that it holds, as :meth:`mcomp.Grid.array`, with views. A region without a type is one of bytes."""
-        from ._array import GridArray
-        info = self.info
-        return GridArray(self.grid, info.address, info.shape if info.dtype else info.length, info.dtype or "u1", views, self)
-
-    def refresh(self, *, timeout: float | None = None) -> None:
-        """Look again, and take over a new length. Raises :class:`NotFound` if it was dropped."""
-        self._renew(self.grid.region(self.info.name, timeout=timeout).info)
 
 
 def look_up(config: Config, name: str) -> Steps[RegionInfo]:
@@ -622,31 +540,37 @@ def names(config: Config) -> Steps[list[RegionInfo]]:
         return []
 
 
-async def run_async(steps: Steps[T], do: Callable[[Call[Any]], Awaitable[Any]]) -> T:
+async def run_async(steps: Steps[T], do: Callable[[Call[Any], float], Awaitable[Any]], seconds: float, for_all: bool) -> T:
     """As run()."""
+    end = time.monotonic() + seconds
     try:
         call = next(steps)
         while True:
             try:
-                found = await do(call)
+                found = await do(call, seconds)
             except Exception as error:  # pylint: disable=broad-except
                 call = steps.throw(error)
             else:
                 call = steps.send(found)
-    except StopIteration as end:
-        return end.value  # type: ignore[no-any-return]
+            if for_all:
+                seconds = max(0.0, end - time.monotonic())
+    except StopIteration as stop:
+        return stop.value  # type: ignore[no-any-return]
 
 
-def run(steps: Steps[T], do: Callable[[Call[Any]], Any]) -> T:
-    """Do all calls of a generator, one after the other."""
+def run(steps: Steps[T], do: Callable[[Call[Any], float], Any], seconds: float, for_all: bool) -> T:
+    """Do all calls of a generator, one after the other. The time-out is that of each, or for all of them together."""
+    end = time.monotonic() + seconds
     try:
         call = next(steps)
         while True:
             try:
-                found = do(call)
+                found = do(call, seconds)
             except Exception as error:  # pylint: disable=broad-except
                 call = steps.throw(error)
             else:
                 call = steps.send(found)
-    except StopIteration as end:
-        return end.value  # type: ignore[no-any-return]
+            if for_all:
+                seconds = max(0.0, end - time.monotonic())
+    except StopIteration as stop:
+        return stop.value  # type: ignore[no-any-return]

@@ -4,7 +4,7 @@ connection has nothing else to do, and an answer that comes in one piece. It tak
 not so becomes an operation like any other, with what was sent and received so far."""
 from __future__ import annotations
 
-from collections.abc import Callable
+from typing import Any, Callable
 
 from . import _sessions as sessions
 from . import _wire as wire
@@ -16,8 +16,18 @@ from ._plan import Plan
 from ._transact import vote_end
 from .errors import Closed, Status
 
-DONE = Op.__new__(Op)  # an operation that has nothing to tell
-DONE.done = True
+
+class _Done(Op):
+    """An operation that needed no engine."""
+
+    done = True
+
+    def __init__(self, value: Any) -> None:  # pylint: disable=super-init-not-called
+        self.value = value
+
+
+Start = Callable[[Engine, float], Op]
+DONE = _Done(None)  # it has nothing to tell
 INTERRUPTED = Why(Status.CANCELLED, "the call was interrupted")
 
 
@@ -51,8 +61,7 @@ def exchange(engine: Engine, write: bool, address: int, view: memoryview, epochs
         try:
             waited = wait(timeout if timeout < conn.patience else conn.patience)
         except BaseException:  # from a signal handler
-            _go_on(conn, RangeOp(engine, timeout, write, address, view, epochs).begin(), number, head, frame, sent, 0).cancel(INTERRUPTED)
-            engine.steady = True
+            _give_up(_go_on(conn, RangeOp(engine, timeout, write, address, view, epochs).begin(), number, head, frame, sent, 0))
             raise
         check_fork(engine)
     if waited and write:
@@ -89,6 +98,12 @@ def _go_on(conn: Connection, op: Op, number: int, head: bytes, frame: list[wire.
     return op
 
 
+def _give_up(op: Op) -> None:
+    """An exception came while the answer was waited for. The connection stays good."""
+    op.cancel(INTERRUPTED)
+    op.engine.steady = True
+
+
 def _find_session(engine: Engine, plan: Plan) -> sessions.Session | None:
     """Of the only node, if that is free, and answers at once."""
     conn = engine.connections.get(plan.shares[0].node) if len(plan.shares) == 1 and not plan.wait_ms else None
@@ -103,8 +118,7 @@ def _take_result(engine: Engine, plan: Plan, number: int, count: int) -> Op | No
     the buffer holds what earlier answers left."""
     if count <= 0:
         return None
-    share, op = plan.shares[0], Op.__new__(Op)
-    op.done, op.value = True, plan
+    share, op = plan.shares[0], _Done(plan)
     if plan.request == wire.EXECUTE:
         head = wire.execute_answer(number, share.answer_length)
         if engine.buffer.startswith(head, 0, count) and share.take_data(bytes(engine.buffer_view[len(head):count])):
@@ -124,85 +138,84 @@ def _take_result(engine: Engine, plan: Plan, number: int, count: int) -> Op | No
     return op
 
 
-def _wait_for_answer(engine: Engine, seconds: float, wait: Callable[[float], object], go_on: Callable[[int, int], Op], sent: int) -> object:
-    """Returns whether anything has come. An exception from a signal handler cancels what was sent."""
+def _resume(conn: Connection, start: Start, begin: float, timeout: float, number: int, frame: list[wire.Buffer], sent: int, count: int) -> Op:
+    """Go on with an operation that has the deadline of a call that began at that time."""
+    engine = conn.engine
+    now, engine.now = engine.now, begin
+    op = start(engine, timeout)
+    engine.now = now
+    return _go_on(conn, op, number, b"", frame, sent, count)
+
+
+def _resume_run(session: sessions.Session, start: Start, begin: float, timeout: float, number: int, frame: list[wire.Buffer], sent: int, count: int) -> Op:
+    """The same for a transaction, which takes the lane whose name was sent."""
     try:
-        waited = wait(seconds)
+        session.state = sessions.OPEN
+        return _resume(session.conn, start, begin, timeout, number, frame, sent, count)
     except BaseException:
-        go_on(sent, 0).cancel(INTERRUPTED)
-        engine.steady = True
+        session.state = sessions.DEAD
         raise
-    check_fork(engine)
-    return waited
 
 
-def execute(engine: Engine, plan: Plan, start: Callable[[Engine, float], Op], timeout: float, wait: Callable[[float], object]) -> Op:
+def execute(engine: Engine, plan: Plan, start: Start, timeout: float, wait: Callable[[float], object]) -> Op:
     """Do a transaction. start: begin it as an operation like any other."""
-    found = _find_session(engine, plan)
-    if found is None or found.conn.sock is None:
+    session = _find_session(engine, plan)
+    if session is None or session.conn.sock is None:
         return start(engine, timeout)
-    session, conn, lane, begin = found, found.conn, found.free[-1], engine.now
+    conn, sock, lane, begin = session.conn, session.conn.sock, session.free[-1], engine.now
     number = conn.take_id()
-    name = wire.transaction_id(lane.id, lane.sequence + 1)
-    frame = wire.execute_request(number, milliseconds(vote_end(begin, begin + timeout) - begin), name, plan.shares[0].pack(), 0, plan.request,
-                                 plan.epochs.get(conn.node, 0))
-
-    def go_on(sent: int, count: int) -> Op:
-        try:
-            now, engine.now = engine.now, begin  # so that it has the same lane, and the deadline that it would have had
-            session.state = sessions.OPEN
-            op = start(engine, timeout)
-            engine.now = now
-            return _go_on(conn, op, number, b"", frame, sent, count)
-        except BaseException:
-            session.state = sessions.DEAD
-            raise
+    frame = wire.execute_request(number, milliseconds(vote_end(0.0, timeout)), wire.transaction_id(lane.id, lane.sequence + 1), plan.shares[0].pack(), 0,
+                                 plan.request, plan.epochs.get(conn.node, 0))
     session.state = sessions.DEAD  # if an exception comes now, nobody knows what became of the transaction
     try:
-        sent = found.conn.sock.send(frame[0]) if len(frame) == 1 else found.conn.sock.sendmsg(frame[:BUFFERS_MAX])
+        sent = sock.send(frame[0]) if len(frame) == 1 else sock.sendmsg(frame[:BUFFERS_MAX])
     except OSError:
         session.state = sessions.OPEN
         return start(engine, timeout)
     count = 0
-    if sent == sum(map(len, frame)) and (conn.secure is None or not conn.secure.is_behind) and \
-            _wait_for_answer(engine, min(timeout, REPEAT_S), wait, go_on, sent):
-        count = conn.into(engine.buffer_view)
+    if sent == sum(map(len, frame)) and (conn.secure is None or not conn.secure.is_behind):
+        try:
+            waited = wait(timeout if timeout < REPEAT_S else REPEAT_S)
+        except BaseException:  # from a signal handler
+            _give_up(_resume_run(session, start, begin, timeout, number, frame, sent, 0))
+            raise
+        check_fork(engine)
+        if waited:
+            count = conn.into(engine.buffer_view)
     op = _take_result(engine, plan, number, count)
     if op is None:
-        return go_on(sent, count)
+        return _resume_run(session, start, begin, timeout, number, frame, sent, count)
     lane.sequence += 1
     session.state = sessions.OPEN
     session.touch()
     return _done(conn, op)
 
 
-def ask(engine: Engine, question: Question, start: Callable[[Engine, float], Op], timeout: float, wait: Callable[[float], object]) -> Op:
+def ask(engine: Engine, question: Question, start: Start, timeout: float, wait: Callable[[float], object]) -> Op:
     """Ask a node something that changes nothing. start: as above."""
     node, kind, body = question
-    found = engine.connections.get(node)
-    if found is None or engine.pending or engine.internal or not found.is_free() or found.sock is None:
+    conn = engine.connections.get(node)
+    if conn is None or engine.pending or engine.internal or not conn.is_free() or conn.sock is None:
         return start(engine, timeout)
-    conn, begin, number = found, engine.now, found.take_id()
+    begin, number = engine.now, conn.take_id()
     frame = wire.ask_request(number, milliseconds(timeout), kind, body)
-
-    def go_on(sent: int, count: int) -> Op:
-        now, engine.now = engine.now, begin
-        op = start(engine, timeout)
-        engine.now = now
-        return _go_on(conn, op, number, b"", [frame], sent, count)
     try:
-        sent = found.sock.send(frame)
+        sent = conn.sock.send(frame)
     except OSError:
         return start(engine, timeout)
     count = 0
     if sent == len(frame) and (conn.secure is None or not conn.secure.is_behind):
-        if _wait_for_answer(engine, min(timeout, conn.patience), wait, go_on, sent):
+        try:
+            waited = wait(timeout if timeout < conn.patience else conn.patience)
+        except BaseException:  # from a signal handler
+            _give_up(_resume(conn, start, begin, timeout, number, [frame], sent, 0))
+            raise
+        check_fork(engine)
+        if waited:
             count = conn.into(engine.buffer_view)
         elif conn.scout is not None:
             conn.scout.listen(begin)
     result = wire.take_result(engine.buffer, count, number, kind) if count > 0 else None
     if result is None:
-        return go_on(sent, count)
-    op = Op.__new__(Op)
-    op.done, op.value = True, result
-    return _done(conn, op)
+        return _resume(conn, start, begin, timeout, number, [frame], sent, count)
+    return _done(conn, _Done(result))

@@ -11,6 +11,7 @@ from . import _wire as wire
 from ._calls import Committed
 from ._coordinator import Reason, Says
 from ._dicts import AsyncDictionary, Dictionary
+from ._epochs import execute
 from ._jobs import milliseconds as delay_ms
 from ._parts import FULL, JOB_LOST, RANGE, TYPE, Part, Place, Step, StepResult, decode, encode, milliseconds
 from ._plan import Item, Plan, Share, compare_failed
@@ -225,8 +226,12 @@ class TransactionItems(calls.Items):
                 wholes.append((yield from one.part.opened()))
             places = [whole.of(one.key) for whole, one in zip(wholes, self._steps)]
             plan = StepsPlan(self._config, self._items, self._steps, places)
+            make = functools.partial(calls.run_plan, plan, calls.result, attempts)
             try:
-                yield from self._within(functools.partial(calls.run_plan, plan, calls.result, attempts))
+                if self._region is None:
+                    yield make()
+                else:
+                    yield from execute(self._region, self._places, make)
             except StepRefused as error:
                 if error.reason != "full":
                     raise

@@ -36,7 +36,8 @@ REQUEST_KIND = {Message.PREPARE: wire.PREPARE, Message.EXECUTE: wire.EXECUTE, Me
 
 def vote_end(now: float, deadline: float) -> float:
     """From when on the vote of the only node is not waited for. It may wait for a lock nearly until the deadline."""
-    return deadline if deadline == math.inf else deadline - min(max(0.0, deadline - now) / 4, VOTE_MARGIN_S)
+    margin = (deadline - now) / 4
+    return deadline - (VOTE_MARGIN_S if margin > VOTE_MARGIN_S else max(0.0, margin))
 
 
 class Run(Op):

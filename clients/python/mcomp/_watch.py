@@ -17,7 +17,7 @@ from ._watched import PASSES, Change, Watched
 from .errors import Closed, Error, InvalidArgument, TimedOut
 
 if TYPE_CHECKING:
-    from ._regions import Region
+    from ._blocking import Region
 
 
 class BellSession(_Session):

@@ -20,6 +20,7 @@ from collections.abc import AsyncIterator, Coroutine, Generator, Iterable, Seque
 from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
 from . import _calls as calls
+from . import _epochs as epochs
 from . import _locks as locks
 from . import _regions as named
 from . import _restore as restoring
@@ -30,7 +31,6 @@ from ._connection import Connection
 from ._dicts import AsyncDictionaries
 from ._discover import Unknown, discover
 from ._engine import Engine, Watcher
-from ._epochs import fetch, transfer
 from ._grid import Options, Where, _grids
 from ._hooks import Hook, Telling
 from ._locker import Locker
@@ -288,7 +288,7 @@ class Transaction(TransactionItems):
         if wait and timeout is None:
             timeout = self._grid._options.timeout + wait
         if self._region is not None:
-            return await self._grid._steps_within(self._commit_within(attempts, wait), timeout)
+            return await self._grid._steps_within(epochs.execute(self._region, self._places, lambda: self._commit(attempts, wait)), timeout)
         return await self._grid._run(self._commit(attempts, wait), timeout)
 
 
@@ -576,12 +576,11 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
         await self._steps(named.drop(self.config, name), timeout)
 
     async def _steps(self, steps: named.Steps[T], timeout: float | None) -> T:
-        return await named.run_async(steps, lambda call: self._run(call, timeout))
+        return await named.run_async(steps, self._run, self._options.seconds(timeout), for_all=False)
 
     async def _steps_within(self, steps: named.Steps[T], timeout: float | None) -> T:
         """All of them within the time-out."""
-        end = time.monotonic() + self._options.seconds(timeout)
-        return await named.run_async(steps, lambda call: self._run(call, max(0.0, end - time.monotonic())))
+        return await named.run_async(steps, self._run, self._options.seconds(timeout), for_all=True)
 
 
 class Watch:
@@ -664,22 +663,22 @@ class Region(named.Named):
     async def read(self, offset: int = 0, length: int | None = None, *, timeout: float | None = None) -> bytes:
         """As :meth:`mcomp.Region.read`."""
         length = self._rest(offset, length)
-        found: bytes = await self.grid._steps_within(fetch(self, self.address(offset, length), length), timeout)
+        found: bytes = await self.grid._steps_within(epochs.fetch(self, self.address(offset, length), length), timeout)
         return found
 
     async def write(self, offset: int, data: Data, *, timeout: float | None = None) -> None:
         """As :meth:`mcomp.Region.write`."""
         view = calls.view_of(data)
-        await self.grid._steps_within(transfer(self, [(self.address(offset, len(view)), view)], True), timeout)
+        await self.grid._steps_within(epochs.transfer(self, [(self.address(offset, len(view)), view)], True), timeout)
 
     async def fetch_add(self, offset: int, delta: int, *, timeout: float | None = None) -> int:
         """As :meth:`mcomp.Region.fetch_add`."""
-        before: int = await self.grid._steps_within(self._fetch_add(offset, delta), timeout)
+        before: int = await self.grid._steps_within(epochs.fetch_add(self, offset, delta), timeout)
         return before
 
     async def compare_and_swap(self, offset: int, expected: int, desired: int, *, timeout: float | None = None) -> Swap:
         """As :meth:`mcomp.Region.compare_and_swap`."""
-        swap: Swap = await self.grid._steps_within(self._compare_and_swap(offset, expected, desired), timeout)
+        swap: Swap = await self.grid._steps_within(epochs.compare_and_swap(self, offset, expected, desired), timeout)
         return swap
 
     def transaction(self) -> Transaction:
@@ -688,7 +687,7 @@ class Region(named.Named):
 
     async def wait(self, offset: int, expected: Data | int, *, timeout: float | None = None) -> None:
         """As :meth:`mcomp.Region.wait`."""
-        await self.grid._steps_within(self._wait(offset, expected, timeout), timeout)
+        await self.grid._steps_within(epochs.wait(self, offset, expected, timeout), timeout)
 
     def watch(self, offset: int = 0, length: int | None = None) -> Watch:
         """As :meth:`mcomp.Region.watch`."""

@@ -17,6 +17,28 @@ K = 1 << 20
 GONE = "was dropped, or an older snapshot was restored"
 
 
+class Meanwhile(mcomp.Hook):
+    """Does something once, just before or after the call that has this number among those of its name."""
+
+    def __init__(self, operation: str, number: int, action: Callable[[], object], after: bool = False) -> None:
+        self.operation, self.left, self.action, self.after = operation, number, action, after
+        self.found: object = None  # what the action has returned
+
+    def call_started(self, call: mcomp.CallInfo) -> None:
+        if not self.after:
+            self.count(call)
+
+    def call_ended(self, call: mcomp.CallInfo) -> None:
+        if self.after:
+            self.count(call)
+
+    def count(self, call: mcomp.CallInfo) -> None:
+        if call.operation == self.operation:
+            self.left -= 1
+            if self.left == 0:
+                self.found = self.action()
+
+
 class RegionsGone(unittest.TestCase):
     def setUp(self) -> None:
         self.real = self.enterContext(real.Grid(nodes=2, snapd=True))
@@ -94,6 +116,15 @@ class RegionsGone(unittest.TestCase):
         for use in uses:
             self.assertRaisesRegex(mcomp.OutOfRange, "region jobs, which has 4096 bytes", use)
         self.assertEqual((users.info.address, users.read(), jobs.fetch_add(4088, 1)), (jobs.info.address + 4096, bytes(4096), 0))
+
+    def test_confirmed_by_another_call(self) -> None:
+        """A transaction that was refused for its old epoch is repeated, also if another thread has seen the new one first."""
+        hook = Meanwhile("fetch_add", 2, lambda: jobs.read(0, 1), after=True)
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid:
+            jobs = grid.create_region("jobs", 8, node=0)
+            jobs.fetch_add(0, 7)
+            self.other.create_region("users", 8, node=0)
+            self.assertEqual((jobs.fetch_add(0, 1), hook.found), (7, b"\7"))
 
     def test_with_asyncio(self) -> None:
         async def use() -> None:
