@@ -390,6 +390,7 @@ class Question(NamedTuple):
     node: int
     kind: int  # number of Request.op, and of Response.result
     body: bytes  # its message, packed
+    epoch: int  # Request.region_epoch
 
 
 class NodeOp(PlainOp):

@@ -15,10 +15,11 @@ from . import _regions as regions
 from . import _wire as wire
 from ._calls import Call, result, run_plan
 from ._coordinator import Reason, Says
-from ._ops import NodeOp, Question
+from ._epochs import are_old, confirm
+from ._ops import NO_EPOCHS, Epochs, NodeOp, Question
 from ._plan import Plan, Share
-from ._regions import RegionInfo, Steps
-from .errors import AlreadyExists, Error, FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted, Status, make_error
+from ._regions import Named, RegionInfo, Steps
+from .errors import Aborted, AlreadyExists, Error, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, ResourceExhausted, Status, make_error
 
 if TYPE_CHECKING:
     from ._engine import Engine
@@ -34,6 +35,9 @@ FULL, NO_JOB, JOB_LOST, TYPE, RANGE = 4, 5, 6, 7, 8  # enum Refusal
 Step, StepResult, Value = wire.MESSAGES["mcomp.v1.Step"], wire.MESSAGES["mcomp.v1.StepResult"], wire.MESSAGES["mcomp.v1.Value"]
 STEPS = {one.name: wire.varint(one.number << 3 | 2) for one in Step.DESCRIPTOR.oneofs_by_name["step"].fields}  # tags
 TEXTS = {"data": b"\x0a", "text": b"\x12", "json": b"\x2a"}  # tags of a Value's fields that are bytes
+REQUESTS = wire.Request.DESCRIPTOR.fields_by_number
+NAMES = {number: one.name for number, one in REQUESTS.items()}  # for hooks
+GONE = (NotFound, OutOfRange)  # a region was dropped, or a snapshot was restored in which it is missing or shorter
 Message = Union[bytes, "dict[str, Any]"]  # packed, or its fields
 
 
@@ -103,10 +107,10 @@ class PartOp(NodeOp):
 
     def __init__(self, engine: Engine, timeout: float, question: Question) -> None:
         super().__init__(engine, timeout, question.node, question.kind, {}, lambda _: True)
-        self.body = question.body
+        self.question = question
 
     def encode(self, piece: Any, timeout_ms: int) -> list[wire.Buffer]:
-        return [wire.ask_request(piece.id, timeout_ms, piece.kind, self.body)]
+        return [wire.ask_request(piece.id, timeout_ms, piece.kind, self.question.body, self.question.epoch)]
 
 
 class StepShare(Share):
@@ -243,38 +247,61 @@ class Part:
         except Error as error:
             raise explain_older(error, node) from None
 
+    def _regions(self) -> Steps[dict[str, RegionInfo]]:
+        """All of the grid, by their names."""
+        return {info.name: info for info in (yield from regions.names(self.grid.config))}
+
     def open(self, count: bool = False) -> Steps[Any]:
         """Find or make it. Returns its state."""
         while True:
-            there: dict[str, RegionInfo] = {}
-            try:
-                there = {info.name: info for info in (yield from regions.load(self.grid.config)).regions()}
-            except NotFound:  # there are no regions yet
-                pass
+            seen = dict(self.grid._options.region_epochs)
+            there = yield from self._regions()
             info = there[self.region] = there.get(self.region) or (yield from self._create(self.region))
-            found = yield from self._open_region(info, 0, {"count": count}, self.options)
+            try:
+                found = yield from self._open_region(self._named(info, seen), 0, {"count": count}, self.options)
+            except GONE:
+                if (yield from self._regions()).get(self.region) == info:
+                    raise
+                continue  # it was dropped meanwhile, or has another length
             state = self.check(found)
             part = Place(info, found.id)
             parts = found.dict.options.parts if found.HasField("dict") else 1
-            if parts < 2 or (yield from self._open_later(there, part, parts, state, count)):
+            if parts < 2 or (yield from self._open_later(there, seen, part, parts, state, count)):
                 self.part = part
                 return state
 
-    def _open_region(self, info: RegionInfo, number: int, only_open: dict[str, Any], make: dict[str, Any]) -> Steps[Any]:
+    def _named(self, info: RegionInfo, seen: Epochs) -> Named:
+        """A region that the directory had after the nodes had told of these epochs."""
+        region = Named(info)
+        region.grid, region.epochs = self.grid, dict(seen)
+        return region
+
+    def _open_region(self, region: Named, number: int, only_open: dict[str, Any], make: dict[str, Any]) -> Steps[Any]:
         """The OpenPartResult. number: the id that it must have; 0: any."""
+        info = region.info
         first, last = (address // self.grid.config.segment_size for address in (info.address, info.end - 1))
         if first != last:
             raise FailedPrecondition(f"the region {info.name} extends from node {first} to node {last}, and it has to be on one: save the "
                                      "region to a file, drop it, create it again with --node, and load the file")
         part = Place(info, number)
         try:
-            return (yield self._ask(part, wire.OPEN_PART, only_open))
+            return (yield from self._ask_to_open(region, part, only_open))
         except NotFound:
             if not number and "dict" in make:
                 part, make = yield from self._find_rest(info, make)
-            return (yield self._ask(part, wire.OPEN_PART, {**only_open, **make}))
+            return (yield from self._ask_to_open(region, part, {**only_open, **make}))
         except Error as error:
             raise explain_older(error, first) from None
+
+    def _ask_to_open(self, region: Named, part: Place, message: Message) -> Steps[Any]:
+        """Only as long as the region is there. Else the node might open, or make, something in the bytes of another region. Raises one of GONE then."""
+        while True:
+            epochs = yield from confirm(region, [(part.address, part.length)])
+            try:
+                return (yield self._ask(part, wire.OPEN_PART, message, epochs))
+            except Aborted:
+                if not are_old(region, epochs):
+                    raise
 
     def _find_rest(self, first: RegionInfo, make: dict[str, Any]) -> Steps[tuple[Place, dict[str, Any]]]:
         """How to make part 0, which is not there. If its node has lost its memory, the other parts, whose regions are younger, still belong to the dictionary:
@@ -293,20 +320,20 @@ class Part:
             break
         return Place(first, number), {"dict": options}
 
-    def _open_later(self, there: dict[str, RegionInfo], part: Place, parts: int, state: Any, count: bool) -> Steps[bool]:
+    def _open_later(self, there: dict[str, RegionInfo], seen: Epochs, part: Place, parts: int, state: Any, count: bool) -> Steps[bool]:
         """The other parts of a dictionary on several nodes, whose counts are added to the state. If one is missing, its creator has not finished. False: the
-        dictionary was dropped meanwhile. there: regions by their names, part 0 included."""
+        dictionary was dropped meanwhile. there: regions by their names, part 0 included. seen: the epochs from before these were read."""
         name = ""
         try:
             for number in range(1, parts):
                 name = f"dict-{number}/{self.name}"
                 info = there.get(name) or (yield from self._create(name, number, there[self.region]))
-                found = yield from self._open_region(info, part.number, {"count": count}, {"dict": {"cache": state.options.cache}})
+                found = yield from self._open_region(self._named(info, seen), part.number, {"count": count}, {"dict": {"cache": state.options.cache}})
                 part.later.append(Place(info, found.id))
                 for one in ("entries", "used_bytes", "room_bytes", "dropped"):
                     setattr(state, one, getattr(state, one) + getattr(found.dict, one))
-        except NotFound:
-            now = {info.name: info for info in (yield from regions.load(self.grid.config)).regions()}
+        except GONE:
+            now = yield from self._regions()
             if name in there and all(now.get(one) == there[one] for one in (self.region, name)):  # else it was dropped, or is longer
                 raise FailedPrecondition(f"the region {name} is left from an earlier dictionary {self.name}: run 'mcomp region drop {self.region}', which "
                                          "drops this one, too") from None
@@ -317,16 +344,16 @@ class Part:
         """The state in an OpenPartResult. Raises FailedPrecondition if something else is there."""
         raise NotImplementedError
 
-    def _ask(self, part: Place, kind: int, message: Message) -> Call[Any]:
-        request = wire.Request.DESCRIPTOR.fields_by_number[kind]
-        rest = message if isinstance(message, bytes) else wire.MESSAGES[request.message_type.full_name](**message).SerializeToString()
-        return self._ask_node(part.address // self.grid.config.segment_size, kind, part.field + rest)
+    def _ask(self, part: Place, kind: int, message: Message, epochs: Epochs = NO_EPOCHS) -> Call[Any]:
+        rest = message if isinstance(message, bytes) else wire.MESSAGES[REQUESTS[kind].message_type.full_name](**message).SerializeToString()
+        node = part.address // self.grid.config.segment_size
+        return self._ask_node(node, kind, part.field + rest, epochs.get(node, 0))
 
     @staticmethod
-    def _ask_node(node: int, kind: int, body: bytes) -> Call[Any]:
-        question = Question(node, kind, body)
+    def _ask_node(node: int, kind: int, body: bytes, epoch: int = 0) -> Call[Any]:
+        question = Question(node, kind, body, epoch)
         call: Call[Any] = Call((), lambda engine, timeout: PartOp(engine, timeout, question).begin(), result)
-        call.question, call.operation = question, wire.Request.DESCRIPTOR.fields_by_number[kind].name
+        call.question, call.operation = question, NAMES[kind]
         return call
 
     def look(self, kind: int, message: Message, waits: bool = False, key: bytes = b"", number: int = 0) -> Steps[Any]:

@@ -193,12 +193,12 @@ def execute(engine: Engine, plan: Plan, start: Start, timeout: float, wait: Call
 
 def ask(engine: Engine, question: Question, start: Start, timeout: float, wait: Callable[[float], object]) -> Op:
     """Ask a node something that changes nothing. start: as above."""
-    node, kind, body = question
+    node, kind, body, epoch = question
     conn = engine.connections.get(node)
     if conn is None or engine.pending or engine.internal or not conn.is_free() or conn.sock is None:
         return start(engine, timeout)
     begin, number = engine.now, conn.take_id()
-    frame = wire.ask_request(number, milliseconds(timeout), kind, body)
+    frame = wire.ask_request(number, milliseconds(timeout), kind, body, epoch)
     try:
         sent = conn.sock.send(frame)
     except OSError:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import unittest
 from collections.abc import Callable
+from typing import Any
 
 import support  # noqa: F401  finds the others  # pylint: disable=unused-import
 import grid as real
@@ -138,6 +140,58 @@ class RegionsGone(unittest.TestCase):
                         await call
                 self.assertEqual(await grid.read(jobs.info.address, 5), b"users")
         asyncio.run(use())
+
+
+class ReplacedWhileOpened(unittest.TestCase):
+    """The region of a dictionary, queue or log is dropped after the client has found it, and another one gets its bytes."""
+
+    USES: dict[str, Callable[[Any], Any]] = {
+        "dict/one": lambda grid: grid.dict("one", K).put("key", 1), "jobs/one": lambda grid: grid.jobs("one", K).put(1),
+        "log/one": lambda grid: grid.log("one", K).append(1)}
+
+    def setUp(self) -> None:
+        self.real = self.enterContext(real.Grid(segment_size=8 * K))
+        self.other = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
+
+    def blocking(self, use: Callable[[Any], Any], hook: Meanwhile) -> None:
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid:
+            use(grid)
+
+    def with_asyncio(self, use: Callable[[Any], Any], hook: Meanwhile) -> None:
+        async def main() -> None:
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid:
+                await use(grid)
+        asyncio.run(main())
+
+    def replace(self, name: str, heir: str) -> int:
+        self.other.drop_region(name)
+        return self.other.create_region(heir, K, node=0).address()
+
+    def test_it_is_not_made_in_the_other_region(self) -> None:
+        """The first question is whether it is there, the second makes it."""
+        for (name, use), run, question in itertools.product(self.USES.items(), (self.blocking, self.with_asyncio), (1, 2)):
+            with self.subTest(name, run=run.__name__, question=question):
+                for info in self.other.regions():
+                    self.other.drop_region(info.name)
+                address = self.other.create_region(name, K, node=0).address()
+                hook = Meanwhile("open_part", question, lambda name=name: self.replace(name, "data"))
+                run(use, hook)
+                self.assertEqual(hook.found, address)
+                self.assertEqual(self.other.region("data").read().count(0), K)
+                self.assertEqual(self.other.region(name).read(0, 5), b"mcomp")
+
+    def test_another_dictionary_is_not_taken_for_it(self) -> None:
+        def replace() -> int:
+            address = self.replace("dict/one", "dict/two")
+            self.other.dict("two")["other"] = 2
+            return address
+        for run in self.blocking, self.with_asyncio:
+            with self.subTest(run.__name__):
+                for info in self.other.regions():
+                    self.other.drop_region(info.name)
+                address, hook = self.other.create_region("dict/one", K, node=0).address(), Meanwhile("open_part", 1, replace)
+                run(self.USES["dict/one"], hook)
+                self.assertEqual((hook.found, dict(self.other.dict("one")), dict(self.other.dict("two"))), (address, {"key": 1}, {"other": 2}))
 
 
 if __name__ == "__main__":
