@@ -5,6 +5,7 @@ import {type Context, hold, letGo, now} from "./context.js";
 import {type Failure, McompError, MEMORY_GONE, type Outcome, type Why} from "./errors.js";
 import {type CallInfo, isTraced, trace} from "./hooks.js";
 import {withJSON} from "./json.js";
+import {append} from "./lists.js";
 import {MultiPiece, type Piece, type PieceOwner, ReadPiece} from "./piece.js";
 import {type CallRange, type Note, sumUp} from "./ranges.js";
 
@@ -54,6 +55,13 @@ export function stopListening(signal: AbortSignal, one: Abortable): void {
     signal.removeEventListener("abort", onAbort);
 }
 
+/** The error is made two steps later. By then the promise of the call follows this one, so that the stack leads to the caller. */
+function failing(failure: Failure): Promise<never> {
+    return Promise.resolve().then().then(() => {
+        throw new McompError(failure);
+    });
+}
+
 /** Something that a user awaits. While it is under way it keeps the process alive. */
 export abstract class Call<Result> implements Timed<Call<unknown>> {
     next: Call<unknown> | undefined = undefined; // of the grid's
@@ -63,8 +71,7 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
     readonly deadline: number;
     wakeAt = Infinity;
     private readonly signal: AbortSignal | undefined;
-    private resolve!: (result: Result) => void;
-    private reject!: (failure: Failure) => void;
+    private resolve!: (result: Result | Promise<never>) => void;
 
     /** operation: its name for those who trace calls; undefined: it is a part of another. */
     constructor(protected readonly context: Context, options: CallOptions, defaultMs: number, private readonly operation?: string) {
@@ -89,26 +96,20 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
         return {ranges: [], on: []};
     }
 
-    private async make(): Promise<Result> {
-        const end = new Promise<Result>((resolve, reject) => {
+    private make(): Promise<Result> {
+        return new Promise((resolve) => {
             this.resolve = resolve;
-            this.reject = reject;
-        });
-        this.context.calls.add(this as Call<unknown>);
-        hold();
-        this.wakeBy(this.deadline);
-        if (this.signal?.aborted) {
-            this.abort();
-        } else {
+            this.context.calls.add(this as Call<unknown>);
+            hold();
+            this.wakeBy(this.deadline);
+            if (this.signal?.aborted) {
+                this.abort();
+                return;
+            }
             if (this.signal)
                 listen(this.signal, this);
             this.begin();
-        }
-        try {
-            return await end;
-        } catch (failure) {
-            throw new McompError(failure as Failure); // made here, where its stack still leads to the caller
-        }
+        });
     }
 
     /** Its signal fires, or has fired. */
@@ -138,7 +139,7 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
 
     protected fail(failure: Failure): void {
         this.end();
-        this.reject(failure);
+        this.resolve(failing(failure));
     }
 
     private end(): void {
@@ -158,7 +159,7 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
 
 /** A call that consists of pieces on one or more nodes. */
 export class PlainCall extends Call<void> implements PieceOwner {
-    private readonly pieces: Piece[] = []; // that have not ended. Usually there is one, for which a Set would take longer
+    private pieces: Piece[] = []; // that have not ended. Usually there is one, for which a Set would take longer
     private readonly notes: Note[] = [];
     private failure: Why | undefined;
 
@@ -175,7 +176,7 @@ export class PlainCall extends Call<void> implements PieceOwner {
     add(node: number, piece: Piece): void {
         piece.conn ??= this.context.conn(node);
         piece.deadline = this.deadline;
-        this.pieces.push(piece);
+        this.pieces = append(this.pieces, piece);
     }
 
     protected begin(): void {

@@ -2,6 +2,14 @@
 // What is under way, by the hundred thousand a second. A Set or a Map would do, but each of them leaves a table behind whenever it is full, and one that has
 // become old keeps alive what was in it: to collect that took more time than all the rest of a short call.
 
+/** The array with one more item, which may be a new array: push() gives an empty one room for 17 items, and most of these never have more than one. */
+export function append<Item>(items: Item[], item: Item): Item[] {
+    if (items.length === 0)
+        return [item];
+    items.push(item);
+    return items;
+}
+
 /** What a list holds: it is in one at a time. */
 export interface Listed<Item> {
     next?: Item | undefined;

@@ -4,6 +4,7 @@ import type {MessageInitShape} from "@bufbuild/protobuf";
 import type {Context} from "./context.js";
 import {McompError, MEMORY_GONE, type Outcome, type RangeOutcome} from "./errors.js";
 import type {ItemsSchema, TransactionResult} from "./gen/mcomp_pb.js";
+import {append} from "./lists.js";
 import {takeWord} from "./packer.js";
 import {RANGES_MAX} from "./piece.js";
 import {allWith} from "./ranges.js";
@@ -43,7 +44,7 @@ export class Share {
     /** offset: bytes from the beginning of the item. */
     readonly reads: (Part & {readonly offset: number})[] = [];
     readonly writes: (Range & {readonly data: Uint8Array})[] = [];
-    readonly adds: (Part & {readonly delta: bigint})[] = [];
+    adds: (Part & {readonly delta: bigint})[] = [];
     /** Bytes that stand for what steps change: two that change the same have the same. */
     readonly touched: readonly Range[] = NONE;
     bytes = 0;
@@ -105,26 +106,27 @@ export abstract class Work {
 
 export class Plan extends Work {
     /** In order of nodes. */
-    override readonly shares: Share[] = [];
+    override shares: Share[] = [];
     /** Filled when it is committed. */
     readonly reads: Buffer[] = [];
-    readonly befores: bigint[] = [];
+    readonly befores: bigint[];
     /** The writes and the adds. */
-    private readonly changed: Range[] = [];
+    private readonly changed: readonly Range[];
     private readonly verdicts: Verdict[] = [];
 
     /** Copies what is given: what is sent again must be the same. The word of an add lies on one node. Errors: McompError INVALID_ARGUMENT: writes or adds
      *  overlap, a node's share is too large, or the memory of an item was taken away. */
     constructor({compares = NONE, reads = NONE, writes = NONE, adds = NONE}: Partial<Items>, context: Context) {
         super();
+        this.befores = adds.map(() => 0n);
+        this.changed = writes.length === 0 ? adds.slice() : [...writes, ...adds];
         for (const item of compares)
             this.addCompare(item, context);
         for (const item of reads)
             this.addRead(item, context);
         for (const item of writes)
             this.addWrite(item, context);
-        for (const item of adds)
-            this.addAdd(item, context);
+        adds.forEach((item, number) => this.addAdd(item, number, context));
         this.check(context.config.maxMessage, compares.some(({expected, length}) => expected.length !== length)
             || writes.some(({data, length}) => data.length !== length));
     }
@@ -144,29 +146,27 @@ export class Plan extends Work {
 
     private addWrite(item: Items["writes"][number], context: Context): void {
         const copy = Buffer.from(item.data);
-        this.changed.push(item);
         for (const slice of splitRange(context, item.address, item.length))
             this.shareOn(slice.node, slice.length).writes.push({address: slice.address, length: slice.length, data: bytesOf(copy, slice)});
     }
 
-    private addAdd(item: Items["adds"][number], context: Context): void {
-        const {address, length, delta} = item, number = this.befores.push(0n) - 1;
-        this.changed.push(item);
-        this.shareOn(nodeOf(context, address), length).adds.push({number, address, length, delta});
+    private addAdd({address, length, delta}: Items["adds"][number], number: number, context: Context): void {
+        const share = this.shareOn(nodeOf(context, address), length);
+        share.adds = append(share.adds, {number, address, length, delta});
     }
 
     /** The share of a node, which gets so many more bytes. */
     protected shareOn(node: number, bytes: number): Share {
-        const {shares} = this;
-        let at = shares.length;
-        while (at > 0 && shares[at - 1]!.node >= node)
+        let at = this.shares.length;
+        while (at > 0 && this.shares[at - 1]!.node >= node)
             at--;
-        if (at === shares.length)
-            shares.push(this.makeShare(node));
-        else if (shares[at]!.node !== node)
-            shares.splice(at, 0, this.makeShare(node));
-        shares[at]!.bytes += bytes;
-        return shares[at]!;
+        if (at === this.shares.length)
+            this.shares = append(this.shares, this.makeShare(node));
+        else if (this.shares[at]!.node !== node)
+            this.shares.splice(at, 0, this.makeShare(node));
+        const share = this.shares[at]!;
+        share.bytes += bytes;
+        return share;
     }
 
     protected makeShare(node: number): Share {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Addresses: which node has them, and how a range is cut at the borders of nodes.
 import {McompError} from "./errors.js";
+import {append} from "./lists.js";
 
 /** Bytes of the word that add and compare-and-swap work on. */
 export const WORD_BYTES = 8;
@@ -90,10 +91,10 @@ export function bytesOnNode(shape: Shape, address: bigint, length: number): numb
  *  Errors: McompError OUT_OF_RANGE. */
 export function splitRange(shape: Shape, address: bigint, length: number, maxBytes = Infinity): Slice[] {
     checkRange(shape, address, length);
-    const slices: Slice[] = [];
+    let slices: Slice[] = [];
     for (let offset = 0; offset < length;) {
         const at = offset === 0 ? address : address + BigInt(offset), here = Math.min(bytesOnNode(shape, at, length - offset), maxBytes);
-        slices.push({node: nodeOf(shape, at), address: at, length: here, offset});
+        slices = append(slices, {node: nodeOf(shape, at), address: at, length: here, offset});
         offset += here;
     }
     return slices;

@@ -99,6 +99,17 @@ describe("regions", () => {
         assert.equal((await failure(jobs.fetchAdd((1n << 20n) - jobs.info.address - 4n, 1))).status, "INVALID_ARGUMENT");
     }));
 
+    test("fail with a stack that leads to the caller", shared(async (grid) => {
+        const region = await grid.createRegion("stacks", {length: 100}), options = {signal: AbortSignal.abort()};
+        await region.read(); // from now on calls do not look at the directory first
+        for (const use of [() => region.read(0, 8, options), () => region.write(0, Buffer.alloc(8), options), () => region.fetchAdd(0, 1, options),
+            () => region.compareAndSwap(0, 0, 1, options), () => region.transaction().add(0, 1).commit(options)]) {
+            const caller = async () => void await use(), {status, stack} = await failure(caller());
+            assert.equal(status, "CANCELLED");
+            assert.match(stack!, /at async caller /);
+        }
+    }));
+
     test("tell when bytes are there", shared(async (grid) => {
         const jobs = await grid.createRegion("jobs", {length: 100}), done = Buffer.from("done");
         await jobs.wait(8, Buffer.alloc(4));
