@@ -12,7 +12,7 @@ from . import _look as look
 from . import _wire as wire
 from ._look import Diagnosis, OperationStats, WriteMap
 from ._ops import NO_EPOCHS, Epochs, MultiOp, NodeOp, Op, Question, RangeOp
-from ._plan import ADD, COMPARE, READ, WRITE, Item, Plan, check_range, check_word, find_overlap
+from ._plan import ADD, COMPARE, READ, WRITE, AddPlan, Item, Plan, check_range, check_word, find_overlap
 from ._status import NodeStatus, PreparedTransaction
 from ._transact import Run
 from .config import Config
@@ -175,17 +175,13 @@ def run_plan(plan: Plan, value: Callable[[Op], T], attempts: int = 0, need_found
     return Call(plan.changed, lambda engine, timeout: Run(engine, timeout, plan, attempts, need_found).begin(), value, None, plan)
 
 
-def _addition(config: Config, address: int, delta: int) -> Item:
-    return Item(ADD, check_word(config, address, "the word"), wire.WORD_BYTES, b"", unsigned(delta))
-
-
 def _before(op: Op) -> int:
     return int.from_bytes(result(op).shares[0].answer, "little")
 
 
 def fetch_add(config: Config, address: int, delta: int) -> Call[int]:
     """Its value is that before the addition."""
-    return run_plan(Plan(config, (_addition(config, address, delta),)), _before).named("fetch_add")
+    return run_plan(AddPlan(config, check_word(config, address, "the word"), unsigned(delta)), _before).named("fetch_add")
 
 
 def compare_and_swap(config: Config, address: int, expected: int, desired: int) -> Call[Swap]:
@@ -272,7 +268,8 @@ class Items:
 
     def add(self: Me, address: int, delta: int) -> Me:
         """Add to the 64-bit little-endian integer at the address, modulo 2^64. It lies on one node, and need not be aligned."""
-        self._items.append(_addition(self._config, self._locate(address, wire.WORD_BYTES), delta))
+        address = check_word(self._config, self._locate(address, wire.WORD_BYTES), "the word")
+        self._items.append(Item(ADD, address, wire.WORD_BYTES, b"", unsigned(delta)))
         return self
 
     def fence(self: Me, held: Lock | Named) -> Me:

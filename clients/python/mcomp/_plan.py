@@ -6,7 +6,7 @@ import io
 import math
 import operator
 import struct
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 from . import _wire as wire
@@ -47,6 +47,7 @@ class Plan:
     request = wire.EXECUTE  # how it is sent if it has one node
     share_type: type[Share]
     items: Sequence[Item] = ()  # in the order of the calls
+    takes_turns = False  # one node lets transactions wait for each other; several do not
     turn: Turn | None = None  # that a thread has waited for before it began; then the transaction takes no other
     wait_ms = 0  # that the node may wait for the compares
     epochs: Epochs = NO_EPOCHS  # of the region that it is for
@@ -67,10 +68,13 @@ class Plan:
                 compares += 1
             elif item.kind != READ and item.length:
                 self.changed.append((item.address, item.length))
-        self.shares = [*shares.values()]
-        if len(shares) > 1:
-            self.shares.sort(key=operator.attrgetter("node"))
+        self.set_shares(shares)
         self._check()
+
+    def set_shares(self, shares: Mapping[int, Share]) -> None:
+        """Of each node."""
+        self.takes_turns = len(shares) > 1
+        self.shares = [shares[node] for node in sorted(shares)] if self.takes_turns else [*shares.values()]
 
     def wait(self, seconds: float) -> None:
         """Let the node wait until all compares succeed. Raises InvalidArgument, ValueError."""
@@ -101,11 +105,6 @@ class Plan:
     def spans(self, outcome: Outcome) -> list[Span]:
         """All of a transaction has one outcome."""
         return [Span(address, length, outcome) for address, length in self.changed]
-
-    @property
-    def takes_turns(self) -> bool:
-        """One node lets transactions wait for each other; several do not."""
-        return len(self.shares) > 1
 
     def ranges(self) -> Iterator[tuple[int, int, bool]]:
         """All that it touches: address, length, whether it is changed."""
@@ -211,6 +210,27 @@ class Share:
 Plan.share_type = Share
 
 
+class AddShare(Share):
+    """One addition, and nothing else."""
+
+    adds, length, answer_length = 1, wire.WORD_BYTES, wire.WORD_BYTES
+    compares = []
+
+    def __init__(self, node: int, address: int, delta: int) -> None:  # pylint: disable=super-init-not-called
+        self.node, self.address, self.delta = node, address, delta
+
+    def pack(self) -> list[wire.Buffer]:
+        return [wire.item(TAGS[ADD], self.address, 0, self.delta)]
+
+
+class AddPlan(Plan):
+    """A transaction that adds to one word, so there is nothing to cut or to check."""
+
+    def __init__(self, config: Config, address: int, delta: int) -> None:  # pylint: disable=super-init-not-called
+        self.shares = [AddShare(address // config.segment_size, address, delta)]
+        self.changed, self.mismatches = [(address, wire.WORD_BYTES)], {}
+
+
 def mismatches(plan: Plan) -> list[Mismatch]:
     """For the user."""
     return [Mismatch(*one) for one in sorted(plan.mismatches.items())]
@@ -255,9 +275,10 @@ def check_range(config: Sized, address: int, length: int, what: str) -> tuple[in
 
 def check_word(config: Config, address: int, what: str) -> int:
     """A word must lie in the grid, and on one node. Returns its address as above."""
-    address, _ = check_range(config, address, wire.WORD_BYTES, what)
+    address = operator.index(address)
     node, at = divmod(address, config.segment_size)
-    if at + wire.WORD_BYTES > config.segment_size:
+    if not 0 <= node < len(config.addresses) or at + wire.WORD_BYTES > config.segment_size:
+        check_range(config, address, wire.WORD_BYTES, what)
         raise InvalidArgument(f"{what} at {address:#x} spans nodes {node} and {node + 1}; it must be on a single node",
                               spans=[Span(address, wire.WORD_BYTES, Outcome.NOT_DONE)])
     return address

@@ -107,7 +107,7 @@ class StepsPlan(Plan):
             node = place.address // config.segment_size
             shares.setdefault(node, StepsShare(node, self.mismatches)).steps.append((number, step, place))
             self.changed.append((place.address, place.length))
-        self.shares = [shares[node] for node in sorted(shares)]
+        self.set_shares(shares)
 
     def ranges(self) -> Iterator[tuple[int, int, bool]]:
         """A step has a byte of its region that depends on its key. So transactions on the same key take turns."""
