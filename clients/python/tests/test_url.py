@@ -59,13 +59,17 @@ class Opening(unittest.TestCase):
         for url in (f"{where}?{more}&cert={cert}&key={key}", f"{where}/{server.name}?{more}&cert={cert}&key={key}"):
             with mcomp.Grid(url) as grid:
                 grid.write(0, b"x")
+                with grid.lock(K + 64) as lock:
+                    before = grid.fetch_add(8, 1)
+                    self.assertEqual(grid.transaction().fence(lock).add(8, 1).read(0, 1).commit(), ([b"x"], [before + 1]))
         home = os.environ["XDG_CONFIG_HOME"] = server.path("home")
         os.makedirs(f"{home}/mcomp")
         os.symlink(cert, f"{home}/mcomp/{server.name}.crt")
         os.symlink(key, f"{home}/mcomp/{server.name}.key")
         with mcomp.Grid(f"{where}/{server.name}?{more}") as grid:  # with the name, the certificate is found in its usual place
             self.assertEqual(grid.read(0, 1), b"x")
-        self.assertRaises(mcomp.Unauthenticated, mcomp.Grid, where)
+        with self.assertRaisesRegex(mcomp.Unauthenticated, f"^127.0.0.1:{server.port(1)}: .* only connections with TLS"):  # and not "node 0"
+            mcomp.Grid(f"mcomp://127.0.0.1:{server.port(1)}?timeout={PATIENCE_S}s&connect_timeout={PATIENCE_S}s")
 
     def test_errors_tell_where_it_comes_from(self) -> None:
         os.environ["MCOMP_URL"] = "mcomp://ana:secret@127.0.0.1:1"
