@@ -59,6 +59,17 @@ test("transactions", () => {
     assert(encodeExecute(1, 0, usual, 5n));
 });
 
+test("transactions at the limits of numbers and of the packer's room", () => {
+    const most = (1n << 64n) - 1n, name = {session: 0xffffffff, lane: 15, generation: most, sequence: most};
+    for (let bits = 0n; bits <= 64n; bits++) {
+        for (const word of [(1n << bits) - 1n, 1n << bits & most])
+            check({case: "execute", value: {id: name, items: {adds: [{address: word, delta: word}], writes: [{address: word, data: new Uint8Array()}]}}}, word);
+    }
+    for (let length = 65200; length <= 65540; length += 4)
+        check({case: "execute", value: {id: name, items: {writes: [{address: most, data: Buffer.alloc(length, 1)}]}, waitMs: 60000}}, most);
+    check({case: "execute", value: {id: name, items: {}}});
+});
+
 test("answers", () => {
     const pack = (result: MessageInitShape<typeof ResponseSchema>["result"], status = Status.OK) =>
         Buffer.from(toBinary(ResponseSchema, create(ResponseSchema, {id: 7n, status, result})));
