@@ -39,6 +39,16 @@ func (e epochs) of(node int) uint64 {
 	return 0
 }
 
+// differ says whether a node has another epoch by now than a request has carried.
+func (e epochs) differ(sent epochs) bool {
+	for node := range sent {
+		if epoch := sent.of(node); epoch != 0 && epoch != e.of(node) {
+			return true
+		}
+	}
+	return false
+}
+
 // appendEpoch encodes the field `region_epoch` of a Request, unless it is 0.
 func appendEpoch(b []byte, epoch uint64) []byte {
 	if epoch == 0 {

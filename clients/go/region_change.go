@@ -42,7 +42,7 @@ func (r *Region) transact(ctx context.Context, op string, items []Item) error {
 		}
 		err = r.grid.transactWith(ctx, op, placed, epochs)
 		var refused *Error
-		if !errors.As(err, &refused) || refused.Status != Aborted || !refused.Unchanged() || r.confirmed(own) {
+		if !errors.As(err, &refused) || refused.Status != Aborted || !refused.Unchanged() || !r.grid.epochs.differ(epochs) {
 			return err
 		}
 	}
@@ -61,16 +61,6 @@ func (r *Region) guard(ctx context.Context, own []*Item) (epochs, error) {
 		}
 	}
 	return seen, nil
-}
-
-// confirmed says whether nothing has happened since guard.
-func (r *Region) confirmed(own []*Item) bool {
-	for _, item := range own {
-		if first, last := r.nodes(item.address, item.length()); !r.isCurrent(first, last) {
-			return false
-		}
-	}
-	return true
 }
 
 // FetchAdd is as that of Grid, with an offset into the region.

@@ -449,3 +449,28 @@ func TestNameOfADictionary(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A transaction meets a new epoch, and another call on the same Region confirms that epoch first. The transaction is repeated all the same.
+func TestRegionIsConfirmedByAnotherCall(t *testing.T) {
+	s, g := serve(t, 1, "1MiB")
+	ctx, other := patient(t), open(t, s.Config)
+	counter, err := g.CreateRegion(ctx, NewRegion{Name: "counter", Length: 8})
+	check(t, err)
+	first := true
+	g.AddHook(Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
+		if call.Op != "fetch_add" || !first {
+			return next(ctx)
+		}
+		first = false
+		_, err := other.CreateRegion(ctx, NewRegion{Name: "other", Length: 8})
+		check(t, err)
+		err = next(ctx)
+		check(t, counter.Read(ctx, 0, make([]byte, 8)))
+		return err
+	}})
+	for want := uint64(0); want < 2; want++ {
+		if before, err := counter.FetchAdd(ctx, 0, 1); before != want || err != nil {
+			t.Error(before, err)
+		}
+	}
+}
