@@ -320,7 +320,7 @@ func (b *ballot) take(r reply) {
 	if v.standing != silent && v.standing != voted { // an answer to an older message
 		return
 	}
-	if r.fail != nil {
+	if r.fail != nil && !(r.moved() && v.votes > 1) { // callers repeat what has moved, but an earlier request may have been executed
 		b.why = r.fail
 	}
 	if r.outcome == Done || r.refused {

@@ -4,8 +4,11 @@ package mcomp
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -33,4 +36,37 @@ func TestStepsAreEncodedAsGeneratedCodeDoes(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The outcome of a step is unknown, then its dictionary is elsewhere, and the node has forgotten the session. The step is not done a second time.
+func TestStepOfUnknownOutcomeIsNotRepeated(t *testing.T) {
+	g, node, receive := dialFake(t)
+	visits, found := g.Dict("visits"), errors.New("the client looks for the dictionary, to add again")
+	visits.known.all = []*home{{part: &pbPart{Length: 1 << 20, Id: 1}}}
+	g.AddHook(refuse("read", found))
+	ended := make(chan error)
+	go func() { _, err := visits.Add(patient(t), "n", 1); ended <- err }()
+	for _, response := range []*pbResponse{
+		{Status: pbStatus_STATUS_OK, Result: &pbResponse_OpenSession{OpenSession: &pbOpenSessionResult{Generation: 1, Lanes: lanesOfSession}}},
+		{Status: pbStatus_STATUS_INTERNAL},
+		{Status: pbStatus_STATUS_NOT_FOUND},
+		{Status: pbStatus_STATUS_OK, Result: &pbResponse_Transaction{Transaction: &pbTransactionResult{Outcome: pbTransactionResult_OUTCOME_NO_SESSION}}},
+	} {
+		response.Id = receive().Id
+		protodelim.MarshalTo(node, response)
+	}
+	var failure *Error
+	if err := <-ended; !errors.As(err, &failure) || failure.Unchanged() || errors.Is(err, NotFound) {
+		t.Error(err)
+	}
+}
+
+// refuse makes a Hook that fails the calls of one kind.
+func refuse(op string, why error) Hook {
+	return Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
+		if call.Op == op {
+			return why
+		}
+		return next(ctx)
+	}}
 }
