@@ -130,6 +130,11 @@ func (c *conn) begin(r *request) {
 		c.finish(r, NotDone)
 		return
 	}
+	if bytes, most := len(r.op)+len(r.data), c.theirs.MaxMessage; uint64(bytes+headBytes) > most+frameOverhead { // the node would close the connection
+		r.fail = c.node.failf(InvalidArgument, nil, "a request of %d bytes, and server.max_message is %d: make it smaller", bytes, most)
+		c.finish(r, NotDone)
+		return
+	}
 	if c.guard != nil {
 		c.guard.listen()
 	}
@@ -419,7 +424,7 @@ func (c *conn) read() *Error {
 		if err != nil {
 			return c.node.explainEnd(err)
 		}
-		if limit := c.maxMessage + frameOverhead; size > limit {
+		if limit := c.theirs.MaxMessage + frameOverhead; size > limit { // stored values may be longer than Config.MaxMessage
 			return c.node.nonsense("a message of %d bytes exceeds the limit of %d", size, limit)
 		}
 		var fail *Error

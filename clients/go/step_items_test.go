@@ -235,3 +235,33 @@ func TestAmountsOnSeveralNodesThoughServersAreKilled(t *testing.T) {
 		t.Error(amounts, moves)
 	}
 }
+
+// What is too long for the node is refused at once, and the connection stays. Values that others have stored can be read, whatever Config.MaxMessage is.
+func TestStepsThatAreTooLong(t *testing.T) {
+	_, g := serve(t, 2, "8MiB")
+	north, south := twoDicts(t, g)
+	ctx, value, key := patient(t), make([]byte, 1<<20), strings.Repeat("k", 2*int(g.config.MaxMessage))
+	check(t, north.Put(ctx, "long", value))
+	var items []Item
+	for i := uint64(0); i <= g.config.MaxMessage>>20; i++ {
+		items = append(items, PutEntry(north, fmt.Sprint(i), value))
+	}
+	_, getErr := north.Get(ctx, key, nil)
+	for i, err := range []error{getErr, north.Put(ctx, key, 1), g.Transact(ctx, items...), g.Transact(ctx, append(items, PutEntry(south, "x", 1))...)} {
+		var failure *Error
+		if !errors.As(err, &failure) || failure.Status != InvalidArgument || !failure.Unchanged() || !strings.Contains(err.Error(), "max_message") {
+			t.Error(i, err)
+		}
+	}
+	if length, err := south.Len(ctx); length != 0 || err != nil {
+		t.Error(length, err)
+	}
+	config := g.Config()
+	config.MaxMessage = 256 << 10
+	modest, err := config.Open(ctx)
+	check(t, err)
+	defer modest.Close()
+	if found, err := modest.Dict("north").Get(ctx, "long", &value); !found || err != nil {
+		t.Error(found, err)
+	}
+}
