@@ -61,7 +61,7 @@ type Config struct {
 	RetryWrites bool
 
 	// Timeout is for calls whose context has no deadline; 0: they wait as long as it takes, as do in any case those that wait for locks and jobs, and those that
-	// take, fetch or restore snapshots.
+	// take, fetch or restore snapshots. The time that a call is told to wait for compares, or for entries of a log, is added to it.
 	Timeout        time.Duration
 	ConnectTimeout time.Duration // of one attempt to connect; 0: 2 s
 

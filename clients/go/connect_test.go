@@ -205,3 +205,25 @@ func TestVersion(t *testing.T) {
 		t.Error(library)
 	}
 }
+
+// Config.Timeout also ends calls that ask a node something beforehand.
+func TestTimeoutOfRegions(t *testing.T) {
+	s, g := serve(t, 2, "8MiB")
+	twoDicts(t, g)
+	ctx, config := context.Background(), g.Config()
+	config.Timeout = 100 * time.Millisecond
+	s.do(t, "kill", 0)
+	hasty, err := config.Open(patient(t))
+	check(t, err)
+	defer hasty.Close()
+	region, err := hasty.Region(patient(t), "dict/north")
+	check(t, err)
+	_, createErr := hasty.CreateRegion(ctx, NewRegion{Name: "data", Length: 8, OnNode: true})
+	for i, err := range []error{createErr, region.Read(ctx, 0, make([]byte, 8)), hasty.Dict("north").Put(ctx, "x", 1),
+		hasty.Dict("both", DictNodes(2)).Put(ctx, "x", 1)} {
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Error(i, err)
+		}
+	}
+	s.do(t, "start", 0)
+}

@@ -60,6 +60,8 @@ func appendEpoch(b []byte, epoch uint64) []byte {
 // renew has the nodes of a range begin new epochs, since its bytes change hands: before a region gets them, before it is looked whether they are zero, and
 // after one has lost them. When it returns nil, nobody writes there any more for a region that is gone.
 func (g *Grid) renew(ctx context.Context, from, to uint64) error {
+	ctx, cancel := g.limited(ctx)
+	defer cancel()
 	for n := from / g.config.SegmentSize; from < to && n <= (to-1)/g.config.SegmentSize; n++ {
 		response, fail := g.nodes[n].ask(ctx, &pbRequest{Op: &pbRequest_NewRegionEpoch{NewRegionEpoch: &pbNewRegionEpoch{}}},
 			func(r *pbResponse) bool { return r.GetNewRegionEpoch() != nil })
@@ -106,6 +108,8 @@ func (r *Region) confirm(ctx context.Context, from, length uint64) error {
 
 func (r *Region) look(ctx context.Context, first, last uint64) error {
 	g := r.grid
+	ctx, cancel := g.limited(ctx)
+	defer cancel()
 	fresh := make([]uint64, last-first+1)
 	for i := range fresh {
 		n := g.nodes[first+uint64(i)]

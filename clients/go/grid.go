@@ -249,12 +249,18 @@ func (g *Grid) askNode(ctx context.Context, op string, node int, query *pbReques
 		return nil, failf(OutOfRange, "node %d does not exist; the last one is %d", node, len(g.nodes)-1).of(op, nil, nil)
 	}
 	var response *pbResponse
-	err := g.observed(ctx, op, node, func(ctx context.Context) (err error) {
+	ask := func(ctx context.Context) (err error) {
 		var fail *Error
 		if response, fail = g.nodes[node].ask(ctx, query, accept); fail != nil {
 			err = fail.of(op, nil, nil)
 		}
 		return err
-	})
+	}
+	var err error
+	if waitMs := query.GetLogRead().GetWaitMs(); waitMs > 0 && g.hooks.Load() != nil { // Config.Timeout begins after the wait
+		err = g.observe(ctx, op, node, []Item{Wait(time.Duration(waitMs) * time.Millisecond)}, ask)
+	} else {
+		err = g.observed(ctx, op, node, ask)
+	}
 	return response, err
 }

@@ -268,6 +268,8 @@ func (s *structure) judgeMissing(ctx context.Context, first, missing *home, why 
 
 // knowsStructures finds out whether the node can have any, so that no region is created in vain. A node that can refuses this message, as it names no region.
 func (n *node) knowsStructures(ctx context.Context) error {
+	ctx, cancel := n.grid.limited(ctx)
+	defer cancel()
 	_, fail := n.ask(ctx, &pbRequest{Op: &pbRequest_OpenPart{OpenPart: new(pbOpenPart)}}, func(*pbResponse) bool { return true })
 	switch {
 	case fail == nil || fail.Status == InvalidArgument:

@@ -30,7 +30,7 @@ type Call struct {
 	Node    int     // that it is about, or -1: there are several
 	Address string  // "host:port" of this node
 
-	wait time.Duration // that the node is to wait for the compares of a transaction
+	wait time.Duration // that the node is to wait for the compares of a transaction, or for entries of a log
 }
 
 // A Range is one of the grid.

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/encoding/protodelim"
 )
 
 func TestLogs(t *testing.T) {
@@ -111,5 +113,36 @@ func TestFollowingALog(t *testing.T) {
 	check(t, err)
 	if state.Last != 43 || state.First < 5 || entries[0].Number != state.First {
 		t.Errorf("%+v, and a reader gets %v", state, entries[0])
+	}
+}
+
+// Config.Timeout does not end a reader that waits for entries.
+func TestWaitingForALogWithTimeout(t *testing.T) {
+	_, g := serve(t, 1, "8MiB")
+	orders := g.Log("orders")
+	_, err := orders.Append(patient(t), 1)
+	check(t, err)
+	var deadline time.Time
+	g.AddHook(limit(patience))
+	g.AddHook(Hook{Call: func(ctx context.Context, _ Call, next func(context.Context) error) error {
+		deadline, _ = ctx.Deadline()
+		return next(ctx)
+	}})
+	begin := time.Now()
+	if _, err = orders.Read(context.Background(), 0, jobForever); err != nil || deadline.Sub(begin) < patience+logWait {
+		t.Error(err, deadline.Sub(begin))
+	}
+}
+
+// A request that is repeated waits only for the rest of the time.
+func TestWaitingForALogAgain(t *testing.T) {
+	g, node, receive := dialFake(t)
+	orders := g.Log("orders")
+	orders.known.all = []*home{{part: &pbPart{Length: 1 << 20, Id: 1}}}
+	go orders.Read(patient(t), 0, jobForever)
+	first := receive()
+	protodelim.MarshalTo(node, &pbResponse{Id: first.Id, Status: pbStatus_STATUS_UNAVAILABLE})
+	if second := receive(); second.GetLogRead().WaitMs >= first.GetLogRead().WaitMs {
+		t.Error(first, second)
 	}
 }

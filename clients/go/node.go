@@ -294,6 +294,10 @@ func (n *node) ask(ctx context.Context, message *pbRequest, accept func(*pbRespo
 	if err != nil {
 		return nil, n.failf(InvalidArgument, err, "%v", err)
 	}
+	var until time.Time // of a request that waits for entries of a log
+	if waitMs := message.GetLogRead().GetWaitMs(); waitMs > 0 {
+		until = time.Now().Add(time.Duration(waitMs) * time.Millisecond)
+	}
 	for pauses := 0; ; {
 		r := &request{op: op, accept: accept, done: make(chan struct{}, 1)}
 		r.deadline, _ = ctx.Deadline()
@@ -304,6 +308,13 @@ func (n *node) ask(ctx context.Context, message *pbRequest, accept func(*pbRespo
 		}
 		if r.outcome == Done || !r.again || ctx.Err() != nil {
 			return r.response, r.fail.within(ctx)
+		}
+		if !until.IsZero() { // the wait does not begin anew with the next connection
+			if _, fail := n.connect(ctx); fail != nil {
+				return nil, fail.within(ctx)
+			}
+			message.GetLogRead().WaitMs = uint32(delayMs(time.Until(until)))
+			op, _ = proto.Marshal(message) // it has succeeded before
 		}
 	}
 }

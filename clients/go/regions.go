@@ -436,6 +436,8 @@ func (g *Grid) writeEnd(ctx context.Context, address uint64, data []byte) error 
 		own := newGrid(g.config, g.identity) // the node is told when a connection is made
 		own.end.Store(endOwn)
 		defer own.Close()
+		ctx, cancel := g.limited(ctx)
+		defer cancel()
 		return own.Read(ctx, g.namesBegin(), make([]byte, 1))
 	}
 	g.end.Store(endKnown)

@@ -208,6 +208,14 @@ func (g *Grid) connectTimeout() time.Duration {
 // withoutLimit are calls that wait for others, or move files.
 var withoutLimit = map[string]bool{"lock": true, "job_take": true, "take_snapshot": true, "fetch_snapshot": true, "restore_snapshot": true}
 
+// limited applies Config.Timeout to a request that is no call of its own, so that hooks do not see it.
+func (g *Grid) limited(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, limited := ctx.Deadline(); limited || g.config.Timeout <= 0 {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, g.config.Timeout)
+}
+
 // limit makes the Hook for Config.Timeout.
 func limit(timeout time.Duration) Hook {
 	return Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
