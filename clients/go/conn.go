@@ -560,6 +560,9 @@ func (c *conn) settle(response *pbResponse) *Error {
 			c.node.grid.epochs.learn(c.node.number, renewed.RegionEpoch)
 			r.renewed = true
 		}
+		if r.fail.Status == DeadlineExceeded && !r.deadline.IsZero() { // the node gives up a moment before the context ends
+			r.fail.Err = context.DeadlineExceeded
+		}
 		r.refused = true
 		r.again = r.fail.Status == ResourceExhausted || r.fail.Status == Unavailable
 		if r.fail.Status == Unavailable && c.guard != nil {

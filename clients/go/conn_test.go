@@ -121,3 +121,14 @@ func (c *conn) isFilling() bool {
 	defer c.mu.Unlock()
 	return c.filling != nil
 }
+
+// A node says that the deadline has passed before the context does. The error matches that of the context all the same.
+func TestDeadlineAtTheNode(t *testing.T) {
+	g, node, receive := dialFake(t)
+	ended := make(chan error)
+	go func() { ended <- g.Read(patient(t), 0, make([]byte, 8)) }()
+	protodelim.MarshalTo(node, &pbResponse{Id: receive().Id, Status: pbStatus_STATUS_DEADLINE_EXCEEDED})
+	if err := <-ended; !errors.Is(err, DeadlineExceeded) || !errors.Is(err, context.DeadlineExceeded) {
+		t.Error(err)
+	}
+}
