@@ -146,3 +146,24 @@ func TestErrorAsJSON(t *testing.T) {
 		t.Error(err, string(text))
 	}
 }
+
+// A context ends because a compare of another call has failed, as in an errgroup. That is not the result of this call.
+func TestCompareErrorAsCause(t *testing.T) {
+	_, g := serve(t, 1, "1MiB")
+	region, err := g.CreateRegion(patient(t), NewRegion{Name: "word", Length: 8})
+	check(t, err)
+	check(t, region.Read(patient(t), 0, make([]byte, 8)))
+	ctx, cancel := context.WithCancelCause(patient(t))
+	cancel(&CompareError{[]FailedCompare{{Found: []byte("12345678")}}})
+	_, _, swapErr := g.CompareAndSwap(ctx, 0, 0, 1)
+	_, multiErr := g.MultiCompareAndSwap(ctx, Swap{0, 0, 1})
+	_, _, regionErr := region.CompareAndSwap(ctx, 0, 0, 1)
+	for i, err := range []error{swapErr, multiErr, regionErr} {
+		if !errors.Is(err, context.Canceled) {
+			t.Fatal(i, err)
+		}
+	}
+	if err = region.Wait(ctx, 0, []byte{1}); !errors.Is(err, context.Canceled) {
+		t.Error(err)
+	}
+}

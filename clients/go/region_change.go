@@ -83,8 +83,8 @@ func (r *Region) CompareAndSwap(ctx context.Context, offset, expected, desired u
 	}
 	for {
 		err = r.transact(ctx, "compare_and_swap", []Item{Compare(offset, words[:wordBytes]), Write(offset, words[wordBytes:])})
-		var other *CompareError
-		if !errors.As(err, &other) {
+		other := failedCompares(err)
+		if other == nil {
 			return expected, err == nil, err
 		}
 		if len(other.Failed[0].Found) == wordBytes {
@@ -109,8 +109,7 @@ func (r *Region) Wait(ctx context.Context, offset uint64, expected []byte) error
 			}
 		}
 		err := r.transact(ctx, "wait", []Item{Compare(offset, expected), Wait(most)})
-		var other *CompareError
-		if !errors.As(err, &other) {
+		if failedCompares(err) == nil {
 			return err
 		}
 		if isLast {

@@ -461,8 +461,7 @@ func (g *Grid) namesBegin() uint64 {
 // commit says whether the compares of the items held.
 func (g *Grid) commit(ctx context.Context, items ...Item) (bool, error) {
 	err := g.Transact(ctx, items...)
-	var differs *CompareError
-	if errors.As(err, &differs) {
+	if failedCompares(err) != nil {
 		return false, nil
 	}
 	return err == nil, err

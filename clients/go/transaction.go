@@ -38,6 +38,16 @@ func (e *CompareError) Error() string {
 // Is makes errors.Is(err, mcomp.Aborted) work.
 func (e *CompareError) Is(target error) bool { return target == Aborted }
 
+// failedCompares is the CompareError of a call; nil: it has none. An Error may have one of another call as its Cause, which errors.As would find.
+func failedCompares(err error) *CompareError {
+	var failure *Error
+	var differs *CompareError
+	if err != nil && !errors.As(err, &failure) {
+		errors.As(err, &differs)
+	}
+	return differs
+}
+
 // Attempts limits how often a transaction is tried where others are in the way: it is no item, but stands among them. Without it, the context alone limits it.
 func Attempts(count int) Item { return Item{kind: attempts, delta: uint64(count)} }
 
@@ -307,9 +317,8 @@ func (g *Grid) observeSwap(ctx context.Context, op string, items []Item, swaps [
 func (g *Grid) swapItems(ctx context.Context, op string, items []Item, swaps []Swap, found *uint64) (swapped bool, err error) {
 	for {
 		err = g.transactItems(ctx, op, items, nil)
-		var other *CompareError
-		switch {
-		case !errors.As(err, &other):
+		switch other := failedCompares(err); {
+		case other == nil:
 			if err == nil && found != nil {
 				*found = swaps[0].Expected
 			}
