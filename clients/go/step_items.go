@@ -161,7 +161,7 @@ func lacksPlaces(items []Item) bool {
 }
 
 // findPlaces finds the regions of steps. The items of the caller stay as they are.
-func findPlaces(ctx context.Context, items []Item) ([]Item, error) {
+func (g *Grid) findPlaces(ctx context.Context, items []Item) ([]Item, error) {
 	placed := append([]Item(nil), items...)
 	for i := range placed {
 		if placed[i].kind != step {
@@ -170,6 +170,9 @@ func findPlaces(ctx context.Context, items []Item) ([]Item, error) {
 		s := *placed[i].step
 		if s.fail != nil {
 			return nil, s.fail.of("transact", nil, nil)
+		}
+		if s.at.grid != g {
+			return nil, failf(InvalidArgument, "item %d: %s was opened with another Grid: open it with this one", i, s.at.region).of("transact", nil, nil)
 		}
 		in, err := s.at.home(ctx, s.spot)
 		if err != nil {
@@ -184,7 +187,7 @@ func findPlaces(ctx context.Context, items []Item) ([]Item, error) {
 // transactSteps is Transact with steps. Full regions grow, if they can.
 func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epochs epochs) error {
 	for {
-		placed, err := findPlaces(ctx, items)
+		placed, err := g.findPlaces(ctx, items)
 		if err != nil {
 			return err
 		}

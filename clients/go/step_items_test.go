@@ -265,3 +265,11 @@ func TestStepsThatAreTooLong(t *testing.T) {
 		t.Error(found, err)
 	}
 }
+
+func TestStepsOfAnotherGrid(t *testing.T) {
+	_, g := serve(t, 1, "8MiB")
+	_, other := serve(t, 1, "8MiB")
+	if err := g.Transact(patient(t), PutEntry(other.Dict("one"), "x", 1)); !errors.Is(err, InvalidArgument) || !strings.Contains(err.Error(), "another Grid") {
+		t.Error(err)
+	}
+}
