@@ -94,7 +94,7 @@ func (g *Grid) ballot(ctx context.Context, t *transaction) (verdict, *Error) {
 	}
 	b := g.newBallot(ctx, t)
 	for i, s := range t.shares {
-		lane, id, fail := s.node.takeLane(ctx, conns[i])
+		lane, id, fail := s.node.takeLane(ctx, conns[i], false)
 		if fail != nil {
 			b.giveLanes()
 			return verdict{}, fail

@@ -375,3 +375,23 @@ func TestJobsOfKilled(t *testing.T) {
 		t.Error(len(ended))
 	}
 }
+
+// Workers that wait leave the lanes to other calls.
+func TestIdleWorkersHoldNothingUp(t *testing.T) {
+	_, g := serve(t, 1, "8MiB")
+	mails, n := g.Jobs("mails", nil), g.nodes[0]
+	expectCounts(t, mails, JobCounts{})
+	ctx, stop := context.WithCancel(patient(t))
+	defer stop()
+	const workers = 20
+	for i := 0; i < workers; i++ {
+		go mails.Take(ctx, jobForever)
+	}
+	until(func() bool {
+		c, fail := n.connect(ctx)
+		return fail != nil || c.pending() >= workers
+	})
+	if len(n.turns) > 0 {
+		t.Errorf("%d of %d lanes are taken", len(n.turns), lanesUsual)
+	}
+}

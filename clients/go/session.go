@@ -47,12 +47,11 @@ func (id transactionId) message() *pbTransactionId {
 	return &pbTransactionId{Session: id.session, Lane: id.lane, Generation: id.generation, Sequence: id.sequence}
 }
 
-// takeLane waits for a lane, and tells the next transaction's id in it. c is the connection to the node.
-func (n *node) takeLane(ctx context.Context, c *conn) (*lane, transactionId, *Error) {
-	counted := true
-	select {
-	case n.turns <- struct{}{}:
-	default:
+// takeLane waits for a lane, and tells the next transaction's id in it. c is the connection to the node. A transaction that waits at the node does not
+// count among lanesUsual: idle workers would hold up all other calls.
+func (n *node) takeLane(ctx context.Context, c *conn, waits bool) (*lane, transactionId, *Error) {
+	counted := !waits
+	if counted && !n.tryTurn() {
 		timer := time.NewTimer(lanesPatience)
 		defer timer.Stop()
 		select {
@@ -80,6 +79,16 @@ func (n *node) takeLane(ctx context.Context, c *conn) (*lane, transactionId, *Er
 		n.giveLane(l)
 	}
 	return l, id, fail
+}
+
+// tryTurn counts a lane among lanesUsual if there is room at once.
+func (n *node) tryTurn() bool {
+	select {
+	case n.turns <- struct{}{}:
+		return true
+	default:
+		return false
+	}
 }
 
 // giveLane is for when nobody can be asked for the lane's transaction any more.

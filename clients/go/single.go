@@ -42,7 +42,7 @@ func (g *Grid) ballotOfOne(ctx context.Context, t *transaction) (verdict, *Error
 	s := singles.Get().(*single)
 	r, v := &s.request, &s.voter
 	v.share = t.shares[0]
-	if v.lane, v.id, fail = n.takeLane(ctx, c); fail != nil {
+	if v.lane, v.id, fail = n.takeLane(ctx, c, t.waitMs > 0); fail != nil {
 		s.free()
 		return verdict{}, fail
 	}
