@@ -53,6 +53,8 @@ func (j *Job) Retry(ctx context.Context, delay time.Duration) (found bool, err e
 func (j *Job) Lost() <-chan struct{} { return j.hold.life.Done() }
 
 func (j *Job) end(step func() (bool, error)) (found bool, err error) {
+	j.hold.ending.Add(1)
+	defer j.hold.ending.Add(-1)
 	if found, err = step(); err == nil {
 		j.ended()
 	}
@@ -72,7 +74,9 @@ func (j *Job) do(ctx context.Context, do func(context.Context, *Job) error) erro
 	go func() {
 		select {
 		case <-j.Lost():
-			cancel()
+			if !j.hold.ended.Load() { // else the function has ended the job itself, and may have more to do
+				cancel()
+			}
 		case <-ctx.Done():
 		}
 	}()
@@ -87,7 +91,8 @@ type hold struct {
 	number, token uint64
 	life          context.Context // ends when the program does not have the job any more
 	stop          context.CancelFunc
-	ended         atomic.Bool // the program has called Done or Retry
+	ended         atomic.Bool  // the program has called Done or Retry
+	ending        atomic.Int32 // so many of these calls, or transactions that do the same, are under way
 }
 
 // begin reports whether the grid is still open.
@@ -134,7 +139,8 @@ func (h *hold) keep() {
 		case <-timer.C:
 		}
 		found, err := h.queue.change(h.life, "job_keep", keep) // waits for a node that is down, and is sent as soon as that is back
-		if err == nil && !found {
+		// While the program is ending the job, a refusal does not mean that another worker has it.
+		if err == nil && !found && h.ending.Load() == 0 {
 			return
 		}
 		if err != nil && renewal > jobRenewalLook {

@@ -180,7 +180,8 @@ func (q *Queue) giveBack(taken *pbStepResult) {
 // call it in several goroutines.
 //
 // When `do` returns nil, the job is done. After an error, it is tried again after JobOptions.Pause, or has failed. The context of `do` ends with ctx, and when
-// the job is lost. If `do` returns an error after ctx has ended, the job is given back at once, and this attempt does not count.
+// the job is lost, but not when `do` ends the job itself. If `do` returns an error after ctx has ended, the job is given back at once, and this attempt does
+// not count.
 func (q *Queue) Work(ctx context.Context, do func(ctx context.Context, job *Job) error) error {
 	for {
 		job, err := q.Take(ctx, jobForever)

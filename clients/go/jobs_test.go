@@ -15,6 +15,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -393,5 +394,50 @@ func TestIdleWorkersHoldNothingUp(t *testing.T) {
 	})
 	if len(n.turns) > 0 {
 		t.Errorf("%d of %d lanes are taken", len(n.turns), lanesUsual)
+	}
+}
+
+// A worker's function that ends its job keeps its context, also if a renewal of the lease finds the job gone before the function has its answer.
+func TestJobsEndedByTheFunction(t *testing.T) {
+	_, g := serve(t, 1, "8MiB")
+	ctx, sent := patient(t), g.Dict("sent")
+	mails := g.Jobs("mails", &JobOptions{Lease: time.Second, Attempts: 10000, Pause: -1})
+	var refusals atomic.Int32
+	var slow atomic.Bool
+	g.AddHook(Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
+		err := next(ctx)
+		if call.Op == "job_keep" && errors.As(err, new(refused)) {
+			refusals.Add(1)
+		}
+		if (call.Op == "job_done" || call.Op == "transact") && slow.Swap(false) {
+			until(func() bool { return refusals.Load() >= 2 || ctx.Err() != nil })
+		}
+		return err
+	}})
+	for _, end := range []func(context.Context, *Job) error{
+		func(ctx context.Context, job *Job) error {
+			if found, err := job.Done(ctx); !found {
+				return fmt.Errorf("it is lost: %v", err)
+			}
+			return nil
+		},
+		func(ctx context.Context, job *Job) error { return g.Transact(ctx, EndJob(job)) },
+	} {
+		_, err := mails.Put(ctx, "x")
+		check(t, err)
+		refusals.Store(0)
+		working, stop := context.WithCancel(ctx)
+		mails.Work(working, func(ctx context.Context, job *Job) error {
+			slow.Store(true)
+			if err := end(ctx, job); err != nil { // the machine is slow: the lease has ended, and the job comes again
+				return err
+			}
+			defer stop()
+			for i := 0; i < 10; i++ {
+				check(t, sent.Put(ctx, "x", i))
+			}
+			return nil
+		})
+		stop()
 	}
 }

@@ -36,7 +36,7 @@ type stepItem struct {
 	fail *Error  // it makes no sense
 	text string  // what it is about, for errors
 	take func(*pbStepResult)
-	done func() // the transaction is committed
+	job  *Job // that it ends, or gives back
 }
 
 func (s *stepItem) item() Item { return Item{kind: step, step: s} }
@@ -101,7 +101,7 @@ func RetryJob(job *Job, delay time.Duration) Item {
 }
 
 func (j *Job) item(step *pbStep) Item {
-	return (&stepItem{at: &j.hold.queue.structure, step: step, text: j.String(), done: j.ended}).item()
+	return (&stepItem{at: &j.hold.queue.structure, step: step, text: j.String(), job: j}).item()
 }
 
 // ---- what a node is asked, and answers ----
@@ -186,6 +186,12 @@ func (g *Grid) findPlaces(ctx context.Context, items []Item) ([]Item, error) {
 
 // transactSteps is Transact with steps. Full regions grow, if they can.
 func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epochs epochs) error {
+	for i := range items {
+		if s := items[i].step; s != nil && s.job != nil {
+			s.job.hold.ending.Add(1)
+			defer s.job.hold.ending.Add(-1)
+		}
+	}
 	for {
 		placed, err := g.findPlaces(ctx, items)
 		if err != nil {
@@ -211,8 +217,8 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 			}
 		default:
 			for i := range placed {
-				if s := placed[i].step; err == nil && s != nil && s.done != nil {
-					s.done()
+				if s := placed[i].step; err == nil && s != nil && s.job != nil {
+					s.job.ended()
 				}
 			}
 			return err
