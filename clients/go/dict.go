@@ -111,14 +111,26 @@ func (d *Dict) Delete(ctx context.Context, key string) (found bool, err error) {
 	return d.Pop(ctx, key, nil)
 }
 
-// Pop removes a key, and stores its value as Get does. Only one program gets it.
+// Pop removes a key, and stores its value as Get does. Only one program gets it. The key is gone also if its value does not fit into the variable.
 func (d *Dict) Pop(ctx context.Context, key string, into any) (found bool, err error) {
 	remove := &pbDictRemove{Key: []byte(key), WantBefore: into != nil}
-	result, err := d.step(ctx, "dict_remove", key, &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}})
+	return d.change(ctx, "dict_remove", key, &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}}, into)
+}
+
+// change does a step that returns the value of the key, and stores that as Get does.
+func (d *Dict) change(ctx context.Context, op, key string, wanted *pbStep, into any) (found bool, err error) {
+	if err = checkVariable(op, into); err != nil {
+		return false, err
+	}
+	result, err := d.step(ctx, op, key, wanted)
 	if err != nil || !result.Found {
 		return false, err
 	}
-	return true, decodeValue("dict_remove", key, result.GetEntry().GetValue(), into)
+	err = decodeValue(op, key, result.GetEntry().GetValue(), into)
+	if fail, is := err.(*Error); is {
+		fail.changed = true
+	}
+	return true, err
 }
 
 // Add adds to an integer, and returns the sum. An absent key counts as 0, and only then Expire means something. Errors: FailedPrecondition if the value is no
@@ -150,11 +162,7 @@ func (d *Dict) Renew(ctx context.Context, key string, expire time.Duration, into
 	if fail != nil {
 		return false, fail.of("dict_renew", nil, nil)
 	}
-	result, err := d.step(ctx, "dict_renew", key, &pbStep{Step: &pbStep_DictRenew{DictRenew: &pbDictRenew{Key: []byte(key), ExpireMs: expireMs}}})
-	if err != nil || !result.Found {
-		return false, err
-	}
-	return true, decodeValue("dict_renew", key, result.GetEntry().GetValue(), into)
+	return d.change(ctx, "dict_renew", key, &pbStep{Step: &pbStep_DictRenew{DictRenew: &pbDictRenew{Key: []byte(key), ExpireMs: expireMs}}}, into)
 }
 
 // Len is the number of entries. It may count some that have just expired.

@@ -77,6 +77,23 @@ func TestDictValues(t *testing.T) {
 	}
 }
 
+// A variable that is none is refused before the key is removed, and a value that does not fit is reported as removed.
+func TestDictValuesThatDoNotFit(t *testing.T) {
+	_, g := serve(t, 1, "8MiB")
+	ctx, one := patient(t), g.Dict("one")
+	var failure *Error
+	var short float32
+	for _, value := range []any{1e300, 1<<24 + 1, "text"} {
+		check(t, one.Put(ctx, "x", value))
+		if found, err := one.Pop(ctx, "x", short); found || !errors.As(err, &failure) || !failure.Unchanged() {
+			t.Error(value, found, err)
+		}
+		if found, err := one.Pop(ctx, "x", &short); !found || !errors.As(err, &failure) || failure.Unchanged() {
+			t.Error(value, short, found, err)
+		}
+	}
+}
+
 func TestDictCalls(t *testing.T) {
 	_, g := serve(t, 2, "8MiB")
 	ctx, one := patient(t), g.Dict("one")

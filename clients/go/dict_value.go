@@ -65,16 +65,20 @@ func encodeJSON(value any) (*pbValue, *Error) {
 	return &pbValue{Value: &pbValue_Json{Json: text}}, nil
 }
 
-// decodeValue stores a value in the variable that `into` points to.
-func decodeValue(op, key string, value *pbValue, into any) error {
-	if into == nil {
-		return nil
-	}
-	variable := reflect.ValueOf(into)
-	if variable.Kind() != reflect.Pointer || variable.IsNil() {
+// checkVariable says what is wrong if `into` is neither nil nor points to a variable.
+func checkVariable(op string, into any) error {
+	if pointer := reflect.ValueOf(into); into != nil && (pointer.Kind() != reflect.Pointer || pointer.IsNil()) {
 		return failf(InvalidArgument, "a value is stored where a pointer leads, not in a %T", into).of(op, nil, nil)
 	}
-	variable = variable.Elem()
+	return nil
+}
+
+// decodeValue stores a value in the variable that `into` points to.
+func decodeValue(op, key string, value *pbValue, into any) error {
+	if err := checkVariable(op, into); err != nil || into == nil {
+		return err
+	}
+	variable := reflect.ValueOf(into).Elem()
 	if variable.Kind() == reflect.Interface && variable.NumMethod() == 0 {
 		natural, err := naturalValue(value)
 		if err == nil && natural != nil {
@@ -99,7 +103,7 @@ func decodeValue(op, key string, value *pbValue, into any) error {
 	case *pbValue_Integer:
 		fits = setInteger(variable, v.Integer)
 	case *pbValue_Real:
-		if fits = variable.CanFloat(); fits {
+		if fits = variable.CanFloat() && !variable.OverflowFloat(v.Real); fits {
 			variable.SetFloat(v.Real)
 		}
 	}
@@ -115,13 +119,16 @@ func setInteger(variable reflect.Value, integer int64) bool {
 		variable.SetInt(integer)
 	case variable.CanUint() && integer >= 0 && !variable.OverflowUint(uint64(integer)):
 		variable.SetUint(uint64(integer))
-	case variable.CanFloat() && int64(float64(integer)) == integer:
+	case variable.Kind() == reflect.Float64 && isExactly(float64(integer), integer),
+		variable.Kind() == reflect.Float32 && isExactly(float64(float32(integer)), integer):
 		variable.SetFloat(float64(integer))
 	default:
 		return false
 	}
 	return true
 }
+
+func isExactly(real float64, integer int64) bool { return real < 1<<63 && int64(real) == integer }
 
 // naturalValue is for callers that do not say which type they want.
 func naturalValue(value *pbValue) (natural any, err error) {
