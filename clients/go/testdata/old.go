@@ -35,6 +35,8 @@ func main() {
 	var status *mcomppb.StatusResult
 	status, err = grid.Status(ctx, 1)
 	must(err == nil && status.RestoreState == mcomppb.RestoreState_RESTORE_STATE_UNSPECIFIED && mcomppb.RestoreState_name[1] != "", err, status)
+	must(status.RestoreState == mcomp.RestoreState_RESTORE_STATE_UNSPECIFIED && mcomp.RestoreState_value[mcomp.RestoreState_name[1]] == 1, status)
+	must(status.CopyRole == mcomp.CopyRole_COPY_ROLE_UNSPECIFIED && mcomp.CopyRole_value[mcomp.CopyRole_name[1]] == 1, status)
 	snapshot, err := mcomp.OpenSnapshot(os.Args[1])
 	must(err == nil, err)
 	defer snapshot.Close()
