@@ -4,6 +4,7 @@ package mcomp
 
 import (
 	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -114,6 +115,26 @@ func TestFromGit(t *testing.T) {
 	p.check("program")
 	if out := p.run("program", "go", "run", "."); !strings.HasPrefix(out, "hello, visitor ") {
 		t.Error(out)
+	}
+	p.useSecuredGrid()
+}
+
+// useSecuredGrid runs a program that has nothing but a connection string.
+func (p *project) useSecuredGrid() {
+	code, err := os.ReadFile("testdata/secured.go")
+	check(p, err)
+	p.module("secured", "", string(code))
+	p.run("secured", "go", "get", modulePath+"@v0.1.0")
+	s, g := serveWith(p.T, `{"nodes": 2, "segment_size": "8MiB", "tls": true}`)
+	text := "mcomp://" + g.config.Nodes[1] + "/" + g.config.Grid + "?timeout=5min&connect_timeout=5min"
+	for _, option := range []string{"ca", "cert", "key"} {
+		variable := "MCOMP_" + strings.ToUpper(option)
+		text += "&" + option + "=" + strings.ReplaceAll(url.QueryEscape(s.Environment[variable]), "+", "%20")
+		p.env = append(p.env, variable+"=")
+	}
+	p.env = append(p.env, "MCOMP_CONFIG=")
+	if out := p.run("secured", "go", "run", ".", text); out != "all is well\n" {
+		p.Error(out)
 	}
 }
 
