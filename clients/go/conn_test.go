@@ -26,7 +26,7 @@ func dialSecured(t *testing.T, secured *certificates) (g *Grid, node net.Conn, r
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	config := &Config{Grid: "fake", SegmentSize: 1 << 30, MaxMessage: 1 << 30, Nodes: []string{listener.Addr().String()}}
+	config := &Config{Grid: "fake", SegmentSize: 1 << 30, MaxMessage: 1 << 30, Nodes: []string{listener.Addr().String()}, ConnectTimeout: patience}
 	if secured != nil {
 		listener = tls.NewListener(listener, secured.node)
 		config.Authorities, config.Certificate = secured.node.ClientCAs, secured.client

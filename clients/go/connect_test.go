@@ -141,7 +141,8 @@ func TestRetriedWrites(t *testing.T) {
 			socket.Close()
 		}
 	}()
-	config := &Config{Grid: "fake", SegmentSize: 1 << 20, Nodes: []string{listener.Addr().String()}, SameMemory: true, RetryWrites: true}
+	config := &Config{Grid: "fake", SegmentSize: 1 << 20, Nodes: []string{listener.Addr().String()}, SameMemory: true, RetryWrites: true,
+		ConnectTimeout: patience}
 	g, err := config.Open(patient(t))
 	if err != nil {
 		t.Fatal(err)
@@ -180,7 +181,7 @@ func TestProgramInHello(t *testing.T) {
 			protodelim.MarshalTo(socket, refusal)
 			heard <- request.GetHello()
 		}()
-		config := &Config{Grid: "fake", SegmentSize: 1 << 20, Nodes: []string{listener.Addr().String()}, Client: name}
+		config := &Config{Grid: "fake", SegmentSize: 1 << 20, Nodes: []string{listener.Addr().String()}, Client: name, ConnectTimeout: patience}
 		if _, err := config.Open(patient(t)); err == nil {
 			t.Error("a node that refuses was taken")
 		}

@@ -210,7 +210,7 @@ func TestDictMoves(t *testing.T) {
 		}
 	}
 	cache := g.Cache("cache", 1<<20)
-	for i := 0; i < 1500; i++ {
+	for i := 0; i < 3000; i++ { // so that each block overflows, whatever the hashes are
 		check(t, cache.Put(ctx, fmt.Sprint(i), make([]byte, 1000)))
 	}
 	if found, err := cache.Get(ctx, "0", nil); found || err != nil {

@@ -40,7 +40,7 @@ func TestHooks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config.Hooks = []Hook{outer}
+	config.Hooks, config.ConnectTimeout = []Hook{outer}, patience // the connections are counted
 	g, err := config.Open(patient(t))
 	if err != nil {
 		t.Fatal(err)

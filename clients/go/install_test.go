@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 const modulePath = "mcomp.internal/mcomp.git/clients/go"
@@ -27,7 +28,11 @@ func newProject(t *testing.T) *project {
 	}
 	p := &project{T: t, folder: t.TempDir()}
 	here, _ := os.Getwd()
-	p.run(here, "go", "mod", "download", "all") // also what only tests of the modules need: go mod tidy looks at them
+	download := []string{"mod", "download", "all"} // also what only tests of the modules need: go mod tidy looks at them
+	for attempt := 1; attempt < 6 && exec.Command("go", download...).Run() != nil; attempt++ {
+		time.Sleep(time.Second << attempt) // the network may fail for a while
+	}
+	p.run(here, "go", download...)
 	downloads := strings.TrimSpace(p.run(".", "go", "env", "GOMODCACHE")) + "/cache/download"
 	p.env = []string{"GOPROXY=file://" + filepath.ToSlash(downloads), "GOFLAGS=-mod=mod -modcacherw", "GOWORK=off", "GOTOOLCHAIN=local", "GOSUMDB=off"}
 	return p

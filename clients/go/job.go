@@ -17,6 +17,9 @@ const (
 	jobRenewalLook = time.Second      // until a renewal that failed is tried again
 )
 
+// jobReturn is how long Close may take to give jobs back.
+var jobReturn = closeTimeout
+
 // A Job is one of a Queue. Its lease is extended until it is done or given back, the Grid is closed, or the program has no reference to the Job any more.
 type Job struct {
 	Number   uint64 // from 1 on, in the order in which jobs were put
@@ -159,7 +162,7 @@ func (g *Grid) giveJobsBack() {
 		all = append(all, h)
 	}
 	g.mu.Unlock()
-	ctx, cancel := context.WithTimeout(g.life, closeTimeout)
+	ctx, cancel := context.WithTimeout(g.life, jobReturn)
 	defer cancel()
 	var giving sync.WaitGroup
 	for _, h := range all {

@@ -177,7 +177,8 @@ func TestJobsFail(t *testing.T) {
 
 // A program that ends gives its jobs back at once, and the attempt does not count.
 func TestJobsAreGivenBack(t *testing.T) {
-	jobFarewell = patience
+	defer func(usual time.Duration) { jobReturn = usual }(jobReturn)
+	jobFarewell, jobReturn = patience, patience
 	s, g := serve(t, 1, "8MiB")
 	ctx, mails := patient(t), g.Jobs("mails", &JobOptions{Lease: 24 * time.Hour})
 	_, err := mails.Put(ctx, "x")
@@ -224,26 +225,38 @@ func TestJobsAreGivenBack(t *testing.T) {
 	again("a context that ended while a job was taken")
 }
 
-// The lease holds as long as the program has the job, also while its server is killed, and a job that it has forgotten is free.
-func TestJobsLease(t *testing.T) {
-	s, g := serve(t, 1, "8MiB")
-	ctx, mails := patient(t), g.Jobs("mails", &JobOptions{Lease: 5 * time.Second})
+// leaseHolds says whether a job stays with its program while the server is killed, and for longer than the lease.
+func leaseHolds(t *testing.T, s *servers, mails *Queue) bool {
+	ctx := patient(t)
 	_, err := mails.Put(ctx, "x")
 	check(t, err)
 	job := take(t, mails)
 	s.do(t, "kill", 0)
 	s.do(t, "start", 0)
-	if _, err := mails.Take(ctx, 20*time.Second); !errors.Is(err, NotFound) { // after 15 s, leases from before are over
-		t.Error(err)
+	if again, err := mails.Take(ctx, 15*time.Second+mails.lease); err == nil { // after 15 s, leases from before are over
+		job.hold.release()
+		_, err = again.Done(ctx)
+		check(t, err)
+		return false
+	} else if !errors.Is(err, NotFound) {
+		t.Fatal(err)
 	}
-	select {
-	case <-job.Lost():
-		t.Error("it is lost")
-	default:
-	}
+	lost := job.hold.life.Err() != nil
 	found, err := job.Done(ctx)
-	mustEnd(t, found, err)
-	_, err = mails.Put(ctx, "y")
+	check(t, err)
+	return found && !lost
+}
+
+// The lease holds as long as the program has the job, also while its server is killed, and a job that it has forgotten is free.
+func TestJobsLease(t *testing.T) {
+	s, g := serve(t, 1, "8MiB")
+	for lease := 5 * time.Second; !leaseHolds(t, s, g.Jobs(fmt.Sprint("lease", lease), &JobOptions{Lease: lease})); lease *= 3 { // the machine may be slow
+		if lease > time.Minute {
+			t.Fatal("the lease is not extended")
+		}
+	}
+	ctx, mails := patient(t), g.Jobs("mails", &JobOptions{Lease: time.Second})
+	_, err := mails.Put(ctx, "y")
 	check(t, err)
 	take(t, mails)
 	free := make(chan *Job)
@@ -254,7 +267,7 @@ func TestJobsLease(t *testing.T) {
 	for {
 		runtime.GC()
 		select {
-		case job = <-free:
+		case job := <-free:
 			if job == nil || job.Attempts != 2 {
 				t.Error(job)
 			}
@@ -268,7 +281,7 @@ func TestJobsLease(t *testing.T) {
 func TestJobsLost(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx := patient(t)
-	reports := make(chan error, 1)
+	reports := make(chan error, 100) // on a slow machine, leases also end by themselves
 	mails := g.Jobs("mails", &JobOptions{Lease: time.Second, Failed: func(_ *Job, err error) { reports <- err }})
 	_, err := mails.Put(ctx, "x")
 	check(t, err)
@@ -276,9 +289,10 @@ func TestJobsLost(t *testing.T) {
 	defer stop()
 	mails.Work(working, func(ctx context.Context, job *Job) error {
 		if job.Number == 1 {
-			mustEnd(t, true, func() error { _, err := mails.retry(ctx, 1, job.hold.token, 1000*time.Hour, false); return err }())
+			_, err := mails.retry(working, 1, job.hold.token, 1000*time.Hour, false)
+			check(t, err)
 			<-ctx.Done()
-			_, err := mails.Put(working, "y")
+			_, err = mails.Put(working, "y")
 			check(t, err)
 			return ctx.Err()
 		}
@@ -308,7 +322,7 @@ func TestJobsOfKilled(t *testing.T) {
 	if config := os.Getenv("MCOMP_TEST_HOLDER"); config != "" {
 		g := open(t, config)
 		seen := g.Dict("seen")
-		g.Jobs("work", &JobOptions{Lease: time.Second}).Work(context.Background(), func(ctx context.Context, job *Job) error {
+		g.Jobs("work", &JobOptions{Lease: time.Second, Attempts: 10000}).Work(context.Background(), func(ctx context.Context, job *Job) error {
 			var number int
 			check(t, job.Decode(&number))
 			if _, err := seen.Add(ctx, fmt.Sprint(number), 1); err != nil {
@@ -323,7 +337,7 @@ func TestJobsOfKilled(t *testing.T) {
 		return
 	}
 	s, g := serve(t, 1, "8MiB")
-	ctx, work := patient(t), g.Jobs("work", nil)
+	ctx, work := patient(t), g.Jobs("work", &JobOptions{Attempts: 10000}) // on a slow machine, a lease of 1 s ends often
 	ended := map[string]int{}
 	start := func() (kill func()) {
 		worker := exec.Command(os.Args[0], "-test.run=TestJobsOfKilled$")

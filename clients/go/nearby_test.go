@@ -15,6 +15,7 @@ import (
 // Nodes on this machine are asked through their Unix sockets, but not past a proxy, nor where the environment says no.
 func TestUnixSocket(t *testing.T) {
 	usual := open(t, "").Config()
+	usual.ConnectTimeout = patience // else a slow machine stays with TCP
 	proxy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -238,7 +238,7 @@ func TestRegionsThatAreGone(t *testing.T) {
 		}
 	}
 	prices := create(other, "prices")
-	s.do(t, "mcomp", "snapshot", "now")
+	takeSnapshot(t, g)
 	if err := other.DropRegion(ctx, "prices"); err != nil {
 		t.Fatal(err)
 	}
@@ -372,7 +372,7 @@ func TestRegionThatIsShorterInTheSnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.do(t, "mcomp", "snapshot", "now")
+	takeSnapshot(t, g)
 	jobs, err := g.GrowRegion(ctx, "jobs", 8192)
 	if err == nil {
 		err = jobs.Write(ctx, 4096, []byte("lost"))
