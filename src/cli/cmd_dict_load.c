@@ -122,7 +122,9 @@ static enum cli_exit load_file(const struct cli *cli, struct mcomp *grid, const 
     struct err bad;
     if (!reader)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    enum mcomp_status status = entry_reader_open(reader, fd, entry_format_of(settings->format, settings->file), settings->type, settings->header, &bad);
+    const struct entry_form form = {.format = entry_format_of(settings->format, settings->file), .by_name = settings->format == ENTRY_BY_NAME,
+                                    .header = settings->header, .type = settings->type};
+    enum mcomp_status status = entry_reader_open(reader, fd, &form, &bad);
     enum cli_exit code = status == MCOMP_OK ? load_entries(&loader, grid, reader, length)
                                             : cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; nothing was stored", reader->line ? reader->line : 1, bad.text);
     entry_sender_close(loader.sender);
@@ -138,6 +140,9 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct err err;
     uint64_t length;
     int fd;
+    if (entry_format_of(settings->format, settings->file) == ENTRY_JSON && (settings->header || settings->type != VALUE_TEXT))
+        return cli_quit(cli, CLI_USAGE, "--%s is for tables, and the file is read as JSON: leave it out, or add --format csv, csv-semicolon or tsv",
+                        settings->header ? "header" : "type");
     if (input_file_open(settings->file, &fd, &length, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     enum cli_exit code = load_file(cli, grid, settings, fd, length);

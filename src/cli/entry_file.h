@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Entries of dictionaries in text files: JSON lines, one JSON object, and tables of two columns. docs/man/mcomp-dict.1 describes both. */
+/** Entries of dictionaries in text files: JSON lines, one JSON object, and tables of two columns. docs/man/mcomp-dict.1 describes them. */
 #ifndef CLI_ENTRY_FILE_H
 #define CLI_ENTRY_FILE_H
 
@@ -14,6 +14,14 @@ enum entry_format { ENTRY_JSON, ENTRY_CSV, ENTRY_CSV_SEMICOLON, ENTRY_TSV, ENTRY
 /** What the end of a file's name says, if the format is BY_NAME. */
 enum entry_format entry_format_of(unsigned format, const char *path);
 
+/** What the user has said about a file. */
+struct entry_form {
+    enum entry_format format;
+    bool by_name;  /* the format is only what the name of the file suggests */
+    bool header;   /* the first line of a table has names of columns */
+    unsigned type; /* of values in tables: enum value_choice */
+};
+
 #define ENTRY_READ_BYTES 65536u
 
 /** One thread. Zeroed, it may be closed. */
@@ -22,6 +30,8 @@ struct entry_reader {
     enum entry_format format;
     enum { OBJECT_NONE, OBJECT_BEGINS, OBJECT_GOES_ON, OBJECT_ENDED } object; /* not NONE: the file is one JSON object, whose members are the entries */
     unsigned type;      /* of values in tables: enum value_choice */
+    int separator;      /* of columns */
+    bool separator_guessed; /* the first line has yet to show that it is the right one */
     uint64_t line;      /* where the entry begins that was read last; 1 is the first */
     uint64_t lines;     /* that have ended */
     uint64_t taken;     /* bytes read from the file */
@@ -36,9 +46,9 @@ struct entry_reader {
     json_t *json;       /* owned; borrowed by the entry */
 };
 
-/** Begin to read. skip_line: the first line has names of columns. Errors: INVALID_ARGUMENT: the file is not UTF-8; those of read(2). The caller calls
+/** Begin to read. Errors: INVALID_ARGUMENT: the file is not UTF-8, or its header does not have two columns; those of read(2). The caller calls
  *  entry_reader_close() in any case. */
-MUST_CHECK enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, enum entry_format format, unsigned type, bool skip_line, struct err *err);
+MUST_CHECK enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_form *form, struct err *err);
 void entry_reader_close(struct entry_reader *reader);
 
 /** The next entry, which lives until the next call. *more false: there is none. Errors: INVALID_ARGUMENT with the cause and the remedy, of the entry in line

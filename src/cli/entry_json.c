@@ -123,6 +123,8 @@ static enum mcomp_status take_typed(json_t *object, struct mcomp_value *value, s
     if (i == sizeof types / sizeof *types)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "\"type\" is none of text, integer, real, json and data%s",
                        name && strcmp(name, "limit") == 0 ? ": remove this line, since a limiter's entry cannot be loaded" : "");
+    if (base64 && (types[i].type == MCOMP_VALUE_INTEGER || types[i].type == MCOMP_VALUE_REAL))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a number cannot be in \"base64\": write it as \"value\"");
     if (base64) {
         *value = mcomp_bytes(types[i].type, NULL, 0);
         return take_base64(base64, &value->data, &value->bytes, err);
@@ -130,10 +132,8 @@ static enum mcomp_status take_typed(json_t *object, struct mcomp_value *value, s
     if (!json_is_string(text) || types[i].type == MCOMP_VALUE_DATA)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "beside \"type\": \"%s\", there has to be %s", name,
                        types[i].type == MCOMP_VALUE_DATA ? "\"base64\" with the bytes, as 'mcomp dict save' writes it" : "a \"value\" in quotes");
-    if (!value_parse(json_string_value(text), types[i].choice, value))
+    if (!value_parse_bytes(json_string_value(text), json_string_length(text), types[i].choice, value))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value %s is not of the type %s", text_quote(json_string_value(text), quoted), name);
-    if (types[i].type == MCOMP_VALUE_TEXT)
-        value->bytes = json_string_length(text);
     return MCOMP_OK;
 }
 
@@ -179,6 +179,10 @@ static enum mcomp_status check_members(json_t *object, struct err *err)
             return err_set(err, MCOMP_INVALID_ARGUMENT, "an entry has no %s: it has \"key\", \"value\" and perhaps \"left_ms\"; put the rest into \"value\"",
                            text_quote(name, quoted));
     }
+    if (json_object_get(object, "key") && json_object_get(object, "key_base64"))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there are \"key\" and \"key_base64\": remove one of them");
+    if (json_object_get(object, "value") && json_object_get(object, "base64"))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there are \"value\" and \"base64\": remove one of them");
     return MCOMP_OK;
 }
 
@@ -207,12 +211,16 @@ enum mcomp_status entry_json_decode(struct entry_reader *reader, struct mcomp_di
 {
     json_error_t why;
     bool big = false;
+    if (memchr(reader->text, 0, reader->bytes)) /* the parser overlooks one behind a number */
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it has a byte 0, which JSON does not allow: is the file in UTF-8?");
     json_decref(reader->json);
     reader->json = entry_json_load(reader->text, reader->bytes, big, &why);
     if (!reader->json && json_error_code(&why) == json_error_numeric_overflow) {
         big = true;
         reader->json = entry_json_load(reader->text, reader->bytes, big, &why);
     }
+    if (!reader->json && reader->object) /* the text is not as it stands in the file, so a position would mislead */
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is no valid JSON: %s", why.text);
     if (!reader->json)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "it is no valid JSON at character %d: %s", why.position, why.text);
     return take_object(reader, big, entry, err);

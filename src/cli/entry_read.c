@@ -55,6 +55,12 @@ static inline int next_byte(struct entry_reader *reader)
     return reader->at < reader->end || fill(reader) ? reader->buffer[reader->at++] : END_OF_FILE;
 }
 
+/** The byte that next_byte() will return. */
+static int peek_byte(struct entry_reader *reader)
+{
+    return reader->at < reader->end || fill(reader) ? reader->buffer[reader->at] : END_OF_FILE;
+}
+
 /** Append to the text of the entry, with a NUL behind it. */
 static enum mcomp_status keep(struct entry_reader *reader, const void *bytes, size_t count, struct err *err)
 {
@@ -87,6 +93,7 @@ static enum mcomp_status judge_read(const struct entry_reader *reader, struct er
 struct fields {
     size_t begin[FIELDS_MAX + 1]; /* in the text; each ends with a NUL before the next */
     size_t count;                 /* there may be more than have a begin */
+    bool other_separator;         /* a semicolon or a tab stands in a field without quotes */
 };
 
 static enum mcomp_status read_quoted(struct entry_reader *reader, int *behind, struct err *err)
@@ -108,50 +115,92 @@ static enum mcomp_status read_quoted(struct entry_reader *reader, int *behind, s
     }
 }
 
-/** One field, and the byte that ends it: the separator, '\n' or END_OF_FILE. */
-static enum mcomp_status read_field(struct entry_reader *reader, int separator, int *end, struct err *err)
+/** One field, and the byte that ends it: the separator, '\n' for any kind of line end, or END_OF_FILE. */
+static enum mcomp_status read_field(struct entry_reader *reader, struct fields *fields, int *end, struct err *err)
 {
     enum mcomp_status status = keep(reader, "", 0, err);
     int byte = next_byte(reader);
     bool quoted = byte == '"';
     if (quoted && status == MCOMP_OK)
         status = read_quoted(reader, &byte, err);
-    for (; status == MCOMP_OK && byte != separator && byte != '\n' && byte != END_OF_FILE; byte = next_byte(reader)) {
+    for (; status == MCOMP_OK && byte != reader->separator && byte != '\n' && byte != '\r' && byte != END_OF_FILE; byte = next_byte(reader)) {
         const char kept = (char)byte;
-        if (byte == '\r' && (reader->at < reader->end || fill(reader) ? reader->buffer[reader->at] == '\n' : true))
-            continue;
         if (quoted)
             return err_set(err, MCOMP_INVALID_ARGUMENT, "there is text behind the closing quote of a field: double each quote within a field");
+        fields->other_separator |= byte == ';' || byte == '\t';
         status = keep(reader, &kept, 1, err);
     }
-    *end = byte;
+    if (byte == '\r' && peek_byte(reader) == '\n')
+        reader->at++;
+    *end = byte == '\r' ? '\n' : byte;
     return status;
+}
+
+/** Spreadsheets write the empty rows and columns around a table as separators. Leave these out, and lines of blanks. */
+static void drop_empty_fields(struct entry_reader *reader, struct fields *fields)
+{
+    if (reader->bytes == fields->count || (fields->count == 1 && strspn(reader->text, " \t") == reader->bytes - 1))
+        fields->count = 0;
+    else if (fields->count > 2 && reader->bytes - fields->begin[2] == fields->count - 2)
+        fields->count = 2;
 }
 
 /** All fields of the next line that is not empty; count 0: there is none. */
 static enum mcomp_status read_fields(struct entry_reader *reader, struct fields *fields, struct err *err)
 {
-    const int separator = reader->format == ENTRY_TSV ? '\t' : reader->format == ENTRY_CSV ? ',' : ';';
     int end;
     do {
-        reader->bytes = fields->count = 0;
+        *fields = (struct fields){0};
+        reader->bytes = 0;
         reader->line = reader->lines + 1;
         do {
             size_t place = fields->count < FIELDS_MAX ? fields->count : FIELDS_MAX;
             fields->begin[place] = reader->bytes;
-            enum mcomp_status status = read_field(reader, separator, &end, err);
+            enum mcomp_status status = read_field(reader, fields, &end, err);
             if (status == MCOMP_OK)
                 status = keep(reader, "", 1, err);
             if (status != MCOMP_OK)
                 return status;
             fields->count++;
-        } while (end == separator);
+        } while (end == reader->separator);
         fields->begin[fields->count < FIELDS_MAX ? fields->count : FIELDS_MAX] = reader->bytes;
         reader->lines += end == '\n';
-    } while (reader->bytes == 1 && end == '\n');
-    if (reader->bytes == 1 && end == END_OF_FILE)
-        fields->count = 0;
+        drop_empty_fields(reader, fields);
+    } while (fields->count == 0 && end == '\n');
     return judge_read(reader, err);
+}
+
+/** The next line, which must have two columns; count 0: there is none. */
+static enum mcomp_status read_columns(struct entry_reader *reader, struct fields *fields, struct err *err)
+{
+    enum mcomp_status status = read_fields(reader, fields, err);
+    if (status != MCOMP_OK)
+        return status;
+    if (fields->count == 1)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no value behind the key: if the columns have another separator, say so with --format");
+    if (reader->separator_guessed && fields->other_separator) /* as in "apple;0,3", which has two columns either way */
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it has a comma, and also a semicolon or a tab: say which of them separates the columns, with "
+                                                    "--format csv, csv-semicolon or tsv");
+    if (fields->count > 2)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there are %zu columns: select two, a key and a value, and put a field with a separator into quotes",
+                       fields->count);
+    reader->separator_guessed = false;
+    return MCOMP_OK;
+}
+
+/** A first line such as "sep=;" tells spreadsheets the separator, and is no entry. */
+static void take_separator_line(struct entry_reader *reader)
+{
+    static const char name[] = "sep=";
+    const size_t bytes = sizeof name - 1;
+    while (reader->end - reader->at < bytes + 2 && !strpbrk((const char *)reader->buffer + reader->at, "\r\n") && fill(reader)) {
+    }
+    const char *text = (const char *)reader->buffer + reader->at;
+    if (strncmp(text, name, bytes) != 0 || strspn(text + bytes, ",;\t") != 1 || strspn(text + bytes + 1, "\r\n") == 0)
+        return;
+    reader->separator = (uint8_t)text[bytes];
+    reader->separator_guessed = false;
+    reader->at += bytes + 1; /* an empty line is left */
 }
 
 static bool is_utf8(const char *text, size_t bytes)
@@ -165,23 +214,16 @@ static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict
 {
     struct fields fields;
     char quoted[TEXT_QUOTE_BYTES];
-    enum mcomp_status status = read_fields(reader, &fields, err);
+    enum mcomp_status status = read_columns(reader, &fields, err);
     *more = status == MCOMP_OK && fields.count > 0;
     if (!*more)
         return status;
-    if (fields.count == 1)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no value behind the key: if the columns have another separator, say so with --format");
-    if (fields.count > 2)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "there are %zu columns: select two, a key and a value, and put a field with a separator into quotes",
-                       fields.count);
     if (!is_utf8(reader->text, reader->bytes))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "it is not in UTF-8: save the file as UTF-8, or convert it, as with 'iconv -f WINDOWS-1252 -t UTF-8'");
     const char *value = reader->text + fields.begin[1];
     *entry = (struct mcomp_dict_entry){.key = reader->text, .key_bytes = fields.begin[1] - 1};
-    if (!value_parse(value, reader->type, &entry->value))
+    if (!value_parse_bytes(value, fields.begin[2] - fields.begin[1] - 1, reader->type, &entry->value))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value %s is not of the type that --type says", text_quote(value, quoted));
-    if (reader->type == VALUE_TEXT)
-        entry->value.bytes = fields.begin[2] - fields.begin[1] - 1;
     return MCOMP_OK;
 }
 
@@ -218,6 +260,10 @@ static enum mcomp_status read_json(struct entry_reader *reader, struct mcomp_dic
         if (status != MCOMP_OK || (!*more && reader->lines == lines)) /* that was the end */
             return status;
     } while (!*more);
+    if (reader->text[blank] == '[')
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it begins a list: write each entry on a line of its own, as with jq -c '.[]'");
+    if (reader->text[blank] == '{' && blank + 1 + strspn(reader->text + blank + 1, " \t\r") == reader->bytes)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "an entry goes on over several lines: write each on one line, as with jq -c");
     if (reader->text[blank] != '{')
         return err_set(err, MCOMP_INVALID_ARGUMENT, "it does not begin with {\"key\": ...: if the file is a table, say so with --format csv or tsv");
     return entry_json_decode(reader, entry, err);
@@ -227,25 +273,65 @@ static enum mcomp_status read_json(struct entry_reader *reader, struct mcomp_dic
 
 #define BLANKS " \t\r\n"
 
-/** Is the file one object, with the keys of the dictionary? Else each line is an object with a "key". *known false: what was read so far does not tell. */
+/** The first object of a file, as far as it was read. */
+struct first_object {
+    const char *behind; /* its closing brace; NULL: it goes on */
+    unsigned names;
+    bool begins_as_entry, has_other_name, has_key, has_value, has_lines;
+};
+
+static bool is_named(const char *name, const char *wanted)
+{
+    return strncmp(name, wanted, strlen(wanted)) == 0 && name[strlen(wanted)] == '"';
+}
+
+/** name: behind its first quote. */
+static void note_name(struct first_object *object, const char *name)
+{
+    bool is_key = is_named(name, "key") || is_named(name, "key_base64"), is_value = is_named(name, "value") || is_named(name, "base64");
+    bool of_entry = is_key || is_value || is_named(name, "type") || is_named(name, "left_ms") || is_named(name, "left_ms_str");
+    object->begins_as_entry |= object->names++ == 0 && of_entry;
+    object->has_other_name |= !of_entry;
+    object->has_key |= is_key;
+    object->has_value |= is_value;
+}
+
+/** at: its opening brace. */
+static struct first_object look_at_object(const char *at)
+{
+    struct first_object object = {0};
+    unsigned depth = 0;
+    for (bool in_text = false, name_follows = false; *at && !object.behind; at++) {
+        if (in_text) {
+            in_text = *at != '"';
+            at += *at == '\\' && at[1];
+            continue;
+        }
+        in_text = *at == '"';
+        if (in_text && name_follows)
+            note_name(&object, at + 1);
+        depth += *at == '{' || *at == '[';
+        depth -= *at == '}' || *at == ']';
+        name_follows = depth == 1 && (*at == '{' || *at == ',' || (name_follows && !in_text));
+        object.has_lines |= *at == '\n';
+        object.behind = depth == 0 ? at + 1 : NULL;
+    }
+    return object;
+}
+
+/** Is the file one object, with the keys of the dictionary? Else each line is an object with a "key". *known false: more of the file may change the answer. */
 static bool is_one_object(const struct entry_reader *reader, bool *known)
 {
-    static const char *const members[] = {"\"key", "\"value\"", "\"type\"", "\"base64\"", "\"left_ms"}; /* of an entry */
-    const char *text = (const char *)reader->buffer + reader->at, *begin = text + strspn(text, BLANKS), *name = begin + (*begin == '{');
-    name += strspn(name, BLANKS);
-    bool on_own_line = memchr(begin, '\n', (size_t)(name - begin));
-    *known = on_own_line || (*begin && *begin != '{');
-    if (*known || !*name)
-        return *begin == '{';
-    for (size_t i = 0; i < sizeof members / sizeof *members; i++)
-        if (strncmp(name, members[i], strlen(members[i])) == 0) {
-            *known = true;
-            return false;
-        }
-    const char *next = strchr(name, '\n');
-    const char after = next ? next[strspn(next, BLANKS)] : 0;
-    *known = after;
-    return after != '{'; /* else these are entries, and their members have wrong names */
+    const char *text = (const char *)reader->buffer + reader->at, *begin = text + strspn(text, BLANKS);
+    *known = *begin && *begin != '{';
+    if (*begin != '{')
+        return false;
+    const struct first_object object = look_at_object(begin);
+    const char *next = object.behind ? object.behind + strspn(object.behind, BLANKS) : "";
+    bool may_have_key = object.has_key || (!object.behind && !object.has_other_name); /* it may come behind a long value */
+    bool is_entry = object.begins_as_entry && (object.has_lines ? object.has_key && object.has_value : may_have_key);
+    *known = (is_entry && object.behind) || *next;
+    return !is_entry && *next != '{'; /* if a second object follows, these are entries whose members have wrong names */
 }
 
 /** The first byte that is not blank. */
@@ -286,7 +372,7 @@ static enum mcomp_status keep_value(struct entry_reader *reader, int *end, struc
 {
     enum mcomp_status status = MCOMP_OK;
     for (unsigned depth = 0; status == MCOMP_OK;) {
-        bool parted = (reader->at < reader->end || fill(reader)) && strchr(BLANKS, reader->buffer[reader->at]);
+        bool parted = peek_byte(reader) > 0 && strchr(BLANKS, peek_byte(reader));
         int byte = next_token(reader);
         const char kept = (char)byte;
         if (byte == END_OF_FILE)
@@ -305,21 +391,38 @@ static enum mcomp_status keep_value(struct entry_reader *reader, int *end, struc
     return status;
 }
 
-/** Keep a member as the line that it would be in the other format, behind the first quote of its name. */
-static enum mcomp_status keep_member(struct entry_reader *reader, struct err *err)
+#define BEFORE_KEY "{\"key\":"
+
+/** Keep what follows the name of a member. */
+static enum mcomp_status keep_rest(struct entry_reader *reader, struct err *err)
 {
     int end = 0;
-    enum mcomp_status status = keep(reader, "{\"key\":", 7, err);
-    if (status == MCOMP_OK)
-        status = keep_string(reader, err);
-    if (status == MCOMP_OK && next_token(reader) != ':')
+    if (next_token(reader) != ':')
         return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no colon behind the key");
-    if (status == MCOMP_OK)
-        status = keep(reader, ",\"value\":", 9, err);
+    enum mcomp_status status = keep(reader, ",\"value\":", 9, err);
     if (status == MCOMP_OK)
         status = keep_value(reader, &end, err);
     reader->object = end == '}' ? OBJECT_ENDED : OBJECT_GOES_ON;
     return status == MCOMP_OK ? keep(reader, "}", 1, err) : status;
+}
+
+/** Decode a member as the line that it would be in the other format, behind the first quote of its name. Errors name the key: all may be on one line. */
+static enum mcomp_status take_member(struct entry_reader *reader, struct mcomp_dict_entry *entry, struct err *err)
+{
+    char quoted[TEXT_QUOTE_BYTES];
+    enum mcomp_status status = keep(reader, BEFORE_KEY, strlen(BEFORE_KEY), err);
+    if (status == MCOMP_OK)
+        status = keep_string(reader, err);
+    if (status != MCOMP_OK)
+        return status;
+    size_t key_end = reader->bytes - 1;
+    status = keep_rest(reader, err);
+    if (status == MCOMP_OK)
+        status = entry_json_decode(reader, entry, err);
+    if (status == MCOMP_OK)
+        return status;
+    reader->text[key_end] = 0;
+    return err_wrap(err, status, "key %s", text_quote(reader->text + strlen(BEFORE_KEY) + 1, quoted));
 }
 
 static enum mcomp_status read_member(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
@@ -344,31 +447,32 @@ static enum mcomp_status read_member(struct entry_reader *reader, struct mcomp_d
     if (byte != '"')
         return err_set(err, MCOMP_INVALID_ARGUMENT, byte == '}' ? "there is a comma before the closing brace: remove it"
                                                                 : "there is no key in quotes, as in {\"ana\": 1, \"bob\": 2}");
-    enum mcomp_status status = keep_member(reader, err);
-    return status == MCOMP_OK ? entry_json_decode(reader, entry, err) : status;
+    return take_member(reader, entry, err);
 }
 
 /* ---- all ---- */
 
-enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, enum entry_format format, unsigned type, bool skip_line, struct err *err)
+enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_form *form, struct err *err)
 {
     struct fields names;
-    *reader = (struct entry_reader){.fd = fd, .format = format, .type = type};
+    *reader = (struct entry_reader){.fd = fd, .format = form->format, .type = form->type};
     while (reader->end < 3 && fill(reader)) {
     }
     if (reader->end >= 2 && (memcmp(reader->buffer, "\xff\xfe", 2) == 0 || memcmp(reader->buffer, "\xfe\xff", 2) == 0))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the file is in UTF-16: save it as UTF-8, or convert it with 'iconv -f UTF-16 -t UTF-8'");
     if (reader->end >= 3 && memcmp(reader->buffer, "\xef\xbb\xbf", 3) == 0)
         reader->at = 3;
-    if (!skip_line && format == ENTRY_JSON) {
+    if (form->format == ENTRY_JSON) {
         bool known, one_object = is_one_object(reader, &known);
         while (!known && reader->end - reader->at < ENTRY_READ_BYTES && fill(reader))
             one_object = is_one_object(reader, &known);
         reader->object = one_object ? OBJECT_BEGINS : OBJECT_NONE;
-    }
-    if (!skip_line)
         return judge_read(reader, err);
-    return format == ENTRY_JSON ? read_line(reader, err) : read_fields(reader, &names, err);
+    }
+    reader->separator = form->format == ENTRY_TSV ? '\t' : form->format == ENTRY_CSV ? ',' : ';';
+    reader->separator_guessed = form->by_name && form->format == ENTRY_CSV;
+    take_separator_line(reader);
+    return form->header ? read_columns(reader, &names, err) : judge_read(reader, err);
 }
 
 enum mcomp_status entry_read(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)

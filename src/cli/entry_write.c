@@ -117,8 +117,8 @@ static void write_json(struct out *out, const struct mcomp_dict_entry *entry)
 
 static void put_field(struct out *out, char separator, const char *data, size_t bytes)
 {
-    const char special[] = {separator, '"', '\r', '\n'};
-    bool quoted = false;
+    const char special[] = {separator, '"', '\r', '\n', ';', '\t'}; /* with the last two, the separator would be in doubt */
+    bool quoted = bytes == 4 && memcmp(data, "sep=", 4) == 0;       /* it could pass for the line that names the separator */
     for (size_t i = 0; i < sizeof special && !quoted; i++)
         quoted = memchr(data, special[i], bytes);
     if (!quoted) {

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -86,8 +87,9 @@ bool value_parse_integer(const char *text, int64_t *value)
 bool value_parse_real(const char *text, double *value)
 {
     char *end;
+    errno = 0;
     *value = strtod(text, &end);
-    return *text && !*end;
+    return *text && !*end && !(errno == ERANGE && isinf(*value));
 }
 
 bool value_parse(const char *text, unsigned type, struct mcomp_value *value)
@@ -109,6 +111,14 @@ bool value_parse(const char *text, unsigned type, struct mcomp_value *value)
         *value = mcomp_text(text);
         return true;
     }
+}
+
+bool value_parse_bytes(const char *text, size_t bytes, unsigned type, struct mcomp_value *value)
+{
+    if (type != VALUE_TEXT)
+        return strlen(text) == bytes && value_parse(text, type, value);
+    *value = mcomp_bytes(MCOMP_VALUE_TEXT, text, bytes);
+    return true;
 }
 
 void value_put_escaped(const char *data, size_t bytes)

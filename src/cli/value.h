@@ -25,6 +25,8 @@ void value_put_escaped(const char *data, size_t bytes);
 
 /** False: the text is none of this type. The value borrows it. */
 bool value_parse(const char *text, unsigned type, struct mcomp_value *value);
+/** The same for text that may contain NULs, and has one behind it. */
+bool value_parse_bytes(const char *text, size_t bytes, unsigned type, struct mcomp_value *value);
 bool value_parse_integer(const char *text, int64_t *value);
 bool value_parse_real(const char *text, double *value);
 

@@ -81,6 +81,48 @@ class Files(unittest.TestCase):
         self.load("n\t-5\nm\t7\n", 2, "--format", "tsv", "--type", "integer", name="numbers")
         self.assertEqual(self.saved(name="numbers"), ['{"key": "m", "value": 7}', '{"key": "n", "value": -5}'])
 
+    def test_line_ends_and_empty_cells(self) -> None:
+        values = ['{"key": "a", "value": "1"}', '{"key": "b", "value": "2"}']
+        for number, text in enumerate(("k,v\ra,1\rb,2\r", "k,v\r\r\na,1\r\r\nb,2\r\r\n", ",,\nk,v,\na,1,\n \t\nb,2,,\n,,\n,", "sep=;\r\nk;v\r\na;1\r\nb;2")):
+            self.load(text, 2, "--format", "csv", "--header", name=f"n{number}")
+            self.assertEqual(self.saved(name=f"n{number}"), values, text)
+        self.refused("a,1\rb,2\r\nc\r", "line 3: there is no value", "--format", "csv")
+
+    def test_a_separator_in_doubt_is_not_guessed(self) -> None:
+        """Where numbers have a decimal comma, spreadsheets save semicolons in a .csv file."""
+        path = self.grid.path("prices.csv")
+        for text, options in (("apple;0,3\npear;0,45\n", ()), ("name;price\napple;0,3\n", ("--header",)), ("apple\t0,3\n", ())):
+            with open(path, "w", encoding="utf-8") as file:
+                file.write(text)
+            done = self.dict("load", "one", path, *options)
+            self.assertEqual(done.returncode, 1, text)
+            self.assertRegex(done.stderr, "line 1: .*--format.*nothing was stored")
+        self.assertEqual(self.dict("load", "one", path, "--format", "csv").stdout, "1 entry stored\n")
+        for number, (key, value) in enumerate((("a;b", "c\td"), ("sep=", ""))):  # what is saved is never in doubt
+            self.dict("put", f"from{number}", key, value)
+            self.dict("save", f"from{number}", path)
+            self.assertEqual(self.dict("load", f"to{number}", path).stdout, "1 entry stored\n")
+            self.assertEqual(self.saved(name=f"to{number}"), self.saved(name=f"from{number}"))
+
+    def test_options_of_tables_are_refused_for_json(self) -> None:
+        for options in (("--header",), ("--type", "integer")):
+            done = self.dict("load", "one", "-", *options, stdin='{"a": "1"}\n')
+            self.assertEqual(done.returncode, 2)
+            self.assertIn(f"{options[0]} is for tables", done.stderr)
+
+    def test_an_object_is_told_from_entries(self) -> None:
+        objects = ('{"keyboard": 5, "mouse": 3}', '{"type": "x", "b": 3}', '{"value": {"key": 1}, "b": "key"}', '{"a": [\n{"x": 1}], "b":\n{}}',
+                   '{\n"the": 5,\n"key": 3,\n"value": 2\n}')
+        for number, text in enumerate(objects):
+            self.load(text, len(json.loads(text)), name=f"n{number}")
+            self.assertEqual({entry["key"]: entry["value"] for entry in map(json.loads, self.saved(name=f"n{number}"))}, json.loads(text))
+        for text in (json.dumps({"key": "a", "value": 1}, indent=2), json.dumps({"id": "a"}, indent=2) * 2):  # as jq prints them without -c
+            self.refused(text, "line 1: an entry goes on over several lines")
+        self.refused('[{"key": "a", "value": 1}]', "line 1: it begins a list")
+        self.assertEqual(self.saved(), [])
+        self.load(f'{{"value": "{"x" * 70000}", "key": "a"}}\n{{"value": 1, "key": "b"}}', 2)
+        self.assertEqual(self.dict("get", "one", "b").stdout, "1\n")
+
     def test_one_object(self) -> None:
         """As json.dump() writes a dict: on one line, or indented."""
         entries = {"text": 'a "b" } \\', "": 0, "number": -5, "real": 0.1, "true": True, "type": [1, [2, {"x y": None}]], "é\n": {"z": 1, "a": []}}
@@ -94,7 +136,8 @@ class Files(unittest.TestCase):
         self.load("{}\n", 0, name="few4")
         self.load("{\n}\n", 0, name="few4")
         for text, why in (("{\n", "a closing quote or brace is missing"), ('{"x": 1}}', "line 1: there is text behind the end"),
-                          ('{\n"x": 1 2}', "line 2: it is no valid JSON"), ('{"x": }', "no valid JSON"), ('{"x": 1,\n}', "line 2: there is a comma"),
+                          ('{\n"x": 1 2}', 'line 2: key "x": it is no valid JSON: '), ('{"x": }', "no valid JSON"),
+                          ('{"x": 1,\n}', "line 2: there is a comma"), ('{"x": [1\0]}', "it has a byte 0"),
                           ('{"x": "y', "a closing quote or brace is missing"), ('{x: 1}', "there is no key in quotes"), ('{"x" 1}', "there is no colon")):
             self.refused(text, why)
 
@@ -109,6 +152,11 @@ class Files(unittest.TestCase):
         self.refused('{"key": "a", "value": 1, "left_ms": "1h"}', '"left_ms" is the number of milliseconds')
         self.refused('{"key": "a", "type": "integer", "value": "x"}', 'the value "x" is not of the type integer')
         self.refused('{"key": "a", "base64": "A"}', "texts in base64")
+        self.refused('{"key": "a", "type": "integer", "base64": "AQAAAAAAAAA="}', "a number cannot be in")
+        self.refused('{"key": "a", "value": 1, "base64": "AAEC"}', "remove one of them")
+        self.refused('{"key": "a", "key_base64": "AAEC", "value": 1}', "remove one of them")
+        self.refused("a,1e999\n", "is not of the type", "--format", "csv", "--type", "real")
+        self.refused("a,5\0x\n", "is not of the type", "--format", "csv", "--type", "integer")
         self.refused(good + '{"key": "", "value": 1}', "line 2: the key has 0 bytes: use 1 to 1024")
         self.refused("a,b,c\n", "line 1: there are 3 columns", "--format", "csv")
         self.refused("a;b\n", "line 1: there is no value behind the key: if the columns have another separator", "--format", "csv")
