@@ -269,7 +269,9 @@ static enum mcomp_status pull_part(struct fetching *fetching, uint32_t number, b
         return status;
     }
     *complete = response->pull->complete;
-    status = take_part(fetching, response->pull, err);
+    /* A node keeps one moment at a time. If another client has wanted another one meanwhile, the node makes this one anew, and is asked again. */
+    if (!fetching->is_time || !response->pull->made_percent)
+        status = take_part(fetching, response->pull, err);
     mcomp__snapshot__v1__response__free_unpacked(response, NULL);
     return status;
 }

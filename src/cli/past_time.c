@@ -161,8 +161,8 @@ static enum mcomp_status parse(const char *text, uint64_t now_ns, uint64_t *utc_
     if (!read_moment(text, &moment))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "it makes no sense: " FORMS);
     enum mcomp_status code = moment.has_date ? find_seconds(&moment, &moment.tm, &seconds, err) : find_day(&moment, now_ns, &seconds, err);
-    if (code == MCOMP_OK)
-        *utc_ns = (uint64_t)seconds * NS_PER_S + moment.fraction_ns;
+    if (code == MCOMP_OK) /* the nanoseconds of a late year do not fit into 64 bits */
+        *utc_ns = (uint64_t)seconds > now_ns / NS_PER_S ? UINT64_MAX : (uint64_t)seconds * NS_PER_S + moment.fraction_ns;
     return code;
 }
 
