@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cli/snapshot.h"
 #include "region/directory.h"
 
 /** Without the offset. */
@@ -60,20 +61,47 @@ static enum mcomp_status read_snapshot(void *self, uint64_t address, void *bytes
     return snapshot_reader_read(self, address, length, bytes, err);
 }
 
-enum cli_exit place_find_in_snapshot(const struct cli *cli, struct snapshot_reader *reader, struct arg_place *place, uint64_t *length)
+/** Users know a dictionary, a queue or a log by the name without the prefix. Name its region, if there is one. */
+static void suggest_structure(const struct region_directory *directory, const char *name, struct err *err)
 {
-    uint64_t size = snapshot_reader_grid_bytes(reader);
-    char name[MCOMP_REGION_NAME_BYTES];
+    static const char *const prefixes[] = {REGION_DICT_PREFIX, REGION_JOBS_PREFIX, REGION_LOG_PREFIX};
+    char whole[2 * MCOMP_REGION_NAME_BYTES];
+    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++) {
+        snprintf(whole, sizeof whole, "%s%s", prefixes[i], name);
+        if (region_find(directory, whole)) {
+            (void)err_set(err, MCOMP_NOT_FOUND, "there is no region \"%s\": did you mean %s?", name, whole);
+            return;
+        }
+    }
+}
+
+enum mcomp_status place_find_old_region(struct snapshot_reader *reader, const char *name, struct mcomp_region_info *info, struct err *err)
+{
+    struct region_source source = {snapshot_reader_grid_bytes(reader), snapshot_reader_header(reader)->segment_size, UINT64_MAX, read_snapshot, reader, NULL};
     struct region_directory directory;
     const struct region_entry *entry;
+    char when[SNAPSHOT_TIME_BYTES];
+    enum mcomp_status status = region_directory_read(&directory, &source, err);
+    if (status != MCOMP_OK)
+        return status;
+    status = region_look_up(&directory, name, &entry, err);
+    if (status == MCOMP_OK) {
+        *info = entry->info;
+    } else { /* the grid may well have it now */
+        suggest_structure(&directory, name, err);
+        (void)err_wrap(err, status, "as of %s", snapshot_format_time(snapshot_reader_header(reader)->cut_utc_ns, when));
+    }
+    region_directory_free(&directory);
+    return status;
+}
+
+enum cli_exit place_find_in_snapshot(const struct cli *cli, struct snapshot_reader *reader, struct arg_place *place, uint64_t *length)
+{
+    char name[MCOMP_REGION_NAME_BYTES];
+    struct mcomp_region_info info;
     struct err err;
     if (!place->region)
-        return fit_number(cli, size, place, length);
-    struct region_source source = {size, snapshot_reader_header(reader)->segment_size, UINT64_MAX, read_snapshot, reader, NULL};
+        return fit_number(cli, snapshot_reader_grid_bytes(reader), place, length);
     name_of(place, name);
-    if (region_directory_read(&directory, &source, &err) != MCOMP_OK)
-        return cli_fail_err(cli, &err);
-    enum cli_exit code = region_look_up(&directory, name, &entry, &err) == MCOMP_OK ? fit(cli, &entry->info, place, length) : cli_fail_err(cli, &err);
-    region_directory_free(&directory);
-    return code;
+    return place_find_old_region(reader, name, &info, &err) == MCOMP_OK ? fit(cli, &info, place, length) : cli_fail_err(cli, &err);
 }

@@ -4,6 +4,7 @@
 #define CLI_PLACE_H
 
 #include "cli/cli.h"
+#include "mcomp_region.h"
 #include "snapshot/file.h"
 
 /** Find the address, and the room there is from it to the end of the region or grid; length (may be NULL) becomes that if it is ARG_ALL, and must fit
@@ -13,5 +14,8 @@ MUST_CHECK enum cli_exit place_find(const struct cli *cli, struct mcomp *grid, s
 
 /** The same in a snapshot, which has the names of its time. */
 MUST_CHECK enum cli_exit place_find_in_snapshot(const struct cli *cli, struct snapshot_reader *reader, struct arg_place *place, uint64_t *length);
+
+/** A region as the snapshot has it. Errors: NOT_FOUND; those of reading the snapshot. */
+MUST_CHECK enum mcomp_status place_find_old_region(struct snapshot_reader *reader, const char *name, struct mcomp_region_info *info, struct err *err);
 
 #endif

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "cli/entry_sender.h"
 #include "cli/output.h"
+#include "cli/place.h"
 #include "cli/snapshot.h"
 #include "region/format.h"
 #include "serve/structures.h"
@@ -37,7 +38,7 @@ struct dict_restore {
     struct old_region *old_regions; /* owned */
     uint32_t old_count;
     const struct old_region *at;    /* the one that is read now */
-    struct mcomp_dict *dict;
+    struct mcomp_dict *dict; /* NULL: it was dropped, and is not made again yet */
     struct entry_sender *sender;
     struct items old, present;
     uint64_t stores, removes, limits; /* to be done; limits: entries of limiters, which are left alone */
@@ -198,7 +199,7 @@ static enum cli_exit scan(const struct cli *cli, struct dict_restore *restore, b
 /** Find out what is to be done. */
 static enum cli_exit compare(const struct cli *cli, struct dict_restore *restore)
 {
-    enum cli_exit code = scan(cli, restore, false, note_present);
+    enum cli_exit code = restore->dict ? scan(cli, restore, false, note_present) : CLI_DONE;
     sort_items(&restore->present);
     if (code == CLI_DONE)
         code = each_old(cli, restore, note_old);
@@ -247,23 +248,33 @@ static enum cli_exit report(const struct cli *cli, const struct dict_restore *re
     return CLI_DONE;
 }
 
-static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
+/** make: also if it was dropped. */
+static enum cli_exit open_present(const struct cli *cli, struct dict_restore *restore, bool make)
 {
     uint32_t nodes = mcomp_nodes(restore->part->grid);
-    struct mcomp_dict_options options = {.cache = restore->old_regions->dict.cache, .nodes = restore->old_count < nodes ? restore->old_count : nodes};
+    struct mcomp_dict_options options = {.cache = restore->old_regions->dict.cache, .must_exist = !make,
+                                         .nodes = restore->old_count < nodes ? restore->old_count : nodes};
+    struct mcomp_error error;
     for (uint32_t i = 0; i < restore->old_count; i++)
         options.bytes += restore->old_regions[i].info.bytes;
+    enum mcomp_status status = mcomp_dict_open(restore->part->grid, restore->name, &options, &restore->dict, cli_timeout_ms(cli), &error);
+    return status == MCOMP_OK || (status == MCOMP_NOT_FOUND && !make) ? CLI_DONE : cli_fail(cli, &error, false);
+}
+
+static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
+{
     char when[SNAPSHOT_TIME_BYTES];
-    struct mcomp_error error;
-    if (mcomp_dict_open(restore->part->grid, restore->name, &options, &restore->dict, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        return cli_fail(cli, &error, false);
-    enum cli_exit code = compare(cli, restore);
+    enum cli_exit code = open_present(cli, restore, false);
+    if (code == CLI_DONE)
+        code = compare(cli, restore);
     if (code == CLI_DONE && !restore->part->yes) {
         fprintf(stderr, "This stores %" PRIu64 " entries of dictionary %s as they were at %s, and removes %" PRIu64 " newer ones.\nAre you sure? [y/N] ",
                 restore->stores, restore->name, snapshot_format_time(snapshot_reader_header(restore->part->reader)->cut_utc_ns, when), restore->removes);
         if (!cli_is_agreed())
             return cli_quit(cli, CLI_FAILED, "nothing was changed");
     }
+    if (code == CLI_DONE && !restore->dict)
+        code = open_present(cli, restore, true);
     if (code == CLI_DONE)
         code = change(cli, restore);
     return code == CLI_DONE ? report(cli, restore) : code;
@@ -280,7 +291,7 @@ static enum mcomp_status find_old(struct dict_restore *restore, const struct mco
         struct dict dict;
         enum mcomp_status status = region_name_part(first->name, i, name, err);
         if (status == MCOMP_OK && i > 0)
-            status = restore_find_region(restore->part, name, &region, err);
+            status = place_find_old_region(restore->part->reader, name, &region, err);
         if (status == MCOMP_OK)
             status = snapshot_reader_read(restore->part->reader, region.address, sizeof head, head, err);
         if (status == MCOMP_OK)

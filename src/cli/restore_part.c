@@ -17,51 +17,70 @@
 #include "mcomp_txn.h"
 #include "region/directory.h"
 
-static enum mcomp_status read_snapshot(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
-{
-    return snapshot_reader_read(self, address, length, bytes, err);
-}
-
-enum mcomp_status restore_find_region(const struct restore_part *part, const char *name, struct mcomp_region_info *info, struct err *err)
-{
-    struct region_source source = {.grid_bytes = snapshot_reader_grid_bytes(part->reader),
-                                   .segment_bytes = snapshot_reader_header(part->reader)->segment_size,
-                                   .atomic_bytes = UINT64_MAX,
-                                   .read = read_snapshot,
-                                   .self = part->reader};
-    struct region_directory directory;
-    const struct region_entry *entry;
-    enum mcomp_status status = region_directory_read(&directory, &source, err);
-    if (status != MCOMP_OK)
-        return status;
-    status = region_look_up(&directory, name, &entry, err);
-    if (status == MCOMP_OK)
-        *info = entry->info;
-    region_directory_free(&directory);
-    return status;
-}
-
-/** Make the region again if it was dropped. */
-static enum cli_exit have_region(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *info)
-{
-    const struct mcomp_region_options options = {.alignment = info->alignment,
-                                                 .type = info->type[0] ? info->type : NULL,
-                                                 .shape = info->dimensions ? info->shape : NULL,
-                                                 .dimensions = info->dimensions};
-    struct mcomp_region *region;
-    struct mcomp_error error;
-    enum mcomp_status status = mcomp_region_open(grid, info->name, &region, cli_timeout_ms(cli), &error);
-    if (status == MCOMP_NOT_FOUND)
-        status = mcomp_region_create(grid, info->name, info->bytes, &options, &region, cli_timeout_ms(cli), &error);
-    if (status != MCOMP_OK)
-        return cli_fail(cli, &error, false);
-    mcomp_region_close(region);
-    return CLI_DONE;
-}
-
 static bool begins_with(const char *text, const char *prefix)
 {
     return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+/* ---- regions that were dropped ---- */
+
+static bool is_queue_or_log(const struct mcomp_region_info *info)
+{
+    return begins_with(info->name, REGION_JOBS_PREFIX) || begins_with(info->name, REGION_LOG_PREFIX);
+}
+
+/** Does the grid lack the region? A queue or a log that is there is refused. */
+static enum cli_exit look_for_region(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info, bool *dropped)
+{
+    struct mcomp_region *region = NULL;
+    struct mcomp_error error;
+    enum mcomp_status status = mcomp_region_open(part->grid, info->name, &region, cli_timeout_ms(cli), &error);
+    mcomp_region_close(region);
+    *dropped = status == MCOMP_NOT_FOUND;
+    if (status == MCOMP_OK && is_queue_or_log(info))
+        return cli_quit(cli, CLI_FAILED, "%s is there, and cannot go back alone: jobs that are done would run again, and readers of logs would miss events. "
+                        "Look at it with 'mcomp serve %s', or drop the region first", info->name, part->name);
+    return status == MCOMP_OK || *dropped ? CLI_DONE : cli_fail(cli, &error, false);
+}
+
+static enum cli_exit make_again(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *info)
+{
+    struct mcomp_region *region = NULL;
+    struct mcomp_jobs *jobs = NULL;
+    struct mcomp_log *log = NULL;
+    struct mcomp_error error;
+    enum mcomp_status status;
+    if (begins_with(info->name, REGION_JOBS_PREFIX)) {
+        const struct mcomp_jobs_options options = {.bytes = info->bytes};
+        status = mcomp_jobs_open(grid, info->name + strlen(REGION_JOBS_PREFIX), &options, &jobs, cli_timeout_ms(cli), &error);
+    } else if (begins_with(info->name, REGION_LOG_PREFIX)) {
+        const struct mcomp_log_options options = {.bytes = info->bytes};
+        status = mcomp_log_open(grid, info->name + strlen(REGION_LOG_PREFIX), &options, &log, cli_timeout_ms(cli), &error);
+    } else {
+        const struct mcomp_region_options options = {.alignment = info->alignment,
+                                                     .type = info->type[0] ? info->type : NULL,
+                                                     .shape = info->dimensions ? info->shape : NULL,
+                                                     .dimensions = info->dimensions};
+        status = mcomp_region_create(grid, info->name, info->bytes, &options, &region, cli_timeout_ms(cli), &error);
+    }
+    mcomp_region_close(region);
+    mcomp_jobs_close(jobs);
+    mcomp_log_close(log);
+    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+}
+
+/** Find where the bytes go. info: their region in the snapshot, or NULL. If it was dropped, it is made again, but only once the user has agreed. */
+static enum cli_exit find_target(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info, bool agreed,
+                                 struct arg_place *to, uint64_t length)
+{
+    bool dropped = false;
+    enum cli_exit code = info ? look_for_region(cli, part, info, &dropped) : CLI_DONE;
+    *to = part->at;
+    if (code != CLI_DONE || (dropped && !agreed))
+        return code;
+    if (dropped)
+        code = make_again(cli, part->grid, info);
+    return code == CLI_DONE ? place_find(cli, part->grid, to, &length) : code;
 }
 
 /* ---- bytes ---- */
@@ -115,25 +134,31 @@ static enum cli_exit write_at_once(const struct cli *cli, const struct restore_p
     return code;
 }
 
-/** last: so many of the first bytes are written when all others are there. */
-static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_part *part, const char *what, uint64_t last)
+/** info: the region in the snapshot; NULL: the part is a range of addresses. */
+static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info)
 {
-    struct arg_place from = part->at, to = part->at;
+    struct arg_place from = part->at, to;
     uint64_t length = part->length;
-    char size[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES];
+    uint64_t last = info && is_queue_or_log(info) ? SNAPSHOT_PAGE_BYTES : 0; /* nodes look at the first page before they use the others, so it comes last */
+    char size[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES], what[MCOMP_REGION_NAME_BYTES + 32] = "of the grid";
     enum cli_exit code = place_find_in_snapshot(cli, part->reader, &from, &length);
-    if (code == CLI_DONE)
-        code = place_find(cli, part->grid, &to, &length);
+    if (code == CLI_DONE && !part->yes)
+        code = find_target(cli, part, info, false, &to, length);
     if (code != CLI_DONE)
         return code;
     bool at_once = length <= transfer_piece_atomic(part->grid);
     snapshot_format_time(snapshot_reader_header(part->reader)->cut_utc_ns, when);
     units_format_bytes(length, size);
+    if (info)
+        snprintf(what, sizeof what, "of region %s", info->name);
     if (!part->yes) {
         fprintf(stderr, "This replaces %s %s with the bytes of %s.\nAre you sure? [y/N] ", size, what, when);
         if (!cli_is_agreed())
             return cli_quit(cli, CLI_FAILED, "nothing was changed");
     }
+    code = find_target(cli, part, info, true, &to, length); /* the region may have been made or dropped during the question */
+    if (code != CLI_DONE)
+        return code;
     if (at_once)
         code = length == 0 ? CLI_DONE : write_at_once(cli, part, from.address, to.address, length);
     else
@@ -150,60 +175,23 @@ static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_p
     return CLI_DONE;
 }
 
-/* ---- queues and logs ---- */
-
-/** Make it again. *is_there: it still exists. */
-static enum cli_exit make_again(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *info, bool *is_there)
-{
-    struct mcomp_region *region = NULL;
-    struct mcomp_jobs *jobs = NULL;
-    struct mcomp_log *log = NULL;
-    struct mcomp_error error;
-    enum mcomp_status status = mcomp_region_open(grid, info->name, &region, cli_timeout_ms(cli), &error);
-    mcomp_region_close(region);
-    *is_there = status == MCOMP_OK;
-    if (status == MCOMP_NOT_FOUND && begins_with(info->name, REGION_JOBS_PREFIX)) {
-        const struct mcomp_jobs_options options = {.bytes = info->bytes};
-        status = mcomp_jobs_open(grid, info->name + strlen(REGION_JOBS_PREFIX), &options, &jobs, cli_timeout_ms(cli), &error);
-    } else if (status == MCOMP_NOT_FOUND) {
-        const struct mcomp_log_options options = {.bytes = info->bytes};
-        status = mcomp_log_open(grid, info->name + strlen(REGION_LOG_PREFIX), &options, &log, cli_timeout_ms(cli), &error);
-    }
-    mcomp_jobs_close(jobs);
-    mcomp_log_close(log);
-    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
-}
-
-/** Only one that was dropped. Its first page, which nodes look at before they use the others, comes last. */
-static enum cli_exit restore_dropped(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info, const char *what)
-{
-    bool is_there;
-    enum cli_exit code = make_again(cli, part->grid, info, &is_there);
-    if (code == CLI_DONE && is_there)
-        return cli_quit(cli, CLI_FAILED, "%s is there, and cannot go back alone: jobs that are done would run again, and readers of logs would miss events. "
-                        "Look at it with 'mcomp serve %s', or drop the region first", info->name, part->name);
-    return code == CLI_DONE ? restore_bytes(cli, part, what, SNAPSHOT_PAGE_BYTES) : code;
-}
-
 /* ---- which kind ---- */
 
 enum cli_exit restore_part(const struct cli *cli, const struct restore_part *part)
 {
-    char what[MCOMP_REGION_NAME_BYTES + 32] = "of the grid", name[MCOMP_REGION_NAME_BYTES], whole[MCOMP_REGION_NAME_BYTES];
+    char name[MCOMP_REGION_NAME_BYTES], whole[MCOMP_REGION_NAME_BYTES];
     struct mcomp_region_info info;
     struct err err;
     if (!part->at.region)
-        return restore_bytes(cli, part, what, 0);
+        return restore_bytes(cli, part, NULL);
     snprintf(name, sizeof name, "%.*s", (int)strcspn(part->at.region, "+"), part->at.region);
-    if (restore_find_region(part, name, &info, &err) != MCOMP_OK)
+    if (place_find_old_region(part->reader, name, &info, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     if (region_part_of(&info, whole))
         return cli_quit(cli, CLI_FAILED, "%s is a part of a dictionary on several nodes, which goes back as a whole: restore %s", name, whole);
     if (begins_with(info.name, REGION_DICT_PREFIX))
         return restore_dict(cli, part, &info);
-    snprintf(what, sizeof what, "of region %s", info.name);
-    if (begins_with(info.name, REGION_JOBS_PREFIX) || begins_with(info.name, REGION_LOG_PREFIX))
-        return restore_dropped(cli, part, &info, what);
-    enum cli_exit code = have_region(cli, part->grid, &info);
-    return code == CLI_DONE ? restore_bytes(cli, part, what, 0) : code;
+    if (is_queue_or_log(&info) && (strchr(part->at.region, '+') || part->length != ARG_ALL))
+        return cli_quit(cli, CLI_USAGE, "a queue or a log goes back as a whole: leave out the offset and the length");
+    return restore_bytes(cli, part, &info);
 }

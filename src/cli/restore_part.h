@@ -4,7 +4,6 @@
 #define CLI_RESTORE_PART_H
 
 #include "cli/cli.h"
-#include "mcomp_region.h"
 #include "snapshot/file.h"
 
 struct restore_part {
@@ -19,8 +18,5 @@ struct restore_part {
 /** A range, or a region by its name, which is made again if it is gone. Up to max_message bytes change at one instant, more in pieces. A dictionary comes back
  *  entry by entry (restore_dict.h). Tells the outcome. */
 enum cli_exit restore_part(const struct cli *cli, const struct restore_part *part);
-
-/** A region as the snapshot has it. Errors: NOT_FOUND; those of reading the snapshot. */
-MUST_CHECK enum mcomp_status restore_find_region(const struct restore_part *part, const char *name, struct mcomp_region_info *info, struct err *err);
 
 #endif

@@ -4,6 +4,7 @@
 import base64
 import json
 import os
+import pty
 import random
 import shutil
 import signal
@@ -12,11 +13,11 @@ import tempfile
 import threading
 import unittest
 
-from cli import TOP, Terminal, run
+from cli import RUN_S, TOP, Terminal, run, start
 import case
 from exact import plain
 from grid import Grid
-from snapshots import SCHEMA, Exchange, File, directory, files, late
+from snapshots import SCHEMA, Exchange, File, directory, files, late, take
 from waiting import wait_until
 from wire import decode, encode, frame, take_varint
 
@@ -449,7 +450,7 @@ class Actors:
                     continue
                 request = decode("Request", data[at:at + size], SCHEMA)
                 data = data[at + size:]
-                op = next(name for name in ("round_query", "take_snapshot", "list") if request.get(name) is not None)
+                op = next(name for name in ("round_query", "take_snapshot", "list", "pull_file") if request.get(name) is not None)
                 self.asked.append((node, op))
                 peer.sendall(frame(encode("Response", {"id": request["id"], "status": OK, **self.answers[node](op)}, SCHEMA)))
 
@@ -463,6 +464,65 @@ def round_of(node, leader):
 
 def taken(leader):
     return {"take_snapshot": {"file": "x.mcsnap", "leader": leader, "header": {"grid": "demo", "nodes": 2, "segment_size": K, "round": 0x101}}}
+
+
+class Moments(unittest.TestCase):
+    def test_a_node_that_makes_the_moment_anew_is_asked_again(self):
+        """It does so if another client has wanted another moment in between."""
+        header = {"grid": "demo", "nodes": 1, "segment_size": K, "page_bytes": PAGE, "chunk_bytes": 256 << 10, "cut_utc_ns": 10 ** 18}
+        answers = iter(({"header": header}, {"made_percent": 1}, {"made_percent": 50}, {"next_offset": K, "complete": True}))
+        with Actors(lambda _: {"pull": next(answers)}) as actors:
+            done = run("snapshot", "read", "@1000000000", 0, 4, config=actors.config)
+        self.assertEqual((done.returncode, done.stdout, done.stderr), (0, "\0" * 4, ""))
+
+    def test_a_late_year_is_not_taken_for_an_early_one(self):
+        with Actors(None) as actors:
+            self.assertIn("still to come", run("snapshot", "show", "@2560-01-01T00:00Z", "--timeout", "1s", config=actors.config).stderr)
+
+
+class DroppedParts(unittest.TestCase):
+    NAMES = ("plain", "dict/sessions", "jobs/mails", "log/events")
+
+    def setUp(self):
+        self.grid = self.enterContext(Grid(nodes=1, segment_size="32MiB", snapd=True))
+        for command in ("region create plain 100", "dict put sessions ana 1", "jobs put mails x", "log append events x"):
+            self.grid.mcomp(*command.split())
+        answer = take(self.grid)
+        self.assertEqual(answer["status"], "OK")
+        self.file = os.path.join(directory(self.grid), answer["take_snapshot"]["file"])
+        for name in self.NAMES:
+            self.grid.mcomp("region", "drop", name)
+
+    def answer(self, name, text):
+        """Restore on a terminal; the exit code."""
+        master, slave = pty.openpty()
+        self.addCleanup(os.close, master)
+        self.addCleanup(os.close, slave)
+        os.write(master, text)
+        with start("snapshot", "restore", self.file, name, config=self.grid.config, stdin=slave, stderr=slave) as process:
+            process.communicate(timeout=RUN_S)
+        return process.returncode
+
+    def regions(self):
+        listed = self.grid.mcomp("region", "list").stdout.decode()
+        return [name for name in self.NAMES if name in listed]
+
+    def test_nothing_is_made_before_the_user_agrees(self):
+        for name in self.NAMES:
+            self.assertEqual(self.answer(name, b"n\n"), 1)
+        self.assertEqual(self.regions(), [])
+        for name in self.NAMES:
+            self.assertEqual(self.answer(name, b"y\n"), 0)
+        self.assertEqual(self.grid.mcomp("dict", "get", "sessions", "ana").stdout, b"1\n")
+        self.assertEqual(self.grid.mcomp("jobs", "take", "mails").stdout, b"x\n")
+
+    def test_a_wrong_part_makes_nothing(self):
+        for place, why in ((("plain", 101), "do not fit"), (("jobs/mails", 10), "as a whole"), (("log/events+4096",), "as a whole"),
+                           (("mails",), "as of .* UTC: .*did you mean jobs/mails")):
+            done = run("snapshot", "restore", "--yes", self.file, *place, config=self.grid.config)
+            self.assertNotEqual(done.returncode, 0)
+            self.assertRegex(done.stderr, why)
+        self.assertEqual(self.regions(), [])
 
 
 class LeadershipMoves(unittest.TestCase):
