@@ -236,6 +236,14 @@ class Page(unittest.TestCase):
         self.grid.restart(1)
         page.wait(f"{BODY}.includes('2 of 2 up')", "the node again")
 
+    def test_a_search_that_fails_says_so_on_a_phone(self):
+        page = self.open(width=390, height=844)
+        for text, why in (("nowhere", "There is no region with nowhere"), ("@25:61", "Write a time as")):
+            self.search(page, text)
+            self.assertIn(why, page.run("document.querySelector('.foot').innerText"))
+        self.search(page, "0x1000")
+        self.assertNotIn("Write a time as", page.run(TEXT.format("hover")))
+
     def test_without_the_token_there_is_nothing(self):
         web = self.enterContext(Web(self.grid))
         page = self.enterContext(browser.Browser())

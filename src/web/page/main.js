@@ -79,6 +79,8 @@ calls.moved = () => {
 
 /* ---- going somewhere ---- */
 
+const ADVICE = "Click for the bytes. Type an address to go there.";
+
 /** @param {number} address */
 function choose(address) {
   shown.address = address;
@@ -86,11 +88,20 @@ function choose(address) {
   $("say").textContent = describe(address);
 }
 
+/** Say why a search has led nowhere. Narrow screens show this line only then. @param {string} why empty: the search has not failed */
+function tellMiss(why) {
+  $("hover").classList.toggle("miss", Boolean(why));
+  $("hover").textContent = why || ADVICE;
+  if (why)
+    $("say").textContent = why;
+}
+
 /** An address, or the name of a region, or the beginning of one. @param {string} text */
 function find(text) {
   const wanted = text.trim(), number = /^(0x)?[0-9a-f]+$/i.test(wanted) ? parseInt(wanted, 16) : NaN;
   const region = grid.regions.find((one) => one.name === wanted) ?? (Number.isNaN(number) || !/^0x/i.test(wanted) ?
     grid.regions.find((one) => one.name.toLowerCase().includes(wanted.toLowerCase())) : undefined);
+  tellMiss("");
   if (!wanted || (wanted.startsWith("@") && goTo(wanted.slice(1).trim())))
     return;
   if (region) {
@@ -100,8 +111,10 @@ function find(text) {
   } else if (number < grid.total) {
     show(number - number % 256, number - number % 256 + 256);
     choose(number);
+  } else if (wanted.startsWith("@")) {
+    tellMiss("Write a time as @16:44:10 or @-5min.");
   } else {
-    $("say").textContent = $("hover").textContent = `There is no region with ${visible(wanted, 60)}, and no such address.`;
+    tellMiss(`There is no region with ${visible(wanted, 60)}, and no such address.`);
   }
 }
 
@@ -178,7 +191,7 @@ function followPointer() {
   map.addEventListener("pointermove", (/** @type {PointerEvent} */ event) => {
     const now = at(event), before = fingers.get(event.pointerId);
     if (!before) {
-      $("hover").textContent = describe(under(now.x, now.y)) || "Click for the bytes. Type an address to go there.";
+      $("hover").textContent = describe(under(now.x, now.y)) || ADVICE;
       return;
     }
     fingers.set(event.pointerId, now);
@@ -298,7 +311,7 @@ async function begin() {
     drawTime();
     renew();
   };
-  $("hover").textContent = "Click for the bytes. Type an address to go there.";
+  $("hover").textContent = ADVICE;
   $("say").textContent = `${visible(grid.name)}: ${grid.nodes} nodes, ${bytes(grid.total)}, from ${hex(0, grid.digits)}`;
 }
 

@@ -193,7 +193,8 @@ function meant(x, otherwise) {
 
 /** Show the grid as it was at "-5min", "16:44" or "16:44:10". False: that is no time. @param {string} text */
 export function goTo(text) {
-  const ago = /^-(\d+) ?(s|min|h)$/.exec(text), clock_time = /^(\d{1,2}):(\d\d)(?::(\d\d))?$/.exec(text), units = { s: 1000, min: 60000, h: 3600000 };
+  const ago = /^-(\d+) ?(s|min|h)$/.exec(text), clock_time = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/.exec(text);
+  const units = { s: 1000, min: 60000, h: 3600000 };
   if (ago)
     go(momentAt(Date.now() - Number(ago[1]) * units[/** @type {keyof typeof units} */ (ago[2])]));
   if (clock_time) {
