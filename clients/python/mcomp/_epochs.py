@@ -28,18 +28,19 @@ MARGIN_S = 0.4  # so long before the caller's time is over a node says that the 
 
 def _current(region: Named, places: Ranges) -> Epochs | None:
     """The epochs of the nodes that have these ranges. None: something has happened since the region was confirmed there."""
-    options, info, epochs = region.grid._options, region.info, {}
+    options, epochs = region.grid._options, {}
     size = options.config.segment_size
     for address, length in places:
         end = address + length
-        if end > info.address + info.length:
-            return None
         while address < end:
             node = address // size
             epoch = epochs[node] = region.epochs.get(node, -1)
             if epoch != options.region_epochs.get(node):
                 return None
             address = (node + 1) * size
+        info = region.info  # after the epochs: another thread notes a shorter length before it notes those
+        if end > info.address + info.length:
+            return None
     return epochs
 
 
