@@ -207,8 +207,8 @@ static int visit_entry(void *arg, const struct mcomp_dict_entry *entry)
         return 0;
     char *value = value_text(&entry->value, &bytes);
     if (value && visit->cli->json) {
-        json_t *line = json_pack("{s:o, s:s, s:o, s:o}", "key", output_json_text(entry->key), "type", value_type_name(&entry->value), "value",
-                                 output_json_text(value), "left_ms", output_json_number(entry->left_ms));
+        json_t *line = json_pack("{s:o, s:s, s:o, s:o}", "key", output_json_bytes(entry->key, entry->key_bytes), "type", value_type_name(&entry->value),
+                                 "value", output_json_bytes(value, bytes), "left_ms", output_json_number(entry->left_ms));
         visit->failed = !output_json_line(line, stdout);
     } else if (value) {
         value_put_escaped(entry->key, entry->key_bytes);

@@ -152,7 +152,7 @@ static int print_job(void *arg, const struct mcomp_job *job)
     if (text && listing->cli->json) {
         printed = output_json_line(json_pack("{s:o, s:s, s:i, s:o, s:s, s:o}", "number", output_json_number(job->number), "state", states[job->state],
                                              "attempts", (int)job->attempts, "due_ms", output_json_number(job->due_ms), "type", value_type_name(&job->value),
-                                             "value", output_json_text(text)), stdout);
+                                             "value", output_json_bytes(text, bytes)), stdout);
     } else if (text) {
         printf("%" PRIu64 "\t%s\t%" PRIu32 "\t", job->number, states[job->state], job->attempts);
         value_put_escaped(text, bytes);

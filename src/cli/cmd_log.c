@@ -118,7 +118,7 @@ static bool print_json(const struct mcomp_log_entry *entry)
     char *text = value_text(&entry->value, &bytes);
     bool printed = text && output_json_line(json_pack("{s:o, s:s, s:s, s:o}", "number", output_json_number(entry->number), "time",
                                                       time_text(entry->time_ms, time), "type", value_type_name(&entry->value), "value",
-                                                      output_json_text(text)), stdout);
+                                                      output_json_bytes(text, bytes)), stdout);
     free(text);
     return printed;
 }

@@ -263,6 +263,17 @@ json_t *output_json_text(const char *text)
     return json_string(escaped);
 }
 
+json_t *output_json_bytes(const char *text, size_t bytes)
+{
+    json_t *string = json_stringn(text, bytes);
+    size_t room = 4 * bytes + sizeof "..."; /* each byte may become \xNN */
+    char *escaped = string ? NULL : malloc(room);
+    if (escaped)
+        string = json_stringn(escaped, text_escape(escaped, room, text, bytes));
+    free(escaped);
+    return string;
+}
+
 json_t *output_json_value(uint64_t value)
 {
     char text[24];

@@ -79,6 +79,9 @@ json_t *output_json_number(uint64_t value);
 /** A text; what is not UTF-8 is escaped. */
 json_t *output_json_text(const char *text);
 
+/** The same for a user's key or value, which may have NULs and any length. */
+json_t *output_json_bytes(const char *text, size_t bytes);
+
 /** A 64-bit value of the grid, as a decimal string and nothing else. */
 json_t *output_json_value(uint64_t value);
 

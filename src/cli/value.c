@@ -58,7 +58,7 @@ static json_t *value_json(const struct mcomp_value *value)
 {
     size_t bytes;
     char *text = value_text(value, &bytes);
-    json_t *json = text ? json_pack("{s:s, s:o}", "type", value_type_name(value), "value", output_json_text(text)) : NULL;
+    json_t *json = text ? json_pack("{s:s, s:o}", "type", value_type_name(value), "value", output_json_bytes(text, bytes)) : NULL;
     free(text);
     return json;
 }

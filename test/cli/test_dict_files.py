@@ -63,6 +63,11 @@ class Files(unittest.TestCase):
         self.load(self.grid.mcomp("--json", "dict", "list", "one").stdout, 3, name="two")
         self.assertEqual(self.saved(name="two"), sorted(TYPES[1:4]))
 
+    def test_list_prints_all_bytes_of_keys_and_values(self) -> None:
+        self.load(json.dumps({"key": "a\0b", "value": "c\0d"}) + "\n" + json.dumps({"key_base64": "////" * 100, "value": "x"}), 2)
+        listed = map(json.loads, self.grid.mcomp("--json", "dict", "list", "one").stdout.splitlines())
+        self.assertEqual({entry["key"]: entry["value"] for entry in listed}, {"a\0b": "c\0d", "\\xff" * 300: "x"})
+
     def test_an_end_is_kept(self) -> None:
         self.load('{"key": "a", "value": 1, "left_ms": 3600000}\n{"key": "b", "value": 1}', 2, "--expire", "240h")
         left = {entry["key"]: entry["left_ms"] for entry in map(json.loads, self.saved())}
