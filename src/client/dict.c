@@ -220,7 +220,7 @@ enum mcomp_status dict_send_now(struct mcomp *grid, struct dict_request *request
 
 /** false: ask the server. */
 static bool get_local(struct mcomp *grid, struct dict_home *home, const struct wire_step *step, const struct dict_wish *wish, enum mcomp_status *status,
-                     struct mcomp_error *error)
+                      struct mcomp_error *error)
 {
     const struct wire_part part = dict_home_part_of_key(home, step->key, step->key_bytes);
     struct local_entry entry;

@@ -479,6 +479,8 @@ void run_concluded(struct run *run)
     if (run->outcome == COORDINATOR_UNKNOWN) {
         if (!run->explained)
             run_say(run, MCOMP_NO_NODE, MCOMP_DEADLINE_EXCEEDED, "the outcome is still unknown after %" PRIu32 " ms", run->op->timeout_ms);
+        else if (run->why.code == MCOMP_NOT_FOUND || run->why.code == MCOMP_ABORTED) /* of a repetition; callers take these to mean that nothing was done */
+            run_say(run, run->why_node, MCOMP_UNAVAILABLE, "it may have been done: the answer was lost, and regions of the node have changed since");
         finish(run, MCOMP_TXN_UNKNOWN);
         return;
     }

@@ -64,6 +64,23 @@ static bool is_first_there(const struct txn_steps *steps, uint32_t number)
     return true;
 }
 
+/** A node closes the connection of a client that sends more than max_message. */
+static enum mcomp_status check_bytes(const struct mcomp_txn *txn, struct mcomp_error *error)
+{
+    const struct txn_steps *steps = txn->steps;
+    uint64_t max_message = txn->grid->config.server.max_message;
+    for (const struct txn_share *share = txn->shares; share < txn->shares + txn->share_count; share++) {
+        uint64_t bytes = share->bytes;
+        for (uint32_t i = 0; i < steps->count; i++)
+            bytes += steps->step[i].node == share->node ? steps->step[i].bytes : 0;
+        if (bytes > max_message)
+            return error_set(error, MCOMP_INVALID_ARGUMENT, 0, share->node,
+                             "the transaction has %" PRIu64 " bytes on node %" PRIu32 "; the maximum is %" PRIu64 " (max_message)", bytes, share->node,
+                             max_message);
+    }
+    return MCOMP_OK;
+}
+
 enum mcomp_status txn_steps_place(struct mcomp_txn *txn, struct mcomp_error *error)
 {
     struct txn_steps *steps = txn->steps;
@@ -79,7 +96,7 @@ enum mcomp_status txn_steps_place(struct mcomp_txn *txn, struct mcomp_error *err
     }
     if (txn->wait_ms)
         return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "a transaction that changes dictionaries or queues cannot wait");
-    return MCOMP_OK;
+    return check_bytes(txn, error);
 }
 
 /** The number of the next step of this share, from this one on; `count` if there is none. */

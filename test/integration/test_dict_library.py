@@ -97,6 +97,26 @@ class Library(unittest.TestCase):
         self.put_while_replaced(1, ("region", "create", "dict/two", "1MiB", "--node", "0"), ("dict", "put", "two", "y", "2"))
         self.assertNotEqual(self.grid.mcomp("dict", "get", "two", "x", check=False).returncode, 0)
 
+    def test_an_add_of_unknown_outcome_is_not_repeated(self) -> None:
+        """Its answer is lost. Before the client sends it again, the node has forgotten the session, and the dictionary is gone."""
+        self.open(1)
+        self.grid.mcomp("dict", "add", "visits", "n")
+        lost = []
+
+        def lose_answer(body: bytes) -> bytes:
+            add = wire.decode("Request", body).get("execute_steps")
+            if add and not lost:
+                lost.append(node.call("execute_steps", **add))
+                node.call("close_session", session=add["id"]["session"], generation=add["id"]["generation"])
+                self.grid.mcomp("region", "drop", "dict/visits")
+                relay.cut()
+            return body
+        with wire.Connection(self.grid.port(0)) as node, Relay(self.grid, lose_answer) as relay:
+            done = self.grid.mcomp("dict", "add", "visits", "n", check=False)
+            self.assertIn(b"it may have been done", done.stderr)
+            self.assertNotEqual(self.grid.mcomp("dict", "get", "visits", "n", check=False).returncode, 0)
+        self.grid.write_config()
+
 
 if __name__ == "__main__":
     case.main()

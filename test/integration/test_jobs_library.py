@@ -28,7 +28,7 @@ class Library(unittest.TestCase):
                 self.assertEqual((done.returncode, done.stderr), (0, ""))
 
     def test_transactions(self) -> None:
-        for name, nodes in (("calls", 1), ("grows", 1), ("gone", 1), ("nodes", 2)):
+        for name, nodes in (("calls", 1), ("grows", 1), ("gone", 1), ("long", 1), ("nodes", 2)):
             with self.subTest(name):
                 self.open(nodes)
                 done = subprocess.run([program("together_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Uses transactions of the C library that change dictionaries and queues, for test_jobs_library.py:
  *
- *      together_user CONFIG calls|grows|gone|nodes    checks these calls, and says which result is wrong
+ *      together_user CONFIG calls|grows|gone|long|nodes    checks these calls, and says which result is wrong
  *      together_user CONFIG work JOBS           does so many jobs in several threads, and counts each in the transaction that ends it
  *
  *  Exits 0 if all was right. */
@@ -191,6 +191,21 @@ static void test_gone(void)
     mcomp_dict_close(one);
 }
 
+/** A transaction that is longer than max_message is refused before it is sent. */
+static void test_long(void)
+{
+    static const char value[1 << 20];
+    struct mcomp_dict *one = open_dict("one", 0);
+    struct mcomp_txn *txn;
+    SAYS(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
+    for (uint64_t i = 0; i <= mcomp_max_message(grid) / sizeof value; i++)
+        SAYS(MCOMP_OK, mcomp_txn_dict_put(txn, one, &i, sizeof i, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value), 0, MCOMP_PUT_ALWAYS, &error));
+    SAYS(MCOMP_INVALID_ARGUMENT, mcomp_txn_commit(txn, T, NULL, &error));
+    CHECK(strstr(error.text, "max_message"));
+    mcomp_txn_end(txn);
+    mcomp_dict_close(one);
+}
+
 /** Full dictionaries grow, and one that was dropped is made again. */
 static void test_grows(void)
 {
@@ -273,6 +288,8 @@ int main(int argc, char **argv)
         test_grows();
     else if (strcmp(argv[2], "gone") == 0)
         test_gone();
+    else if (strcmp(argv[2], "long") == 0)
+        test_long();
     else if (strcmp(argv[2], "nodes") == 0)
         test_nodes();
     else

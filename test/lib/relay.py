@@ -31,15 +31,19 @@ class Relay:
     def __exit__(self, *_: object) -> None:
         self.listener.shutdown(socket.SHUT_RDWR)
         self.threads[0].join()  # from now on there are no new ones
-        for one in self.sockets:
-            try:
-                one.shutdown(socket.SHUT_RDWR)
-            except OSError:  # it has ended
-                pass
+        self.cut()
         for thread in self.threads[1:]:
             thread.join()
         for one in [self.listener, *self.sockets]:
             one.close()
+
+    def cut(self) -> None:
+        """End the connections that there are now."""
+        for one in list(self.sockets):
+            try:
+                one.shutdown(socket.SHUT_RDWR)
+            except OSError:  # it has ended
+                pass
 
     def _accept(self) -> None:
         while True:
