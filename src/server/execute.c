@@ -129,6 +129,21 @@ static uint64_t position_of_part(const struct node *node, const Mcomp__V1__Part 
     return segment_journal_seen(node->segment, part->address - node->base, part->length);
 }
 
+static bool only_reads(const struct wire_txn *multi)
+{
+    return multi->of_kind[TXN_ITEM_READ] == multi->item_count;
+}
+
+static uint64_t position_of_reads(const struct node *node, const struct wire_txn *multi)
+{
+    uint64_t position = 0;
+    for (const struct txn_item *item = multi->items; item < multi->items + multi->item_count; item++) {
+        uint64_t seen = segment_journal_seen(node->segment, item->address - node->base, item->length);
+        position = seen > position ? seen : position;
+    }
+    return position;
+}
+
 /** Reads wait only for what they have seen, and not for what others write elsewhere. What tells only of the server does not wait, so that it also answers while
  *  the disk does not. */
 static __attribute__((noinline)) uint64_t position_of(const struct node *node, const struct wire_request *request, const struct reply *reply)
@@ -144,6 +159,7 @@ static __attribute__((noinline)) uint64_t position_of(const struct node *node, c
     case WIRE_OP_KEEP_OWNER: return request->full->keep_owner->end ? UINT64_MAX : 0; /* its locks are on the disk. A slow one must not cost them */
     case WIRE_OP_RECOVER: return request->full->recover->choice || request->full->recover->back_file ? UINT64_MAX : 0;
     case WIRE_OP_READ: return segment_journal_seen(node->segment, request->address - node->base, request->length);
+    case WIRE_OP_MULTI: return only_reads(request->txn) ? position_of_reads(node, request->txn) : UINT64_MAX;
     case WIRE_OP_DICT_GET:
     case WIRE_OP_LOG_READ: return reply->position; /* they know what they have seen */
     case WIRE_OP_DICT_SCAN: return position_of_part(node, request->full->dict_scan->part);
@@ -160,6 +176,7 @@ static bool changes(const struct wire_request *request)
     case WIRE_OP_DECIDE: return false; /* decisions about transactions must go on: lines on other nodes would stay locked */
     case WIRE_OP_OPEN_SESSION: return true; /* it is only for changes */
     case WIRE_OP_OPEN_PART: return makes_part(request);
+    case WIRE_OP_MULTI: return !only_reads(request->txn);
     default: return server_operations[request->op].is & OP_CHANGES;
     }
 }
@@ -182,6 +199,10 @@ static __attribute__((noinline)) bool tells_too_much(const struct node *node, co
     case WIRE_OP_JOB_SCAN:
     case WIRE_OP_LOG_READ:
     case WIRE_OP_OPEN_PART: break;
+    case WIRE_OP_MULTI:
+        if (!only_reads(request->txn))
+            return false;
+        break;
     default: return false;
     }
     struct feed_ticket ticket = feed_ask(node->feed, reply->position == UINT64_MAX ? feed_position(node->feed) : reply->position, false);

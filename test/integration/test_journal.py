@@ -464,6 +464,11 @@ class Starts(unittest.TestCase):
             refused("read", 1800 << 10, 5)
             refused("read", 1800 << 10, 50000)
             self.assertEqual((self.read(grid), grid.mcomp("dict", "get", "one", "key").stdout), (b"saved", b"value\n"))
+            with Connection(grid.port()) as reader:
+                saved, later = {"address": 100, "length": 5}, {"address": 1800 << 10, "length": 5}
+                self.assertEqual(reader.call("multi", reads=[saved])["multi"]["data"], [b"saved"])
+                self.assertIn("cannot write its journal", reader.call("multi", reads=[saved, later])["message"])
+                self.assertIn("cannot write its journal", reader.call("multi", reads=[saved], writes=[{"address": 8, "data": b"x"}])["message"])
             self.assertRaises(Closed, waiting.receive)  # the node ends the connection, so the client can ask again
             before = renewals()
             wait_until(lambda: renewals() > before + 6)  # three in each lease
