@@ -155,7 +155,7 @@ describe("queues of jobs", () => {
         const job = await take(mails);
         await grid.dropRegion("jobs/mails");
         await mails.counts();
-        await job.run(() => new Promise((resolve) => job.lost.addEventListener("abort", resolve)));
+        await job.run(() => job.lost.aborted || new Promise((resolve) => job.lost.addEventListener("abort", resolve)));
         assert.match(String(errors), /another worker may do it again/);
     }));
 
