@@ -242,8 +242,7 @@ static bool greet(struct handshake *handshake)
     }
     if (first != CHANNEL_TLS_BYTE) {
         err_set(&why, MCOMP_UNAUTHENTICATED, "this grid accepts only connections with TLS. Copy the section security of the servers' mcomp.cfg to the "
-                "client's, "
-                "and make a certificate with 'mcomp cert user NAME'. Clients of version 0.1 know no TLS");
+                "client's, or add ca= to its connection string, and make a certificate with 'mcomp cert user NAME'. Clients of version 0.1 know no TLS");
         refuse(handshake, &why);
         return false;
     }
