@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 VOTE_MARGIN_S = 0.2  # before the deadline, at most: time to find out what became of an EXECUTE that waits for a lock
 WAITS, TRIES, PAUSES, QUEUES, HOPES = range(5)
 IN_THE_WAY = (Reason.BUSY, Reason.FROZEN, Reason.FORCED)
+MOVED = (Status.NOT_FOUND, Status.ABORTED)  # a dictionary that is elsewhere now, or a region's bytes that may be another's
 REQUEST_KIND = {Message.PREPARE: wire.PREPARE, Message.EXECUTE: wire.EXECUTE, Message.COMMIT: wire.DECIDE, Message.ABORT: wire.DECIDE,
                 Message.RESOLVE: wire.RESOLVE}
 
@@ -238,6 +239,8 @@ class Run(Op):
             self._committed()
         elif coordinator.outcome is Result.UNKNOWN:
             self.why = self.why or Why(Status.DEADLINE_EXCEEDED, f"the outcome is still unknown after {self.timeout:.6g} s")
+            if self.why.status in MOVED:  # the answer to a repetition. Callers take these to mean that nothing was done, and do it again
+                self.why = Why(Status.UNAVAILABLE, "it may have been done: the answer was lost, and regions of the node have changed since", self.why.node)
             self._failed(Outcome.UNKNOWN)
         elif reason is Reason.COMPARE and (not self.need_found or any(self.plan.mismatches.values())):
             self._fail(self.plan.refused())
@@ -454,7 +457,7 @@ class Attempt(Op):
         sent = piece.state != WAITING
         self._note(index, why)
         self._drop(piece)
-        moved = why.status in (Status.NOT_FOUND, Status.ABORTED)  # a dictionary that is elsewhere now, or a region's bytes that may be another's
+        moved = why.status in MOVED
         told = outcome is Outcome.NOT_DONE or moved
         if message in VOTES and told and self.coordinator.parts[index].sends == 1:
             if self.run is not None:  # it was asked once, and has not voted
