@@ -148,14 +148,6 @@ class Entries(Part):
         stored = self.key(key)
         return (yield from self.step(kind, {"key": stored, **fields}, key=stored))
 
-    def clear(self) -> Steps[None]:
-        """Remove what is there now."""
-        position = -1
-        while position:
-            some, position = yield from self.page(max(position, 0), True)
-            for key, _ in some:
-                yield from self.remove(key)
-
     def allow(self, key: Any, count: int, limit: int, per: float) -> Steps[Allowance]:
         """Count it, if the limit allows."""
         try:
@@ -277,8 +269,9 @@ class Dictionary(MutableMapping[Any, Any]):
         raise KeyNotFound("the dictionary is empty")
 
     def clear(self) -> None:
-        """Remove all keys that are there now. Others may put new ones meanwhile, which stay."""
-        self._do(self._entries.clear())
+        """Remove all keys that are there now. Others may put new ones meanwhile, which stay. The time-out counts for each key."""
+        for key in self:
+            self._do(self._entries.remove(key))
 
 
 class Limiter:
@@ -370,13 +363,18 @@ class AsyncDictionary:
 
     async def clear(self) -> None:
         """As :meth:`mcomp.Dictionary.clear`."""
-        await self._do(self._entries.clear())
+        async for key, _ in self._scan(True):
+            await self.remove(key)
 
     async def items(self) -> AsyncIterator[tuple[Any, Any]]:
         """For ``async for``, as :meth:`mcomp.Dictionary.items`."""
+        async for one in self._scan(False):
+            yield one
+
+    async def _scan(self, only_keys: bool) -> AsyncIterator[tuple[Any, Any]]:
         position = -1
         while position:
-            some, position = await self._do(self._entries.page(max(position, 0), False))
+            some, position = await self._do(self._entries.page(max(position, 0), only_keys))
             for one in some:
                 yield one
 

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import unittest
 from typing import Any
+from unittest import mock
 
 import support  # noqa: F401
 import grid as real
@@ -55,6 +57,17 @@ class Threads(unittest.TestCase):
 
     def test_a_transaction_of_unknown_outcome_is_not_repeated(self) -> None:
         self.lose_answer(lambda grid, visits: grid.transaction().add(visits, "n").add(visits, "all").commit())
+
+    def test_the_time_out_of_clear_counts_for_each_key(self) -> None:
+        grid = self.connect()
+        one = grid.dict("one")
+        for number in range(30):
+            self.result(one.put(str(number), number))
+        clock = mock.Mock(monotonic=itertools.count(0, PATIENCE_S / 10).__next__)  # each request seems to take a tenth of the time-out
+        with mock.patch("mcomp._regions.time", clock), mock.patch.object(grid, "_run", wraps=grid._run) as run:
+            self.result(one.clear())
+        self.assertGreater(min(call.args[1] for call in run.call_args_list), PATIENCE_S / 2)
+        self.assertEqual([self.result(one.get(str(number))) for number in range(30)], [None] * 30)
 
 
 class Asyncio(Threads):
