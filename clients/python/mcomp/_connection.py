@@ -76,6 +76,7 @@ class Connection(Receiver):
         self.farewell = False  # the node is stopping, and has begun nothing that it has not answered
         self.epoch = 0  # counts disconnections
         self.max_message = 0
+        self.answer_most = 0  # the node's own max_message: a stored value may be longer than ours
         self.waiting: deque[Piece] = deque()
         self.under_way: dict[int, Piece] = {}  # in the order in which they were sent
         self.under_way_bytes = 0
@@ -310,7 +311,7 @@ class Connection(Receiver):
         self.engine.region_epochs[self.node] = hello.region_epoch
         if self.engine.hooks:
             connection_made(self)
-        self.max_message = min(hello.max_message, self.engine.config.max_message)
+        self.max_message, self.answer_most = min(hello.max_message, self.engine.config.max_message), hello.max_message
         self.touched = self.engine.now
         self.engine.set_due(self, math.inf)
         self.mark_dirty()
@@ -665,7 +666,7 @@ class Connection(Receiver):
     # ---- answers ----
 
     def frame_limit(self) -> int:
-        return (self.max_message if self.state == READY else 0) + wire.FRAME_OVERHEAD_BYTES
+        return (self.answer_most if self.state == READY else 0) + wire.FRAME_OVERHEAD_BYTES
 
     def find(self, number: int) -> Piece | None:
         """The piece under way that has this id; None, and a fault: there is none."""

@@ -14,6 +14,7 @@ from ._regions import DICT_PREFIX, Steps
 from .errors import FailedPrecondition, InvalidArgument, KeyNotFound
 
 MISSING: Any = object()
+KEY_MOST = 1024  # bytes
 SPREAD_NAME_MOST = 55  # characters
 
 
@@ -56,6 +57,8 @@ class Entries(Part):
         if not isinstance(key, self.keys):
             raise TypeError(f"keys of {self.name} are {self.keys.__name__}, not {type(key).__name__}")
         found: bytes = key.encode() if isinstance(key, str) else key  # type: ignore[assignment]
+        if len(found) > KEY_MOST:  # a huge one makes the node close the connection
+            raise InvalidArgument(f"a key of {len(found)} bytes: keys have 1 to {KEY_MOST}")
         return found
 
     def shown(self, key: bytes) -> Any:

@@ -116,11 +116,11 @@ class PartOp(NodeOp):
 class StepShare(Share):
     """What the node has to do, and its answer. It has no ranges."""
 
-    length = refusal = 0
+    refusal = 0
     found: Any = None  # StepResult
 
     def __init__(self, node: int, step: bytes) -> None:  # pylint: disable=super-init-not-called
-        self.node, self.step = node, step
+        self.node, self.step, self.length = node, step, len(step)
 
     @property
     def has_answer(self) -> bool:

@@ -107,7 +107,7 @@ def _give_up(op: Op) -> None:
 def _find_session(engine: Engine, plan: Plan) -> sessions.Session | None:
     """Of the only node, if that is free, and answers at once."""
     conn = engine.connections.get(plan.shares[0].node) if len(plan.shares) == 1 and not plan.wait_ms else None
-    if conn is None or engine.pending or engine.internal or not conn.is_free() or not conn.sessions:
+    if conn is None or engine.pending or engine.internal or not conn.is_free() or not conn.sessions or plan.shares[0].length > conn.max_message:
         return None
     session = conn.sessions[0]  # which an operation would take, too
     return session if session.state == sessions.OPEN and session.free and not session.is_doubtful() else None

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     AnyLog = Union[Log, AsyncLog]
 
 Me = TypeVar("Me", bound="TransactionItems")
+STEPS_MOST = 100  # of a transaction on one node
 PRESENT, ABSENT = 1, 2  # enum Refusal
 REASONS = {PRESENT: ("present", "there is such a key"), ABSENT: ("absent", "there is no such key"), FULL: ("full", "there is no room"),
            JOB_LOST: ("job_lost", "it is done, or was given to another worker after its lease had ended"),
@@ -105,9 +106,15 @@ class StepsPlan(Plan):
         shares = {share.node: cast(StepsShare, share) for share in self.shares}
         for number, (step, place) in enumerate(zip(steps, places)):
             node = place.address // config.segment_size
-            shares.setdefault(node, StepsShare(node, self.mismatches)).steps.append((number, step, place))
+            share = shares.setdefault(node, StepsShare(node, self.mismatches))
+            share.steps.append((number, step, place))
+            share.length += len(place.field) + len(step.step)
             self.changed.append((place.address, place.length))
         self.set_shares(shares)
+        for share in shares.values():
+            if len(share.steps) > STEPS_MOST:  # very many make the node close the connection
+                raise self._refused(f"the transaction has {len(share.steps)} changes of dictionaries, queues and logs on node {share.node}; the maximum is "
+                                    f"{STEPS_MOST}")
 
     def ranges(self) -> Iterator[tuple[int, int, bool]]:
         """A step has a byte of its region that depends on its key. So transactions on the same key take turns."""

@@ -91,6 +91,9 @@ class Run(Op):
                 self.engine.set_due(self, self.deadline)
             return
         self.engine.waiting_runs.pop(self, None)
+        for conn, share in zip(self.conns, self.plan.shares):
+            if share.length > conn.max_message and self._refuse_length(conn, share):
+                return
         self.attempts += 1
         self.plan.mismatches.clear()
         if len(self.conns) == 1 and self.attempts == 1 and not self.plan.wait_ms:
@@ -100,6 +103,15 @@ class Run(Op):
         self.engine.set_due(self, math.inf)  # the attempt keeps the time
         self.attempt = Attempt(self)
         self.attempt.pump()
+
+    def _refuse_length(self, conn: Connection, share: Share) -> bool:
+        """A node closes the connection of a client that sends more than its max_message, which may be less than that of our configuration."""
+        most = conn.max_message or self.engine.config.max_message  # an inherited session has no connection yet
+        if share.length <= most:
+            return False
+        self.why = Why(Status.INVALID_ARGUMENT, f"the transaction has {share.length} bytes; at most {most} (max_message) are possible", conn.node)
+        self._failed(Outcome.NOT_DONE)
+        return True
 
     # ---- the fast path: the only node executes it at once, and says so ----
 

@@ -69,6 +69,32 @@ class Threads(unittest.TestCase):
         self.assertGreater(min(call.args[1] for call in run.call_args_list), PATIENCE_S / 2)
         self.assertEqual([self.result(one.get(str(number))) for number in range(30)], [None] * 30)
 
+    def with_max_message(self, size: str) -> mcomp.Config:
+        return mcomp.Config(self.real.name, 16 * MIB, [f"127.0.0.1:{self.real.port(0)}"], max_message=size)
+
+    def test_what_is_too_long_for_the_node_is_refused(self) -> None:
+        for size in ("1MiB", "4MiB"):  # the node has the first
+            grid = self.connect(self.with_max_message(size))
+            one = grid.dict("one", 8 * MIB)
+            self.result(one.put("k" * 1024, 1))
+            long, many = grid.transaction(), grid.transaction()
+            for number in range(3):
+                long.put(one, str(number), bytes(MIB // 2))
+            for number in range(101):
+                many.add(one, "0")
+            for transaction, text in ((long, "max_message"), (grid.transaction().write(0, bytes(2 * MIB)), "max_message"), (many, "the maximum is 100")):
+                with self.assertRaisesRegex(mcomp.InvalidArgument, text) as caught:
+                    self.result(transaction.commit())
+                self.assertFalse(caught.exception.unknown)
+            for call in (one.get, one.add, one.pop):
+                with self.assertRaisesRegex(mcomp.InvalidArgument, "keys have 1 to 1024"):
+                    self.result(call("k" * 2 * MIB))
+            self.assertIsNone(self.result(one.get("0")))
+
+    def test_a_value_may_be_longer_than_the_max_message_of_its_reader(self) -> None:
+        self.result(self.connect().dict("one", 8 * MIB).put("x", bytes(MIB // 2)))
+        self.assertEqual(self.result(self.connect(self.with_max_message("256KiB")).dict("one").get("x")), bytes(MIB // 2))
+
 
 class Asyncio(Threads):
     def setUp(self) -> None:
