@@ -381,10 +381,12 @@ class Part:
             whole = self.part or (yield from self.opened())
             part = whole.of(key)
             plan = StepPlan(config, part.address, part.length, part.field + step)
+            call = run_plan(plan, result).named(kind)
             if wait:
                 plan.wait(max(0.0, end - time.monotonic()))
+                call.waits = True
             try:
-                yield run_plan(plan, result).named(kind)
+                yield call
                 return plan.share.found
             except Refused as error:
                 if error.refusal != FULL:

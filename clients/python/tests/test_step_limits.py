@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import threading
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
@@ -109,6 +111,27 @@ class Asyncio(Threads):
 
     def result(self, found: Any) -> Any:
         return self.loop.run_until_complete(found)
+
+
+class Workers(unittest.TestCase):
+    def test_one_that_is_idle_holds_up_no_other_call(self) -> None:
+        waits = threading.Event()
+
+        def see(body: bytes) -> bytes:
+            if wire.decode("Request", body).get("execute_steps", {}).get("wait_ms"):
+                waits.set()
+            return body
+        with real.Grid(nodes=1, segment_size=16 * MIB, tls=False) as nodes:
+            with Relay(nodes, see), mcomp.Grid(nodes.config, timeout=PATIENCE_S, max_sessions=1) as grid, ThreadPoolExecutor(1) as pool:
+                mails = grid.jobs("mails")
+                worker = pool.submit(mails.take, PATIENCE_S)
+                self.assertTrue(waits.wait(PATIENCE_S))
+                free = len(grid._idle)
+                mails.put("ana")
+                job = worker.result()
+                assert job is not None
+                self.assertEqual((free, job.data, job.done()), (1, "ana", True))
+            nodes.write_config()
 
 
 if __name__ == "__main__":
