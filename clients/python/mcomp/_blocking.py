@@ -22,7 +22,7 @@ class Transaction(TransactionItems):
 
     def __init__(self, grid: Grid, region: Region | None = None) -> None:
         super().__init__(grid.config, region)
-        self._grid = grid
+        self._grid: Grid = grid
 
     def commit(self, *, attempts: int = 0, wait: float = 0.0, timeout: float | None = None) -> Committed:
         """Do it. Where others are in the way it is tried again, as often as the time-out allows, or at most so many attempts.

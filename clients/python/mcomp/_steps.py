@@ -2,6 +2,7 @@
 """Transactions that also change dictionaries, queues of jobs and logs."""
 from __future__ import annotations
 
+import copy
 import functools
 import zlib
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple, TypeVar, Union, cast, overload
@@ -142,6 +143,8 @@ class StepsPlan(Plan):
 class TransactionItems(calls.Items):
     """What a transaction can do with dictionaries and queues. The methods are named as theirs, and have the dictionary or queue as first argument."""
 
+    _grid: Any  # that commits it
+
     def __init__(self, config: Config, region: Named | None = None) -> None:
         super().__init__(config, region)
         self._steps: list[StepItem] = []
@@ -149,8 +152,19 @@ class TransactionItems(calls.Items):
     def __getstate__(self) -> dict[str, Any]:
         return {**super().__getstate__(), "_steps": list(self._steps)}
 
+    def _adopt(self, part: Part) -> Part:
+        """One of another grid object, which has to stand for the same grid. The copy is opened with the connections and epochs of ours."""
+        theirs, ours = part.grid.config, self._config
+        if (theirs.grid, theirs.addresses) != (ours.grid, ours.addresses):
+            raise InvalidArgument(f"{part.region} was opened with another Grid: open it with that of the transaction")
+        part = copy.copy(part)
+        part.grid = self._grid
+        return part
+
     def _step(self: Me, part: Part, kind: str, fields: dict[str, Any], text: str, value: Callable[[Any], Any] = lambda _: True,
               job: BaseJob | None = None) -> Me:
+        if part.grid is not self._grid:
+            part = self._adopt(part)
         key = fields.get("key", b"") if job is None else wire.varint(job.number)
         self._steps.append(StepItem(part, Step(**{kind: fields}).SerializeToString(), text, value, job, key))
         return self

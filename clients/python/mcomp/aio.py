@@ -279,7 +279,7 @@ class Transaction(TransactionItems):
 
     def __init__(self, grid: Grid, region: Region | None = None) -> None:
         super().__init__(grid.config, region)
-        self._grid = grid
+        self._grid: Grid = grid
 
     async def commit(self, *, attempts: int = 0, wait: float = 0.0, timeout: float | None = None) -> Committed:
         """As :meth:`mcomp.Transaction.commit`."""

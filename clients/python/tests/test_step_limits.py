@@ -97,6 +97,16 @@ class Threads(unittest.TestCase):
         self.result(self.connect().dict("one", 8 * MIB).put("x", bytes(MIB // 2)))
         self.assertEqual(self.result(self.connect(self.with_max_message("256KiB")).dict("one").get("x")), bytes(MIB // 2))
 
+    def test_items_of_another_grid_are_refused(self) -> None:
+        elsewhere = self.enterContext(real.Grid(nodes=1, segment_size=16 * MIB, tls=False))
+        with self.assertRaisesRegex(mcomp.InvalidArgument, "dict/one was opened with another Grid"):
+            self.connect().transaction().add(self.connect(elsewhere.config).dict("one"), "n")
+
+    def test_items_of_another_object_for_the_same_grid(self) -> None:
+        grid, one = self.connect(), self.connect().dict("one")
+        self.assertEqual(self.result(grid.transaction().add(one, "n").commit()).steps, [1])
+        self.assertEqual(self.result(one.get("n")), 1)
+
 
 class Asyncio(Threads):
     def setUp(self) -> None:
