@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import type {Dictionary, Grid} from "../src/index.js";
-import {failure, PATIENCE, TestGrid} from "./lib.js";
+import {failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20, options = {timeoutMs: PATIENCE};
 
@@ -50,7 +50,7 @@ describe("dictionaries", () => {
         assert.equal(await one.set("ana", 1, {...options, ifAbsent: true}), true);
         assert.equal(await one.set("ana", 2, {...options, ifAbsent: true}), false);
         assert.equal(await one.renew("ana", 0.5, options), 1);
-        while (await one.has("ana", options)); // the node's clock says when it ends
+        await until(async () => !await one.has("ana", options)); // the node's clock says when it ends
         assert.equal(await one.renew("ana", 1000, options), undefined);
         assert.equal((await failure(one.set("ana", 1, {...options, expireMs: 0}))).status, "INVALID_ARGUMENT");
         assert.deepEqual([await one.add("n", -5, options), await one.add("n", 2n, options), await one.add("r", 0.5, options), await one.add("r", 1, options)],
@@ -250,8 +250,7 @@ describe("dictionaries", () => {
                 counted = Math.max(counted, Number(await visits.add("n", 1, options)));
         }));
         for (let part = 1; part <= 5; part++) {
-            while (counted < part * adds)
-                await visits.get("n", options);
+            await Promise.race([counting, until(() => counted >= part * adds)]);
             await servers.do("kill", 0);
             await servers.do("start", 0);
         }

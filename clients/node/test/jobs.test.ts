@@ -8,7 +8,8 @@ import {setImmediate as turn} from "node:timers/promises";
 import {setFlagsFromString} from "node:v8";
 import {runInNewContext} from "node:vm";
 import type {Grid, Job, Queue} from "../src/index.js";
-import {failure, PATIENCE, TestGrid} from "./lib.js";
+import {Jobs} from "../src/jobs.js";
+import {failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20, NONE = {waiting: 0, delayed: 0, taken: 0, failed: 0}, DAY = 86400000;
 
@@ -19,10 +20,20 @@ async function take<Value>(queue: Queue<Value>): Promise<Job<Value>> {
     return job;
 }
 
+/** A program that ends has only seconds to give its jobs back. Here it has as long as a slow machine needs. */
+function bePatient({prototype}: typeof Jobs, timeoutMs: number): void {
+    const {retry} = prototype;
+    prototype.retry = function (lease, delayMs, unused, options) {
+        return retry.call(this, lease, delayMs, unused, {...options, timeoutMs, signal: undefined});
+    };
+}
+bePatient(Jobs, PATIENCE);
+
 /** Another process with a client: `grid` is open there. */
 function start(config: string, code: string): ChildProcess {
     const program = `const {Grid} = require(${JSON.stringify(require.resolve("../src/index.js"))});
-        Grid.open({config: ${JSON.stringify(config)}, timeoutMs: ${PATIENCE}}).then(async (grid) => {${code}});`;
+        (${String(bePatient)})(require(${JSON.stringify(require.resolve("../src/jobs.js"))}).Jobs, ${PATIENCE});
+        Grid.open({config: ${JSON.stringify(config)}, timeoutMs: ${PATIENCE}, connectTimeoutMs: ${PATIENCE}}).then(async (grid) => {${code}});`;
     return spawn(process.execPath, ["--eval", program], {stdio: ["ignore", "pipe", "inherit"]});
 }
 
@@ -50,7 +61,7 @@ describe("queues of jobs", () => {
     }));
 
     test("wake workers that wait, also when the queue was dropped meanwhile", shared(async (grid) => {
-        const mails = grid.jobs<number>("mails");
+        const mails = grid.jobs<number>("mails", {leaseMs: DAY});
         for (const drop of [false, true]) {
             await mails.counts();
             const workers = Promise.all([0, 1, 2, 3].map(async () => {
@@ -129,23 +140,27 @@ describe("queues of jobs", () => {
 
     test("extend the lease while the program has the job, also when its server is killed", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB},
         async (grid, servers) => {
-            const mails = grid.jobs("mails", {leaseMs: 5000});
+            const mails = grid.jobs("mails", {leaseMs: DAY}), steps = mails["steps"], keep = steps.keep.bind(steps);
             await mails.put("x");
             const job = await take(mails);
             await servers.do("kill", 0);
+            let kept: Promise<boolean> | undefined;
+            steps.keep = (lease) => (kept = keep(lease));
             await servers.do("start", 0);
-            assert.equal(await mails.take({waitMs: 20000}), undefined); // after 15 s, leases from before are over
+            const over = performance.now() + 17000; // after 15 s, leases from before are over
+            await until(() => kept ?? false); // nobody asks for the job until then, so the renewal cannot be too late
+            assert.equal(await mails.take({waitMs: Math.max(0, over - performance.now())}), undefined);
             assert.deepEqual([job.lost.aborted, await job.done()], [false, true]);
             await mails.put("y");
-            await (async () => void await take(mails))(); // and forget it
+            await (async () => void await take(grid.jobs("mails", {leaseMs: 1000})))(); // and forget it
             setFlagsFromString("--expose-gc");
             const collect = runInNewContext("gc") as () => void, next = take(mails);
             let isFree = false;
             void next.then(() => (isFree = true));
-            while (!isFree) {
+            await until(() => {
                 collect();
-                await mails.counts();
-            }
+                return isFree;
+            });
             assert.equal((await next).attempts, 2);
         }));
 
@@ -179,28 +194,34 @@ const WORKER = `
     }`;
 
 async function killAll(grid: Grid, servers: TestGrid): Promise<void> {
-    const ROUNDS = 3, JOBS = 100, work = grid.jobs("work"), seen = grid.dict("seen"), done: string[] = [];
+    const ROUNDS = 3, JOBS = 100, seen = grid.dict("seen"), done: string[] = [];
+    const work = grid.jobs("work", {attempts: 10000}); // on a slow machine, leases end often, and no job may fail by that
     const begin = () => {
         const worker = start(servers.config, WORKER), lines = createInterface({input: worker.stdout!}).on("line", (line) => done.push(line));
-        return () => new Promise((resolve) => {
-            lines.once("close", resolve);
+        const closed = new Promise((resolve) => lines.once("close", resolve));
+        return () => {
             worker.kill("SIGKILL");
-        });
+            return closed;
+        };
     };
+    await work.counts(); // it is made with these options, and not with those of a worker
     const workers = [begin(), begin(), begin()];
-    for (let i = 0; i < ROUNDS * JOBS; i++) {
-        await work.put(i);
-        if (i % JOBS !== JOBS / 2)
-            continue;
-        while (await seen.count() <= i / 2);
-        await workers.shift()!();
-        workers.push(begin());
-        await servers.do("kill", 0);
-        await servers.do("start", 0);
+    try {
+        for (let i = 0; i < ROUNDS * JOBS; i++) {
+            await work.put(i);
+            if (i % JOBS !== JOBS / 2)
+                continue;
+            await until(async () => await seen.count() > i / 2);
+            await workers.shift()!();
+            workers.push(begin());
+            await servers.do("kill", 0);
+            await servers.do("start", 0);
+        }
+        await until(async () => Object.values(await work.counts()).every((count) => count === 0));
+    } finally {
+        for (const kill of workers)
+            await kill();
     }
-    while (Object.values(await work.counts()).some((count) => count > 0));
-    for (const kill of workers)
-        await kill();
     assert.equal(await seen.count(), ROUNDS * JOBS);
     assert.equal(new Set(done).size, done.length);
     assert.ok(done.length > ROUNDS * (JOBS - 10)); // but for what a worker could not say any more

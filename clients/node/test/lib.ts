@@ -6,6 +6,7 @@ import {readFileSync} from "node:fs";
 import {join, resolve} from "node:path";
 import {createInterface} from "node:readline";
 import {after, before} from "node:test";
+import {setTimeout as sleep} from "node:timers/promises";
 import {Grid, type GridOptions, McompError} from "../src/index.js";
 
 /** Root of the source tree. */
@@ -35,6 +36,12 @@ export async function failure(call: Promise<unknown>): Promise<McompError> {
     const error = await call.then(() => assert.fail("it succeeded"), (error: unknown) => error);
     assert.ok(error instanceof McompError, String(error));
     return error;
+}
+
+/** Ask again and again until something holds, which it must. */
+export async function until(holds: () => boolean | Promise<boolean>): Promise<void> {
+    for (const end = performance.now() + PATIENCE; !await holds(); await sleep(1))
+        assert.ok(performance.now() < end, `it never came true: ${String(holds)}`);
 }
 
 /** A Python program of the source tree that is told lines, and answers with lines of JSON. */

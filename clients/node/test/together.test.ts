@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import type {Job, Queue} from "../src/index.js";
-import {failure, PATIENCE, TestGrid} from "./lib.js";
+import {failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20, WORD = 8 * MIB - (1 << 17), NONE = {waiting: 0, delayed: 0, taken: 0, failed: 0};
 
@@ -128,8 +128,7 @@ describe("transactions with steps on several nodes", () => {
             }
         }));
         for (let node = 0; node < 3; node++) {
-            while (done < (node + 1) * workers * each / 4)
-                await grid.nodeStatus((node + 1) % 3);
+            await Promise.race([work, until(() => done >= (node + 1) * workers * each / 4)]);
             await servers.do("kill", node);
             await servers.do("start", node);
         }
