@@ -205,7 +205,13 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
     }
 
     private failWith(outcome: "notDone" | "unknown"): void {
+        const why = this.why!;
         this.stop();
-        this.fail({...this.why!, ranges: this.plan.changes(outcome)});
+        if (outcome === "unknown" && (why.status === "NOT_FOUND" || why.status === "ABORTED")) { // of a repetition: callers take these for "nothing was done"
+            const text = `${this.context.conn(why.node!).title}: it may have been done: the answer was lost, and regions of the node have changed since`;
+            this.fail({status: "UNAVAILABLE", node: why.node, text, ranges: this.plan.changes(outcome)});
+        } else {
+            this.fail({...why, ranges: this.plan.changes(outcome)});
+        }
     }
 }

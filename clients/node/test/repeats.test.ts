@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+// What is sent again after a region has changed, and what must not be, on real servers.
+import assert from "node:assert/strict";
+import {describe, test} from "node:test";
+import type {Grid} from "../src/index.js";
+import {failure, TestGrid} from "./lib.js";
+
+/** The answer to the next transaction is lost. Before the client sends it again, the node has forgotten the session, and something else has happened. */
+function loseAnswer(grid: Grid, other: Grid, happen: () => Promise<unknown>): Promise<void> {
+    const conn = grid["context"].conn(0), take = conn["takeResponse"].bind(conn);
+    return new Promise<void>((resolve) => {
+        conn["takeResponse"] = (response) => {
+            if (response.result.case !== "transaction")
+                return take(response);
+            conn["takeResponse"] = take;
+            resolve();
+            return true;
+        };
+    }).then(async () => {
+        for (const {number: session, generation} of conn.sessions["sessions"])
+            await other["access"]().ask(0, {case: "closeSession", value: {session, generation}}, "closeSession", {});
+        await happen();
+        conn["onLost"]({status: "UNAVAILABLE", text: "the test has cut the connection"});
+    });
+}
+
+describe("when regions change", () => {
+    const shared = TestGrid.shared({nodes: 1, segment_size: "16MiB"});
+
+    for (const way of ["alone", "in a transaction"]) {
+        test(`a step ${way} is not repeated if its outcome is unknown`, shared(async (grid, servers) => {
+            const visits = grid.dict("visits", {size: 1 << 20}), other = await servers.open();
+            try {
+                await visits.add("n");
+                const [error] = await Promise.all([failure(way === "alone" ? visits.add("n") : grid.transaction().add(visits, "n").commit()),
+                    loseAnswer(grid, other, () => other.dropRegion("dict/visits"))]);
+                assert.deepEqual([error.status, error.isOutcomeUnknown, await visits.get("n")], ["UNAVAILABLE", true, undefined]);
+                assert.match(error.message, /it may have been done/);
+            } finally {
+                await other.close();
+            }
+        }));
+    }
+});
