@@ -18,6 +18,11 @@ export class Epochs {
         this.known[node] = told || OLD_NODE;
     }
 
+    /** The others have the same for each node that is known here. */
+    agreesWith(others: Epochs): boolean {
+        return this.known.every((epoch, node) => epoch === others.get(node));
+    }
+
     /** For a request. */
     of(node: number): bigint {
         const epoch = this.known[node] ?? 0n;

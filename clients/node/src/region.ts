@@ -157,10 +157,11 @@ export class Region {
         for (;;) {
             if (!places.every((place) => this.isUsable(place)))
                 await this.ensure(places, deadline, options);
+            const sent = this.epochsOf(places); // another call may confirm newer ones before this one sees its answer
             try {
-                return await run(until(deadline, options, this.epochsOf(places)));
+                return await run(until(deadline, options, sent));
             } catch (error) { // ABORTED: a node has another epoch by now, or others were in the way
-                if (!hasStatus(error, "ABORTED") || error.isOutcomeUnknown || places.every(({address, length}) => this.isCurrent(address, length)))
+                if (!hasStatus(error, "ABORTED") || error.isOutcomeUnknown || sent.agreesWith(this.context.epochs))
                     throw error;
             }
         }

@@ -41,4 +41,18 @@ describe("when regions change", () => {
             }
         }));
     }
+
+    test("a transaction is repeated also if another call has confirmed the new epoch first", shared(async (grid, servers) => {
+        const counter = await grid.createRegion("counter", {length: 8}), fetchAdd = grid.fetchAdd.bind(grid), other = await servers.open();
+        grid.fetchAdd = async (...given) => {
+            grid.fetchAdd = fetchAdd;
+            await other.createRegion("other", {length: 8});
+            return await fetchAdd(...given).finally(() => counter.read());
+        };
+        try {
+            assert.deepEqual([await counter.fetchAdd(0, 1), await counter.fetchAdd(0, 1)], [0n, 1n]);
+        } finally {
+            await other.close();
+        }
+    }));
 });
