@@ -56,6 +56,8 @@ export class Connection implements FrameSink, Watched {
     hello: HelloResult | undefined;
     /** Most bytes of one request; the smaller of the configuration's and the node's. */
     private maxMessage: number;
+    /** Most bytes of a frame in both directions. Only the node's max_message counts here: stored values may be longer than the configuration's. */
+    private maxFrame = FRAME_OVERHEAD;
 
     private socket: Socket | undefined;
     private outbox: Outbox | undefined;
@@ -307,6 +309,7 @@ export class Connection implements FrameSink, Watched {
         this.stopTimer();
         this.state = "ready";
         this.maxMessage = Math.min(Number(result.maxMessage), this.context.config.maxMessage);
+        this.maxFrame = Number(result.maxMessage) + FRAME_OVERHEAD;
         this.touchedAt = now();
         this.scout?.relax();
         if (this.scout && this.isPair) {
@@ -386,6 +389,10 @@ export class Connection implements FrameSink, Watched {
             this.setTimer(this.resumeAt, () => this.plan());
         for (let piece; outbox.isOpen() && (piece = this.nextPiece(time));) {
             const {head, data} = piece.encode(piece.id, toTimeout(piece.deadline - time));
+            if (head.length > this.maxFrame) {
+                this.refuseLong(piece, head.length);
+                continue;
+            }
             outbox.put(head);
             if (data)
                 outbox.put(data);
@@ -395,6 +402,15 @@ export class Connection implements FrameSink, Watched {
         if (outbox.inFlight === 0)
             this.movedAt = time;
         outbox.flush();
+    }
+
+    /** The request is not sent after all: the node would close the connection, which all calls share. */
+    private refuseLong(piece: Piece, bytes: number): void {
+        this.underWay.remove(piece);
+        this.underWayBytes -= piece.bytes;
+        piece.state = "idle";
+        piece.owner.pieceFailed(piece, true, {status: "INVALID_ARGUMENT",
+            text: `the request has ${bytes} bytes, and server.max_message is ${this.hello!.maxMessage}: use shorter keys and values, or fewer at a time`});
     }
 
     /** Whose request was sent in part. */
@@ -487,7 +503,7 @@ export class Connection implements FrameSink, Watched {
     }
 
     limit(): number {
-        return (this.state === "ready" ? this.maxMessage : 0) + FRAME_OVERHEAD;
+        return this.state === "ready" ? this.maxFrame : FRAME_OVERHEAD;
     }
 
     /** The node has sent what makes no sense. Returns false. */

@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+// Calls that ask too much do no harm to the other calls of their client, on real servers.
+import assert from "node:assert/strict";
+import {describe, test} from "node:test";
+import {Grid} from "../src/index.js";
+import {failure, PATIENCE, TestGrid} from "./lib.js";
+
+const MIB = 1 << 20;
+
+describe("limits", () => {
+    const shared = TestGrid.shared({nodes: 2, segment_size: 16 * MIB});
+
+    test("requests that are too long for the node are refused, and the connection stays", shared(async (grid) => {
+        for (const [node, name] of ["dict/one", "dict/two"].entries())
+            await grid.createRegion(name, {length: MIB, alignment: 65536, node});
+        const one = grid.dict("one"), two = grid.dict("two"), key = "k".repeat(grid.config.maxMessage + MIB), conn = grid["context"].conn(0);
+        const fill = (transaction = grid.transaction()) => {
+            for (let i = 0; i <= grid.config.maxMessage / MIB; i++)
+                transaction.set(one, String(i), Buffer.alloc(MIB));
+            return transaction.commit();
+        };
+        await one.count();
+        const {epoch} = conn;
+        for (const call of [fill, () => fill(grid.transaction().add(two, "n")), () => one.get(key), () => one.set(key, 1), () => one.delete(key)]) {
+            const error = await failure(call());
+            assert.deepEqual([error.status, error.isOutcomeUnknown], ["INVALID_ARGUMENT", false]);
+            assert.match(error.message, /max_message/);
+        }
+        assert.deepEqual([await one.count(), await two.add("n"), conn.epoch], [0, 1, epoch]);
+    }));
+
+    test("a value is read that is longer than the client's max_message", shared(async (grid) => {
+        const value = Buffer.alloc(MIB, 7), config = {...grid.config, maxMessage: MIB / 4};
+        const small = Reflect.construct(Grid, [config, {timeoutMs: PATIENCE, connectTimeoutMs: PATIENCE}]) as Grid;
+        try {
+            await grid.dict("long", {size: 4 * MIB}).set("x", value);
+            assert.deepEqual(await small.dict("long").get("x"), value);
+        } finally {
+            await small.close();
+        }
+    }));
+});
