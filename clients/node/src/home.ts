@@ -62,6 +62,11 @@ export abstract class Home {
             throw fail("INVALID_ARGUMENT", `${this.length} bytes are too few for ${name}: use 1 MiB or more`);
     }
 
+    /** Whether it was made by the grid of this context. */
+    belongsTo(context: Context): boolean {
+        return this.access.context === context;
+    }
+
     /** Errors: FAILED_PRECONDITION if something else is there. */
     protected abstract check(found: OpenPartResult): void;
 

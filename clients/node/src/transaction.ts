@@ -69,7 +69,8 @@ function isThere(data: Uint8Array): boolean {
  *  const {committed} = await grid.transaction().compareWord(from, 100n).add(from, -40n).add(to, 40n).commit();
  *  ```
  *
- *  Errors of all items: McompError OUT_OF_RANGE, and INVALID_ARGUMENT for a word that spans two nodes. The item was not added then. */
+ *  Errors of all items: McompError OUT_OF_RANGE, and INVALID_ARGUMENT for a word that spans two nodes, or a dictionary, queue, job or log of
+ *  another `Grid` object. The item was not added then. */
 export class Transaction {
     private readonly items: {readonly [Kind in keyof Items]: Items[Kind][number][]} = {compares: [], reads: [], writes: [], adds: []};
     private readonly steps: StepItem[] = [];
@@ -151,6 +152,8 @@ export class Transaction {
     // ---- dictionaries, queues and logs: the methods are named as theirs ----
 
     private step(item: StepItem): this {
+        if (!item.structure.belongsTo(this.context))
+            throw new McompError({status: "INVALID_ARGUMENT", text: `${item.structure.name} belongs to another Grid than the transaction: get both from one`});
         this.steps.push(item);
         return this;
     }

@@ -39,4 +39,15 @@ describe("limits", () => {
             await small.close();
         }
     }));
+
+    test("a transaction refuses what belongs to another Grid", shared(async (grid, servers) => {
+        const other = await servers.open(), transaction = grid.transaction();
+        try {
+            for (const add of [() => transaction.add(other.dict("x"), "n"), () => transaction.put(other.jobs("x"), 1),
+                () => transaction.append(other.log("x"), 1)])
+                assert.throws(add, {status: "INVALID_ARGUMENT", message: /another Grid/});
+        } finally {
+            await other.close();
+        }
+    }));
 });
