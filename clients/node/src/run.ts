@@ -77,6 +77,8 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
             this.waitsAt = undefined;
             this.attempts++;
             this.plan.forget();
+            if (this.waitMs > 0)
+                conn!.sessions.park(lane);
             this.fast = new FastPath(this, conn!, lane);
             this.wakeBy(this.fast.end);
         } else {

@@ -11,6 +11,7 @@ import {MessagePiece, type Piece, type PieceOwner} from "./piece.js";
 
 const LANES = 16;
 const SESSIONS_MAX = 32; // at a node, which has room for 126 or more of all clients; who needs more lanes waits for his turn
+const SESSIONS_PARKED = 64; // so many more at most for transactions that wait at the node, such as those of idle workers
 const CLIENT_BYTES = 16;
 const IDLE = 30000; // ms: the node may give a session back that was not used for so long
 const LOST = 2000;  // ms: the same, when its connection broke
@@ -26,6 +27,8 @@ export interface LaneWaiter {
 
 export class Lane {
     sequence = 0n;
+    /** Its transaction may wait at the node. */
+    isParked = false;
 
     constructor(readonly session: Session, readonly number: number) {}
 
@@ -96,6 +99,7 @@ export class Session implements PieceOwner {
 export class SessionPool {
     private readonly sessions = new Set<Session>();
     private readonly waiters = new Set<LaneWaiter>(); // who came first is served first
+    private parked = 0; // lanes
     private failures = 0;
     private retryAt = 0;
     private refusal: Why | undefined;
@@ -132,7 +136,8 @@ export class SessionPool {
     hasLane(): boolean {
         if (this.findOpen())
             return true;
-        if (this.sessions.size < SESSIONS_MAX && now() >= this.retryAt && !this.opening) {
+        const most = SESSIONS_MAX + Math.min(SESSIONS_PARKED, Math.ceil(this.parked / LANES));
+        if (this.sessions.size < most && now() >= this.retryAt && !this.opening) {
             const session = new Session(this, this.conn);
             this.sessions.add(session);
             session.ask();
@@ -155,10 +160,20 @@ export class SessionPool {
         return this.find()!;
     }
 
+    /** The lane's transaction may wait at the node for long. Until it is given back, it does not count among those that other calls need. */
+    park(lane: Lane): void {
+        lane.isParked = true;
+        this.parked++;
+    }
+
     /** finished: all participants are through with its transaction. */
     give(lane: Lane, finished: boolean): void {
         const {session} = lane;
         session.busy--;
+        if (lane.isParked) {
+            lane.isParked = false;
+            this.parked--;
+        }
         if (!finished)
             session.state = "dead";
         if (session.state === "open")

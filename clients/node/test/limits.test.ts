@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import {Grid} from "../src/index.js";
-import {failure, PATIENCE, TestGrid} from "./lib.js";
+import {failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20;
 
@@ -49,5 +49,15 @@ describe("limits", () => {
         } finally {
             await other.close();
         }
+    }));
+
+    test("hundreds of idle workers hold up no other call", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid) => {
+        const mails = grid.jobs("mails"), count = 600, conn = grid["context"].conn(0);
+        await mails.counts();
+        const workers = Promise.all(Array.from({length: count}, async () => (await mails.take({waitMs: Infinity}))!.done()));
+        await until(() => conn["underWay"].size >= count); // all wait at the node, and none for a lane
+        for (let i = 0; i < count; i += 100)
+            await Promise.all(Array.from({length: 100}, () => mails.put(i)));
+        await workers;
     }));
 });
