@@ -19,6 +19,7 @@ export interface Certificates {
     readonly key?: string | Uint8Array | undefined;
 }
 
+const NAMED = "in MCOMP_CERT and MCOMP_KEY, or with cert= and key= in the connection string";
 const REMEDY = "make one with 'mcomp cert user NAME'";
 const USUAL_CA = "tls/ca.crt";
 const NOT_ISSUED = /^(?:UNABLE_TO|SELF_SIGNED|DEPTH_ZERO|CERT_SIGNATURE_FAILURE)/;
@@ -90,7 +91,7 @@ export class Identity {
         if (!given.cert && !cert !== !key)
             fail("only one of MCOMP_CERT and MCOMP_KEY is set: set both, or neither");
         if (!config.grid && !given.cert && !cert)
-            fail("the grid has a certificate, and which is yours? Pass cert and key, or name their files in MCOMP_CERT and MCOMP_KEY");
+            fail(`the grid has a certificate, and which is yours? Pass cert and key, or name their files ${NAMED}`);
         const folder = join(home || join(homedir(), ".config"), "mcomp");
         this.grid = config.grid;
         this.anyNode = config.segmentSize === 0n;
@@ -122,7 +123,7 @@ export class Identity {
 
     private load(): {context: SecureContext; own: X509Certificate} {
         const {given, paths} = this;
-        const remedy = `this grid lets in only who has a certificate: ${REMEDY}, and put its two files there, or name them in MCOMP_CERT and MCOMP_KEY`;
+        const remedy = `this grid lets in only who has a certificate: ${REMEDY}, and put its two files there, or name them ${NAMED}`;
         const ca = given.ca ?? read(paths.ca, "the authority's certificate", "copy ca.crt from a node, or name it in MCOMP_CA");
         const cert = given.cert ?? read(paths.cert, "the certificate", remedy), key = given.key ?? read(paths.key, "the certificate's key", remedy);
         const [caName, certName, keyName] = [given.ca ? "ca" : paths.ca, given.cert ? "cert" : paths.cert, given.key ? "key" : paths.key];
