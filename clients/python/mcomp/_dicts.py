@@ -265,9 +265,10 @@ class Dictionary(MutableMapping[Any, Any]):
 
     def popitem(self) -> tuple[Any, Any]:
         """Remove any entry. Only one program gets it."""
+        missing = object()  # None is a value
         for key in self:
-            found = self.pop(key, None)
-            if found is not None:
+            found = self.pop(key, missing)
+            if found is not missing:
                 return key, found
         raise KeyNotFound("the dictionary is empty")
 

@@ -89,6 +89,8 @@ class Dictionaries(unittest.TestCase):
         one.clear()
         self.assertEqual((len(one), list(one), bool(one), one == {}), (0, [], True, False))
         self.assertRaises(KeyError, one.popitem)
+        one["nothing"] = None
+        self.assertEqual(one.popitem(), ("nothing", None))
 
     def test_what_does_not_fit_is_refused(self) -> None:
         self.open()
