@@ -11,7 +11,7 @@ interface Case { name: string; config: string; environment: Record<string, strin
 
 test("a certificate that is needed to find a grid by its address is asked for", async () => {
     delete process.env["MCOMP_CERT"];
-    assert.match((await failure(Grid.connect("192.0.2.1:7100", {ca: "one"}))).message, /which is yours\? Pass cert and key.* cert= and key=/);
+    assert.match((await failure(Grid.connect("127.0.0.1:1", {ca: "one"}))).message, /which is yours\? Pass cert and key.* cert= and key=/);
 });
 
 test("whoever cannot be trusted is named, with a remedy", async () => {
