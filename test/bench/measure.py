@@ -79,6 +79,20 @@ def apart(server, backup=None):
 
 
 @contextlib.contextmanager
+def awake():
+    """Keep each core awake with a loop that gives way to all other work. In a virtual machine, waking a core can take longer than a request, and that time
+    changes from second to second."""
+    loops = [subprocess.Popen(["chrt", "--idle", "0", "taskset", "-c", str(core), "sh", "-c", "while kill -0 $PPID; do :; done"])
+             for core in os.sched_getaffinity(0)]
+    try:
+        yield
+    finally:
+        for loop in loops:
+            loop.kill()
+            loop.wait()
+
+
+@contextlib.contextmanager
 def build_of(folder):
     """Programs come from this build folder meanwhile; None: from the one under test."""
     kept = os.environ.get("MCOMP_BUILD")
