@@ -13,7 +13,7 @@ from unittest import mock
 
 from support import patiently, stopped
 import grid as real
-from waiting import PATIENCE_S, STEP_S, idle, wait_until
+from waiting import PATIENCE_S, wait_until
 
 import numpy as np
 
@@ -337,29 +337,20 @@ class Failures(unittest.TestCase):
             if armed.is_set():
                 armed.clear()
                 raise Interrupted
-        armed, waits, wait = threading.Event(), threading.Event(), _grid._Session.wait
+        armed, wait = threading.Event(), _grid._Session.wait
 
-        def tell_and_wait(session, seconds):
-            waits.set()
+        def signal_and_wait(session, seconds):
+            if armed.is_set():  # from another thread, it could come between two waits
+                signal.raise_signal(signal.SIGUSR1)
             return wait(session, seconds)
-
-        def when_it_waits():
-            waits.wait()
-            while armed.is_set():  # a signal that comes just before it waits does not wake it
-                os.kill(os.getpid(), signal.SIGUSR1)
-                idle(STEP_S)
-        self.enterContext(mock.patch.object(_grid._Session, "wait", tell_and_wait))
+        self.enterContext(mock.patch.object(_grid._Session, "wait", signal_and_wait))
         self.grid.write(0, b"hello")
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, interrupt))
         accepted = self.grid.status(0).connections_accepted
         for call in (lambda: self.grid.read(0, 5), lambda: self.grid.multi([(0, 5), (8, 5)]), lambda: self.grid.fetch_add(8, 1)):
             with stopped(self.real.servers[0]):
-                waits.clear()
                 armed.set()
-                other = threading.Thread(target=when_it_waits, daemon=True)
-                other.start()
                 self.assertRaises(Interrupted, call)
-                other.join()
             self.assertEqual(self.grid.read(0, 5), b"hello")
         self.assertEqual(self.grid.status(0).connections_accepted, accepted)  # what was waited for was given up in order
 
