@@ -148,7 +148,7 @@ describe("queues of jobs", () => {
             steps.keep = (lease) => (kept = keep(lease));
             await servers.do("start", 0);
             const over = performance.now() + 17000; // after 15 s, leases from before are over
-            await until(() => kept ?? false); // nobody asks for the job until then, so the renewal cannot be too late
+            await until(() => kept ?? false); // no worker asks for the job until then, so the renewal cannot be too late
             assert.equal(await mails.take({waitMs: Math.max(0, over - performance.now())}), undefined);
             assert.deepEqual([job.lost.aborted, await job.done()], [false, true]);
             await mails.put("y");
