@@ -1,0 +1,35 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A wall clock that a test can step, for the processes that it starts. Monotonic clocks are not affected.
+
+    with WallClock() as clock, Grid(environment=clock.environment) as grid:
+        clock.set(-3600)
+"""
+import os
+import tempfile
+
+from grid import PROGRAMS, program
+
+PROGRAMS["clock_shift"] = "test/integration/libclock_shift.so"
+
+
+class WallClock:
+    """Pass `environment` to each process that is to see this clock. `preload` lists other libraries that the process needs in LD_PRELOAD."""
+
+    def __init__(self, offset_s=0, preload=()):
+        self.file = tempfile.NamedTemporaryFile(prefix="mcomp-test-clock-")
+        self.environment = {"LD_PRELOAD": " ".join([program("clock_shift"), *preload]), "MCOMP_TEST_CLOCK": self.file.name,
+                            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+        self.set(offset_s)
+
+    def set(self, offset_s):
+        """Puts the clock this many seconds ahead of the real one, at once, also in running processes."""
+        os.pwrite(self.file.fileno(), round(offset_s * 10 ** 9).to_bytes(8, "little", signed=True), 0)
+
+    def close(self):
+        self.file.close()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()
