@@ -60,7 +60,7 @@ SCHEMA = {
     "CopyResult": {1: ("outcome", "uint")},
     "Mark": {1: ("number", "uint"), 2: ("step", "uint"), 3: ("lease_ms", "uint"), 4: ("time_ns", "uint")},
     "MarkResult": {1: ("done", "bool"), 2: ("pause_ns", "uint")},
-    "PullFile": {1: ("name", "string"), 2: ("address", "uint"), 3: ("header", "bool")},
+    "PullFile": {1: ("name", "string"), 2: ("address", "uint"), 3: ("header", "bool"), 4: ("range_start", "*uint"), 5: ("range_end", "*uint")},
     "NodeRound": {1: ("round", "uint"), 2: ("pause_ns", "uint"), 3: ("pages_preserved", "uint"), 4: ("bytes_captured", "uint"),
                   5: ("capture_ns", "uint"), 6: ("complete", "bool")},
     "List": {},
