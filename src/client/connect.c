@@ -165,7 +165,7 @@ static void greet(struct conn *conn)
     conn->state = CONN_HELLO;
     const struct mcomp *grid = conn->queue->grid;
     if (grid->asks_processes) {
-        conn->max_message = grid->config.server.max_message;
+        conn->max_message = conn->max_response = grid->config.server.max_message;
         conn_ready(conn);
         return;
     }
@@ -314,6 +314,7 @@ void conn_take_over(struct conn *conn, struct conn *from)
         return;
     }
     conn->max_message = from->max_message;
+    conn->max_response = from->max_response;
     conn_ready(conn);
     conn_move(conn);
 }

@@ -329,6 +329,7 @@ struct conn {
     uint32_t under_way;       /* SENT and GHOST */
     uint64_t under_way_bytes; /* their lengths */
     uint64_t max_message;     /* READY: smaller of ours and the node's */
+    uint64_t max_response;    /* READY: the node's max_message; a stored value may be longer than ours */
 
     uint64_t timer_ns;   /* the next thing to do by the clock; NEVER: none */
     uint64_t resume_ns;  /* READY: send nothing before */

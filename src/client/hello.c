@@ -90,7 +90,7 @@ enum hello_verdict hello_judge(struct conn *conn, const struct wire_response *re
     if (response->status != MCOMP_OK)
         return HELLO_REFUSED;
     const Mcomp__V1__HelloResult *result = response->full->hello;
-    conn->max_message = result->max_message;
+    conn->max_message = conn->max_response = result->max_message;
     if (grid->discovery)
         return HELLO_ACCEPTED;
     if (check(conn, result, why) != MCOMP_OK) {

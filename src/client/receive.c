@@ -296,7 +296,7 @@ static bool begin(struct conn *conn, const uint8_t *bytes, size_t available, siz
 
 static uint64_t frame_limit(const struct conn *conn)
 {
-    return conn->state == CONN_READY ? conn->max_message + FRAME_OVERHEAD_BYTES : FRAME_OVERHEAD_BYTES;
+    return conn->state == CONN_READY ? conn->max_response + FRAME_OVERHEAD_BYTES : FRAME_OVERHEAD_BYTES;
 }
 
 /** The piece that a short response is for, if there is nothing unusual about either. */
