@@ -263,7 +263,9 @@ enum mcomp_status dict_send_later(struct mcomp_queue *queue, struct dict_request
 {
     request->callback = callback;
     request->arg = arg;
-    enum mcomp_status status = submit_later(queue, wanted, timeout_ms, complete, request, error);
+    enum mcomp_status status = dict_home_check_grid(request->home, queue->grid, error);
+    if (status == MCOMP_OK)
+        status = submit_later(queue, wanted, timeout_ms, complete, request, error);
     if (status != MCOMP_OK)
         free(request);
     return status;

@@ -21,6 +21,7 @@ struct home_part {
 /** Where a dictionary, a queue of jobs or a log is, as far as a program knows. All zero but for the lock: nowhere yet. */
 struct dict_home {
     enum home_kind kind;      /* constant */
+    const struct mcomp *grid; /* constant; the handle that opened it */
     enum mcomp_status (*follow)(struct dict_home *home, uint32_t timeout_ms, struct mcomp_error *error); /* constant; if it is stale, find it again */
     pthread_mutex_t lock;     /* guards the rest */
     struct home_part first;
@@ -28,6 +29,10 @@ struct dict_home {
     uint32_t later_count;
     uint32_t troubles, solved; /* so often was a part full, or not where it was thought; so many of them before it was found last */
 };
+
+/** Checks that the structure may be used in a transaction or queue of `grid`: the handle that opened it must have the same grid name and node addresses.
+ *  Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status dict_home_check_grid(const struct dict_home *home, const struct mcomp *grid, struct mcomp_error *error);
 
 /** Numbers of parts begin with 0. All zero: there is no such part any more. */
 struct wire_part dict_home_part(struct dict_home *home, uint32_t number);

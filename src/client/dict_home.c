@@ -5,6 +5,21 @@
 
 #include "base/crc32.h"
 #include "client/dict.h"
+#include "client/engine.h"
+
+enum mcomp_status dict_home_check_grid(const struct dict_home *home, const struct mcomp *grid, struct mcomp_error *error)
+{
+    if (home->grid == grid)
+        return MCOMP_OK;
+    const struct config *theirs = &home->grid->config, *ours = &grid->config;
+    bool same = strcmp(theirs->grid, ours->grid) == 0 && theirs->nodes == ours->nodes;
+    for (uint32_t node = 0; same && node < ours->nodes; node++)
+        same = strcmp(theirs->node[node].address.text, ours->node[node].address.text) == 0;
+    if (same)
+        return MCOMP_OK;
+    return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+                     "the dictionary, queue or log was opened with a handle whose grid name or node addresses differ: open it with this handle");
+}
 
 uint32_t dict_home_hash(const void *key, size_t key_bytes)
 {

@@ -18,6 +18,11 @@ static enum mcomp_status add_step(struct mcomp_txn *txn, const struct txn_step *
 {
     struct txn_steps *steps = txn->steps;
     MC_ASSERT(!txn->under_way);
+    enum mcomp_status status = dict_home_check_grid(step->home, txn->grid, error);
+    if (status != MCOMP_OK) {
+        free(step->message);
+        return status;
+    }
     if (!steps)
         steps = txn->steps = calloc(1, sizeof *steps);
     if (steps && steps->count == STEPS_MAX) {

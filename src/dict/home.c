@@ -388,6 +388,7 @@ enum mcomp_status dict_begin(struct mcomp_dict *dict, const char *name, uint32_t
     struct err err;
     error = error ? error : &own;
     pthread_mutex_init(&dict->home.lock, NULL);
+    dict->home.grid = dict->grid;
     dict->home.follow = follow;
     if (strlen(name) > MCOMP_DICT_NAME_MAX)
         return refuse(error, MCOMP_INVALID_ARGUMENT, "the name of a %s has up to %u characters", kinds[dict->home.kind].name, MCOMP_DICT_NAME_MAX);
