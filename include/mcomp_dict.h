@@ -2,7 +2,7 @@
 /** Dictionaries, caches and limiters: values under keys, which programs in all languages share.
  *
  *      struct mcomp_dict *sessions;
- *      struct mcomp_value value = {0};
+ *      struct mcomp_value value = {0};   // in C++: = {}
  *      mcomp_dict_open(grid, "sessions", NULL, &sessions, MCOMP_TIMEOUT_DEFAULT, &error);
  *      mcomp_dict_put(sessions, "ana", 3, mcomp_text("hello"), 0, MCOMP_PUT_ALWAYS, NULL, MCOMP_TIMEOUT_DEFAULT, &error);
  *      mcomp_dict_get(sessions, "ana", 3, &value, MCOMP_TIMEOUT_DEFAULT, &error);
@@ -12,7 +12,8 @@
  *  The node executes each call on a key at one instant, and once, however often it is sent and also when its server is killed. After DEADLINE_EXCEEDED,
  *  UNAVAILABLE and CANCELLED, a change may have happened, or may happen yet, unless the spans of the error say MCOMP_NOT_DONE.
  *
- *  Keys have 1 to 1024 bytes. Other languages expect UTF-8, unless they open the dictionary for binary keys. Values have up to 1 MiB.
+ *  Keys have 1 to 1024 bytes. Python and JavaScript see keys that are not UTF-8 as bytes. Values have up to 1 MiB. Text must be UTF-8 and JSON must be valid,
+ *  or the call fails with INVALID_ARGUMENT. Values that clients up to 0.3 stored without this check are returned as they are.
  *
  *  A full dictionary is made longer, and one whose region is gone or has moved is opened again, by the calls themselves. docs/dictionaries.md tells more. */
 #ifndef MCOMP_DICT_H
@@ -41,8 +42,8 @@ enum mcomp_value_type {
     MCOMP_VALUE_LIMIT = 6    /* of a limiter, only read: integer is when the whole limit is available again, microseconds since 1970 */
 };
 
-/** To be given: only type, and what belongs to it. To be filled by a call: initialise with = {0}, use it as often as you like, and give it back with
- *  mcomp_value_free(). */
+/** To be given: only type, and what belongs to it. To be filled by a call: initialise with = {0}, or = {} in C++, use it as often as you like, and
+ *  give it back with mcomp_value_free(). */
 struct mcomp_value {
     enum mcomp_value_type type;
     int64_t integer;
@@ -229,7 +230,8 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_dict_allow(struct mcomp
  *
  * mcomp_txn_commit() finds a dictionary that has moved, and makes a full one longer. mcomp_queue_txn() does not: if it fails with NOT_FOUND, or a change was
  * refused with RESOURCE_EXHAUSTED, use mcomp_txn_commit() once. Dictionaries must stay open until the commit is at its end.
- * Errors: INVALID_ARGUMENT, as above; RESOURCE_EXHAUSTED. */
+ * They may have been opened with another handle that has the same grid name and node addresses.
+ * Errors: INVALID_ARGUMENT, as above, or the dictionary is in another grid; RESOURCE_EXHAUSTED. */
 
 struct mcomp_txn;
 

@@ -53,6 +53,23 @@ size_t text_whole(const char *text, size_t bytes)
     return lead > 0 && lead - 1 + bytes_after_lead((uint8_t)text[lead - 1]) > bytes ? lead - 1 : bytes;
 }
 
+size_t text_utf8_prefix(const char *text, size_t bytes)
+{
+    size_t at = 0;
+    while (at < bytes) {
+        uint64_t word = UINT64_MAX;
+        uint32_t code;
+        if (bytes - at >= sizeof word)
+            memcpy(&word, text + at, sizeof word);
+        bool is_ascii = (word & UINT64_C(0x8080808080808080)) == 0;
+        size_t step = is_ascii ? sizeof word : utf8_bytes(text + at, bytes - at, &code);
+        if (step == 0)
+            break;
+        at += step;
+    }
+    return at;
+}
+
 void text_make_utf8(char *text, size_t bytes)
 {
     uint32_t code;

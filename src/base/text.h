@@ -24,6 +24,9 @@ size_t text_char_bytes(const char *in, size_t left);
 /** Bytes of a text that was cut after `bytes` bytes, without the beginning of a character that may have been left at its end. */
 size_t text_whole(const char *text, size_t bytes);
 
+/** Returns the length of the longest prefix that is valid UTF-8: `bytes` if the whole text is. NUL is a valid character. */
+size_t text_utf8_prefix(const char *text, size_t bytes);
+
 /** Put a question mark in place of each byte that is not UTF-8. */
 void text_make_utf8(char *text, size_t bytes);
 

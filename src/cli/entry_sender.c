@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "dict/home.h"
+
 enum slot_state { SLOT_FREE, SLOT_SENT, SLOT_AGAIN }; /* AGAIN: the dictionary has to be found or made longer first */
 
 struct slot {
@@ -166,6 +168,7 @@ enum mcomp_status entry_sender_open(struct entry_sender **out, const struct cli 
     sender->timeout_ms = cli_timeout_ms(cli);
     sender->condition = condition;
     sender->dict = dict;
+    dict_allow_malformed(dict);
     enum mcomp_status status = mcomp_queue_open(grid, &sender->queue, error);
     if (status == MCOMP_OK)
         *out = sender;

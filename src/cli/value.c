@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/json_check.h"
 #include "cli/output.h"
 
 const char *value_real_text(double real, char text[VALUE_REAL_BYTES])
@@ -94,7 +95,7 @@ bool value_parse_real(const char *text, double *value)
 
 bool value_parse(const char *text, unsigned type, struct mcomp_value *value)
 {
-    json_t *json;
+    size_t offset;
     switch (type) {
     case VALUE_INTEGER:
         *value = mcomp_integer(0);
@@ -104,9 +105,7 @@ bool value_parse(const char *text, unsigned type, struct mcomp_value *value)
         return value_parse_real(text, &value->real);
     case VALUE_JSON:
         *value = mcomp_json(text);
-        json = json_loads(text, JSON_DECODE_ANY | JSON_DECODE_INT_AS_REAL, NULL); /* so that integers may be long */
-        json_decref(json);
-        return json;
+        return !json_check(text, value->bytes, &offset);
     default:
         *value = mcomp_text(text);
         return true;

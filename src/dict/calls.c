@@ -3,6 +3,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/json_check.h"
+#include "base/text.h"
 #include "client/region_io.h"
 #include "dict/home.h"
 #include "region/grid.h"
@@ -19,7 +21,7 @@ struct wire_value dict_wire_value(const struct mcomp_value *value)
     return (struct wire_value){(enum wire_value_type)value->type, has_bytes ? value->data : NULL, has_bytes ? value->bytes : 0, value->integer, value->real};
 }
 
-enum mcomp_status dict_check_value(const struct mcomp *grid, const struct wire_value *value, struct err *err)
+static enum mcomp_status check_size_and_type(const struct mcomp *grid, const struct wire_value *value, struct err *err)
 {
     if (value->bytes > VALUE_BYTES_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has %zu bytes: use up to %u, and store longer ones in parts, or in a region", value->bytes,
@@ -31,6 +33,29 @@ enum mcomp_status dict_check_value(const struct mcomp *grid, const struct wire_v
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "the value has no type that can be stored: make it with mcomp_text() or mcomp_integer(), for example");
     return MCOMP_OK;
+}
+
+static enum mcomp_status check_syntax(const struct wire_value *value, struct err *err)
+{
+    const char *text = (const char *)value->data;
+    size_t offset = value->type == WIRE_VALUE_TEXT ? text_utf8_prefix(text, value->bytes) : value->bytes;
+    if (offset < value->bytes)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the text is not valid UTF-8 at byte %zu: convert it, or store it as bytes", offset);
+    const char *problem = value->type == WIRE_VALUE_JSON ? json_check(text, value->bytes, &offset) : NULL;
+    if (problem)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the value is not valid JSON at byte %zu (%s): correct it, or store it as text", offset, problem);
+    return MCOMP_OK;
+}
+
+enum mcomp_status dict_check_value(const struct mcomp *grid, const struct wire_value *value, struct err *err)
+{
+    enum mcomp_status status = check_size_and_type(grid, value, err);
+    return status == MCOMP_OK ? check_syntax(value, err) : status;
+}
+
+void dict_allow_malformed(struct mcomp_dict *dict)
+{
+    dict->allows_malformed = true;
 }
 
 /* ---- steps ---- */
@@ -83,7 +108,7 @@ static struct wire_step allow_of(const void *key, size_t key_bytes, const struct
     return step;
 }
 
-static enum mcomp_status check(const struct mcomp *grid, const struct wire_step *step, struct mcomp_error *error)
+static enum mcomp_status check(const struct mcomp_dict *dict, const struct wire_step *step, struct mcomp_error *error)
 {
     struct mcomp_error own;
     const struct region_call call = {.error = error ? error : &own};
@@ -94,7 +119,7 @@ static enum mcomp_status check(const struct mcomp *grid, const struct wire_step 
         (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the key has %zu bytes: use 1 to %u", step->key_bytes, KEY_BYTES_MAX);
     else if (step->kind == WIRE_STEP_ADD && !number)
         (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "what is added is no number: use mcomp_integer() or mcomp_real()");
-    else if (step->kind != WIRE_STEP_PUT || dict_check_value(grid, value, &err) == MCOMP_OK)
+    else if (step->kind != WIRE_STEP_PUT || (dict->allows_malformed ? check_size_and_type : dict_check_value)(dict->grid, value, &err) == MCOMP_OK)
         return MCOMP_OK;
     return region_fail(&call, &err);
 }
@@ -102,7 +127,7 @@ static enum mcomp_status check(const struct mcomp *grid, const struct wire_step 
 /** Execute it wherever the dictionary is by now. */
 static enum mcomp_status do_now(struct mcomp_dict *dict, struct wire_step step, struct dict_wish wish, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    enum mcomp_status status = check(dict->grid, &step, error);
+    enum mcomp_status status = check(dict, &step, error);
     if (status != MCOMP_OK)
         return status;
     uint64_t end_ns = region_io_end_ns(dict->grid, timeout_ms);
@@ -119,7 +144,7 @@ static enum mcomp_status do_now(struct mcomp_dict *dict, struct wire_step step, 
 static enum mcomp_status do_later(struct mcomp_queue *queue, struct mcomp_dict *dict, struct wire_step step, struct dict_wish wish, uint32_t timeout_ms,
                                   mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    enum mcomp_status status = check(dict->grid, &step, error);
+    enum mcomp_status status = check(dict, &step, error);
     return status == MCOMP_OK ? dict_later(queue, &dict->home, &step, &wish, timeout_ms, callback, arg, error) : status;
 }
 
@@ -210,7 +235,7 @@ enum mcomp_status mcomp_queue_dict_allow(struct mcomp_queue *queue, struct mcomp
 
 static enum mcomp_status add_to(struct mcomp_txn *txn, struct mcomp_dict *dict, struct wire_step step, struct mcomp_value *sum, struct mcomp_error *error)
 {
-    enum mcomp_status status = check(dict->grid, &step, error);
+    enum mcomp_status status = check(dict, &step, error);
     return status == MCOMP_OK ? dict_add_to(txn, &dict->home, &step, sum, error) : status;
 }
 

@@ -14,6 +14,7 @@ struct mcomp_dict {
     uint32_t nodes;     /* of a new dictionary; 0: 1 */
     uint32_t attempts;  /* of a new queue; 0: the node's default */
     bool must_exist;
+    bool allows_malformed; /* see dict_allow_malformed() */
     uint64_t bytes;     /* of a new one, on all nodes together; 0: chosen by the free memory */
     char region[MCOMP_REGION_NAME_BYTES]; /* of part 0 */
 };
@@ -34,6 +35,10 @@ struct wire_part dict_part(struct mcomp_dict *dict);
 /** The value as it is sent, which borrows from the caller's; and whether it can be stored. */
 struct wire_value dict_wire_value(const struct mcomp_value *value);
 MUST_CHECK enum mcomp_status dict_check_value(const struct mcomp *grid, const struct wire_value *value, struct err *err);
+
+/** Lets this handle store text that is not UTF-8, and invalid JSON. Old clients stored such values, and loading or restoring a dictionary must not lose them.
+ *  Call it before other threads use the handle. */
+void dict_allow_malformed(struct mcomp_dict *dict);
 
 /* ---- calls that wait at a node, in jobs.c ---- */
 

@@ -2,6 +2,7 @@
 mcomp_unit_test(bytes test_bytes.c LINK mcomp_base)
 mcomp_unit_test(err test_err.c LINK mcomp_base)
 mcomp_unit_test(histogram test_histogram.c LINK mcomp_base)
+mcomp_unit_test(json_check test_json_check.c LINK mcomp_base)
 mcomp_unit_test(keep_alive test_keep_alive.c LINK mcomp_base)
 mcomp_unit_test(log test_log.c LINK mcomp_base)
 mcomp_unit_test(memory test_memory.c LINK mcomp_base)

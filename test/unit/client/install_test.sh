@@ -63,6 +63,12 @@ if readelf -d "$dir/static" | grep -q 'NEEDED.*libmcomp'; then
     fail "the static program asks for libmcomp.so"
 fi
 
+# The headers and the initialisers that they recommend also compile as C++.
+if command -v c++ >/dev/null; then
+    { (cd "$dir/prefix/include" && printf '#include <%s>\n' *.h); echo 'mcomp_value value = {}; mcomp_job job = {0};'; } |
+        c++ -x c++ -fsyntax-only -I "$dir/prefix/include" - || fail "the headers are not valid C++"
+fi
+
 # Make may not be installed; what the build itself uses is.
 generator=$(sed -n 's/^CMAKE_GENERATOR:INTERNAL=//p' "$build/CMakeCache.txt")
 cmake -G "$generator" -S "$dir/program" -B "$dir/program/build" -DCMAKE_PREFIX_PATH="$dir/prefix" -DCMAKE_C_COMPILER="$cc" >"$dir/cmake.log" 2>&1 &&
