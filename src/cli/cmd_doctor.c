@@ -12,7 +12,7 @@
 #include "base/parallel.h"
 #include "cli/cert_files.h"
 #include "cli/commands.h"
-#include "cli/output.h"
+#include "cli/findings.h"
 #include "cli/snapshot.h"
 #include "cli/structure_check.h"
 #include "mcomp_look.h"
@@ -27,14 +27,11 @@
 #define WARN_S (30u * 86400u)             /* before a certificate ends */
 #define OTHER_FILES 64u                   /* that a server needs besides connections */
 
-enum grade { GRADE_OK, GRADE_HINT, GRADE_BAD };
-
 struct doctor {
     const struct cli *cli;
     const struct config *config;
     struct mcomp *grid;
-    json_t *findings; /* with --json */
-    uint32_t bad;
+    struct findings findings;
 };
 
 /** One node, and the thread that asks it. */
@@ -57,26 +54,37 @@ struct patient {
     char snapshot_problem[ERR_TEXT_BYTES];
 };
 
-static void find(struct doctor *doctor, enum grade grade, const char *check, const char *format, ...) PRINTF_LIKE(4, 5);
-static void find(struct doctor *doctor, enum grade grade, const char *check, const char *format, ...)
+static void PRINTF_LIKE(5, 0) add_finding(struct doctor *doctor, uint32_t node, enum grade grade, const char *check, const char *format, va_list args)
 {
-    static const char *const names[] = {"ok", "hint", "BAD"}, *const colours[] = {COLOUR_GREEN, COLOUR_YELLOW, COLOUR_RED};
     char text[2 * ERR_TEXT_BYTES];
+    vsnprintf(text, sizeof text, format, args);
+    findings_add(&doctor->findings, node, grade, check, text);
+}
+
+/** Reports a finding about the whole grid. */
+static void PRINTF_LIKE(4, 5) find(struct doctor *doctor, enum grade grade, const char *check, const char *format, ...)
+{
     va_list args;
     va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
+    add_finding(doctor, MCOMP_NO_NODE, grade, check, format, args);
     va_end(args);
-    doctor->bad += grade == GRADE_BAD;
-    if (doctor->findings) {
-        json_array_append_new(doctor->findings, json_pack("{s:s, s:s, s:o}", "state", grade == GRADE_BAD ? "bad" : names[grade], "check", check, "text",
-                                                          output_json_text(text)));
-        return;
-    }
-    bool colour = doctor->cli->out_colour;
-    printf("%s%-4s%s  %-13s  %s\n", colour ? colours[grade] : "", names[grade], colour ? COLOUR_OFF : "", check, text);
+}
+
+/** Reports a finding about one node. If many nodes have the same one, it is printed once. */
+static void PRINTF_LIKE(5, 6) find_at(struct doctor *doctor, uint32_t node, enum grade grade, const char *check, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    add_finding(doctor, node, grade, check, format, args);
+    va_end(args);
 }
 
 /* ---- asking ---- */
+
+static bool is_down(const struct patient *patient)
+{
+    return patient->status == MCOMP_UNAVAILABLE || patient->status == MCOMP_DEADLINE_EXCEEDED;
+}
 
 static void ask_server(struct patient *patient, uint32_t timeout_ms)
 {
@@ -84,7 +92,7 @@ static void ask_server(struct patient *patient, uint32_t timeout_ms)
     patient->asked_ns = clock_utc_ns();
     patient->status = mcomp_node_diagnose(doctor->grid, patient->node, &patient->diagnosis, timeout_ms, &patient->error);
     patient->answered_ns = clock_utc_ns();
-    if (patient->status == MCOMP_UNAVAILABLE || patient->status == MCOMP_DEADLINE_EXCEEDED)
+    if (is_down(patient))
         return; /* each further question would wait as long */
     struct mcomp_error ignored;
     patient->has_recovery = mcomp_node_recovery(doctor->grid, patient->node, 0, &patient->recovery, timeout_ms, &ignored) == MCOMP_OK;
@@ -122,7 +130,7 @@ static void *ask(void *arg)
     return NULL;
 }
 
-/* ---- checks; each says one line if all is well, else one for each node ---- */
+/* ---- checks; each has one finding if all is well ---- */
 
 /** Returns how many nodes answer. */
 static uint32_t check_answers(struct doctor *doctor, const struct patient *patients, uint32_t count)
@@ -131,7 +139,7 @@ static uint32_t check_answers(struct doctor *doctor, const struct patient *patie
     for (uint32_t i = 0; i < count; i++) {
         well += patients[i].status == MCOMP_OK;
         if (patients[i].status != MCOMP_OK)
-            find(doctor, GRADE_BAD, "servers", "%s", patients[i].error.text);
+            find_at(doctor, i, GRADE_BAD, "servers", "%s", patients[i].error.text);
     }
     if (well == count)
         find(doctor, GRADE_OK, "servers", "%" PRIu32 " of %" PRIu32 " answer", well, count);
@@ -174,7 +182,7 @@ static void check_configuration(struct doctor *doctor, const struct patient *pat
              ours.path);
     for (uint32_t i = 0; i < count && !alike; i++)
         if (patients[i].status == MCOMP_OK && !has_file(&patients[i], &ours))
-            find(doctor, GRADE_BAD, "configuration",
+            find_at(doctor, i, GRADE_BAD, "configuration",
                  "node %" PRIu32 " runs with a different mcomp.cfg, or with an older version of it, than %s is now: copy the file there and restart the server",
                  i, ours.path);
     config_free(&ours);
@@ -193,7 +201,7 @@ static void check_clocks(struct doctor *doctor, const struct patient *patients, 
         if (patient->status != MCOMP_OK || difference < CLOCK_NS)
             continue;
         wrong++;
-        find(doctor, GRADE_HINT, "clocks", "the clock of node %" PRIu32 " is %s %s this machine's: synchronize both with chrony or systemd-timesyncd", i,
+        find_at(doctor, i, GRADE_HINT, "clocks", "the clock of node %" PRIu32 " is %s %s this machine's: synchronize both with chrony or systemd-timesyncd", i,
              units_format_duration(difference, by), early ? "behind" : "ahead of");
     }
     if (!wrong)
@@ -206,20 +214,23 @@ static void check_machine(struct doctor *doctor, const struct patient *patient)
     const struct mcomp_diagnosis *diagnosis = &patient->diagnosis;
     char delay[UNITS_TEXT_BYTES];
     if (patient->delay_ns >= DELAY_NS)
-        find(doctor, GRADE_HINT, "processor", "node %" PRIu32 ": the server had to wait up to %s for a processor in the last 10 s, and so did its clients: "
+        find_at(doctor, patient->node, GRADE_HINT, "processor",
+                "node %" PRIu32 ": the server had to wait up to %s for a processor in the last 10 s, and so did its clients: "
              "look for other programs on its machine, a limit (CPUQuota=, docker run --cpus=…), or a busy host of the virtual machine",
              patient->node, units_format_duration(patient->delay_ns, delay));
     char have[UNITS_TEXT_BYTES], want[UNITS_TEXT_BYTES];
     uint64_t preserve = config->snapshot.preserve_limit - config->snapshot.preserve_limit / 8; /* an eighth is there already */
     if (diagnosis->shared_memory_free_bytes < preserve)
-        find(doctor, GRADE_HINT, "shared memory", "node %" PRIu32 ": /dev/shm has %s free; a snapshot under full write load may need %s: enlarge /dev/shm",
+        find_at(doctor, patient->node, GRADE_HINT, "shared memory",
+                "node %" PRIu32 ": /dev/shm has %s free; a snapshot under full write load may need %s: enlarge /dev/shm",
              patient->node, units_format_bytes(diagnosis->shared_memory_free_bytes, have), units_format_bytes(preserve, want));
     bool denied = strcmp(diagnosis->huge_pages, "deny") == 0;
     if (config->segment_size >= HUGE_FROM_BYTES && (denied || strcmp(diagnosis->huge_pages, "never") == 0))
-        find(doctor, GRADE_HINT, "huge pages", "node %" PRIu32 ": a large segment is faster with them, but /dev/shm has none: %s, before the segment is made",
+        find_at(doctor, patient->node, GRADE_HINT, "huge pages",
+                "node %" PRIu32 ": a large segment is faster with them, but /dev/shm has none: %s, before the segment is made",
              patient->node, denied ? "echo never > /sys/kernel/mm/transparent_hugepage/shmem_enabled" : "mount -o remount,huge=advise /dev/shm");
     if (diagnosis->files_max < config->server.max_connections + OTHER_FILES)
-        find(doctor, GRADE_HINT, "open files",
+        find_at(doctor, patient->node, GRADE_HINT, "open files",
              "node %" PRIu32 ": the limit of %" PRIu64 " is too low for max_connections = %" PRIu32 ": raise ulimit -n or LimitNOFILE",
              patient->node, diagnosis->files_max, config->server.max_connections);
 }
@@ -242,19 +253,21 @@ static void check_memory(struct doctor *doctor, const struct patient *patients, 
             continue;
         troubled += recovery->lost_ns || recovery->zeros_ns || recovery->state_problem[0] || has_returned(recovery);
         if (recovery->lost_ns)
-            find(doctor, GRADE_BAD, "memory", "node %" PRIu32 " lost its own (found at %s) and refuses requests; %s", i,
+            find_at(doctor, i, GRADE_BAD, "memory", "node %" PRIu32 " lost its own (found at %s) and refuses requests; %s", i,
                  clock_format_utc(recovery->lost_ns, when), recovery->doing[0] ? recovery->doing : "see 'mcomp recover'");
         if (has_returned(recovery) && recovery->returned_moment_ns)
-            find(doctor, GRADE_HINT, "memory", "node %" PRIu32 " lost its own, and went back to %s with all nodes, by their journals: what was written later "
+            find_at(doctor, i, GRADE_HINT, "memory",
+                    "node %" PRIu32 " lost its own, and went back to %s with all nodes, by their journals: what was written later "
                  "is gone", i, clock_format_utc(recovery->returned_moment_ns, when));
         else if (has_returned(recovery))
-            find(doctor, GRADE_HINT, "memory", "node %" PRIu32 " lost its own, and got its part of a snapshot at %s: what was written to it after that "
+            find_at(doctor, i, GRADE_HINT, "memory", "node %" PRIu32 " lost its own, and got its part of a snapshot at %s: what was written to it after that "
                  "snapshot is gone", i, clock_format_utc(recovery->returned_ns, when));
         if (recovery->zeros_ns)
-            find(doctor, GRADE_BAD, "memory", "node %" PRIu32 " began with zeros at %s, though older snapshots on other nodes have data of it: restore one "
+            find_at(doctor, i, GRADE_BAD, "memory",
+                    "node %" PRIu32 " began with zeros at %s, though older snapshots on other nodes have data of it: restore one "
                  "with 'mcomp snapshot restore FILE', or delete them if you do not want the data", i, clock_format_utc(recovery->zeros_ns, when));
         if (recovery->state_problem[0])
-            find(doctor, GRADE_BAD, "memory",
+            find_at(doctor, i, GRADE_BAD, "memory",
                  "node %" PRIu32 " would not notice a loss of its memory after a reboot: %s: make the folder writable, or name another one by state "
                  "in mcomp.cfg, "
                  "and restart its server", i, recovery->state_problem);
@@ -271,9 +284,9 @@ static void check_restore(struct doctor *doctor, const struct patient *patients,
         if (state == MCOMP_RESTORE_STATE_NONE || state == MCOMP_RESTORE_STATE_LOST)
             continue;
         if (patients[i].has_recovery && patients[i].recovery.restoring)
-            find(doctor, GRADE_HINT, "restore", "node %" PRIu32 " is being restored from a snapshot, and refuses requests until that is done", i);
+            find_at(doctor, i, GRADE_HINT, "restore", "node %" PRIu32 " is being restored from a snapshot, and refuses requests until that is done", i);
         else
-            find(doctor, GRADE_BAD, "restore", "node %" PRIu32 " refuses requests because the restore of a snapshot was interrupted: run 'mcomp snapshot "
+            find_at(doctor, i, GRADE_BAD, "restore", "node %" PRIu32 " refuses requests because the restore of a snapshot was interrupted: run 'mcomp snapshot "
                  "restore' again, with the same file", i);
     }
 }
@@ -287,21 +300,37 @@ static uint32_t find_pair(const struct config *config, uint32_t count)
     return i;
 }
 
+/** Reports a node with one copy. The server tells the reason only as a text, which is the same in all releases. */
+static void report_single_copy(struct doctor *doctor, const struct patient *patient)
+{
+    const struct mcomp_copy_state *copy = &patient->copy;
+    const struct config_node *node = &doctor->config->node[patient->node];
+    char remedy[ERR_TEXT_BYTES] = "'mcomp copies --wait 1h' returns when it has two";
+    if (strstr(copy->text, "does not follow"))
+        snprintf(remedy, sizeof remedy, "check that 'mcompd --node %" PRIu32 "%s' runs at %s", patient->node, copy->second ? "" : " --second",
+                 copy->second ? node->address.text : node->second_address.text);
+    find_at(doctor, patient->node, GRADE_BAD, "copies", "node %" PRIu32 " has only one copy of its data: %s: %s", patient->node, copy->text, remedy);
+}
+
 /** Nodes that the next failure would take away. */
 static void check_copies(struct doctor *doctor, const struct patient *patients, uint32_t count)
 {
-    uint32_t well = 0, known = 0;
+    struct node_set switched_off = {0};
+    char nodes[NODE_SET_TEXT_BYTES];
+    uint32_t well = 0, known = 0, off = 0;
     for (uint32_t i = 0; i < count; i++) {
         const struct mcomp_copy_state *copy = &patients[i].copy;
         known += copy->copies > 0;
         well += copy->copies > 1;
-        if (copy->copies != 1)
-            continue;
-        const struct config_node *node = &doctor->config->node[i];
-        find(doctor, GRADE_BAD, "copies", "node %" PRIu32 " has only one copy of its data: %s: check that 'mcompd --node %" PRIu32 "%s' runs at "
-             "%s", i, copy->text,
-             i, copy->second ? "" : " --second", copy->second ? node->address.text : node->second_address.text);
+        switched_off.has[i] = copy->copies == 1 && strstr(copy->text, "switched off");
+        off += switched_off.has[i];
+        if (copy->copies == 1 && !switched_off.has[i])
+            report_single_copy(doctor, &patients[i]);
     }
+    if (off)
+        find(doctor, GRADE_BAD, "copies", "two copies are switched off for %s, but mcomp.cfg still has copies = 2: to keep one copy, stop the second "
+             "processes, remove copies and the second addresses from mcomp.cfg, and restart the home processes; to get two again, just restart the home "
+             "processes", node_set_format(&switched_off, nodes));
     uint32_t pair = find_pair(doctor->config, count);
     if (known && well == known && pair < count)
         find(doctor, GRADE_HINT, "copies", "%" PRIu32 " of %" PRIu32 " nodes have two, but node %" PRIu32 " has both on one machine, and is lost with it: see "
@@ -335,14 +364,15 @@ static void check_journals(struct doctor *doctor, const struct patient *patients
         known += journal->state != MCOMP_JOURNAL_STATE_NONE;
         whole += journal->state == MCOMP_JOURNAL_STATE_WHOLE;
         if (journal->state == MCOMP_JOURNAL_STATE_FAILS)
-            find(doctor, GRADE_BAD, "journal", "node %" PRIu32 " takes no changes, since its disk takes none: %s", i, journal->text);
+            find_at(doctor, i, GRADE_BAD, "journal", "node %" PRIu32 " takes no changes, since its disk takes none: %s", i, journal->text);
         else if (journal->state == MCOMP_JOURNAL_STATE_FIRST)
-            find(doctor, GRADE_HINT, "journal", "a power cut would still cost node %" PRIu32 " its data: %s", i, journal->text);
+            find_at(doctor, i, GRADE_HINT, "journal", "a power cut would still cost node %" PRIu32 " its data: %s", i, journal->text);
         else if (journal->state == MCOMP_JOURNAL_STATE_WHOLE && journal->text[0])
-            find(doctor, GRADE_BAD, "journal", "clients wait for the journal of node %" PRIu32 ", since %s: set journal_directory to a faster disk, or one "
+            find_at(doctor, i, GRADE_BAD, "journal",
+                    "clients wait for the journal of node %" PRIu32 ", since %s: set journal_directory to a faster disk, or one "
                  "with less other work", i, journal->text);
         if (!lax && journal->slow_syncs * SLOW_SHARE > journal->syncs)
-            find(doctor, GRADE_HINT, "journal", "node %" PRIu32 ": %" PRIu64 " of %" PRIu64 " syncs took longer than 0.1 s, and clients waited: set "
+            find_at(doctor, i, GRADE_HINT, "journal", "node %" PRIu32 ": %" PRIu64 " of %" PRIu64 " syncs took longer than 0.1 s, and clients waited: set "
                  "journal_directory to a faster disk, or one with less other work", i, journal->slow_syncs, journal->syncs);
     }
     if (lax)
@@ -353,14 +383,14 @@ static void check_journals(struct doctor *doctor, const struct patient *patients
 }
 
 /** A certificate that ends soon, or has ended. Returns whether it did. */
-static bool check_end(struct doctor *doctor, const char *whose, uint64_t end_s, const char *remedy)
+static bool check_end(struct doctor *doctor, uint32_t node, const char *whose, uint64_t end_s, const char *remedy)
 {
     char when[CLOCK_TEXT_BYTES];
     uint64_t now_s = clock_utc_ns() / NS_OF_S;
     if (end_s == 0 || end_s > now_s + WARN_S)
         return false;
     clock_format_utc(end_s * NS_OF_S, when);
-    find(doctor, end_s <= now_s ? GRADE_BAD : GRADE_HINT, "security", "the certificate of %s %s %s: %s", whose,
+    find_at(doctor, node, end_s <= now_s ? GRADE_BAD : GRADE_HINT, "security", "the certificate of %s %s %s: %s", whose,
          end_s <= now_s ? "expired at" : "expires at", when, remedy);
     return true;
 }
@@ -383,11 +413,12 @@ static bool check_own(struct doctor *doctor)
     const char *cert = getenv("MCOMP_CERT"), *ca = doctor->config->security.ca, *grid = doctor->config->grid;
     bool given = cert && *cert, found = false;
     if (issue_look(ca, ca, grid, &facts, NULL) == MCOMP_OK)
-        found = check_end(doctor, "the authority", (uint64_t)facts.identity.not_after_s, "run 'mcomp cert renew ca', and copy ca.crt to all machines");
+        found = check_end(doctor, MCOMP_NO_NODE, "the authority", (uint64_t)facts.identity.not_after_s,
+                          "run 'mcomp cert renew ca', and copy ca.crt to all machines");
     if (!given && cert_files_own(grid, &own, NULL) != MCOMP_OK)
         return found;
     if (issue_look(given ? cert : own.cert, ca, grid, &facts, NULL) == MCOMP_OK)
-        found |= check_end(doctor, "this client", (uint64_t)facts.identity.not_after_s, "let 'mcomp cert renew' make a new one");
+        found |= check_end(doctor, MCOMP_NO_NODE, "this client", (uint64_t)facts.identity.not_after_s, "let 'mcomp cert renew' make a new one");
     return check_key(doctor, given ? getenv("MCOMP_KEY") : own.key) || found;
 }
 
@@ -400,9 +431,9 @@ static void check_security(struct doctor *doctor, const struct patient *patients
         snprintf(whose, sizeof whose, "node %" PRIu32, i);
         snprintf(remedy, sizeof remedy, "run 'mcomp cert renew node-%" PRIu32 "', copy the file there, and send its servers SIGHUP", i);
         secure += security->secure != 0;
-        found += check_end(doctor, whose, security->certificate_end_s, remedy);
+        found += check_end(doctor, i, whose, security->certificate_end_s, remedy);
         if (security->exposed)
-            find(doctor, GRADE_HINT, "security", "anyone who can connect to node %" PRIu32 " at %s may read and change everything: add a section "
+            find_at(doctor, i, GRADE_HINT, "security", "anyone who can connect to node %" PRIu32 " at %s may read and change everything: add a section "
                  "security to mcomp.cfg "
                  "(mcomp cert --help)", i, doctor->config->node[i].address.text);
     }
@@ -415,26 +446,51 @@ static void check_security(struct doctor *doctor, const struct patient *patients
 static void check_oplog(struct doctor *doctor, const struct patient *patient)
 {
     if (patient->has_recovery && patient->recovery.oplog_problem[0])
-        find(doctor, GRADE_BAD, "operation log", "node %" PRIu32 ": %s: make room on that disk, or name another file by oplog in mcomp.cfg",
+        find_at(doctor, patient->node, GRADE_BAD, "operation log", "node %" PRIu32 ": %s: make room on that disk, or name another file by oplog in mcomp.cfg",
              patient->node, patient->recovery.oplog_problem);
     else if (patient->oplog_dropped)
-        find(doctor, GRADE_HINT, "operation log",
+        find_at(doctor, patient->node, GRADE_HINT, "operation log",
              "node %" PRIu32 " has lost %" PRIu64 " lines since its server started: the disk was full, or is too slow for so many operations", patient->node,
              patient->oplog_dropped);
 }
 
-/** From each node to each. */
+/** The nodes that cannot reach one node. */
+struct broken_links {
+    struct node_set from;
+    const char *problem; /* as the first of them reports it; NULL if there are none, or they were reported */
+};
+
+/** Reports one finding for all nodes that the same nodes cannot reach, so that an isolated node or a partition makes two. */
+static void report_broken_links(struct doctor *doctor, struct broken_links *links, uint32_t count)
+{
+    char sources[NODE_SET_TEXT_BYTES], targets[NODE_SET_TEXT_BYTES];
+    for (uint32_t i = 0; i < count; i++) {
+        struct node_set to = {0};
+        const char *problem = links[i].problem;
+        if (!problem)
+            continue;
+        for (uint32_t other = i; other < count; other++) {
+            to.has[other] = memcmp(&links[other].from, &links[i].from, sizeof to) == 0;
+            links[other].problem = to.has[other] ? NULL : links[other].problem;
+        }
+        find(doctor, GRADE_BAD, "network", "%s cannot reach %s: %s; transactions between them can hang", node_set_format(&links[i].from, sources),
+             node_set_format(&to, targets), problem);
+    }
+}
+
+/** Checks the connections from each node to each. A server that is down is not a fault of the network: check_answers() has reported it. */
 static void check_network(struct doctor *doctor, const struct patient *patients, uint32_t count)
 {
+    struct broken_links links[GRID_NODES_MAX] = {0};
     uint64_t slowest_ns = 0, broken = 0;
     uint32_t from = 0, to = 0;
     for (uint32_t i = 0; i < count; i++) {
         for (uint32_t at = 0; patients[i].status == MCOMP_OK && at < patients[i].diagnosis.peer_count; at++) {
             const struct mcomp_peer_state *peer = &patients[i].diagnosis.peers[at];
-            if (!peer->round_trip_ns) {
-                broken++;
-                find(doctor, GRADE_BAD, "network", "node %" PRIu32 " cannot reach node %" PRIu32 ": %s; transactions between them can hang", i, peer->node,
-                     peer->problem);
+            broken += !peer->round_trip_ns;
+            if (!peer->round_trip_ns && peer->node < count && !is_down(&patients[peer->node])) {
+                links[peer->node].from.has[i] = true;
+                links[peer->node].problem = links[peer->node].problem ? links[peer->node].problem : peer->problem;
             } else if (peer->round_trip_ns > slowest_ns) {
                 slowest_ns = peer->round_trip_ns;
                 from = i;
@@ -442,6 +498,7 @@ static void check_network(struct doctor *doctor, const struct patient *patients,
             }
         }
     }
+    report_broken_links(doctor, links, count);
     char slowest[UNITS_TEXT_BYTES];
     if (!broken && slowest_ns)
         find(doctor, GRADE_OK, "network", "all nodes can reach each other; the slowest connection, from %" PRIu32 " to %" PRIu32 ", takes %s", from, to,
@@ -477,7 +534,7 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
         find(doctor, GRADE_HINT, "snapshots", "not checked: with --connect, mcomp does not know the snapshot processes; use --config");
     for (uint32_t i = 0; i < count; i++) {
         if (patients[i].snapshot_problem[0])
-            find(doctor, GRADE_BAD, "snapshots", "%s: start mcomp-snapd there; without it, every snapshot fails", patients[i].snapshot_problem);
+            find_at(doctor, i, GRADE_BAD, "snapshots", "%s: start mcomp-snapd there; without it, every snapshot fails", patients[i].snapshot_problem);
         const Mcomp__Snapshot__V1__RoundStatus *status = patients[i].round ? patients[i].round->round_status : NULL;
         if (status && status->leader == i)
             leader = status;
@@ -544,20 +601,19 @@ static enum cli_exit examine(struct doctor *doctor)
     for (uint32_t i = 0; i < count; i++)
         mcomp__snapshot__v1__response__free_unpacked(patients[i].round, NULL);
     free(patients);
-    return doctor->bad ? CLI_FAILED : CLI_DONE;
+    return findings_print(&doctor->findings, doctor->cli);
 }
 
 static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *settings UNUSED)
 {
     struct config config;
-    struct doctor doctor = {.cli = cli, .grid = grid, .config = &config, .findings = cli->json ? json_array() : NULL};
-    enum cli_exit code = CLI_FAILED;
-    if (snapshot_configure(cli, &config) == MCOMP_OK) {
-        code = examine(&doctor);
-        config_free(&config);
+    struct doctor doctor = {.cli = cli, .grid = grid, .config = &config, .findings.config = &config};
+    if (snapshot_configure(cli, &config) != MCOMP_OK) {
+        (void)findings_print(&doctor.findings, cli);
+        return CLI_FAILED;
     }
-    if (cli->json && !output_json(doctor.findings))
-        return cli_json_done(cli, false);
+    enum cli_exit code = examine(&doctor);
+    config_free(&config);
     return code;
 }
 

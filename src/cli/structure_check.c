@@ -11,6 +11,7 @@
 
 #define FULL_PERCENT 95u  /* from here on, most new keys are refused; */
 #define TIGHT_PERCENT 80u /* from here on, long ones */
+#define RESTORE_TEXT "keep a copy with 'mcomp save', drop the region, and get it back with 'mcomp snapshot restore FILE %s'"
 
 static const char *const checks[STRUCTURE_KINDS] = {[STRUCTURE_DICTIONARY] = "dictionaries", [STRUCTURE_QUEUE] = "queues", [STRUCTURE_LOG] = "logs"};
 
@@ -25,7 +26,7 @@ struct checking {
 static void tell(struct checking *checking, enum structure_grade grade, enum structure_kind of, const char *format, ...) PRINTF_LIKE(4, 5);
 static void tell(struct checking *checking, enum structure_grade grade, enum structure_kind of, const char *format, ...)
 {
-    char text[ERR_TEXT_BYTES];
+    char text[2 * ERR_TEXT_BYTES];
     va_list args;
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
@@ -83,8 +84,9 @@ static enum mcomp_status check_one(struct checking *checking, const struct regio
     enum mcomp_status status = structure_look(checking->grid, region, &structure, checking->timeout_ms, error);
     enum structure_kind of = structure.kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure.kind;
     if (status == MCOMP_OK && structure.is_other)
-        tell(checking, STRUCTURE_HINT, structure_named(region), "%s holds something else than its name says, or is of a later version of mcomp: if a "
-             "program wrote over it, drop the region, or restore a snapshot", region->name);
+        tell(checking, STRUCTURE_HINT, structure_named(region), "%s holds something else than its name says. If a program keeps its own data there, there is "
+             "nothing to do; if a later version of mcomp created it, upgrade this command; only if it was overwritten by mistake, " RESTORE_TEXT,
+             region->name, region->name);
     if (status != MCOMP_OK || structure.kind == STRUCTURE_NONE)
         return status;
     if (!region_later_part(region->name, whole))
@@ -97,8 +99,8 @@ static enum mcomp_status check_one(struct checking *checking, const struct regio
         return MCOMP_OK;
     }
     if (structure.is_damaged) {
-        tell(checking, STRUCTURE_BAD, of, "%s is damaged at 0x%" PRIx64 ", since a program wrote over it: drop the region, or restore a snapshot",
-             region->name, structure.damaged_at);
+        tell(checking, STRUCTURE_BAD, of, "%s is damaged at 0x%" PRIx64 ", since a program wrote over it: " RESTORE_TEXT,
+             region->name, structure.damaged_at, region->name);
         return MCOMP_OK;
     }
     status = check_room(checking, directory, entry, &structure, error);

@@ -12,6 +12,7 @@ import unittest
 from cli import run
 import case
 from grid import Grid
+from pairs import Pairs
 from twofold import Twofold
 from waiting import idle, wait_until
 
@@ -63,18 +64,44 @@ class Doctor(unittest.TestCase):
             code, found = self.findings(grid, time_out="5s")
             self.assertEqual(found["clocks"], [("ok", "synchronized")])
             self.assertEqual((code, found["servers"][0][0]), (1, "bad"))
-            self.assertTrue(any(state == "bad" and "node 0 cannot reach node 1" in text for state, text in found["network"]), found)
+            self.assertNotIn("network", found)
+
+    def test_one_cause_makes_one_finding(self) -> None:
+        with Grid(nodes=6, launcher=("prlimit", "--nofile=100:100")) as grid:
+            grid.kill(2)
+            found = self.findings(grid, time_out="5s")[1]
+            self.assertEqual([check for check, findings in found.items() for state, _ in findings if state == "bad"], ["servers"], found)
+            (_, text), = found["open files"]
+            self.assertRegex(text, r"^node 0: the limit .*; likewise for nodes 1, 3-5$")
+            grid.kill(4)
+            grid.kill(5)
+            (_, text), = self.findings(grid, time_out="5s")[1]["servers"]
+            self.assertRegex(text, r"node 2.*; likewise for nodes 4, 5$")
+
+    def test_copies_that_were_switched_off(self) -> None:
+        with Pairs(nodes=3) as grid:
+            grid.mcomp("copies", "1")
+            (state, text), = self.findings(grid)[1]["copies"]
+            self.assertEqual(state, "bad")
+            self.assertRegex(text, "switched off for nodes 0-2, .* remove copies .* restart the home processes")
+
+    def test_own_data_under_the_name_of_a_log(self) -> None:
+        with Grid(nodes=1, segment_size="4MiB") as grid:
+            grid.mcomp("region", "create", "log/app", "1MiB")
+            grid.mcomp("write", "log/app", "--text", "my own notes")
+            (state, text), = self.findings(grid)[1]["logs"]
+            self.assertEqual((state, "nothing to do" in text), ("hint", True))
 
     def test_nodes_that_do_not_know_each_other(self):
         """They connect, and that is all."""
-        with Grid(nodes=2, tls=True) as grid:
+        with Grid(nodes=3, tls=True) as grid:
             self.assertEqual([state for state, _ in self.findings(grid)[1]["network"]], ["ok"])
             grid.authorities[grid.name].node(1, first_day=-9, last_day=-2)
             grid.servers[1].kill(signal.SIGHUP)
             wait_until(lambda: "op=reload" in grid.servers[1].log(), what="a certificate that has ended")
             (state, text), = self.findings(grid)[1]["network"]
             self.assertEqual(state, "bad")
-            self.assertRegex(text, "node 0 cannot reach node 1: .*expired at")
+            self.assertRegex(text, "nodes 0, 2 cannot reach node 1: .*expired at")
 
     def test_nothing_is_said_of_what_nobody_has_answered(self):
         with Grid(nodes=2, start=False) as grid:
