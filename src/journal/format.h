@@ -21,7 +21,8 @@ struct journal_stored_start {
     uint32_t unused;
 };
 
-/** In one of the first two pages: the one with the higher sequence counts, and the other one is written next. */
+/** Stored in both of the first two pages. An update writes and syncs one page after the other, so a power cut can tear only one, and either page alone is
+ *  current after a completed update. If both are valid, the higher sequence wins. Version 0.3.0 updated only the older page, and left file_bytes zero. */
 struct journal_header {
     uint64_t magic;
     uint32_t checksum; /* CRC-32C of all that follows in the page */
@@ -37,7 +38,11 @@ struct journal_header {
     uint32_t base_before;
     uint32_t ended;
     uint32_t lags;
-    uint8_t unused[420];
+    uint32_t padding;
+    uint64_t file_bytes;      /* size of the file; a shorter file was truncated */
+    uint64_t synced_position; /* all records before this position were durable; blocks that end earlier are damaged, not torn */
+    uint64_t synced_ns;       /* when the last of these records was written, since 1970; only for messages */
+    uint8_t unused[392];
     uint8_t segment[JOURNAL_SEGMENT_BYTES];
     struct journal_stored_start start[JOURNAL_STARTS]; /* zero in files of versions that did not know it */
     uint8_t unused_too[JOURNAL_PAGE - 1024 - JOURNAL_STARTS * sizeof(struct journal_stored_start)];

@@ -22,12 +22,16 @@ struct journal {
     char path[JOURNAL_PATH_BYTES];
     struct journal_header header;  /* the newest that is on the disk */
     struct journal_facts facts;    /* the same */
+    uint32_t header_page;          /* a page that holds `header`; the other one is written first */
+    bool allows_damage;            /* opened for salvage: a truncated file or a doubtful header is no error */
+    uint64_t expected_position;    /* from journal_expect_position() */
     uint64_t bytes;                /* of the file */
     struct journal_tip tip;
     struct journal_tip synced;     /* the same after the last sync */
     uint64_t promised;             /* a replay gets to this position, or something is damaged */
     uint64_t fresh;                /* offset from which on the file may have no bytes yet, only room for them */
-    uint64_t last_ns;              /* when the last block that was read had been written */
+    uint64_t last_ns;              /* time of the last block that was read, or written with records */
+    uint64_t lost_position, lost_ns; /* after DATA_LOSS: the end and the time of the newest block known to have existed */
     uint64_t read;                 /* bytes of blocks */
     bool is_past;                  /* journal_open_past(): another process writes it */
     uint64_t until_ns;             /* later blocks do not count; UINT64_MAX: all do */
@@ -47,6 +51,12 @@ bool journal_pread(int fd, void *to, size_t bytes, uint64_t offset);
 
 /** Errors: as of journal_open(). */
 MUST_CHECK enum mcomp_status journal_read_header(struct journal *journal, struct err *err);
+
+/** Like journal_open(), but accepts any file with one valid header page. *damage gets the error that journal_open() would have returned, or MCOMP_OK. */
+MUST_CHECK enum mcomp_status journal_open_damaged(struct journal **journal, const char *folder, const char *name, struct err *damage, struct err *err);
+
+/** Appends a block of another journal, with its flags, time and marks. Errors: as journal_append(). */
+MUST_CHECK enum mcomp_status journal_append_copy(struct journal *journal, const struct journal_block_header *block, struct err *err);
 
 /** The block that follows at this place; good until the next call. NULL: none does. Errors: UNIMPLEMENTED, those of read(2). */
 MUST_CHECK enum mcomp_status journal_load(struct journal *journal, const struct journal_place *place, const struct journal_block_header **found,

@@ -16,6 +16,7 @@
 #include "base/clock.h"
 #include "base/crc32c.h"
 #include "base/durable_file.h"
+#include "journal/filesystem.h"
 #include "journal/internal.h"
 
 #define AHEAD_PAGES 256u /* zeros that are written at once */
@@ -116,7 +117,6 @@ static void make_header(struct journal_header *header, const struct journal_fact
                                                          .before = start->base.before};
     }
     memcpy(header->segment, facts->segment, sizeof header->segment);
-    header->checksum = header_checksum(header);
 }
 
 static void take_facts(struct journal *journal)
@@ -137,15 +137,31 @@ static void take_facts(struct journal *journal)
     memcpy(facts->segment, header->segment, sizeof facts->segment);
 }
 
-/** Write it to the page of the older one. */
+static bool write_header_page(const struct journal *journal, struct journal_header *header, uint32_t page)
+{
+    struct iovec part = {header, sizeof *header};
+    return write_parts(journal->fd, &part, 1, (uint64_t)page * JOURNAL_PAGE) && sync_file(journal->fd);
+}
+
+/** Writes both pages, starting with the one that may be outdated or damaged. */
 static enum mcomp_status write_header(struct journal *journal, const struct journal_facts *facts, uint64_t sequence, struct err *err)
 {
+    const struct journal_header *old = &journal->header;
+    bool advances = journal->promised > old->synced_position;
     struct journal_header header;
     make_header(&header, facts, sequence);
-    struct iovec part = {&header, sizeof header};
-    if (!write_parts(journal->fd, &part, 1, sequence % 2 * JOURNAL_PAGE) || !sync_file(journal->fd))
+    header.file_bytes = journal->bytes;
+    header.synced_position = advances ? journal->promised : old->synced_position;
+    header.synced_ns = advances && journal->last_ns ? journal->last_ns : old->synced_ns;
+    header.checksum = header_checksum(&header);
+    bool written = write_header_page(journal, &header, !journal->header_page);
+    if (written) {
+        journal->header_page = !journal->header_page;
+        journal->header = header;
+        written = write_header_page(journal, &header, !journal->header_page);
+    }
+    if (!written)
         return err_sys(err, errno, "write the header of %s", journal->path);
-    journal->header = header;
     take_facts(journal);
     return MCOMP_OK;
 }
@@ -160,21 +176,73 @@ static bool is_block_place(const struct journal *journal, uint64_t offset)
     return offset >= JOURNAL_FIRST && offset % JOURNAL_PAGE == 0 && offset <= journal->bytes - JOURNAL_PAGE;
 }
 
+/** Returns true if the valid page may be older than the invalid one. That is possible only in files last written by version 0.3.0. */
+static bool may_be_outdated(const struct journal_header *valid, const struct journal_header *invalid)
+{
+    bool is_first = valid->sequence <= 1 && memcmp(invalid, zeros, sizeof zeros) == 0;
+    return valid->file_bytes == 0 && !is_first;
+}
+
 enum mcomp_status journal_read_header(struct journal *journal, struct err *err)
 {
-    struct journal_header header[2];
-    if (!journal_pread(journal->fd, header, sizeof header, 0))
+    struct journal_header pages[2];
+    const struct journal_header *header = &journal->header;
+    if (!journal_pread(journal->fd, pages, sizeof pages, 0))
         return err_sys(err, errno, "read the journal %s", journal->path);
-    bool sound[2] = {is_header(&header[0]), is_header(&header[1])};
-    if (!sound[0] && !sound[1])
+    bool valid[2] = {is_header(&pages[0]), is_header(&pages[1])};
+    if (!valid[0] && !valid[1])
         return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged", journal->path);
-    journal->header = header[!sound[0] || (sound[1] && header[1].sequence > header[0].sequence)];
-    if (journal->header.format != JOURNAL_FORMAT || journal->header.needs)
+    journal->header_page = !valid[0] || (valid[1] && pages[1].sequence > pages[0].sequence);
+    journal->header = pages[journal->header_page];
+    if (header->format != JOURNAL_FORMAT || header->needs)
         return err_set(err, MCOMP_UNIMPLEMENTED, "%s was written by a later version of mcomp (format %" PRIu32 ", needs %" PRIx64 ")", journal->path,
-                       journal->header.format, journal->header.needs);
-    if (journal->header.id == 0 || (journal->header.base_offset != 0 && !is_block_place(journal, journal->header.base_offset)))
-        return err_set(err, MCOMP_DATA_LOSS, "the header of %s makes no sense", journal->path);
+                       header->format, header->needs);
     take_facts(journal);
+    if (journal->allows_damage)
+        return MCOMP_OK;
+    if (!valid[!journal->header_page] && !journal->is_past && may_be_outdated(header, &pages[!journal->header_page]))
+        return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged, and its second copy may be outdated", journal->path);
+    if (!journal->is_past && journal->bytes < header->file_bytes)
+        return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged: it was truncated from %" PRIu64 " to %" PRIu64 " bytes", journal->path,
+                       header->file_bytes, journal->bytes);
+    if (header->id == 0 || (header->base_offset != 0 && !is_block_place(journal, header->base_offset)))
+        return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged, or the file was truncated", journal->path);
+    return MCOMP_OK;
+}
+
+uint64_t journal_noted_position(const struct journal *journal)
+{
+    return journal->header.synced_position;
+}
+
+uint64_t journal_durable_position(const struct journal *journal)
+{
+    return journal->promised;
+}
+
+enum mcomp_status journal_expect_position(struct journal *journal, uint64_t position, struct err *err)
+{
+    journal->expected_position = position;
+    if (journal->header.file_bytes == 0 || journal->header.synced_position >= position)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_DATA_LOSS, "the journal %s is an old copy: it lacks changes that the node had written to it", journal->path);
+}
+
+enum mcomp_status journal_verify_file(const struct journal *journal, struct err *err)
+{
+    struct journal_header pages[2];
+    struct stat opened, named;
+    bool exists = stat(journal->path, &named) == 0;
+    if ((!exists && errno != ENOENT) || fstat(journal->fd, &opened) != 0)
+        return err_sys(err, errno, "check the journal %s", journal->path);
+    if (!exists || named.st_dev != opened.st_dev || named.st_ino != opened.st_ino)
+        return err_set(err, MCOMP_DATA_LOSS, "the journal was deleted, moved or replaced");
+    if ((uint64_t)opened.st_size < journal->bytes)
+        return err_set(err, MCOMP_DATA_LOSS, "the journal was truncated");
+    if (!journal_pread(journal->fd, pages, sizeof pages, 0))
+        return err_sys(err, errno, "read the journal %s", journal->path);
+    if (memcmp(&pages[0], &journal->header, JOURNAL_PAGE) != 0 && memcmp(&pages[1], &journal->header, JOURNAL_PAGE) != 0)
+        return err_set(err, MCOMP_DATA_LOSS, "the journal was overwritten");
     return MCOMP_OK;
 }
 
@@ -245,20 +313,42 @@ static enum mcomp_status allocate(int fd, const char *path, uint64_t had, uint64
     return err_sys(err, failed, "allocate %" PRIu64 " bytes for %s", bytes, path);
 }
 
+static enum mcomp_status grow(struct journal *journal, uint64_t bytes, struct err *err)
+{
+    enum mcomp_status code = allocate(journal->fd, journal->path, journal->bytes, bytes, err);
+    if (code != MCOMP_OK)
+        return code;
+    if (!sync_file(journal->fd)) /* the header must never claim more than the file has */
+        return err_sys(err, errno, "extend %s", journal->path);
+    journal->bytes = bytes;
+    return journal_note(journal, &journal->facts, err);
+}
+
+/** The records from the newest base on lie before `bytes`. Bases from an earlier lap of the ring depend on the end of the file, and are dropped with it. */
+static enum mcomp_status shrink(struct journal *journal, uint64_t bytes, struct err *err)
+{
+    struct journal_facts facts = journal->facts;
+    uint32_t kept = 1;
+    while (kept < JOURNAL_STARTS && facts.start[kept].base.offset != 0 && facts.start[kept].base.offset <= facts.start[kept - 1].base.offset)
+        kept++;
+    memset(facts.start + kept, 0, (JOURNAL_STARTS - kept) * sizeof facts.start[0]);
+    journal->bytes = bytes;
+    enum mcomp_status code = journal_note(journal, &facts, err);
+    if (code == MCOMP_OK && ftruncate(journal->fd, (off_t)bytes) != 0)
+        return err_sys(err, errno, "make %s shorter", journal->path);
+    return code;
+}
+
 enum mcomp_status journal_resize(struct journal *journal, uint64_t bytes, struct err *err)
 {
     bytes = bytes / JOURNAL_PAGE * JOURNAL_PAGE;
     MC_ASSERT(bytes >= JOURNAL_BYTES_MIN);
-    enum mcomp_status code = bytes > journal->bytes ? allocate(journal->fd, journal->path, journal->bytes, bytes, err) : MCOMP_OK;
-    if (code != MCOMP_OK || bytes == journal->bytes)
-        return code;
+    if (bytes > journal->bytes)
+        return grow(journal, bytes, err);
     bool wrapped = journal->tip.next.offset < kept_from(journal);
-    if (bytes < journal->bytes && (wrapped || journal->tip.next.offset + JOURNAL_PAGE > bytes))
-        return MCOMP_OK; /* later */
-    if (bytes < journal->bytes && ftruncate(journal->fd, (off_t)bytes) != 0)
-        return err_sys(err, errno, "make %s shorter", journal->path);
-    journal->bytes = bytes;
-    return MCOMP_OK;
+    if (bytes == journal->bytes || wrapped || journal->tip.next.offset + JOURNAL_PAGE > bytes)
+        return MCOMP_OK; /* a later start may find the ring in a better position */
+    return shrink(journal, bytes, err);
 }
 
 /* ---- writing ---- */
@@ -270,30 +360,39 @@ struct journal_place journal_behind(const struct journal_place *place, const str
                                   .before = block->checksum};
 }
 
+/** Writes a block at the tip, where there must be space for it. Fills in the fields of *block that link it into this journal. */
+static bool link_block(struct journal *journal, struct journal_block_header *block, const uint8_t *records)
+{
+    size_t rest = block->length - sizeof *block - block->bytes;
+    block->before = journal->tip.next.before;
+    block->id = journal->facts.id;
+    block->position = journal->tip.next.position;
+    block->promised = journal->promised;
+    block->checksum = crc32c(0, (const uint8_t *)block + JOURNAL_CHECKED_FROM, sizeof *block - JOURNAL_CHECKED_FROM);
+    block->checksum = crc32c(crc32c(block->checksum, records, block->bytes), zeros, rest);
+    struct iovec parts[3] = {{block, sizeof *block}, {(void *)(uintptr_t)records, block->bytes}, {(void *)(uintptr_t)zeros, rest}};
+    if (!write_pages(journal, parts, 3, block->length, journal->tip.next.offset))
+        return false;
+    journal->last_ns = block->bytes ? block->time_ns : journal->last_ns;
+    journal->tip.last = journal->tip.next.offset;
+    journal->tip.next = journal_behind(&journal->tip.next, block);
+    journal->tip.fills = (journal->tip.fills || block->flags & JOURNAL_FILL) && !(block->flags & JOURNAL_FULL);
+    return true;
+}
+
 /** There is room for it. */
 static bool write_block(struct journal *journal, uint32_t flags, const uint8_t *records, size_t bytes, size_t length)
 {
     struct journal_block_header block = {.magic = JOURNAL_BLOCK_MAGIC,
-                                         .before = journal->tip.next.before,
                                          .length = (uint32_t)length,
                                          .bytes = (uint32_t)bytes,
                                          .flags = flags,
-                                         .id = journal->facts.id,
-                                         .position = journal->tip.next.position,
-                                         .promised = journal->promised,
                                          .time_ns = clock_utc_ns()};
-    size_t rest = length - sizeof block - bytes;
     if (!(flags & JOURNAL_WRAP))
         memcpy(block.mark, journal->mark, journal->marks * sizeof block.mark[0]);
-    block.checksum = crc32c(0, (const uint8_t *)&block + JOURNAL_CHECKED_FROM, sizeof block - JOURNAL_CHECKED_FROM);
-    block.checksum = crc32c(crc32c(block.checksum, records, bytes), zeros, rest);
-    struct iovec parts[3] = {{&block, sizeof block}, {(void *)(uintptr_t)records, bytes}, {(void *)(uintptr_t)zeros, rest}};
-    if (!write_pages(journal, parts, 3, length, journal->tip.next.offset))
+    if (!link_block(journal, &block, records))
         return false;
     journal->marks = flags & JOURNAL_WRAP ? journal->marks : 0;
-    journal->tip.last = journal->tip.next.offset;
-    journal->tip.next = journal_behind(&journal->tip.next, &block);
-    journal->tip.fills = (journal->tip.fills || flags & JOURNAL_FILL) && !(flags & JOURNAL_FULL);
     return true;
 }
 
@@ -334,6 +433,15 @@ enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const 
     if (!write_block(journal, flags, records, bytes, length) || !write_ahead(journal, length))
         return fail(journal, "write to", err);
     return MCOMP_OK;
+}
+
+enum mcomp_status journal_append_copy(struct journal *journal, const struct journal_block_header *block, struct err *err)
+{
+    struct journal_block_header copy = *block;
+    copy.length = (uint32_t)((sizeof copy + copy.bytes + JOURNAL_PAGE - 1) / JOURNAL_PAGE * JOURNAL_PAGE);
+    if (!fits(journal, journal->tip.next.offset, copy.length))
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
+    return link_block(journal, &copy, (const uint8_t *)(block + 1)) ? MCOMP_OK : fail(journal, "write to", err);
 }
 
 void journal_add_mark(struct journal *journal, const struct journal_mark *mark)
@@ -436,8 +544,10 @@ enum mcomp_status journal_create(struct journal **out, const char *folder, const
     code = lock(journal, err);
     if (code == MCOMP_OK && ftruncate(journal->fd, 0) != 0)
         code = err_sys(err, errno, "empty %s", journal->path);
-    if (code == MCOMP_OK)
+    if (code == MCOMP_OK) {
+        journal_filesystem_disable_cow(journal->fd);
         code = allocate(journal->fd, journal->path, 0, journal->bytes, err);
+    }
     if (code == MCOMP_OK)
         code = write_header(journal, facts, 1, err);
     if (code == MCOMP_OK)
@@ -452,7 +562,8 @@ enum mcomp_status journal_create(struct journal **out, const char *folder, const
     return MCOMP_OK;
 }
 
-enum mcomp_status journal_open(struct journal **out, const char *folder, const char *name, struct err *err)
+/** damage: NULL refuses a damaged file. */
+static enum mcomp_status open_existing(struct journal **out, const char *folder, const char *name, struct err *damage, struct err *err)
 {
     struct journal *journal;
     struct stat st;
@@ -468,6 +579,11 @@ enum mcomp_status journal_open(struct journal **out, const char *folder, const c
     if (code == MCOMP_OK) {
         journal->bytes = (uint64_t)st.st_size / JOURNAL_PAGE * JOURNAL_PAGE;
         code = journal_read_header(journal, err);
+        if (code == MCOMP_DATA_LOSS && damage) {
+            *damage = *err;
+            journal->allows_damage = true;
+            code = journal_read_header(journal, err);
+        }
     }
     if (code != MCOMP_OK) {
         journal_close(journal);
@@ -479,6 +595,17 @@ enum mcomp_status journal_open(struct journal **out, const char *folder, const c
     journal_begin(journal);
     *out = journal;
     return MCOMP_OK;
+}
+
+enum mcomp_status journal_open(struct journal **out, const char *folder, const char *name, struct err *err)
+{
+    return open_existing(out, folder, name, NULL, err);
+}
+
+enum mcomp_status journal_open_damaged(struct journal **out, const char *folder, const char *name, struct err *damage, struct err *err)
+{
+    *damage = (struct err){.code = MCOMP_OK};
+    return open_existing(out, folder, name, damage, err);
 }
 
 void journal_close(struct journal *journal)

@@ -70,7 +70,7 @@ MUST_CHECK enum mcomp_status journal_create(struct journal **journal, const char
 
 /** The next thing to be read is the base, if there is one.
  *  Errors: NOT_FOUND; those of open(2); FAILED_PRECONDITION  another process has it open
- *                                       DATA_LOSS            its header is damaged
+ *                                       DATA_LOSS            its header is damaged, or the file is truncated
  *                                       UNIMPLEMENTED        a later version has written it */
 MUST_CHECK enum mcomp_status journal_open(struct journal **journal, const char *folder, const char *name, struct err *err);
 
@@ -86,10 +86,23 @@ const struct journal_facts *journal_facts(const struct journal *journal);
  *  be true. Errors: those of write(2) and fsync(2). */
 MUST_CHECK enum mcomp_status journal_note(struct journal *journal, const struct journal_facts *facts, struct err *err);
 
+/** Returns the position that the header calls durable. journal_note() advances it to journal_durable_position(). */
+uint64_t journal_noted_position(const struct journal *journal);
+
+/** Returns the position that a replay would reach after a power cut. */
+uint64_t journal_durable_position(const struct journal *journal);
+
+/** Declares that the journal once had all records before `position`, as recorded outside the file. If the file has fewer, this call, journal_read() or
+ *  journal_resume() fails. Errors: DATA_LOSS, the file is an old copy. */
+MUST_CHECK enum mcomp_status journal_expect_position(struct journal *journal, uint64_t position, struct err *err);
+
+/** Checks that the next server would find this file. Errors: DATA_LOSS, it was deleted, replaced, truncated or overwritten; those of stat(2) and read(2). */
+MUST_CHECK enum mcomp_status journal_verify_file(const struct journal *journal, struct err *err);
+
 /** There is a new base, which was whole at this time. */
 void journal_facts_start(struct journal_facts *facts, const struct journal_start *start);
 
-/** Make the file longer, or shorter if what is kept allows that now. Errors: as of journal_create(). */
+/** Make the file longer, or shorter if what is kept allows that now. Older bases whose records are cut off are forgotten. Errors: as of journal_create(). */
 MUST_CHECK enum mcomp_status journal_resize(struct journal *journal, uint64_t bytes, struct err *err);
 
 /* ---- reading ---- */

@@ -12,7 +12,7 @@
 
 #define READ_BYTES (UINT64_C(8) << 20)  /* at once, unless a block is longer */
 #define AHEAD_BYTES (UINT64_C(8) << 20) /* that the disk reads while those before are used */
-#define LOOK_BYTES (UINT64_C(4) << 20)  /* behind the last block, for one that says that there was another */
+#define LOOK_BYTES (UINT64_C(4) << 20)  /* searched after an invalid block, besides the length of the longest record */
 
 /* ---- bytes ---- */
 
@@ -49,8 +49,11 @@ static enum mcomp_status load(struct journal *journal, uint64_t offset, uint64_t
         journal->buffer = larger;
         journal->buffer_bytes = wanted;
     }
-    if (!journal_pread(journal->fd, journal->buffer, wanted, offset))
-        return err_sys(err, errno, "read the journal %s", journal->path);
+    if (!journal_pread(journal->fd, journal->buffer, wanted, offset)) {
+        wanted = bytes; /* a bad sector further on must not hide these bytes */
+        if (!journal_pread(journal->fd, journal->buffer, wanted, offset))
+            return err_sys(err, errno, "read the journal %s", journal->path);
+    }
     (void)posix_fadvise(journal->fd, (off_t)(offset + wanted), AHEAD_BYTES, POSIX_FADV_WILLNEED);
     journal->buffer_at = offset;
     journal->buffer_end = offset + wanted;
@@ -111,27 +114,67 @@ static enum mcomp_status refuse_damage(const struct journal *journal, const stru
     char time[CLOCK_TEXT_BYTES] = "its base";
     if (journal->last_ns)
         clock_format_utc(journal->last_ns, time);
-    return err_set(err, MCOMP_DATA_LOSS,
-                   "the journal %s is damaged at offset %" PRIu64 ": all changes after %s are missing. To do without the journal, move it away", journal->path,
-                   place->offset, time);
+    return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged at offset %" PRIu64 ": all changes after %s are missing", journal->path, place->offset,
+                   time);
 }
 
-/** Was there a block at this place? Then a later one says that all before it was on the disk. */
+/** Sets *truncated if the file ends at or in the block at `place`. The writer always leaves a free page after a block. */
+static enum mcomp_status check_truncation(struct journal *journal, const struct journal_place *place, bool *truncated, struct err *err)
+{
+    const uint8_t *page;
+    *truncated = place->offset > journal->bytes - JOURNAL_PAGE;
+    enum mcomp_status code = *truncated ? MCOMP_OK : load(journal, place->offset, JOURNAL_PAGE, &page, err);
+    if (code != MCOMP_OK || *truncated)
+        return code;
+    const struct journal_block_header *block = (const void *)page;
+    *truncated = block->magic == JOURNAL_BLOCK_MAGIC && block->id == journal->facts.id && block->position == place->position &&
+                 block->length > journal->bytes - place->offset;
+    return MCOMP_OK;
+}
+
+/** Searches the pages from `place` on for blocks that were written after the one at `place`, and raises *durable to the newest position that one of them
+ *  calls durable. Blocks that shared a sync promise nothing about each other, so each one that is found extends the search. */
+static enum mcomp_status find_later_blocks(struct journal *journal, const struct journal_place *place, uint64_t *durable, struct err *err)
+{
+    const uint64_t window = LOOK_BYTES + 2 * journal->facts.redo_bytes, ring = journal->bytes - JOURNAL_FIRST;
+    uint64_t until = window;
+    for (uint64_t distance = 0; distance < until && distance < ring; distance += JOURNAL_PAGE) {
+        const struct journal_block_header *block;
+        enum mcomp_status code = find_block(journal, JOURNAL_FIRST + (place->offset - JOURNAL_FIRST + distance) % ring, &block, err);
+        if (code != MCOMP_OK)
+            return code;
+        if (!block || block->position < place->position)
+            continue;
+        *durable = block->promised > *durable ? block->promised : *durable;
+        if (block->position + block->bytes > journal->lost_position) {
+            journal->lost_position = block->position + block->bytes;
+            journal->lost_ns = block->time_ns;
+        }
+        if (journal->is_past && *durable > place->position) /* do not chase a running writer */
+            break;
+        until = distance + block->length + window;
+    }
+    return MCOMP_OK;
+}
+
+/** There is no valid block at `place`, so the replay would end at the tip. Returns OK if that can be the torn tail of a power cut, and DATA_LOSS if the
+ *  header, a later block or the caller's expectation shows that more had been durable. */
 static enum mcomp_status look_for_damage(struct journal *journal, const struct journal_place *place, struct err *err)
 {
-    const struct journal_block_header *block;
+    const struct journal_header *header = &journal->header;
+    uint64_t durable = header->synced_position > header->base_end ? header->synced_position : header->base_end;
+    bool truncated;
     if (journal->is_over)
         return MCOMP_OK;
-    if (place->position < journal->facts.base_end)
-        return refuse_damage(journal, place, err);
-    enum mcomp_status code = find_block(journal, place->offset, &block, err);
-    uint64_t until = place->offset + LOOK_BYTES + (code == MCOMP_OK && block ? block->length : 0);
-    for (uint64_t offset = place->offset; code == MCOMP_OK && offset < until && offset < journal->bytes; offset += JOURNAL_PAGE) {
-        code = find_block(journal, offset, &block, err);
-        if (code == MCOMP_OK && block && block->promised > place->position)
-            return refuse_damage(journal, place, err);
-    }
-    return code;
+    durable = journal->expected_position > durable ? journal->expected_position : durable;
+    journal->lost_position = durable;
+    journal->lost_ns = durable == header->synced_position ? header->synced_ns : 0;
+    enum mcomp_status code = check_truncation(journal, place, &truncated, err);
+    if (code == MCOMP_OK)
+        code = find_later_blocks(journal, place, &durable, err);
+    if (code != MCOMP_OK)
+        return code;
+    return truncated || durable > journal->tip.next.position ? refuse_damage(journal, place, err) : MCOMP_OK;
 }
 
 /** Does a FULL follow? */
@@ -223,8 +266,8 @@ enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct 
     enum mcomp_status code = last % JOURNAL_PAGE == 0 && last >= JOURNAL_FIRST ? load_block(journal, last, &block, err) : MCOMP_OK;
     if (code != MCOMP_OK)
         return code;
-    if (last % JOURNAL_PAGE != 0 || last < JOURNAL_FIRST || !block)
-        return err_set(err, MCOMP_DATA_LOSS, "the journal %s lacks its last block, at offset %" PRIu64, journal->path, last);
+    if (last % JOURNAL_PAGE != 0 || last < JOURNAL_FIRST || !block || block->position + block->bytes < journal->expected_position)
+        return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged: it lacks its last block, at offset %" PRIu64, journal->path, last);
     const struct journal_place place = {.offset = last, .position = block->position};
     journal->tip = journal->synced = (struct journal_tip){.next = journal_behind(&place, block), .last = last, .fills = true};
     journal->promised = block->promised;

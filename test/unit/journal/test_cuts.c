@@ -30,7 +30,7 @@ static unsigned read_blocks(struct fixture *fixture, const size_t *bytes, unsign
     return count;
 }
 
-enum harm { HARM_CUT, HARM_ZERO, HARM_OLD, HARM_ZERO_SECTOR, HARM_OLD_SECTOR, HARMS };
+enum harm { HARM_ZERO, HARM_OLD, HARM_ZERO_SECTOR, HARM_OLD_SECTOR, HARMS };
 
 /* The file as it is when power is cut, and all from this sector on, or the sector alone, was not written. */
 static void harm(struct fixture *fixture, const uint8_t *now, enum harm harm, size_t at)
@@ -42,7 +42,7 @@ static void harm(struct fixture *fixture, const uint8_t *now, enum harm harm, si
         memcpy(content + at, fixture->disk + at, from);
     else
         memset(content + at, 0, from);
-    fixture_write_file(fixture, content, harm == HARM_CUT ? at : bytes);
+    fixture_write_file(fixture, content, bytes);
     free(content);
 }
 
@@ -80,8 +80,6 @@ static void end_is_before_what_was_not_written(void **state)
     fixture_close(fixture);
     for (size_t at = begin; at < end; at += SECTOR)
         for (int how = 0; how < HARMS; how++) {
-            if (how == HARM_CUT && at % JOURNAL_PAGE != 0)
-                continue; /* file systems do not do that */
             harm(fixture, now, (enum harm)how, at);
             seen[read_blocks(fixture, bytes, synced, all)]++;
         }
@@ -115,32 +113,33 @@ static void damage_is_not_taken_for_the_end(void **state)
         if (code != MCOMP_DATA_LOSS)
             fail_msg("a changed bit at %lu was taken for the end", (unsigned long)at + 100);
         assert_non_null(strstr(err.text, "are missing"));
-        assert_non_null(strstr(err.text, "move it away"));
         fixture_close(fixture);
     }
     free(now);
 }
 
-static void torn_header_leaves_the_one_before(void **state)
+/* A power cut tears the page that is being written. The other page has the old header or, if it was written first, the new one. */
+static void torn_header_leaves_the_other_page(void **state)
 {
     struct fixture *fixture = *state;
     struct journal_facts facts = *journal_facts(fixture->journal);
     struct err err;
-    for (uint64_t turn = 1; turn < 5; turn++) {
-        size_t bytes;
+    for (uint64_t turn = 1; turn < 9; turn++) {
+        size_t bytes, torn = turn % 2 * JOURNAL_PAGE, other = JOURNAL_PAGE - torn;
+        bool other_is_new = turn & 2;
         uint8_t *before = fixture_read_file(fixture, &bytes);
         facts.redo_bytes = 4096 + turn;
         assert_ok(journal_note(fixture->journal, &facts, &err), err);
         uint8_t *after = fixture_read_file(fixture, &bytes);
         fixture_close(fixture);
-        for (size_t at = 0; at < JOURNAL_FIRST; at++)
-            if (before[at] != after[at]) /* all but the beginning of the sector */
-                after[at] = at % SECTOR < 16 ? after[at] : 0;
+        memset(after + torn + 16, 0, SECTOR - 16);
+        if (!other_is_new)
+            memcpy(after + other, before + other, JOURNAL_PAGE);
         fixture_write_file(fixture, after, bytes);
         free(before);
         free(after);
         fixture_open(fixture);
-        assert_int_equal(journal_facts(fixture->journal)->redo_bytes, turn == 1 ? 4096 : 4096 + turn - 1);
+        assert_int_equal(journal_facts(fixture->journal)->redo_bytes, 4096 + turn - !other_is_new);
         assert_ok(journal_note(fixture->journal, &facts, &err), err);
     }
 }
@@ -224,8 +223,18 @@ static void end_base(struct life *life, bool lives)
     facts.base = life->begin;
     facts.base_end = journal_next(life->fixture->journal)->position;
     assert_ok(journal_note(life->fixture->journal, &facts, &err), err);
-    if (!lives)
+    if (!lives) { /* the pages are synced one after the other, so only one is in doubt */
+        size_t bytes;
+        uint8_t *content = fixture_read_file(life->fixture, &bytes);
+        if (fixture_random(&life->random) % 2) {
+            memcpy(life->fixture->disk, content, JOURNAL_PAGE);
+        } else {
+            memcpy(content, life->fixture->disk, JOURNAL_PAGE);
+            fixture_write_file(life->fixture, content, bytes);
+        }
+        free(content);
         return;
+    }
     fixture_see_disk(life->fixture);
     take_base(life);
 }
@@ -313,7 +322,7 @@ static void all_that_was_promised_outlives_cuts_and_kills(void **state)
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, fixture_setup, fixture_teardown)
-    const struct CMUnitTest tests[] = {TEST(end_is_before_what_was_not_written), TEST(damage_is_not_taken_for_the_end), TEST(torn_header_leaves_the_one_before),
+    const struct CMUnitTest tests[] = {TEST(end_is_before_what_was_not_written), TEST(damage_is_not_taken_for_the_end), TEST(torn_header_leaves_the_other_page),
                                        TEST(all_that_was_promised_outlives_cuts_and_kills)};
     return cmocka_run_group_tests_name("journal-cuts", tests, NULL, NULL);
 }

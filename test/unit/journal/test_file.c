@@ -181,8 +181,7 @@ static void change_header(struct fixture *fixture, size_t at, uint8_t value)
 {
     size_t bytes;
     uint8_t *content = fixture_read_file(fixture, &bytes);
-    struct journal_header *header = (void *)content;
-    header += header[1].sequence > header[0].sequence;
+    struct journal_header *header = (void *)content; /* the first page wins if both have the same sequence */
     ((uint8_t *)header)[at] = value;
     header->checksum = crc32c(0, (uint8_t *)header + JOURNAL_CHECKED_FROM, sizeof *header - JOURNAL_CHECKED_FROM);
     fixture_write_file(fixture, content, bytes);
@@ -203,7 +202,7 @@ static void other_files_are_refused(void **state)
     refuse(fixture, MCOMP_UNIMPLEMENTED, "later version");
     fixture_write_file(fixture, content, bytes);
     change_header(fixture, offsetof(struct journal_header, base_offset), 1);
-    refuse(fixture, MCOMP_DATA_LOSS, "makes no sense");
+    refuse(fixture, MCOMP_DATA_LOSS, "is damaged");
     fixture_write_file(fixture, content, 5000);
     refuse(fixture, MCOMP_DATA_LOSS, "too short");
     memset(content, 1, 2 * JOURNAL_PAGE);
