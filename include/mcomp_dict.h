@@ -118,7 +118,7 @@ MCOMP_API void mcomp_dict_close(struct mcomp_dict *dict);
 
 struct mcomp_dict_state {
     int cache;
-    uint64_t entries; /* may include some that have expired */
+    uint64_t entries; /* without expired ones, except on servers of version 0.3 */
     uint64_t used_bytes, room_bytes;
     uint64_t dropped; /* entries that the cache dropped before their end */
     uint32_t parts;   /* each a region on one node; 1: it is on one */
@@ -174,9 +174,15 @@ struct mcomp_allowance {
     uint64_t retry_after_ms; /* then it will be allowed, unless others are faster */
 };
 
-/** Count things, if the limit allows. Errors: FAILED_PRECONDITION: the value under this key is not a limiter's. */
+/** Counts things if a token bucket allows it. The bucket holds limit.most and refills evenly in one period. So that is the average rate, but up to twice as
+ *  many may be allowed within one period. Errors: FAILED_PRECONDITION: the value under this key is not a limiter's. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
                                                               struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Like mcomp_dict_allow(), but allows at most limit.most in any period (a sliding window). All callers of a key must use this function for that to hold.
+ *  Errors: also UNIMPLEMENTED, from servers of version 0.3. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
+                                                                     struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error);
 
 /* ---- all entries ---- */
 
@@ -221,6 +227,9 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_dict_renew(struct mcomp
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_dict_allow(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes,
                                                                     struct mcomp_limit limit, struct mcomp_allowance *allowance, uint32_t timeout_ms,
                                                                     mcomp_callback callback, void *arg, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_dict_allow_strict(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key,
+                                                                           size_t key_bytes, struct mcomp_limit limit, struct mcomp_allowance *allowance,
+                                                                           uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error);
 
 /* ---- as a part of a transaction ----
  *

@@ -6,14 +6,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
 #include "cli/entry_sender.h"
 #include "cli/output.h"
 #include "cli/place.h"
 #include "cli/snapshot.h"
 #include "region/format.h"
 #include "serve/structures.h"
-#include "structures/dict.h"
+#include "structures/dict_clock.h"
 
 /** An entry, as far as it has to be told from others. */
 struct item {
@@ -30,6 +29,7 @@ struct items {
 struct old_region {
     struct mcomp_region_info info;
     struct dict dict;
+    struct dict_clock clock;
 };
 
 struct dict_restore {
@@ -91,6 +91,13 @@ static uint64_t value_hash(const struct dict_restore *restore, const struct mcom
 
 /* ---- the dictionary of then ---- */
 
+/** Returns the current time by the clock that the region had in the snapshot. */
+static uint64_t region_now_ms(const struct old_region *region)
+{
+    const struct system_time now = system_time_now();
+    return dict_clock_read(&region->clock, &now) / 1000u;
+}
+
 /** As clients know it. The value is there until the next call. False: restore->err says why. */
 static bool take_entry(struct dict_restore *restore, const struct dict_entry *old, uint64_t now_ms, struct mcomp_dict_entry *entry)
 {
@@ -122,7 +129,7 @@ static enum cli_exit each_of_region(const struct cli *cli, struct dict_restore *
         uint64_t address = restore->at->info.address + dict_block_at(dict, i);
         if (snapshot_reader_read(restore->part->reader, address, DICT_BLOCK_BYTES, block, &err) != MCOMP_OK)
             code = cli_fail_err(cli, &err);
-        else if (dict_each(dict, block, clock_utc_ns() / 1000000u, visit, restore) != DICT_DONE)
+        else if (dict_each(dict, block, region_now_ms(restore->at), visit, restore) != DICT_DONE)
             code = cli_quit(cli, CLI_FAILED, "dictionary %s is damaged in the snapshot, at 0x%" PRIx64 ": take an earlier time", restore->name, address);
         else if (restore->err.code != MCOMP_OK)
             code = cli_fail_err(cli, &restore->err);
@@ -161,7 +168,7 @@ static void send_old(void *arg, uint64_t hash, const struct dict_entry *old)
 {
     struct dict_restore *restore = arg;
     struct mcomp_dict_entry entry;
-    if (!take_entry(restore, old, clock_utc_ns() / 1000000u, &entry))
+    if (!take_entry(restore, old, region_now_ms(restore->at), &entry))
         return;
     const struct item *present = find_item(&restore->present, hash);
     bool is_over = old->end_ms != 0 && entry.left_ms == 0; /* since it was listed */
@@ -287,7 +294,7 @@ static enum mcomp_status find_old(struct dict_restore *restore, const struct mco
     char name[MCOMP_REGION_NAME_BYTES];
     uint32_t parts = 1;
     for (uint32_t i = 0; i < parts; i++) {
-        uint8_t head[DICT_HEAD_BYTES];
+        uint8_t head[DICT_CLOCK_END];
         struct dict dict;
         enum mcomp_status status = region_name_part(first->name, i, name, err);
         if (status == MCOMP_OK && i > 0)
@@ -304,7 +311,9 @@ static enum mcomp_status find_old(struct dict_restore *restore, const struct mco
         restore->old_regions = restore->old_regions ? restore->old_regions : calloc(parts, sizeof *restore->old_regions);
         if (!restore->old_regions)
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        restore->old_regions[restore->old_count++] = (struct old_region){region, dict};
+        struct old_region *old = &restore->old_regions[restore->old_count++];
+        *old = (struct old_region){.info = region, .dict = dict};
+        memcpy(&old->clock, head + DICT_CLOCK_AT, sizeof old->clock);
     }
     return MCOMP_OK;
 }

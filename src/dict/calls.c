@@ -99,9 +99,9 @@ static struct wire_step renew_of(const void *key, size_t key_bytes, uint64_t exp
     return step;
 }
 
-static struct wire_step allow_of(const void *key, size_t key_bytes, const struct mcomp_limit *limit)
+static struct wire_step allow_of(enum wire_step_kind kind, const void *key, size_t key_bytes, const struct mcomp_limit *limit)
 {
-    struct wire_step step = step_of(WIRE_STEP_ALLOW, key, key_bytes);
+    struct wire_step step = step_of(kind, key, key_bytes);
     step.count = limit->count;
     step.limit = limit->most;
     step.period_ms = limit->period_ms;
@@ -187,7 +187,15 @@ enum mcomp_status mcomp_dict_allow(struct mcomp_dict *dict, const void *key, siz
                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_allowance own;
-    return do_now(dict, allow_of(key, key_bytes, &limit), (struct dict_wish){.allowance = allowance ? allowance : &own}, timeout_ms, error);
+    return do_now(dict, allow_of(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_wish){.allowance = allowance ? allowance : &own}, timeout_ms, error);
+}
+
+enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
+                                          struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct mcomp_allowance own;
+    return do_now(dict, allow_of(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_wish){.allowance = allowance ? allowance : &own}, timeout_ms,
+                  error);
 }
 
 /* ---- the same on a queue ---- */
@@ -228,7 +236,16 @@ enum mcomp_status mcomp_queue_dict_allow(struct mcomp_queue *queue, struct mcomp
                                          struct mcomp_allowance *allowance, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                          struct mcomp_error *error)
 {
-    return do_later(queue, dict, allow_of(key, key_bytes, &limit), (struct dict_wish){.allowance = allowance}, timeout_ms, callback, arg, error);
+    return do_later(queue, dict, allow_of(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_wish){.allowance = allowance}, timeout_ms, callback, arg,
+                    error);
+}
+
+enum mcomp_status mcomp_queue_dict_allow_strict(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
+                                                struct mcomp_allowance *allowance, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                                struct mcomp_error *error)
+{
+    return do_later(queue, dict, allow_of(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_wish){.allowance = allowance}, timeout_ms, callback,
+                    arg, error);
 }
 
 /* ---- as a part of a transaction ---- */

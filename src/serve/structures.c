@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "structures/dict_clock.h"
 #include "structures/dict_long.h"
 #include "structures/events.h"
 #include "structures/jobs.h"
@@ -19,6 +20,8 @@ struct place {
     const struct past *past;
     uint64_t address;
     struct dict dict;
+    struct dict_clock clock; /* Not of a log. */
+    uint64_t now_us;         /* The time of the snapshot by that clock. */
 };
 
 /* ---- reading ---- */
@@ -42,7 +45,7 @@ enum kind { ANY, DICTIONARY, QUEUE, LOG };
 
 static bool open_place(const struct past *past, const Mcomp__V1__Part *part, enum kind kind, struct place *place)
 {
-    uint8_t head[DICT_HEAD_BYTES];
+    uint8_t head[DICT_CLOCK_END];
     if (!part || part->length < sizeof head) {
         (void)err_set(past->err, MCOMP_INVALID_ARGUMENT, "the request has no part: it names the region of the dictionary, queue or log");
         return false;
@@ -51,6 +54,8 @@ static bool open_place(const struct past *past, const Mcomp__V1__Part *part, enu
     if (snapshot_reader_read(past->reader, part->address, sizeof head, head, past->err) != MCOMP_OK ||
         dict_read_head(head, part->length, &place->dict, past->err) != MCOMP_OK)
         return false;
+    memcpy(&place->clock, head + DICT_CLOCK_AT, sizeof place->clock);
+    place->now_us = dict_clock_read(&place->clock, &(struct system_time){.wall_us = past->now_us});
     const struct dict *dict = &place->dict;
     enum kind found = dict->attempts ? QUEUE : dict->is_log ? LOG : DICTIONARY;
     if (part->id && part->id != dict->id)
@@ -155,8 +160,11 @@ static void *make_entry(struct scanning *scanning, const struct dict_entry *entr
     mcomp__v1__dict_entry__init(made);
     made->key = (ProtobufCBinaryData){entry->key_bytes, (uint8_t *)(uintptr_t)entry->key};
     made->version = entry->version;
-    made->left_ms = entry->end_ms > past->now_us / US_PER_MS ? entry->end_ms - past->now_us / US_PER_MS : 0;
+    uint64_t now_ms = scanning->place->now_us / US_PER_MS;
+    made->left_ms = entry->end_ms > now_ms ? entry->end_ms - now_ms : 0;
     made->value = value ? make_value(past, value) : NULL;
+    if (made->value && value->type == DICT_LIMIT)
+        made->value->limited_until += (uint64_t)dict_clock_wall_offset(&scanning->place->clock);
     return value && !made->value ? NULL : made;
 }
 
@@ -172,12 +180,14 @@ static void *make_job(struct scanning *scanning, const struct dict_entry *entry,
         (void)say_damaged(scanning->place, 0);
         return NULL;
     }
+    uint64_t now_us = scanning->place->now_us;
+    jobs_update_phase(&job, &scanning->place->dict, now_us, 0);
     mcomp__v1__job__init(made);
     made->number = job.number;
     made->token = job.token;
     made->attempts = job.attempts;
     made->phase = (Mcomp__V1__JobPhase)job.phase;
-    made->due_ms = job.phase != JOB_FAILED && job.due_us > past->now_us ? (job.due_us - past->now_us + US_PER_MS - 1) / US_PER_MS : 0;
+    made->due_ms = job.phase != JOB_FAILED && job.due_us > now_us ? (job.due_us - now_us + US_PER_MS - 1) / US_PER_MS : 0;
     made->value = make_value(past, &job.value);
     return made->value ? made : NULL;
 }
@@ -220,7 +230,7 @@ static bool scan(struct scanning *scanning, uint64_t *from)
         scanning->seen = 0;
         if (!bytes)
             return false;
-        if (dict_each(&place->dict, bytes, place->past->now_us / US_PER_MS, scan_one, scanning) != DICT_DONE)
+        if (dict_each(&place->dict, bytes, place->now_us / US_PER_MS, scan_one, scanning) != DICT_DONE)
             return say_damaged(place, block);
         if (scanning->has_failed)
             return false;
@@ -273,7 +283,7 @@ bool past_dict_get(const struct past *past, const Mcomp__V1__DictGet *get, Mcomp
     const uint8_t *block = read_block_of(&place, hash);
     if (!block)
         return false;
-    enum dict_says says = dict_get(block, hash, get->key.data, (uint32_t)get->key.len, past->now_us / US_PER_MS, &entry);
+    enum dict_says says = dict_get(block, hash, get->key.data, (uint32_t)get->key.len, place.now_us / US_PER_MS, &entry);
     if (says == DICT_REFUSED)
         return true;
     if (says != DICT_DONE)
@@ -371,23 +381,6 @@ static bool put_log_state(struct place *place, Mcomp__V1__OpenPartResult *result
     return true;
 }
 
-static void count_job(void *arg, uint64_t hash UNUSED, const struct dict_entry *entry)
-{
-    struct scanning *scanning = arg;
-    Mcomp__V1__JobState *state = scanning->message[0];
-    struct job job;
-    if (!jobs_of_entry(entry, &job))
-        scanning->has_failed = true;
-    else if (job.phase == JOB_FAILED)
-        state->failed++;
-    else if (job.phase == JOB_TAKEN && job.due_us > scanning->place->past->now_us)
-        state->taken++;
-    else if (job.due_us > scanning->place->past->now_us)
-        state->delayed++;
-    else
-        state->waiting++;
-}
-
 static bool put_jobs_state(const struct place *place, bool count, Mcomp__V1__OpenPartResult *result)
 {
     result->jobs = get_memory(place->past, sizeof *result->jobs + sizeof *result->jobs->options);
@@ -397,15 +390,18 @@ static bool put_jobs_state(const struct place *place, bool count, Mcomp__V1__Ope
     result->jobs->options = (Mcomp__V1__JobOptions *)(result->jobs + 1);
     mcomp__v1__job_options__init(result->jobs->options);
     result->jobs->options->attempts = place->dict.attempts;
-    void *state = result->jobs;
-    struct scanning scanning = {.place = place, .message = &state};
+    struct job_counts counts = {0};
     for (uint32_t i = 0; count && i < place->dict.used; i++) {
         const uint8_t *block = read_block(place, i);
         if (!block)
             return false;
-        if (dict_each(&place->dict, block, place->past->now_us / US_PER_MS, count_job, &scanning) != DICT_DONE || scanning.has_failed)
+        if (!jobs_count_block(&place->dict, block, place->now_us, 0, &counts))
             return say_damaged(place, i);
     }
+    result->jobs->waiting = counts.waiting;
+    result->jobs->delayed = counts.delayed;
+    result->jobs->taken = counts.taken;
+    result->jobs->failed = counts.failed;
     return true;
 }
 
@@ -420,17 +416,23 @@ static bool put_dict_state(const struct place *place, bool count, Mcomp__V1__Ope
     result->dict->options->cache = place->dict.cache;
     result->dict->options->parts = place->dict.parts;
     result->dict->room_bytes = count ? (uint64_t)place->dict.blocks * DICT_BLOCK_BYTES : 0;
+    struct dict_expired expired = {0};
+    uint8_t *block = count ? get_memory(place->past, DICT_BLOCK_BYTES) : NULL;
+    bool may_expire = !dict_clock_is_unused(&place->clock);
     for (uint32_t i = 0; count && i < place->dict.used; i++) {
-        uint8_t head[DICT_BLOCK_HEAD_BYTES];
+        uint64_t address = place->address + dict_block_at(&place->dict, i);
         struct dict_counts counts;
-        if (!look_at_block((void *)(uintptr_t)place, i, head))
+        if (!block ||
+            snapshot_reader_read(place->past->reader, address, may_expire ? DICT_BLOCK_BYTES : DICT_BLOCK_HEAD_BYTES, block, place->past->err) != MCOMP_OK)
             return false;
-        if (!dict_count(head, &counts))
+        if (!dict_count(block, &counts) || (may_expire && !dict_count_expired(block, place->now_us / US_PER_MS, &expired)))
             return say_damaged(place, i);
         result->dict->entries += counts.entries;
         result->dict->used_bytes += counts.used_bytes;
         result->dict->dropped += counts.dropped;
     }
+    result->dict->entries -= expired.entries;
+    result->dict->used_bytes -= expired.bytes < result->dict->used_bytes ? expired.bytes : result->dict->used_bytes;
     return true;
 }
 

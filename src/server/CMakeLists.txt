@@ -6,9 +6,9 @@ mcomp_part(server
   restore_gate.c scheduling_delay.c server.c snapshot_agent.c snapshot_status.c spin_for_backup.c standalone.c state_note.c stats.c tenants.c
   throttle.c traffic.c turns.c txn_cleanup.c txn_peers.c txn_sessions.c waiting.c watch.c workers.c
   # Dictionaries, queues of jobs and logs. These files know no connection or thread.
-  dict_fast_path.c dict_lookup.c dictionary.c event_log.c job_count.c job_queue.c long_value.c long_value_block.c long_value_claims.c
+  dict_fast_path.c dict_lookup.c dictionary.c event_log.c job_queue.c long_value.c long_value_block.c long_value_claims.c
   long_value_garbage.c long_value_scan.c long_value_step.c multi_step.c op_dict.c op_event_log.c op_jobs.c op_multi_step.c op_steps.c
-  structure_count.c structure_metrics.c structure_table.c
+  structure_clock.c structure_count.c structure_metrics.c structure_table.c
   LINK mcomp_base mcomp_config mcomp_daemon mcomp_wire mcomp_link mcomp_segment mcomp_journal mcomp_structures mcomp_txn mcomp_locks mcomp_snapshot
     mcomp_recover mcomp_council mcomp_consensus mcomp_copies mcomp_static libev PkgConfig::MICROHTTPD Threads::Threads)
 add_executable(mcompd main.c)

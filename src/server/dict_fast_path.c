@@ -8,6 +8,7 @@
 #include "segment/short.h"
 #include "server/dict_lookup.h"
 #include "server/event_log.h"
+#include "server/structure_clock.h"
 #include "server/structure_table.h"
 
 #define REPLY_BYTES_MAX (WIRE_HEADER_BYTES + DICT_VALUE_BYTES_MAX)
@@ -31,13 +32,15 @@ struct spot {
     uint64_t hash;
     const uint8_t *block;         /* NULL: it is not known */
     uint64_t offset;              /* of the block in the segment */
+    const uint8_t *region;
     struct segment_glance glance; /* of the head, and of the slot's word */
 };
 
 struct batch {
     const struct executor *with;
     const struct caller *caller;
-    uint64_t now_us;              /* 0: not looked at yet. Later than all that the client has heard when it sent these requests */
+    struct structure_time time;   /* The last reading of a clock. Later than all that the client has heard when it sent these requests */
+    const uint8_t *time_region;   /* The region whose clock was read, or NULL. */
     uint32_t session;             /* the last one that was touched; UINT32_MAX: none */
     uint32_t gets, changes;       /* executed */
     uint64_t read_bytes, written_bytes;
@@ -56,10 +59,10 @@ static __attribute__((noinline)) void look_at_place(struct batch *batch, const s
     uint8_t head[DICT_HEAD_BYTES];
     struct err err;
     *place = (struct place){.at = {part->address - node->base, part->length, part->id, kind}};
-    if (place->at.offset >= node->size || part->length > node->size - place->at.offset || part->length < sizeof head ||
+    if (place->at.offset >= node->size || part->length > node->size - place->at.offset || part->length < DICT_CLOCK_END ||
         node->max_message < DICTIONARY_MESSAGE_BYTES_MIN)
         return;
-    const uint8_t *bytes = segment_look(node->segment, &place->glance, place->at.offset, sizeof head);
+    const uint8_t *bytes = segment_look(node->segment, &place->glance, place->at.offset, DICT_CLOCK_END);
     if (!bytes)
         return;
     memcpy(head, bytes, sizeof head);
@@ -96,6 +99,7 @@ static void look_at_key(struct batch *batch, const struct wire_key *key, struct 
     if (place->at.offset != key->part.address - batch->with->node->base || place->at.id != key->part.id || place->at.length != key->part.length ||
         place->at.kind != kind)
         look_at_place(batch, &key->part, kind);
+    spot->region = place->region;
     if (kind == DICTIONARY_LOG && place->may_write)
         look_at_newest_block(batch, spot);
     if (kind == DICTIONARY_LOG)
@@ -135,10 +139,22 @@ static unsigned look_ahead(struct batch *batch, const struct request *requests, 
 
 /* ---- executing. False: nothing was done, and that is for execute() ---- */
 
-static void look_at_clock(struct batch *batch)
+/** Sets batch->time to the time of the key's dictionary, or to the wall-clock time for a log. Returns false if the clock was being saved. */
+static bool read_clock(struct batch *batch, const struct wire_key *key, const struct spot *spot)
 {
-    if (batch->now_us == 0)
-        batch->now_us = dictionary_now_us();
+    struct dict_clock clock;
+    if (batch->time_region == spot->region)
+        return true;
+    if (key->kind == WIRE_STEP_APPEND) {
+        batch->time = (struct structure_time){.now_us = system_wall_us()};
+    } else {
+        memcpy(&clock, spot->region + DICT_CLOCK_AT, sizeof clock);
+        if (!segment_stood_still(batch->with->node->segment, &spot->glance))
+            return false;
+        batch->time = structure_time_of(&clock);
+    }
+    batch->time_region = spot->region;
+    return true;
 }
 
 static bool get(struct batch *batch, const struct request *request, const struct wire_key *key, struct spot *spot, uint8_t **out)
@@ -154,8 +170,9 @@ static bool get(struct batch *batch, const struct request *request, const struct
     if (says == DICT_DONE)
         found = (struct wire_found){(enum wire_value_type)entry.value.type, entry.value.bytes, entry.value.data, entry.version, 0};
     if (says == DICT_DONE && entry.end_ms) { /* most need no clock */
-        look_at_clock(batch);
-        uint64_t now_ms = batch->now_us / 1000;
+        if (!read_clock(batch, key, spot))
+            return false;
+        uint64_t now_ms = batch->time.now_us / 1000;
         found.left_ms = entry.end_ms - now_ms;
         says = entry.end_ms > now_ms ? DICT_DONE : DICT_REFUSED;
     }
@@ -179,7 +196,7 @@ static bool change(const struct batch *batch, const struct segment_short *change
     struct dict_change made;
     struct dict_answer answer;
     if (!segment_stood_still(change->segment, &spot->glance) || /* else the key may be in another block by now */
-        dict_do(spot->block, &step, batch->now_us, &made, &answer) != DICT_DONE || answer.gone.id)
+        dict_do(spot->block, &step, batch->time.now_us, &made, &answer) != DICT_DONE || answer.gone.id)
         return false;
     for (uint32_t i = 0; i < made.store_count; i++)
         stores[i] = (struct step_store){spot->offset + made.store[i].at, made.store[i].bytes, made.store[i].data};
@@ -195,7 +212,7 @@ static bool append(const struct batch *batch, const struct segment_short *change
     struct step_store stores[SHORT_STORES_MAX];
     struct events_change made;
     if (!segment_stood_still(change->segment, &spot->glance) || /* else the log may have gone on in another block */
-        events_append(spot->block, &value, batch->now_us / 1000, &made) != DICT_DONE)
+        events_append(spot->block, &value, batch->time.now_us / 1000, &made) != DICT_DONE)
         return false;
     uint32_t count = 0;
     for (; count < EVENTS_STORES && made.store[count].bytes > 0; count++)
@@ -225,7 +242,8 @@ static bool put_add_or_append(struct batch *batch, const struct request *request
 {
     struct segment *segment = batch->with->node->segment;
     uint8_t record[WIRE_KEY_RECORD_BYTES];
-    look_at_clock(batch);
+    if (!read_clock(batch, key, spot) || (key->expire_ms != 0 && batch->time.is_stale))
+        return false;
     if (key->value_bytes > DICT_VALUE_BYTES_MAX || key->expire_ms > DICT_EXPIRE_MS_MAX ||
         !txn_sessions_has_session(batch->with->node->sessions, key->lane.session) || !segment_session_lock_try(segment, key->lane.session))
         return false;

@@ -21,6 +21,9 @@ enum executed dict_put_scanned(const struct node *node, const struct wire_reques
 /** The data stays borrowed. */
 void dict_put_value(Mcomp__V1__Value *to, const struct dict_value *value);
 
+/** Like dict_put_value(), for the value of a dictionary's entry. The time in a limiter's entry is converted to wall-clock time. */
+void dict_put_entry_value(Mcomp__V1__Value *to, const struct dict_value *value, const struct structure_time *time);
+
 /** Bytes and text as they are, up to so many bytes; numbers become eight bytes, in the message itself. In op_steps.c. */
 MUST_CHECK enum mcomp_status dict_take_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err);
 
@@ -37,8 +40,8 @@ MUST_CHECK enum mcomp_status steps_check_length(const struct node *node, const s
 /** For each entry of some blocks, from the slot *from on, which becomes that of the next call; 0: that was all. False from visit(): out of memory.
  *  only_keys: long values are not read, and `visit` must not look at values. */
 typedef bool dict_visit_entry(void *arg, const struct dict_entry *entry);
-MUST_CHECK enum segment_outcome dict_scan(const struct executor *with, const struct dictionary *at, uint64_t *from, bool only_keys, dict_visit_entry *visit,
-                                          void *arg, struct err *err);
+MUST_CHECK enum segment_outcome dict_scan(const struct executor *with, const struct dictionary *at, uint64_t now_ms, uint64_t *from, bool only_keys,
+                                          dict_visit_entry *visit, void *arg, struct err *err);
 #define DICT_SCAN_REPLY_BYTES (192u << 10) /* which is enough for what one call visits: in a message, an entry takes at most a quarter more than in the block */
 
 /** Messages that a scan has found; zeroed: none. */
@@ -61,8 +64,5 @@ struct jobs_shown {
 };
 /** now_us: by the queue's clock. */
 void jobs_show(struct jobs_shown *shown, const struct job *job, uint64_t now_us);
-
-/** For OpenPart: count all jobs. */
-MUST_CHECK enum segment_outcome jobs_count(const struct executor *with, const struct dictionary *at, Mcomp__V1__JobState *state, struct err *err);
 
 #endif

@@ -6,28 +6,15 @@
 #include <string.h>
 #include <sys/random.h>
 
-#include "base/clock.h"
 #include "base/le.h"
 #include "segment/journaled.h"
 #include "server/dict_lookup.h"
 #include "server/long_value_refs.h"
+#include "server/structure_clock.h"
 #include "server/structure_table.h"
 
 #define US_PER_MS 1000u
 #define RUN_SLOTS_MAX 1024u
-
-uint64_t dictionary_now_us(void)
-{
-    static _Atomic uint64_t booted_us; /* when the machine started, by its clock at the first call */
-    struct timespec up;
-    clock_gettime(CLOCK_BOOTTIME, &up);
-    uint64_t up_us = (uint64_t)up.tv_sec * 1000000u + (uint64_t)up.tv_nsec / 1000u, booted = atomic_load_explicit(&booted_us, memory_order_relaxed);
-    if (booted == 0) {
-        uint64_t now = clock_utc_ns() / 1000u - up_us;
-        booted = atomic_compare_exchange_strong(&booted_us, &booted, now) ? now : booted;
-    }
-    return booted + up_us;
-}
 
 /* ---- the head ---- */
 
@@ -60,10 +47,13 @@ static enum segment_outcome make(const struct executor *with, const struct dicti
         (void)err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more", at->length);
         return SEGMENT_UNDONE;
     }
-    const struct txn_item items[] = {{.address = address, .length = sizeof head, .data = zeros, .kind = TXN_ITEM_COMPARE},
-                                     {.address = address, .length = sizeof head, .data = head, .kind = TXN_ITEM_WRITE}};
-    struct segment_items both = {.items = items, .count = 2, .base = node->base};
-    return segment_execute(node->segment, with->writer, NULL, &both, &view, with->may_sleep);
+    static const struct dict_clock_saved clock = {.system.boot_id = DICT_CLOCK_UNUSED};
+    const struct txn_item list[] = {
+        {.address = address, .length = sizeof head, .data = zeros, .kind = TXN_ITEM_COMPARE},
+        {.address = address, .length = sizeof head, .data = head, .kind = TXN_ITEM_WRITE},
+        {.address = address + DICT_CLOCK_SAVED_AT, .length = sizeof clock, .data = (const uint8_t *)&clock, .kind = TXN_ITEM_WRITE}};
+    struct segment_items items = {.items = list, .count = at->kind == DICTIONARY_LOG ? 2 : 3, .base = node->base};
+    return segment_execute(node->segment, with->writer, NULL, &items, &view, with->may_sleep);
 }
 
 enum segment_outcome dictionary_make(const struct executor *with, const struct dictionary *at, const struct dict_options *options, struct err *err)
@@ -79,6 +69,43 @@ enum segment_outcome dictionary_make_queue(const struct executor *with, const st
 enum segment_outcome dictionary_make_log(const struct executor *with, const struct dictionary *at, struct err *err)
 {
     return make(with, at, NULL, 0, err);
+}
+
+struct needs_context {
+    const struct dictionary *at;
+    struct err *err;
+    uint32_t needs;
+};
+
+static enum step_says run_add_needs(struct segment_step *step, const uint8_t *bytes)
+{
+    struct needs_context *context = step->arg;
+    const uint8_t *head = bytes + context->at->offset;
+    struct dict dict;
+    if (dict_lookup_take_head(context->at, head, &dict, context->err) != MCOMP_OK)
+        return STEP_NOTHING;
+    context->needs |= le32_get(head + DICT_NEEDS_AT);
+    step->store[step->store_count++] = (struct step_store){context->at->offset + DICT_NEEDS_AT, sizeof context->needs, &context->needs};
+    return STEP_DONE;
+}
+
+enum segment_outcome dictionary_add_needs(const struct executor *with, const struct dictionary *at, uint32_t needs, struct err *err)
+{
+    struct needs_context context = {.at = at, .err = err, .needs = needs};
+    struct segment_step step = {.span = {{at->offset, DICT_HEAD_BYTES, true}}, .span_count = 1, .store_bytes = sizeof needs, .run = run_add_needs,
+                                .arg = &context};
+    struct segment_items items = {.step = &step};
+    struct lane_view view;
+    return segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+}
+
+enum segment_outcome dictionary_prepare_for(const struct executor *with, const struct dictionary *at, const struct dict_step *step, struct err *err)
+{
+    struct dict dict;
+    if (step->kind != DICT_ALLOW_STRICT)
+        return SEGMENT_DONE;
+    enum segment_outcome outcome = dictionary_read(with, at, &dict, err);
+    return outcome != SEGMENT_DONE || dict.has_windows ? outcome : dictionary_add_needs(with, at, DICT_NEEDS_WINDOWS, err);
 }
 
 /* ---- one block ---- */
@@ -155,11 +182,13 @@ static bool get_at_a_glance(struct doing *doing)
     struct dictionary_value *value = doing->value;
     struct dict *dict = &spot->dict;
     struct segment_glance glance = {0};
+    struct dict_clock clock;
     uint8_t head[DICT_HEAD_BYTES];
-    const uint8_t *bytes = segment_look(segment, &glance, spot->at->offset, sizeof head);
+    const uint8_t *bytes = segment_look(segment, &glance, spot->at->offset, DICT_CLOCK_END);
     if (!bytes)
         return false;
     memcpy(head, bytes, sizeof head);
+    memcpy(&clock, bytes + DICT_CLOCK_AT, sizeof clock);
     if (!segment_stood_still(segment, &glance) || dict_lookup_take_head(spot->at, head, dict, spot->err) != MCOMP_OK)
         return false;
     uint64_t hash = dict_hash(dict, spot->key, spot->key_bytes);
@@ -180,7 +209,12 @@ static bool get_at_a_glance(struct doing *doing)
     if (says == DICT_DONE)
         dict_lookup_note_read(spot, bytes, value->entry.key);
     value->entry.value.data = value->bytes;
-    *doing->found = says == DICT_DONE && (value->entry.end_ms == 0 || value->entry.end_ms > dictionary_now_us() / US_PER_MS); /* most need no clock */
+    *doing->found = says == DICT_DONE;
+    if (says == DICT_DONE && value->entry.end_ms != 0) { /* most need no clock */
+        structure_table_note(spot->with->node->structures, dict->id, spot->at->offset, spot->at->length);
+        value->time = structure_time_of(&clock);
+        *doing->found = value->entry.end_ms > value->time.now_us / US_PER_MS;
+    }
     return true;
 }
 
@@ -221,11 +255,15 @@ enum segment_outcome dictionary_get(const struct executor *with, const struct di
     doing.spot.key_bytes = key_bytes;
     doing.value = value;
     doing.found = found;
+    value->time = (struct structure_time){0};
     if (get_at_a_glance(&doing)) {
         value->position = with->node->journal ? last_record(&doing) : 0;
         return SEGMENT_DONE;
     }
-    doing.spot.now_us = dictionary_now_us();
+    outcome = structure_clock_read(with, at, &value->time);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    doing.spot.now_us = value->time.now_us;
     do {
         outcome = dict_lookup_find(&doing.spot);
         if (outcome != SEGMENT_DONE)
@@ -264,7 +302,6 @@ enum segment_outcome dictionary_do(const struct executor *with, struct dictionar
     doing.spot.with = with;
     doing.spot.at = &txn->at;
     doing.spot.err = err;
-    doing.spot.now_us = dictionary_now_us();
     doing.spot.key = step->key;
     doing.spot.key_bytes = step->key_bytes;
     doing.step = step;
@@ -273,8 +310,14 @@ enum segment_outcome dictionary_do(const struct executor *with, struct dictionar
     doing.spot.is_hopeless = txn->is_full;
     doing.spot.attempts = 0;
     err->code = MCOMP_OK;
+    enum segment_outcome outcome = dictionary_prepare_for(with, &txn->at, step, err);
+    if (outcome == SEGMENT_DONE)
+        outcome = structure_clock_read_for_change(with, &txn->at, dict_step_stores_time(step), &txn->time, err);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    doing.spot.now_us = txn->time.now_us;
     for (;;) {
-        enum segment_outcome outcome = dict_lookup_find(&doing.spot);
+        outcome = dict_lookup_find(&doing.spot);
         if (outcome != SEGMENT_DONE)
             return outcome;
         step->hash = doing.spot.hash;
@@ -354,26 +397,4 @@ enum segment_outcome dictionary_read_run(const struct executor *with, const stru
     }
     dict_lookup_damaged(with, at->offset + dict_slot_at(run->slot), err);
     return SEGMENT_UNDONE;
-}
-
-enum segment_outcome dictionary_count(const struct executor *with, const struct dictionary *at, const struct dict *dict, struct dictionary_counts *all,
-                                      struct err *err)
-{
-    *all = (struct dictionary_counts){.room_bytes = (uint64_t)dict->blocks * DICT_BLOCK_BYTES};
-    for (uint32_t block = 0; block < dict->used; block++) {
-        uint8_t head[DICT_BLOCK_HEAD_BYTES];
-        struct dict_counts counts;
-        uint64_t offset = at->offset + dict_block_at(dict, block);
-        enum segment_outcome outcome = segment_read(with->node->segment, offset, sizeof head, head, with->may_sleep);
-        if (outcome != SEGMENT_DONE)
-            return outcome;
-        if (!dict_count(head, &counts)) {
-            dict_lookup_damaged(with, offset, err);
-            return SEGMENT_UNDONE;
-        }
-        all->entries += counts.entries;
-        all->used_bytes += counts.used_bytes;
-        all->dropped += counts.dropped;
-    }
-    return SEGMENT_DONE;
 }

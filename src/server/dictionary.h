@@ -16,8 +16,14 @@ struct dictionary {
     enum dictionary_kind kind; /* what must be there */
 };
 
-/** Time, µs since 1970. It goes by the system's clock at the first call, and later changes of that have no effect, so that they end no entry. Any thread. */
-uint64_t dictionary_now_us(void);
+/** A reading of the clock of a dictionary or queue (structure_clock.h). */
+struct structure_time {
+    uint64_t now_us;
+    uint64_t uptime_us;     /* The machine's uptime at now_us. 0 if is_unused. */
+    int64_t wall_offset_us; /* Add this to a time of the structure to get the wall-clock time. */
+    bool is_stale;          /* Call structure_clock_save() before storing a time in the structure. */
+    bool is_unused;         /* No time was ever stored in the structure, so no entry has expired. */
+};
 
 /** The least max_message, so that one record has room for two blocks and what else changes when room is made. */
 #define DICTIONARY_MESSAGE_BYTES_MIN (256u << 10)
@@ -35,9 +41,16 @@ MUST_CHECK enum segment_outcome dictionary_make_queue(const struct executor *wit
 /** The same for a log of events. */
 MUST_CHECK enum segment_outcome dictionary_make_log(const struct executor *with, const struct dictionary *at, struct err *err);
 
+/** Sets DICT_NEEDS_… bits in the head, so that older servers refuse the region from now on. Errors: as dictionary_read(). */
+MUST_CHECK enum segment_outcome dictionary_add_needs(const struct executor *with, const struct dictionary *at, uint32_t needs, struct err *err);
+
+/** Marks the region if the step stores an entry that older servers cannot read. Call this before the step. Errors: as dictionary_read(). */
+MUST_CHECK enum segment_outcome dictionary_prepare_for(const struct executor *with, const struct dictionary *at, const struct dict_step *step, struct err *err);
+
 /** A found value, copied. */
 struct dictionary_value {
     struct dict_entry entry; /* without a key */
+    struct structure_time time; /* When it was read. May be all zero if the entry never expires. */
     uint64_t position;       /* of the last record of what was read (segment_journal_seen) */
     uint8_t bytes[DICT_STORED_BYTES_MAX];
 };
@@ -58,6 +71,7 @@ struct dictionary_txn {
     void (*encode)(const struct dictionary_txn *txn, const struct dict_answer *answer); /* fill all answer_bytes. Must not wait */
     bool is_full;              /* there is no room: refuse the step if it needs some */
     struct long_refs *meeting; /* what it has met of long values; NULL: none is there */
+    struct structure_time time; /* Out: when the step was executed. It is set before encode() is called. */
     struct txn_said said;      /* out. COMPARE: failed_compare is the enum dict_refusal, with STEP_REFUSAL */
 };
 /** Makes room if there is none. Long values: call long_steps_do() instead. */
@@ -72,12 +86,5 @@ struct dictionary_run {
 };
 /** Copy them as they are at one instant. run->slot is set. */
 MUST_CHECK enum segment_outcome dictionary_read_run(const struct executor *with, const struct dictionary *at, struct dictionary_run *run, struct err *err);
-
-struct dictionary_counts {
-    uint64_t entries, used_bytes, room_bytes, dropped;
-};
-/** Add up what all blocks say, one after the other. */
-MUST_CHECK enum segment_outcome dictionary_count(const struct executor *with, const struct dictionary *at, const struct dict *dict,
-                                                 struct dictionary_counts *all, struct err *err);
 
 #endif

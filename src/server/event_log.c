@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/system_time.h"
 #include "segment/journaled.h"
 #include "server/dict_lookup.h"
 #include "server/structure_table.h"
@@ -151,7 +152,7 @@ enum segment_outcome event_log_append(const struct executor *with, struct dictio
     appending.spot.at = &txn->at;
     appending.spot.err = err;
     appending.txn = txn;
-    appending.now_ms = dictionary_now_us() / US_PER_MS;
+    appending.now_ms = system_wall_us() / US_PER_MS;
     err->code = MCOMP_OK;
     for (;;) {
         enum segment_outcome outcome = event_log_find(&appending.spot);

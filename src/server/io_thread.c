@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "server/conn.h"
+#include "server/structure_clock.h"
 #include "server/turns.h"
 #include "server/watch.h"
 #include "wire/plain.h"
@@ -190,6 +191,8 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     segment_set_time(io->server->node.segment, (time_t)ev_now(loop));
     if (io->server->journal.writer)
         journal_writer_look(io->server->journal.writer);
+    if (io->index == 0 && !io->draining)
+        structure_clock_sync_all(&io->with);
     each_conn(io, conn_tick);
     visit_parked(io);
     if (io->draining && clock_mono_ns() > io->drain_end_ns)

@@ -6,35 +6,26 @@
 #include "base/le.h"
 #include "server/dict_lookup.h"
 #include "server/long_value_refs.h"
+#include "server/structure_clock.h"
+#include "server/structure_table.h"
 
 #define DUE_BYTES 8u        /* the word of a block */
 #define DUES_READ_MAX 1024u /* words that are read at once */
 #define ROUNDS_MAX 16u      /* that an I/O thread makes; then a worker goes on, since thousands of jobs may have to be marked as failed */
 #define HEAD_BYTES (JOBS_HEAD_AT + sizeof(struct jobs_head))
 
-uint64_t job_queue_started_us(void)
+uint64_t job_queue_started_us(const struct node *node, const struct structure_time *time)
 {
-    static _Atomic uint64_t started_us; /* the first request about a queue */
-    uint64_t started = atomic_load_explicit(&started_us, memory_order_relaxed);
-    if (started == 0) {
-        uint64_t now = dictionary_now_us();
-        started = atomic_compare_exchange_strong(&started_us, &started, now) ? now : started;
-    }
-    return started;
+    if (time->is_unused) /* The queue has never had a job. */
+        return 0;
+    uint64_t first_us = structure_table_first_queue_use(node->structures, time->uptime_us);
+    uint64_t serving_us = time->uptime_us > first_us ? time->uptime_us - first_us : 0;
+    return time->now_us > serving_us ? time->now_us - serving_us : 0;
 }
 
 static enum segment_outcome read_head(const struct executor *with, const struct dictionary *at, struct jobs_head *head)
 {
     return segment_read(with->node->segment, job_queue_place(at), sizeof *head, (uint8_t *)head, with->may_sleep);
-}
-
-enum segment_outcome job_queue_now(const struct executor *with, const struct dictionary *at, uint64_t *now_us)
-{
-    struct jobs_head head;
-    enum segment_outcome outcome = read_head(with, at, &head);
-    if (outcome == SEGMENT_DONE)
-        *now_us = jobs_now_us(&head, dictionary_now_us());
-    return outcome;
 }
 
 /* ---- one step ---- */
@@ -76,7 +67,7 @@ static const uint8_t *look(struct doing *doing, const uint8_t *bytes, struct job
     memcpy(&view->head, region + JOBS_HEAD_AT, sizeof view->head);
     view->due_us = le64_get(region + dict_due_at(&spot->dict, spot->block));
     view->now_us = spot->now_us;
-    view->started_us = job_queue_started_us();
+    view->started_us = job_queue_started_us(spot->with->node, &doing->txn->txn.time);
     spot->moved = doing->txn->step.kind == JOB_PUT && !doing->txn->step.number && view->head.last + 1 != doing->number; /* another one was faster */
     return spot->moved ? NULL : view->block;
 }
@@ -179,11 +170,11 @@ static enum segment_outcome find_earliest(struct doing *doing)
     const struct executor *with = spot->with;
     uint8_t words[DUES_READ_MAX * DUE_BYTES];
     struct job_queue_news *news = &doing->txn->news;
+    struct structure_time *time = &doing->txn->txn.time;
     news->seen = segment_page_writes(with->node->segment, job_queue_place(spot->at));
     enum segment_outcome outcome = dictionary_read(with, spot->at, &spot->dict, spot->err);
     if (outcome == SEGMENT_DONE)
-        outcome = job_queue_now(with, spot->at, &news->now_us);
-    spot->now_us = news->now_us; /* a job that is due here is due in the step, too: otherwise this would never end */
+        outcome = structure_clock_read(with, spot->at, time);
     doing->due_us = doing->others_due_us = 0;
     for (uint32_t first = 0, count; outcome == SEGMENT_DONE && first < spot->dict.used; first += count) {
         count = spot->dict.used - first < DUES_READ_MAX ? spot->dict.used - first : DUES_READ_MAX;
@@ -201,8 +192,11 @@ static enum segment_outcome find_earliest(struct doing *doing)
         }
     }
     news->due_us = doing->due_us;
-    if (doing->due_us > news->now_us)
+    if (doing->due_us > time->now_us)
         doing->due_us = 0; /* its time has not come */
+    if (outcome == SEGMENT_DONE && doing->due_us != 0 && time->is_stale) /* Workers that only wait do not change the queue. */
+        outcome = structure_clock_save(with, spot->at, time, spot->err);
+    spot->now_us = news->now_us = time->now_us; /* a job that is due here is due in the step, too: otherwise this would never end */
     return outcome;
 }
 
@@ -212,9 +206,13 @@ static enum segment_outcome find(struct doing *doing)
     struct jobs_head head;
     if (step->kind == JOB_TAKE)
         return find_earliest(doing);
+    enum segment_outcome outcome = structure_clock_read_for_change(doing->spot.with, doing->spot.at, true, &doing->txn->txn.time, doing->spot.err);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    doing->spot.now_us = doing->txn->txn.time.now_us;
     doing->number = step->number;
     if (step->kind == JOB_PUT && !step->number) {
-        enum segment_outcome outcome = read_head(doing->spot.with, doing->spot.at, &head);
+        outcome = read_head(doing->spot.with, doing->spot.at, &head);
         if (outcome != SEGMENT_DONE)
             return outcome;
         doing->number = head.last + 1;
@@ -265,7 +263,7 @@ enum segment_outcome job_queue_do(const struct executor *with, struct job_queue_
     doing.spot.with = with;
     doing.spot.at = &txn->txn.at;
     doing.spot.err = err;
-    doing.spot.now_us = dictionary_now_us();
+    txn->txn.time = (struct structure_time){0};
     doing.spot.key = doing.key;
     doing.spot.key_bytes = sizeof doing.key;
     doing.spot.entry_bytes = JOBS_KEY_BYTES + DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX + txn->step.value.bytes;

@@ -31,10 +31,7 @@ static inline uint64_t job_queue_place(const struct dictionary *at)
     return at->offset + JOBS_HEAD_AT;
 }
 
-/** When the node began to serve queues: for jobs_due_us(). Any thread. */
-uint64_t job_queue_started_us(void);
-
-/** The queue's time. */
-MUST_CHECK enum segment_outcome job_queue_now(const struct executor *with, const struct dictionary *at, uint64_t *now_us);
+/** Returns when this server began to serve queues, by the clock that `time` was read from. For jobs_due_us(). Any thread. */
+uint64_t job_queue_started_us(const struct node *node, const struct structure_time *time);
 
 #endif

@@ -6,6 +6,7 @@
 
 #include "server/long_value_block.h"
 #include "server/long_value_refs.h"
+#include "server/structure_clock.h"
 
 #define BESIDE_BYTES (4u << 10) /* what a record has beside a value */
 
@@ -43,13 +44,18 @@ static enum segment_outcome do_piece(const struct executor *with, const struct d
                                      const struct dict_value *value, bool *is_full, struct err *err)
 {
     struct long_block block;
+    struct structure_time time;
+    *is_full = false;
+    enum segment_outcome outcome = structure_clock_read(with, at, &time);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
     long_block_begin(&block, with, at, piece, err);
-    block.spot.now_us = dictionary_now_us();
+    block.spot.now_us = time.now_us;
     block.act = change_piece;
     block.writes = true;
     block.step = (struct dict_step){.kind = kind, .key = (const uint8_t *)piece, .key_bytes = sizeof *piece, .value = *value, .is_piece = true};
     block.spot.entry_bytes = dict_step_bytes(&block.step);
-    enum segment_outcome outcome = long_block_do(&block);
+    outcome = long_block_do(&block);
     *is_full = outcome == SEGMENT_DONE && block.says == DICT_NO_ROOM;
     return outcome;
 }
@@ -67,24 +73,6 @@ void long_value_remove(const struct executor *with, const struct dictionary *at,
     }
 }
 
-/* Older servers must not use the region from now on. */
-static enum segment_outcome note_pieces(const struct executor *with, const struct dictionary *at, const struct dict *dict)
-{
-    static const uint32_t needs = DICT_NEEDS_PIECES, none = 0;
-    if (dict->has_pieces)
-        return SEGMENT_DONE;
-    const struct node *node = with->node;
-    uint64_t address = node->base + at->offset;
-    const uint8_t *id = (const uint8_t *)&dict->id;
-    const struct txn_item list[] = {
-        {.address = address + DICT_ID_AT, .length = sizeof dict->id, .data = id, .kind = TXN_ITEM_COMPARE},
-        {.address = address + DICT_NEEDS_AT, .length = sizeof none, .data = (const uint8_t *)&none, .kind = TXN_ITEM_COMPARE},
-        {.address = address + DICT_NEEDS_AT, .length = sizeof needs, .data = (const uint8_t *)&needs, .kind = TXN_ITEM_WRITE}};
-    struct segment_items items = {.items = list, .count = 3, .base = node->base};
-    struct lane_view view;
-    return segment_execute(node->segment, with->writer, NULL, &items, &view, with->may_sleep); /* if a compare does not hold, another request was faster */
-}
-
 enum segment_outcome long_value_store(const struct executor *with, const struct dictionary *at, uint64_t id, uint64_t owner, const struct dict_value *value,
                                       struct long_value *stored, bool *is_full, struct err *err)
 {
@@ -98,7 +86,8 @@ enum segment_outcome long_value_store(const struct executor *with, const struct 
                       "make its region, dict/NAME, longer with mcomp region grow, or use a larger cache", value->bytes, room / 2);
         return SEGMENT_UNDONE;
     }
-    outcome = note_pieces(with, at, &dict);
+    if (!dict.has_pieces)
+        outcome = dictionary_add_needs(with, at, DICT_NEEDS_PIECES, err);
     *stored = (struct long_value){{.id = id, .bytes = value->bytes}, owner};
     *is_full = room < value->bytes;
     for (uint32_t i = 0; i < dict_piece_count(value->bytes) && outcome == SEGMENT_DONE && !*is_full; i++) {

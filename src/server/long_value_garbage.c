@@ -48,7 +48,7 @@ static enum segment_outcome drop(const struct dict_lookup *spot, const struct di
     return long_block_do(&block);
 }
 
-/* An entry that has expired is removed before its value is gone: the clock may go back when the server starts again. */
+/* An entry that has expired is removed before its value is gone: the clock may go back after a reboot. */
 static enum segment_outcome look_for_owner(const struct dict_lookup *spot, const struct dict_piece *piece, bool *is_gone)
 {
     struct long_block block;

@@ -18,6 +18,7 @@ struct listed {
 struct scanning {
     const struct executor *with;
     const struct dictionary *at;
+    uint64_t now_ms;
     bool only_keys;
     dict_visit_entry *visit;
     void *arg;
@@ -107,15 +108,16 @@ static enum segment_outcome read_run(struct scanning *scanning)
     scanning->listed = arena_alloc(scanning->with->arena, DICT_BLOCK_ENTRIES_MAX * sizeof *scanning->listed);
     if (!scanning->listed)
         return fail(scanning, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
-    if (dict_each(&scanning->run.dict, scanning->run.block, dictionary_now_us() / 1000, list_one, scanning) != DICT_DONE)
+    if (dict_each(&scanning->run.dict, scanning->run.block, scanning->now_ms, list_one, scanning) != DICT_DONE)
         return fail(scanning, MCOMP_DATA_LOSS, "a block is damaged: a program wrote over it");
     return outcome;
 }
 
-enum segment_outcome long_scan(const struct executor *with, const struct dictionary *at, uint64_t *from, bool only_keys, dict_visit_entry *visit, void *arg,
-                               struct err *err)
+enum segment_outcome long_scan(const struct executor *with, const struct dictionary *at, uint64_t now_ms, uint64_t *from, bool only_keys,
+                               dict_visit_entry *visit, void *arg, struct err *err)
 {
-    struct scanning scanning = {.with = with, .at = at, .only_keys = only_keys, .visit = visit, .arg = arg, .err = err, .from = *from << 32 | *from >> 32};
+    struct scanning scanning = {.with = with, .at = at, .now_ms = now_ms, .only_keys = only_keys, .visit = visit, .arg = arg, .err = err,
+                                .from = *from << 32 | *from >> 32};
     enum segment_outcome outcome = dictionary_read(with, at, &scanning.run.dict, err);
     uint32_t slots = scanning.run.dict.slots;
     bool has_room = true;

@@ -11,6 +11,7 @@
 #include "server/dict_lookup.h"
 #include "server/event_log.h"
 #include "server/long_value_refs.h"
+#include "server/structure_clock.h"
 
 #define HEAD_BYTES (JOBS_HEAD_AT + sizeof(struct jobs_head))
 #define ROUNDS_MAX 16u /* that an I/O thread makes; then a worker goes on */
@@ -25,6 +26,8 @@ struct place {
     const struct dictionary *at;
     struct jobs_head head; /* of a queue: as the steps so far leave it */
     bool is_queue, is_log, has_head;
+    bool stores_time;      /* A step may store a time here. */
+    struct structure_time time;
     uint64_t last;         /* number of the newest job, counting those that this transaction puts */
 };
 
@@ -284,7 +287,7 @@ static enum dict_says do_job(struct doing *doing, struct one *one, uint32_t *ref
     struct place *place = one->place;
     struct jobs_change *change = &one->change.job;
     const struct jobs_view view = {.dict = &one->spot.dict, .block = block->now, .head = place->head, .due_us = block->due_us, .now_us = one->spot.now_us,
-                                   .started_us = job_queue_started_us()};
+                                   .started_us = job_queue_started_us(doing->with->node, &place->time)};
     enum dict_says says = jobs_do(&view, &one->txn->step, change);
     *refusal = change->block.refusal;
     if (says != DICT_DONE || !meet_long(one, NULL, &change->gone))
@@ -520,7 +523,6 @@ static bool prepare(struct doing *doing)
     struct multi_step *several = doing->several;
     struct arena *arena = doing->with->arena;
     uint32_t steps = several->step_count, items = several->item_count;
-    uint64_t now_us = dictionary_now_us();
     doing->one = arena_alloc(arena, steps * sizeof *doing->one);
     doing->place = arena_alloc(arena, steps * sizeof *doing->place);
     doing->block = arena_alloc(arena, steps * sizeof *doing->block);
@@ -538,13 +540,31 @@ static bool prepare(struct doing *doing)
         const struct dict_step *step = &txn->txn.step;
         one->txn = txn;
         one->place = place_of(doing, &txn->txn.at);
-        one->spot = (struct dict_lookup){.with = doing->with, .at = &txn->txn.at, .err = doing->err, .now_us = now_us};
+        one->spot = (struct dict_lookup){.with = doing->with, .at = &txn->txn.at, .err = doing->err};
+        one->place->stores_time |= is_job(one) || dict_step_stores_time(step);
         one->spot.key = is_job(one) ? one->key : step->key;
         one->spot.key_bytes = is_job(one) ? sizeof one->key : step->key_bytes;
         one->spot.entry_bytes = multi_step_entry_bytes(txn);
         one->spot.is_hopeless = txn->txn.is_full;
     }
     return true;
+}
+
+/** Reads the clock of each region, so that all steps on a region see the same time. Entries of logs get the wall-clock time. */
+static enum segment_outcome read_clocks(struct doing *doing)
+{
+    enum segment_outcome outcome = SEGMENT_DONE;
+    for (struct place *place = doing->place; outcome == SEGMENT_DONE && place < doing->place + doing->place_count; place++) {
+        if (place->is_log)
+            place->time.now_us = system_wall_us();
+        else
+            outcome = structure_clock_read_for_change(doing->with, place->at, place->stores_time, &place->time, doing->err);
+    }
+    for (struct one *one = doing->one; one < doing->one + doing->several->step_count; one++) {
+        one->txn->txn.time = one->place->time;
+        one->spot.now_us = one->place->time.now_us;
+    }
+    return outcome;
 }
 
 enum segment_outcome multi_step_do(const struct executor *with, struct multi_step *several, struct err *err)
@@ -555,8 +575,13 @@ enum segment_outcome multi_step_do(const struct executor *with, struct multi_ste
         (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         return SEGMENT_UNDONE;
     }
+    enum segment_outcome outcome = read_clocks(&doing);
+    for (uint32_t i = 0; outcome == SEGMENT_DONE && i < several->step_count; i++)
+        outcome = dictionary_prepare_for(with, &several->step[i].txn.at, &several->step[i].txn.step, err);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
     for (uint32_t rounds = 0; with->may_sleep || rounds < ROUNDS_MAX; rounds++) {
-        enum segment_outcome outcome = find(&doing);
+        outcome = find(&doing);
         if (outcome != SEGMENT_DONE)
             return outcome;
         outcome = execute_all(&doing);

@@ -10,6 +10,8 @@
 #include "server/long_value_refs.h"
 #include "server/long_value_scan.h"
 #include "server/long_value_step.h"
+#include "server/structure_clock.h"
+#include "server/structure_count.h"
 
 #define SCAN_BYTES (48u << 10)       /* a DictScan ends when it has so many bytes of blocks, */
 #define SCAN_RUNS 4096u              /* or has looked at so many blocks */
@@ -21,6 +23,8 @@ enum mcomp_status dict_check_part(const struct node *node, const Mcomp__V1__Part
     if (!part || part->length == 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the request has no part: it names the region of the dictionary, queue or log");
     enum mcomp_status code = node_check_range(node, part->address, part->length, err);
+    if (code == MCOMP_OK && part->length < DICT_CLOCK_END) /* The head and the clock are read before the length is compared with anything. */
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more", part->length);
     if (code == MCOMP_OK && node->max_message < DICTIONARY_MESSAGE_BYTES_MIN)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "dictionaries, queues and logs need server.max_message and segment_size of 256KiB or more, not %" PRIu64 " bytes", node->max_message);
@@ -114,16 +118,24 @@ _Static_assert((int)MCOMP__V1__VALUE__VALUE_DATA == (int)DICT_DATA && (int)MCOMP
                    (int)MCOMP__V1__VALUE__VALUE_JSON == (int)DICT_JSON && (int)MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL == (int)DICT_LIMIT,
                "types have the same numbers in messages and in memory");
 
+void dict_put_entry_value(Mcomp__V1__Value *to, const struct dict_value *value, const struct structure_time *time)
+{
+    dict_put_value(to, value);
+    if (value->type == DICT_LIMIT)
+        to->limited_until += (uint64_t)time->wall_offset_us;
+}
+
 /* An entry in a message. */
 struct shown {
     Mcomp__V1__DictEntry entry;
     Mcomp__V1__Value value;
 };
 
-static void show(struct shown *shown, const struct dict_entry *entry, uint64_t now_ms)
+static void show(struct shown *shown, const struct dict_entry *entry, const struct structure_time *time)
 {
+    uint64_t now_ms = time->now_us / 1000;
     shown->entry = (Mcomp__V1__DictEntry)MCOMP__V1__DICT_ENTRY__INIT;
-    dict_put_value(&shown->value, &entry->value);
+    dict_put_entry_value(&shown->value, &entry->value, time);
     shown->entry.value = &shown->value;
     shown->entry.version = entry->version;
     shown->entry.left_ms = entry->end_ms > now_ms ? entry->end_ms - now_ms : entry->end_ms ? 1 : 0;
@@ -151,12 +163,15 @@ static enum executed put_jobs_state(const struct executor *with, const struct wi
     Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
     Mcomp__V1__JobState state = MCOMP__V1__JOB_STATE__INIT;
     Mcomp__V1__JobOptions options = MCOMP__V1__JOB_OPTIONS__INIT;
+    struct structure_counts counts = {0};
     struct err err;
-    if (request->full->open_part->count) {
-        enum segment_outcome outcome = jobs_count(with, at, &state, &err);
-        if (outcome != SEGMENT_DONE)
-            return dict_not_done(with->node, request, reply, outcome, &err);
-    }
+    enum segment_outcome outcome = request->full->open_part->count ? structure_count(with, at, dict, &counts, &err) : SEGMENT_DONE;
+    if (outcome != SEGMENT_DONE)
+        return dict_not_done(with->node, request, reply, outcome, &err);
+    state.waiting = counts.jobs.waiting;
+    state.delayed = counts.jobs.delayed;
+    state.taken = counts.jobs.taken;
+    state.failed = counts.jobs.failed;
     options.attempts = dict->attempts;
     state.options = &options;
     result.id = dict->id;
@@ -188,12 +203,12 @@ static enum executed put_dict_state(const struct executor *with, const struct wi
                                     const struct dict *dict)
 {
     const Mcomp__V1__OpenPart *open = request->full->open_part;
-    struct dictionary_counts counts = {0};
+    struct structure_counts counts = {0};
     struct err err;
     if (open->dict && dict->cache != (bool)open->dict->cache)
         return reply_fail(with->node, request, reply, MCOMP_FAILED_PRECONDITION,
                           dict->cache ? "this is a cache: open it as one" : "this is a dictionary, and no cache: open it as one");
-    enum segment_outcome outcome = open->count ? dictionary_count(with, at, dict, &counts, &err) : SEGMENT_DONE;
+    enum segment_outcome outcome = open->count ? structure_count(with, at, dict, &counts, &err) : SEGMENT_DONE;
     if (outcome != SEGMENT_DONE)
         return dict_not_done(with->node, request, reply, outcome, &err);
     Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
@@ -260,7 +275,7 @@ enum executed run_dict_get(const struct executor *with, const struct wire_reques
     struct shown shown;
     const uint8_t *begin = reply->at;
     if (found)
-        show(&shown, &value.entry, value.entry.end_ms ? dictionary_now_us() / 1000 : 0);
+        show(&shown, &value.entry, &value.time);
     enum executed executed = reply_end(reply, wire_put_dict_get_result(reply->at, request->id, found ? &shown.entry : NULL));
     stat_add(&reply->caller->traffic->count[TRAFFIC_READ_BYTES], (uint64_t)(reply->at - begin));
     return executed;
@@ -283,19 +298,19 @@ static void visit_one(void *arg, uint64_t hash, const struct dict_entry *entry)
         visiting->no_memory |= !visiting->visit(visiting->arg, entry);
 }
 
-enum segment_outcome dict_scan(const struct executor *with, const struct dictionary *at, uint64_t *from, bool only_keys, dict_visit_entry *visit, void *arg,
-                               struct err *err)
+enum segment_outcome dict_scan(const struct executor *with, const struct dictionary *at, uint64_t now_ms, uint64_t *from, bool only_keys,
+                               dict_visit_entry *visit, void *arg, struct err *err)
 {
     struct dictionary_run run = {.until = (uint32_t)*from};
     struct visiting visiting = {.run = &run, .visit = visit, .arg = arg};
-    uint64_t bytes = 0, now_ms = dictionary_now_us() / 1000;
+    uint64_t bytes = 0;
     enum segment_outcome outcome = dictionary_read(with, at, &run.dict, err);
     if (outcome == SEGMENT_DONE && (run.until >= run.dict.slots || (*from > UINT32_MAX && !run.dict.has_pieces))) {
         (void)err_set(err, MCOMP_INVALID_ARGUMENT, "from is neither 0 nor the `next` of an earlier result");
         return SEGMENT_UNDONE;
     }
     if (outcome == SEGMENT_DONE && run.dict.has_pieces)
-        return long_scan(with, at, from, only_keys, visit, arg, err);
+        return long_scan(with, at, now_ms, from, only_keys, visit, arg, err);
     for (unsigned runs = 0; outcome == SEGMENT_DONE && runs < SCAN_RUNS && bytes < SCAN_BYTES && run.until < run.dict.slots; runs++) {
         run.slot = run.until;
         outcome = dictionary_read_run(with, at, &run, err);
@@ -338,7 +353,7 @@ uint64_t size_dict_scan_reply(const struct wire_request *request)
 
 struct scanning {
     struct arena *arena;
-    uint64_t now_ms;
+    struct structure_time time;
     bool only_keys;
     struct dict_list list;
 };
@@ -349,7 +364,7 @@ static bool scan_one(void *arg, const struct dict_entry *entry)
     struct shown *shown = arena_alloc(scanning->arena, sizeof *shown);
     if (!shown)
         return false;
-    show(shown, entry, scanning->now_ms);
+    show(shown, entry, &scanning->time);
     shown->entry.key = (ProtobufCBinaryData){entry->key_bytes, (uint8_t *)entry->key};
     shown->entry.value = scanning->only_keys ? NULL : &shown->value;
     return dict_list_add(scanning->arena, &scanning->list, &shown->entry);
@@ -359,10 +374,12 @@ enum executed run_dict_scan(const struct executor *with, const struct wire_reque
 {
     const Mcomp__V1__DictScan *scan = request->full->dict_scan;
     const struct dictionary at = dict_place(with->node, scan->part);
-    struct scanning scanning = {.arena = with->arena, .now_ms = dictionary_now_us() / 1000, .only_keys = scan->only_keys};
+    struct scanning scanning = {.arena = with->arena, .only_keys = scan->only_keys};
     struct err err;
     uint64_t next = scan->from;
-    enum segment_outcome outcome = dict_scan(with, &at, &next, scan->only_keys, scan_one, &scanning, &err);
+    enum segment_outcome outcome = structure_clock_read(with, &at, &scanning.time);
+    if (outcome == SEGMENT_DONE)
+        outcome = dict_scan(with, &at, scanning.time.now_us / 1000, &next, scan->only_keys, scan_one, &scanning, &err);
     if (outcome != SEGMENT_DONE)
         return dict_not_done(with->node, request, reply, outcome, &err);
     Mcomp__V1__DictScanResult result = MCOMP__V1__DICT_SCAN_RESULT__INIT;

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "server/dict_message.h"
-#include "server/job_count.h"
+#include "server/structure_clock.h"
 #include "structures/dict_long.h"
 
 #define US_PER_MS 1000u
@@ -85,7 +85,8 @@ void jobs_show(struct jobs_shown *shown, const struct job *job, uint64_t now_us)
 
 struct visiting {
     struct arena *arena;
-    uint64_t now_us;
+    struct dict dict;
+    uint64_t now_us, started_us;
     struct dict_list list;
     bool is_damaged;
 };
@@ -95,8 +96,22 @@ static bool take_job(struct visiting *visiting, const struct dict_entry *entry, 
 {
     bool is_job = jobs_of_entry(entry, job);
     visiting->is_damaged |= !is_job;
-    job->due_us = is_job ? jobs_due_us(job, job_queue_started_us()) : 0;
+    if (is_job)
+        jobs_update_phase(job, &visiting->dict, visiting->now_us, visiting->started_us);
     return is_job;
+}
+
+static enum segment_outcome begin_visit(const struct executor *with, const struct dictionary *at, struct visiting *visiting, struct err *err)
+{
+    struct structure_time time;
+    enum segment_outcome outcome = dictionary_read(with, at, &visiting->dict, err);
+    if (outcome == SEGMENT_DONE)
+        outcome = structure_clock_read(with, at, &time);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    visiting->now_us = time.now_us;
+    visiting->started_us = job_queue_started_us(with->node, &time);
+    return SEGMENT_DONE;
 }
 
 static enum segment_outcome end_visit(const struct visiting *visiting, enum segment_outcome outcome, struct err *err)
@@ -105,27 +120,6 @@ static enum segment_outcome end_visit(const struct visiting *visiting, enum segm
         return outcome;
     (void)err_set(err, MCOMP_DATA_LOSS, "a job is damaged: a program wrote over it");
     return SEGMENT_UNDONE;
-}
-
-enum segment_outcome jobs_count(const struct executor *with, const struct dictionary *at, Mcomp__V1__JobState *state, struct err *err)
-{
-    struct job_counts counts = {0};
-    struct dict dict;
-    uint64_t now_us;
-    uint8_t *copy = arena_alloc(with->arena, DICT_BLOCK_BYTES);
-    if (!copy) {
-        (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
-        return SEGMENT_UNDONE;
-    }
-    enum segment_outcome outcome = dictionary_read(with, at, &dict, err);
-    outcome = outcome == SEGMENT_DONE ? job_queue_now(with, at, &now_us) : outcome;
-    for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict.used; block++)
-        outcome = job_count_block(with, at, &dict, block, now_us, copy, &counts, err);
-    state->waiting = counts.waiting;
-    state->delayed = counts.delayed;
-    state->taken = counts.taken;
-    state->failed = counts.failed;
-    return outcome;
 }
 
 /* ---- JobScan ---- */
@@ -156,8 +150,8 @@ enum executed run_job_scan(const struct executor *with, const struct wire_reques
     uint64_t next = scan->from;
     struct err err;
     at.kind = DICTIONARY_QUEUE;
-    enum segment_outcome outcome = job_queue_now(with, &at, &visiting.now_us);
-    outcome = outcome == SEGMENT_DONE ? dict_scan(with, &at, &next, false, scan_one, &visiting, &err) : outcome;
+    enum segment_outcome outcome = begin_visit(with, &at, &visiting, &err);
+    outcome = outcome == SEGMENT_DONE ? dict_scan(with, &at, 0, &next, false, scan_one, &visiting, &err) : outcome;
     outcome = end_visit(&visiting, outcome, &err);
     if (outcome != SEGMENT_DONE)
         return dict_not_done(with->node, request, reply, outcome, &err);

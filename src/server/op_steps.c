@@ -96,6 +96,10 @@ static enum mcomp_status take_step(const Mcomp__V1__Step *from, struct dict_step
         key = &from->dict_allow->key;
         code = take_allow(from->dict_allow, step, err);
         break;
+    case MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT:
+        key = &from->dict_allow_strict->key;
+        code = take_allow(from->dict_allow_strict, step, err);
+        break;
     case MCOMP__V1__STEP__STEP_DICT_RENEW:
         key = &from->dict_renew->key;
         code = take_expiry(from->dict_renew->expire_ms, step, err);
@@ -115,7 +119,7 @@ static enum mcomp_status take_step(const Mcomp__V1__Step *from, struct dict_step
 _Static_assert((int)MCOMP__V1__STEP__STEP_DICT_PUT == (int)DICT_PUT && (int)MCOMP__V1__STEP__STEP_DICT_REMOVE == (int)DICT_REMOVE &&
                    (int)MCOMP__V1__STEP__STEP_DICT_ADD == (int)DICT_ADD && (int)MCOMP__V1__STEP__STEP_DICT_ALLOW == (int)DICT_ALLOW &&
                    (int)MCOMP__V1__STEP__STEP_DICT_RENEW == (int)DICT_RENEW && (int)MCOMP__V1__STEP__STEP_DICT_CHECK == (int)DICT_CHECK &&
-                   (int)MCOMP__V1__STEP__STEP_LOG_APPEND == (int)DICT_APPEND,
+                   (int)MCOMP__V1__STEP__STEP_LOG_APPEND == (int)DICT_APPEND && (int)MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT == (int)DICT_ALLOW_STRICT,
                "steps have the same numbers in messages and in src/structures");
 _Static_assert((int)MCOMP__V1__REFUSAL__REFUSAL_PRESENT == (int)DICT_PRESENT && (int)MCOMP__V1__REFUSAL__REFUSAL_ABSENT == (int)DICT_ABSENT &&
                    (int)MCOMP__V1__REFUSAL__REFUSAL_VERSION == (int)DICT_VERSION && (int)MCOMP__V1__REFUSAL__REFUSAL_FULL == (int)DICT_FULL &&
@@ -252,7 +256,7 @@ static void encode(const struct dictionary_txn *txn, const struct dict_answer *a
     result.version = answer->version;
     result.number = answer->number;
     if (answer->has_value)
-        dict_put_value(&value, &answer->value);
+        dict_put_entry_value(&value, &answer->value, &txn->time);
     if (answer->has_value && txn->step.kind == DICT_ADD) {
         result.sum = &value;
     } else if (answer->has_value) {
@@ -261,12 +265,12 @@ static void encode(const struct dictionary_txn *txn, const struct dict_answer *a
         entry.left_ms = answer->value_left_ms;
         result.entry = &entry;
     }
-    if (!result.entry && txn->step.kind != DICT_ALLOW) { /* as most steps: without generated code */
+    if (!result.entry && !dict_step_is_allow(&txn->step)) { /* as most steps: without generated code */
         uint8_t *end = wire_put_step_answer(txn->answer, &result);
         memset(end, 0, (size_t)(txn->answer + txn->answer_bytes - end));
         return;
     }
-    if (txn->step.kind == DICT_ALLOW) {
+    if (dict_step_is_allow(&txn->step)) {
         allowance.allowed = answer->allowed;
         allowance.left = answer->left;
         allowance.retry_after_ms = answer->retry_ms;

@@ -5,7 +5,66 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "server/dict_lookup.h"
 #include "server/event_log.h"
+#include "server/structure_clock.h"
+
+/* ---- one structure ---- */
+
+/** Adds a block to the counts. `copy` is scratch space. Returns UNDONE if the block is damaged. */
+static enum segment_outcome count_block(const struct executor *with, const struct dictionary *at, const struct dict *dict, uint32_t block,
+                                        const struct structure_time *time, uint8_t copy[DICT_BLOCK_BYTES], struct structure_counts *counts, struct err *err)
+{
+    uint64_t offset = at->offset + dict_block_at(dict, block);
+    struct dict_expired expired = {0};
+    struct dict_counts stored;
+    enum segment_outcome outcome = segment_read(with->node->segment, offset, DICT_BLOCK_HEAD_BYTES, copy, with->may_sleep);
+    bool reads_entries = outcome == SEGMENT_DONE && (dict->attempts || !time->is_unused) && dict_count(copy, &stored) && stored.entries > 0;
+    if (reads_entries)
+        outcome = segment_read(with->node->segment, offset, DICT_BLOCK_BYTES, copy, with->may_sleep);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    bool is_valid = dict_count(copy, &stored);
+    if (is_valid && reads_entries)
+        is_valid = dict->attempts ? jobs_count_block(dict, copy, time->now_us, job_queue_started_us(with->node, time), &counts->jobs)
+                                  : dict_count_expired(copy, time->now_us / 1000, &expired);
+    if (!is_valid || expired.entries > stored.entries) {
+        dict_lookup_damaged(with, offset, err);
+        return SEGMENT_UNDONE;
+    }
+    counts->entries += stored.entries - expired.entries;
+    counts->used_bytes += stored.used_bytes;
+    counts->expired_bytes += expired.bytes;
+    counts->dropped += stored.dropped;
+    return SEGMENT_DONE;
+}
+
+/** Completes the counts after the last block. The blocks were read at different times, so expired_bytes may exceed used_bytes. */
+static void finish_counts(const struct dict *dict, struct structure_counts *counts)
+{
+    counts->room_bytes = (uint64_t)dict->blocks * DICT_BLOCK_BYTES;
+    counts->used_bytes -= counts->expired_bytes < counts->used_bytes ? counts->expired_bytes : counts->used_bytes;
+}
+
+enum segment_outcome structure_count(const struct executor *with, const struct dictionary *at, const struct dict *dict, struct structure_counts *counts,
+                                     struct err *err)
+{
+    struct structure_time time;
+    uint8_t *copy = malloc(DICT_BLOCK_BYTES);
+    if (!copy) {
+        (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
+        return SEGMENT_UNDONE;
+    }
+    *counts = (struct structure_counts){0};
+    enum segment_outcome outcome = structure_clock_read(with, at, &time);
+    for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict->used; block++)
+        outcome = count_block(with, at, dict, block, &time, copy, counts, err);
+    finish_counts(dict, counts);
+    free(copy);
+    return outcome;
+}
+
+/* ---- all structures, for the metrics ---- */
 
 /** What was counted of the structure that has this index in the table. */
 struct tally {
@@ -38,26 +97,6 @@ struct structure_counter *structure_counter_open(uint64_t count_ns, uint64_t pau
 void structure_counter_close(struct structure_counter *counter)
 {
     free(counter);
-}
-
-static void count_block(uint8_t *copy, const struct executor *with, const struct dictionary *at, const struct dict *dict, uint32_t block,
-                        struct structure_counts *counts)
-{
-    uint8_t head[DICT_BLOCK_HEAD_BYTES];
-    struct dict_counts found;
-    struct err err;
-    uint64_t now_us;
-    if (segment_read(with->node->segment, at->offset + dict_block_at(dict, block), sizeof head, head, true) != SEGMENT_DONE)
-        return;
-    if (!dict_count(head, &found)) {
-        counts->is_damaged = true;
-        return;
-    }
-    counts->entries += found.entries;
-    counts->used_bytes += found.used_bytes;
-    counts->dropped += found.dropped;
-    if (dict->attempts && found.entries > 0 && job_queue_now(with, at, &now_us) == SEGMENT_DONE)
-        counts->is_damaged |= job_count_block(with, at, dict, block, now_us, copy, &counts->jobs, &err) == SEGMENT_UNDONE;
 }
 
 /** Of a log, all is known at once. */
@@ -108,14 +147,17 @@ static void count_one(struct structure_counter *counter, const struct executor *
         count_log(with, &at, tally);
         return;
     }
+    struct structure_time time;
+    if (structure_clock_read(with, &at, &time) != SEGMENT_DONE)
+        return;
     if (tally->block == 0)
         tally->part = (struct structure_counts){.address = with->node->base + at.offset, .is_queue = dict.attempts != 0, .is_cache = dict.cache};
-    tally->part.room_bytes = (uint64_t)dict.blocks * DICT_BLOCK_BYTES;
     do {
-        count_block(counter->copy, with, &at, &dict, tally->block, &tally->part);
+        tally->part.is_damaged |= count_block(with, &at, &dict, tally->block, &time, counter->copy, &tally->part, &err) == SEGMENT_UNDONE;
     } while (++tally->block < dict.used && clock_mono_ns() < end_ns);
     if (tally->block < dict.used)
         return;
+    finish_counts(&dict, &tally->part);
     tally->whole = tally->part;
     tally->is_known = true;
     tally->block = 0;

@@ -1,21 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Counts what dictionaries and queues have, for metrics: in the thread that asks, for a bounded time. Large ones are counted over several calls. */
+/** Counts the entries of dictionaries and the jobs of queues, in the calling thread. Expired entries are left out. */
 #ifndef SERVER_STRUCTURE_COUNT_H
 #define SERVER_STRUCTURE_COUNT_H
 
-#include "server/job_count.h"
+#include "server/job_queue.h"
 #include "server/structure_table.h"
 
 struct structure_counts {
     uint64_t address;
     bool is_queue, is_cache, is_log;
-    uint64_t entries, used_bytes, room_bytes, dropped; /* as in struct dictionary_counts. Of a log: dropped to make room for others */
+    uint64_t entries, used_bytes, room_bytes, dropped; /* as in the protocol's DictState. Of a log: dropped to make room for others */
+    uint64_t expired_bytes;   /* Still part of used_bytes until all blocks are counted. */
     uint64_t refused;         /* as in struct structure_place */
     struct job_counts jobs;
     bool is_damaged;
 };
 
-struct structure_counter; /* opaque; any thread. Outlives servers */
+/** Counts one dictionary or queue, one block after the other. Sets entries, used_bytes, room_bytes, dropped and jobs. */
+MUST_CHECK enum segment_outcome structure_count(const struct executor *with, const struct dictionary *at, const struct dict *dict,
+                                                struct structure_counts *counts, struct err *err);
+
+/** Counts all structures for the metrics. Each call takes a bounded time, so large ones are counted over several calls. Any thread. Outlives servers. */
+struct structure_counter;
 
 /** count_ns: for about how long a call counts; at least one block. pause_ns: so long, calls after it do not count. NULL: out of memory. */
 struct structure_counter *structure_counter_open(uint64_t count_ns, uint64_t pause_ns);

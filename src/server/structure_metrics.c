@@ -82,7 +82,7 @@ void structure_metrics_put(FILE *out, const struct node *node, struct structure_
         const char *name, *type, *help;
         uint64_t (*get)(const struct structure_counts *counts);
     } families[] = {
-        {"mcomp_structure_entries", "gauge", "Entries of dictionaries, caches and logs, some of which may have expired, and jobs of queues.", get_entries},
+        {"mcomp_structure_entries", "gauge", "Entries of dictionaries, caches and logs, and jobs of queues.", get_entries},
         {"mcomp_structure_used_bytes", "gauge", "Memory that they use.", get_used_bytes},
         {"mcomp_structure_room_bytes", "gauge", "Memory that there is for them.", get_room_bytes},
         {"mcomp_structure_dropped_total", "counter", "Entries that caches and logs dropped to make room.", get_dropped},

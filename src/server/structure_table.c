@@ -15,6 +15,7 @@ struct slot {
 
 struct structure_table {
     pthread_mutex_t lock; /* held to change which there are, and their lengths */
+    _Atomic uint64_t first_queue_use_us; /* Uptime, or 0. */
     struct slot slots[STRUCTURES_MAX];
 };
 
@@ -99,6 +100,14 @@ bool structure_table_is_certain(struct structure_table *table, uint64_t id, uint
 {
     const struct slot *slot = table && id ? find(table, id, offset, id) : NULL;
     return !slot || get(&slot->epoch) == epoch;
+}
+
+uint64_t structure_table_first_queue_use(struct structure_table *table, uint64_t uptime_us)
+{
+    if (!table)
+        return 0;
+    uint64_t first_us = get(&table->first_queue_use_us);
+    return first_us == 0 && atomic_compare_exchange_strong(&table->first_queue_use_us, &first_us, uptime_us) ? uptime_us : first_us;
 }
 
 void structure_table_refuse(struct structure_table *table, uint64_t id, uint64_t offset)

@@ -17,7 +17,7 @@ struct structure_table; /* opaque; any thread */
 
 /** NULL: out of memory. */
 struct structure_table *structure_table_open(void);
-void structure_table_close(struct structure_table *table); /* NULL is allowed, also in the next four */
+void structure_table_close(struct structure_table *table); /* NULL is allowed, also in the next five */
 
 /** There is a structure with this id. False: other programs know of a longer region. */
 bool structure_table_note(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length);
@@ -27,6 +27,9 @@ void structure_table_open_one(struct structure_table *table, uint64_t id, uint64
 
 /** Has a program done so since the node has this epoch? Only then is the length certain. Also true if there was no room to note it. */
 bool structure_table_is_certain(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t epoch);
+
+/** Returns the uptime that was passed to the first call, which is when this server began to serve job queues. Returns 0 if `table` is NULL. */
+uint64_t structure_table_first_queue_use(struct structure_table *table, uint64_t uptime_us);
 
 /** It had no room for a change. */
 void structure_table_refuse(struct structure_table *table, uint64_t id, uint64_t offset);

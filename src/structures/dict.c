@@ -5,6 +5,7 @@
 #include "structures/dict_block.h"
 #include "structures/dict_long.h"
 #include "structures/events.h"
+#include "structures/limiter.h"
 #include "structures/siphash.h"
 
 #define US_PER_MS 1000u
@@ -30,7 +31,7 @@
 struct region_head {
     char magic[8];
     uint32_t format;
-    uint32_t needs;         /* bits for what a node must know beside the format: DICT_NEEDS_PIECES */
+    uint32_t needs;         /* bits for what a node must know beside the format: DICT_NEEDS_… */
     uint64_t id;
     uint32_t unused_part;   /* 0 */
     uint32_t parts;         /* as in struct dict; of a queue or a log: 1 */
@@ -118,12 +119,12 @@ enum mcomp_status dict_read_head(const uint8_t head[DICT_HEAD_BYTES], uint64_t b
         return read_log_head(&found, bytes, dict, err);
     if (!is_queue && memcmp(found.magic, MAGIC, sizeof found.magic) != 0)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the region holds something else than a dictionary, a queue of jobs or a log: choose another name");
-    if (found.format != FORMAT || found.needs & ~DICT_NEEDS_PIECES || found.unused_part || found.parts > (is_queue ? 1 : DICT_PARTS_MAX) ||
-        (!is_queue && found.options & ~OPTION_CACHE))
+    if (found.format != FORMAT || found.needs & ~(DICT_NEEDS_PIECES | DICT_NEEDS_WINDOWS) || found.unused_part ||
+        found.parts > (is_queue ? 1 : DICT_PARTS_MAX) || (!is_queue && found.options & ~OPTION_CACHE))
         return err_set(err, MCOMP_FAILED_PRECONDITION, LATER_TEXT);
     *dict = (struct dict){.id = found.id, .first = found.first, .slots = found.slots, .initial = found.initial, .used = found.used,
                           .blocks = blocks_in(bytes, found.first), .cache = !is_queue && found.options & OPTION_CACHE,
-                          .parts = found.parts, .has_pieces = found.needs & DICT_NEEDS_PIECES,
+                          .parts = found.parts, .has_pieces = found.needs & DICT_NEEDS_PIECES, .has_windows = found.needs & DICT_NEEDS_WINDOWS,
                           .attempts = is_queue ? found.options : 0};
     if (is_queue && dict->blocks > dict->slots)
         dict->blocks = dict->slots;
@@ -256,6 +257,33 @@ bool dict_count(const uint8_t bytes[DICT_BLOCK_HEAD_BYTES], struct dict_counts *
         return false;
     *counts = (struct dict_counts){head.entries - head.pieces, (uint32_t)(head.end - UNITS_BEGIN - head.dead) * UNIT, head.end * UNIT, head.dropped};
     return true;
+}
+
+/** Returns the space that the pieces of a long value take in their blocks. */
+static uint64_t bytes_of_pieces(uint32_t value_bytes)
+{
+    uint32_t full = value_bytes / DICT_PIECE_BYTES, remainder = value_bytes % DICT_PIECE_BYTES, key_bytes = sizeof(struct dict_piece);
+    return ((uint64_t)full * units_for(key_bytes + DICT_PIECE_BYTES) + (remainder ? units_for(key_bytes + remainder) : 0)) * UNIT;
+}
+
+bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expired *expired)
+{
+    struct block_head head;
+    if (!block_head_get(block, &head))
+        return false;
+    uint32_t left = head.entries;
+    for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
+        struct entry_head entry;
+        for (uint32_t at = unit_get(block, chain_at(chain)); at != 0; at = entry.next) {
+            if (left-- == 0 || !entry_get(block, &head, at, &entry))
+                return false;
+            if (entry_is_piece(&entry) || !entry_has_expired(&entry, now_ms))
+                continue;
+            expired->entries++;
+            expired->bytes += entry.units * UNIT + (entry_is_long(&entry) ? bytes_of_pieces(entry_long(block, at, &entry).bytes) : 0);
+        }
+    }
+    return left == 0;
 }
 
 /* ---- steps ---- */
@@ -402,32 +430,19 @@ static enum dict_says do_add(struct work *work)
     return set(work, &work->answer->value, entry.end_ms);
 }
 
-/* The value is the time at which the whole limit is available again. Each count moves it by its part of the period, and it may lie one period ahead. */
-static enum dict_says do_allow(struct work *work)
+static __attribute__((noinline)) enum dict_says do_allow(struct work *work)
 {
-    const struct dict_step *step = work->step;
-    uint64_t period_us = step->period_ms * US_PER_MS, free_us = work->now_us;
+    struct dict_entry entry;
+    struct limiter_state state;
     if (work->found.live) {
-        struct dict_entry entry;
         show(work->block, work->found.at, &work->found.entry, &entry);
         if (entry.value.type != DICT_LIMIT)
             return refuse(work, DICT_TYPE);
-        uint64_t until = le64_get(entry.value.data);
-        free_us = until > free_us ? until : free_us;
     }
-    uint64_t part_us = (uint64_t)((unsigned __int128)period_us * step->count / step->limit), ahead_us = free_us - work->now_us;
-    work->answer->allowed = ahead_us <= period_us && part_us <= period_us - ahead_us;
-    ahead_us += work->answer->allowed ? part_us : 0;
-    if (ahead_us < period_us)
-        work->answer->left = (uint32_t)((unsigned __int128)(period_us - ahead_us) * step->limit / period_us);
-    if (!work->answer->allowed) {
-        work->answer->retry_ms = (ahead_us + part_us - period_us + US_PER_MS - 1) / US_PER_MS;
+    limiter_allow(work->step, work->found.live ? &entry.value : NULL, work->now_us, &state, work->answer);
+    if (!work->answer->allowed)
         return DICT_DONE;
-    }
-    uint64_t until = work->now_us + ahead_us;
-    uint8_t data[DICT_NUMBER_BYTES];
-    le64_put(data, until);
-    return set(work, &(struct dict_value){DICT_LIMIT, sizeof data, data}, until / US_PER_MS + 1);
+    return set(work, &(struct dict_value){DICT_LIMIT, state.bytes, state.data}, le64_get(state.data) / US_PER_MS + 1);
 }
 
 static enum dict_says do_renew(struct work *work)
@@ -460,6 +475,7 @@ static enum dict_says do_step(struct work *work)
     case DICT_ADD:
         return do_add(work);
     case DICT_ALLOW:
+    case DICT_ALLOW_STRICT:
         return do_allow(work);
     case DICT_RENEW:
         return do_renew(work);

@@ -5,7 +5,9 @@
  *  because a program wrote over them: then DICT_DAMAGED is returned, and nothing outside them is read. While a function runs, its bytes must not change.
  *
  *  The hash of a key decides its slot, and a table in the region says which block has the entries of a slot. All that a step reads and changes beside that
- *  lies in one block. If the block is full, dict_make_room() moves entries to another one. Zeros are an empty table and empty blocks. */
+ *  lies in one block. If the block is full, dict_make_room() moves entries to another one. Zeros are an empty table and empty blocks.
+ *
+ *  All times are readings of the region's own clock (dict_clock.h). */
 #ifndef STRUCTURES_DICT_H
 #define STRUCTURES_DICT_H
 
@@ -35,6 +37,7 @@ struct dict {
     bool cache;       /* if it is full, entries are dropped */
     uint32_t parts;   /* regions that the whole dictionary has, if this is the first one; else 1 */
     bool has_pieces;  /* it has or had long values (dict_long.h) */
+    bool has_windows; /* It has or had entries of strict limiters. */
     uint32_t attempts; /* not 0: it is a queue of jobs (jobs.h), and each is taken so often at most */
     bool is_log;       /* it is a log of events (events.h), which has no slots, … */
     uint32_t current;  /* … and fills this block */
@@ -88,6 +91,7 @@ void dict_set_used(uint8_t head[DICT_HEAD_BYTES], uint32_t block);
 #define DICT_NEEDS_AT 12u
 #define DICT_ID_AT 16u /* struct dict.id, 8 bytes */
 #define DICT_NEEDS_PIECES 1u /* is set before the first piece is stored */
+#define DICT_NEEDS_WINDOWS 2u /* Is set before the first entry of a strict limiter is stored. */
 
 uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes);
 /** Of a piece: the pieces of one value are spread evenly over all blocks. */
@@ -104,7 +108,7 @@ static inline uint64_t dict_slot_at(uint32_t slot)
     return DICT_TABLE_AT + UINT64_C(4) * slot;
 }
 
-/** Queues have a word of 8 bytes for each block behind the table: the earliest time at which one of its jobs can be taken, µs since 1970, or an earlier one;
+/** Queues have a word of 8 bytes for each block behind the table: the earliest time at which one of its jobs can be taken, in µs, or an earlier one;
  *  0: none can. There is room for as many blocks as slots. */
 static inline uint64_t dict_due_at(const struct dict *dict, uint32_t block)
 {
@@ -137,8 +141,8 @@ enum dict_type { DICT_DATA = 1, DICT_TEXT, DICT_INTEGER, DICT_REAL, DICT_JSON, D
 
 struct dict_value {
     enum dict_type type;
-    uint32_t bytes;      /* INTEGER, REAL, LIMIT: DICT_NUMBER_BYTES */
-    const uint8_t *data; /* borrowed; numbers are little-endian. LIMIT: when the whole limit is available again, in µs since 1970 */
+    uint32_t bytes;      /* INTEGER, REAL: DICT_NUMBER_BYTES. LIMIT: at least that */
+    const uint8_t *data; /* borrowed; numbers are little-endian. LIMIT: begins with the time when the whole limit is available again, in µs */
 };
 
 static inline bool dict_is_long(const struct dict_value *value)
@@ -158,7 +162,7 @@ struct dict_entry {
     uint32_t key_bytes;
     struct dict_value value;
     uint64_t version;
-    uint64_t end_ms;    /* since 1970; 0: none */
+    uint64_t end_ms;    /* 0: none */
 };
 
 /** DICT_REFUSED: there is no such key. The bytes of the block may change meanwhile: then the answer makes no sense, but it still lies in the block. */
@@ -184,10 +188,26 @@ struct dict_counts {
 /** False: they are damaged. */
 MUST_CHECK bool dict_count(const uint8_t head[DICT_BLOCK_HEAD_BYTES], struct dict_counts *counts);
 
+/** Entries that have expired, but still take space. */
+struct dict_expired {
+    uint64_t entries;
+    uint64_t bytes; /* Includes the pieces of their long values, which are in other blocks. */
+};
+/** Adds the expired entries of a block to *expired. Returns false if the block is damaged. */
+MUST_CHECK bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expired *expired);
+
 /* ---- steps ---- */
 
 /** Numbers as in the protocol's Step. */
-enum dict_step_kind { DICT_PUT = 2, DICT_REMOVE, DICT_ADD, DICT_ALLOW, DICT_RENEW, DICT_CHECK, DICT_APPEND = 13 /* to a log: events.h */ };
+enum dict_step_kind {
+    DICT_PUT = 2, DICT_REMOVE, DICT_ADD, DICT_ALLOW, DICT_RENEW, DICT_CHECK,
+    DICT_APPEND = 13, /* to a log: events.h */
+    DICT_ALLOW_STRICT /* Has the same parameters and results as DICT_ALLOW. */
+};
+
+/** A strict limiter stores a record for each call that it has allowed in the last period, up to this many (limiter.h). */
+#define DICT_WINDOW_RECORDS_MAX 256u
+#define DICT_WINDOW_RECORD_BYTES 12u
 
 struct dict_step {
     enum dict_step_kind kind;
@@ -218,9 +238,22 @@ struct dict_answer {
     struct dict_long gone;   /* the long value that was there, and that no entry has any more */
 };
 
+static inline bool dict_step_is_allow(const struct dict_step *step)
+{
+    return step->kind == DICT_ALLOW || step->kind == DICT_ALLOW_STRICT;
+}
+
+/** Returns true if the step may store an expiry time. */
+static inline bool dict_step_stores_time(const struct dict_step *step)
+{
+    return step->expire_ms != 0 || dict_step_is_allow(step);
+}
+
 /** Most bytes of the key and the value that the step stores: what dict_make_room() has to make room for. */
 static inline uint32_t dict_step_bytes(const struct dict_step *step)
 {
+    if (step->kind == DICT_ALLOW_STRICT)
+        return step->key_bytes + DICT_NUMBER_BYTES + (step->limit < DICT_WINDOW_RECORDS_MAX ? step->limit : DICT_WINDOW_RECORDS_MAX) * DICT_WINDOW_RECORD_BYTES;
     return step->key_bytes + (step->value.bytes > DICT_NUMBER_BYTES ? step->value.bytes : DICT_NUMBER_BYTES);
 }
 

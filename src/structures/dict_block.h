@@ -34,7 +34,7 @@ struct entry_head {
     uint16_t next;      /* entry of the chain */
     uint16_t units;     /* its room */
     uint16_t key_bytes, value_bytes;
-    uint64_t end;       /* ms since 1970, 0: none; with the type above ENTRY_TYPE_SHIFT, and ENTRY_PIECE */
+    uint64_t end;       /* ms by the region's clock, 0: none; with the type above ENTRY_TYPE_SHIFT, and ENTRY_PIECE */
     uint64_t version;
 };
 _Static_assert(sizeof(struct entry_head) == DICT_ENTRY_HEAD_BYTES, "format");
@@ -100,9 +100,11 @@ static inline bool entry_is_piece(const struct entry_head *entry)
 static inline bool entry_has_form(const struct entry_head *entry)
 {
     uint64_t type = entry->end >> ENTRY_TYPE_SHIFT;
-    bool is_number = type == DICT_INTEGER || type == DICT_REAL || type == DICT_LIMIT;
-    if (__builtin_expect(type <= DICT_LIMIT, 1))
+    bool is_number = type == DICT_INTEGER || type == DICT_REAL;
+    if (__builtin_expect(type < DICT_LIMIT, 1))
         return type >= DICT_DATA && (!is_number || entry->value_bytes == DICT_NUMBER_BYTES);
+    if (type == DICT_LIMIT)
+        return entry->value_bytes % DICT_WINDOW_RECORD_BYTES == DICT_NUMBER_BYTES && entry->value_bytes / DICT_WINDOW_RECORD_BYTES <= DICT_WINDOW_RECORDS_MAX;
     if (entry_is_piece(entry))
         return entry_type(entry) == DICT_DATA && entry->key_bytes == sizeof(struct dict_piece) && entry->value_bytes > 0;
     type ^= DICT_LONG;

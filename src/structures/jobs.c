@@ -50,6 +50,55 @@ uint64_t jobs_due_us(const struct job *job, uint64_t started_us)
     return job->due_us > least_us ? job->due_us : least_us;
 }
 
+/** The token changes in a predictable way, so that a client that has listed the job can retry it, whether or not the failure is stored meanwhile. */
+static void mark_failed(struct job *job)
+{
+    job->phase = JOB_FAILED;
+    job->due_us = 0;
+    job->token++;
+}
+
+void jobs_update_phase(struct job *job, const struct dict *dict, uint64_t now_us, uint64_t started_us)
+{
+    job->due_us = jobs_due_us(job, started_us);
+    if (job->phase == JOB_TAKEN && job->due_us <= now_us && job->attempts >= dict->attempts)
+        mark_failed(job);
+}
+
+/* ---- counts ---- */
+
+struct count_context {
+    const struct dict *dict;
+    uint64_t now_us, started_us;
+    struct job_counts *counts;
+    bool is_damaged;
+};
+
+static void count_job(void *arg, uint64_t hash UNUSED, const struct dict_entry *entry)
+{
+    struct count_context *context = arg;
+    struct job job;
+    if (!jobs_of_entry(entry, &job)) {
+        context->is_damaged = true;
+        return;
+    }
+    jobs_update_phase(&job, context->dict, context->now_us, context->started_us);
+    if (job.phase == JOB_FAILED)
+        context->counts->failed++;
+    else if (job.due_us <= context->now_us)
+        context->counts->waiting++;
+    else if (job.phase == JOB_TAKEN)
+        context->counts->taken++;
+    else
+        context->counts->delayed++;
+}
+
+bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us, struct job_counts *counts)
+{
+    struct count_context context = {.dict = dict, .now_us = now_us, .started_us = started_us, .counts = counts};
+    return dict_each(dict, block, 0, count_job, &context) == DICT_DONE && !context.is_damaged; /* 0: jobs never expire */
+}
+
 /* ---- the next job of a block ---- */
 
 struct next {
@@ -116,8 +165,7 @@ static void update(const struct jobs_view *view, const struct job *job, bool is_
     struct dict_change *block = &change->block;
     uint32_t at = (uint32_t)(job->value.data - view->block) - (uint32_t)sizeof front;
     memcpy(&front, view->block + at, sizeof front);
-    if (is_new)
-        front.entry.version = view->now_us > job->token ? view->now_us : job->token + 1;
+    front.entry.version = !is_new ? job->token : view->now_us > job->token ? view->now_us : job->token + 1;
     front.head.due_us = job->due_us;
     front.head.attempts = job->attempts;
     front.head.phase = (uint8_t)job->phase;
@@ -209,6 +257,8 @@ static enum dict_says change_one(const struct jobs_view *view, const struct job_
     enum dict_says says = dict_get(view->block, hash, key, sizeof key, 0, &entry);
     if (says == DICT_DAMAGED || (says == DICT_DONE && !jobs_of_entry(&entry, &job)))
         return DICT_DAMAGED;
+    if (says == DICT_DONE && job.token != step->token) /* The worker's token stays valid until the failure is stored: it may still finish the job. */
+        jobs_update_phase(&job, view->dict, jobs_now_us(&view->head, view->now_us), view->started_us);
     if (says != DICT_DONE || job.token != step->token || (step->kind == JOB_KEEP && job.phase != JOB_TAKEN))
         return refuse(change, DICT_JOB_LOST);
     if (step->kind == JOB_DONE) {
@@ -255,9 +305,8 @@ enum dict_says jobs_tidy(const struct jobs_view *view, struct jobs_change *chang
     change->due_us = next.due_us;
     if (!is_due(view, &next) || next.job.attempts < view->dict->attempts)
         return DICT_DONE;
-    next.job.phase = JOB_FAILED;
-    next.job.due_us = 0;
-    update(view, &next.job, true, change);
+    mark_failed(&next.job);
+    update(view, &next.job, false, change);
     change->due_us = next.after_us;
     return DICT_DONE;
 }

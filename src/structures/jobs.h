@@ -32,7 +32,7 @@ struct job {
     uint64_t number, token;
     uint32_t attempts;
     enum job_phase phase;
-    uint64_t due_us;         /* since 1970: when it can be taken. FAILED: 0 */
+    uint64_t due_us;         /* when it can be taken. FAILED: 0 */
     struct dict_value value; /* borrowed from the block */
 };
 
@@ -82,6 +82,17 @@ MUST_CHECK bool jobs_of_entry(const struct dict_entry *entry, struct job *job);
 
 /** When it can be taken. Leases from before the start hold until workers had time to extend them. */
 uint64_t jobs_due_us(const struct job *job, uint64_t started_us);
+
+/** Brings a job that was read from a block up to date. If the lease of its last attempt has ended, it has failed and has a new token, whether or not
+ *  jobs_tidy() has stored that yet. Otherwise due_us becomes jobs_due_us(). */
+void jobs_update_phase(struct job *job, const struct dict *dict, uint64_t now_us, uint64_t started_us);
+
+struct job_counts {
+    uint64_t waiting, delayed, taken, failed;
+};
+
+/** Adds the jobs of a block to *counts. Returns false if the block is damaged. */
+MUST_CHECK bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us, struct job_counts *counts);
 
 /** Work a step out. DICT_TIDY: only of TAKE; the block's word says too early a time. */
 MUST_CHECK enum dict_says jobs_do(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change);

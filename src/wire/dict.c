@@ -96,6 +96,7 @@ uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
         end = field_put(number_put(end, 2, &step->value), TAG_VARINT_4, step->expire_ms);
         break;
     case WIRE_STEP_ALLOW:
+    case WIRE_STEP_ALLOW_STRICT:
         end = field_put(field_put(end, TAG_VARINT_2, step->count), TAG_VARINT_3, step->limit);
         end = field_put(end, TAG_VARINT_4, step->period_ms);
         break;

@@ -38,7 +38,8 @@ enum wire_step_kind { /* fields of message Step */
     WIRE_STEP_ADD = 4,
     WIRE_STEP_ALLOW = 5,
     WIRE_STEP_RENEW = 6,
-    WIRE_STEP_APPEND = 13 /* to a log, so it has no key */
+    WIRE_STEP_APPEND = 13, /* to a log, so it has no key */
+    WIRE_STEP_ALLOW_STRICT = 14 /* Has the fields of ALLOW. */
 };
 
 /** A step on one key. What a kind does not have is 0. */

@@ -8,6 +8,8 @@
 
 #include "server/dict_fast_path.h"
 #include "server/dictionary.h"
+#include "server/structure_clock.h"
+#include "server/structure_count.h"
 #include "txn.h"
 
 #define SEGMENT_BYTES (UINT64_C(4) << 20)
@@ -132,12 +134,12 @@ static void check_all(const struct executor *with)
     struct traffic traffic = {0};
     const struct caller caller = {.connection = 1, .traffic = &traffic};
     struct batch batch;
-    struct dictionary_counts counts;
+    struct structure_counts counts;
     struct dict dict;
     struct err err;
     uint8_t replies[REPLIES_BYTES];
     DONE(dictionary_read(with, &at, &dict, &err));
-    DONE(dictionary_count(with, &at, &dict, &counts, &err));
+    DONE(structure_count(with, &at, &dict, &counts, &err));
     assert_int_equal(counts.entries, FIXTURE_WRITERS * KEYS);
     for (uint32_t i = 0; i < FIXTURE_WRITERS * BATCHES && !UNDER_TSAN; i++) {
         struct reply reply = {.caller = &caller, .at = replies, .limit = replies + sizeof replies};
@@ -183,9 +185,9 @@ static void no_put_is_lost(void **state)
 
 static const struct executor *mover; /* not NULL: has them moved when the short way looks at the clock, which is between the two */
 
-uint64_t __real_dictionary_now_us(void);
-uint64_t __wrap_dictionary_now_us(void);
-uint64_t __wrap_dictionary_now_us(void)
+struct structure_time __real_structure_time_of(const struct dict_clock *clock);
+struct structure_time __wrap_structure_time_of(const struct dict_clock *clock);
+struct structure_time __wrap_structure_time_of(const struct dict_clock *clock)
 {
     const struct executor *with = mover;
     mover = NULL;
@@ -195,7 +197,7 @@ uint64_t __wrap_dictionary_now_us(void)
         other.sequence++;
         put_otherwise(with, &key);
     }
-    return __real_dictionary_now_us();
+    return __real_structure_time_of(clock);
 }
 
 static void puts_follow_entries_that_move(void **state)

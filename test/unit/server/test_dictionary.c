@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "server/dictionary.h"
+#include "server/structure_count.h"
 
 #define SEGMENT_BYTES (UINT64_C(4) << 20)
 #define REGION_BYTES (UINT64_C(3) << 20)
@@ -69,10 +70,10 @@ static void no_entry_is_lost(void **state)
         }
         for (uint32_t i = 0; i < FIXTURE_WRITERS; i++)
             assert_int_equal(pthread_join(thread[i], NULL), 0);
-        struct dictionary_counts counts;
+        struct structure_counts counts;
         struct dict dict;
         DONE(dictionary_read(&with, &at, &dict, &err));
-        DONE(dictionary_count(&with, &at, &dict, &counts, &err));
+        DONE(structure_count(&with, &at, &dict, &counts, &err));
         assert_int_equal(counts.entries, FIXTURE_WRITERS * KEYS);
         for (uint32_t i = 0; i < FIXTURE_WRITERS * KEYS; i++) {
             struct dictionary_value value;

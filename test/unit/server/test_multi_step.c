@@ -7,6 +7,7 @@
 
 #include "base/le.h"
 #include "server/multi_step.h"
+#include "server/structure_count.h"
 
 #define SEGMENT_BYTES (UINT64_C(8) << 20)
 #define REGION_BYTES (UINT64_C(2) << 20)
@@ -105,10 +106,10 @@ static void nothing_is_lost_between_dictionaries(void **state)
         assert_int_equal(sum_of(&with, &at[0]), UINT64_C(0) - moved);
         assert_int_equal(sum_of(&with, &at[1]), moved);
         for (uint32_t i = 0; i < 2; i++) {
-            struct dictionary_counts counts;
+            struct structure_counts counts;
             struct dict dict;
             DONE(dictionary_read(&with, &at[i], &dict, &err));
-            DONE(dictionary_count(&with, &at[i], &dict, &counts, &err));
+            DONE(structure_count(&with, &at[i], &dict, &counts, &err));
             entries += counts.entries;
         }
         assert_int_equal(entries, FIXTURE_WRITERS * MOVES * NOTES + 2 * ACCOUNTS);

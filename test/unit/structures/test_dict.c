@@ -260,7 +260,7 @@ static void test_heads(void **state)
     (void)state;
     assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_NOT_FOUND);
     memcpy(head, region.bytes, sizeof head);
-    head[12] = 2; /* needs */
+    head[12] = 4; /* needs */
     assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
     memcpy(head, "something", 9);
     assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
