@@ -272,9 +272,13 @@ class Items:
         self._items.append(Item(ADD, address, wire.WORD_BYTES, b"", unsigned(delta)))
         return self
 
-    def fence(self: Me, held: Lock | Named) -> Me:
+    def fence(self: Me, held: Lock | Named | None = None, *, lock: Lock | Named | None = None) -> Me:
         """Let it fail, with :class:`CompareFailed`, if a lock is lost, or a region gone. Put that into each transaction that changes what the lock protects,
-        or what the region has."""
+        or what the region has. ``lock`` is another name for ``held``."""
+        if held is None:
+            held, lock = lock, None
+        if held is None or lock is not None:
+            raise TypeError("fence() takes exactly one lock or region")
         for address, expected in held.fences:
             self._range(COMPARE, address, len(expected), expected)
         return self

@@ -165,7 +165,7 @@ class Locks(unittest.TestCase):
             while state.total < 2:
                 state = self.other.watch_lock("workers", seen=state)
             self.assertEqual({one.id for one in state.holders}, {lock.holder_id, joined.holder_id})
-            self.grid.transaction().fence(lock).fence(joined).write(K + 64, b"x").commit()
+            self.grid.transaction().fence(lock=lock).fence(held=joined).write(K + 64, b"x").commit()
             self.other.close()  # which releases all at once
             while state.total > 1:
                 state = self.grid.watch_lock("workers", seen=state)
