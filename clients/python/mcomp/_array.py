@@ -15,6 +15,8 @@ from .errors import FailedPrecondition
 
 import numpy as np  # behind _strided, which says what to do without it
 
+from ._record import Record
+
 if TYPE_CHECKING:
     from ._blocking import Region
     from ._grid import Grid
@@ -87,6 +89,7 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
 
     Made with ``views=True``, ``a[key]`` is a view, as in numpy: part of the same array in the grid, which reads nothing yet. Whoever writes to it, as in
     ``row = a[3]; row[5] = 1`` or ``for row in a: row[:] = 0``, writes to the grid. It has the methods of arrays of numpy, which read it when they are called.
+    A single record is read at once, and ``a[3]["age"] = 41`` writes that field to the grid.
 
     Each call of the grid that this makes is atomic as :meth:`mcomp.Grid.read`, :meth:`mcomp.Grid.write` and :meth:`mcomp.Grid.multi` are. ``a[i] += 1``
     reads and then writes; use :meth:`mcomp.Grid.fetch_add` where others do the same.
@@ -164,7 +167,14 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         if self.views and self.ndim > 1:
             return (self[number] for number in range(len(self)))
         step = max(1, LOOP_BYTES * len(self) // max(1, self.nbytes))
-        return (one for first in range(0, len(self), step) for one in self._part(self.select(slice(first, first + step)))._read())
+        blocks = (self._part(self.select(slice(first, first + step))) for first in range(0, len(self), step))
+        return (one for block in blocks for one in block._read_elements())
+
+    def _read_elements(self) -> Iterator[Any]:
+        found = self._read()
+        if not (self.views and self.dtype.names):
+            return iter(found)
+        return (Record.attach(found[number, ...], self._part(self.select(number))) for number in range(len(found)))
 
     def __contains__(self, value: Any) -> bool:
         return value in np.asarray(self)
@@ -231,6 +241,8 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         if self.views and (part.ndim or ... in as_tuple(key)):
             return part
         found = part._read()
+        if self.views and found.dtype.names:
+            return Record.attach(found, part)
         return found if found.ndim or ... in as_tuple(key) else found[()]
 
     def __setitem__(self, key: Any, value: Any) -> None:

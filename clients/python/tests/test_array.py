@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """grid.array() does what numpy does, and touches no byte that is not meant."""
 import asyncio
+import pickle
 import random
 import subprocess
 import sys
@@ -65,6 +66,26 @@ class Arrays(unittest.TestCase):
         for shape, dtype in SHAPES:
             with self.subTest(shape=shape, dtype=dtype):
                 self.compare(rng, shape, np.dtype(dtype))
+
+    def test_a_record_of_a_view_writes_to_the_grid(self):
+        person = np.dtype([("age", "u1"), ("at", [("x", "<f8"), ("y", ">i4")]), ("marks", "<i2", 3)])
+        there, here = self.grid.array(K - 20, 4, person, views=True), np.zeros(4, person)
+        there[...] = here
+        for people in there, here:
+            people[3]["age"] = 9
+            people[2]["at"]["y"] = 7
+            people[1]["marks"][2] = 5
+            record = people[0]
+            record[0] += 2
+            self.assertEqual(record["age"], 2)
+            for record in people:
+                record["at"]["x"] = 0.5
+                record["age"] += 1
+        self.assertEqual(there.read().tobytes(), here.tobytes())
+        self.assertEqual((there[3], there[3].dtype, pickle.loads(pickle.dumps(there[3]))), (here[3], person, here[3]))
+        there[3].copy()["age"] = 0
+        there[0] = there[3]
+        self.assertEqual(there[0], here[3])
 
     def test_fields_of_records(self):
         """By the names of fields, with and without other indices, only these bytes are read and written."""
