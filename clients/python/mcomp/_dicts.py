@@ -4,13 +4,14 @@
 As in _regions.py, what needs the grid is a generator of calls, so that both interfaces share it."""
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator, MutableMapping
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, MutableMapping
 from collections.abc import ItemsView, ValuesView
 from typing import Any, NamedTuple
 
 from . import _wire as wire
-from ._parts import RANGE, Part, Refused, decode, encode, milliseconds, pack
+from ._parts import RANGE, Part, Refused, milliseconds
 from ._regions import DICT_PREFIX, Steps
+from ._values import decode, decode_text, encode, pack
 from .errors import FailedPrecondition, InvalidArgument, KeyNotFound
 
 MISSING: Any = object()
@@ -53,8 +54,8 @@ class Entries(Part):
         self.cache, self.keys, self.expire_ms = cache, keys, milliseconds(expire)
 
     def key(self, key: Any) -> bytes:
-        """As it is stored."""
-        if not isinstance(key, self.keys):
+        """Return the key as it is stored. A dictionary with text keys also accepts the bytes that a scan yields for a key that is not UTF-8."""
+        if not isinstance(key, self.keys) and not (isinstance(key, bytes) and isinstance(decode_text(key), bytes)):
             raise TypeError(f"keys of {self.name} are {self.keys.__name__}, not {type(key).__name__}")
         found: bytes = key.encode() if isinstance(key, str) else key  # type: ignore[assignment]
         if len(found) > KEY_MOST:  # a huge one makes the node close the connection
@@ -63,7 +64,7 @@ class Entries(Part):
 
     def shown(self, key: bytes) -> Any:
         """As the program has it."""
-        return key.decode() if self.keys is str else key
+        return decode_text(key) if self.keys is str else key
 
     def check(self, found: Any) -> Any:
         if not found.HasField("dict"):
@@ -181,11 +182,11 @@ class Dictionary(MutableMapping[Any, Any]):
     """Keys and values in the grid, made by :meth:`mcomp.Grid.dict` and :meth:`mcomp.Grid.cache`. Programs in all languages share it.
 
     Values are str, bytes, int, float, or anything that JSON can hold, up to 1 MiB. What you get is a copy: to change it, assign it again. Each method
-    that concerns one key takes effect at one instant, and once, also when a server dies. ``==`` compares identity.
+    that concerns one key takes effect at one instant, and once, also when a server dies. Methods that create a dictionary, such as copy() and ``|``,
+    return a local dict.
     """
 
-    __eq__ = object.__eq__
-    __hash__ = object.__hash__
+    __hash__ = object.__hash__  # so that the handle can be a key, or a member of a set
 
     def __init__(self, grid: Any, entries: Entries) -> None:
         self._grid, self._entries = grid, entries
@@ -218,7 +219,31 @@ class Dictionary(MutableMapping[Any, Any]):
         return found
 
     def __bool__(self) -> bool:
-        return True
+        return any(True for _ in self)
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Mapping):
+            return NotImplemented
+        return self is other or self.copy() == dict(other.items())
+
+    def __or__(self, other: Mapping[Any, Any]) -> dict[Any, Any]:
+        return self.copy() | dict(other.items()) if isinstance(other, Mapping) else NotImplemented
+
+    def __ror__(self, other: Mapping[Any, Any]) -> dict[Any, Any]:
+        return dict(other.items()) | self.copy() if isinstance(other, Mapping) else NotImplemented
+
+    def __ior__(self, other: Any) -> Dictionary:  # type: ignore[misc]  # | returns a local dict
+        self.update(other)
+        return self
+
+    def copy(self) -> dict[Any, Any]:
+        """Return all entries as a local dict. Changes that others make meanwhile may or may not be included."""
+        return dict(self._scan(False))
+
+    @staticmethod
+    def fromkeys(keys: Iterable[Any], value: Any = None) -> dict[Any, Any]:
+        """Return a local dict, as dict.fromkeys() does. Store it with update()."""
+        return dict.fromkeys(keys, value)
 
     def _scan(self, only_keys: bool) -> Iterator[tuple[Any, Any]]:
         position = -1

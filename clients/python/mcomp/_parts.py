@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What dictionaries, queues of jobs and logs have in common: values, and a region on one node, which executes each step at one instant.
+"""What dictionaries, queues of jobs and logs have in common: a region on one node, which executes each step at one instant.
 
 As in _regions.py, what needs the grid is a generator of calls, so that both interfaces share it."""
 from __future__ import annotations
 
 import itertools
-import json
 import math
 import time
 import zlib
@@ -19,6 +18,7 @@ from ._epochs import are_old, confirm
 from ._ops import NO_EPOCHS, Epochs, NodeOp, Question
 from ._plan import Plan, Share
 from ._regions import Named, RegionInfo, Steps
+from ._values import decode as decode, encode as encode  # pylint: disable=useless-import-alias,unused-import
 from .errors import Aborted, AlreadyExists, Error, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, ResourceExhausted, Status, make_error
 
 if TYPE_CHECKING:
@@ -27,59 +27,19 @@ if TYPE_CHECKING:
 
 KIB, MIB = 1 << 10, 1 << 20
 ALIGNMENT, LENGTH_LEAST, LENGTH_MOST = 64 * KIB, MIB, 256 * MIB  # of a region whose size the user does not give
-VALUE_MOST = MIB
 OF_FREE = 16  # it gets this part of what is free on its node,
 GROWTH = 4  # and has room to become so many times as long, if that can be
 UNITS = {"": 1, "KiB": KIB, "MiB": MIB, "GiB": 1 << 30, "TiB": 1 << 40}
 FULL, NO_JOB, JOB_LOST, TYPE, RANGE = 4, 5, 6, 7, 8  # enum Refusal
-Step, StepResult, Value = wire.MESSAGES["mcomp.v1.Step"], wire.MESSAGES["mcomp.v1.StepResult"], wire.MESSAGES["mcomp.v1.Value"]
+Step, StepResult = wire.MESSAGES["mcomp.v1.Step"], wire.MESSAGES["mcomp.v1.StepResult"]
 STEPS = {one.name: wire.varint(one.number << 3 | 2) for one in Step.DESCRIPTOR.oneofs_by_name["step"].fields}  # tags
-TEXTS = {"data": b"\x0a", "text": b"\x12", "json": b"\x2a"}  # tags of a Value's fields that are bytes
 REQUESTS = wire.Request.DESCRIPTOR.fields_by_number
 NAMES = {number: one.name for number, one in REQUESTS.items()}  # for hooks
 GONE = (NotFound, OutOfRange)  # a region was dropped, or a snapshot was restored in which it is missing or shorter
 Message = Union[bytes, "dict[str, Any]"]  # packed, or its fields
 
 
-# ---- values ----
-
-def within(content: bytes) -> bytes:
-    """What fits into a value."""
-    if len(content) > VALUE_MOST:
-        raise InvalidArgument(f"a value of {len(content)} bytes: values have up to 1 MiB. Store it in parts, or in a region")
-    return content
-
-
-def encode(value: Any) -> dict[str, Any]:
-    """The field of a Value. Raises TypeError, ValueError."""
-    if isinstance(value, (bytes, bytearray, memoryview)):
-        return {"data": within(bytes(value))}
-    if isinstance(value, str):
-        return {"text": within(value.encode())}
-    if isinstance(value, float):
-        return {"real": value}
-    if isinstance(value, int) and not isinstance(value, bool):
-        if not -(1 << 63) <= value < 1 << 63:
-            raise InvalidArgument(f"{value} does not fit into 64 bits: store it as a str")
-        return {"integer": value}
-    return {"json": within(json.dumps(value, ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode())}
-
-
-def decode(value: Any) -> Any:
-    """What encode() was given."""
-    kind = value.WhichOneof("value")
-    if kind == "text":
-        return value.text.decode()
-    return json.loads(value.json) if kind == "json" else getattr(value, kind)
-
-
-def pack(value: Any) -> bytes:
-    """The message Value."""
-    if type(value) is bytes:  # pylint: disable=unidiomatic-typecheck  # as most that are stored often
-        return wire.field(TEXTS["data"], within(value))
-    (kind, content), = encode(value).items()
-    return wire.field(TEXTS[kind], content) if kind in TEXTS else Value(**{kind: content}).SerializeToString()  # type: ignore[no-any-return]
-
+# ---- arguments ----
 
 def length_of(size: int | str | None) -> int | None:
     """Bytes, given as a number or as "512MiB"."""

@@ -14,9 +14,10 @@ from ._coordinator import Reason, Says
 from ._dicts import AsyncDictionary, Dictionary
 from ._epochs import execute
 from ._jobs import milliseconds as delay_ms
-from ._parts import FULL, JOB_LOST, RANGE, TYPE, Part, Place, Step, StepResult, decode, encode, milliseconds
+from ._parts import FULL, JOB_LOST, RANGE, TYPE, Part, Place, Step, StepResult, milliseconds
 from ._plan import Item, Plan, Share, compare_failed
 from ._regions import Steps
+from ._values import decode, encode
 from .errors import Error, InvalidArgument, NotFound, Outcome, StepRefused
 
 if TYPE_CHECKING:
@@ -156,7 +157,7 @@ class TransactionItems(calls.Items):
         """One of another grid object, which has to stand for the same grid. The copy is opened with the connections and epochs of ours."""
         theirs, ours = part.grid.config, self._config
         if (theirs.grid, theirs.addresses) != (ours.grid, ours.addresses):
-            raise InvalidArgument(f"{part.region} was opened with another Grid: open it with that of the transaction")
+            raise InvalidArgument(f"{part.region} was opened with another Grid, whose name or node addresses differ: open it with that of the transaction")
         part = copy.copy(part)
         part.grid = self._grid
         return part

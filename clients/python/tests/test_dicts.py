@@ -19,7 +19,7 @@ import mcomp
 from mcomp import _wire as wire
 from mcomp import aio
 from mcomp._dicts import Entries
-from mcomp._parts import encode
+from mcomp._values import encode
 
 PAGE = support.ROOT / "docs" / "dictionaries.md"
 MIB = 1 << 20
@@ -87,10 +87,34 @@ class Dictionaries(unittest.TestCase):
         del one["text"]
         self.assertIn(one.popitem()[0], values)
         one.clear()
-        self.assertEqual((len(one), list(one), bool(one), one == {}), (0, [], True, False))
+        self.assertEqual((len(one), list(one), bool(one), one == {}), (0, [], False, True))
         self.assertRaises(KeyError, one.popitem)
         one["nothing"] = None
         self.assertEqual(one.popitem(), ("nothing", None))
+
+    def test_operators_and_copies_are_those_of_a_dict(self) -> None:
+        self.open()
+        one = same = self.grid.dict("one", nodes="all")
+        one |= {"a": 1, "b": [2]}
+        self.assertIs(one, same)
+        self.assertTrue(one)
+        self.assertEqual((one == {"a": 1, "b": [2]}, {"a": 1} == one, one == self.grid.dict("one"), one != 5), (True, False, True, True))
+        for found, expected in ((one.copy(), {"a": 1, "b": [2]}), (one | {"a": 3}, {"a": 3, "b": [2]}), ({"a": 3, "c": 4} | one, {"a": 1, "b": [2], "c": 4}),
+                                (one.fromkeys("xy", 0), {"x": 0, "y": 0})):
+            self.assertEqual((type(found), found), (dict, expected))
+        self.assertEqual({name for name in dir(dict) if not hasattr(one, name)}, set())
+        self.assertIn(one, {one})
+
+    def test_what_json_would_change_is_refused(self) -> None:
+        self.open()
+        one = self.grid.dict("one")
+        for value in ({1: "a"}, [{"a": ({None: 1},)}], {True: 1}, {1.5: 1}, {1, 2}, [b"x"]):
+            self.assertRaises(TypeError, one.put, "x", value)
+        deep: list[Any] = []
+        for _ in range(100000):
+            deep = [deep]
+        self.assertRaisesRegex(mcomp.InvalidArgument, "levels of nesting", one.put, "x", deep)
+        self.assertFalse(one)
 
     def test_what_does_not_fit_is_refused(self) -> None:
         self.open()
