@@ -9,7 +9,7 @@ import {type DictGetResult, type DictPut, DictAddSchema, DictAllowSchema, DictRe
 import type {Integer} from "./split.js";
 import {Refused, type StepOf} from "./structure.js";
 import type {StepItem} from "./together.js";
-import {decode, encode} from "./values.js";
+import {decode, decodeText, encode, encodeText} from "./values.js";
 
 /** Of a dictionary: text, or bytes if it is opened with `keys: "bytes"`. */
 export type Key = string | Uint8Array;
@@ -65,19 +65,22 @@ function milliseconds(after: number | undefined, what = "expireMs"): bigint {
     return BigInt(Math.ceil(after));
 }
 
+/** A dictionary with text keys also accepts the bytes that a scan yields for a key that is not UTF-8. */
 function encodeKey(entries: Entries, key: Key): Uint8Array {
-    if (entries.binary ? !(key instanceof Uint8Array) : typeof key !== "string")
-        throw new TypeError(`keys of ${entries.name} are ${entries.binary ? "Uint8Arrays" : "strings"}`);
-    return Buffer.from(key as string); // or a copy of bytes
+    if (typeof key === "string" && !entries.binary)
+        return encodeText(key, "the key");
+    if (key instanceof Uint8Array && (entries.binary || typeof decodeText(key) !== "string"))
+        return Buffer.from(key);
+    throw new TypeError(`keys of ${entries.name} are ${entries.binary ? "Uint8Arrays" : "strings"}`);
 }
 
 // ---- dictionaries ----
 
 /** Keys and values in the grid, made by {@link Grid.dict} and {@link Grid.cache}. Programs in all languages share it. It has the methods of a `Map`, with
- *  promises.
+ *  promises, and {@link count} in place of `size`.
  *
  *  Values are strings, numbers, bigints, Uint8Arrays, or anything that JSON can hold, up to 1 MiB. What you get is a copy: to change it, store it again.
- *  Integers have 64 bits; those beyond 2^53 come as bigints.
+ *  Integers have 64 bits; those beyond 2^53 come as bigints, also within objects and arrays. Maps, Sets and Dates are refused.
  *
  *  Each method that concerns one key takes effect at one instant, and once, also when a server is killed. Errors: McompError, whose `isOutcomeUnknown` tells
  *  whether it may have happened; TypeError for keys and values of other types. */
@@ -203,10 +206,8 @@ export class Dictionary<Value = unknown, K extends Key = string> {
 
     private async *scan(onlyKeys: boolean, options: CallOptions): AsyncGenerator<[K, Value], void, undefined> {
         for await (const entries of this.place.scan(onlyKeys, options)) {
-            for (const {key, value} of entries) {
-                const bytes = Buffer.from(key);
-                yield [(this.place.binary ? bytes : bytes.toString()) as K, (onlyKeys ? undefined : decode(value)) as Value];
-            }
+            for (const {key, value} of entries)
+                yield [(this.place.binary ? Buffer.from(key) : decodeText(key)) as K, (onlyKeys ? undefined : decode(value)) as Value];
         }
     }
 
@@ -225,6 +226,12 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     async *values(options: CallOptions = {}): AsyncGenerator<Value, void, undefined> {
         for await (const [, value] of this.scan(false, options))
             yield value;
+    }
+
+    /** Call a function for each entry, as {@link entries} finds them. If it returns a promise, the next call waits for it. */
+    async forEach(visit: (value: Value, key: K, dictionary: this) => unknown, thisArg?: unknown): Promise<void> {
+        for await (const [key, value] of this.entries())
+            await visit.call(thisArg, value, key, this);
     }
 
     /** `for await (const [key, value] of sessions)`. */

@@ -62,9 +62,11 @@ export abstract class Home {
             throw fail("INVALID_ARGUMENT", `${this.length} bytes are too few for ${name}: use 1 MiB or more`);
     }
 
-    /** Whether it was made by the grid of this context. */
-    belongsTo(context: Context): boolean {
-        return this.access.context === context;
+    /** Returns true if it was opened with a Grid that has the same name and node addresses as this context. */
+    belongsTo({config: ours}: Context): boolean {
+        const theirs = this.access.context.config;
+        return theirs === ours || (theirs.grid === ours.grid && theirs.nodes.length === ours.nodes.length
+            && theirs.nodes.every(({host, port}, i) => host === ours.nodes[i]!.host && port === ours.nodes[i]!.port));
     }
 
     /** Errors: FAILED_PRECONDITION if something else is there. */

@@ -70,7 +70,7 @@ function isThere(data: Uint8Array): boolean {
  *  ```
  *
  *  Errors of all items: McompError OUT_OF_RANGE, and INVALID_ARGUMENT for a word that spans two nodes, or a dictionary, queue, job or log of
- *  another `Grid` object. The item was not added then. */
+ *  another grid. The item was not added then. */
 export class Transaction {
     private readonly items: {readonly [Kind in keyof Items]: Items[Kind][number][]} = {compares: [], reads: [], writes: [], adds: []};
     private readonly steps: StepItem[] = [];
@@ -153,7 +153,8 @@ export class Transaction {
 
     private step(item: StepItem): this {
         if (!item.structure.belongsTo(this.context))
-            throw new McompError({status: "INVALID_ARGUMENT", text: `${item.structure.name} belongs to another Grid than the transaction: get both from one`});
+            throw new McompError({status: "INVALID_ARGUMENT",
+                text: `${item.structure.name} was opened with another Grid, whose name or node addresses differ: open it with that of the transaction`});
         this.steps.push(item);
         return this;
     }

@@ -3,6 +3,7 @@
 import {create} from "@bufbuild/protobuf";
 import {fail} from "./directory.js";
 import {type Value as Stored, ValueSchema} from "./gen/mcomp_pb.js";
+import {checkWellFormed, parseValue, stringifyValue} from "./json_value.js";
 
 const INTEGER_LEAST = -(1n << 63n), INTEGER_MOST = (1n << 63n) - 1n, VALUE_MOST = 1 << 20;
 
@@ -13,10 +14,33 @@ function within(bytes: Uint8Array): Uint8Array {
     return bytes;
 }
 
+/** Errors: INVALID_ARGUMENT if the text has an unpaired surrogate. */
+export function encodeText(text: string, what: string): Buffer {
+    const bytes = Buffer.from(text);
+    if (bytes.length !== text.length) // ASCII needs no check
+        checkWellFormed(text, what);
+    return bytes;
+}
+
+/** Returns the text, or a copy of the bytes if they are not UTF-8. */
+export function decodeText(bytes: Uint8Array): string | Buffer {
+    const copy = Buffer.from(bytes), text = copy.toString();
+    return text.includes("\ufffd") && !copy.equals(Buffer.from(text)) ? copy : text;
+}
+
+function decodeJSON(bytes: Uint8Array): unknown {
+    const text = decodeText(bytes);
+    try {
+        return typeof text === "string" ? parseValue(text) : text;
+    } catch {
+        return Buffer.from(bytes);
+    }
+}
+
 /** Errors: TypeError; McompError INVALID_ARGUMENT. */
 export function encode(value: unknown): Stored["value"] {
     if (typeof value === "string")
-        return {case: "text", value: within(Buffer.from(value))};
+        return {case: "text", value: within(encodeText(value, "the value"))};
     if (value instanceof Uint8Array)
         return {case: "data", value: Buffer.from(within(value))}; // a copy: what is sent again must be the same
     if (typeof value === "number" && (!Number.isSafeInteger(value) || Object.is(value, -0)))
@@ -27,17 +51,15 @@ export function encode(value: unknown): Stored["value"] {
             throw fail("INVALID_ARGUMENT", `${integer} does not fit into 64 bits: store it as a string`);
         return {case: "integer", value: integer};
     }
-    const json = ArrayBuffer.isView(value) || value instanceof ArrayBuffer ? undefined : JSON.stringify(value) as string | undefined;
-    if (json === undefined)
-        throw new TypeError(`a value of type ${typeof value} cannot be stored: give a string, a number, a Uint8Array, or what JSON can hold`);
-    return {case: "json", value: within(Buffer.from(json))};
+    return {case: "json", value: within(Buffer.from(stringifyValue(value)))};
 }
 
+/** Never fails: malformed text or JSON, which clients up to 0.3 could store, is returned as a Buffer. */
 export function decode(stored: Stored | undefined): unknown {
     const {value} = stored ?? create(ValueSchema);
     switch (value.case) {
-        case "text": return Buffer.from(value.value).toString();
-        case "json": return JSON.parse(Buffer.from(value.value).toString());
+        case "text": return decodeText(value.value);
+        case "json": return decodeJSON(value.value);
         case "data": return Buffer.from(value.value);
         case "integer": return Number.isSafeInteger(Number(value.value)) ? Number(value.value) : value.value;
         default: return value.value;

@@ -64,6 +64,9 @@ describe("dictionaries", () => {
         for await (const [key, value] of one)
             all.set(key, value);
         assert.deepEqual(all, new Map<string, number | string>([["r", 1.5], ["text", "x"]].sort() as [string, number | string][]));
+        const visited = new Map<string, number | string>();
+        await one.forEach((value, key) => visited.set(key, value));
+        assert.deepEqual(visited, all);
         await one.clear(options);
         assert.ok((await one.values(options).next()).done);
         assert.match((await failure(grid.cache("one").get("x", options))).message, /grid\.dict\(\)/);

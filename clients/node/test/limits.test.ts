@@ -40,17 +40,6 @@ describe("limits", () => {
         }
     }));
 
-    test("a transaction refuses what belongs to another Grid", shared(async (grid, servers) => {
-        const other = await servers.open(), transaction = grid.transaction();
-        try {
-            for (const add of [() => transaction.add(other.dict("x"), "n"), () => transaction.put(other.jobs("x"), 1),
-                () => transaction.append(other.log("x"), 1)])
-                assert.throws(add, {status: "INVALID_ARGUMENT", message: /another Grid/});
-        } finally {
-            await other.close();
-        }
-    }));
-
     test("hundreds of idle workers hold up no other call", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid) => {
         const mails = grid.jobs("mails"), count = 600, conn = grid["context"].conn(0);
         await mails.counts();

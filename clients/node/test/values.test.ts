@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+// JavaScript's own types as stored values. What all languages share is in test/clients/scenarios.
+import assert from "node:assert/strict";
+import {describe, test} from "node:test";
+import {runInNewContext} from "node:vm";
+import {decode, encode} from "../src/values.js";
+
+function roundTrip(value: unknown): unknown {
+    return decode({$typeName: "mcomp.v1.Value", value: encode(value)});
+}
+
+describe("values", () => {
+    test("that JSON cannot represent are refused", () => {
+        class Hidden {
+            readonly #secret = 1;
+
+            get secret(): number {
+                return this.#secret;
+            }
+        }
+        for (const value of [new Map([[1, 2]]), new Set([1]), new Date(0), /x/, new Error("x"), Promise.resolve(), new Float64Array(1), new ArrayBuffer(1),
+            new Hidden(), runInNewContext("new Map()"), () => 1, Symbol("x")]) {
+            for (const outer of [value, [value], {a: {b: value}}])
+                assert.throws(() => encode(outer), TypeError);
+        }
+        const cycle: unknown[] = [];
+        cycle.push(cycle, cycle);
+        for (const value of [[undefined], new Array(1), {a: Buffer.from("x")}, [new Uint8Array(1)], cycle])
+            assert.throws(() => encode(value), TypeError);
+        assert.throws(() => encode({a: new Map()}), /Map.*Object\.fromEntries/);
+    });
+
+    test("are refused as soon as they are too long", () => {
+        let doubled: unknown = 0;
+        for (let i = 0; i < 100; i++)
+            doubled = i % 2 ? [doubled, doubled] : {a: doubled, b: doubled};
+        assert.throws(() => encode(doubled), {status: "INVALID_ARGUMENT", message: /1 MiB/});
+    });
+
+    test("follow JSON.stringify() for classes, toJSON() and undefined properties", () => {
+        class Point {
+            constructor(readonly x: number, readonly label?: string) {}
+        }
+        for (const value of [new Point(1), {url: new URL("mcomp://a/b")}, runInNewContext("({a: [1], b: {}})"), Object.create(null), ["\"\\\n\0\u{1f600}"],
+            JSON.parse('{"__proto__": 1}')])
+            assert.deepEqual(roundTrip(value), JSON.parse(JSON.stringify(value)));
+    });
+
+    test("keep bigints apart from numbers, and from digits in strings", () => {
+        const value = {"12345678901234567890": ["a\\\" 12345678901234567890", 2n ** 53n, -(2n ** 70n), 2 ** 53 - 1, 2 ** 60, 0.1234567890123456, -0],
+            long: "\\".repeat(400000)};
+        assert.deepEqual(roundTrip(value), value);
+    });
+});
