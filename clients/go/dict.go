@@ -17,8 +17,8 @@ import (
 //	found, err := sessions.Get(ctx, "ana", &cart)
 //
 // Each call on one key takes effect at one instant, and once, also when a server is killed. If it fails and Unchanged says no, it may have happened. Keys have
-// 1 to 1024 bytes; other languages expect UTF-8. Values are stored with their type, in up to 1 MiB: strings, []byte, integers and floats as such, and
-// everything else as encoding/json writes it.
+// 1 to 1024 bytes; Python and JavaScript see those that are not UTF-8 as bytes. Values are stored with their type,
+// in up to 1 MiB: strings, []byte, integers and floats as such, and everything else as encoding/json writes it. Strings must be valid UTF-8.
 type Dict struct{ entries }
 
 // A DictOption changes what Dict, Cache, Put and Add do by default.
@@ -61,7 +61,8 @@ func (g *Grid) Cache(name string, size uint64, options ...DictOption) *Dict {
 // Get stores the value in the variable that `into` points to, and reports whether there is such a key. If there is none, the variable stays as it is.
 //
 // A string goes to a string, []byte to []byte, and a number to each type of number that it fits. Everything else is decoded as by json.Unmarshal. An *any gets
-// a string, []byte, int64, float64, or what encoding/json makes. into nil: only look.
+// a string, []byte, int64, float64, or what encoding/json makes, except that integers beyond 2^53 within JSON stay exact: they become int64, uint64 or
+// json.Number, whichever fits first. into nil: only look.
 func (d *Dict) Get(ctx context.Context, key string, into any) (found bool, err error) {
 	response, err := d.ask(ctx, "dict_get", spot{key: key}, func(part *pbPart) *pbRequest {
 		return &pbRequest{Op: &pbRequest_DictGet{DictGet: &pbDictGet{Part: part, Key: []byte(key)}}}

@@ -3,10 +3,12 @@
 package mcomp
 
 import (
+	"bytes"
 	"encoding"
 	"encoding/json"
 	"math"
 	"reflect"
+	"unicode/utf8"
 )
 
 const valueBytesMax = 1 << 20
@@ -30,6 +32,9 @@ func encodeAny(value any) (*pbValue, *Error) {
 		if !json.Valid(v) {
 			return nil, failf(InvalidArgument, "the json.RawMessage is no JSON")
 		}
+		if err := scanJSON(v, nil); err != nil {
+			return nil, failf(InvalidArgument, "the json.RawMessage cannot be stored: %v", err)
+		}
 		return &pbValue{Value: &pbValue_Json{Json: v}}, nil
 	case json.Marshaler, encoding.TextMarshaler:
 		return encodeJSON(value)
@@ -42,7 +47,14 @@ func encodeAny(value any) (*pbValue, *Error) {
 		return &data.value, nil
 	}
 	switch v := reflect.ValueOf(value); v.Kind() {
+	case reflect.Slice, reflect.Pointer:
+		if v = reflect.Indirect(v); isByteSlice(v) {
+			return encodeAny(v.Bytes())
+		}
 	case reflect.String:
+		if !utf8.ValidString(v.String()) {
+			return nil, failf(InvalidArgument, "the value cannot be stored: %v", errNotUTF8)
+		}
 		return &pbValue{Value: &pbValue_Text{Text: []byte(v.String())}}, nil
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		return &pbValue{Value: &pbValue_Integer{Integer: v.Int()}}, nil
@@ -58,7 +70,7 @@ func encodeAny(value any) (*pbValue, *Error) {
 }
 
 func encodeJSON(value any) (*pbValue, *Error) {
-	text, err := json.Marshal(value)
+	text, err := marshalValue(value)
 	if err != nil {
 		return nil, failf(InvalidArgument, "the value cannot be stored: %v", err)
 	}
@@ -91,7 +103,11 @@ func decodeValue(op, key string, value *pbValue, into any) error {
 	fits := false
 	switch v := value.GetValue().(type) {
 	case *pbValue_Json:
-		return unfit(op, key, value, into, json.Unmarshal(v.Json, into))
+		if raw, is := into.(*json.RawMessage); is && json.Valid(v.Json) {
+			*raw = append((*raw)[:0], bytes.TrimSpace(v.Json)...)
+			return nil
+		}
+		return unfit(op, key, value, into, unmarshalValue(v.Json, into))
 	case *pbValue_Data:
 		if fits = variable.Kind() == reflect.Slice && variable.Type().Elem().Kind() == reflect.Uint8; fits {
 			variable.SetBytes(v.Data)
@@ -130,11 +146,13 @@ func setInteger(variable reflect.Value, integer int64) bool {
 
 func isExactly(real float64, integer int64) bool { return real < 1<<63 && int64(real) == integer }
 
-// naturalValue is for callers that do not say which type they want.
+// naturalValue is for callers that do not say which type they want. Malformed JSON, which clients up to 0.3 could store, is returned as []byte.
 func naturalValue(value *pbValue) (natural any, err error) {
 	switch v := value.GetValue().(type) {
 	case *pbValue_Json:
-		err = json.Unmarshal(v.Json, &natural)
+		if unmarshalValue(v.Json, &natural) != nil {
+			natural = v.Json
+		}
 	case *pbValue_Data:
 		natural = v.Data
 	case *pbValue_Text:

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"reflect"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -160,6 +161,11 @@ func lacksPlaces(items []Item) bool {
 	return false
 }
 
+// isSameGrid reports whether both handles have the same grid name and node addresses.
+func (g *Grid) isSameGrid(other *Grid) bool {
+	return g == other || g.config.Grid == other.config.Grid && reflect.DeepEqual(g.config.Nodes, other.config.Nodes)
+}
+
 // findPlaces finds the regions of steps. The items of the caller stay as they are.
 func (g *Grid) findPlaces(ctx context.Context, items []Item) ([]Item, error) {
 	placed := append([]Item(nil), items...)
@@ -171,8 +177,9 @@ func (g *Grid) findPlaces(ctx context.Context, items []Item) ([]Item, error) {
 		if s.fail != nil {
 			return nil, s.fail.of("transact", nil, nil)
 		}
-		if s.at.grid != g {
-			return nil, failf(InvalidArgument, "item %d: %s was opened with another Grid: open it with this one", i, s.at.region).of("transact", nil, nil)
+		if !g.isSameGrid(s.at.grid) {
+			return nil, failf(InvalidArgument, "item %d: %s was opened with another Grid, whose name or node addresses differ: open it with this one", i,
+				s.at.region).of("transact", nil, nil)
 		}
 		in, err := s.at.home(ctx, s.spot)
 		if err != nil {

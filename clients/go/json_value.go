@@ -1,0 +1,319 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mcomp
+
+// JSON for stored values. encoding/json silently replaces invalid UTF-8, and rounds large integers that it decodes into an interface. The functions here
+// keep such values exact, or refuse them.
+
+import (
+	"bytes"
+	"encoding"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"strconv"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+const (
+	jsonDepthMax    = 512     // nested arrays and objects; all clients have this limit
+	exactIntegerMax = 1 << 53 // a float64 represents all integers up to here
+)
+
+var (
+	errNotUTF8    = errors.New("it has a string that is not valid UTF-8: repair it with strings.ToValidUTF8, or store it as []byte")
+	errTooDeep    = fmt.Errorf("it has more than %d levels of nesting: flatten it", jsonDepthMax)
+	jsonMarshaler = reflect.TypeOf((*json.Marshaler)(nil)).Elem()
+	textMarshaler = reflect.TypeOf((*encoding.TextMarshaler)(nil)).Elem()
+)
+
+// ---- JSON text ----
+
+// scanJSON checks that all clients read a JSON text unchanged, and calls visit, which may be nil, with the position of each number. It does not check the
+// syntax.
+func scanJSON(text []byte, visit func(start, end int)) error {
+	if !utf8.Valid(text) {
+		return errNotUTF8
+	}
+	for at, depth := 0, 0; at < len(text); {
+		start, first := at, text[at]
+		at++
+		switch {
+		case first == '"':
+			if at = skipString(text, at); at < 0 {
+				return errors.New("it has an unpaired surrogate, which UTF-8 cannot represent")
+			}
+		case first == '[' || first == '{':
+			if depth++; depth > jsonDepthMax {
+				return errTooDeep
+			}
+		case first == ']' || first == '}':
+			depth--
+		case first == '-' || '0' <= first && first <= '9':
+			for at < len(text) && strings.IndexByte("0123456789.eE+-", text[at]) >= 0 {
+				at++
+			}
+			if number := text[start:at]; overflowsFloat(number) {
+				return fmt.Errorf("the number %.40s is too large for a float64", number)
+			}
+			if visit != nil {
+				visit(start, at)
+			}
+		}
+	}
+	return nil
+}
+
+// overflowsFloat reports whether a floating-point literal is out of range. Integer literals may have any length.
+func overflowsFloat(number []byte) bool {
+	if !bytes.ContainsAny(number, "eE") && (len(number) < 309 || bytes.IndexByte(number, '.') < 0) {
+		return false
+	}
+	_, err := strconv.ParseFloat(string(number), 64)
+	return errors.Is(err, strconv.ErrRange)
+}
+
+// skipString returns the position after the string whose content starts at `at`, or -1 if the string has an unpaired surrogate.
+func skipString(text []byte, at int) int {
+	for ; at < len(text) && text[at] != '"'; at++ {
+		if text[at] != '\\' {
+			continue
+		}
+		if unit := escapedUnit(text[at:]); utf16.IsSurrogate(unit) {
+			at += len(`\uD800`)
+			if utf16.DecodeRune(unit, escapedUnit(text[at:])) == utf8.RuneError {
+				return -1
+			}
+		}
+		at++
+	}
+	return at + 1
+}
+
+// escapedUnit returns the value of a \uXXXX escape at the start of text, or 0.
+func escapedUnit(text []byte) rune {
+	if len(text) < len(`\uD800`) || text[0] != '\\' || text[1] != 'u' {
+		return 0
+	}
+	unit, _ := strconv.ParseUint(string(text[2:6]), 16, 16)
+	return rune(unit)
+}
+
+// ---- encoding ----
+
+// marshalValue is json.Marshal, but fails where that would lose data.
+func marshalValue(value any) ([]byte, error) {
+	text, err := json.Marshal(value) // first, because it detects cycles
+	if err != nil {
+		return nil, err
+	}
+	var walk valueWalk
+	if err = walk.check(reflect.ValueOf(&value).Elem(), 0); err != nil {
+		return nil, err
+	}
+	var marked []byte
+	copied := 0
+	err = scanJSON(text, func(start, end int) {
+		if number := text[start:end]; walk.floats[string(number)] && !walk.integers[string(number)] {
+			marked = append(append(marked, text[copied:end]...), ".0"...)
+			copied = end
+		}
+	})
+	if marked != nil {
+		text = append(marked, text[copied:]...)
+	}
+	return text, err
+}
+
+// A valueWalk visits the parts of a value that json.Marshal encodes.
+type valueWalk struct {
+	// Literals of large numbers, and of negative zero. json.Marshal writes such floats like integers, with digits that other languages would take as exact.
+	floats, integers map[string]bool
+}
+
+func addLiteral(set *map[string]bool, literal string) {
+	if *set == nil {
+		*set = map[string]bool{}
+	}
+	(*set)[literal] = true
+}
+
+func marshalsItself(v reflect.Value) bool {
+	t := v.Type()
+	if v.CanAddr() && t.Kind() != reflect.Pointer {
+		t = reflect.PointerTo(t)
+	}
+	return t.NumMethod() > 0 && (t.Implements(jsonMarshaler) || t.Implements(textMarshaler))
+}
+
+func isByteSlice(v reflect.Value) bool {
+	return v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8 && reflect.PointerTo(v.Type().Elem()).NumMethod() == 0
+}
+
+// isEncoded reports whether encoding/json looks at a field.
+func isEncoded(field reflect.StructField) bool {
+	return (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-"
+}
+
+// checkDynamic refuses the content of an interface if no reader could get it back: no declared type says what it was.
+func checkDynamic(v reflect.Value) error {
+	if v = reflect.Indirect(v); !v.IsValid() || marshalsItself(v) {
+		return nil
+	}
+	if isByteSlice(v) {
+		return errors.New("JSON has no bytes: store them as a value of their own, in a []byte field of a struct, or as base64")
+	}
+	if v.Kind() != reflect.Struct || v.NumField() == 0 {
+		return nil
+	}
+	for i := 0; i < v.NumField(); i++ {
+		if field := v.Type().Field(i); field.IsExported() || field.Anonymous {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s has no exported fields, and would become {}: export them, or convert it", v.Type())
+}
+
+func (w *valueWalk) noteNumber(v reflect.Value) {
+	switch {
+	case v.CanFloat():
+		if f := v.Float(); math.Abs(f) > exactIntegerMax && math.Abs(f) < 1e21 || f == 0 && math.Signbit(f) {
+			addLiteral(&w.floats, strconv.FormatFloat(f, 'f', -1, v.Type().Bits()))
+		}
+	case v.CanInt() && (v.Int() > exactIntegerMax || v.Int() < -exactIntegerMax):
+		addLiteral(&w.integers, strconv.FormatInt(v.Int(), 10))
+	case v.CanUint() && v.Uint() > exactIntegerMax:
+		addLiteral(&w.integers, strconv.FormatUint(v.Uint(), 10))
+	}
+}
+
+// check returns an error if json.Marshal changes a part of v. depth counts calls: a cycle may pass through fields that json.Marshal ignores.
+func (w *valueWalk) check(v reflect.Value, depth int) (err error) {
+	if !v.IsValid() || v.Kind() != reflect.Interface && marshalsItself(v) {
+		return nil
+	}
+	if depth++; depth > 8*jsonDepthMax {
+		return errTooDeep
+	}
+	switch v.Kind() {
+	case reflect.String:
+		if !utf8.ValidString(v.String()) {
+			err = errNotUTF8
+		}
+	case reflect.Interface:
+		if err = checkDynamic(v.Elem()); err == nil {
+			err = w.check(v.Elem(), depth)
+		}
+	case reflect.Pointer:
+		err = w.check(v.Elem(), depth)
+	case reflect.Slice, reflect.Array:
+		if isByteSlice(v) {
+			return nil
+		}
+		for i := 0; err == nil && i < v.Len(); i++ {
+			err = w.check(v.Index(i), depth)
+		}
+	case reflect.Map:
+		for entry := v.MapRange(); err == nil && entry.Next(); {
+			if key := entry.Key(); key.Kind() == reflect.String && !utf8.ValidString(key.String()) {
+				return errNotUTF8
+			}
+			err = w.check(entry.Value(), depth)
+		}
+	case reflect.Struct:
+		for i := 0; err == nil && i < v.NumField(); i++ {
+			if isEncoded(v.Type().Field(i)) {
+				err = w.check(v.Field(i), depth)
+			}
+		}
+	default:
+		w.noteNumber(v)
+	}
+	return err
+}
+
+// ---- decoding ----
+
+// unmarshalValue is json.Unmarshal, but fails where that would replace characters, and keeps large integers exact in interfaces.
+func unmarshalValue(text []byte, into any) error {
+	hasLongNumber := false
+	err := scanJSON(text, func(start, end int) {
+		hasLongNumber = hasLongNumber || end-start >= len("9007199254740993") && !bytes.ContainsAny(text[start:end], ".eE")
+	})
+	if err != nil && !errors.Is(err, errTooDeep) { // Go reads deeper values than it writes
+		return err
+	}
+	if err == nil && !hasLongNumber || !json.Valid(text) {
+		return json.Unmarshal(text, into)
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	err = decoder.Decode(into)
+	convertNumbers(reflect.ValueOf(into), map[reference]bool{})
+	return err
+}
+
+// A reference identifies a pointer, map or slice that convertNumbers has followed. The caller's variable may have had cycles before it was decoded into.
+type reference struct {
+	address uintptr
+	of      reflect.Type
+}
+
+// naturalNumber returns a float64, except for an integer beyond 2^53: that becomes an int64 or uint64, or stays a json.Number if it is larger still.
+func naturalNumber(number json.Number) any {
+	if !strings.ContainsAny(string(number), ".eE") {
+		if signed, err := number.Int64(); err != nil {
+			if unsigned, err := strconv.ParseUint(string(number), 10, 64); err == nil {
+				return unsigned
+			}
+			return number
+		} else if signed > exactIntegerMax || signed < -exactIntegerMax {
+			return signed
+		}
+	}
+	real, _ := number.Float64()
+	return real
+}
+
+// convertNumbers replaces each json.Number that an interface within v holds by its naturalNumber.
+func convertNumbers(v reflect.Value, seen map[reference]bool) {
+	if kind := v.Kind(); kind == reflect.Pointer || kind == reflect.Map || kind == reflect.Slice {
+		here := reference{v.Pointer(), v.Type()}
+		if seen[here] {
+			return
+		}
+		seen[here] = true
+	}
+	switch v.Kind() {
+	case reflect.Interface:
+		if v.CanSet() && v.NumMethod() == 0 {
+			if number, is := v.Interface().(json.Number); is {
+				v.Set(reflect.ValueOf(naturalNumber(number)))
+			}
+		}
+		convertNumbers(v.Elem(), seen)
+	case reflect.Pointer:
+		convertNumbers(v.Elem(), seen)
+	case reflect.Slice, reflect.Array:
+		for i := 0; i < v.Len(); i++ {
+			convertNumbers(v.Index(i), seen)
+		}
+	case reflect.Map:
+		for entry := v.MapRange(); v.CanInterface() && entry.Next(); {
+			element := reflect.New(v.Type().Elem()).Elem() // elements of maps are not addressable
+			element.Set(entry.Value())
+			convertNumbers(element, seen)
+			v.SetMapIndex(entry.Key(), element)
+		}
+	case reflect.Struct:
+		for i := 0; i < v.NumField(); i++ {
+			if isEncoded(v.Type().Field(i)) {
+				convertNumbers(v.Field(i), seen)
+			}
+		}
+	}
+}

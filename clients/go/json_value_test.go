@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mcomp
+
+import (
+	"encoding/json"
+	"errors"
+	"math"
+	"math/big"
+	"reflect"
+	"testing"
+	"time"
+)
+
+type attachment struct {
+	Name    string
+	Content []byte
+	Extra   any    `json:",omitempty"`
+	Skipped string `json:"-"`
+	private string
+}
+
+func TestValuesThatJSONWouldChangeAreRefused(t *testing.T) {
+	cut := "Grüße"[:3]
+	for _, value := range []any{cut, named(cut), &cut, []string{cut}, map[string]int{cut: 1}, attachment{Name: cut}, &attachment{Extra: []any{cut}},
+		map[string]any{"a": []byte{1}}, errors.New("x"), *big.NewInt(1), []float64{math.NaN()}, []json.Number{"1e999"},
+		json.RawMessage(`"\ud800"`), json.RawMessage(`"\ud800\u0041"`), json.RawMessage(`"` + cut + `"`), []json.RawMessage{[]byte(`"\udc00"`)}} {
+		if encoded, err := encodeValue(value); err == nil || err.Status != InvalidArgument {
+			t.Errorf("%#v is stored as %v (%v)", value, encoded, err)
+		}
+	}
+}
+
+func TestJSONEncoding(t *testing.T) {
+	for _, c := range []struct {
+		value any
+		json  string
+	}{
+		{attachment{Name: "\ufffd", Content: []byte{0, 255}, Skipped: "\xff", private: "\xff"}, "{\"Name\":\"\ufffd\",\"Content\":\"AP8=\"}"},
+		{[]any{float64(1 << 60), int64(1<<60 + 1), "1152921504606847000", 3.0}, `[1152921504606847000.0,1152921504606846977,"1152921504606847000",3]`},
+		{[]any{1e18, int64(1e18), math.Copysign(0, -1)}, `[1000000000000000000,1000000000000000000,-0.0]`},
+		{[]any{big.NewInt(7), time.Unix(0, 0).UTC(), struct{}{}, nil, (*cart)(nil)}, `[7,"1970-01-01T00:00:00Z",{},null,null]`},
+		{json.RawMessage(`"\ud83d\ude00 \\ud800"`), `"\ud83d\ude00 \\ud800"`},
+		{(*[]byte)(nil), "null"},
+	} {
+		if encoded, err := encodeValue(c.value); err != nil || string(encoded.GetJson()) != c.json {
+			t.Errorf("%#v is stored as %s (%v)", c.value, encoded.GetJson(), err)
+		}
+	}
+}
+
+func TestNamedByteSlicesAreStoredAsBytes(t *testing.T) {
+	type blob []byte
+	for _, value := range []any{blob{7}, &[]byte{7}} {
+		if encoded, err := encodeValue(value); err != nil || string(encoded.GetData()) != "\x07" {
+			t.Errorf("%T is stored as %v (%v)", value, encoded, err)
+		}
+	}
+}
+
+func TestLargeIntegersInInterfacesStayExact(t *testing.T) {
+	type record struct {
+		ID     any
+		Number json.Number
+		Fields map[string]any
+		Rows   map[string]attachment
+		Self   *record
+	}
+	stored := &pbValue{Value: &pbValue_Json{Json: []byte(`{"ID": 9007199254740993, "Number": 5, "Rows": {"a": {"Extra": -9007199254740993}},
+		"Fields": {"a": [9007199254740992, 0.5, 18446744073709551615, 18446744073709551616]}}`)}}
+	got := &record{}
+	got.Self = got
+	check(t, decodeValue("get", "x", stored, got))
+	got.Self = nil
+	want := &record{ID: int64(1<<53 + 1), Number: "5", Rows: map[string]attachment{"a": {Extra: int64(-1<<53 - 1)}},
+		Fields: map[string]any{"a": []any{float64(1 << 53), 0.5, uint64(math.MaxUint64), json.Number("18446744073709551616")}}}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%#v", got)
+	}
+}
+
+func TestMalformedJSONIsNotRepaired(t *testing.T) {
+	for _, text := range []string{"\"\xff\"", `"\ud800"`, `"\ud800`, `"a" 12345678901234567890`, `"\`} {
+		stored := &pbValue{Value: &pbValue_Json{Json: []byte(text)}}
+		var typed string
+		var natural any
+		if err := decodeValue("get", "x", stored, &typed); err == nil {
+			t.Errorf("%q is decoded as %q", text, typed)
+		}
+		if err := decodeValue("get", "x", stored, &natural); err != nil || !reflect.DeepEqual(natural, []byte(text)) {
+			t.Errorf("%q is decoded as %#v (%v)", text, natural, err)
+		}
+	}
+}
