@@ -8821,7 +8821,7 @@ func (x *LogRead) GetAfterTimeMs() uint64 {
 	return 0
 }
 
-// If the first entry is not after + 1, those between are gone. next: as in LogState. after_time_ms: time_ms of entry `after`, if it is the last and wait_ms is 0.
+// If the first entry is not after + 1, those between are gone. next: as in LogState. after_time_ms: of entry `after`, if it is the last and wait_ms is 0.
 type LogReadResult struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
