@@ -6791,7 +6791,7 @@ func (x *pbOpenPartResult) GetLog() *pbLogState {
 	return nil
 }
 
-// Counts, only with OpenPart.count. entries: without expired ones, except on older nodes. used, room: by and for entries. dropped: by the cache, before their end.
+// Counts, only with OpenPart.count. entries: not expired ones, unlike in 0.3. used, room: by and for entries. dropped: by the cache, before their end.
 type pbDictState struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
