@@ -20,7 +20,7 @@ struct stream_calls {
     void (*frame)(void *arg, const uint8_t *body, size_t bytes);
     /** What came is no frame; err says why. Must end in stream_finish or stream_close. NULL: the connection just ends. */
     void (*bad)(void *arg, const struct err *err);
-    /** The other side closed or broke the connection, or memory is short. The stream is closed already. */
+    /** The other side closed or broke the connection, its certificate was revoked, or memory is short. The stream is closed already. */
     void (*ended)(void *arg, const struct err *err);
     /** Some output was sent. May be NULL. */
     void (*sent)(void *arg);
@@ -41,6 +41,7 @@ struct stream {
     struct outgoing *out, *out_last; /* owned; the first may be sent in part */
     size_t unsent;                   /* bytes of all of them */
     uint64_t active_ns;              /* monotonic: last byte in or out */
+    uint32_t revocations_version;    /* see context_recheck_peer() */
     bool borrowed, hushed;           /* see stream_borrow() and stream_hush() */
 };
 

@@ -7,6 +7,7 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -31,6 +32,7 @@ struct stamp {
 
 struct context {
     char grid[GRID_NAME_BYTES_MAX + 1];
+    _Atomic uint32_t version;   /* counts how often the files were read */
     pthread_mutex_t lock;       /* guards the rest */
     struct context_files files;
     SSL_CTX *tls;               /* owned; sessions hold it, too */
@@ -237,6 +239,7 @@ enum mcomp_status context_move(struct context *context, const struct context_fil
     context->self = self;
     context->files = *files;
     memcpy(context->stamp, stamp, sizeof stamp);
+    atomic_fetch_add(&context->version, 1);
     pthread_mutex_unlock(&context->lock);
     SSL_CTX_free(old);
     return MCOMP_OK;
@@ -289,6 +292,17 @@ void context_self(struct context *context, struct identity *self)
     pthread_mutex_lock(&context->lock);
     *self = context->self;
     pthread_mutex_unlock(&context->lock);
+}
+
+enum mcomp_status context_recheck_peer(struct context *context, const struct identity *peer, uint32_t *version, struct err *err)
+{
+    if (atomic_load_explicit(&context->version, memory_order_relaxed) == *version)
+        return MCOMP_OK;
+    pthread_mutex_lock(&context->lock);
+    *version = atomic_load(&context->version);
+    enum mcomp_status code = identity_check_revoked(peer, context->files.revoked, err);
+    pthread_mutex_unlock(&context->lock);
+    return code;
 }
 
 enum mcomp_status context_check_dates(struct context *context, struct err *err)

@@ -45,6 +45,10 @@ void context_files(struct context *context, struct context_files *files);
 /** Who we are by our own certificate. */
 void context_self(struct context *context, struct identity *self);
 
+/** Checks that the certificate of a connected peer has not been revoked since the handshake. `*version` starts at 0 and records which list was checked, so
+ *  that further calls cost one load. Errors: UNAUTHENTICATED. */
+MUST_CHECK enum mcomp_status context_recheck_peer(struct context *context, const struct identity *peer, uint32_t *version, struct err *err);
+
 /** Whether our own certificate is valid today. Errors: UNAUTHENTICATED: it ended, or has not begun; the text has both times, since the clock may be wrong. */
 MUST_CHECK enum mcomp_status context_check_dates(struct context *context, struct err *err);
 
