@@ -52,7 +52,7 @@ struct owners_ticket {
     uint16_t user;
     uint64_t asked_ns; /* when its client began to ask; the queue is in this order */
     uint64_t since_ns, until_ns; /* it has held the lock since then, or does not want to wait for longer */
-    struct timer timer;
+    struct timer timer;          /* WAITS: ends the wait. HOLDS: runs only if the lock is to be revoked */
     void *request; /* the caller's, while it waits and its connection is there */
     uint32_t bytes;
     char name[];
@@ -125,6 +125,9 @@ void ticket_answer(struct owners *owners, struct owners_ticket *ticket, enum own
 /** It is not wanted any more, or cannot be had. */
 void ticket_drop(struct owners *owners, struct owners_ticket *ticket, uint64_t now_ns);
 
+/** Takes the lock from a holder, which is told with its next KeepOwner, and grants it to the next in line. */
+void ticket_revoke(struct owners *owners, struct owners_ticket *ticket, uint64_t now_ns);
+
 /** Tells holders from each other, also after a restart of the server. */
 uint64_t ticket_holder(const struct owners_ticket *ticket);
 
@@ -141,6 +144,9 @@ struct owner *owner_find(const struct owners *owners, const struct owners_id *id
 struct owner *owner_make(struct owners *owners, const struct owners_id *id);
 /** The owner has sent something on this connection, which renews its lease; lease_ms 0: as long as before. False: it has a newer connection. */
 bool owner_hear(struct owners *owners, struct owner *owner, struct owners_contact *contact, uint32_t lease_ms, uint64_t now_ns);
+/** Applies the rights of the owner's connection. Drops waiting requests for locks that it may not hold. Such a lock that it holds is revoked at its next
+ *  KeepOwner, so that the client knows when others get it, and after one lease at the latest. */
+void owner_check_rights(struct owners *owners, struct owner *owner, uint64_t now_ns);
 /** Its connection has ended. It has OWNERS_AWAY_NS to come back on another one. */
 void owner_leave(struct owners *owners, struct owner *owner, uint64_t now_ns);
 /** Its timer: end it, if its lease is over. */

@@ -43,12 +43,29 @@ static void owner_connect(struct owners *owners, struct owner *owner, struct own
     LIST_INSERT_HEAD(&contact->owners, owner, there);
 }
 
+void owner_check_rights(struct owners *owners, struct owner *owner, uint64_t now_ns)
+{
+    const struct owners_calls *calls = &owners->options.calls;
+    for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets), *next; ticket && calls->may_hold; ticket = next) {
+        next = LIST_NEXT(ticket, of_owner);
+        bool allowed = calls->may_hold(calls->arg, owner->contact, ticket->address);
+        if (ticket->state == TICKET_WAITS && !allowed)
+            ticket_drop(owners, ticket, now_ns);
+        else if (ticket->state == TICKET_HOLDS && allowed)
+            timers_stop(&owners->timers, &ticket->timer);
+        else if (ticket->state == TICKET_HOLDS && !ticket->timer.place)
+            timers_set(&owners->timers, &ticket->timer, now_ns + ns_of(owner->lease_ms));
+    }
+}
+
 bool owner_hear(struct owners *owners, struct owner *owner, struct owners_contact *contact, uint32_t lease_ms, uint64_t now_ns)
 {
     if (contact->number < owner->connection)
         return false;
-    if (owner->contact != contact)
+    if (owner->contact != contact) {
         owner_connect(owners, owner, contact, OWNERS_GONE);
+        owner_check_rights(owners, owner, now_ns); /* they may have changed while it had no connection */
+    }
     owner->heard_ns = now_ns;
     owner->lease_ms = lease_ms ? lease_ms : owner->lease_ms;
     if (!owner->timer.place || owner_end_ns(owner) < owner->timer.due_ns) /* else it is put off when it is due */

@@ -125,9 +125,9 @@ void lock_leave(struct owners *owners, struct owners_ticket *ticket)
 {
     struct owners_lock *lock = ticket->lock;
     ticket->lock = NULL;
+    timers_stop(&owners->timers, &ticket->timer);
     if (ticket->state == TICKET_WAITS) {
         take_out(&lock->queue, ticket);
-        timers_stop(&owners->timers, &ticket->timer);
         owners->counts.waiting--;
         return;
     }

@@ -131,7 +131,30 @@ void ticket_drop(struct owners *owners, struct owners_ticket *ticket, uint64_t n
         lock_due(owners, lock, now_ns);
 }
 
+void ticket_revoke(struct owners *owners, struct owners_ticket *ticket, uint64_t now_ns)
+{
+    struct owners_lock *lock = ticket->lock;
+    lock_leave(owners, ticket);
+    ticket->state = TICKET_LOST;
+    owners->untold++;
+    lock_due(owners, lock, now_ns);
+}
+
+static void ticket_due(struct owners *owners, struct owners_ticket *ticket, uint64_t now_ns)
+{
+    if (ticket->state == TICKET_HOLDS)
+        ticket_revoke(owners, ticket, now_ns);
+    else
+        ticket_drop(owners, ticket, now_ns);
+}
+
 /* ---- taking ---- */
+
+/** Returns true if the lock that the request claims or releases was granted on the bytes that the node has now. */
+static bool is_same_memory(const struct owners *owners, const struct owners_request *request)
+{
+    return request->memory == owners->options.memory || owners->options.never_restored;
+}
 
 /** Whether the client can still have what it says that it has. The word is known. */
 static bool claim_holds(const struct owners_lock *lock, uint64_t value)
@@ -191,7 +214,7 @@ static enum owners_says ticket_ask(struct owners *owners, struct owners_lock *lo
 {
     lock_look(owners, lock, now_ns); /* what waits there may have been overtaken by others that wrote to the word */
     if (request->value)
-        return request->memory == owners->options.memory ? claim(owners, lock, ticket, request->value, now_ns) : OWNERS_DONE;
+        return is_same_memory(owners, request) ? claim(owners, lock, ticket, request->value, now_ns) : OWNERS_DONE;
     lock_enqueue(owners, lock, ticket);
     lock_advance(owners, lock, now_ns);
     if (ticket->state == TICKET_REPLACED)
@@ -256,7 +279,7 @@ void owners_attach(struct owners_ticket *ticket, void *request)
 static enum owners_says release_unknown(struct owners *owners, struct owner *owner, const struct owners_request *request, uint64_t now_ns, bool *held)
 {
     bool alone = (request->value & OWNERS_ALONE) == OWNERS_ALONE;
-    if (!request->value || request->memory != owners->options.memory)
+    if (!request->value || !is_same_memory(owners, request))
         return OWNERS_DONE;
     struct owners_lock *lock = lock_get(owners, request->address);
     if (!lock)
@@ -308,6 +331,8 @@ enum owners_says owners_keep(struct owners *owners, struct owners_contact *conta
     if (!owner_hear(owners, owner, contact, 0, now_ns))
         return OWNERS_MOVED;
     for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, of_owner)) {
+        if (ticket->state == TICKET_HOLDS && ticket->timer.place)
+            ticket_revoke(owners, ticket, now_ns);
         struct owners_lock *lock = ticket->state == TICKET_HOLDS ? ticket->lock : NULL;
         if (lock) {
             lock_look(owners, lock, now_ns);
@@ -364,6 +389,8 @@ void owners_ask_again(struct owners *owners, struct owners_contact *contact, uin
             timers_set(&owners->timers, &ticket->timer, now_ns + OWNERS_AWAY_NS);
         }
     }
+    for (struct owner *owner = LIST_FIRST(&contact->owners); owner; owner = LIST_NEXT(owner, there))
+        owner_check_rights(owners, owner, now_ns);
     end_observers(owners, contact, OWNERS_LATER);
 }
 
@@ -467,7 +494,7 @@ void owners_tick(struct owners *owners, uint64_t now_ns)
     for (uint32_t i = 0; i < TICK_MAX && (timer = timers_take(&owners->timers, now_ns)) != NULL; i++) {
         switch ((enum timer_kind)timer->kind) {
         case TIMER_OWNER: owner_due(owners, OF_TIMER(struct owner, timer), now_ns); break;
-        case TIMER_TICKET: ticket_drop(owners, OF_TIMER(struct owners_ticket, timer), now_ns); break;
+        case TIMER_TICKET: ticket_due(owners, OF_TIMER(struct owners_ticket, timer), now_ns); break;
         case TIMER_OBSERVER: observer_due(owners, OF_TIMER(struct observer, timer), now_ns); break;
         case TIMER_LOCK: lock_due(owners, OF_TIMER(struct owners_lock, timer), now_ns); break;
         case TIMER_GRACE: grace_ends(owners, now_ns); break;
@@ -490,6 +517,7 @@ static void begin_anew(struct owners *owners, uint64_t now_ns)
 void owners_restored(struct owners *owners, uint64_t memory, uint64_t now_ns)
 {
     owners->options.memory = memory;
+    owners->options.never_restored = false;
     begin_anew(owners, now_ns);
     each_lock(owners, lock_forget, now_ns);
 }

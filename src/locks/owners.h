@@ -82,12 +82,16 @@ struct owners_calls {
      *  but owners_look(). */
     void (*taken)(void *arg, void *request, enum owners_says says, const struct owners_taken *taken);
     void (*seen)(void *arg, void *request, enum owners_says says, const struct owners_lock *lock);
+    /** Returns true if the connection's user may hold the lock at this address. Called only from functions that were passed this contact.
+     *  NULL allows every lock. */
+    bool (*may_hold)(void *arg, const struct owners_contact *contact, uint64_t address);
     void *arg;
 };
 
 struct owners_options {
     struct owners_calls calls;
     uint64_t memory;       /* tells the memory from what it is after a restore */
+    bool never_restored;   /* the lock's number alone proves a claim, so its `memory` is not compared */
     uint64_t utc_ns;       /* now: numbers of locks begin above those that were given with memory that was lost */
     uint64_t grace_ns;     /* for so long, what is held in memory may be claimed; 0: the bytes are not those of an earlier server */
     bool replaced;         /* with grace_ns 0: there was an earlier server, and clients may still believe that they have locks */
@@ -155,7 +159,7 @@ enum owners_need {
 };
 enum owners_need owners_need(const struct owners_contact *contact);
 
-/** The client may have other rights: let it repeat what waits on this connection. */
+/** The client's rights may have changed. Makes it repeat the requests that wait on this connection, and revokes the locks that it may no longer hold. */
 void owners_ask_again(struct owners *owners, struct owners_contact *contact, uint64_t now_ns);
 
 /** When owners_tick() is to be called next; UINT64_MAX: when something else has been called. */

@@ -223,6 +223,14 @@ static bool read_cb(void *arg, uint64_t address, uint64_t *found)
     return true;
 }
 
+static bool may_hold_cb(void *arg UNUSED, const struct owners_contact *contact, uint64_t address)
+{
+    const struct conn *conn = (const struct conn *)(const void *)((const char *)contact - offsetof(struct conn, contact));
+    struct err err;
+    return !conn->rights || (rights_check(conn->rights, false, address, address + ATOMIC_WORD_BYTES, &err) == MCOMP_OK &&
+                             rights_check(conn->rights, true, address, address + ATOMIC_WORD_BYTES, &err) == MCOMP_OK);
+}
+
 /* ---- requests ---- */
 
 static struct owners_id id_of(const struct caller *caller, const ProtobufCBinaryData *owner)
@@ -409,6 +417,17 @@ static uint64_t memory_of(const struct segment *segment)
     return id ^ (last.id * UINT64_C(0x9e3779b97f4a7c15)) ^ (segment_start_file(segment) * UINT64_C(0xd6e8feb86659fd93));
 }
 
+/** Returns true if the segment is one of two copies, and its bytes never came from a snapshot.
+ *
+ *  Servers of release 0.2 derive TakeResult.memory from the id of their own segment, which the node's other process does not know. A lock that they granted
+ *  can therefore be claimed here only by its number. That is safe unless a restore has brought back an old number. */
+static bool is_unrestored_copy(const struct segment *segment)
+{
+    struct segment_restore last;
+    return segment_restore_get(segment, &last) == SEGMENT_RESTORE_NONE && last.id == 0 && last.file == 0 && segment_start_file(segment) == 0 &&
+           segment_copy_of(segment) != 0;
+}
+
 void lock_service_restored(struct lock_service *locks, uint32_t writer)
 {
     enter(locks, writer);
@@ -428,8 +447,10 @@ enum mcomp_status lock_service_start(struct lock_service **out, const struct nod
     if (!locks)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for locks");
     uint64_t now_ns = clock_mono_ns();
-    const struct owners_options options = {.calls = {.swap = swap_cb, .read = read_cb, .reserve = reserve_cb, .taken = taken_cb, .seen = seen_cb, .arg = locks},
+    const struct owners_options options = {.calls = {.swap = swap_cb, .read = read_cb, .reserve = reserve_cb, .taken = taken_cb, .seen = seen_cb,
+                                                     .may_hold = may_hold_cb, .arg = locks},
                                            .memory = memory_of(node->segment),
+                                           .never_restored = memory == LOCK_MEMORY_KEPT && is_unrestored_copy(node->segment),
                                            .utc_ns = clock_utc_ns(),
                                            .grace_ns = memory == LOCK_MEMORY_KEPT ? GRACE_NS : 0,
                                            .replaced = memory == LOCK_MEMORY_REPLACED,

@@ -31,7 +31,7 @@ void lock_service_lost(struct conn *conn);
 /** Whether the client needs an idle connection for its locks. */
 enum owners_need lock_service_needs(const struct conn *conn);
 
-/** The client's rights have changed: what it has waiting is to be sent again, and checked. */
+/** The client's rights have changed: its waiting requests are to be sent again, and it loses the locks that it may no longer hold. */
 void lock_service_renew_rights(struct conn *conn);
 
 /** A restore has brought other bytes, and they are about to be served. No operation is running. */

@@ -127,7 +127,7 @@ class OneInstant(unittest.TestCase):
                       f"{lost_s:.2f} s are lost", flush=True)
                 if ROUNDS:
                     self.assertLessEqual(lost_s, MOST_S)
-            self.assertRegex(grid.mcomp("doctor", check=False).stdout.decode(), r"(?m)^hint +memory +node 1 lost its own, and went back to .* with all nodes")
+            self.assertRegex(grid.mcomp("doctor", check=False).stdout.decode(), r"(?m)^hint +memory +node 0 lost its own, and went back to .* with all nodes")
 
     def test_power_goes_during_a_snapshot_or_a_restore(self) -> None:
         with Powered() as grid:

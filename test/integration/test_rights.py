@@ -20,6 +20,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import case  # noqa: E402
 import wire  # noqa: E402
 from grid import Daemon, Grid, program  # noqa: E402
+from pairs import Pairs  # noqa: E402
 from snapshots import Exchange, take  # noqa: E402
 from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
 
@@ -456,6 +457,45 @@ class Rights(unittest.TestCase):
             self.assertEqual([bo.receive()["status"], bo.call("write", address=4096, data=b"b")["status"]], answers)
         self.assertEqual(self.connect("root").call("read", address=4096, length=1)["read"]["data"], before)
 
+    def lock_as_ana(self, address: int) -> tuple[wire.Connection, dict[str, Any]]:
+        """Returns a connection of ana, which holds the lock, and the fields that name her ticket."""
+        self.addCleanup(self.reload, USERS, "users have rights")
+        ana, ticket = self.connect("ana"), {"address": address, "owner": os.urandom(16), "ticket": 1}
+        self.assertTrue(ana.call("take", **ticket, lease_ms=30000, wait_ms=0xffffffff)["take"]["taken"])
+        return ana, ticket
+
+    def test_a_lock_is_lost_with_the_right_to_it(self) -> None:
+        ana, ticket = self.lock_as_ana(2048)
+        self.assertTrue(ana.call("take", **ticket | {"address": 8, "ticket": 2})["take"]["taken"])
+        root = self.connect("root")
+        self.reload(USERS | {"ana": 'read = "all"  write = "0..1KiB"'}, "users have rights")
+        self.assertEqual(wait_until(lambda: ana.call("keep_owner", owner=ticket["owner"])["keep_owner"].get("lost")), [1])
+        self.assertTrue(root.call("take", address=2048, owner=os.urandom(16), ticket=1, wait_ms=0xffffffff)["take"]["taken"])
+        self.assertTrue(ana.call("release", **ticket | {"address": 8, "ticket": 2})["release"]["held"])
+
+    def test_other_requests_do_not_keep_a_forbidden_lock(self) -> None:
+        ana, ticket = self.lock_as_ana(2056)
+        self.reload(USERS | {"ana": 'read = "all"  write = "0..1KiB"'}, "users have rights")
+        root, owner = self.connect("root"), os.urandom(16)
+
+        def is_free() -> bool:
+            nonlocal ana
+            ana = self.connect("ana")
+            ana.call("take", **ticket | {"address": 16, "ticket": 2}, lease_ms=1000)
+            return bool(root.call("take", address=2056, owner=owner, ticket=1)["take"].get("taken"))
+        wait_until(is_free, what="the lock to be revoked")
+
+    def test_a_waiting_request_for_a_forbidden_lock_is_dropped(self) -> None:
+        self.addCleanup(self.reload, USERS, "users have rights")
+        root, ana, ticket = self.connect("root"), self.connect("ana"), {"address": 2064, "owner": os.urandom(16), "ticket": 1}
+        self.assertTrue(root.call("take", **ticket, lease_ms=30000)["take"]["taken"])
+        ana.send("take", **ticket, lease_ms=30000, wait_ms=0xffffffff)
+        wait_until(lambda: root.call("holders", address=2064)["holders"].get("waiting"))
+        self.reload(USERS | {"ana": 'read = "all"'}, "users have rights", daemons=(self.grid.servers[0],))
+        self.assertEqual(ana.receive()["status"], "UNAVAILABLE")
+        root.call("release", **ticket)
+        self.assertTrue(root.call("take", **ticket | {"ticket": 2})["take"].get("taken"))
+
     def test_a_wrong_file_changes_nothing(self) -> None:
         self.addCleanup(self.reload, USERS, "users have rights")
         ana = self.connect("ana")
@@ -465,6 +505,17 @@ class Rights(unittest.TestCase):
 
 
 class Nodes(unittest.TestCase):
+    def test_a_backup_closes_the_connection_of_a_revoked_certificate(self) -> None:
+        with Pairs(nodes=1, tls=True) as grid, wire.Connection(grid.second_port(), hello=False, tls=True) as connection:
+            self.assertEqual(connection.call("status")["status"], "OK")
+            serial = subprocess.run(["openssl", "x509", "-noout", "-serial", "-in", os.environ["MCOMP_CERT"]], capture_output=True, text=True,
+                                    check=True).stdout.strip().partition("=")[2]
+            grid.write_config(security=f'{grid.security(grid.name)}  revoked = "{serial}"')
+            grid.seconds[0].kill(signal.SIGHUP)
+            wait_until(lambda: "mod=secure op=reload" in grid.seconds[0].log())
+            with self.assertRaises(wire.Closed):
+                connection.call("status")
+
     def test_they_bring_back_lost_memory(self) -> None:
         """Each asks the others, and one restores all."""
         with Grid(nodes=2, snapd=True, tls=True) as grid:
