@@ -154,7 +154,7 @@ static enum mcomp_status open_folder(struct store *store, struct err *err)
 
 enum mcomp_status store_open(struct store *store, const char *folder, const char *grid, uint32_t node, struct err *err)
 {
-    *store = (struct store){.node = node, .folder_fd = -1, .fd = -1, .first = 1};
+    *store = (struct store){.node = node, .folder_fd = -1, .fd = -1, .watermark_fd = -1, .first = 1};
     snprintf(store->folder, sizeof store->folder, "%s", folder);
     snprintf(store->grid, sizeof store->grid, "%s", grid);
     enum mcomp_status code = open_folder(store, err);
@@ -181,7 +181,9 @@ void store_close(struct store *store)
     free(store->out.at);
     if (store->fd >= 0)
         close(store->fd);
+    if (store->watermark_fd >= 0)
+        close(store->watermark_fd);
     if (store->folder_fd >= 0)
         close(store->folder_fd);
-    *store = (struct store){.folder_fd = -1, .fd = -1, .first = 1};
+    *store = (struct store){.folder_fd = -1, .fd = -1, .watermark_fd = -1, .first = 1};
 }

@@ -39,6 +39,8 @@ struct store {
     char grid[GRID_NAME_BYTES_MAX + 1];
     uint32_t node;
     int folder_fd, fd;         /* owned; the folder is locked */
+    int watermark_fd;          /* owned; -1 until the first write (store_watermark.h) */
+    uint64_t first_frame;      /* length and checksum of the log's first frame */
     uint64_t id;               /* random, not 0: of this folder */
     uint64_t term, vote;
     struct store_snapshot snapshot;

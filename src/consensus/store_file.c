@@ -13,6 +13,7 @@
 #include "base/crc32c.h"
 #include "base/file_permissions.h"
 #include "base/le.h"
+#include "consensus/store_watermark.h"
 
 #define FILE_NAME "log"
 #define FILE_NAME_NEW "log.new"
@@ -69,6 +70,8 @@ enum mcomp_status store_file_append(struct store *store, struct err *err)
 {
     size_t bytes = store->out.count;
     int error = write_frame(store, store->fd);
+    if (!error)
+        error = store_watermark_write(store, store->file_bytes + bytes);
     if (error)
         return err_sys(err, error, "cannot write %s/" FILE_NAME, store->folder);
     store->file_bytes += bytes;
@@ -80,8 +83,14 @@ enum mcomp_status store_file_replace(struct store *store, struct err *err)
     size_t bytes = store->out.count;
     int fd = openat(store->folder_fd, FILE_NAME_NEW, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0600);
     int error = fd < 0 ? errno : write_frame(store, fd);
+    if (!error) /* the new file may start with the same frame as the old one, and be shorter */
+        error = store_watermark_write(store, 0);
     if (!error && (renameat(store->folder_fd, FILE_NAME_NEW, store->folder_fd, FILE_NAME) != 0 || fsync(store->folder_fd) != 0))
         error = errno;
+    if (!error) {
+        memcpy(&store->first_frame, store->out.at, FRAME_HEADER);
+        error = store_watermark_write(store, bytes);
+    }
     store->out.count = 0;
     if (error) {
         if (fd >= 0)
@@ -156,32 +165,40 @@ static enum mcomp_status take_frame(struct store *store, uint8_t *at, size_t lef
     return MCOMP_OK;
 }
 
-/** Is this the frame that was being written when the machine died? Then nothing follows it, or it is not there at all. */
-static bool is_torn(const uint8_t *at, size_t left)
+/** Returns the length of the items of the frame at `at`, or 0 if there is no valid frame. */
+static uint32_t valid_frame_bytes(const uint8_t *at, size_t left)
 {
-    if (left < FRAME_HEADER || le32_get(at) >= left - FRAME_HEADER)
-        return true;
-    for (size_t i = 0; i < left; i++)
-        if (at[i] != 0)
-            return false;
-    return true;
+    uint32_t bytes = left < FRAME_HEADER ? 0 : le32_get(at);
+    return bytes != 0 && bytes <= left - FRAME_HEADER && crc32c(0, at + FRAME_HEADER, bytes) == le32_get(at + 4) ? bytes : 0;
 }
 
-static enum mcomp_status take_file(struct store *store, uint8_t *at, size_t left, struct err *err)
+/** Returns true if the invalid bytes at the end of the file can be one frame that was being written during a power cut. */
+static bool is_torn(const uint8_t *at, size_t left)
 {
-    bool begun = false;
-    while (left > 0) {
-        uint32_t bytes = left < FRAME_HEADER ? 0 : le32_get(at);
-        if (bytes == 0 || bytes > left - FRAME_HEADER || crc32c(0, at + FRAME_HEADER, bytes) != le32_get(at + 4))
-            return begun && is_torn(at, left) ? MCOMP_OK : refuse(store, err, "is damaged");
-        enum mcomp_status code = take_frame(store, at + FRAME_HEADER, bytes, err);
+    bool is_zero = true;
+    for (size_t i = 0; i < left; i++) {
+        bool may_be_frame = left - i > FRAME_HEADER && at[i + FRAME_HEADER] >= STORE_VOTE && at[i + FRAME_HEADER] <= STORE_SNAPSHOT;
+        if (may_be_frame && valid_frame_bytes(at + i, left - i)) /* a frame is written only after the one before it is durable */
+            return false;
+        is_zero = is_zero && at[i] == 0;
+    }
+    return is_zero || left < FRAME_HEADER || le32_get(at) >= left - FRAME_HEADER;
+}
+
+static enum mcomp_status take_file(struct store *store, uint8_t *file, size_t size, struct err *err)
+{
+    size_t valid = 0;
+    for (uint32_t bytes; (bytes = valid_frame_bytes(file + valid, size - valid)) != 0; valid += FRAME_HEADER + bytes) {
+        enum mcomp_status code = take_frame(store, file + valid + FRAME_HEADER, bytes, err);
         if (code != MCOMP_OK)
             return code;
-        begun = true;
-        at += FRAME_HEADER + bytes;
-        left -= FRAME_HEADER + bytes;
     }
-    return store->id ? MCOMP_OK : refuse(store, err, "is empty");
+    if (valid < size && (valid == 0 || !is_torn(file + valid, size - valid)))
+        return refuse(store, err, "is damaged");
+    if (!store->id)
+        return refuse(store, err, "is empty");
+    memcpy(&store->first_frame, file, FRAME_HEADER);
+    return store_watermark_shows_loss(store, valid) ? refuse(store, err, "is damaged, truncated or an old copy") : MCOMP_OK;
 }
 
 enum mcomp_status store_file_read(struct store *store, struct err *err)
