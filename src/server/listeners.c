@@ -41,13 +41,6 @@ enum mcomp_status listeners_bind(struct listeners *ports, const struct config_en
     return code;
 }
 
-enum mcomp_status listeners_open(struct listeners *ports, const struct listener_calls *calls, const struct config *config, uint32_t node, struct ev_loop *loop,
-                             struct err *err)
-{
-    enum mcomp_status code = metrics_start(ports->metrics, config, node, loop, err);
-    return code == MCOMP_OK ? listener_start(&ports->listener, calls, loop, err) : code;
-}
-
 bool listeners_are_exposed(const struct listeners *ports, const struct config *config)
 {
     bool exposed = !context_own() && listener_is_public(&ports->listener);

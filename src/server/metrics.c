@@ -20,6 +20,7 @@
 
 #define CONNECTIONS_MAX 16u
 #define TIMEOUT_S 10u
+#define MAIN_LOOP_STUCK_NS UINT64_C(30000000000)
 #define STRUCTURES_COUNT_NS UINT64_C(10000000)   /* a request may use so much time to count dictionaries and jobs, */
 #define STRUCTURES_PAUSE_NS UINT64_C(1000000000) /* and all of them together no more in a second */
 #define FIRST_BOUND_BITS 10u /* bounds of the histograms: 1024 ns, 2048 ns … 17 s */
@@ -35,8 +36,14 @@ struct metrics {
     struct snapshots *snapshots; /* owned; NULL: the node has no snapshot process */
     struct structure_counter *counter; /* owned */
     struct listener listener;
-    struct ev_loop *loop; /* borrowed; the main loop */
-    struct relays relays;  /* its alone: connections with TLS, of which the library knows nothing */
+    struct ev_loop *loop;  /* owned; accepts connections on `thread`, so that /alive answers while the main loop replays a journal */
+    pthread_t thread;
+    bool has_thread;
+    ev_async stop, renew;  /* requests to that thread */
+    struct ev_loop *main_loop;     /* borrowed */
+    ev_timer heartbeat;            /* on the main loop */
+    _Atomic uint64_t heartbeat_ns; /* when it last fired, monotonic; 0 while the main loop is busy on purpose */
+    struct relays relays;  /* owned by `thread`: connections with TLS, of which the library knows nothing */
     struct MHD_Daemon *daemon; /* NULL until then, too */
 };
 
@@ -330,6 +337,11 @@ static enum MHD_Result tell(struct MHD_Connection *connection, unsigned code, co
 
 static bool is_stuck(struct metrics *metrics, char text[SERVER_STUCK_BYTES])
 {
+    uint64_t heartbeat_ns = atomic_load(&metrics->heartbeat_ns), silent_ns = clock_mono_ns() - heartbeat_ns;
+    if (heartbeat_ns && silent_ns > MAIN_LOOP_STUCK_NS) {
+        snprintf(text, SERVER_STUCK_BYTES, "the main thread has not responded for %" PRIu64 " s", silent_ns / 1000000000u);
+        return true;
+    }
     pthread_rwlock_rdlock(&metrics->serving);
     bool stuck = metrics->server && server_is_stuck(metrics->server, text);
     pthread_rwlock_unlock(&metrics->serving);
@@ -420,8 +432,58 @@ static bool answer_stranger(void *arg, struct channel *channel)
 
 void metrics_renew_rights(struct metrics *metrics)
 {
+    if (metrics && metrics->has_thread)
+        ev_async_send(metrics->loop, &metrics->renew);
+}
+
+/* ---- the accepting thread ---- */
+
+static void renew_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+{
+    struct metrics *metrics = watcher->data;
+    relays_close(&metrics->relays);
+}
+
+static void stop_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int events UNUSED)
+{
+    ev_break(loop, EVBREAK_ALL);
+}
+
+static void heartbeat_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+{
+    struct metrics *metrics = watcher->data;
+    atomic_store(&metrics->heartbeat_ns, clock_mono_ns());
+}
+
+void metrics_expect_long_work(struct metrics *metrics)
+{
     if (metrics)
-        relays_close(&metrics->relays);
+        atomic_store(&metrics->heartbeat_ns, 0);
+}
+
+static void *accept_main(void *arg)
+{
+    struct metrics *metrics = arg;
+    (void)pthread_setname_np(pthread_self(), "metrics");
+    ev_run(metrics->loop, 0);
+    return NULL;
+}
+
+static enum mcomp_status start_thread(struct metrics *metrics, struct ev_loop *main_loop, struct err *err)
+{
+    ev_async_init(&metrics->stop, stop_cb);
+    ev_async_init(&metrics->renew, renew_cb);
+    ev_timer_init(&metrics->heartbeat, heartbeat_cb, 1., 1.);
+    metrics->renew.data = metrics->heartbeat.data = metrics;
+    ev_async_start(metrics->loop, &metrics->stop);
+    ev_async_start(metrics->loop, &metrics->renew);
+    int rc = pthread_create(&metrics->thread, NULL, accept_main, metrics);
+    if (rc != 0)
+        return err_thread(err, rc, "start the thread for metrics");
+    metrics->has_thread = true;
+    metrics->main_loop = main_loop;
+    ev_timer_start(main_loop, &metrics->heartbeat);
+    return MCOMP_OK;
 }
 
 /* ---- life ---- */
@@ -458,14 +520,16 @@ void metrics_set_server(struct metrics *metrics, struct server *server)
     pthread_rwlock_unlock(&metrics->serving);
 }
 
-enum mcomp_status metrics_start(struct metrics *metrics, const struct config *config, uint32_t node, struct ev_loop *loop, struct err *err)
+enum mcomp_status metrics_start(struct metrics *metrics, const struct config *config, uint32_t node, struct ev_loop *main_loop, struct err *err)
 {
     if (!metrics)
         return MCOMP_OK;
     const struct listener_calls calls = {.serve = take_connection, .admit = rights_admit_monitor, .answer = answer_stranger, .refuse = refuse_connection,
                                          .arg = metrics};
     metrics->config = config;
-    metrics->loop = loop;
+    metrics->loop = ev_loop_new(EVFLAG_AUTO);
+    if (!metrics->loop)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop for metrics");
     enum mcomp_status code = snapshot_status_open(&metrics->snapshots, config, node, err);
     if (code != MCOMP_OK)
         return code;
@@ -478,7 +542,9 @@ enum mcomp_status metrics_start(struct metrics *metrics, const struct config *co
                                        TIMEOUT_S, MHD_OPTION_END);
     if (!metrics->daemon)
         return err_sys(err, errno ? errno : ENOMEM, "cannot start the thread for metrics");
-    code = listener_start(&metrics->listener, &calls, loop, err);
+    code = listener_start(&metrics->listener, &calls, metrics->loop, err);
+    if (code == MCOMP_OK)
+        code = start_thread(metrics, main_loop, err);
     if (code == MCOMP_OK)
         log_line(LOG_INFO, "metrics", "ready", "", "%s://%s/metrics", context_own() ? "https" : "http", metrics->listener.text);
     return code;
@@ -488,11 +554,18 @@ void metrics_stop(struct metrics *metrics)
 {
     if (!metrics)
         return;
+    if (metrics->has_thread) {
+        ev_timer_stop(metrics->main_loop, &metrics->heartbeat);
+        ev_async_send(metrics->loop, &metrics->stop);
+        pthread_join(metrics->thread, NULL);
+    }
     listener_close(&metrics->listener);
     if (metrics->daemon)
         MHD_stop_daemon(metrics->daemon);
     relays_close(&metrics->relays);
     snapshot_status_close(metrics->snapshots);
     structure_counter_close(metrics->counter);
+    if (metrics->loop)
+        ev_loop_destroy(metrics->loop);
     free(metrics);
 }

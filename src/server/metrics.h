@@ -12,8 +12,11 @@ struct metrics;
  *  Errors: those of the name; ALREADY_EXISTS the port is taken. On OK the caller calls metrics_stop(). */
 MUST_CHECK enum mcomp_status metrics_bind(struct metrics **metrics, const struct config_endpoint *listen_at, uint32_t port, struct err *err);
 
-/** Listen there, on the main loop, and answer from now on. config is borrowed. NULL is allowed. */
-MUST_CHECK enum mcomp_status metrics_start(struct metrics *metrics, const struct config *config, uint32_t node, struct ev_loop *loop, struct err *err);
+/** Starts to answer, on threads of its own. Once the main loop runs, /alive also fails if that loop hangs. config is borrowed. NULL is allowed. */
+MUST_CHECK enum mcomp_status metrics_start(struct metrics *metrics, const struct config *config, uint32_t node, struct ev_loop *main_loop, struct err *err);
+
+/** Call on the main loop before it blocks for long on purpose. /alive ignores the main loop until it runs again. NULL is allowed. */
+void metrics_expect_long_work(struct metrics *metrics);
 
 /** Whose figures they are; NULL: the process does not serve its node now, as before the first call. The last server is not looked at any more when this
  *  returns: before server_stop(). NULL is allowed for metrics, too. */

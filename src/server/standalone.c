@@ -95,6 +95,7 @@ static void again_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int events 
     log_line(LOG_INFO, "main", "again", "", "it is decided what the node's data is: the server starts anew");
     signals_block(&before);
     notify_long_work(true);
+    metrics_expect_long_work(single->ports.metrics);
     end_server(single);
     enum mcomp_status code = start(single, single->err);
     notify_long_work(false);
@@ -139,8 +140,10 @@ static enum mcomp_status begin(struct single *single, struct err *err)
 {
     const struct standalone_options *options = &single->options;
     const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .arg = single};
-    enum mcomp_status code = start(single, err);
-    return code == MCOMP_OK ? listeners_open(&single->ports, &calls, options->config, options->node, single->loop, err) : code;
+    enum mcomp_status code = metrics_start(single->ports.metrics, options->config, options->node, single->loop, err);
+    if (code == MCOMP_OK)
+        code = start(single, err);
+    return code == MCOMP_OK ? listener_start(&single->ports.listener, &calls, single->loop, err) : code;
 }
 
 enum mcomp_status standalone_run(const struct standalone_options *options, struct err *err)
