@@ -29,6 +29,7 @@
 #define GATHER_NS UINT64_C(250000000)  /* lax: between two syncs, */
 #define GATHER_BYTES (UINT64_C(8) << 20) /* unless there are so many records, */
 #define GLANCE_NS UINT64_C(50000000)   /* which is looked at so often */
+#define UPKEEP_NS UINT64_C(1000000000) /* between checks of the file, and between updates of the durable position in its header */
 #define MARKS 8u /* that wait for a block */
 #define PARTS 8u  /* of the file: each has a base, */
 #define SPARSE 4u /* unless the parts are shorter than so many times the segment */
@@ -45,7 +46,9 @@ struct journal_writer {
     enum journal_job job;      /* what is being recorded beside the changes */
     struct journal_place begin; /* BASE: where it begins */
     uint64_t awaited;          /* of the first base: all that was sent without it is before this position; 0: not known yet */
+    uint64_t verified_ns, noted_ns; /* when the file was last checked, and when its header last got the durable position; monotonic */
     /* Of all threads. */
+    _Atomic uint64_t noted_position; /* journal_noted_position() */
     _Atomic bool sleeps, news, is_whole;
     _Atomic bool hurried;      /* lax: something waits all the same */
     _Atomic bool stopping, quits, given_up; /* the server stops; no thread changes the segment any more; nothing waits any more */
@@ -295,6 +298,51 @@ static bool write_some(struct journal_writer *writer)
     return true;
 }
 
+/* ---- upkeep of the file ---- */
+
+/** Returns false if the next server would not find this file. Writing to it would protect nothing, so that counts as a failure of the disk. */
+static bool verify_file(struct journal_writer *writer)
+{
+    struct err err;
+    uint64_t now_ns = clock_mono_ns();
+    if (now_ns < writer->verified_ns + UPKEEP_NS && !atomic_load(&writer->refuses))
+        return true;
+    writer->verified_ns = now_ns;
+    enum mcomp_status code = journal_verify_file(writer->options.journal, &err);
+    if (code == MCOMP_OK)
+        return true;
+    if (code == MCOMP_DATA_LOSS)
+        err_append(&err, ", so only the memory has the data. Stop the server, run 'mcompd --salvage-journal', and start it again");
+    fail(writer, &err);
+    return false;
+}
+
+/** Copies the durable position to the header, so that the loss of any block before it is recognised as damage. If changes are refused although no record
+ *  waits, this write also finds out whether the disk works again. A failure is left for the next block to report. */
+static void note_position(struct journal_writer *writer, bool at_once)
+{
+    struct journal *journal = writer->options.journal;
+    struct err err;
+    uint64_t now_ns = clock_mono_ns();
+    bool is_idle = writer->job != JOURNAL_JOB_GAP && segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.taken);
+    bool is_due = journal_durable_position(journal) > journal_noted_position(journal) && (at_once || now_ns >= writer->noted_ns + UPKEEP_NS);
+    if (atomic_load(&writer->refuses) ? is_idle : is_due) {
+        writer->noted_ns = now_ns;
+        atomic_store(&writer->began_ns, now_ns);
+        enum mcomp_status code = journal_note(journal, journal_facts(journal), &err);
+        atomic_store(&writer->began_ns, 0);
+        if (code != MCOMP_OK)
+            return;
+        succeed(writer);
+    }
+    atomic_store(&writer->noted_position, journal_noted_position(journal));
+}
+
+uint64_t journal_writer_noted_position(const struct journal_writer *writer)
+{
+    return atomic_load(&writer->noted_position);
+}
+
 /* ---- bases ---- */
 
 static uint64_t used(const struct journal *journal)
@@ -395,7 +443,9 @@ static void *writer_main(void *arg)
     for (uint32_t turns = 0; !is_over(writer);) {
         if (writer->options.lax)
             gather(writer);
-        bool wrote = write_some(writer);
+        bool has_file = verify_file(writer), wrote = has_file && write_some(writer);
+        if (has_file)
+            note_position(writer, false);
         if (!atomic_load(&writer->refuses))
             look_for_room(writer);
         if (atomic_load(&writer->refuses))
@@ -409,8 +459,10 @@ static void *writer_main(void *arg)
         else
             rest(writer, HALF_NS, false);
     }
-    if (!atomic_load(&writer->given_up) && !atomic_load(&writer->refuses))
+    if (!atomic_load(&writer->given_up) && !atomic_load(&writer->refuses)) {
         note_no_lag(writer);
+        note_position(writer, true);
+    }
     pthread_mutex_lock(&writer->lock);
     writer->ended = true;
     pthread_cond_broadcast(&writer->changed);

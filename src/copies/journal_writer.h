@@ -53,6 +53,9 @@ void journal_writer_free(struct journal_writer *writer);
 /** Once a second: is the disk still there? Any thread. */
 void journal_writer_look(struct journal_writer *writer);
 
+/** Returns a position that the file's header calls durable. It follows the last change within a second. Any thread. */
+uint64_t journal_writer_noted_position(const struct journal_writer *writer);
+
 /** Are changes refused, since the journal cannot have them? NULL: no. Any thread. */
 static inline bool journal_writer_refuses(const struct journal_writer *writer)
 {

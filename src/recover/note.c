@@ -42,6 +42,7 @@ const char *note_path(char path[NOTE_PATH_BYTES], const char *folder, const char
 #define SNAPSHOTS "\nsnapshots 1\n"
 #define ZEROS "\nzeros "
 #define JOURNAL "\njournal "
+#define JOURNAL_POSITION "\njournal_position "
 
 static void take_lines(struct note *note, const char *text)
 {
@@ -52,6 +53,8 @@ static void take_lines(struct note *note, const char *text)
     note->zeros_ns = at ? strtoull(at + sizeof ZEROS - 1, NULL, 16) : 0;
     at = strstr(text, JOURNAL);
     note->journal = at ? strtoull(at + sizeof JOURNAL - 1, NULL, 16) : 0;
+    at = strstr(text, JOURNAL_POSITION);
+    note->journal_position = at ? strtoull(at + sizeof JOURNAL_POSITION - 1, NULL, 16) : 0;
     at = strstr(text, BACK);
     if (at) {
         char *end;
@@ -118,6 +121,8 @@ enum mcomp_status note_write(const char *folder, const char *grid, uint32_t node
         body += snprintf(text + body, sizeof text - (size_t)body, "zeros %016" PRIx64 "\n", note->zeros_ns);
     if (note->journal)
         body += snprintf(text + body, sizeof text - (size_t)body, "journal %016" PRIx64 "\n", note->journal);
+    if (note->journal_position)
+        body += snprintf(text + body, sizeof text - (size_t)body, "journal_position %016" PRIx64 "\n", note->journal_position);
     if (note->back.round)
         body += snprintf(text + body, sizeof text - (size_t)body, "back_to %016" PRIx64 " %016" PRIx64 "\n", note->back.file, note->back.round);
     for (size_t i = 0; i < NOTE_STARTS_MAX && note->start[i].file; i++)
@@ -128,6 +133,13 @@ enum mcomp_status note_write(const char *folder, const char *grid, uint32_t node
     if (code == MCOMP_OK)
         (void)unlink(path_of(path, folder, grid, node, RESET)); /* beside a note it says nothing */
     return code;
+}
+
+void note_preserve_damaged(const char *folder, const char *grid, uint32_t node)
+{
+    char path[NOTE_PATH_BYTES], second[NOTE_PATH_BYTES];
+    (void)unlink(path_of(second, folder, grid, node, "memory.damaged"));
+    (void)!link(note_path(path, folder, grid, node), second);
 }
 
 enum mcomp_status note_remove(const char *folder, const char *grid, uint32_t node, struct err *err)

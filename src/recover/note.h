@@ -35,6 +35,7 @@ struct note {
     uint64_t segment_id; /* of the memory that the bytes are in, or were in when it was lost */
     uint64_t zeros_ns;   /* when that memory began with zeros, since 1970, though not all nodes were heard, or some have older snapshots; 0: it did not */
     uint64_t journal;    /* id of the journal that has the bytes, too; 0: none does */
+    uint64_t journal_position; /* that journal had all records before this position; a file with fewer is an old copy */
     struct note_start start[NOTE_STARTS_MAX]; /* the last first */
 };
 
@@ -50,6 +51,9 @@ enum note_found note_read(const char *folder, const char *grid, uint32_t node, s
 /** Make or replace it; it is on the disk when this returns, whole at any instant. The folder is made if missing. Errors: those of open(2), write(2), fsync(2)
  *  and rename(2), with the path. */
 MUST_CHECK enum mcomp_status note_write(const char *folder, const char *grid, uint32_t node, const struct note *note, struct err *err);
+
+/** Gives a damaged state file a second name, GRID.NODE.memory.damaged, so that note_write() does not destroy it. Best effort. */
+void note_preserve_damaged(const char *folder, const char *grid, uint32_t node);
 
 /** Withdraw it: the node never had bytes. OK also if there is none. Errors: those of unlink(2). */
 MUST_CHECK enum mcomp_status note_remove(const char *folder, const char *grid, uint32_t node, struct err *err);

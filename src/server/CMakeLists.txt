@@ -5,6 +5,7 @@ mcomp_part(server
   op_data.c op_diagnose.c op_map.c op_node.c op_recover.c op_restore.c op_stats.c op_txn.c operations.c oplog.c process.c reply.c request.c
   restore_gate.c scheduling_delay.c server.c snapshot_agent.c snapshot_status.c spin_for_backup.c standalone.c state_note.c stats.c tenants.c
   throttle.c traffic.c turns.c txn_cleanup.c txn_peers.c txn_sessions.c waiting.c watch.c workers.c
+  journal_progress.c journal_salvage.c
   # Dictionaries, queues of jobs and logs. These files know no connection or thread.
   dict_fast_path.c dict_lookup.c dictionary.c event_log.c job_queue.c long_value.c long_value_block.c long_value_claims.c
   long_value_garbage.c long_value_scan.c long_value_step.c multi_step.c op_dict.c op_event_log.c op_jobs.c op_multi_step.c op_steps.c

@@ -200,6 +200,7 @@ static void take_role(struct failover *role)
     sigset_t before;
     signals_block(&before);
     notify_long_work(true);
+    metrics_expect_long_work(role->ports.metrics);
     enum mcomp_status code = follow_row(role, role->err);
     notify_long_work(false);
     if (code == MCOMP_ABORTED && signals_ask_to_end())
@@ -370,6 +371,8 @@ static enum mcomp_status begin(struct failover *role, struct err *err)
     struct council_member_options council = {.config = options->config, .node = options->node, .side = options->side, .changed = wake_cb, .arg = &role->news};
     enum mcomp_status code = segment_find(options->config->grid, options->node | (options->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), &found, err);
     council.has_copy = found.whole;
+    if (code == MCOMP_OK && options->side == COUNCIL_HOME)
+        code = node_journal_retire(options->config, options->node, &role->lost.note, err);
     if (code == MCOMP_OK) /* what is missing is to show now, and not when the node's other process fails */
         code = changes_ring_open(&role->ring, feed_room(options->config), err);
     if (code == MCOMP_OK && options->config->oplog.file[0])
@@ -377,9 +380,11 @@ static enum mcomp_status begin(struct failover *role, struct err *err)
     if (code == MCOMP_OK)
         code = council_member_open(&role->council, &council, err);
     role->backup.council = role->council;
+    if (code == MCOMP_OK)
+        code = metrics_start(role->ports.metrics, options->config, options->node, role->loop, err);
     if (code == MCOMP_OK && found.exists && !found.marked) /* it is the only copy */
         code = serve(role, err);
-    return code == MCOMP_OK ? listeners_open(&role->ports, &calls, options->config, options->node, role->loop, err) : code;
+    return code == MCOMP_OK ? listener_start(&role->ports.listener, &calls, role->loop, err) : code;
 }
 
 static void run(struct failover *role)

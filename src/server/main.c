@@ -13,6 +13,7 @@
 #include "secure/context.h"
 #include "segment/segment.h"
 #include "server/failover.h"
+#include "server/journal_salvage.h"
 #include "server/node_journal.h"
 #include "server/standalone.h"
 #include "server/tenants.h"
@@ -22,6 +23,7 @@
 struct own_options {
     bool reset;
     bool downgrade;
+    bool salvage;
     bool second;
     const char *restore_path; /* NULL: none */
     const char *metrics_port; /* NULL: the configuration's */
@@ -34,6 +36,8 @@ static int take_option(void *arg, char letter, const char *value)
         own->reset = true;
     else if (letter == 'd')
         own->downgrade = true;
+    else if (letter == 'j')
+        own->salvage = true;
     else if (letter == 's')
         own->second = true;
     else if (letter == 'R')
@@ -109,9 +113,12 @@ static enum mcomp_status downgrade(const struct config *config, uint32_t node, s
 static int change_files(const struct config *config, uint32_t node, const struct own_options *own)
 {
     struct err err;
-    if ((own->reset ? reset(config, node, own->second, &err) : downgrade(config, node, &err)) == MCOMP_OK)
+    enum mcomp_status code = own->reset     ? reset(config, node, own->second, &err)
+                             : own->salvage ? journal_salvage(config, node, stdout, &err)
+                                            : downgrade(config, node, &err);
+    if (code == MCOMP_OK)
         return DAEMON_EXIT_OK;
-    log_err(LOG_ERROR, "main", own->reset ? "reset" : "downgrade", "", &err);
+    log_err(LOG_ERROR, "main", own->reset ? "reset" : own->salvage ? "salvage" : "downgrade", "", &err);
     return DAEMON_EXIT_FAILED;
 }
 
@@ -119,6 +126,7 @@ int main(int argc, char **argv)
 {
     static const struct daemon_option options[] = {{"reset", "", 'r', "delete this node's segment with all its data, and exit"},
                                                    {"downgrade", "", 'd', "prepare this node's segment for version 0.1, and exit"},
+                                                   {"salvage-journal", "", 'j', "keep the usable part of a damaged journal, say what is lost, and exit"},
                                                    {"restore", "=SNAPSHOT", 'R', "replace all data with that of a snapshot file, then serve"},
                                                    {"metrics-port", "=PORT", 'm', "serve GET /metrics on this port instead of metrics_port"},
                                                    {"second", "", 's', "run as the node's second process, for copies = 2"}};
@@ -146,6 +154,8 @@ int main(int argc, char **argv)
         return daemon_usage_error(&program, "--second needs --node: this machine has the home process of another node, too");
     if (own.reset + own.downgrade + (own.restore_path != NULL) > 1)
         return daemon_usage_error(&program, "--reset, --downgrade and --restore cannot be combined");
+    if (own.salvage && (own.reset || own.downgrade || own.restore_path || own.second))
+        return daemon_usage_error(&program, "--salvage-journal cannot be combined with --reset, --downgrade, --restore or --second");
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN); /* a log file at its limit costs lines, not the server */
     struct config config;
@@ -159,7 +169,7 @@ int main(int argc, char **argv)
     }
     if (own.second && config.copies < 2)
         code = daemon_usage_error(&program, "--second is for grids with copies = 2, and %s has one copy of each byte", config.path);
-    else if (own.reset || own.downgrade)
+    else if (own.reset || own.downgrade || own.salvage)
         code = change_files(&config, node, &own);
     else if (daemon_secure(&config, node) != MCOMP_OK)
         code = DAEMON_EXIT_FAILED;

@@ -6,19 +6,18 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
-#include <sys/vfs.h>
 
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/signals.h"
 #include "copies/feed.h"
+#include "journal/filesystem.h"
 #include "journal/journal.h"
 #include "segment/changes.h"
 #include "segment/journaled.h"
+#include "server/journal_progress.h"
 #include "server/journal_recovery.h"
 #include "server/state_note.h"
-
-#define TMPFS 0x01021994 /* linux/magic.h */
 
 _Static_assert(JOURNAL_SEGMENT_BYTES == SEGMENT_SHAPE_BYTES, "the journal's header has a segment's shape");
 
@@ -29,7 +28,7 @@ static enum mcomp_status open_file(struct journal **file, const struct config *c
     enum mcomp_status code = journal_open(file, config->journal.directory, journal_name(name, config->grid, node), err);
     if (code == MCOMP_NOT_FOUND)
         return MCOMP_OK;
-    if (code == MCOMP_DATA_LOSS || code == MCOMP_UNIMPLEMENTED)
+    if (code == MCOMP_UNIMPLEMENTED)
         return err_wrap(err, code, "the journal of node %" PRIu32 " cannot be used (to do without it, move it out of %s)", node, config->journal.directory);
     return code;
 }
@@ -48,16 +47,23 @@ static enum mcomp_status leave(struct node_journal *own, const struct config *co
 {
     struct journal *file;
     bool is_there = found->exists && (found->journal || !found->lost); /* else a server made it that waited for a decision about the journal */
-    uint64_t id = is_there ? found->journal : note->note.journal;
-    if (!id)
+    bool id_is_unknown = !is_there && note->found != NOTE_WHOLE; /* then any journal may have the node's data */
+    uint64_t id = found->journal ? found->journal : note->note.journal;
+    if (!id && !id_is_unknown)
         return MCOMP_OK;
     enum mcomp_status code = open_file(&file, config, node, err);
-    bool same = code == MCOMP_OK && file && journal_facts(file)->id == id;
+    bool same = code == MCOMP_OK && file && (id_is_unknown || journal_facts(file)->id == id);
+    if (!is_there && (code == MCOMP_DATA_LOSS || (code != MCOMP_OK && id)))
+        return code;
     if (same && !is_there && is_whole(file)) {
         journal_close(file);
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "node %" PRIu32 " lost its memory, and its data is in the journal in %s: set journal as it was before, or move the journal away to do "
                        "without it", node, config->journal.directory);
+    }
+    if (id_is_unknown) {
+        journal_close(file);
+        return MCOMP_OK;
     }
     if (same) {
         struct journal_facts facts = *journal_facts(file);
@@ -71,7 +77,7 @@ static enum mcomp_status leave(struct node_journal *own, const struct config *co
                  config->journal.directory);
     if (code == MCOMP_OK)
         journal_close(file);
-    own->ends = found->exists;
+    own->ends = found->journal != 0;
     state_note_set_journal(note, 0);
     return MCOMP_OK;
 }
@@ -174,7 +180,6 @@ static enum mcomp_status make(struct node_journal *own, const struct config *con
 {
     struct journal_facts facts = {.redo_bytes = options->redo_bytes};
     char name[JOURNAL_NAME_BYTES];
-    struct statfs disk;
     journal_name(name, config->grid, options->node);
     journal_close(own->file);
     own->file = NULL;
@@ -184,16 +189,8 @@ static enum mcomp_status make(struct node_journal *own, const struct config *con
     enum mcomp_status code = journal_remove(config->journal.directory, name, err); /* first: there may not be room for two */
     if (code == MCOMP_OK)
         code = journal_create(&own->file, config->journal.directory, name, config->journal.bytes, &facts, err);
-    if (code != MCOMP_OK)
-        return code;
-    own->is_new = true;
-    if (statfs(config->journal.directory, &disk) == 0 && disk.f_type == TMPFS) {
-        node_journal_close(own);
-        (void)!journal_remove(config->journal.directory, name, err);
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in memory (tmpfs), which a power cut empties: set journal_directory to a folder on a disk",
-                       config->journal.directory);
-    }
-    return MCOMP_OK;
+    own->is_new = code == MCOMP_OK;
+    return code;
 }
 
 /** Go on where the last server was when it was killed, or where the replay has ended. */
@@ -218,6 +215,13 @@ static enum mcomp_status refuse_other(const struct config *config, uint32_t node
                    config->journal.directory, than, node);
 }
 
+static enum mcomp_status refuse_bypassed(const struct config *config, uint32_t node, struct err *err)
+{
+    return err_set(err, MCOMP_FAILED_PRECONDITION,
+                   "node %" PRIu32 " lost its memory, and the journal in %s is outdated: the node has run without it since. Move the journal away to recover "
+                   "from a snapshot, or run 'mcompd --salvage-journal' to use its old data", node, config->journal.directory);
+}
+
 static enum mcomp_status refuse_missing(const struct config *config, uint32_t node, bool memory, struct err *err)
 {
     if (memory)
@@ -231,10 +235,12 @@ static enum mcomp_status refuse_missing(const struct config *config, uint32_t no
 
 /** The memory is there. */
 static enum mcomp_status find_for_memory(struct node_journal *own, const struct config *config, const struct segment_options *options,
-                                         const struct segment_found *found, struct err *err)
+                                         const struct segment_found *found, const struct state_note *note, struct err *err)
 {
     if (!found->journal)
         return is_whole(own->file) ? refuse_other(config, options->node, "the memory", err) : make(own, config, options, err);
+    if (!own->file && note->found == NOTE_WHOLE && !note->note.journal) /* mcompd --salvage-journal has set it aside */
+        return make(own, config, options, err);
     if (!own->file)
         return refuse_missing(config, options->node, true, err);
     if (journal_facts(own->file)->id != found->journal)
@@ -255,6 +261,7 @@ static enum mcomp_status wait_for_others(struct node_journal *own, const struct 
 {
     log_line(LOG_WARN, "journal", "replay", "",
              "this node lost its memory (a reboot, or /dev/shm was emptied): how far its journal counts depends on the other nodes");
+    state_note_set_journal(note, journal_facts(own->file)->id);
     journal_close(own->file);
     own->file = NULL;
     note->is_missed = true;
@@ -274,6 +281,8 @@ static enum mcomp_status find_alone(struct node_journal *own, const struct confi
         return make(own, config, options, err);
     if (noted && noted != journal_facts(own->file)->id)
         return refuse_other(config, options->node, "the last memory", err);
+    if (!noted && note->found == NOTE_WHOLE)
+        return refuse_bypassed(config, options->node, err);
     if (end == JOURNAL_RECOVERY_UNDECIDED && config->nodes > 1 && journal_facts(own->file)->lags)
         return wait_for_others(own, config, options->node, note, back, err);
     enum mcomp_status code = found->exists ? segment_remove(options->grid, options->node, err) : MCOMP_OK;
@@ -281,6 +290,36 @@ static enum mcomp_status find_alone(struct node_journal *own, const struct confi
         code = replay(own, config, options, end == JOURNAL_RECOVERY_MARK ? &mark : NULL, err);
     own->came_back = code == MCOMP_OK;
     return code == MCOMP_OK ? go_on(own, config, options, journal_synced(own->file), err) : code;
+}
+
+static enum mcomp_status find_with_journal(struct node_journal *own, const struct config *config, const struct segment_options *options,
+                                           const struct segment_found *found, struct state_note *note, struct journal_recovery *back, struct err *err)
+{
+    char name[JOURNAL_NAME_BYTES];
+    if (journal_filesystem_is_volatile(config->journal.directory))
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in memory (tmpfs), which a power cut empties: set journal_directory to a folder on a disk",
+                       config->journal.directory);
+    enum mcomp_status code = open_file(&own->file, config, options->node, err);
+    if (code == MCOMP_OK && own->file && journal_facts(own->file)->id == note->note.journal)
+        code = journal_expect_position(own->file, note->note.journal_position, err);
+    if (code != MCOMP_OK)
+        return code;
+    bool alone = !found->exists || (found->lost && !found->journal && is_whole(own->file));
+    code = alone ? find_alone(own, config, options, found, note, back, err) : find_for_memory(own, config, options, found, note, err);
+    if (code != MCOMP_OK || !own->file)
+        return code;
+    state_note_set_journal(note, journal_facts(own->file)->id);
+    own->warning = journal_filesystem_warning(config->journal.directory, journal_name(name, config->grid, options->node));
+    if (own->warning)
+        log_line(LOG_WARN, "journal", "open", "", "%s", own->warning);
+    return MCOMP_OK;
+}
+
+static enum mcomp_status add_remedy(enum mcomp_status code, struct err *err)
+{
+    if (code == MCOMP_DATA_LOSS)
+        err_append(err, ". The file is unchanged. Run 'mcompd --salvage-journal' to continue with what is usable");
+    return code;
 }
 
 enum mcomp_status node_journal_find(struct node_journal *own, const struct config *config, const struct segment_options *options, struct state_note *note,
@@ -295,21 +334,27 @@ enum mcomp_status node_journal_find(struct node_journal *own, const struct confi
     if (code != MCOMP_OK)
         return code;
     if (config->journal.mode == CONFIG_JOURNAL_OFF)
-        return leave(own, config, options->node, &found, note, err);
-    code = open_file(&own->file, config, options->node, err);
-    bool alone = !found.exists || (found.lost && !found.journal && is_whole(own->file));
-    if (code == MCOMP_OK)
-        code = alone ? find_alone(own, config, options, &found, note, back, err) : find_for_memory(own, config, options, &found, err);
+        return add_remedy(leave(own, config, options->node, &found, note, err), err);
+    code = find_with_journal(own, config, options, &found, note, back, err);
     if (code != MCOMP_OK)
         node_journal_close(own);
-    else if (own->file)
-        state_note_set_journal(note, journal_facts(own->file)->id);
-    return code;
+    return add_remedy(code, err);
+}
+
+enum mcomp_status node_journal_retire(const struct config *config, uint32_t node, struct state_note *note, struct err *err)
+{
+    struct node_journal none = {0};
+    struct segment_found found;
+    enum mcomp_status code = segment_find(config->grid, node, &found, err);
+    if (code != MCOMP_OK || found.journal) /* segment_open() refuses such memory, so its journal stays valid */
+        return code;
+    return add_remedy(leave(&none, config, node, &found, note, err), err);
 }
 
 /* ---- life ---- */
 
-enum mcomp_status node_journal_open(struct node_journal *own, const struct config *config, struct segment *segment, struct feed *feed, struct err *err)
+enum mcomp_status node_journal_open(struct node_journal *own, const struct config *config, struct segment *segment, struct feed *feed,
+                                    struct state_note *note, struct err *err)
 {
     struct journal_facts facts = *journal_facts(own->file);
     struct journal_writer_options options = {.lax = config->journal.mode == CONFIG_JOURNAL_1S,
@@ -324,22 +369,23 @@ enum mcomp_status node_journal_open(struct node_journal *own, const struct confi
     bool knows_start = facts.start[0].base.offset == facts.base.offset && facts.start[0].base.position == facts.base.position;
     if (!knows_start) /* an older version has made the base */
         journal_facts_start(&facts, &(struct journal_start){facts.base, facts.base_end, clock_utc_ns()});
-    if (own->is_new || !knows_start || facts.lags != journal_facts(own->file)->lags) {
-        enum mcomp_status code = journal_note(own->file, &facts, err);
-        if (code != MCOMP_OK)
-            return code;
-    }
+    enum mcomp_status code = journal_note(own->file, &facts, err); /* in any case: this repairs a damaged or outdated header page */
+    if (code != MCOMP_OK)
+        return code;
     if (own->is_new) {
         segment_journal_begin(segment, facts.id);
     } else {
         (void)segment_journal_resume(segment, journal_next(own->file)->position);
     }
     own->file = NULL;
-    return journal_writer_open(&own->writer, &options, err);
+    code = journal_writer_open(&own->writer, &options, err);
+    return code == MCOMP_OK ? journal_progress_start(&own->progress, own->writer, note, err) : code;
 }
 
 void node_journal_close(struct node_journal *own)
 {
+    journal_progress_stop(own->progress);
+    own->progress = NULL;
     journal_writer_free(own->writer);
     own->writer = NULL;
     journal_close(own->file);

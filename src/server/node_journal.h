@@ -11,6 +11,7 @@
 #include "segment/segment.h"
 
 struct feed;
+struct journal_progress;
 struct journal_recovery;
 struct state_note;
 
@@ -18,6 +19,8 @@ struct state_note;
 struct node_journal {
     struct journal *file;          /* owned, until the writer has it */
     struct journal_writer *writer; /* owned */
+    struct journal_progress *progress; /* owned */
+    const char *warning;           /* from journal_filesystem_warning() */
     bool is_new;                   /* nothing is in it yet */
     bool is_urgent;                /* it was in use until now, so it must protect the memory before the node serves */
     bool came_back;                /* the memory was made from it */
@@ -32,9 +35,13 @@ struct node_journal {
 MUST_CHECK enum mcomp_status node_journal_find(struct node_journal *own, const struct config *config, const struct segment_options *options,
                                                struct state_note *note, struct journal_recovery *back, struct err *err);
 
+/** For the home process of a grid with two copies, which runs without a journal. Marks a leftover journal as outdated.
+ *  Errors: FAILED_PRECONDITION or DATA_LOSS, the memory is gone and the journal may have the node's data. */
+MUST_CHECK enum mcomp_status node_journal_retire(const struct config *config, uint32_t node, struct state_note *note, struct err *err);
+
 /** The segment is open, and not in use yet: record all changes from now on. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status node_journal_open(struct node_journal *own, const struct config *config, struct segment *segment, struct feed *feed,
-                                               struct err *err);
+                                               struct state_note *note, struct err *err);
 
 /** Safe on a half-started one, and on a zeroed one. */
 void node_journal_close(struct node_journal *own);

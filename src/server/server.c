@@ -130,7 +130,7 @@ static enum mcomp_status open_segment(struct server *server, uint64_t restore_fi
     node->waiting = &server->waiting;
     const struct segment_info info = segment_info(server->node.segment);
     log_segment(server, &info);
-    if (info.created)
+    if (info.created || server->journal.came_back) /* a salvaged journal may lack the last rounds */
         see_rounds(server);
     *restore = info.restoring;
     if (server->restore_path && !info.restoring)
@@ -193,6 +193,18 @@ static enum mcomp_status start_threads(struct server *server, struct err *err)
     return code == MCOMP_OK && server->node.primary ? primary_start(server->node.primary, err) : code;
 }
 
+/** A damaged state file matters only without memory, and only for what other nodes cannot tell: see state_note_check_intact(). */
+static enum mcomp_status check_state_file(const struct server *server, struct err *err)
+{
+    const struct config *config = &server->config;
+    struct segment_found found;
+    bool decides_alone = config->nodes == 1 && config->copies == 1 && config->on_loss != CONFIG_ON_LOSS_EMPTY;
+    if (!decides_alone && !server->restore_path)
+        return MCOMP_OK;
+    enum mcomp_status code = segment_find(config->grid, server->node.number | (server->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), &found, err);
+    return code == MCOMP_OK && !found.exists ? state_note_check_intact(&server->node.lost->note, err) : code;
+}
+
 /** Attach to the memory, or make it, and fill it if a snapshot was given. */
 static enum mcomp_status bring_memory(struct server *server, struct err *err)
 {
@@ -212,6 +224,8 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
             server->node.lost->journal.end = JOURNAL_RECOVERY_ALL;
         code = node_journal_find(&server->journal, &server->config, &options, &server->node.lost->note, &server->node.lost->journal, err);
     }
+    if (code == MCOMP_OK)
+        code = check_state_file(server, err);
     if (code == MCOMP_OK && !server->restore_path && !server->row.had_backup)
         first_start_check(server->node.lost, server->side == COUNCIL_SECOND);
     if (code == MCOMP_OK)
@@ -269,7 +283,7 @@ static enum mcomp_status open_receivers(struct server *server, struct err *err)
         return MCOMP_OK;
     enum mcomp_status code = feed_open(&server->node.feed, &feed, err);
     if (code == MCOMP_OK && server->journal.file) {
-        code = node_journal_open(&server->journal, &server->config, server->node.segment, server->node.feed, err);
+        code = node_journal_open(&server->journal, &server->config, server->node.segment, server->node.feed, &server->node.lost->note, err);
         server->node.journal = server->journal.writer;
     }
     if (code != MCOMP_OK || server->config.copies == 1)

@@ -14,16 +14,26 @@ void state_note_open(struct state_note *memory, const struct config *config, uin
     *memory = (struct state_note){.config = config, .node = node, .lock = PTHREAD_MUTEX_INITIALIZER};
     memory->found = note_read(config->state, config->grid, node, &memory->note, &err);
     memory->written = memory->found == NOTE_WHOLE;
+    memory->is_damaged = memory->found == NOTE_DAMAGED;
     memory->was_reset = memory->found == NOTE_NONE && note_was_reset(config, node);
     if (memory->found == NOTE_DAMAGED)
         log_line(LOG_WARN, "memory", "note", "", "%s: the node assumes that it had data", err.text);
 }
 
-static void write_locked(struct state_note *memory)
+static enum mcomp_status write_file(struct state_note *memory, struct err *err)
 {
     const struct config *config = memory->config;
+    if (memory->is_damaged)
+        note_preserve_damaged(config->state, config->grid, memory->node);
+    enum mcomp_status code = note_write(config->state, config->grid, memory->node, &memory->note, err);
+    memory->is_damaged = memory->is_damaged && code != MCOMP_OK;
+    return code;
+}
+
+static void write_locked(struct state_note *memory)
+{
     struct err err;
-    memory->written = note_write(config->state, config->grid, memory->node, &memory->note, &err) == MCOMP_OK;
+    memory->written = write_file(memory, &err) == MCOMP_OK;
     memory->problem[0] = 0;
     if (memory->written)
         return;
@@ -42,13 +52,50 @@ void state_note_keep(struct state_note *memory, uint64_t segment_id)
         write_locked(memory);
 }
 
+/** Returns true if there is a valid file to update. Otherwise state_note_keep() writes the first one. */
+static bool has_file_locked(const struct state_note *memory)
+{
+    return memory->found == NOTE_WHOLE || memory->served;
+}
+
 void state_note_set_journal(struct state_note *memory, uint64_t journal)
 {
     LOCK_GUARD(&memory->lock);
-    bool news = memory->note.journal != journal;
+    if (memory->note.journal == journal)
+        return;
     memory->note.journal = journal;
-    if (news && memory->found == NOTE_WHOLE)
+    memory->note.journal_position = 0;
+    if (has_file_locked(memory))
         write_locked(memory);
+}
+
+void state_note_set_journal_position(struct state_note *memory, uint64_t position)
+{
+    LOCK_GUARD(&memory->lock);
+    if (position <= memory->note.journal_position)
+        return;
+    memory->note.journal_position = position;
+    if (has_file_locked(memory) && memory->written) /* a directory that failed was reported once */
+        write_locked(memory);
+}
+
+enum mcomp_status state_note_replace_journal(struct state_note *memory, uint64_t journal, struct err *err)
+{
+    LOCK_GUARD(&memory->lock);
+    memory->note.journal = journal;
+    memory->note.journal_position = 0;
+    return write_file(memory, err);
+}
+
+enum mcomp_status state_note_check_intact(const struct state_note *memory, struct err *err)
+{
+    char path[NOTE_PATH_BYTES];
+    if (!memory->is_damaged)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_DATA_LOSS,
+                   "the node lost its memory, and its state file %s is damaged or unreadable, so it cannot tell which snapshot has its newest data. Move "
+                   "the file away to start from the newest snapshot (or with zeros, if there is none), even if you had gone back to an older one",
+                   note_path(path, memory->config->state, memory->config->grid, memory->node));
 }
 
 /** Never 0. */
@@ -107,7 +154,7 @@ bool state_note_had_snapshot(struct state_note *memory, bool now)
     bool had = memory->note.snapshots || now;
     bool news = now && !memory->note.snapshots;
     memory->note.snapshots = had;
-    if (news)
+    if (news && has_file_locked(memory)) /* otherwise the file would replace a damaged one, or deny a journal that is being read */
         write_locked(memory);
     return had;
 }

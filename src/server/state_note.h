@@ -21,6 +21,7 @@ struct state_note {
     struct note note;      /* as it is, or should be, on the disk */
     bool written;          /* it is */
     bool served;           /* by this process: state_note_keep() */
+    bool is_damaged;       /* the file on the disk is still the damaged one that was found at the start */
     bool was_reset;        /* there is no note because somebody deleted the node's bytes */
     bool is_missed;        /* there is none, but snapshots show that the node had bytes */
     _Atomic bool replaces_bytes; /* any thread may look. note.zeros_ns: the zeros stand where others have bytes of the node in their snapshots */
@@ -41,6 +42,16 @@ void state_note_keep(struct state_note *memory, uint64_t segment_id);
 
 /** The journal that has the bytes, too; 0: none. If there is a note, it says so when this returns. */
 void state_note_set_journal(struct state_note *memory, uint64_t journal);
+
+/** Records that the journal has all records before `position` on its disk. Blocks for a sync. Any thread. */
+void state_note_set_journal_position(struct state_note *memory, uint64_t position);
+
+/** Records a new journal id (0: none) in any case, even if there was no valid file. Errors: as note_write(). */
+MUST_CHECK enum mcomp_status state_note_replace_journal(struct state_note *memory, uint64_t journal, struct err *err);
+
+/** For a node that is about to choose a snapshot for its lost memory, with no other process to ask. Only the state file says which snapshots were abandoned,
+ *  and which were restored before. Errors: DATA_LOSS, the file is damaged. */
+MUST_CHECK enum mcomp_status state_note_check_intact(const struct state_note *memory, struct err *err);
 
 /** At the start: bytes are those of a snapshot. file tells it from others, path is how it was named. To be followed by state_note_keep(). */
 void state_note_started_with(struct state_note *memory, uint64_t file, const char *path);
