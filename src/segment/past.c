@@ -9,8 +9,6 @@
 #include "segment/record_ranges.h"
 #include "segment/segment.h"
 
-#define RESTORING offsetof(struct layout_header, restoring)
-
 enum mcomp_status segment_past_begin(struct segment_past *past, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err)
 {
     struct layout_fixed fixed;
@@ -27,13 +25,20 @@ enum mcomp_status segment_past_begin(struct segment_past *past, const uint8_t sh
     return MCOMP_OK;
 }
 
+/** Copies the header field at `place` to `field`, if the range contains it. */
+static void copy_field(const struct change_range *range, const uint8_t *from, uint64_t place, void *field, size_t bytes)
+{
+    if (range->place <= place && range->length >= bytes && place - range->place <= range->length - bytes)
+        memcpy(field, from + (place - range->place), bytes);
+}
+
 /** What of the range is data. */
 static void store(void *arg, const struct change_range *range, const uint8_t *from)
 {
     struct segment_past *past = arg;
     uint64_t offset = range->place - past->data_place;
-    if (range->place <= RESTORING && range->length >= sizeof past->restoring && RESTORING - range->place <= range->length - sizeof past->restoring)
-        memcpy(&past->restoring, from + (RESTORING - range->place), sizeof past->restoring);
+    copy_field(range, from, offsetof(struct layout_header, restoring), &past->restoring, sizeof past->restoring);
+    copy_field(range, from, offsetof(struct layout_header, restore_file), &past->restore_file, sizeof past->restore_file);
     if (range->length == 0 || range->place < past->data_place || offset >= past->size || range->length > past->size - offset)
         return;
     memcpy(past->bytes + offset, from, range->length);
@@ -48,5 +53,6 @@ enum mcomp_status segment_past_apply(struct segment_past *past, const uint8_t *r
 
 bool segment_past_is_whole(const struct segment_past *past)
 {
-    return past->restoring == SEGMENT_RESTORE_NONE;
+    /* A node that has gone back to a mark waits for the others in the state COMPLETE, with exactly the data of that mark. */
+    return past->restoring == SEGMENT_RESTORE_NONE || (past->restoring == SEGMENT_RESTORE_COMPLETE && past->restore_file == SEGMENT_RESTORE_JOURNAL);
 }

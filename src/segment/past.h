@@ -21,6 +21,7 @@ struct segment_past {
     uint8_t *written; /* borrowed; the same: one for each SEGMENT_PAST_PART_BYTES, 0 or 1. Was there a record of it? Else it is zero */
     uint64_t data_place;
     uint32_t restoring;
+    uint64_t restore_file;
 };
 
 /** shape: of the segment whose records come (segment_get_shape). Errors: DATA_LOSS, it makes no sense; UNIMPLEMENTED, a later version made it. */

@@ -160,7 +160,8 @@ static void assert_past(const struct tape *tape)
     if (segment_past_apply(&past, tape->records, tape->end - tape->first, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
     assert_memory_equal(past.bytes, segment->bytes, past.size);
-    assert_int_equal(segment_past_is_whole(&past), atomic_load(&segment->header->restoring) == SEGMENT_RESTORE_NONE);
+    bool is_at_mark = atomic_load(&segment->header->restore_file) == SEGMENT_RESTORE_JOURNAL;
+    assert_int_equal(segment_past_is_whole(&past), atomic_load(&segment->header->restoring) == SEGMENT_RESTORE_NONE || is_at_mark);
     for (uint64_t at = 0; at < past.size; at++)
         if (past.bytes[at] != 0 && !past.written[at / SEGMENT_PAST_PART_BYTES])
             fail_msg("byte %" PRIu64 " is taken for zero", at);
