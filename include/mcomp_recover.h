@@ -36,7 +36,11 @@ struct mcomp_recovery {
     uint32_t has_journal;  /* not 0: it lost its memory, and its journal has the data: MCOMP_RECOVER_JOURNAL */
     uint64_t journal_ns;   /* for so long, there are changes in that journal */
     uint64_t returned_moment_ns; /* with returned_ns: the bytes came from the journals, and are of this moment; 0: they are those of a snapshot */
-    uint64_t reserved[4];  /* 0 */
+    uint32_t mark_round;    /* while it is back at a mark and does not serve yet: the last snapshot round before the mark; else 0 */
+    uint32_t journal_round; /* at the same time: the last snapshot round in its whole journal; else 0 */
+    uint32_t history_round; /* round of the snapshot that history_ns belongs to; 0 also if the server is of version 0.3 or older */
+    uint32_t padding;       /* 0 */
+    uint64_t reserved[2];   /* 0 */
 };
 
 /** Ask one node. look, not 0: also for its newest snapshot. Errors: as mcomp_node_status(); UNIMPLEMENTED by a server of an earlier release. */
@@ -47,7 +51,8 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_recovery(struct mcomp *g
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_recovery_back(struct mcomp *grid, uint32_t node, uint64_t back_file, uint32_t back_round,
                                                                       struct mcomp_recovery *recovery, uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Between these two moments, nothing changed on the node, and at both, all nodes were held at once. Nanoseconds since 1970. */
+/** Between these two moments, nothing changed on the node, and at both, all nodes were held at once. Nanoseconds since 1970, by a clock that
+ *  does not follow steps of the wall clock. */
 struct mcomp_journal_mark {
     uint64_t first_ns, last_ns;
     uint64_t later_ns; /* for so long, the journal has changes behind it */

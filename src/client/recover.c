@@ -33,11 +33,14 @@ static bool take_recovery(const struct query *query, const Mcomp__V1__Response *
                                   .back_round = from->back_round,
                                   .zeros_ns = from->zeros_ns,
                                   .history_ns = from->history_ns,
+                                  .history_round = from->history_round,
                                   .returned_ns = from->returned_ns,
                                   .returned_moment_ns = from->returned_moment_ns,
                                   .unchanged_since = from->unchanged_since,
                                   .has_journal = from->has_journal,
-                                  .journal_ns = from->journal_ns};
+                                  .journal_ns = from->journal_ns,
+                                  .mark_round = from->mark_round,
+                                  .journal_round = from->journal_round};
     text_show(to->missing, sizeof to->missing, from->missing, strlen(from->missing));
     text_show(to->saved_problem, sizeof to->saved_problem, from->saved_problem, strlen(from->saved_problem));
     text_show(to->doing, sizeof to->doing, from->doing, strlen(from->doing));

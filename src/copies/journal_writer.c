@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/lock_guard.h"
 #include "base/log.h"
 #include "base/priority.h"
 #include "copies/feed.h"
@@ -45,6 +46,7 @@ struct journal_writer {
     /* The thread's own. */
     enum journal_job job;      /* what is being recorded beside the changes */
     struct journal_place begin; /* BASE: where it begins */
+    bool paused;               /* the node serves no clients, as during a restore */
     uint64_t awaited;          /* of the first base: all that was sent without it is before this position; 0: not known yet */
     uint64_t verified_ns, noted_ns; /* when the file was last checked, and when its header last got the durable position; monotonic */
     /* Of all threads. */
@@ -62,6 +64,8 @@ struct journal_writer {
     struct journal_mark last_mark; /* that was noted, with those before it at which the data was the same */
     struct journal_mark marks[MARKS]; /* that are not in the file yet, the oldest first */
     uint32_t mark_count;
+    uint64_t newest_mark_ns;   /* no mark, in the file or not, has a later time */
+    struct timeline mark_timeline;
     uint64_t marked_ns;        /* when a mark was last written, monotonic */
     uint64_t marks_from;       /* marks before this position mean nothing: changes were recorded in another order */
 };
@@ -124,9 +128,8 @@ static void gather(struct journal_writer *writer)
 
 /* ---- marks ---- */
 
-void journal_writer_mark(struct journal_writer *writer, uint64_t time_ns)
+static void queue_mark_locked(struct journal_writer *writer, uint64_t time_ns)
 {
-    pthread_mutex_lock(&writer->lock);
     struct journal_mark *last = &writer->last_mark, *newest = writer->mark_count ? &writer->marks[writer->mark_count - 1] : NULL;
     uint64_t position = segment_changes_end(writer->options.segment);
     bool same = last->first_ns && last->position == position && last->last_ns < time_ns;
@@ -138,7 +141,36 @@ void journal_writer_mark(struct journal_writer *writer, uint64_t time_ns)
             memmove(&writer->marks[0], &writer->marks[1], --writer->mark_count * sizeof writer->marks[0]);
         writer->marks[writer->mark_count++] = *last;
     }
-    pthread_mutex_unlock(&writer->lock);
+}
+
+bool journal_writer_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured)
+{
+    LOCK_GUARD(&writer->lock);
+    if (time_ns <= writer->newest_mark_ns)
+        return false;
+    (void)timeline_observe(&writer->mark_timeline, writer->newest_mark_ns, time_ns, shift_ns, measured);
+    writer->newest_mark_ns = time_ns;
+    queue_mark_locked(writer, time_ns);
+    return true;
+}
+
+void journal_writer_repeat_mark(struct journal_writer *writer, uint64_t time_ns)
+{
+    LOCK_GUARD(&writer->lock);
+    queue_mark_locked(writer, time_ns);
+}
+
+uint64_t journal_writer_newest_mark(struct journal_writer *writer, uint64_t *shift_ns)
+{
+    LOCK_GUARD(&writer->lock);
+    *shift_ns = writer->mark_timeline.span[0].shift_ns;
+    return writer->newest_mark_ns;
+}
+
+uint64_t journal_writer_mark_utc(struct journal_writer *writer, uint64_t time_ns)
+{
+    LOCK_GUARD(&writer->lock);
+    return timeline_to_utc(&writer->mark_timeline, time_ns);
 }
 
 /** Have the next block tell of marks up to its end. Returns whether there are any. */
@@ -152,6 +184,8 @@ static bool put_marks(struct journal_writer *writer, uint64_t end)
         journal_add_mark(writer->options.journal, &writer->marks[gone]);
         put++;
     }
+    if (put)
+        journal_set_mark_timeline(writer->options.journal, &writer->mark_timeline);
     writer->mark_count -= gone;
     memmove(&writer->marks[0], &writer->marks[gone], writer->mark_count * sizeof writer->marks[0]);
     writer->marked_ns = put ? clock_mono_ns() : writer->marked_ns;
@@ -379,7 +413,8 @@ static void end_base(struct journal_writer *writer)
         return;
     facts.base = writer->begin;
     facts.base_end = end;
-    journal_facts_start(&facts, &(struct journal_start){facts.base, end, clock_utc_ns()});
+    uint64_t now_ns = journal_now(journal);
+    journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = end, .since_ns = now_ns, .served_ns = writer->paused ? 0 : now_ns});
     if (journal_note(journal, &facts, &err) != MCOMP_OK) {
         fail(writer, &err);
         return;
@@ -426,6 +461,21 @@ static void look_for_room(struct journal_writer *writer)
 
 /* ---- the thread ---- */
 
+static void check_paused(struct journal_writer *writer)
+{
+    struct segment_restore ignored;
+    writer->paused = segment_restore_get(writer->options.segment, &ignored) != SEGMENT_RESTORE_NONE;
+    journal_set_paused(writer->options.journal, writer->paused);
+}
+
+/** If the disk fails, the next block reports that, and this is tried again. */
+static void note_times(struct journal_writer *writer)
+{
+    struct err ignored;
+    if (!atomic_load(&writer->refuses))
+        (void)!journal_note_times(writer->options.journal, &ignored);
+}
+
 /** A base that is under way is given up. */
 static bool is_over(struct journal_writer *writer)
 {
@@ -443,9 +493,12 @@ static void *writer_main(void *arg)
     for (uint32_t turns = 0; !is_over(writer);) {
         if (writer->options.lax)
             gather(writer);
+        check_paused(writer);
         bool has_file = verify_file(writer), wrote = has_file && write_some(writer);
-        if (has_file)
+        if (has_file) {
             note_position(writer, false);
+            note_times(writer);
+        }
         if (!atomic_load(&writer->refuses))
             look_for_room(writer);
         if (atomic_load(&writer->refuses))
@@ -533,6 +586,7 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
     writer->job = options->is_new ? JOURNAL_JOB_NONE : JOURNAL_JOB_GAP;
     writer->marks_from = options->is_new ? 0 : UINT64_MAX;
     writer->marked_ns = clock_mono_ns();
+    writer->newest_mark_ns = journal_get_mark_timeline(options->journal, &writer->mark_timeline);
     pthread_mutex_init(&writer->lock, NULL);
     clock_cond_init(&writer->work);
     clock_cond_init(&writer->changed);

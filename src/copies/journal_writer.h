@@ -62,9 +62,19 @@ static inline bool journal_writer_refuses(const struct journal_writer *writer)
     return writer && atomic_load_explicit((const _Atomic bool *)writer, memory_order_relaxed);
 }
 
-/** The node is held together with all others, at this time of their common clock: note this moment (journal.h). The data is about to change again only
- *  afterwards. Any thread. */
-void journal_writer_mark(struct journal_writer *writer, uint64_t time_ns);
+/** Records a mark: the node is held together with all others at this steady time of the leader (snapd/marker.h), and the data changes again only afterwards.
+ *  shift_ns and measured are as for timeline_observe(). Returns false, and records nothing, unless the time is later than that of all earlier marks.
+ *  Any thread, like the next three. */
+MUST_CHECK bool journal_writer_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured);
+
+/** Records an earlier mark again, after the node has gone back to it. */
+void journal_writer_repeat_mark(struct journal_writer *writer, uint64_t time_ns);
+
+/** Returns the steady time of the newest mark, or 0, and sets *shift_ns to its shift. */
+uint64_t journal_writer_newest_mark(struct journal_writer *writer, uint64_t *shift_ns);
+
+/** Returns what the leader's wall clock showed at a mark. */
+uint64_t journal_writer_mark_utc(struct journal_writer *writer, uint64_t time_ns);
 
 enum journal_state {
     JOURNAL_STATE_FIRST, /* it gets its first base, and protects nothing yet */

@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: Apache-2.0
-mcomp_part(journal filesystem.c journal.c past.c read.c salvage.c LINK mcomp_base)
+mcomp_part(journal clocks.c filesystem.c journal.c past.c read.c salvage.c timeline.c LINK mcomp_base)

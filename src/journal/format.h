@@ -21,6 +21,19 @@ struct journal_stored_start {
     uint32_t unused;
 };
 
+/** More of a journal_stored_start. */
+struct journal_stored_moments {
+    uint64_t served_ns, first_mark_ns;
+};
+
+/** Relates the steady times in the file to wall clocks. All zero in files of version 0.3.0, whose times are wall times. */
+struct journal_clocks {
+    uint64_t boot_id;       /* of the boot for which origin_ns is valid */
+    uint64_t origin_ns;     /* of the steady clock that stamps blocks and bases */
+    struct timeline blocks; /* of this node's wall clock */
+    struct timeline marks;  /* of the wall clocks of the leaders that made the marks */
+};
+
 /** Stored in both of the first two pages. An update writes and syncs one page after the other, so a power cut can tear only one, and either page alone is
  *  current after a completed update. If both are valid, the higher sequence wins. Version 0.3.0 updated only the older page, and left file_bytes zero. */
 struct journal_header {
@@ -45,7 +58,9 @@ struct journal_header {
     uint8_t unused[392];
     uint8_t segment[JOURNAL_SEGMENT_BYTES];
     struct journal_stored_start start[JOURNAL_STARTS]; /* zero in files of versions that did not know it */
-    uint8_t unused_too[JOURNAL_PAGE - 1024 - JOURNAL_STARTS * sizeof(struct journal_stored_start)];
+    struct journal_stored_moments moments[JOURNAL_STARTS];
+    struct journal_clocks clocks;
+    uint8_t unused_too[112];
 };
 _Static_assert(sizeof(struct journal_header) == JOURNAL_PAGE && offsetof(struct journal_header, segment) == 512, "format");
 
@@ -61,9 +76,11 @@ struct journal_block_header {
     uint64_t id;       /* of the journal. Clients do not know it, so their data cannot look like a block */
     uint64_t position;
     uint64_t promised; /* all before this position was on the disk when the block was written, with FULL if there was a FILL */
-    uint64_t time_ns;
+    uint64_t time_ns;  /* steady time at which it was written; never less than that of the block before it */
     struct journal_mark mark[JOURNAL_MARKS]; /* zero in files of versions that did not know it */
-    uint8_t unused[64 - JOURNAL_MARKS * sizeof(struct journal_mark)];
+    uint64_t newest_mark_ns; /* time of the newest mark up to this block; zero in files of version 0.3.0 */
+    uint32_t paused;         /* 1 if the node served no clients, as during a restore */
+    uint32_t unused;
 };
 _Static_assert(sizeof(struct journal_block_header) == 128, "format");
 

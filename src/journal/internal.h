@@ -36,10 +36,16 @@ struct journal {
     bool is_past;                  /* journal_open_past(): another process writes it */
     uint64_t until_ns;             /* later blocks do not count; UINT64_MAX: all do */
     bool is_over;                  /* there was such a block */
-    uint64_t start_ns;             /* when the base was whole at which it begins */
     uint64_t until_position;       /* the same for records */
     struct journal_mark mark[JOURNAL_MARKS]; /* for the next block */
     uint32_t marks;
+    struct journal_mark last_mark; /* the last one that was appended, unless that failed */
+    uint64_t newest_mark_ns;       /* for the next block */
+    bool paused;                   /* for the next block */
+    struct journal_clocks clocks;  /* current; each new header includes them */
+    bool clocks_changed;           /* since the header was written */
+    bool has_clock;                /* journal_now() has been called */
+    uint64_t now_ns;               /* what it last returned */
     /* what was read last */
     uint8_t *buffer;               /* owned */
     uint64_t buffer_bytes;         /* that it has room for */

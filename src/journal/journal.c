@@ -115,6 +115,7 @@ static void make_header(struct journal_header *header, const struct journal_fact
                                                          .end = start->end,
                                                          .since_ns = start->since_ns,
                                                          .before = start->base.before};
+        header->moments[i] = (struct journal_stored_moments){.served_ns = start->served_ns, .first_mark_ns = start->first_mark_ns};
     }
     memcpy(header->segment, facts->segment, sizeof header->segment);
 }
@@ -132,8 +133,14 @@ static void take_facts(struct journal *journal)
                                     .lags = header->lags != 0};
     for (uint32_t i = 0; i < JOURNAL_STARTS; i++) {
         const struct journal_stored_start *start = &header->start[i];
-        facts->start[i] = (struct journal_start){{start->offset, start->position, start->before}, start->end, start->since_ns};
+        facts->start[i] = (struct journal_start){.base = {start->offset, start->position, start->before},
+                                                 .end = start->end,
+                                                 .since_ns = start->since_ns,
+                                                 .served_ns = header->clocks.origin_ns ? header->moments[i].served_ns : start->since_ns,
+                                                 .first_mark_ns = header->moments[i].first_mark_ns};
     }
+    journal->clocks = header->clocks;
+    journal->clocks_changed = false;
     memcpy(facts->segment, header->segment, sizeof facts->segment);
 }
 
@@ -150,6 +157,7 @@ static enum mcomp_status write_header(struct journal *journal, const struct jour
     bool advances = journal->promised > old->synced_position;
     struct journal_header header;
     make_header(&header, facts, sequence);
+    header.clocks = journal->clocks;
     header.file_bytes = journal->bytes;
     header.synced_position = advances ? journal->promised : old->synced_position;
     header.synced_ns = advances && journal->last_ns ? journal->last_ns : old->synced_ns;
@@ -387,20 +395,33 @@ static bool write_block(struct journal *journal, uint32_t flags, const uint8_t *
                                          .length = (uint32_t)length,
                                          .bytes = (uint32_t)bytes,
                                          .flags = flags,
-                                         .time_ns = clock_utc_ns()};
+                                         .time_ns = journal->now_ns,
+                                         .newest_mark_ns = journal->newest_mark_ns,
+                                         .paused = journal->paused};
     if (!(flags & JOURNAL_WRAP))
         memcpy(block.mark, journal->mark, journal->marks * sizeof block.mark[0]);
     if (!link_block(journal, &block, records))
         return false;
-    journal->marks = flags & JOURNAL_WRAP ? journal->marks : 0;
+    if (flags & JOURNAL_WRAP || journal->marks == 0)
+        return true;
+    journal->last_mark = journal->mark[journal->marks - 1];
+    journal->marks = 0;
     return true;
+}
+
+/** Drops the blocks since the last sync, and their marks. */
+static void void_unsynced(struct journal *journal)
+{
+    journal->tip = journal->synced;
+    journal->marks = 0;
+    journal->last_mark = (struct journal_mark){0};
 }
 
 /** What was written since the last sync is void. */
 static enum mcomp_status fail(struct journal *journal, const char *what, struct err *err)
 {
     int reason = errno;
-    journal->tip = journal->synced;
+    void_unsynced(journal);
     return err_sys(err, reason, "%s the journal %s", what, journal->path);
 }
 
@@ -426,8 +447,15 @@ enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const 
     MC_ASSERT(length <= UINT32_MAX && !(flags & JOURNAL_WRAP));
     journal->buffer_end = journal->buffer_at;
     bool wrap = !fits(journal, journal->tip.next.offset, length);
-    if (wrap && (journal->tip.next.offset < kept_from(journal) || kept_from(journal) == JOURNAL_FIRST || !fits(journal, JOURNAL_FIRST, length)))
+    if (wrap && (journal->tip.next.offset < kept_from(journal) || kept_from(journal) == JOURNAL_FIRST || !fits(journal, JOURNAL_FIRST, length))) {
+        journal->marks = 0;
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
+    }
+    (void)journal_now(journal);
+    if (journal->clocks_changed && journal_note(journal, &journal->facts, err) != MCOMP_OK) { /* first: else the block would seem to be of another time */
+        void_unsynced(journal);
+        return err->code;
+    }
     if (wrap && !write_block(journal, JOURNAL_WRAP, NULL, 0, JOURNAL_PAGE))
         return fail(journal, "write to", err);
     if (!write_block(journal, flags, records, bytes, length) || !write_ahead(journal, length))
@@ -448,6 +476,7 @@ void journal_add_mark(struct journal *journal, const struct journal_mark *mark)
 {
     MC_ASSERT(journal->marks < JOURNAL_MARKS);
     journal->mark[journal->marks++] = *mark;
+    journal->newest_mark_ns = mark->last_ns > journal->newest_mark_ns ? mark->last_ns : journal->newest_mark_ns;
 }
 
 enum mcomp_status journal_sync(struct journal *journal, struct err *err)
@@ -548,6 +577,7 @@ enum mcomp_status journal_create(struct journal **out, const char *folder, const
         journal_filesystem_disable_cow(journal->fd);
         code = allocate(journal->fd, journal->path, 0, journal->bytes, err);
     }
+    (void)journal_now(journal);
     if (code == MCOMP_OK)
         code = write_header(journal, facts, 1, err);
     if (code == MCOMP_OK)

@@ -5,6 +5,9 @@
  *  left behind a torn one, is never taken for the next. A replay begins at the newest base: the contents of the whole segment, written as records. All from
  *  there on is kept; room for new blocks is what lies before it.
  *
+ *  Times are steady times (base/steady_clock.h), so they keep their order when a wall clock is stepped. Blocks and bases have the time of this node, marks that
+ *  of their leader. The header has a timeline for each.
+ *
  *  Blocking file I/O; one thread at a time. */
 #ifndef JOURNAL_JOURNAL_H
 #define JOURNAL_JOURNAL_H
@@ -15,6 +18,7 @@
 
 #include "base/err.h"
 #include "base/limits.h"
+#include "journal/timeline.h"
 
 #define JOURNAL_SUFFIX ".mcjournal"
 #define JOURNAL_NAME_BYTES (GRID_NAME_BYTES_MAX + 32u)
@@ -35,13 +39,15 @@ struct journal_place {
 struct journal_start {
     struct journal_place base; /* where it begins; offset 0: there is none */
     uint64_t end;              /* position behind the base */
-    uint64_t since_ns;         /* when it was whole, since 1970: the data of all times from then on can be made from here */
+    uint64_t since_ns;         /* when it was whole: the data of all times from then on can be made from here */
+    uint64_t served_ns;        /* the first time from then on at which the node served clients; 0 if there was none before the next base */
+    uint64_t first_mark_ns;    /* the first mark that is known to follow it; 0 if there is none */
 };
 #define JOURNAL_STARTS 16u
 
 /** All nodes were held at these moments, between which nothing changed here. */
 struct journal_mark {
-    uint64_t first_ns, last_ns; /* since 1970, by the clock of the process that held them; 0: there is none */
+    uint64_t first_ns, last_ns; /* by the steady clock of the process that held them; 0: there is none */
     uint64_t position;          /* what is recorded from here on came later */
 };
 #define JOURNAL_MARKS 2u /* in one block */
@@ -115,10 +121,11 @@ enum journal_flags {
 
 struct journal_block {
     uint64_t position;
-    uint64_t time_ns;       /* when it was written, since 1970 */
+    uint64_t time_ns;       /* when it was written */
     const uint8_t *records; /* whole ones, at a multiple of 8 bytes; good until the next call */
     size_t bytes;           /* may be 0 */
     bool fills;             /* between FILL and FULL, with both */
+    bool paused;            /* the node served no clients, as during a restore */
     struct journal_mark mark[JOURNAL_MARKS]; /* of positions up to the end of this block */
 };
 
@@ -130,22 +137,35 @@ MUST_CHECK enum mcomp_status journal_read(struct journal *journal, struct journa
 /* ---- the past ----
  * For another process, while a server writes to the journal. */
 
-/** Since when the data can be made, in ns since 1970. Errors: NOT_FOUND, there is no journal, or no whole base in it yet; as of journal_open(). */
-MUST_CHECK enum mcomp_status journal_get_past(const char *folder, const char *name, uint64_t *since_ns, struct err *err);
+/** Sets *since_ns to the wall time from which on every moment can be read. by_marks: the grid has several nodes.
+ *  Errors: NOT_FOUND, there is no journal, or no such time yet; as of journal_open(). */
+MUST_CHECK enum mcomp_status journal_get_past(const char *folder, const char *name, bool by_marks, uint64_t *since_ns, struct err *err);
 
-/** Open it for journal_read(), from the newest base before this time (ns since 1970) to the last block that was written until then. The facts say where the
- *  base is. Nothing else may be done with it. Errors: as of journal_get_past(); OUT_OF_RANGE  it does not reach back so far. */
+/** A time that a user asked for, in terms of the journal. */
+struct journal_time {
+    uint64_t steady_ns;
+    uint64_t shift_ns; /* subtract it from a steady time near this one to get the wall time */
+    bool is_future;    /* by the clock of this machine */
+    bool has_steps;    /* the wall clock was stepped at some time */
+};
+
+/** Translates a wall time for journal_open_past(), or with by_marks for journal_open_mark(). Errors: as journal_open(), timeline_resolve(). */
+MUST_CHECK enum mcomp_status journal_find_time(const char *folder, const char *name, bool by_marks, struct timeline_query query, struct journal_time *time,
+                                               struct err *err);
+
+/** Open it for journal_read(), from the newest base before this time to the last block that was written until then. The facts say where the base is. Nothing
+ *  else may be done with it. Errors: as of journal_get_past(); OUT_OF_RANGE  it does not reach back so far. */
 MUST_CHECK enum mcomp_status journal_open_past(struct journal **journal, const char *folder, const char *name, uint64_t until_ns, struct err *err);
 
 /** The same up to a mark: the last one until this time that is in the journal. In *found, last_ns is at most until_ns. The last block that journal_read() gives
- *  ends at the mark. Errors: also OUT_OF_RANGE, there is none. */
+ *  ends at the mark. *is_final is false if a better mark may still be on its way to the file. Errors: also OUT_OF_RANGE, there is none. */
 MUST_CHECK enum mcomp_status journal_open_mark(struct journal **journal, const char *folder, const char *name, uint64_t until_ns, struct journal_mark *found,
-                                               struct err *err);
+                                               bool *is_final, struct err *err);
 
 /** A mark, and how much time had changes behind it. */
 struct journal_marked {
     struct journal_mark mark;
-    uint64_t later_ns; /* from when it was written to the last change, by this node's clock; 0: there was none */
+    uint64_t later_ns; /* for how long the node served from then to the last change; 0: there was none */
 };
 #define JOURNAL_MARKED 16u
 
@@ -168,6 +188,28 @@ MUST_CHECK enum mcomp_status journal_resume(struct journal *journal, uint64_t la
 /** Write a block. flags: of enum journal_flags. It counts when it is synced.
  *  Errors: RESOURCE_EXHAUSTED without sys_errno, if there is no room: nothing was done; those of write(2), as of journal_sync(). */
 MUST_CHECK enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const uint8_t *records, size_t bytes, struct err *err);
+
+/** Returns the steady time, which stamps new blocks. Call it only after journal_create() or journal_resume(). */
+uint64_t journal_now(struct journal *journal);
+
+/** Returns what this node's wall clock showed at the time of a block or base. 0 stays 0. */
+uint64_t journal_to_utc(const struct journal *journal, uint64_t steady_ns);
+
+/** Returns what the leader's wall clock showed at a mark. */
+uint64_t journal_mark_to_utc(const struct journal *journal, uint64_t steady_ns);
+
+/** Sets whether the node serves no clients while the next blocks are written. */
+void journal_set_paused(struct journal *journal, bool paused);
+
+/** Copies the timeline of the marks, and returns a time that no mark in the journal exceeds. */
+uint64_t journal_get_mark_timeline(const struct journal *journal, struct timeline *timeline);
+
+/** Replaces the timeline of the marks. It reaches the disk before the next block. */
+void journal_set_mark_timeline(struct journal *journal, const struct timeline *timeline);
+
+/** Updates the header if the wall clock was stepped, or the newest base got its first readable moment. Call it at least once a second, when all blocks are
+ *  synced. Errors: as journal_note(). */
+MUST_CHECK enum mcomp_status journal_note_times(struct journal *journal, struct err *err);
 
 /** The next block that is written is to have this mark, too. At most JOURNAL_MARKS. */
 void journal_add_mark(struct journal *journal, const struct journal_mark *mark);

@@ -113,7 +113,7 @@ static enum mcomp_status refuse_damage(const struct journal *journal, const stru
 {
     char time[CLOCK_TEXT_BYTES] = "its base";
     if (journal->last_ns)
-        clock_format_utc(journal->last_ns, time);
+        clock_format_utc(journal_to_utc(journal, journal->last_ns), time);
     return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged at offset %" PRIu64 ": all changes after %s are missing", journal->path, place->offset,
                    time);
 }
@@ -228,7 +228,7 @@ static enum mcomp_status read_next(struct journal *journal, struct journal_block
         *end = false;
     } while (block->flags & JOURNAL_WRAP);
     *out = (struct journal_block){.position = block->position, .time_ns = block->time_ns, .records = (const uint8_t *)(block + 1), .bytes = block->bytes,
-                                  .fills = block->flags & JOURNAL_FILL};
+                                  .fills = block->flags & JOURNAL_FILL, .paused = block->paused != 0};
     memcpy(out->mark, block->mark, sizeof out->mark);
     return MCOMP_OK;
 }
@@ -249,6 +249,8 @@ enum mcomp_status journal_read(struct journal *journal, struct journal_block *ou
     code = read_next(journal, out, end, err);
     if ((code == MCOMP_OK && (!*end || journal->is_over)) || (code != MCOMP_OK && code != MCOMP_DATA_LOSS))
         return code;
+    if (code == MCOMP_OK && journal->facts.ended && journal->until_ns != UINT64_MAX)
+        return err_set(err, MCOMP_OUT_OF_RANGE, "the journal was switched off, and may lack the changes up to this time: choose an earlier one");
     struct err ignored;
     journal_forget(journal);
     if (journal_load(journal, &journal->facts.base, &base, &ignored) == MCOMP_OK && base)
@@ -271,5 +273,7 @@ enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct 
     const struct journal_place place = {.offset = last, .position = block->position};
     journal->tip = journal->synced = (struct journal_tip){.next = journal_behind(&place, block), .last = last, .fills = true};
     journal->promised = block->promised;
+    journal->now_ns = block->time_ns;
+    journal->newest_mark_ns = block->newest_mark_ns;
     return MCOMP_OK;
 }

@@ -43,7 +43,7 @@ static enum mcomp_status scan_from(struct journal_scan *scan, const struct journ
     while ((code = journal_read(file, &block, &end, err)) == MCOMP_OK && !end) {
         scan->blocks++;
         scan->bytes += header_of(&block)->length;
-        scan->last_ns = block.time_ns;
+        scan->last_ns = journal_to_utc(file, block.time_ns);
     }
     if (code != MCOMP_OK && !is_damage(code, err))
         return code;
@@ -51,7 +51,7 @@ static enum mcomp_status scan_from(struct journal_scan *scan, const struct journ
     if (code != MCOMP_OK) {
         keep_first_damage(scan, err);
         scan->lost_bytes = file->lost_position > position ? file->lost_position - position : 0;
-        scan->lost_ns = file->lost_ns;
+        scan->lost_ns = journal_to_utc(file, file->lost_ns);
     }
     if (scan->blocks > 0 && position >= start->end)
         scan->start = *start;
@@ -123,10 +123,11 @@ enum mcomp_status journal_copy_usable(struct journal_scan *scan, const char *fol
     facts.lags = true;
     for (uint32_t i = 0; i < JOURNAL_STARTS; i++) /* otherwise a time within the lost changes would show the data from before them */
         facts.start[i] = (struct journal_start){0};
-    journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = facts.base_end, .since_ns = clock_utc_ns()});
+    journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = facts.base_end, .since_ns = journal_now(scan->file)});
     enum mcomp_status code = journal_create(&copy, folder, name, bytes > JOURNAL_BYTES_MIN ? bytes : JOURNAL_BYTES_MIN, &facts, err);
     if (code != MCOMP_OK)
         return code;
+    copy->clocks = scan->file->clocks; /* the blocks keep their times */
     code = copy_blocks(scan, copy, err);
     if (code == MCOMP_OK)
         code = journal_note(copy, &facts, err);

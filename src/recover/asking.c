@@ -200,7 +200,8 @@ static bool ask(struct asking *asking, uint32_t node, bool look)
                                                .bytes = bytes_of(said.restore_state),
                                                .restore_id = said.restore_id,
                                                .saved_round = said.saved_round,
-                                               .saved_cut_ns = said.saved_cut_ns,
+                                               .mark_round = said.mark_round,
+                                               .journal_round = said.journal_round,
                                                .has_journal = said.has_journal != 0,
                                                .journal_ns = said.journal_ns,
                                                .unchanged_since = said.unchanged_since};

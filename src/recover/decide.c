@@ -180,20 +180,26 @@ static bool are_new(const struct decide_node *nodes, uint32_t count)
 static struct decision choose_moment(const struct decide_node *nodes, uint32_t count, uint32_t with, uint32_t self)
 {
     uint64_t later_ns = 0, time_ns = find_common(nodes, count, &nodes[with], &later_ns);
-    uint32_t holder = holder_of(nodes, count), actor = 0;
+    uint32_t actor = 0;
     if (!time_ns && are_new(nodes, count))
         return act_as(choose(nodes, count), self);
-    if (!time_ns)
-        return (struct decision){DECIDE_APART, with, 0};
-    if (holder < count && nodes[holder].saved_cut_ns > time_ns)
-        return act(DECIDE_RESTORE, holder, self);
-    if (later_ns > APART_NS)
+    if (!time_ns || later_ns > APART_NS)
         return (struct decision){DECIDE_APART, with, 0};
     while (decide_is_marked(&nodes[actor], time_ns))
         actor++;
     struct decision decision = act(DECIDE_MARK, actor, self);
     decision.time_ns = time_ns;
     return decision;
+}
+
+/** All nodes have the data of one restore, or of one mark. If a snapshot was taken between that mark and the power cut, and no node serves yet, the snapshot is
+ *  restored on top of the mark, so the journals and their past are kept. A round that the journals never saw belongs to other data, as before a reset. */
+static struct decision finish(const struct decide_node *nodes, uint32_t count, uint32_t self)
+{
+    uint32_t holder = holder_of(nodes, count), round = holder < count ? nodes[holder].saved_round : 0, i = 0;
+    while (i < count && nodes[i].mark_round < round && round <= nodes[i].journal_round)
+        i++;
+    return i == count ? act(DECIDE_RESTORE, holder, self) : act(DECIDE_FINISH, first(nodes, count, is_unserved), self);
 }
 
 struct decision decide(const struct decide_node *nodes, uint32_t count, uint32_t self)
@@ -208,7 +214,7 @@ struct decision decide(const struct decide_node *nodes, uint32_t count, uint32_t
     if (first(nodes, count, is_lost) == count)
         return (struct decision){DECIDE_BY_HAND, self, 0};
     if (is_through(nodes, count))
-        return act(DECIDE_FINISH, first(nodes, count, is_unserved), self);
+        return finish(nodes, count, self);
     if ((found = first(nodes, count, is_served)) < count)
         return (struct decision){DECIDE_ASK, found, 0};
     if ((found = first(nodes, count, has_journal)) < count)

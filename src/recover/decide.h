@@ -16,7 +16,7 @@ enum decide_bytes {
     DECIDE_COMPLETE /* all are those of restore_id, and not served yet */
 };
 
-/** Between these two moments, nothing changed on a node, and at both, all nodes were held at once. */
+/** Between these two moments, nothing changed on a node, and at both, all nodes were held at once. The times never go back (snapd/marker.h). */
 struct decide_mark {
     uint64_t first_ns, last_ns;
     uint64_t later_ns; /* for so long, the node's journal has changes behind it */
@@ -33,7 +33,8 @@ struct decide_node {
     enum decide_bytes bytes;
     uint64_t restore_id; /* of the restore that the bytes come from; 0: none */
     uint32_t saved_round; /* of its newest snapshot that can be used; 0: none */
-    uint64_t saved_cut_ns; /* its time */
+    uint32_t mark_round;   /* if it is back at a mark and does not serve yet: the last snapshot round before the mark; else 0 */
+    uint32_t journal_round; /* at the same time: the last snapshot round in its whole journal; else 0 */
     bool has_journal;      /* its memory is lost, and can be made from its journal as of these moments, the newest first */
     uint64_t journal_ns;   /* for so long, there are changes in that */
     uint32_t mark_count;

@@ -58,6 +58,7 @@ struct recovery {
     const struct restore_plan *plan;
     uint64_t look_ns; /* when to look again whether others have changed anything, monotonic */
     bool unchanged;   /* they had not at the last look */
+    bool is_at_mark;  /* at the last look, the node was back at a mark and did not serve yet */
 };
 
 /* ---- telling ---- */
@@ -195,7 +196,7 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     plan->arg = recovery;
     recovery->plan = plan;
     enum mcomp_status status = saved ? snapshot_reader_open_fitting(&plan->reader, saved->path, mcomp_size(plan->grid), &err) : MCOMP_OK;
-    if (status == MCOMP_OK && saved && !plan->lost) /* bytes that somebody has are at stake */
+    if (status == MCOMP_OK && saved && (!plan->lost || recovery->is_at_mark)) /* bytes that somebody has are at stake */
         status = restore_verify(plan, &err);
     if (status == MCOMP_OK) {
         doubt_regions(plan->grid, plan->only);
@@ -296,18 +297,16 @@ static void finish_all(struct recovery *recovery, struct mcomp *grid, uint64_t i
 static void go_back_to_mark(struct recovery *recovery, struct mcomp *grid, const struct asking *asking, uint64_t time_ns)
 {
     struct mcomp_error error;
-    char when[CLOCK_TEXT_BYTES];
     bool all = true;
-    clock_format_utc(time_ns, when);
     for (uint32_t node = 0; node < asking->count; node++) {
         if (decide_is_marked(&asking->nodes[node], time_ns) ||
             mcomp_node_recover(grid, node, MCOMP_RECOVER_MARK, time_ns, STEP_TIMEOUT_MS, &error) == MCOMP_OK)
             continue;
-        say(recovery, "all nodes are to come back from their journals, as they were at %s, but node %" PRIu32 " does not: %s", when, node, error.text);
+        say(recovery, "all nodes are to come back from their journals, but node %" PRIu32 " does not: %s", node, error.text);
         all = false;
     }
     if (all)
-        say(recovery, "all nodes lost their memory, and come back from their journals, as they were at %s", when);
+        say(recovery, "all nodes lost their memory, and come back from their journals, to the newest mark that all have");
 }
 
 static void obey(struct recovery *recovery, struct mcomp *grid, const struct asking *asking, struct decision decision)
@@ -386,10 +385,11 @@ static bool obey_setting(struct recovery *recovery, struct mcomp *grid, struct a
     return true;
 }
 
-static bool is_any_served(const struct asking *asking)
+/** Returns true if a node serves data. Nodes that serve the restore or mark `except_id` do not count, unless that is 0. */
+static bool is_any_served(const struct asking *asking, uint64_t except_id)
 {
     for (uint32_t i = 0; i < asking->count; i++)
-        if (asking->nodes[i].answered && asking->nodes[i].bytes == DECIDE_SERVED)
+        if (asking->nodes[i].answered && asking->nodes[i].bytes == DECIDE_SERVED && (!except_id || asking->nodes[i].restore_id != except_id))
             return true;
     return false;
 }
@@ -400,7 +400,7 @@ static bool return_alone(struct recovery *recovery, struct mcomp *grid, struct a
     struct mcomp_error error;
     uint32_t self = recovery->options.node;
     asking_each(asking, &recovery->stopping);
-    if (!asking->nodes[self].has_journal || !is_any_served(asking))
+    if (!asking->nodes[self].has_journal || !is_any_served(asking, 0))
         return false;
     say(recovery, "on_loss = \"journal\": another node has its data, so this one comes back with all that its journal has");
     return mcomp_node_recover(grid, self, MCOMP_RECOVER_JOURNAL, 0, STEP_TIMEOUT_MS, &error) == MCOMP_OK;
@@ -411,10 +411,11 @@ static void begin_empty(struct recovery *recovery, struct mcomp *grid, struct as
 {
     struct restore_plan plan = {.grid = grid, .lost = true};
     bool *only = calloc(asking->count, sizeof *only);
-    bool lost = only && asking_one(asking, recovery->options.node) && asking->nodes[recovery->options.node].lost;
-    if (lost && asking->nodes[recovery->options.node].has_journal) {
+    const struct decide_node *own = &asking->nodes[recovery->options.node];
+    bool lost = only && asking_one(asking, recovery->options.node) && own->lost;
+    if (lost && (own->has_journal || (own->restore_id && recovery->options.config->journal.mode == CONFIG_JOURNAL_1S))) { /* or it is on its way back */
         asking_each(asking, &recovery->stopping);
-        lost = is_any_served(asking);
+        lost = is_any_served(asking, own->restore_id);
     }
     if (lost) {
         only[recovery->options.node] = true;
@@ -469,11 +470,12 @@ static void look_around(struct recovery *recovery, struct mcomp *grid)
     asking_all(&asking, false, &recovery->stopping);
     recovery->options.learn_back(recovery->options.arg, &asking.back);
     struct decision decision = decide(asking.nodes, asking.count, recovery->options.node);
-    bool chooses = decision.step == DECIDE_ZEROS || decision.step == DECIDE_MARK || decision.step == DECIDE_APART;
+    bool chooses = decision.step == DECIDE_ZEROS || (decision.step == DECIDE_FINISH && asking.nodes[decision.node].journal_round);
     if (chooses || (decision.step == DECIDE_WATCH && !asking.nodes[decision.node].restoring)) {
         asking_all(&asking, true, &recovery->stopping); /* all is lost: what is there to come back with? */
         decision = decide(asking.nodes, asking.count, recovery->options.node);
     }
+    recovery->is_at_mark = asking.nodes[recovery->options.node].journal_round != 0;
     bool returns = decision.step == DECIDE_ASK && (obey_setting(recovery, grid, &asking) || return_unasked(recovery, grid, &asking));
     if (!is_stopped(recovery) && !returns)
         obey(recovery, grid, &asking, decision);
@@ -746,12 +748,15 @@ void recovery_find(struct recovery *recovery, struct recovery_found *found)
         return;
     }
     struct saved *saved = &found->saved;
-    if (!saved->history_ns || (said.history_ns && said.history_ns < saved->history_ns))
-        saved->history_ns = said.history_ns;
+    struct saved oldest = *saved;
+    if (!saved->history_ns || (said.history_round && said.history_round < saved->history_round))
+        oldest = (struct saved){.history_ns = said.history_ns, .history_round = said.history_round};
     if (said.saved_round > saved->round) {
         found->elsewhere = true;
-        *saved = (struct saved){.round = said.saved_round, .cut_ns = said.saved_cut_ns, .identity = said.saved_file, .history_ns = saved->history_ns};
+        *saved = (struct saved){.round = said.saved_round, .cut_ns = said.saved_cut_ns, .identity = said.saved_file};
     }
+    saved->history_ns = oldest.history_ns;
+    saved->history_round = oldest.history_round;
     if (!saved->problem[0])
         snprintf(saved->problem, sizeof saved->problem, "%s", said.saved_problem);
 }

@@ -55,9 +55,12 @@ void saved_find(const struct config *config, const struct saved_bad *bad, const 
         snprintf(saved->problem, sizeof saved->problem, "%s", err.text);
         return;
     }
-    for (size_t i = 0; i < count; i++)
-        if (entries[i].sound && entries[i].segment_size == config->segment_size && entries[i].nodes == config->nodes)
-            saved->history_ns = entries[i].cut_utc_ns; /* the newest round comes first */
+    for (size_t i = 0; i < count; i++) { /* the newest round comes first */
+        if (!entries[i].sound || entries[i].segment_size != config->segment_size || entries[i].nodes != config->nodes)
+            continue;
+        saved->history_ns = entries[i].cut_utc_ns;
+        saved->history_round = entries[i].round;
+    }
     for (size_t i = 0; i < count && !saved->round; i++) {
         if (is_bad(bad, entries[i].name))
             snprintf(saved->problem, sizeof saved->problem, "%s is damaged ('mcomp snapshot verify' tells where)", entries[i].name);

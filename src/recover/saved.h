@@ -28,6 +28,7 @@ struct saved {
     char path[SAVED_PATH_BYTES];
     char problem[ERR_TEXT_BYTES]; /* why other, newer files are of no use, or the folder cannot be read; empty: neither */
     uint64_t history_ns; /* time of the oldest sound file that is of the grid in its present shape, so that each node had bytes then; 0: there is none */
+    uint32_t history_round; /* round of that file */
 };
 
 /** Newest by number of round: no clock decides. back: what somebody has gone back to. Blocking file I/O; any thread. */

@@ -208,6 +208,8 @@ static uint32_t post(struct capture *capture, const struct segment_command *comm
     atomic_store_explicit(&mailbox->lease_ms, command->lease_ms, memory_order_release);
     atomic_store_explicit(&mailbox->mark, command->mark, memory_order_release);
     atomic_store_explicit(&mailbox->time_ns, command->time_ns, memory_order_release);
+    atomic_store_explicit(&mailbox->shift_ns, command->shift_ns, memory_order_release);
+    atomic_store_explicit(&mailbox->measured, command->measured, memory_order_release);
     atomic_store_explicit(&mailbox->sequence, sequence, memory_order_release);
     futex_call(&mailbox->calls);
     return sequence;
@@ -221,6 +223,8 @@ static bool take_answer(struct capture *capture, uint32_t sequence, struct segme
     answer->result = atomic_load_explicit(&mailbox->result, memory_order_acquire);
     answer->max_round = atomic_load_explicit(&mailbox->max_round, memory_order_acquire);
     answer->pause_ns = atomic_load_explicit(&mailbox->pause_ns, memory_order_acquire);
+    answer->last_time_ns = atomic_load_explicit(&mailbox->last_time_ns, memory_order_acquire);
+    answer->last_shift_ns = atomic_load_explicit(&mailbox->last_shift_ns, memory_order_acquire);
     return atomic_load_explicit(&mailbox->answered, memory_order_acquire) == sequence;
 }
 
@@ -306,13 +310,13 @@ void capture_end(struct capture *capture, uint32_t round)
     post(capture, &(struct segment_command){.kind = SEGMENT_COMMAND_END, .round = round});
 }
 
-enum mcomp_status capture_mark(struct capture *capture, const struct segment_command *command, uint32_t timeout_ms, bool *done, uint64_t *pause_ns,
-                               struct err *err)
+enum mcomp_status capture_mark(struct capture *capture, const struct segment_command *command, uint32_t timeout_ms, bool *done,
+                               struct segment_answer *answer, struct err *err)
 {
-    struct segment_answer answer;
-    enum mcomp_status code = ask_command(capture, command, timeout_ms, &answer, err);
-    *done = code == MCOMP_OK && (answer.result == SEGMENT_ANSWER_FROZEN || answer.result == SEGMENT_ANSWER_CUT || answer.result == SEGMENT_ANSWER_OK);
-    *pause_ns = *done ? answer.pause_ns : 0;
+    enum mcomp_status code = ask_command(capture, command, timeout_ms, answer, err);
+    *done = code == MCOMP_OK && (answer->result == SEGMENT_ANSWER_FROZEN || answer->result == SEGMENT_ANSWER_CUT || answer->result == SEGMENT_ANSWER_OK);
+    if (!*done)
+        *answer = (struct segment_answer){0};
     return code;
 }
 

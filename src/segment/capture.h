@@ -46,9 +46,10 @@ MUST_CHECK enum mcomp_status capture_freeze(struct capture *capture, uint32_t ro
 MUST_CHECK enum mcomp_status capture_cut(struct capture *capture, uint32_t round, uint32_t timeout_ms, bool *done, uint64_t *pause_ns, struct err *err);
 MUST_CHECK enum mcomp_status capture_unfreeze(struct capture *capture, uint32_t round, uint32_t timeout_ms, struct err *err);
 /** A step of a mark: HOLD, MARK or RELEASE. *done false: the node does not hold its writers for it, or no longer. */
+struct segment_answer;
 struct segment_command;
-MUST_CHECK enum mcomp_status capture_mark(struct capture *capture, const struct segment_command *command, uint32_t timeout_ms, bool *done, uint64_t *pause_ns,
-                                          struct err *err);
+MUST_CHECK enum mcomp_status capture_mark(struct capture *capture, const struct segment_command *command, uint32_t timeout_ms, bool *done,
+                                          struct segment_answer *answer, struct err *err);
 /** The round is over: writers stop preserving. Works without a server too (one CAS on cap_word). Waits for nobody. */
 void capture_end(struct capture *capture, uint32_t round);
 

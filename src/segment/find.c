@@ -16,6 +16,7 @@ static enum mcomp_status look(int fd, const char *name, struct segment_found *fo
         return err_sys(err, errno, "read shared memory %s", name);
     found->exists = !layout_is_unfinished(&header, (uint64_t)st.st_size);
     found->max_round = found->exists ? atomic_load(&header.max_round) : 0;
+    found->first_cut = found->exists ? atomic_load(&header.first_cut) : 0;
     found->marked = atomic_load(&header.needs) & LAYOUT_NEEDS_COPY;
     found->replaying = atomic_load(&header.needs) & LAYOUT_NEEDS_REPLAY;
     found->journal = atomic_load(&header.copy.log_id);

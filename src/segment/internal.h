@@ -44,6 +44,7 @@ struct segment {
     bool was_live;            /* agent: the capture was live at the last look */
     uint32_t served;          /* agent: sequence of the last command taken from the mailbox */
     _Atomic bool interrupted; /* the agent's wait returns */
+    uint32_t skipped_round;   /* replay to a mark: the highest snapshot round in the records after the mark */
     struct segment_info info;
 };
 

@@ -164,8 +164,8 @@ static void skip_range(void *arg, const struct change_range *range, const uint8_
     } else if (range->place == change_fields[CHANGE_ROUND].offset && range->length == sizeof(uint32_t)) {
         uint32_t round;
         memcpy(&round, from, sizeof round);
-        if (atomic_load(&header->max_round) < round)
-            atomic_store(&header->max_round, round);
+        if (segment->skipped_round < round)
+            segment->skipped_round = round;
     } else if (range->length > 0 && range->place >= data_place && offset < segment->size && range->length <= segment->size - offset) {
         for (uint64_t i = offset >> STRIPE_SHIFT; i <= (offset + range->length - 1) >> STRIPE_SHIFT; i++)
             atomic_store_explicit(&segment->stripes[i].recorded, LAYOUT_LACKING, memory_order_relaxed);
@@ -183,7 +183,9 @@ void segment_replay_wait(struct segment *segment, uint64_t time_ns)
     time_t now = time(NULL);
     atomic_store(&header->restore_id, time_ns);
     atomic_store(&header->restore_file, SEGMENT_RESTORE_JOURNAL);
-    atomic_store(&header->restore_round, 0);
+    atomic_store(&header->restore_round, atomic_load(&header->max_round));
+    if (atomic_load(&header->max_round) < segment->skipped_round)
+        atomic_store(&header->max_round, segment->skipped_round);
     atomic_store(&header->lost_s, now > 0 ? (uint32_t)now : 1);
     atomic_store(&header->restoring, SEGMENT_RESTORE_COMPLETE);
 }

@@ -65,7 +65,7 @@ void segment_replay_lacks(struct segment *segment);
  *  multiple of 8 bytes: the stripes that they change are to be recorded again. Records from before do no harm. Errors: DATA_LOSS, one makes no sense. */
 MUST_CHECK enum mcomp_status segment_replay_skip(struct segment *segment, const uint8_t *records, size_t bytes, struct err *err);
 /** Then, before segment_replay_end(): the segment is like one that a restore has completed, so it waits until the whole grid is there. The restore's id is the
- *  time of the mark. */
+ *  time of the mark. Its round is the last snapshot round before the mark, and segment_max_round() is the last one in the whole journal. */
 void segment_replay_wait(struct segment *segment, uint64_t time_ns);
 #define SEGMENT_RESTORE_JOURNAL 1u /* segment_restore.file of such a restore */
 /** All is there: from now on, the segment has this journal. */

@@ -101,13 +101,16 @@ struct layout_mailbox {
     uint32_t unused_a;
     _Atomic uint64_t mark;     /* of commands about marks, with the next */
     _Atomic uint64_t time_ns;
-    uint8_t unused_c[16];
+    _Atomic uint64_t shift_ns;
+    _Atomic uint32_t measured;
+    uint32_t unused_c;
     _Atomic uint32_t answers; /* futex: the snapshot process sleeps on it */
     _Atomic uint32_t answered; /* sequence of the command that the next three answer; 0: they are being changed */
     _Atomic uint32_t result;   /* enum segment_answer_result */
     _Atomic uint32_t max_round;
     _Atomic uint64_t pause_ns;
-    uint8_t unused_b[40];
+    _Atomic uint64_t last_time_ns, last_shift_ns;
+    uint8_t unused_b[24];
 };
 
 /** What processes look at that read the bytes themselves through a mapping without the right to write. docs/segment.md has the rules that they follow. */
@@ -170,7 +173,7 @@ struct layout_header {
     _Atomic uint64_t back_round; /* … after this round; 0: nobody did */
     uint8_t unused_c[32];
     _Atomic uint32_t slot_next; /* next free slot for a preserved page */
-    uint8_t unused_d[4];
+    _Atomic uint32_t first_cut; /* round of the first snapshot of this memory; 0 if there was none, or it is unknown */
     _Atomic uint64_t server_ns; /* processor time that the server has used, told now and then while a capture is live; 0: it does not tell */
     uint8_t unused_g[48];
     struct layout_mailbox mailbox;

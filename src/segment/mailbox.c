@@ -85,6 +85,8 @@ bool segment_wait_drained(struct segment *segment, uint32_t timeout_ms)
 void segment_cut(struct segment *segment, uint32_t round)
 {
     MC_ASSERT(segment_is_frozen(segment) && segment->drained);
+    if (atomic_load(&segment->header->cap_word) == 0)
+        atomic_store(&segment->header->first_cut, round);
     preserve_cut(&segment->preserve, round);
     note_saved(segment->header, round, round);
     recording_header(segment->changes);
@@ -158,6 +160,8 @@ static bool take_command(struct segment *segment, struct segment_command *comman
     command->lease_ms = atomic_load_explicit(&mailbox->lease_ms, memory_order_acquire);
     command->mark = atomic_load_explicit(&mailbox->mark, memory_order_acquire);
     command->time_ns = atomic_load_explicit(&mailbox->time_ns, memory_order_acquire);
+    command->shift_ns = atomic_load_explicit(&mailbox->shift_ns, memory_order_acquire);
+    command->measured = atomic_load_explicit(&mailbox->measured, memory_order_acquire);
     command->sequence = sequence;
     if (atomic_load_explicit(&mailbox->sequence, memory_order_acquire) != sequence)
         return false; /* another is being written; its writer calls when it is there */
@@ -218,6 +222,8 @@ void segment_mailbox_answer(struct segment *segment, const struct segment_comman
     atomic_store_explicit(&mailbox->result, answer->result, memory_order_release);
     atomic_store_explicit(&mailbox->max_round, answer->max_round, memory_order_release);
     atomic_store_explicit(&mailbox->pause_ns, answer->pause_ns, memory_order_release);
+    atomic_store_explicit(&mailbox->last_time_ns, answer->last_time_ns, memory_order_release);
+    atomic_store_explicit(&mailbox->last_shift_ns, answer->last_shift_ns, memory_order_release);
     atomic_store_explicit(&mailbox->answered, command->sequence, memory_order_release);
     futex_call(&mailbox->answers);
 }

@@ -14,6 +14,7 @@
 #include "segment/alive.h"
 #include "segment/follow.h"
 #include "segment/internal.h"
+#include "segment/journaled.h"
 #include "segment/prefault.h"
 #include "segment/recording.h"
 #include "segment/recovery.h"
@@ -231,6 +232,8 @@ void segment_restored(struct segment *segment)
 {
     struct layout_header *header = segment->header;
     count_changes_from_now_on(header);
+    if (atomic_load(&header->restore_file) == SEGMENT_RESTORE_JOURNAL) /* the data is that of a mark, not that of the round before it */
+        atomic_store(&header->restore_round, 0);
     note_saved(header, atomic_load(&header->restore_file) ? atomic_load(&header->restore_round) : 0, (uint32_t)(atomic_load(&header->cap_word) >> 1));
     atomic_store(&header->restoring, SEGMENT_RESTORE_NONE);
     atomic_store(&header->lost_s, 0);

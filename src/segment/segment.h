@@ -133,6 +133,7 @@ struct segment_found {
     bool whole;  /* its bytes are not lost, nor in part those of a snapshot or of another copy */
     uint64_t generation; /* of two whole copies, the one with the higher number is the newer: see segment_renew() */
     uint32_t max_round; /* the highest round that ever froze it */
+    uint32_t first_cut; /* round of its first snapshot; 0 if there was none, or it is unknown */
 };
 
 /** node: perhaps with SEGMENT_SECOND. Errors: PERMISSION_DENIED and the like; that there is none is no error. */
@@ -292,7 +293,9 @@ struct segment_command {
     uint32_t round;
     uint32_t lease_ms; /* FREEZE, HOLD */
     uint64_t mark;     /* HOLD, MARK, RELEASE: which one */
-    uint64_t time_ns;  /* MARK: when all nodes were held, since 1970 */
+    uint64_t time_ns;  /* MARK: when all nodes were held, as a steady time (base/steady_clock.h) */
+    uint64_t shift_ns; /* MARK: the shift of that clock */
+    bool measured;     /* MARK: the same clock has run since the previous mark */
     uint32_t sequence; /* of the mailbox, for the answer */
 };
 
@@ -310,6 +313,7 @@ struct segment_answer {
     uint32_t result; /* enum segment_answer_result */
     uint32_t max_round;
     uint64_t pause_ns; /* CUT */
+    uint64_t last_time_ns, last_shift_ns; /* FROZEN, to HOLD: of the node's newest mark, or 0 */
 };
 
 #define SEGMENT_NO_TIMEOUT UINT32_MAX

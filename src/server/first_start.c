@@ -21,6 +21,7 @@
 
 struct history {
     uint64_t oldest_ns; /* time of the oldest snapshot of the grid in its present shape, of which each node had a part; 0: none was found */
+    uint32_t round;     /* of that snapshot; 0 if its server is too old to report it */
     uint32_t node;      /* that has it */
     bool is_complete;   /* all nodes were heard */
 };
@@ -72,8 +73,9 @@ static void take_answer(struct inquiry *inquiry, uint32_t node, const Mcomp__V1_
 {
     struct history *history = inquiry->history;
     uint64_t oldest_ns = response->result_case == MCOMP__V1__RESPONSE__RESULT_RECOVER ? response->recover->history_ns : 0;
-    if (oldest_ns && (!history->oldest_ns || oldest_ns < history->oldest_ns)) {
+    if (oldest_ns && (!history->oldest_ns || response->recover->history_round < history->round)) {
         history->oldest_ns = oldest_ns;
+        history->round = response->recover->history_round;
         history->node = node;
     }
     finish(inquiry, node, true); /* also one of an earlier version, which cannot tell */
@@ -176,6 +178,20 @@ void first_start_check(struct lost_memory *lost, bool second)
         state_note_begin_with_zeros(note);
 }
 
+/** Returns true if the oldest snapshot was taken before this memory existed. A snapshot needs all nodes, so the rounds that the memory took part in decide.
+ *  Only if an older version has left them unknown, the times are all there is. */
+static bool predates_memory(const struct lost_memory *lost, const struct history *history, uint64_t zeros_ns)
+{
+    struct segment_found found;
+    if (segment_find(lost->config->grid, lost->node | (lost->note.node & NOTE_SECOND ? SEGMENT_SECOND : 0), &found, NULL) != MCOMP_OK)
+        return history->oldest_ns <= zeros_ns;
+    if (found.max_round == 0 || history->round > found.max_round)
+        return true;
+    if (history->round && found.first_cut && lost->config->copies == 1)
+        return history->round < found.first_cut;
+    return history->oldest_ns <= zeros_ns;
+}
+
 uint64_t first_start_settle(struct lost_memory *lost)
 {
     struct history history;
@@ -184,7 +200,7 @@ uint64_t first_start_settle(struct lost_memory *lost)
     if (!zeros_ns)
         return 0;
     ask_others(lost->config, lost->node, LATER_S, &history);
-    if (!history.oldest_ns || history.oldest_ns > zeros_ns) {
+    if (!history.oldest_ns || !predates_memory(lost, &history, zeros_ns)) {
         if (history.is_complete)
             state_note_settle_zeros(&lost->note, false);
         return history.is_complete ? 0 : AGAIN_NS;

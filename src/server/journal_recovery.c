@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 
-#include "base/clock.h"
 #include "base/lock_guard.h"
 
 enum mcomp_status journal_recovery_wait(struct journal_recovery *back, const struct config *config, uint32_t node, struct err *err)
@@ -37,14 +36,13 @@ static const struct journal_mark *find_mark(const struct journal_recovery *back,
 
 enum mcomp_status journal_recovery_decide(struct journal_recovery *back, uint64_t time_ns, struct err *err)
 {
-    char when[CLOCK_TEXT_BYTES];
     LOCK_GUARD(&back->lock);
     const struct journal_mark *mark = time_ns ? find_mark(back, time_ns) : NULL;
     enum journal_recovery_end end = mark ? JOURNAL_RECOVERY_MARK : JOURNAL_RECOVERY_ALL;
     if (!back->waits)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "this node has no journal to come back from, or has come back");
     if (time_ns && !mark)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the node's journal does not have the moment %s", clock_format_utc(time_ns, when));
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the node's journal does not have the mark %" PRIu64, time_ns);
     if (back->end != JOURNAL_RECOVERY_UNDECIDED && (back->end != end || (mark && back->mark.position != mark->position)))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the node is coming back to another moment already");
     if (back->end == JOURNAL_RECOVERY_UNDECIDED) {

@@ -111,6 +111,7 @@ enum mcomp_status lost_memory_answer(struct lost_memory *lost, const Mcomp__V1__
     result->saved_problem = texts->saved_problem;
     result->missing = texts->found.missing;
     result->history_ns = saved->history_ns;
+    result->history_round = saved->history_round;
     result->zeros_ns = lost->note.replaces_bytes ? state_note_zeros(&lost->note) : 0;
     result->returned_ns = lost->returned_ns;
     result->returned_moment_ns = lost->returned_moment_ns;

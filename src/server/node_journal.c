@@ -136,7 +136,7 @@ static enum mcomp_status fill(struct node_journal *own, struct segment *segment,
         return code;
     if (mark)
         log_line(LOG_WARN, "journal", "replay", "", "all nodes go back to %s: later changes are missing, as journal = \"1s\" allows",
-                 clock_format_utc(mark->last_ns, when));
+                 clock_format_utc(journal_mark_to_utc(own->file, mark->last_ns), when));
     else if (facts->lags)
         log_line(LOG_WARN, "journal", "replay", "", "changes of the last second before the power cut may be missing, as journal = \"1s\" allows");
     if (mark || facts->lags)
@@ -368,7 +368,7 @@ enum mcomp_status node_journal_open(struct node_journal *own, const struct confi
     facts.lags |= options.lax; /* before the first reply */
     bool knows_start = facts.start[0].base.offset == facts.base.offset && facts.start[0].base.position == facts.base.position;
     if (!knows_start) /* an older version has made the base */
-        journal_facts_start(&facts, &(struct journal_start){facts.base, facts.base_end, clock_utc_ns()});
+        journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = facts.base_end, .since_ns = journal_now(own->file)});
     enum mcomp_status code = journal_note(own->file, &facts, err); /* in any case: this repairs a damaged or outdated header page */
     if (code != MCOMP_OK)
         return code;

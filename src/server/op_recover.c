@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/text.h"
+#include "segment/journaled.h"
 #include "server/lost_memory.h"
 #include "server/oplog.h"
 
@@ -30,6 +31,10 @@ enum executed run_recover(const struct executor *with, const struct wire_request
     result.lost_ns = status.lost_ns;
     result.restore_state = status.restore_state;
     result.restore_id = status.restore_id;
+    if (status.restore_state == MCOMP__V1__RESTORE_STATE__RESTORE_STATE_COMPLETE && status.restore_file == SEGMENT_RESTORE_JOURNAL) {
+        result.mark_round = status.restore_round;
+        result.journal_round = segment_max_round(node->segment);
+    }
     result.restoring = restore_gate_is_alive(node->gate);
     result.unchanged_since = request->full->recover->look ? segment_unchanged_since(node->segment) : 0;
     oplog_problem(node->oplog, oplog);

@@ -72,7 +72,7 @@ static enum mcomp_status settle_journal(const struct node *node, const struct se
         return MCOMP_OK;
     if (!feed_wait(node->feed)) /* the journal has to have taken back what followed that moment */
         return err_set(err, MCOMP_UNAVAILABLE, "the server stops");
-    journal_writer_mark(node->journal, restore->id);
+    journal_writer_repeat_mark(node->journal, restore->id);
     return MCOMP_OK;
 }
 
@@ -93,7 +93,7 @@ static enum mcomp_status serve(const struct node *node, uint32_t writer, uint64_
         return code;
     if (lost) {
         know_round(node, round_number_behind_gap(segment_max_round(node->segment)));
-        node->lost->returned_moment_ns = restore.file == SEGMENT_RESTORE_JOURNAL ? restore.id : 0;
+        node->lost->returned_moment_ns = restore.file == SEGMENT_RESTORE_JOURNAL && node->journal ? journal_writer_mark_utc(node->journal, restore.id) : 0;
         node->lost->returned_ns = restore.file ? clock_utc_ns() : 0;
     }
     if (by_hand) { /* in a round of its own: each time has another number */
@@ -114,5 +114,7 @@ enum executed run_restore_end(const struct executor *with, const struct wire_req
     enum mcomp_status code = complete ? restore_gate_complete(node->gate, request->operand, &err) : serve(node, with->writer, request->operand, &err);
     if (code != MCOMP_OK)
         return reply_fail(node, request, reply, code, err.text);
+    if (node->journal && !feed_wait(node->feed)) /* also with journal = "1s": without this step, the journal has a node that does not serve */
+        return reply_fail(node, request, reply, MCOMP_UNAVAILABLE, "the server stops");
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_END, &result);
 }

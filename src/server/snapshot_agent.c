@@ -84,7 +84,9 @@ static void look_at_capture(struct snapshot_agent *agent)
 
 static void say(struct snapshot_agent *agent, const struct segment_command *command, enum segment_answer_result result, uint64_t pause_ns)
 {
-    const struct segment_answer said = {.result = result, .max_round = agent->freeze.max_round, .pause_ns = pause_ns};
+    struct segment_answer said = {.result = result, .max_round = agent->freeze.max_round, .pause_ns = pause_ns};
+    if (result == SEGMENT_ANSWER_FROZEN)
+        said.last_time_ns = journal_writer_newest_mark(agent->node->journal, &said.last_shift_ns);
     segment_mailbox_answer(agent->node->segment, command, &said);
 }
 
@@ -122,9 +124,10 @@ static bool obey_for_mark(struct snapshot_agent *agent, const struct segment_com
         begin_hold(agent, command);
         return true;
     case SEGMENT_COMMAND_MARK:
-        if (held && hold->drained)
-            journal_writer_mark(agent->node->journal, command->time_ns);
-        say(agent, command, held && hold->drained ? SEGMENT_ANSWER_CUT : SEGMENT_ANSWER_REFUSED, pause_ns);
+        if (held && hold->drained && journal_writer_mark(agent->node->journal, command->time_ns, command->shift_ns, command->measured))
+            say(agent, command, SEGMENT_ANSWER_CUT, pause_ns);
+        else
+            say(agent, command, SEGMENT_ANSWER_REFUSED, pause_ns);
         break;
     case SEGMENT_COMMAND_RELEASE:
         say(agent, command, SEGMENT_ANSWER_OK, 0);

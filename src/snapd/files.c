@@ -230,7 +230,7 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
     for (struct task *task; (task = task_list_take(&list));) {
         uint64_t time_ns;
         if (task->op == TASK_PULL_FILE && snapshot_is_time(task->request->pull_file->name, &time_ns)) {
-            past_on_pull(files->past, task, time_ns, clock_mono_ns());
+            past_on_pull(files->past, task, clock_mono_ns());
             continue;
         }
         if (task->op == TASK_COPY)

@@ -221,19 +221,24 @@ static void run_mark(struct member *member, struct task *task)
                                      [MCOMP__SNAPSHOT__V1__MARK__STEP__STEP_NOTE] = SEGMENT_COMMAND_MARK,
                                      [MCOMP__SNAPSHOT__V1__MARK__STEP__STEP_RELEASE] = SEGMENT_COMMAND_RELEASE};
     const struct segment_command command = {.kind = task->step < sizeof kinds / sizeof *kinds ? kinds[task->step] : 0,
-                                            .lease_ms = task->lease_ms, .mark = task->mark, .time_ns = task->time_ns};
+                                            .lease_ms = task->lease_ms, .mark = task->mark, .time_ns = task->time_ns,
+                                            .shift_ns = task->shift_ns, .measured = task->measured};
+    struct segment_answer answer = {0};
     Mcomp__Snapshot__V1__MarkResult result = MCOMP__SNAPSHOT__V1__MARK_RESULT__INIT;
     struct err err;
     bool done = false;
     enum mcomp_status code = command.kind ? attach(member, &err) : err_set(&err, MCOMP_INVALID_ARGUMENT, "a mark has no such step");
     if (code == MCOMP_OK)
-        code = capture_mark(member->capture, &command, MARK_MS, &done, &result.pause_ns, &err);
+        code = capture_mark(member->capture, &command, MARK_MS, &done, &answer, &err);
     if (code != MCOMP_OK) {
         answer_err(member, task, &err);
         return;
     }
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
     result.done = done;
+    result.pause_ns = answer.pause_ns;
+    result.last_time_ns = answer.last_time_ns;
+    result.last_shift_ns = answer.last_shift_ns;
     response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_MARK;
     response.mark = &result;
     answer_result(member, task, &response);

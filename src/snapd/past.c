@@ -6,6 +6,7 @@
 
 #include "journal/journal.h"
 #include "snapd/exchange.h"
+#include "snapd/journal_source.h"
 #include "snapd/replay.h"
 #include "snapshot/file.h"
 
@@ -27,12 +28,12 @@ struct past {
 
 uint64_t past_since_ns(const struct config *config, uint32_t node)
 {
-    char name[JOURNAL_NAME_BYTES];
+    struct journal_source source;
     uint64_t since_ns;
     struct err ignored;
-    if (config->journal.mode == CONFIG_JOURNAL_OFF)
+    if (journal_source_find(&source, config, node, &ignored) != MCOMP_OK)
         return 0;
-    return journal_get_past(config->journal.directory, journal_name(name, config->grid, node), &since_ns, &ignored) == MCOMP_OK ? since_ns : 0;
+    return journal_get_past(source.directory, source.name, config->nodes > 1, &since_ns, &ignored) == MCOMP_OK ? since_ns : 0;
 }
 
 /* ---- answers ---- */
@@ -125,21 +126,11 @@ static void ended_cb(void *arg)
     inbox_wake(((struct past *)arg)->inbox);
 }
 
-static enum mcomp_status check(const struct config *config, uint32_t node, uint64_t time_ns, struct err *err)
-{
-    if (config->journal.mode == CONFIG_JOURNAL_OFF)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the grid has no journal, so the past is known only from snapshots: 'mcomp snapshot list' shows them, "
-                       "and journal = \"always\" in mcomp.cfg keeps each moment from then on");
-    if (time_ns > clock_utc_ns() + ANSWER_NS)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "this time has not come yet, by the clock of node %u", node);
-    return MCOMP_OK;
-}
-
 /** Returns whether the data of this time is at hand, or is known to be impossible. Otherwise it is being made, or will be. */
-static bool have(struct past *past, uint64_t time_ns, uint64_t now_ns, uint32_t *percent, struct err *err)
+static bool have(struct past *past, struct timeline_query query, uint64_t now_ns, uint32_t *percent, struct err *err)
 {
     *percent = 1;
-    if (past->replay && !replay_is_for(past->replay, time_ns)) {
+    if (past->replay && !replay_is_for(past->replay, query)) {
         bool is_ready = replay_has_ended(past->replay, percent);
         if (now_ns < past->used_ns + PATIENCE_NS && !(is_ready && past->read))
             return false;
@@ -149,7 +140,7 @@ static bool have(struct past *past, uint64_t time_ns, uint64_t now_ns, uint32_t 
     if (past->replay)
         return replay_has_ended(past->replay, percent);
     past->read = false;
-    return replay_start(&past->replay, past->snapd->config, past->snapd->node, time_ns, ended_cb, past, err) != MCOMP_OK;
+    return replay_start(&past->replay, past->snapd->config, past->snapd->node, query, ended_cb, past, err) != MCOMP_OK;
 }
 
 /** Answer the task, or return false. */
@@ -159,7 +150,7 @@ static bool serve(struct past *past, struct task *task, uint64_t now_ns, bool no
     uint32_t percent;
     struct err err;
     (void)snapshot_is_time(task->request->pull_file->name, &time_ns);
-    bool ready = have(past, time_ns, now_ns, &percent, &err);
+    bool ready = have(past, (struct timeline_query){.utc_ns = time_ns, .relative = task->request->pull_file->relative}, now_ns, &percent, &err);
     if (ready && past->replay) {
         answer(past, task, time_ns);
         return true;
@@ -174,13 +165,9 @@ static bool serve(struct past *past, struct task *task, uint64_t now_ns, bool no
     return true;
 }
 
-void past_on_pull(struct past *past, struct task *task, uint64_t time_ns, uint64_t now_ns)
+void past_on_pull(struct past *past, struct task *task, uint64_t now_ns)
 {
-    struct err err;
-    if (check(past->snapd->config, past->snapd->node, time_ns, &err) != MCOMP_OK) {
-        task_answer(task, err.code, err.text);
-        snapd_return(past->snapd, task);
-    } else if (!serve(past, task, now_ns, false)) {
+    if (!serve(past, task, now_ns, false)) {
         past->answer_ns = past->waiting.first ? past->answer_ns : now_ns + ANSWER_NS;
         task_list_put(&past->waiting, task);
     }

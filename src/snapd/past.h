@@ -20,7 +20,7 @@ struct past *past_make(struct snapd *snapd, struct inbox *inbox);
 void past_free(struct past *past);
 
 /** Takes the task, and returns it with its answer now or later. */
-void past_on_pull(struct past *past, struct task *task, uint64_t time_ns, uint64_t now_ns);
+void past_on_pull(struct past *past, struct task *task, uint64_t now_ns);
 
 void past_on_time(struct past *past, uint64_t now_ns);
 uint64_t past_next_ns(const struct past *past);

@@ -127,6 +127,8 @@ static struct outgoing *make_request(const struct config *config, const struct p
         mark.step = (Mcomp__Snapshot__V1__Mark__Step)call->step;
         mark.lease_ms = call->lease_ms;
         mark.time_ns = call->time_ns;
+        mark.shift_ns = call->shift_ns;
+        mark.measured = call->measured;
         request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_MARK;
         request.mark = &mark;
         break;

@@ -25,7 +25,8 @@ struct peer_call {
     uint32_t round;    /* but for PING */
     uint32_t lease_ms; /* FREEZE, MARK */
     uint32_t step;     /* MARK: Mark.Step */
-    uint64_t mark, time_ns; /* MARK */
+    uint64_t mark, time_ns, shift_ns; /* MARK */
+    bool measured;     /* MARK */
     uint64_t offset;   /* PULL */
     uint32_t bytes;    /* PULL */
     uint64_t id;       /* filled in */

@@ -17,6 +17,7 @@
 #include "base/units.h"
 #include "config/config.h"
 #include "journal/journal.h"
+#include "snapd/journal_source.h"
 #include "snapshot/chunk.h"
 
 #define LAG_NS UINT64_C(1000000000) /* journal = "1s": what was said before is on the disk after that */
@@ -27,7 +28,7 @@ _Static_assert(SEGMENT_PAST_PART_BYTES == SNAPSHOT_CHUNK_BYTES, "a chunk for eac
 struct replay {
     const struct config *config; /* borrowed */
     uint32_t node;
-    uint64_t until_ns;
+    struct timeline_query query;
     void (*ended_cb)(void *arg);
     void *arg;
     pthread_t thread;
@@ -37,7 +38,10 @@ struct replay {
     _Atomic uint32_t percent;
     _Atomic bool ended;
     /* The thread's until it has ended. */
+    struct journal_source source;
+    struct journal_time time; /* of the query */
     struct journal_mark mark; /* nothing has changed between its times */
+    uint64_t restore_ns;      /* if the data is in the middle of a restore: the time of the block at which that began */
     struct segment_past past;
     uint64_t pages;
     struct err err; /* code MCOMP_OK: there is none */
@@ -76,12 +80,13 @@ static enum mcomp_status get_memory(struct replay *replay, struct err *err)
 
 /* ---- the thread ---- */
 
-/** Wait until then, by the clock of the day. False: it is to stop. */
-static bool wait_until(struct replay *replay, uint64_t utc_ns)
+/** Returns false if the thread is to stop. */
+static bool wait_for(struct replay *replay, uint64_t duration_ns)
 {
+    uint64_t until_ns = duration_ns ? clock_mono_ns() + duration_ns : 0;
     pthread_mutex_lock(&replay->lock);
-    for (uint64_t now_ns; !replay->stop && (now_ns = clock_utc_ns()) < utc_ns;)
-        (void)clock_cond_wait(&replay->changed, &replay->lock, clock_mono_ns() + (utc_ns - now_ns));
+    for (bool waits = duration_ns > 0; waits && !replay->stop;)
+        waits = clock_cond_wait(&replay->changed, &replay->lock, until_ns);
     bool goes_on = !replay->stop;
     pthread_mutex_unlock(&replay->lock);
     return goes_on;
@@ -89,7 +94,7 @@ static bool wait_until(struct replay *replay, uint64_t utc_ns)
 
 static void note_progress(struct replay *replay, uint64_t first_ns, uint64_t now_ns)
 {
-    uint64_t all_ns = replay->until_ns > first_ns ? replay->until_ns - first_ns : 1, done_ns = now_ns > first_ns ? now_ns - first_ns : 0;
+    uint64_t all_ns = replay->time.steady_ns > first_ns ? replay->time.steady_ns - first_ns : 1, done_ns = now_ns > first_ns ? now_ns - first_ns : 0;
     uint32_t percent = (uint32_t)((double)done_ns * 100 / (double)all_ns);
     atomic_store(&replay->percent, percent < 1 ? 1 : percent > 99 ? 99 : percent);
 }
@@ -104,10 +109,12 @@ static enum mcomp_status apply_all(struct replay *replay, struct journal *journa
             return code;
         first_ns = first_ns ? first_ns : block.time_ns;
         note_progress(replay, first_ns, block.time_ns);
+        if (segment_past_is_whole(&replay->past))
+            replay->restore_ns = block.time_ns;
         code = segment_past_apply(&replay->past, block.records, block.bytes, err);
         if (code != MCOMP_OK)
             return code;
-        if (!wait_until(replay, 0))
+        if (!wait_for(replay, 0))
             return err_set(err, MCOMP_CANCELLED, "the snapshot process ends");
     }
 }
@@ -123,24 +130,63 @@ static void count_pages(struct replay *replay)
     }
 }
 
-static enum mcomp_status make(struct replay *replay, struct err *err)
+static void free_memory(struct replay *replay)
+{
+    if (replay->past.bytes)
+        munmap(replay->past.bytes, replay->past.size);
+    free(replay->past.written);
+    replay->past = (struct segment_past){0};
+}
+
+static enum mcomp_status refuse_future(const struct replay *replay, struct err *err)
+{
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "this time has not come yet, by the clock of node %" PRIu32, replay->node);
+}
+
+/** Opens the journal at the moment of the query. *is_final is false if a better mark may still be on its way to the file. */
+static enum mcomp_status open_moment(struct replay *replay, struct journal **journal, bool *is_final, struct err *err)
+{
+    const struct journal_source *source = &replay->source;
+    const struct journal_time *time = &replay->time;
+    bool by_marks = replay->config->nodes > 1;
+    *is_final = true;
+    enum mcomp_status code = journal_find_time(source->directory, source->name, by_marks, replay->query, &replay->time, err);
+    if (code != MCOMP_OK)
+        return code == MCOMP_NOT_FOUND ? err_wrap(err, code, "the snapshot process needs access to the server's journal") : code;
+    replay->mark = (struct journal_mark){time->steady_ns, time->steady_ns, 0};
+    if (!by_marks)
+        return time->is_future ? refuse_future(replay, err) : journal_open_past(journal, source->directory, source->name, time->steady_ns, err);
+    code = journal_open_mark(journal, source->directory, source->name, time->steady_ns, &replay->mark, is_final, err);
+    if (code == MCOMP_OK && time->is_future && replay->mark.last_ns + MARK_LAG_NS < time->steady_ns) { /* nor by the clock of the leader */
+        journal_close(*journal);
+        return refuse_future(replay, err);
+    }
+    return code;
+}
+
+/** As open_moment(), once all that belongs to a recent moment is in the file. */
+static enum mcomp_status await_moment(struct replay *replay, struct journal **journal, struct err *err)
+{
+    uint64_t lag_ns = replay->config->nodes > 1 ? MARK_LAG_NS : replay->source.mode == CONFIG_JOURNAL_1S ? LAG_NS : 0;
+    int64_t ahead_ns = (int64_t)(replay->query.utc_ns - clock_utc_ns());
+    bool is_recent = ahead_ns > -(int64_t)lag_ns && ahead_ns <= (int64_t)TIMELINE_AHEAD_NS, is_final;
+    if (!wait_for(replay, is_recent ? lag_ns + (uint64_t)ahead_ns : 0))
+        return err_set(err, MCOMP_CANCELLED, "the snapshot process ends");
+    enum mcomp_status code = open_moment(replay, journal, &is_final, err);
+    if (code != MCOMP_OK || is_final || is_recent)
+        return code;
+    journal_close(*journal); /* the moment may be recent by the clock of the leader, which made the marks */
+    if (!wait_for(replay, lag_ns))
+        return err_set(err, MCOMP_CANCELLED, "the snapshot process ends");
+    return open_moment(replay, journal, &is_final, err);
+}
+
+/** Builds the data from an open journal, and closes that. */
+static enum mcomp_status build(struct replay *replay, struct journal *journal, struct err *err)
 {
     const struct config *config = replay->config;
-    char name[JOURNAL_NAME_BYTES];
-    struct journal *journal;
-    uint64_t lag_ns = config->nodes > 1 ? MARK_LAG_NS : config->journal.mode == CONFIG_JOURNAL_1S ? LAG_NS : 0;
-    if (!wait_until(replay, replay->until_ns + lag_ns))
-        return err_set(err, MCOMP_CANCELLED, "the snapshot process ends");
-    journal_name(name, config->grid, replay->node);
-    replay->mark = (struct journal_mark){replay->until_ns, replay->until_ns, 0};
-    enum mcomp_status code = config->nodes > 1
-                                 ? journal_open_mark(&journal, config->journal.directory, name, replay->until_ns, &replay->mark, err)
-                                 : journal_open_past(&journal, config->journal.directory, name, replay->until_ns, err);
-    if (code == MCOMP_NOT_FOUND)
-        return err_wrap(err, code, "the snapshot process needs access to the server's journal");
-    if (code != MCOMP_OK)
-        return code;
-    code = segment_past_begin(&replay->past, journal_facts(journal)->segment, err);
+    free_memory(replay);
+    enum mcomp_status code = segment_past_begin(&replay->past, journal_facts(journal)->segment, err);
     if (code == MCOMP_OK && (replay->past.size != config->segment_size || replay->past.nodes != config->nodes))
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "the journal is of a grid with another segment_size or number of nodes");
     if (code == MCOMP_OK)
@@ -148,8 +194,25 @@ static enum mcomp_status make(struct replay *replay, struct err *err)
     if (code == MCOMP_OK)
         code = apply_all(replay, journal, err);
     journal_close(journal);
-    if (code == MCOMP_OK && !segment_past_is_whole(&replay->past))
-        code = err_set(err, MCOMP_FAILED_PRECONDITION, "at that time the node had no data that it could serve: a restore was under way");
+    return code;
+}
+
+static enum mcomp_status make(struct replay *replay, struct err *err)
+{
+    struct journal *journal;
+    enum mcomp_status code = journal_source_find(&replay->source, replay->config, replay->node, err);
+    if (code == MCOMP_OK)
+        code = await_moment(replay, &journal, err);
+    if (code == MCOMP_OK)
+        code = build(replay, journal, err);
+    /* A time during a restore shows the last moment before it, as the marks of several nodes do. */
+    while (code == MCOMP_OK && !segment_past_is_whole(&replay->past)) {
+        replay->mark = (struct journal_mark){replay->restore_ns - 1, replay->restore_ns - 1, 0};
+        if (replay->config->nodes > 1 || journal_open_past(&journal, replay->source.directory, replay->source.name, replay->mark.last_ns, err) != MCOMP_OK)
+            return err_set(err, MCOMP_FAILED_PRECONDITION, "at that time the node had no data that it could serve: it had lost its memory, or a restore was "
+                           "under way");
+        code = build(replay, journal, err);
+    }
     if (code == MCOMP_OK)
         count_pages(replay);
     return code;
@@ -169,16 +232,20 @@ static void *replay_main(void *arg)
 
 /* ---- called by others ---- */
 
-bool replay_is_for(const struct replay *replay, uint64_t time_ns)
+bool replay_is_for(const struct replay *replay, struct timeline_query query)
 {
-    if (replay->until_ns == time_ns)
+    if (replay->query.utc_ns == query.utc_ns && replay->query.relative == query.relative)
         return true;
-    return atomic_load(&replay->ended) && replay->err.code == MCOMP_OK && replay->mark.first_ns <= time_ns && time_ns <= replay->mark.last_ns;
+    if (!atomic_load(&replay->ended) || replay->err.code != MCOMP_OK || replay->time.has_steps)
+        return false;
+    uint64_t steady_ns = query.utc_ns + replay->time.shift_ns;
+    return replay->mark.first_ns <= steady_ns && steady_ns <= replay->mark.last_ns;
 }
 
 uint64_t replay_time_ns(const struct replay *replay, uint64_t time_ns)
 {
-    return time_ns < replay->mark.last_ns ? time_ns : replay->mark.last_ns;
+    uint64_t last_ns = replay->mark.last_ns - replay->time.shift_ns;
+    return time_ns < last_ns ? time_ns : last_ns;
 }
 
 bool replay_has_ended(const struct replay *replay, uint32_t *percent)
@@ -200,8 +267,8 @@ uint64_t replay_pages(const struct replay *replay)
     return replay->pages;
 }
 
-enum mcomp_status replay_start(struct replay **out, const struct config *config, uint32_t node, uint64_t until_ns, void (*ended)(void *arg), void *arg,
-                               struct err *err)
+enum mcomp_status replay_start(struct replay **out, const struct config *config, uint32_t node, struct timeline_query query, void (*ended)(void *arg),
+                               void *arg, struct err *err)
 {
     struct replay *replay = calloc(1, sizeof *replay);
     *out = NULL;
@@ -209,7 +276,7 @@ enum mcomp_status replay_start(struct replay **out, const struct config *config,
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     replay->config = config;
     replay->node = node;
-    replay->until_ns = until_ns;
+    replay->query = query;
     replay->ended_cb = ended;
     replay->arg = arg;
     atomic_store(&replay->percent, 1);
@@ -233,9 +300,7 @@ void replay_free(struct replay *replay)
     pthread_cond_signal(&replay->changed);
     pthread_mutex_unlock(&replay->lock);
     pthread_join(replay->thread, NULL);
-    if (replay->past.bytes)
-        munmap(replay->past.bytes, replay->past.size);
-    free(replay->past.written);
+    free_memory(replay);
     pthread_cond_destroy(&replay->changed);
     pthread_mutex_destroy(&replay->lock);
     free(replay);

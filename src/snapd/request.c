@@ -144,6 +144,8 @@ static enum mcomp_status take_operation(const struct conn *conn, struct task *ta
         task->step = request->mark->step;
         task->lease_ms = request->mark->lease_ms;
         task->time_ns = request->mark->time_ns;
+        task->shift_ns = request->mark->shift_ns;
+        task->measured = request->mark->measured;
         return MCOMP_OK;
     default:
         return err_set(err, MCOMP_UNIMPLEMENTED, "the request has no operation known to this version");

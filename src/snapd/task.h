@@ -41,7 +41,8 @@ struct task {
     uint32_t round;         /* FREEZE, CUT, UNFREEZE, PULL, END */
     uint32_t lease_ms;      /* FREEZE, MARK */
     uint32_t step;          /* MARK: Mark.Step */
-    uint64_t mark, time_ns; /* MARK */
+    uint64_t mark, time_ns, shift_ns; /* MARK */
+    bool measured;          /* MARK */
     uint32_t bytes;         /* PULL: of addresses; a multiple of a chunk's, at most EXCHANGE_PULL_BYTES. PULL_FILE: that the answer may have */
     uint64_t offset;        /* PULL */
     uint32_t failures;      /* TAKE_SNAPSHOT: rounds that were to serve it and did not come to their end */

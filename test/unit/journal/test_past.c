@@ -28,10 +28,10 @@ static uint64_t make_base(struct fixture *fixture, uint64_t seed)
     facts.base_end = facts.base.position + BASE;
     fixture_append(fixture, 0, seed, BASE);
     fixture_sync(fixture);
-    const struct journal_start start = {facts.base, facts.base_end, now()};
+    const struct journal_start start = {.base = facts.base, .end = facts.base_end, .since_ns = now(), .served_ns = now()};
     journal_facts_start(&facts, &start);
     assert_ok(journal_note(fixture->journal, &facts, &err), err);
-    return start.since_ns;
+    return start.served_ns;
 }
 
 /** As fixture_expect(), for an open one. */
@@ -143,7 +143,7 @@ static void old_bases_count_until_they_are_overwritten(void **state)
         for (unsigned i = 0; i < 6; i++)
             fixture_append(fixture, 0, seed++, OTHER);
         fixture_sync(fixture);
-        assert_ok(journal_get_past(fixture->folder, FIXTURE_NAME, &seen_ns, &err), err);
+        assert_ok(journal_get_past(fixture->folder, FIXTURE_NAME, false, &seen_ns, &err), err);
         for (unsigned i = 0; i <= lap; i++) {
             struct journal *past;
             if (since_ns[i] < seen_ns) {
@@ -202,7 +202,8 @@ static void expect_mark(const struct fixture *fixture, uint64_t until_ns, uint64
     struct journal_block block;
     struct err err;
     size_t seen = 0;
-    assert_ok(journal_open_mark(&past, fixture->folder, FIXTURE_NAME, until_ns, &found, &err), err);
+    bool is_final;
+    assert_ok(journal_open_mark(&past, fixture->folder, FIXTURE_NAME, until_ns, &found, &is_final, &err), err);
     assert_int_equal(found.last_ns, shown_ns);
     expect(past, base, BASE);
     for (bool end = false; !end;) {
@@ -231,7 +232,7 @@ static void mark_shows_what_was_recorded_before_it(void **state)
     expect_mark(fixture, t + 29, t + 20, 100, 1200);
     expect_mark(fixture, t + 40, t + 40, 100, 2400);
     expect_mark(fixture, t + 999, t + 50, 100, 2400);
-    assert_int_equal(journal_open_mark(&past, fixture->folder, FIXTURE_NAME, t + 9, &found, &err), MCOMP_OUT_OF_RANGE);
+    assert_int_equal(journal_open_mark(&past, fixture->folder, FIXTURE_NAME, t + 9, &found, &(bool){false}, &err), MCOMP_OUT_OF_RANGE);
     uint64_t since_ns = make_base(fixture, 101);
     fixture_append(fixture, 0, 5, 800);
     fixture_sync(fixture);
@@ -280,9 +281,78 @@ static void newest_marks_are_found_to_come_back(void **state)
     }
 }
 
+/** A long block makes the writer wrap around early. A base near the end of the file then survives, but the records after it do not. */
+static void base_that_the_writer_skipped_is_not_offered(void **state)
+{
+    struct fixture *fixture = *state;
+    uint64_t end = journal_bytes(fixture->journal), seen_ns;
+    struct err err;
+    make_base(fixture, 100);
+    for (unsigned lap = 0; lap < 2; lap++) {
+        while (journal_next(fixture->journal)->offset < end / 2)
+            fixture_append(fixture, 0, 1, 8000);
+        uint64_t middle_ns = make_base(fixture, 101);
+        while (journal_next(fixture->journal)->offset < end - (lap ? 4 : 2) * BASE)
+            fixture_append(fixture, 0, 2, 8000);
+        if (lap == 0)
+            make_base(fixture, 102);
+        fixture_append(fixture, 0, 3, 5 * BASE);
+        fixture_sync(fixture);
+        assert_true(journal_next(fixture->journal)->offset < end / 2);
+        assert_ok(journal_get_past(fixture->folder, FIXTURE_NAME, false, &seen_ns, &err), err);
+        assert_int_equal(seen_ns, middle_ns);
+    }
+}
+
+static void time_of_a_restore_is_no_loss(void **state)
+{
+    struct fixture *fixture = *state;
+    struct journal_marked marks[JOURNAL_MARKED];
+    struct err err;
+    uint64_t age_ns;
+    uint32_t count;
+    make_base(fixture, 100);
+    append_marked(fixture, 1, (struct journal_mark){10, 10, journal_next(fixture->journal)->position});
+    journal_set_paused(fixture->journal, true);
+    fixture_append(fixture, 0, 2, 800);
+    fixture_append(fixture, 0, 3, 800);
+    journal_set_paused(fixture->journal, false);
+    fixture_append(fixture, 0, 4, 800);
+    fixture_sync(fixture);
+    assert_ok(journal_get_marks(fixture->folder, FIXTURE_NAME, marks, &count, &age_ns, &err), err);
+    assert_int_equal(count, 1);
+    assert_int_equal(marks[0].later_ns, 0);
+}
+
+static void journal_that_was_switched_off_knows_no_later_time(void **state)
+{
+    struct fixture *fixture = *state;
+    struct journal_block block;
+    struct err err;
+    bool end;
+    uint64_t since_ns = make_base(fixture, 100);
+    fixture_append(fixture, 0, 1, 800);
+    fixture_sync(fixture);
+    struct journal_facts facts = *journal_facts(fixture->journal);
+    facts.ended = true;
+    assert_ok(journal_note(fixture->journal, &facts, &err), err);
+    struct journal *past = open_past(fixture, since_ns);
+    expect(past, 100, BASE);
+    expect_end(past);
+    journal_close(past);
+    past = open_past(fixture, now());
+    expect(past, 100, BASE);
+    expect(past, 1, 800);
+    assert_int_equal(journal_read(past, &block, &end, &err), MCOMP_OUT_OF_RANGE);
+    journal_close(past);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(base_that_the_writer_skipped_is_not_offered, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(time_of_a_restore_is_no_loss, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(journal_that_was_switched_off_knows_no_later_time, fixture_setup, fixture_teardown),
         cmocka_unit_test_setup_teardown(each_time_has_what_was_written_until_then, fixture_setup, fixture_teardown),
         cmocka_unit_test_setup_teardown(time_in_a_gap_shows_what_was_before_it, fixture_setup, fixture_teardown),
         cmocka_unit_test_setup_teardown(blocks_that_come_while_it_is_read_are_found, fixture_setup, fixture_teardown),

@@ -141,13 +141,20 @@ static void all_go_back_to_the_newest_moment_that_all_have(void **state)
     assert_int_equal(moment(shifted, 2, DECIDE_MARK, 0), 5);
 }
 
+#define AT_MARK(before, last, saved)                                                                                                                           \
+    {.answered = true, .lost = true, .bytes = DECIDE_COMPLETE, .restore_id = 50, .mark_round = (before), .journal_round = (last), .saved_round = (saved)}
+
 static void newer_snapshot_wins_over_a_moment(void **state)
 {
     (void)state;
-    CHECK(1, DECIDE_RESTORE, 1, MARKS({50, 50, 0}), {.answered = true, .lost = true, .bytes = DECIDE_PART, .has_journal = true, .mark_count = 1,
-                                                     .mark = {{50, 50, 0}}, .saved_round = 3, .saved_cut_ns = 51});
     CHECK(0, DECIDE_MARK, 0, MARKS({50, 50, 0}), {.answered = true, .lost = true, .bytes = DECIDE_PART, .has_journal = true, .mark_count = 1,
-                                                  .mark = {{50, 50, 0}}, .saved_round = 3, .saved_cut_ns = 49});
+                                                  .mark = {{50, 50, 0}}, .saved_round = 3}); /* the journals come first in any case */
+    CHECK(1, DECIDE_RESTORE, 1, AT_MARK(2, 3, 2), AT_MARK(2, 3, 3));
+    CHECK(0, DECIDE_WATCH, 1, AT_MARK(2, 3, 2), AT_MARK(2, 3, 3));
+    CHECK(0, DECIDE_FINISH, 0, AT_MARK(3, 3, 3), AT_MARK(3, 3, 3)); /* taken before the mark */
+    CHECK(0, DECIDE_FINISH, 0, AT_MARK(2, 3, 2), AT_MARK(2, 3, 2)); /* the round after the mark was not completed */
+    CHECK(0, DECIDE_FINISH, 0, AT_MARK(2, 3, 9), AT_MARK(2, 3, 0)); /* left over from before a reset */
+    CHECK(0, DECIDE_FINISH, 0, AT_MARK(2, 3, 3), {.answered = true, .restore_id = 50}); /* node 1 serves the mark already */
 }
 
 static void a_person_decides_if_journals_are_apart(void **state)

@@ -245,6 +245,7 @@ static void segment_goes_back_to_a_mark(void **state)
     struct fixture *fixture = tape->fixture;
     struct segment_restore restore;
     struct err err;
+    segment_set_max_round(fixture->segment, 600);
     run(tape, 3, make_bases);
     uint64_t marked = tape->end, size = segment_size(fixture->segment);
     uint8_t *bytes = malloc(size);
@@ -272,6 +273,7 @@ static void segment_goes_back_to_a_mark(void **state)
     free(bytes);
     assert_int_equal(segment_restore_get(fixture->segment, &restore), SEGMENT_RESTORE_COMPLETE);
     assert_int_equal(restore.id, 12345);
+    assert_int_equal(restore.round, 600);
     assert_int_equal(segment_max_round(fixture->segment), 700); /* no number is used twice */
     assert_true(atomic_load(&fixture->segment->header->transaction_generation) > generation);
     assert_int_equal(txn_prepared(fixture->segment), 0);

@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "snapd/marker.h"
 #include "snapd/peer.h"
+#include "snapd/snapd.h"
 
 #define NODES 3u
 #define S UINT64_C(1000000000)
@@ -19,6 +20,7 @@ static struct {
     bool connected[NODES];
     uint32_t pings, sent[4]; /* of each step */
     struct peer_call last;
+    uint64_t last_time_ns[NODES], last_shift_ns[NODES]; /* what the nodes report of their newest marks */
 } fake;
 
 bool peers_are_connected(const struct peers *peers, uint32_t node)
@@ -56,7 +58,7 @@ static int set_up(void **state)
     static struct snapd snapd;
     struct err err;
     (void)state;
-    config = (struct config){.nodes = NODES, .copies = 1, .journal.mode = CONFIG_JOURNAL_ALWAYS};
+    config = (struct config){.grid = "test-marker-without-segment", .nodes = NODES, .copies = 1, .journal.mode = CONFIG_JOURNAL_ALWAYS};
     snapd.config = &config;
     memset(&fake, 0, sizeof fake);
     memset(fake.connected, true, sizeof fake.connected);
@@ -66,10 +68,12 @@ static int set_up(void **state)
 
 static void answer(uint32_t node, bool done, uint64_t pause_ns, uint64_t now_ns)
 {
-    uint8_t data[32];
+    uint8_t data[64];
     Mcomp__Snapshot__V1__MarkResult result = MCOMP__SNAPSHOT__V1__MARK_RESULT__INIT;
     result.done = done;
     result.pause_ns = pause_ns;
+    result.last_time_ns = fake.last_time_ns[node];
+    result.last_shift_ns = fake.last_shift_ns[node];
     const struct exchange_response response = {.status = MCOMP_OK, .result = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_MARK, .data = data,
                                                .bytes = mcomp__snapshot__v1__mark_result__pack(&result, data)};
     const struct peer_call call = fake.last; /* sending may change it */
@@ -97,28 +101,70 @@ static void moment_is_noted_when_all_nodes_are_held(void **state)
     for (uint32_t i = 0; i < NODES; i++)
         answer(i, true, i == 1 ? S / 20 : 1000, S + 5);
     assert_false(marker_is_busy(&marker));
-    assert_int_equal(marker_next_ns(&marker, S + 5), 6 * S + 5); /* 50 ms are one percent of 5 s */
+    assert_int_equal(marker_next_ns(&marker, S + 5), 2 * S + 5); /* one slow mark does not delay the next */
     assert_int_equal(RELEASES, 0);
 }
 
+static void answer_all(uint64_t now_ns)
+{
+    for (uint32_t i = 0; i < NODES; i++)
+        answer(i, true, 0, now_ns);
+}
+
+/** The servers respond to probes, but node 1 never gets its writers to stop. */
 static void attempts_become_rare_if_others_wait_in_vain(void **state)
 {
-    uint64_t now_ns = S, last_ns = 0;
+    uint64_t now_ns = S, pause_ns = 0;
     (void)state;
-    for (uint32_t i = 0; i < 10; i++) {
+    for (uint32_t i = 0; i < 20; i++) {
         marker_on_time(&marker, true, now_ns);
+        if (i > 0)
+            answer_all(now_ns);
         assert_int_equal(HOLDS, (i + 1) * NODES);
         answer(0, true, 0, now_ns);
-        marker_on_time(&marker, true, marker_next_ns(&marker, now_ns)); /* node 1 is late */
-        assert_int_equal(RELEASES, (i + 1) * NODES);
+        marker_on_time(&marker, true, marker_next_ns(&marker, now_ns));
         assert_false(marker_is_busy(&marker));
-        uint64_t pause_ns = marker_next_ns(&marker, now_ns) - now_ns;
-        assert_true(pause_ns + S > last_ns && pause_ns < 61 * S);
-        last_ns = pause_ns;
+        pause_ns = marker_next_ns(&marker, now_ns) - now_ns;
         now_ns += pause_ns;
     }
-    assert_true(last_ns >= 60 * S);
+    assert_int_equal(pause_ns, 10 * S); /* of which a hold of 100 ms is one percent */
     assert_int_equal(NOTES, 0);
+}
+
+static void marks_resume_as_soon_as_a_stalled_node_responds(void **state)
+{
+    uint64_t now_ns = S;
+    (void)state;
+    for (uint32_t i = 0; i < 100; i++) {
+        marker_on_time(&marker, true, now_ns);
+        answer(0, true, 0, now_ns);
+        now_ns = marker_next_ns(&marker, now_ns);
+        marker_on_time(&marker, true, now_ns);
+        assert_int_equal(marker_next_ns(&marker, now_ns), now_ns + S);
+        now_ns += S;
+    }
+    assert_int_equal(HOLDS, NODES); /* only the first attempt held writers */
+    marker_on_time(&marker, true, now_ns);
+    answer_all(now_ns);
+    answer_all(now_ns);
+    assert_int_equal(NOTES, NODES);
+}
+
+/** The previous leader's clock was an hour ahead of this one. */
+static void mark_is_later_than_all_that_the_nodes_have(void **state)
+{
+    (void)state;
+    uint64_t last_ns = fake.last_time_ns[1] = clock_utc_ns() + 3600 * S;
+    for (uint64_t i = 1; i <= 2; i++) {
+        uint64_t before_ns = clock_utc_ns();
+        marker_on_time(&marker, true, i * S);
+        answer_all(i * S);
+        assert_true(fake.last.time_ns > last_ns);
+        assert_in_range(fake.last.time_ns - fake.last.shift_ns, before_ns, clock_utc_ns());
+        assert_int_equal(fake.last.measured, i == 2);
+        last_ns = fake.last_time_ns[0] = fake.last.time_ns;
+        answer_all(i * S);
+    }
 }
 
 static void refusal_costs_nothing(void **state)
@@ -129,7 +175,7 @@ static void refusal_costs_nothing(void **state)
         answer(1, false, 0, now_ns); /* it is coming back from a power cut, and then the next mark must not be late */
         assert_int_equal(marker_next_ns(&marker, now_ns), now_ns + S);
     }
-    assert_int_equal(RELEASES, 10 * NODES);
+    assert_int_equal(HOLDS, NODES);
 }
 
 static void nobody_is_held_while_a_node_is_missing(void **state)
@@ -146,6 +192,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(moment_is_noted_when_all_nodes_are_held, set_up),
         cmocka_unit_test_setup(attempts_become_rare_if_others_wait_in_vain, set_up),
+        cmocka_unit_test_setup(marks_resume_as_soon_as_a_stalled_node_responds, set_up),
+        cmocka_unit_test_setup(mark_is_later_than_all_that_the_nodes_have, set_up),
         cmocka_unit_test_setup(refusal_costs_nothing, set_up),
         cmocka_unit_test_setup(nobody_is_held_while_a_node_is_missing, set_up),
     };

@@ -145,18 +145,18 @@ void capture_end(struct capture *capture, uint32_t round)
     unlock();
 }
 
-enum mcomp_status capture_mark(struct capture *capture, const struct segment_command *command, uint32_t timeout_ms, bool *done, uint64_t *pause_ns,
-                               struct err *err)
+enum mcomp_status capture_mark(struct capture *capture, const struct segment_command *command, uint32_t timeout_ms, bool *done,
+                               struct segment_answer *answer, struct err *err)
 {
     (void)capture;
     (void)timeout_ms;
     lock();
     enum mcomp_status code = fake.server_runs ? MCOMP_OK : err_set(err, MCOMP_UNAVAILABLE, "no server runs");
     *done = code == MCOMP_OK && !fake.busy;
-    *pause_ns = 0;
+    *answer = (struct segment_answer){0};
     if (command->kind == SEGMENT_COMMAND_MARK) {
         assert_int_equal(command->time_ns, 99);
-        *pause_ns = 1234;
+        answer->pause_ns = 1234;
     }
     unlock();
     return code;
