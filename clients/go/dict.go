@@ -26,6 +26,7 @@ type DictOption struct {
 	expire *time.Duration
 	size   uint64
 	nodes  int
+	strict bool
 	only   pbRefusal // what a Put must not meet
 }
 
@@ -47,6 +48,9 @@ var (
 	IfAbsent  = DictOption{only: pbRefusal_REFUSAL_PRESENT}
 	IfPresent = DictOption{only: pbRefusal_REFUSAL_ABSENT}
 )
+
+// StrictLimit makes a Limiter allow at most its limit in any period. Servers of version 0.3 answer with Unimplemented.
+var StrictLimit = DictOption{strict: true}
 
 // Dict is the dictionary of this name, which is made when it is first used.
 func (g *Grid) Dict(name string, options ...DictOption) *Dict {
@@ -166,7 +170,7 @@ func (d *Dict) Renew(ctx context.Context, key string, expire time.Duration, into
 	return d.change(ctx, "dict_renew", key, &pbStep{Step: &pbStep_DictRenew{DictRenew: &pbDictRenew{Key: []byte(key), ExpireMs: expireMs}}}, into)
 }
 
-// Len is the number of entries. It may count some that have just expired.
+// Len is the number of entries. Expired ones are not counted.
 func (d *Dict) Len(ctx context.Context) (uint64, error) {
 	found, err := d.open(ctx, true)
 	return found.GetDict().GetEntries(), err
@@ -236,11 +240,12 @@ func (d *Dict) scanPart(ctx context.Context, number int, onlyKeys bool, yield fu
 
 // ---- limits ----
 
-// A Limiter allows a number of things in each period, for each key.
+// A Limiter is a rate limit for each key.
 type Limiter struct {
 	entries
-	limit uint32
-	per   time.Duration
+	limit  uint32
+	per    time.Duration
+	strict bool
 }
 
 // An Allowance is the answer of a Limiter.
@@ -250,11 +255,16 @@ type Allowance struct {
 	RetryAfter time.Duration // then it will be allowed, unless others are faster
 }
 
-// Limiter allows so many things in each period, for each key. Options: DictSize, DictNodes.
+// Limiter returns a rate limit for each key. By default it is a token bucket: limit is the average for a period, and up to twice as many may be allowed within
+// one period. Options: StrictLimit, DictSize, DictNodes.
 //
 //	answer, err := grid.Limiter("logins", 10, time.Minute).Allow(ctx, address)
 func (g *Grid) Limiter(name string, limit uint32, per time.Duration, options ...DictOption) *Limiter {
-	return &Limiter{newEntries(g, name, false, 0, options), limit, per}
+	l := &Limiter{entries: newEntries(g, name, false, 0, options), limit: limit, per: per}
+	for _, o := range options {
+		l.strict = l.strict || o.strict
+	}
+	return l
 }
 
 // Allow counts one thing, if the limit allows.
@@ -269,7 +279,11 @@ func (l *Limiter) AllowN(ctx context.Context, key string, count uint32) (Allowan
 		return Allowance{}, fail.of("dict_allow", nil, nil)
 	}
 	allow := &pbDictAllow{Key: []byte(key), Count: count, Limit: l.limit, PeriodMs: periodMs}
-	result, err := l.step(ctx, "dict_allow", key, &pbStep{Step: &pbStep_DictAllow{DictAllow: allow}})
+	step := &pbStep{Step: &pbStep_DictAllow{DictAllow: allow}}
+	if l.strict {
+		step.Step = &pbStep_DictAllowStrict{DictAllowStrict: allow}
+	}
+	result, err := l.step(ctx, "dict_allow", key, step)
 	a := result.GetAllowance()
 	return Allowance{a.GetAllowed(), a.GetLeft(), time.Duration(a.GetRetryAfterMs()) * time.Millisecond}, err
 }

@@ -163,6 +163,17 @@ func TestDictCalls(t *testing.T) {
 	}
 }
 
+func TestStrictLimiter(t *testing.T) {
+	_, g := serve(t, 1, "8MiB")
+	ctx, logins := patient(t), g.Limiter("logins", 3, 100*time.Hour, StrictLimit)
+	if a, err := logins.AllowN(ctx, "ana", 3); err != nil || !a.Allowed || a.Left != 0 {
+		t.Error(a, err)
+	}
+	if a, err := logins.Allow(ctx, "ana"); err != nil || a.Allowed || a.RetryAfter < 99*time.Hour {
+		t.Error(a, err)
+	}
+}
+
 func TestDictScan(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx, one := patient(t), g.Dict("one")

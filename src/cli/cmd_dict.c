@@ -292,7 +292,7 @@ const struct command command_dict_status = {
     .name = "dict status",
     .summary = "show how full a dictionary is",
     .description = "Show how many entries dictionary NAME has, and how much of its room they use.\n"
-                   "Some of them may have expired.",
+                   "Expired entries are not counted.",
     .examples = "  mcomp dict status sessions",
     .operands = ARG_TABLE(name_operands),
     .settings_bytes = sizeof(struct key_settings),

@@ -20,7 +20,7 @@ enum structure_kind {
 
 struct structure {
     enum structure_kind kind;
-    uint64_t entries;    /* or jobs; some entries may have expired */
+    uint64_t entries;    /* or jobs */
     uint64_t used_bytes; /* by them */
     uint64_t room_bytes;
     uint32_t parts;      /* of a dictionary on several nodes, if this is the first one; else 1, and 0 for NONE. The counts are those of this region */

@@ -40,6 +40,9 @@ export interface SetOptions extends CallOptions {
 export interface LimiterOptions {
     /** Length of a period in milliseconds. Default 1000. */
     readonly perMs?: number | undefined;
+    /** Allow at most the limit in any period. Otherwise the limiter is a token bucket: the limit is the average for a period, and up to twice as many may be
+     *  allowed within one. */
+    readonly strict?: boolean | undefined;
     /** As in {@link DictionaryOptions}. */
     readonly nodes?: number | "all" | undefined;
 }
@@ -191,7 +194,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         return found ? decode(entry?.value) as Value : undefined;
     }
 
-    /** Number of entries. May include some that have just expired. */
+    /** Number of entries, without expired ones. */
     async count(options: CallOptions = {}): Promise<number> {
         return await this.place.count(options);
     }
@@ -240,16 +243,16 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     }
 }
 
-/** Allows a number of things in each period, for each key; made by {@link Grid.limiter}. */
+/** A rate limit for each key; made by {@link Grid.limiter}. */
 export class Limiter {
     /** @internal */
-    constructor(private readonly entries: Entries, private readonly limit: number, private readonly perMs: number) {}
+    constructor(private readonly entries: Entries, private readonly limit: number, private readonly perMs: number, private readonly strict: boolean) {}
 
     /** Count so many things, if the limit allows. */
     async allow(key: string, count = 1, options: CallOptions = {}): Promise<Allowance> {
         const allow = create(DictAllowSchema, {key: encodeKey(this.entries, key), count, limit: this.limit, periodMs: milliseconds(this.perMs, "perMs")});
         try {
-            const {allowance} = await this.entries.step({case: "dictAllow", value: allow}, options);
+            const {allowance} = await this.entries.step({case: this.strict ? "dictAllowStrict" : "dictAllow", value: allow}, options);
             return {allowed: allowance!.allowed, left: allowance!.left, retryAfterMs: Number(allowance!.retryAfterMs)};
         } catch (error) {
             if (error instanceof Refused)

@@ -611,13 +611,13 @@ export class Grid extends EventEmitter {
         return new Dictionary(new Entries(this.access(), name, true, options));
     }
 
-    /** Allows so many things in each period, a second by default, for each key:
+    /** A rate limit for each key. The period is a second by default. With `strict: true`, no period has more than `limit`:
      *
      *  ```ts
      *  const {allowed, retryAfterMs} = await grid.limiter("logins", 10, {perMs: 60000}).allow(address);
      *  ``` */
-    limiter(name: string, limit: number, {perMs = 1000, nodes}: LimiterOptions = {}): Limiter {
-        return new Limiter(new Entries(this.access(), name, false, {nodes}), limit, perMs);
+    limiter(name: string, limit: number, {perMs = 1000, nodes, strict = false}: LimiterOptions = {}): Limiter {
+        return new Limiter(new Entries(this.access(), name, false, {nodes}), limit, perMs, strict);
     }
 
     /** The queue of this name, which is made when it is first used:

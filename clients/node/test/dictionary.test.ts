@@ -98,6 +98,13 @@ describe("dictionaries", () => {
         assert.equal((await failure(logins.allow("text", 1, options))).status, "FAILED_PRECONDITION");
     }));
 
+    test("limit strictly", shared(async (grid) => {
+        const logins = grid.limiter("strict", 3, {perMs: 1e9, strict: true});
+        assert.deepEqual(await logins.allow("address", 3, options), {allowed: true, left: 0, retryAfterMs: 0});
+        const {allowed, retryAfterMs} = await logins.allow("address", 1, options);
+        assert.ok(!allowed && retryAfterMs > 0.9e9, `${retryAfterMs}`);
+    }));
+
     test("are found again after they were dropped, made anew, or made longer", shared(async (grid) => {
         const one = grid.dict("moves", {size: MIB}), other = grid.dict("moves");
         const changes = [() => grid.dropRegion("dict/moves", options), async () => {

@@ -152,10 +152,10 @@ class Entries(Part):
         stored = self.key(key)
         return (yield from self.step(kind, {"key": stored, **fields}, key=stored))
 
-    def allow(self, key: Any, count: int, limit: int, per: float) -> Steps[Allowance]:
+    def allow(self, key: Any, count: int, limit: int, per: float, strict: bool) -> Steps[Allowance]:
         """Count it, if the limit allows."""
         try:
-            found = yield from self._change("dict_allow", key, count=count, limit=limit, period_ms=milliseconds(per))
+            found = yield from self._change("dict_allow_strict" if strict else "dict_allow", key, count=count, limit=limit, period_ms=milliseconds(per))
         except Refused:
             raise TypeError(f"the value at {key!r} of {self.name} does not belong to a limiter; nothing was changed") from None
         one = found.allowance
@@ -214,7 +214,7 @@ class Dictionary(MutableMapping[Any, Any]):
         return self._do(self._entries.get(key, MISSING)) is not MISSING
 
     def __len__(self) -> int:
-        """May count entries that have just expired."""
+        """Expired entries are not counted."""
         found: int = self._do(self._entries.open(True)).entries
         return found
 
@@ -304,14 +304,14 @@ class Dictionary(MutableMapping[Any, Any]):
 
 
 class Limiter:
-    """So many of something in each period, for each key; made by :meth:`mcomp.Grid.limiter`."""
+    """A rate limit for each key; made by :meth:`mcomp.Grid.limiter`."""
 
-    def __init__(self, grid: Any, entries: Entries, limit: int, per: float) -> None:
-        self._grid, self._entries, self._limit, self._per = grid, entries, limit, per
+    def __init__(self, grid: Any, entries: Entries, limit: int, per: float, strict: bool = False) -> None:
+        self._grid, self._entries, self._limit, self._per, self._strict = grid, entries, limit, per, strict
 
     def allow(self, key: Any, count: int = 1) -> Allowance:
         """Count it, if the limit allows."""
-        found: Allowance = self._grid._steps_within(self._entries.allow(key, count, self._limit, self._per), None)
+        found: Allowance = self._grid._steps_within(self._entries.allow(key, count, self._limit, self._per, self._strict), None)
         return found
 
 
@@ -334,14 +334,17 @@ class Dictionaries:
         """The same, but when it is full, it drops entries that are seldom read."""
         return Dictionary(self, Entries(self, name, True, size, expire, keys, nodes))
 
-    def limiter(self, name: str, limit: int, *, per: float = 1.0, nodes: int | str = 1) -> Limiter:
-        """Allows so many in each period of so many seconds, for each key::
+    def limiter(self, name: str, limit: int, *, per: float = 1.0, nodes: int | str = 1, strict: bool = False) -> Limiter:
+        """A rate limit of ``limit`` in ``per`` seconds, for each key::
 
             answer = grid.limiter("logins", 10, per=60).allow(address)
             if not answer:
                 sys.exit(f"try again in {answer.retry_after} s")
+
+        With ``strict``, at most ``limit`` are allowed in any period. Otherwise it is a token bucket: ``limit`` is the average rate, and up to twice as many
+        may be allowed within one period.
         """
-        return Limiter(self, Entries(self, name, False, None, None, str, nodes), limit, per)
+        return Limiter(self, Entries(self, name, False, None, None, str, nodes), limit, per, strict)
 
 
 # ---- for asyncio ----
@@ -386,7 +389,7 @@ class AsyncDictionary:
         return found
 
     async def count(self) -> int:
-        """Of its entries; may include some that have just expired."""
+        """Returns the number of entries, without expired ones."""
         found: int = (await self._do(self._entries.open(True))).entries
         return found
 
@@ -411,12 +414,12 @@ class AsyncDictionary:
 class AsyncLimiter:
     """As :class:`mcomp.Limiter`, with a coroutine."""
 
-    def __init__(self, grid: Any, entries: Entries, limit: int, per: float) -> None:
-        self._grid, self._entries, self._limit, self._per = grid, entries, limit, per
+    def __init__(self, grid: Any, entries: Entries, limit: int, per: float, strict: bool = False) -> None:
+        self._grid, self._entries, self._limit, self._per, self._strict = grid, entries, limit, per, strict
 
     async def allow(self, key: Any, count: int = 1) -> Allowance:
         """As :meth:`mcomp.Limiter.allow`."""
-        found: Allowance = await self._grid._steps_within(self._entries.allow(key, count, self._limit, self._per), None)
+        found: Allowance = await self._grid._steps_within(self._entries.allow(key, count, self._limit, self._per, self._strict), None)
         return found
 
 
@@ -431,6 +434,6 @@ class AsyncDictionaries:
         """As :meth:`mcomp.Grid.cache`."""
         return AsyncDictionary(self, Entries(self, name, True, size, expire, keys, nodes))
 
-    def limiter(self, name: str, limit: int, *, per: float = 1.0, nodes: int | str = 1) -> AsyncLimiter:
+    def limiter(self, name: str, limit: int, *, per: float = 1.0, nodes: int | str = 1, strict: bool = False) -> AsyncLimiter:
         """As :meth:`mcomp.Grid.limiter`."""
-        return AsyncLimiter(self, Entries(self, name, False, None, None, str, nodes), limit, per)
+        return AsyncLimiter(self, Entries(self, name, False, None, None, str, nodes), limit, per, strict)

@@ -297,6 +297,20 @@ class Dictionaries(unittest.TestCase):
                 self.assertEqual(await one.count(), 0)
         asyncio.run(run())
 
+    def test_a_strict_limiter_allows_nothing_more_until_the_period_is_over(self) -> None:
+        self.open(nodes=1)
+        logins = self.grid.limiter("logins", 3, per=1e6, strict=True)
+        self.assertEqual([logins.allow("ana", count)[:2] for count in (2, 2, 1)], [(True, 1), (False, 1), (True, 0)])
+        self.assertGreater(logins.allow("ana").retry_after, 0.9e6)
+
+        async def retry_after(strict: bool) -> float:
+            async with aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                limiter = grid.limiter("logins", 3, per=1e6, strict=strict)
+                await limiter.allow(f"{strict}", 3)
+                return (await limiter.allow(f"{strict}")).retry_after
+        self.assertGreater(asyncio.run(retry_after(strict=True)), 0.9e6)
+        self.assertLess(asyncio.run(retry_after(strict=False)), 0.4e6)
+
     def test_there_is_room_to_grow(self) -> None:
         self.open(nodes=1, segment_size=64 * MIB)
         for name in ("one", "two"):
