@@ -55,6 +55,7 @@ static void look(const struct region *region, const struct dict_step *step, uint
     if (dict_get(block, step->hash, step->key, step->key_bytes, now_us / 1000, &entry) == DICT_DONE)
         visit(&sum, 0, &entry);
     (void)!dict_each(&region->dict, block, now_us / 1000, visit, &sum);
+    (void)!dict_count_expired(block, now_us / 1000, &(struct dict_expired){0});
     (void)!dict_each_piece(block, visit_piece, &sum);
     look_for_value(block, step, now_us / 1000, &change);
     if (dict_do(block, step, now_us, &change, &answer) == DICT_DONE && answer.has_value && answer.value.bytes)
@@ -71,6 +72,8 @@ static void run_step(struct region *region, const uint8_t *command, uint64_t now
                              .count = 1, .limit = 1 + a, .period_ms = 1 + b, .want_before = command[0] & 64};
     step.value = step.kind == DICT_ADD ? (struct dict_value){DICT_INTEGER, DICT_NUMBER_BYTES, value}
                                        : (struct dict_value){DICT_DATA, a % (DICT_VALUE_BYTES_MAX + 1), value};
+    if (step.kind == DICT_ALLOW && b % 2 == 1)
+        step.kind = DICT_ALLOW_STRICT;
     step.want_before &= step.kind == DICT_PUT || step.kind == DICT_REMOVE;
     step.is_piece = (command[0] & 128) && (step.kind == DICT_PUT || step.kind == DICT_REMOVE);
     if (step.is_piece) {

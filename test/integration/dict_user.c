@@ -337,6 +337,10 @@ static void test_queue(void)
     CHECK(is(&value, mcomp_integer(7)));
     SAYS(MCOMP_OK, LATER(mcomp_queue_dict_allow(queue, one, "a", 1, (struct mcomp_limit){1, 3, 1000}, &allowance, T, tell, &told, &error)));
     CHECK(allowance.allowed && allowance.left == 2);
+    SAYS(MCOMP_OK, mcomp_dict_allow_strict(one, "s", 1, (struct mcomp_limit){3, 3, 1000000000}, &allowance, T, &error));
+    CHECK(allowance.allowed && allowance.left == 0);
+    SAYS(MCOMP_OK, LATER(mcomp_queue_dict_allow_strict(queue, one, "s", 1, (struct mcomp_limit){1, 3, 1000000000}, &allowance, T, tell, &told, &error)));
+    CHECK(!allowance.allowed && allowance.retry_after_ms > 900000000);
     SAYS(MCOMP_OK, mcomp_region_drop(grid, "dict/one", T, &error));
     SAYS(MCOMP_ABORTED, LATER(mcomp_queue_dict_get(queue, one, "ana", 3, &value, T, tell, &told, &error)));
     SAYS(MCOMP_OK, mcomp_dict_refresh(one, T, &error));

@@ -14,6 +14,7 @@ import case  # noqa: E402
 import txn  # noqa: E402
 import wire  # noqa: E402
 from grid import Grid  # noqa: E402
+from waiting import wait_until  # noqa: E402
 
 KIB, MIB = 1 << 10, 1 << 20
 COMMITTED, ABORTED, STALE = 1, 3, 5
@@ -115,6 +116,39 @@ class Steps(Dictionaries):
         self.assertEqual(self.scan(), {})
         self.assertEqual(self.done("dict_add", b"ana", integer=1)["sum"], {"integer": 1})
 
+    def test_counts_leave_out_expired_entries(self) -> None:
+        def counts() -> tuple[int, int]:
+            state = self.make(count=True)["dict"]
+            return state["entries"], state["used_bytes"]
+        self.open()
+        self.done("dict_put", b"stays", value={"integer": 7})
+        self.done("dict_put", b"ends later", value={"data": bytes(9000)}, expire_ms=10 ** 9)
+        before = counts()
+        for number, length in enumerate((0, 100, 4001, 7808, 100000)):
+            self.done("dict_put", b"%d" % number, value={"data": bytes(length)}, expire_ms=1)
+        self.done("dict_allow_strict", b"address", count=1, limit=3, period_ms=1)
+        wait_until(lambda: len(self.scan()) == 2)
+        self.assertEqual(counts(), before)
+
+    def test_a_strict_limiter_survives_a_kill_and_locks_out_older_servers(self) -> None:
+        def allow() -> Any:
+            return self.done("dict_allow_strict", b"address", count=1, limit=300, period_ms=10 ** 9)["allowance"]
+        self.open()
+        self.assertEqual([allow()["left"] for _ in range(300)], list(range(299, -1, -1)))
+        self.grid.kill()
+        self.grid.restart()
+        self.connect()
+        self.assertGreater(allow()["retry_after_ms"], 0.9e9)
+        self.assertEqual(list(self.scan()[b"address"]), ["limited_until"])
+        self.done("dict_put", b"long", value={"data": bytes(9000)})
+        self.assertEqual(self.ask("read", address=self.part["address"] + 12, length=4)["data"], b"\3\0\0\0", "the features that a server must know")
+
+    def test_each_strict_step_of_a_transaction_sees_those_before_it(self) -> None:
+        self.open()
+        step = {"part": self.part, "dict_allow_strict": {"key": b"address", "count": 1, "limit": 60, "period_ms": 10 ** 9}}
+        results = self.ask("execute_steps", items={"steps": [step] * 100})["steps"]
+        self.assertEqual([bool(result["allowance"]["allowed"]) for result in results], [True] * 60 + [False] * 40)
+
     def test_a_repeated_step_gets_its_first_answer(self) -> None:
         self.open()
         session = txn.Session(self.connection)
@@ -187,7 +221,10 @@ class Refused(Dictionaries):
                     {"key": b"x", "value": {"integer": 1}, "expire_ms": 1 << 43}):
             self.assertEqual(steps({"part": part, "dict_put": bad}), "INVALID_ARGUMENT", bad)
         for allow in ({"count": 0, "limit": 1, "period_ms": 1}, {"count": 2, "limit": 1, "period_ms": 1}, {"count": 1, "limit": 1}):
-            self.assertEqual(steps({"part": part, "dict_allow": {"key": b"x", **allow}}), "INVALID_ARGUMENT", allow)
+            for kind in "dict_allow", "dict_allow_strict":
+                self.assertEqual(steps({"part": part, kind: {"key": b"x", **allow}}), "INVALID_ARGUMENT", allow)
+        for length in 1, 64:
+            self.assertEqual(self.status("dict_get", part={"address": 4 * MIB - length, "length": length}, key=b"x"), "INVALID_ARGUMENT")
         self.assertEqual(self.status("dict_get", part={**part, "id": 1}, key=b"x"), "NOT_FOUND")
         self.assertEqual(self.status("dict_get", part={**part, "address": 2 * MIB}, key=b"x"), "NOT_FOUND")
         self.assertEqual(self.status("dict_get", key=b"x"), "INVALID_ARGUMENT")

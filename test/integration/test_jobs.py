@@ -133,6 +133,32 @@ class Steps(Jobs):
         wait_until(lambda: self.counts()[2] == 0)
         self.assertEqual((self.refusal("job_take"), self.counts()), (NO_JOB, (0, 0, 0, 300)))
 
+    def test_a_job_has_failed_when_its_last_lease_ends_although_no_worker_asks(self) -> None:
+        self.open(attempts=1)
+        for text in "retry", "remove", "finish late", "retry later":
+            self.put(text)
+        taken = [self.take(lease_ms=1000) for _ in range(4)]
+        wait_until(lambda: self.counts()[2] == 0)
+        failed = self.scan()
+        self.assertEqual((self.counts(), [job["phase"] for job in failed]), ((0, 0, 0, 4), [FAILED] * 4))
+        self.done("job_retry", **self.named(failed[0]))
+        self.done("job_done", **self.named(failed[1]))
+        self.done("job_done", **self.named(taken[2]))
+        self.assertEqual(self.refusal("job_keep", **self.named(failed[3])), JOB_LOST)
+        self.assertEqual(self.counts(), (1, 0, 0, 1))
+        self.assertEqual(self.take(lease_ms=HOUR_MS)["number"], 1)  # This stores the last job's failure, which leaves its listed token valid.
+        self.assertEqual(self.refusal("job_done", **self.named(taken[3])), JOB_LOST)
+        self.done("job_retry", **self.named(failed[3]))
+        self.assertEqual(self.counts(), (1, 0, 1, 0))
+
+    def test_a_worker_that_gives_up_late_does_not_restart_its_failed_job(self) -> None:
+        self.open(attempts=1)
+        self.put("slow")
+        job = self.take(lease_ms=1000)
+        wait_until(lambda: self.counts()[2] == 0)
+        self.done("job_retry", **self.named(job))
+        self.assertEqual(self.counts(), (0, 0, 0, 1))
+
     def test_many_jobs_keep_their_order(self) -> None:
         self.open()
         count = 2500

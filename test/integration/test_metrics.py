@@ -268,6 +268,16 @@ class Structures(Scraped):
             return all(found.get(key) == value for key, value in wanted.items())
         wait_until(is_there, what=f"{expected}")
 
+    def test_what_has_expired_or_failed_meanwhile(self):
+        with wire.Connection(self.grid.port(0)) as connection:
+            plain = self.open(connection, "dict/plain", 0, dict={})
+            queue = self.open(connection, "jobs/mails", 2 << 20, jobs={"attempts": 1})
+            for expire_ms in 0, 1:
+                self.step(connection, plain, dict_put={"key": b"%d" % expire_ms, "value": {"data": b"x"}, "expire_ms": expire_ms})
+            self.step(connection, queue, job_put={"value": {"data": b"x"}})
+            self.step(connection, queue, job_take={"lease_ms": 1000})
+        self.expect(structure_entries__0__dictionary=1, structure_used_bytes__0__dictionary=32, queue_jobs__2__waiting=0, queue_jobs__2__failed=1)
+
     def test_what_they_have(self):
         with wire.Connection(self.grid.port(0)) as connection:
             plain = self.open(connection, "dict/plain", 0, dict={})

@@ -227,6 +227,7 @@ class Structures(unittest.TestCase):
         with Grid(nodes=2, segment_size="32MiB", snapd=True) as grid, tempfile.TemporaryDirectory(prefix="mcomp-test-") as folder:
             grid.mcomp("dict", "load", "carts", "-", "--format", "tsv", stdin=b"".join(b"user%d\t%d apples\n" % (i, i) for i in range(9000)))
             grid.mcomp("dict", "put", "carts", "page", "long " * 20000)
+            grid.mcomp("dict", "put", "carts", "expired", "x", "--expire", "1ms")
             for i in range(30):
                 grid.mcomp("jobs", "put", "mails", f"mail {i}", *(("--delay", "24h") if i % 3 else ()))
             for i in range(40):
