@@ -60,7 +60,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_status(struct mcomp_log *
 /* ---- entries ---- */
 
 /** Append an entry. *number, which may be NULL, is its number: from 1 on, without gaps.
- *  Errors: INVALID_ARGUMENT: the value is too long, or has no type */
+ *  Errors: INVALID_ARGUMENT: the value is too long, malformed, or has no type */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_append(struct mcomp_log *log, struct mcomp_value value, uint64_t *number, uint32_t timeout_ms,
                                                               struct mcomp_error *error);
 
@@ -91,6 +91,12 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_log_append(struct mcomp
 
 /** Open it again if a call has found that it is elsewhere, or longer. Blocks. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_refresh(struct mcomp_log *log, uint32_t timeout_ms, struct mcomp_error *error);
+
+/* ---- as a part of a transaction: see mcomp_dict.h ---- */
+
+/** Adds an append to the transaction. *number, which may be NULL, is set to the entry's number when the transaction commits. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_log_append(struct mcomp_txn *txn, struct mcomp_log *log, struct mcomp_value value, uint64_t *number,
+                                                                  struct mcomp_error *error);
 
 #ifdef __cplusplus
 }

@@ -72,8 +72,9 @@ MUST_CHECK enum mcomp_status dict_now(struct mcomp *grid, struct dict_home *home
 MUST_CHECK enum mcomp_status dict_later(struct mcomp_queue *queue, struct dict_home *home, struct wire_step *step, const struct dict_wish *wish,
                                         uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error);
 
-/** Add a step to a transaction. The key and the value are copied; sum: of an add, or NULL. The home is borrowed until the transaction has no steps any more. */
-MUST_CHECK enum mcomp_status dict_add_to(struct mcomp_txn *txn, struct dict_home *home, const struct wire_step *step, struct mcomp_value *sum,
+/** Add a step to a transaction. The key and the value are copied; wish has the places for the sum of an add and the number of a log entry.
+ *  The home is borrowed until the transaction has no steps any more. */
+MUST_CHECK enum mcomp_status dict_add_to(struct mcomp_txn *txn, struct dict_home *home, const struct wire_step *step, const struct dict_wish *wish,
                                          struct mcomp_error *error);
 
 struct dict_opening {

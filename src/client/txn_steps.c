@@ -44,10 +44,11 @@ static enum mcomp_status add_step(struct mcomp_txn *txn, const struct txn_step *
     return MCOMP_OK;
 }
 
-enum mcomp_status dict_add_to(struct mcomp_txn *txn, struct dict_home *home, const struct wire_step *step, struct mcomp_value *sum,
+enum mcomp_status dict_add_to(struct mcomp_txn *txn, struct dict_home *home, const struct wire_step *step, const struct dict_wish *wish,
                               struct mcomp_error *error)
 {
-    struct txn_step made = {.home = home, .hash = dict_home_hash(step->key, step->key_bytes), .sum = sum, .message = malloc(wire_step_bytes_most(step))};
+    struct txn_step made = {.home = home, .hash = dict_home_hash(step->key, step->key_bytes), .sum = wish->value, .number = wish->number,
+                            .message = malloc(wire_step_bytes_most(step))};
     made.bytes = made.message ? (size_t)(wire_step_put(made.message, step) - made.message) : 0;
     return add_step(txn, &made, error);
 }

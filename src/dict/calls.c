@@ -253,7 +253,7 @@ enum mcomp_status mcomp_queue_dict_allow_strict(struct mcomp_queue *queue, struc
 static enum mcomp_status add_to(struct mcomp_txn *txn, struct mcomp_dict *dict, struct wire_step step, struct mcomp_value *sum, struct mcomp_error *error)
 {
     enum mcomp_status status = check(dict, &step, error);
-    return status == MCOMP_OK ? dict_add_to(txn, &dict->home, &step, sum, error) : status;
+    return status == MCOMP_OK ? dict_add_to(txn, &dict->home, &step, &ANY(sum), error) : status;
 }
 
 enum mcomp_status mcomp_txn_dict_put(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value,

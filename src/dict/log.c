@@ -105,6 +105,14 @@ enum mcomp_status mcomp_queue_log_append(struct mcomp_queue *queue, struct mcomp
     return status == MCOMP_OK ? dict_later(queue, &log->place.home, &step, &wish, timeout_ms, callback, arg, error) : status;
 }
 
+enum mcomp_status mcomp_txn_log_append(struct mcomp_txn *txn, struct mcomp_log *log, struct mcomp_value value, uint64_t *number, struct mcomp_error *error)
+{
+    const struct dict_wish wish = {.number = number};
+    struct wire_step step;
+    enum mcomp_status status = make_step(log->place.grid, &step, &value, error);
+    return status == MCOMP_OK ? dict_add_to(txn, &log->place.home, &step, &wish, error) : status;
+}
+
 /* ---- reading ---- */
 
 /** One page, wherever the log is by now. */
