@@ -269,7 +269,35 @@ static enum segment_outcome try_to_read(struct dict_lookup *spot, struct event_l
     return SEGMENT_DONE;
 }
 
-/* The same, but there may be nothing to read. */
+/* Verifies that the reader's last entry is still in the log. After a drop, a restore or a loss of recent writes, another entry may have its number, but not its
+ * time. An entry that was overwritten cannot be verified. Call this after the read, so that entries of a log that replaced the old one meanwhile are refused.
+ * Returns UNDONE without an error if the log has moved on to another block. */
+static enum segment_outcome verify_position(struct dict_lookup *spot, struct event_log_reading *reading)
+{
+    struct events_run run;
+    struct event event;
+    uint8_t *copy = NULL;
+    if (reading->after == 0 || (reading->after_ms == 0 && (reading->entries > 0 || !reading->wants_after_ms)))
+        return SEGMENT_DONE;
+    uint32_t block = reading->after < reading->newest.first ? events_find(&spot->dict, reading->after, look_at_block, spot) : spot->dict.current;
+    if (block == DICT_NO_BLOCK)
+        return SEGMENT_BUSY;
+    enum segment_outcome outcome = select_entries(spot, block, reading->after, 1, &run, &copy);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    if (run.entries == 0)
+        return SEGMENT_UNDONE;
+    bool is_there = run.number == reading->after && events_take(copy, copy + (run.end - run.at), &event);
+    if (!is_there || reading->after_ms == 0 || reading->after_ms == event.time_ms) {
+        reading->after_ms = is_there ? event.time_ms : 0;
+        return SEGMENT_DONE;
+    }
+    (void)err_set(spot->err, MCOMP_OUT_OF_RANGE, "entry %" PRIu64 " is not the one that was read: the log was dropped or restored since. Read it again from "
+                  "the start, or from an entry that it still has", reading->after);
+    return SEGMENT_UNDONE;
+}
+
+/* As try_to_read(), but there may be nothing to read. */
 static enum segment_outcome look_for_entries(struct dict_lookup *spot, void *arg)
 {
     struct event_log_reading *reading = arg;
@@ -281,8 +309,10 @@ static enum segment_outcome look_for_entries(struct dict_lookup *spot, void *arg
     reading->next = reading->newest.first + reading->newest.entries;
     reading->entries = 0;
     reading->position = last_record(spot, spot->dict.current, 0);
-    if (reading->after < reading->next)
-        return reading->after + 1 < reading->next ? try_to_read(spot, reading) : SEGMENT_DONE;
+    if (reading->after < reading->next) {
+        outcome = reading->after + 1 < reading->next ? try_to_read(spot, reading) : SEGMENT_DONE;
+        return outcome == SEGMENT_DONE ? verify_position(spot, reading) : outcome;
+    }
     (void)err_set(spot->err, MCOMP_OUT_OF_RANGE, "the log has no entry %" PRIu64 " yet: the last is %" PRIu64 ". If it was restored, read on from there",
                   reading->after, reading->next - 1);
     return SEGMENT_UNDONE;

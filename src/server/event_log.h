@@ -28,6 +28,8 @@ MUST_CHECK enum segment_outcome event_log_state(const struct executor *with, con
 
 struct event_log_reading {
     uint64_t after;       /* in: the number before the first that is wanted */
+    uint64_t after_ms;    /* in: the time that entry `after` must have; 0: any. Out: its time if that was looked up and the entry is still there, else 0 */
+    bool wants_after_ms;  /* in: look the time up if there is no later entry */
     uint32_t most;        /* in: so many at most; 0: as many as go into an answer. The rest is set here: */
     uint32_t entries;     /* how many there are */
     uint64_t number;      /* of the first, if there is one */
@@ -38,7 +40,7 @@ struct event_log_reading {
     uint64_t position;    /* of the last record of what was read (segment_journal_seen) */
     struct events_block newest;
 };
-/** Errors also: OUT_OF_RANGE, the log never got as far as `after`. */
+/** Errors also: OUT_OF_RANGE, the log never got as far as `after`, or has another entry with that number. */
 MUST_CHECK enum segment_outcome event_log_read(const struct executor *with, const struct dictionary *at, struct event_log_reading *reading, struct err *err);
 
 #endif

@@ -85,7 +85,7 @@ enum executed run_log_read(const struct executor *with, const struct wire_reques
 {
     const Mcomp__V1__LogRead *read = request->full->log_read;
     struct dictionary at = dict_place(with->node, read->part);
-    struct event_log_reading reading = {.after = read->after, .most = read->most};
+    struct event_log_reading reading = {.after = read->after, .after_ms = read->after_time_ms, .wants_after_ms = read->wait_ms == 0, .most = read->most};
     Mcomp__V1__LogReadResult result = MCOMP__V1__LOG_READ_RESULT__INIT;
     struct err err;
     at.kind = DICTIONARY_LOG;
@@ -98,5 +98,6 @@ enum executed run_log_read(const struct executor *with, const struct wire_reques
     if (take_entries(with->arena, &reading, &result, &err) != MCOMP_OK)
         return reply_fail(with->node, request, reply, err.code, err.text);
     result.next = reading.next;
+    result.after_time_ms = reading.entries == 0 ? reading.after_ms : 0;
     return put_entries(with->node, request, reply, &result);
 }

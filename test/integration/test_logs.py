@@ -85,6 +85,21 @@ class Entries(Logs):
         self.assertEqual((state["first"], state["next"], state["room_bytes"]), (1, 7, 15 * 64 * KIB))
         self.assertLessEqual(state["first_ms"], result["entries"][0]["time_ms"])
 
+    def test_the_time_of_the_last_entry_is_compared(self) -> None:
+        self.open()
+        for _ in range(3):
+            self.append({"data": bytes(40000)})  # one in each block
+        for after in (1, 2, 3):
+            time_ms = self.ask("log_read", part=self.part, after=after - 1)["entries"][0]["time_ms"]
+            self.assertEqual(self.read(after, after_time_ms=time_ms), self.read(after))
+            for wait_ms in (0, LONG_MS):
+                answer = self.connection.call("log_read", part=self.part, after=after, after_time_ms=time_ms - 1, wait_ms=wait_ms)
+                self.assertEqual(answer["status"], "OUT_OF_RANGE", answer)
+        self.assertEqual(self.ask("log_read", part=self.part, after=3)["after_time_ms"], time_ms)
+        for _ in range(20):
+            self.append({"data": bytes(40000)})
+        self.assertGreater(self.read(3, after_time_ms=time_ms)[0][0], 4)  # it was overwritten, which the gap shows
+
     def test_the_oldest_make_room(self) -> None:
         self.open()
         count, seen = 30000, 0
