@@ -4,66 +4,53 @@ from __future__ import annotations
 
 import asyncio
 import math
-import time
-import weakref
+import os
 from collections.abc import AsyncIterator
 from typing import Any
 
-from ._jobs import ATTEMPTS, LEASE_S, LOOK_S, PAUSE_S, WAIT_S, BaseJob, JobCounts, Jobs
-from ._regions import Steps
+from . import _regions as regions
+from ._jobs import ATTEMPTS, LEASE_S, PAUSE_S, BaseJob, JobCounts, Jobs, recover_take, retry_ending
+from ._leases import DONE, UNUSED, Ending, Lease
+from ._waits import Wait
 from .errors import Error
 
 
 class AsyncJob(BaseJob):
-    """As :class:`mcomp.Job`, for ``async with``. A task extends its lease until it is done or given back."""
+    """As :class:`mcomp.Job`, for ``async with``. A thread extends its lease until it is done or given back, also while the event loop is blocked."""
 
-    def __init__(self, grid: Any, steps: Jobs, job: Any) -> None:
-        super().__init__(steps, job)
-        self._grid = grid
-        self._task: asyncio.Task[None] | None = None
-
-    def _hold(self) -> AsyncJob:
-        self._task = asyncio.create_task(_keep(weakref.ref(self), self._steps.renewal))
-        return self
-
-    async def _end(self, steps: Steps[bool]) -> bool:
+    async def _finish(self, ending: Ending, waiting: Wait, timeout: float | None = None) -> bool:
         try:
-            found: bool = await self._grid._steps_within(steps, None)
+            while True:
+                try:
+                    found: bool = await self._grid._steps_within(self._end(ending), timeout)
+                    return found
+                except Error as error:
+                    await asyncio.sleep(waiting.retry_pause(error))
         finally:
-            if self._task is not None:
-                self._task.cancel()
-        return found
+            self._hand_over(ending)
 
     async def done(self) -> bool:
-        """As :meth:`mcomp.Job.done`."""
-        self._ended = True
-        return await self._end(self._steps.change("job_done", self))
+        """As :meth:`mcomp.Job.done`. It also takes effect if the task is cancelled meanwhile."""
+        return await self._finish(DONE, Wait(0, self._steps.region))
 
     async def retry(self, delay: float = 0) -> bool:
         """As :meth:`mcomp.Job.retry`."""
-        self._ended = True
-        return await self._end(self._steps.retry(self, delay, False))
+        return await self._finish(retry_ending(delay), Wait(0, self._steps.region))
 
     async def __aenter__(self) -> AsyncJob:
+        self._block_pid = os.getpid()
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, _: Any) -> bool:
-        return await self._end(self._end_of_block(kind, error))
-
-
-async def _keep(held: weakref.ref[AsyncJob], renewal: float) -> None:
-    pause = renewal
-    while True:
-        await asyncio.sleep(pause)
-        job = held()
-        if job is None or job._ended:
-            return
-        pause = renewal
-        try:
-            await job._grid._steps_within(job._steps.keep(job), None)
-        except Error:
-            pause = min(pause, LOOK_S)
-        del job
+        ending = self._block_ending(error)
+        if ending is not None:
+            waiting, timeout = self._block_wait(ending)
+            try:
+                self._warn_if_lost(await self._finish(ending, waiting, timeout), ending, waiting)
+            except Error:
+                if ending is not UNUSED:  # otherwise it would replace the cancellation
+                    raise
+        return self._suppresses(error)
 
 
 class AsyncQueue:
@@ -78,15 +65,25 @@ class AsyncQueue:
         return number
 
     async def take(self, wait: float = 0) -> AsyncJob | None:
-        """As :meth:`mcomp.Queue.take`."""
-        end = time.monotonic() + wait
+        """As :meth:`mcomp.Queue.take`. A job that arrives for a cancelled call is given back, and the attempt does not count."""
+        waiting = Wait(max(wait, 0), self._steps.region)
         while True:
-            part = max(0.0, min(end - time.monotonic(), WAIT_S))
-            found = await self._grid._steps_within(self._steps.take(part), part + self._grid._options.timeout)
-            if found is not None:
-                return AsyncJob(self._grid, self._steps, found)._hold()
-            if time.monotonic() >= end:
-                return None
+            lease = Lease(self._steps, asyncio.get_running_loop())
+            try:
+                job = await self._take_once(lease, waiting.request_seconds())
+                if job is not None or waiting.is_over():
+                    return job
+            except BaseException as error:  # pylint: disable=broad-except
+                await asyncio.sleep(recover_take(lease, waiting, error))
+
+    async def _take_once(self, lease: Lease, wait: float) -> AsyncJob | None:
+        grid = self._grid
+        found = await regions.run_async(self._steps.take(wait), lambda call, timeout: grid._run(lease.track(call), timeout), wait + grid._options.timeout,
+                                        for_all=True)
+        if found is not None:
+            return AsyncJob(grid, self._steps, found, lease)
+        lease.forget()
+        return None
 
     async def __aiter__(self) -> AsyncIterator[AsyncJob]:
         while True:
@@ -102,7 +99,11 @@ class AsyncQueue:
 
     async def failed(self) -> list[AsyncJob]:
         """As :meth:`mcomp.Queue.failed`."""
-        return [AsyncJob(self._grid, self._steps, job) for job in await self._grid._steps_within(self._steps.failed(), None)]
+        jobs, position = await self._grid._steps_within(self._steps.failed_page(0), None)
+        while position:
+            page, position = await self._grid._steps_within(self._steps.failed_page(position), None)
+            jobs += page
+        return sorted((AsyncJob(self._grid, self._steps, job) for job in jobs), key=lambda job: job.number)
 
 
 class AsyncQueues:

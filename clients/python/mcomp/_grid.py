@@ -25,6 +25,7 @@ from ._jobs import Queues
 from ._engine import Engine, Watcher
 from . import _locks as locks
 from ._hooks import SILENCE, Hook, Silence, Telling, hooks
+from ._leases import is_failing, return_jobs
 from ._locks import Lock, LockState, check_options
 from ._logs import Logs
 from ._look import Diagnosis, OperationStats, WriteMap
@@ -284,6 +285,13 @@ class Grid(Dictionaries, Queues, Logs):
             return cls(addresses[0], ca=ca, cert=cert, key=key, **options)
         files = (ca or os.environ.get("MCOMP_CA"), cert, key)
         return cls(learn(Url(addresses), files, options), ca=files[0], cert=cert, key=key, **options)
+
+    @classmethod
+    def _from_options(cls, options: Options) -> Grid:
+        """Returns a grid with connections of its own. The options may be those of either interface."""
+        grid = cls.__new__(cls)
+        grid.__setstate__({"_options": options, "config": options.config, "_max_sessions": 1})
+        return grid
 
     def __enter__(self) -> Grid:
         return self
@@ -562,8 +570,10 @@ class Grid(Dictionaries, Queues, Logs):
             self.close()
 
     def close(self) -> None:
-        """Close the connections. Calls of other threads end first; later ones, and those that watch, raise :class:`Closed`."""
+        """Give back the jobs that were taken and not ended, and close the connections. Calls of other threads end first; later ones, and those that watch or
+        wait for a job, raise :class:`Closed`."""
         self._closed = True
+        return_jobs(self, is_failing())
         locker = self._locker
         if locker is not None:
             locker.close()

@@ -2,25 +2,22 @@
 """Queues of jobs (docs/jobs.md). A node executes each step; what needs the grid is a generator of calls, so that both interfaces share it."""
 from __future__ import annotations
 
-import atexit
 import math
-import threading
+import os
 import time
-import weakref
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from . import _regions as regions
 from . import _wire as wire
 from ._hooks import logger, tell_failure
+from ._leases import DONE, UNUSED, Ending, Lease
 from ._parts import JOB_LOST, NO_JOB, Part, Refused, decode, encode
 from ._regions import JOBS_PREFIX, Steps
-from .errors import Error, FailedPrecondition, InvalidArgument
+from ._waits import OUTAGE, Wait
+from .errors import Conflict, Error, FailedPrecondition, InvalidArgument
 
 ATTEMPTS, LEASE_S, PAUSE_S = 5, 30.0, 10.0  # unless the program says otherwise
-WAIT_S = 20.0  # that a node waits for a job before it is asked again
-RENEWALS = 3  # in a lease
-RENEWAL_MOST_S = 10.0  # after a restart, a node gives jobs of others away after 15 s
-LOOK_S = 1.0  # until a renewal that failed is tried again
 FAILED = 3  # enum JobPhase
 
 
@@ -45,9 +42,8 @@ class Jobs(Part):
 
     def __init__(self, grid: Any, name: str, size: int | str | None, attempts: int, lease: float, pause: float) -> None:
         super().__init__(grid, JOBS_PREFIX, name, size, {"jobs": {"attempts": attempts}})
-        self.lease, self.pause = lease, pause
-        self.lease_ms = milliseconds(lease, "lease")
-        self.renewal = min(lease / RENEWALS, RENEWAL_MOST_S)
+        self.lease = lease or LEASE_S  # as for the node
+        self.lease_ms, self.pause_ms = milliseconds(lease, "lease"), milliseconds(pause, "pause")
 
     def check(self, found: Any) -> Any:
         if not found.HasField("jobs"):
@@ -68,67 +64,110 @@ class Jobs(Part):
                 raise
             return None
 
-    def change(self, kind: str, job: BaseJob, **fields: Any) -> Steps[bool]:
-        """Is it still ours?"""
+    def change(self, kind: str, number: int, token: int, fields: dict[str, Any]) -> Steps[bool]:
+        """Renews, removes or returns a job. Returns false if the token is no longer valid."""
         try:
-            yield from self.step(kind, {"number": job.number, "token": job.token, **fields})
+            yield from self.step(kind, {"number": number, "token": token, **fields})
         except Refused as error:
             if error.refusal != JOB_LOST:
                 raise
             return False
         return True
 
-    def keep(self, job: BaseJob) -> Steps[bool]:
-        """Extend its lease."""
-        return self.change("job_keep", job, lease_ms=self.lease_ms)
-
-    def retry(self, job: BaseJob, delay: float, unused: bool) -> Steps[bool]:
-        """Give it back."""
-        return self.change("job_retry", job, delay_ms=milliseconds(delay, "delay"), unused=unused)
-
     def counts(self) -> Steps[JobCounts]:
         """Of all jobs."""
         state = yield from self.open(True)
         return JobCounts(state.waiting, state.delayed, state.taken, state.failed)
 
-    def failed(self) -> Steps[list[Any]]:
-        """Messages Job, in the order of their numbers."""
-        found, position = [], -1
-        while position:
-            page = yield from self.look(wire.JOB_SCAN, {"from": max(position, 0)})
-            found += [job for job in page.jobs if job.phase == FAILED]
-            position = page.next
-        return sorted(found, key=lambda job: int(job.number))
+    def failed_page(self, position: int) -> Steps[tuple[list[Any], int]]:
+        """Returns the failed jobs of one page, as Job messages, and the position of the next page, which is 0 after the last."""
+        page = yield from self.look(wire.JOB_SCAN, {"from": position})
+        return [job for job in page.jobs if job.phase == FAILED], page.next
+
+
+def recover_take(lease: Lease, waiting: Wait, error: BaseException) -> float:
+    """Cleans up after a take that raised an exception. Returns the seconds to sleep before the next one, or raises the exception."""
+    was_cancelled = lease.is_cancelled  # by the lease's thread, because the event loop was blocked or the grid is being closed
+    lease.hand_over(UNUSED)
+    if not isinstance(error, Error):
+        raise error
+    if was_cancelled and isinstance(error, (Conflict, *OUTAGE)):
+        lease.check_open()
+        return 0.0
+    return waiting.retry_pause(error)
 
 
 class BaseJob:
-    """What a worker knows of a job."""
+    """What a worker knows of a job. A failed job has no lease."""
 
-    def __init__(self, steps: Jobs, job: Any) -> None:
-        self._steps = steps
+    def __init__(self, grid: Any, steps: Jobs, job: Any, lease: Lease | None = None) -> None:
+        self._grid, self._steps, self._lease = grid, steps, lease
         self.number: int = job.number  #: from 1 on, in the order in which jobs were put
         self.attempts: int = job.attempts  #: so often was it taken, this time included
         self.token: int = job.token
         self.data: Any = decode(job.value)  #: what was put
         self._ended = False  # it was done, or given back
+        self._block_pid = os.getpid()  # of the process that entered its `with` block
+        if lease is not None:
+            lease.hold(self)
 
     def __repr__(self) -> str:
         return f"<mcomp job {self.number} of {self._steps.name}>"
 
-    def _end_of_block(self, kind: type[BaseException] | None, error: BaseException | None) -> Steps[bool]:
-        """At the end of a `with`. Returns whether the exception ends here."""
-        if self._ended:
-            return False
+    def __getstate__(self) -> dict[str, Any]:
+        """A copy can end the job, but only the original keeps the lease."""
+        return {**vars(self), "_lease": None}
+
+    def _mark_ended(self) -> None:
         self._ended = True
-        if kind is None:
-            if not (yield from self._steps.change("job_done", self)):
-                logger().warning("%r was done, but its lease had ended, so another worker may do it again", self)
-            return False
-        is_failure = issubclass(kind, Exception)  # else the program ends
-        if is_failure:
+        if self._lease is not None:
+            self._lease.forget()
+
+    def _end(self, ending: Ending) -> Steps[bool]:
+        """Removes or returns the job. Returns false if it was no longer ours. If this is interrupted, the caller must call _hand_over()."""
+        if self._lease is not None:
+            self._lease.ending = ending
+        found = yield from self._steps.change(ending.kind, self.number, self.token, ending.fields)
+        self._mark_ended()
+        return found
+
+    def _hand_over(self, ending: Ending) -> None:
+        """Lets the lease's thread end the job, unless that has been done."""
+        if not self._ended and self._lease is not None:
+            self._ended = True
+            self._lease.hand_over(ending)
+
+    def _block_ending(self, error: BaseException | None) -> Ending | None:
+        """Returns how the job ends with its `with` block, or None if there is nothing to do. Logs the failure of the block."""
+        if self._block_pid != os.getpid():
+            return None
+        if isinstance(error, Exception):
             tell_failure(f"{self!r} failed at attempt {self.attempts}", error)
-        yield from self._steps.retry(self, self._steps.pause if is_failure else 0, not is_failure)
-        return is_failure
+        if self._ended:
+            return None
+        if error is None:
+            return DONE
+        return Ending("job_retry", {"delay_ms": self._steps.pause_ms}) if isinstance(error, Exception) else UNUSED
+
+    def _suppresses(self, error: BaseException | None) -> bool:
+        """Returns whether the exception of a `with` block ends there. A child that was forked in the block must not go on as a worker."""
+        return isinstance(error, Exception) and self._block_pid == os.getpid()
+
+    def _block_wait(self, ending: Ending) -> tuple[Wait, float | None]:
+        """Returns how long the end of a `with` block waits for a node that is down, and the timeout of each request. A program that exits does not wait."""
+        if ending is UNUSED:
+            return Wait(0, self._steps.region), self._grid._options.connect_timeout
+        return Wait(math.inf, self._steps.region), None
+
+    def _warn_if_lost(self, found: bool, ending: Ending, waiting: Wait) -> None:
+        if ending is DONE and not found:
+            cause = "its node was away" if waiting.had_outage else "its lease had ended"
+            logger().warning("%r was done, but %s, so another worker may do it again", self, cause)
+
+
+def retry_ending(delay: float) -> Ending:
+    """Returns the step of Job.retry()."""
+    return Ending("job_retry", {"delay_ms": milliseconds(delay, "delay")})
 
 
 # ---- for threads ----
@@ -137,85 +176,40 @@ class Job(BaseJob):
     """A job that this program has taken. At the end of a ``with`` block it is done. After an exception, which is logged and ends there, it is tried again
     later."""
 
-    def __init__(self, grid: Any, steps: Jobs, job: Any) -> None:
-        super().__init__(steps, job)
-        self._grid = grid
+    def _finish(self, ending: Ending, waiting: Wait, timeout: float | None = None) -> bool:
+        try:
+            while True:
+                try:
+                    found: bool = self._grid._steps_within(self._end(ending), timeout)
+                    return found
+                except Error as error:
+                    time.sleep(waiting.retry_pause(error))
+        finally:
+            self._hand_over(ending)
 
     def done(self) -> bool:
-        """Remove it. False: the lease had ended, and the job was given to another worker."""
-        self._ended = True
-        found: bool = self._grid._steps_within(self._steps.change("job_done", self), None)
-        return found
+        """Remove it. False: the lease had ended, and the job was given to another worker. After a timeout or an interrupt, the library keeps trying in the
+        background."""
+        return self._finish(DONE, Wait(0, self._steps.region))
 
     def retry(self, delay: float = 0) -> bool:
-        """Give it back, to be taken again after so many seconds. A failed job begins anew. False: as for done()."""
-        self._ended = True
-        found: bool = self._grid._steps_within(self._steps.retry(self, delay, False), None)
-        return found
+        """Give it back, to be taken again after so many seconds. A failed job begins anew. Otherwise as done()."""
+        return self._finish(retry_ending(delay), Wait(0, self._steps.region))
 
     def __enter__(self) -> Job:
+        self._block_pid = os.getpid()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: Any) -> bool:
-        found: bool = self._grid._steps_within(self._end_of_block(kind, error), None)
-        return found
-
-
-class _Keeper:
-    """Extends the leases of jobs while the program has them, in a thread that ends when it has none."""
-
-    def __init__(self, grid: Any, steps: Jobs) -> None:
-        self.grid, self.steps = grid, steps
-        self.held: weakref.WeakSet[Job] = weakref.WeakSet()  # a job that the program has forgotten is free when its lease ends
-        self.lock = threading.Lock()
-        self.thread: threading.Thread | None = None
-        self.stop = threading.Event()
-
-    def add(self, job: Job) -> None:
-        """It was taken just now."""
-        with self.lock:
-            self.held.add(job)
-            if self.thread is None:
-                self.thread = threading.Thread(target=self._run, name="mcomp-jobs", daemon=True)
-                self.thread.start()
-
-    def _mine(self) -> list[Job]:
-        with self.lock:
-            found = [job for job in self.held if not job._ended]
-            self.held = weakref.WeakSet(found)
-            if not found:
-                self.thread = None
-            return found
-
-    def _run(self) -> None:
-        pause = self.steps.renewal
-        while not self.stop.wait(pause):
-            mine = self._mine()
-            if not mine:
-                return
-            pause = self.steps.renewal
-            while mine:
-                job = mine.pop()
-                try:
-                    self.grid._steps_within(self.steps.keep(job), None)
-                except Error:
-                    pause = min(pause, LOOK_S)
-                del job  # or it would count as held
-
-    def give_back(self) -> None:
-        """The program ends."""
-        self.stop.set()
-        for job in self._mine():
+        ending = self._block_ending(error)
+        if ending is not None:
+            waiting, timeout = self._block_wait(ending)
             try:
-                self.grid._steps_within(self.steps.retry(job, 0, True), LOOK_S)
+                self._warn_if_lost(self._finish(ending, waiting, timeout), ending, waiting)
             except Error:
-                return  # they are free when their leases end
-
-
-def _at_exit(keeper: weakref.ref[_Keeper]) -> None:
-    found = keeper()
-    if found is not None:
-        found.give_back()
+                if ending is not UNUSED:  # otherwise it would replace the exit or the interrupt
+                    raise
+        return self._suppresses(error)
 
 
 class Queue:
@@ -223,8 +217,6 @@ class Queue:
 
     def __init__(self, grid: Any, steps: Jobs) -> None:
         self._grid, self._steps = grid, steps
-        self._keeper = _Keeper(grid, steps)
-        atexit.register(_at_exit, weakref.ref(self._keeper))
 
     def __repr__(self) -> str:
         return f"<mcomp.Queue {self._steps.name}>"
@@ -235,25 +227,32 @@ class Queue:
         return number
 
     def take(self, wait: float = 0) -> Job | None:
-        """The next job. None: there was none for so many seconds."""
-        end = time.monotonic() + wait
+        """The next job. None: there was none for so many seconds. If the node is down, it is waited for during that time, too."""
+        waiting = Wait(max(wait, 0), self._steps.region)
         while True:
-            part = max(0.0, min(end - time.monotonic(), WAIT_S))
-            found = self._grid._steps_within(self._steps.take(part), part + self._grid._options.timeout)
-            if found is not None:
-                job = Job(self._grid, self._steps, found)
-                self._keeper.add(job)
-                return job
-            if time.monotonic() >= end:
-                return None
+            lease = Lease(self._steps)
+            try:
+                job = self._take_once(lease, waiting.request_seconds())
+                if job is not None or waiting.is_over():
+                    return job
+            except BaseException as error:  # pylint: disable=broad-except
+                time.sleep(recover_take(lease, waiting, error))
+
+    def _take_once(self, lease: Lease, wait: float) -> Job | None:
+        grid = self._grid
+        found = regions.run(self._steps.take(wait), lambda call, timeout: grid._run(lease.track(call), timeout), wait + grid._options.timeout, for_all=True)
+        if found is not None:
+            return Job(grid, self._steps, found, lease)
+        lease.forget()
+        return None
 
     def __iter__(self) -> Iterator[Job]:
-        """Jobs for ever: waits for the next one."""
+        """Jobs for ever: waits for the next one, also while the node is down."""
         while True:
             job = self.take(math.inf)
             assert job is not None
             yield job
-            del job  # while we wait for the next, the keeper must not have this one
+            del job  # otherwise its lease would be renewed while we wait for the next
 
     def counts(self) -> JobCounts:
         """How many there are."""
@@ -262,7 +261,11 @@ class Queue:
 
     def failed(self) -> list[Job]:
         """Those that have failed: call retry() or done() of each."""
-        return [Job(self._grid, self._steps, job) for job in self._grid._steps_within(self._steps.failed(), None)]
+        jobs, position = self._grid._steps_within(self._steps.failed_page(0), None)
+        while position:
+            page, position = self._grid._steps_within(self._steps.failed_page(position), None)
+            jobs += page
+        return sorted((Job(self._grid, self._steps, job) for job in jobs), key=lambda job: job.number)
 
 
 class Queues:

@@ -10,9 +10,8 @@ from typing import Any, NamedTuple
 from . import _wire as wire
 from ._parts import Part, decode, encode
 from ._regions import LOG_PREFIX, Steps
-from .errors import FailedPrecondition, InvalidArgument
-
-WAIT_S = 20.0  # that a node waits for an entry before it is asked again
+from ._waits import Wait
+from .errors import Error, FailedPrecondition, InvalidArgument, OutOfRange
 
 
 class LogEntry(NamedTuple):
@@ -38,6 +37,7 @@ class Events(Part):
 
     def __init__(self, grid: Any, name: str, size: int | str | None) -> None:
         super().__init__(grid, LOG_PREFIX, name, size, {"log": {}})
+        self.position = 0, 0  # number and time_ms of the entry that was read last, so that a later read from there is checked, too
 
     def check(self, found: Any) -> Any:
         if not found.HasField("log"):
@@ -54,33 +54,47 @@ class Events(Part):
         found = yield from self.open(True)
         return LogState(found.first, found.next - 1, found.first_ms / 1000, found.used_bytes, found.room_bytes)
 
-    def page(self, after: int, wait: float) -> Steps[list[LogEntry]]:
-        """The next entries, as many as one answer has. None for so many seconds: an empty list."""
-        found = yield from self.look(wire.LOG_READ, {"after": after, "wait_ms": math.ceil(wait * 1000)}, wait > 0)
-        return [LogEntry(one.number, one.time_ms / 1000, decode(one.value)) for one in found.entries]
 
-
-class _Reading:
-    """How far a reader is, and how long it waits."""
+class _Reader:
+    """The position of one read(). The node compares the time of the entry there, to detect a log that was replaced or restored."""
 
     def __init__(self, events: Events, after: int, wait: float | None) -> None:
         if after < 0:
             raise InvalidArgument(f"after {after}: use the number of an entry, or 0 for the oldest")
-        if wait is not None and not wait >= 0:
-            raise InvalidArgument(f"wait {wait} is no number of seconds")
-        self.after, self.wait, self.events = after, math.inf if wait is None else wait, events
-        self.end = time.monotonic() + self.wait
+        self.events, self.seconds = events, math.inf if wait is None else wait
+        self.wait = Wait(self.seconds, events.region)
+        number, time_ms = events.position
+        self.after, self.time_ms = after, time_ms if number == after else 0
+        self.needs_time = after > 0 and not self.time_ms  # only a request that does not wait returns it
+        self.is_over = False
 
-    def next(self) -> tuple[Steps[list[LogEntry]], float]:
-        """What to ask, and how long the node may wait for it."""
-        part = max(0.0, min(self.end - time.monotonic(), WAIT_S))
-        return self.events.page(self.after, part), part
+    def timeout(self) -> float:
+        """Returns the timeout for fetch()."""
+        seconds: float = self.wait.request_seconds() + self.events.grid._options.timeout
+        return seconds
 
-    def goes_on(self, found: list[LogEntry]) -> bool:
-        """After each answer."""
-        if found:
-            self.after, self.end = found[-1].number, time.monotonic() + self.wait
-        return bool(found) or time.monotonic() < self.end
+    def fetch(self) -> Steps[list[Any]]:
+        """Returns the next LogEntry messages, if any."""
+        wait_ms = 0 if self.needs_time else math.ceil(self.wait.request_seconds() * 1000)
+        try:
+            found = yield from self.events.look(wire.LOG_READ, {"after": self.after, "after_time_ms": self.time_ms, "wait_ms": wait_ms}, wait_ms > 0)
+        except OutOfRange:
+            self.events.position = 0, 0  # the program has been told, and may now read the new log from anywhere
+            raise
+        if self.needs_time and not found.entries:
+            self.events.position = _, self.time_ms = self.after, found.after_time_ms
+        self.needs_time = False
+        self.is_over = not found.entries and self.wait.is_over()
+        return list(found.entries)
+
+    def advance(self, entry: Any) -> LogEntry:
+        """Moves past an entry, and returns it for the program."""
+        self.events.position = self.after, self.time_ms = entry.number, entry.time_ms
+        return LogEntry(entry.number, entry.time_ms / 1000, decode(entry.value))
+
+    def restart_wait(self) -> None:
+        """Starts the wait for the next entry."""
+        self.wait = Wait(self.seconds, self.events.region)
 
 
 class Log:
@@ -99,14 +113,18 @@ class Log:
 
     def read(self, after: int = 0, *, wait: float | None = None) -> Iterator[LogEntry]:
         """The entries after this number, the oldest first. Then it waits for new ones: for ever, or until there is none for so many seconds; 0: it does not
-        wait. If the first number is not ``after + 1``, the entries between were overwritten. OutOfRange: the log has no entry ``after`` yet, as after a
-        restore."""
-        reading, goes_on = _Reading(self._events, after, wait), True
-        while goes_on:
-            steps, part = reading.next()
-            found = self._grid._steps_within(steps, part + self._grid._options.timeout)
-            goes_on = reading.goes_on(found)
-            yield from found
+        wait. If the node is down, it is waited for during that time, too. If the first number is not ``after + 1``, the entries between were overwritten.
+        OutOfRange: the log was dropped or restored, and does not have the entry that was read last."""
+        reader = _Reader(self._events, after, wait)
+        while not reader.is_over:
+            try:
+                found = self._grid._steps_within(reader.fetch(), reader.timeout())
+            except Error as error:
+                time.sleep(reader.wait.retry_pause(error))
+                continue
+            yield from map(reader.advance, found)
+            if found:
+                reader.restart_wait()
 
     def state(self) -> LogState:
         """Which entries there are, and how much room they take."""
@@ -127,13 +145,18 @@ class AsyncLog:
 
     async def read(self, after: int = 0, *, wait: float | None = None) -> AsyncIterator[LogEntry]:
         """As :meth:`mcomp.Log.read`."""
-        reading, goes_on = _Reading(self._events, after, wait), True
-        while goes_on:
-            steps, part = reading.next()
-            found = await self._grid._steps_within(steps, part + self._grid._options.timeout)
-            goes_on = reading.goes_on(found)
+        import asyncio  # takes time to load
+        reader = _Reader(self._events, after, wait)
+        while not reader.is_over:
+            try:
+                found = await self._grid._steps_within(reader.fetch(), reader.timeout())
+            except Error as error:
+                await asyncio.sleep(reader.wait.retry_pause(error))
+                continue
             for entry in found:
-                yield entry
+                yield reader.advance(entry)
+            if found:
+                reader.restart_wait()
 
     async def state(self) -> LogState:
         """As :meth:`mcomp.Log.state`."""

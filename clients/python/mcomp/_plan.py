@@ -51,6 +51,9 @@ class Plan:
     turn: Turn | None = None  # that a thread has waited for before it began; then the transaction takes no other
     wait_ms = 0  # that the node may wait for the compares
     epochs: Epochs = NO_EPOCHS  # of the region that it is for
+    name = b""  # on one node: the TransactionId under which it was sent last
+    takes_late_answer = False  # the shares also get an answer that arrives after the call has failed
+    is_abandoned = False  # no further attempt is made. May be set by another thread
 
     def __init__(self, config: Config, items: Sequence[Item]) -> None:
         self.config, self.items = config, tuple(items)

@@ -267,5 +267,5 @@ class TransactionItems(calls.Items):
                 break
         for one in self._steps:
             if one.job is not None:
-                one.job._ended = True
+                one.job._mark_ended()
         return Committed.with_steps(plan.reads(), plan.adds(), plan.values())

@@ -256,7 +256,7 @@ class Run(Op):
             self._failed(Outcome.UNKNOWN)
         elif reason is Reason.COMPARE and (not self.need_found or any(self.plan.mismatches.values())):
             self._fail(self.plan.refused())
-        elif self.refused or 0 < self.attempts_max <= self.attempts or self.engine.now >= self.deadline:
+        elif self.refused or self.plan.is_abandoned or 0 < self.attempts_max <= self.attempts or self.engine.now >= self.deadline:
             self._give_up()
         else:
             if reason not in IN_THE_WAY:
@@ -322,6 +322,7 @@ def take_name(conn: Connection) -> tuple[sessions.Lane, bytes]:
 
 def encode_execute(plan: Plan, share: Share, piece: Piece, timeout_ms: int, name: bytes) -> list[wire.Buffer]:
     """The request that does all of it on one node."""
+    plan.name = name
     return wire.execute_request(piece.id, timeout_ms, name, share.pack(), plan.wait_ms, plan.request, plan.epochs.get(share.node, 0))
 
 
@@ -420,12 +421,15 @@ class Attempt(Op):
         if piece.kind == wire.PREPARE:
             share = self.plan.shares[index]
             return wire.prepare_request(piece.id, timeout_ms, name, share.pack(), zip(self.nodes, self.ids), share.prepare, epoch)
-        want_answer = self.run is not None and not self.coordinator.parts[index].answered
+        want_answer = self._wants_answer(index)
         if piece.kind == wire.DECIDE:
             return wire.decide_request(piece.id, timeout_ms, name, piece.commit, want_answer and piece.commit)
         return wire.resolve_request(piece.id, timeout_ms, name, want_answer)
 
     # ---- answers ----
+
+    def _wants_answer(self, index: int) -> bool:
+        return (self.run is not None or self.plan.takes_late_answer) and not self.coordinator.parts[index].answered
 
     def _message_of(self, piece: Piece) -> Message:
         if piece.kind == wire.DECIDE:
@@ -448,7 +452,7 @@ class Attempt(Op):
         self.says[index] = Says(result.outcome)
         self.reasons[index] = Reason(result.reason) if 0 <= result.reason < len(Reason) else Reason.NONE
         self.lanes[index].contact()
-        if self.run is None or self.coordinator.parts[index].answered:
+        if not self._wants_answer(index):
             return True
         return self.plan.shares[index].take(self.says[index], self.reasons[index], result)
 

@@ -33,6 +33,7 @@ from ._discover import Unknown, discover
 from ._engine import Engine, Watcher
 from ._grid import Options, Where, _grids
 from ._hooks import Hook, Telling
+from ._leases import has_jobs, is_failing, return_jobs
 from ._locker import Locker
 from ._locks import Lock, LockState
 from ._logs import AsyncLogs
@@ -372,13 +373,17 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
         return await driver.run(call, seconds)
 
     async def close(self) -> None:
-        """Close the connections. What is under way raises :class:`mcomp.Closed`."""
+        """Give back the jobs that were taken and not ended, and close the connections. What is under way raises :class:`mcomp.Closed`."""
         self._closed = True
-        if self._locker is not None:
-            self._locker.close()
-        for driver in [self._driver, *self._watching]:
-            if driver is not None:
-                driver.close()
+        try:
+            if has_jobs(self):
+                await asyncio.get_running_loop().run_in_executor(None, return_jobs, self, is_failing())
+        finally:
+            if self._locker is not None:
+                self._locker.close()
+            for driver in [self._driver, *self._watching]:
+                if driver is not None:
+                    driver.close()
 
     async def read(self, address: int, length: int, *, timeout: float | None = None) -> bytes:
         """As :meth:`mcomp.Grid.read`."""

@@ -12,7 +12,7 @@ from typing import Any
 import support
 import grid as real
 from pairs import Pairs
-from waiting import PATIENCE_S
+from waiting import PATIENCE_S, wait_until
 
 import mcomp
 from mcomp import aio
@@ -59,6 +59,20 @@ class Logs(unittest.TestCase):
             self.grid.drop_region("log/orders")
             self.grid.log("orders").state()  # another one, which has no entry 1 yet
             self.assertRaises(mcomp.OutOfRange, waiting.result)
+
+    def test_a_reader_is_told_though_the_new_log_has_grown_past_it(self) -> None:
+        self.open()
+        orders = self.grid.log("orders")
+        self.assertEqual(list(orders.read(orders.append("old"), wait=0)), [])
+        running = self.grid.log("orders").read(wait=0)
+        old = next(running)
+        wait_until(lambda: time.time() > old.time + 0.002)
+        self.grid.drop_region("log/orders")
+        for _ in range(5):
+            self.grid.log("orders").append("new")
+        self.assertRaisesRegex(mcomp.OutOfRange, "dropped or restored", next, running)
+        self.assertRaises(mcomp.OutOfRange, list, orders.read(1, wait=0))  # one that polls
+        self.assertEqual(len(list(orders.read(1, wait=0))), 4)  # it is told once
 
     def test_the_oldest_entries_make_room(self) -> None:
         self.open()
