@@ -29,13 +29,25 @@ static void *ask(void *arg)
     return NULL;
 }
 
+void ask_each_node(struct asked_node *node, const struct config *config, const exchange_request *const *requests,
+                   Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns)
+{
+    struct question question[GRID_NODES_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < config->nodes; i++)
+        if (requests[i])
+            question[count++] = (struct question){.to = &node[i], .config = config, .node = i, .request = *requests[i], .result = result,
+                                                  .timeout_ns = timeout_ns};
+    run_parallel(ask, question, sizeof *question, count);
+}
+
 void ask_node(struct asked_node *node, const struct config *config, const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,
                   uint64_t timeout_ns)
 {
-    struct question question[GRID_NODES_MAX];
+    const exchange_request *requests[GRID_NODES_MAX];
     for (uint32_t i = 0; i < config->nodes; i++)
-        question[i] = (struct question){.to = &node[i], .config = config, .node = i, .request = *request, .result = result, .timeout_ns = timeout_ns};
-    run_parallel(ask, question, sizeof *question, config->nodes);
+        requests[i] = request;
+    ask_each_node(node, config, requests, result, timeout_ns);
 }
 
 void asked_node_forget(struct asked_node *node, uint32_t nodes)

@@ -16,6 +16,10 @@ struct asked_node {
 void ask_node(struct asked_node *node, const struct config *config, const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,
                   uint64_t timeout_ns);
 
+/** As ask_node(), with a request of its own for each node. A node whose request is NULL is skipped. */
+void ask_each_node(struct asked_node *node, const struct config *config, const exchange_request *const *requests,
+                   Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns);
+
 /** Forget all answers, so that another question can be asked. Connections stay open. */
 void asked_node_forget(struct asked_node *node, uint32_t nodes);
 

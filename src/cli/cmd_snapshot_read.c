@@ -14,18 +14,6 @@
 
 #define PIECE_BYTES (1u << 20)
 
-/** Open the file that the command names. Failures are told. Owns: on CLI_DONE the caller closes both. */
-static enum cli_exit open_named(const struct cli *cli, const char *text, struct snapshot_argument *argument, struct snapshot_reader **reader)
-{
-    struct err err;
-    enum cli_exit code = snapshot_argument_open(cli, text, argument);
-    if (code != CLI_DONE || snapshot_reader_open(reader, argument->path, &err) == MCOMP_OK)
-        return code;
-    code = snapshot_argument_fail(cli, argument, &err);
-    snapshot_argument_close(argument);
-    return code;
-}
-
 /* ---- read ---- */
 
 struct read_settings {
@@ -82,7 +70,8 @@ static enum cli_exit run_read(const struct cli *cli, const void *opaque)
     enum byte_form form;
     if (!byte_output_choose(cli, settings->hex, settings->raw, &form))
         return CLI_USAGE;
-    enum cli_exit code = open_named(cli, settings->file, &argument, &reader);
+    const struct snapshot_part part = {.at = settings->at, .length = settings->length};
+    enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &part, &argument, &reader);
     if (code != CLI_DONE)
         return code;
     code = CLI_FAILED;
@@ -107,8 +96,8 @@ const struct command command_snapshot_read = {
     .description = "Print LEN bytes, starting at address ADDR, as they were when the snapshot was\n"
                    "taken: as a hex dump on a terminal, as raw bytes in a pipe. Every chunk that is\n"
                    "read is verified, and damaged data is never printed. A file needs no grid and no\n"
-                   "configuration; a name that 'snapshot list' shows is fetched from a node that has\n"
-                   "it, as a whole.",
+                   "configuration. Of a name that 'snapshot list' shows, or of a time, only these\n"
+                   "bytes are fetched from the nodes.",
     .examples = "  mcomp snapshot read yesterday.mcsnap 0 256\n"
                 "  mcomp snapshot read yesterday.mcsnap 0 all | sha256sum\n"
                 "  mcomp snapshot read yesterday.mcsnap 0x1000 4KiB --hex | less",
@@ -186,10 +175,10 @@ static enum cli_exit run_diff(const struct cli *cli, const void *opaque)
     const struct diff_settings *settings = opaque;
     struct snapshot_reader *left = NULL, *right = NULL;
     struct snapshot_argument a, b;
-    enum cli_exit code = open_named(cli, settings->left, &a, &left);
+    enum cli_exit code = snapshot_argument_open_reader(cli, settings->left, NULL, &a, &left);
     if (code != CLI_DONE)
         return code;
-    code = open_named(cli, settings->right, &b, &right);
+    code = snapshot_argument_open_reader(cli, settings->right, NULL, &b, &right);
     if (code == CLI_DONE) {
         code = compare(cli, left, right);
         snapshot_reader_close(right);

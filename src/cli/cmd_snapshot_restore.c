@@ -200,33 +200,50 @@ static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, c
 #define WHOLE UINT64_MAX /* as the address: none was given */
 static const struct restore_settings defaults = {.at = {.address = WHOLE}};
 
+static enum cli_exit run_whole(const struct cli *cli, const struct restore_settings *settings, struct mcomp *grid)
+{
+    struct restore_plan plan = {.grid = grid, .timeout_ms = cli_timeout_ms(cli)};
+    struct snapshot_argument argument;
+    struct err err;
+    enum cli_exit code = snapshot_argument_open(cli, settings->file, &argument);
+    if (code != CLI_DONE)
+        return code;
+    if (snapshot_reader_open_fitting(&plan.reader, argument.path, mcomp_size(grid), &err) == MCOMP_OK)
+        code = restore(cli, &plan, &argument, settings->yes);
+    else
+        code = snapshot_argument_fail(cli, &argument, &err);
+    snapshot_reader_close(plan.reader);
+    snapshot_argument_close(&argument);
+    return code;
+}
+
+static enum cli_exit run_part(const struct cli *cli, const struct restore_settings *settings, struct mcomp *grid)
+{
+    const struct snapshot_part wanted = {.at = settings->at, .length = settings->length ? settings->length : ARG_ALL, .whole_structure = true};
+    struct snapshot_argument argument;
+    struct snapshot_reader *reader;
+    enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &wanted, &argument, &reader);
+    if (code != CLI_DONE)
+        return code;
+    const struct restore_part part = {grid, reader, argument.name, wanted.at, wanted.length, settings->yes};
+    code = restore_part(cli, &part);
+    snapshot_reader_close(reader);
+    snapshot_argument_close(&argument);
+    return code;
+}
+
 static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
     const struct restore_settings *settings = opaque;
-    struct restore_plan plan = {.timeout_ms = cli_timeout_ms(cli)};
-    struct err err;
+    struct mcomp *grid;
     if (!settings->yes && !(isatty(STDIN_FILENO) && cli->err_terminal))
         return cli_quit(cli, CLI_USAGE, "this replaces data in the grid, and there is no terminal: confirm with --yes");
     if (!settings->at.region && settings->at.address != WHOLE && settings->length == 0)
         return cli_quit(cli, CLI_USAGE, "LEN is missing: write how many bytes from ADDR on go back");
-    if (cli_open(cli, 0, &plan.grid) != MCOMP_OK)
+    if (cli_open(cli, 0, &grid) != MCOMP_OK)
         return CLI_FAILED;
-    struct snapshot_argument argument;
-    enum cli_exit code = snapshot_argument_open(cli, settings->file, &argument);
-    if (code == CLI_DONE) {
-        if (snapshot_reader_open_fitting(&plan.reader, argument.path, mcomp_size(plan.grid), &err) != MCOMP_OK) {
-            code = snapshot_argument_fail(cli, &argument, &err);
-        } else if (!settings->at.region && settings->at.address == WHOLE) {
-            code = restore(cli, &plan, &argument, settings->yes);
-        } else {
-            uint64_t length = settings->length ? settings->length : ARG_ALL;
-            const struct restore_part part = {plan.grid, plan.reader, argument.name, settings->at, length, settings->yes};
-            code = restore_part(cli, &part);
-        }
-        snapshot_reader_close(plan.reader);
-        snapshot_argument_close(&argument);
-    }
-    mcomp_close(plan.grid);
+    enum cli_exit code = !settings->at.region && settings->at.address == WHOLE ? run_whole(cli, settings, grid) : run_part(cli, settings, grid);
+    mcomp_close(grid);
     return code;
 }
 

@@ -12,27 +12,92 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/units.h"
 #include "cli/ask_all_nodes.h"
+#include "cli/past_time.h"
 #include "cli/progress.h"
 #include "cli/snapshot.h"
 
 #define TIMEOUT_MS 10000u
 #define FIRST_NS 2000000000u /* a node that is down must not keep the others waiting: it is given more time only if none of them has the file */
 #define NODES_TEXT_BYTES 160u
+#define STALE_NS UINT64_C(3000000000) /* marks are a second apart, so data that is older than requested by more than this gets a warning */
 
 typedef Mcomp__Snapshot__V1__PullResult PullResult;
 
-struct fetching {
-    const struct config *config;
-    struct asked_node *node; /* an answer: it has the file, and this is the header */
-    uint64_t timeout_ns;   /* of each question */
-    const char *name; /* as the nodes know it */
-    const char *file; /* what it is called here */
-    struct snapshot_writer *writer;
-    bool is_time;     /* each node has its own part, and no other */
-    bool failed;      /* the writer has, and is of no more use */
-    uint64_t address; /* to go on from */
+/** A PullFile request for one node, with the memory that it points to. */
+struct pull_request {
+    Mcomp__Snapshot__V1__PullFile ask;
+    exchange_request request;
+    struct snapshot_ranges ranges;
 };
+
+struct fetching {
+    const struct cli *cli;
+    const struct config *config;
+    struct asked_node *node;   /* for each node; one with a response has the data, and the response holds the header */
+    struct pull_request *pull; /* for each node */
+    uint64_t timeout_ns;       /* of each request */
+    struct fetched_file *file; /* its ranges say what to fetch */
+    char name[SNAPSHOT_NAME_BYTES]; /* as the nodes know it */
+    struct snapshot_writer *writer;
+    bool is_time;      /* each node has only its own segment */
+    bool is_relative;  /* the time counts back from now */
+    bool failed;       /* the writer has failed, and is of no more use */
+    uint64_t address;  /* to go on from */
+};
+
+/* ---- requests ---- */
+
+static bool wants_all(const struct fetching *fetching)
+{
+    return snapshot_ranges_contain(&fetching->file->ranges, 0, UINT64_MAX);
+}
+
+/** Prepares the request for a node's header, or for its chunks from fetching->address on. Returns NULL if nothing is wanted from the node. */
+static exchange_request *prepare_pull(struct fetching *fetching, uint32_t node, bool header)
+{
+    struct pull_request *pull = &fetching->pull[node];
+    uint64_t size = fetching->config->segment_size;
+    if (fetching->is_time)
+        snapshot_ranges_clip(&fetching->file->ranges, size * node, size * (node + 1), &pull->ranges);
+    else
+        snapshot_ranges_clip(&fetching->file->ranges, header ? 0 : fetching->address, UINT64_MAX, &pull->ranges);
+    mcomp__snapshot__v1__pull_file__init(&pull->ask);
+    pull->ask.name = fetching->name;
+    pull->ask.header = header;
+    pull->ask.address = header ? 0 : fetching->address;
+    pull->ask.relative = fetching->is_relative;
+    pull->ask.n_range_start = pull->ask.n_range_end = wants_all(fetching) ? 0 : pull->ranges.count;
+    pull->ask.range_start = pull->ranges.start;
+    pull->ask.range_end = pull->ranges.end;
+    pull->request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE, &pull->ask);
+    return pull->ranges.count ? &pull->request : NULL;
+}
+
+/** Requests the header from each node that is needed and has not sent it yet. */
+static void ask_headers(struct fetching *fetching, uint64_t timeout_ns)
+{
+    const exchange_request *requests[GRID_NODES_MAX];
+    for (uint32_t i = 0; i < fetching->config->nodes; i++)
+        requests[i] = prepare_pull(fetching, i, true);
+    ask_each_node(fetching->node, fetching->config, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, timeout_ns);
+}
+
+/** Returns the header that a node has sent, or NULL. */
+static Mcomp__Snapshot__V1__Header *header_of(const struct fetching *fetching, uint32_t node)
+{
+    return fetching->node[node].response ? fetching->node[node].response->pull->header : NULL;
+}
+
+/** At least one node must have sent the header. */
+static Mcomp__Snapshot__V1__Header *first_header(const struct fetching *fetching)
+{
+    uint32_t node = 0;
+    while (!header_of(fetching, node))
+        node++;
+    return header_of(fetching, node);
+}
 
 /* ---- the temporary file ---- */
 
@@ -125,26 +190,37 @@ static uint32_t count_answers(const struct fetching *fetching)
     return count;
 }
 
+/** Returns true if the header belongs to the round in the file's name, as it does unless somebody has put another file in its place. */
+static bool matches_name(const struct fetching *fetching, const Mcomp__Snapshot__V1__Header *header)
+{
+    return strtoul(fetching->name + strlen(fetching->config->grid) + 1, NULL, 16) == header->round && strcmp(header->grid, fetching->config->grid) == 0;
+}
+
 /** Have the header from each node that has the file. */
 static enum mcomp_status find_file(struct fetching *fetching, struct err *err)
 {
-    Mcomp__Snapshot__V1__PullFile ask = MCOMP__SNAPSHOT__V1__PULL_FILE__INIT;
-    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE, &ask);
     uint64_t timeout_ns = fetching->timeout_ns;
-    ask.name = (char *)fetching->name;
-    ask.header = true;
     if (timeout_ns == 0 || timeout_ns > FIRST_NS)
-        ask_node(fetching->node, fetching->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, FIRST_NS);
+        ask_headers(fetching, FIRST_NS);
     if (count_answers(fetching) == 0)
-        ask_node(fetching->node, fetching->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, timeout_ns);
+        ask_headers(fetching, timeout_ns);
     for (uint32_t i = 0; i < fetching->config->nodes; i++) {
         struct asked_node *node = &fetching->node[i];
-        if (node->response && !node->response->pull->header) {
-            asked_node_forget(node, 1);
+        const Mcomp__Snapshot__V1__Header *header = header_of(fetching, i);
+        if (!node->response || (header && matches_name(fetching, header)))
+            continue;
+        if (header)
+            err_set(&node->err, MCOMP_DATA_LOSS, "on node %" PRIu32 ", the file of this name holds another snapshot: round %08" PRIx32, i, header->round);
+        else
             err_set(&node->err, MCOMP_UNIMPLEMENTED, "node %" PRIu32 " runs a version that gives files to other nodes only", i);
-        }
+        asked_node_forget(node, 1);
     }
-    return count_answers(fetching) > 0 ? MCOMP_OK : nobody(fetching, err);
+    if (count_answers(fetching) == 0)
+        return nobody(fetching, err);
+    for (uint32_t i = 0; i < fetching->config->nodes; i++)
+        if (!fetching->node[i].response && fetching->node[i].err.code == MCOMP_DATA_LOSS)
+            cli_message(fetching->cli, "warning: one copy is damaged, so another one is used: %s", fetching->node[i].err.text);
+    return MCOMP_OK;
 }
 
 #define NO_SNAPSHOT "this is not a snapshot of the grid" /* say snapshot processes up to version 0.2 to a time */
@@ -159,60 +235,101 @@ static enum mcomp_status refuse_time(const struct asked_node *node, uint32_t num
     return err->code;
 }
 
-/** Ask all nodes for the data of a time, which they make from their journals, until all have it. */
+/** Ask the nodes that are needed for the data of a time, which they make from their journals, until all have it. */
 static enum mcomp_status await_time(struct fetching *fetching, struct progress *progress, struct err *err)
 {
-    Mcomp__Snapshot__V1__PullFile ask = MCOMP__SNAPSHOT__V1__PULL_FILE__INIT;
-    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE, &ask);
-    uint32_t nodes = fetching->config->nodes, ready = 0;
-    ask.name = (char *)fetching->name;
-    ask.header = true;
-    while (ready < nodes) {
+    for (bool ready = false; !ready;) {
         uint64_t done = 0;
-        ask_node(fetching->node, fetching->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, fetching->timeout_ns);
-        ready = 0;
-        for (uint32_t i = 0; i < nodes; i++) {
+        ask_headers(fetching, fetching->timeout_ns);
+        ready = true;
+        for (uint32_t i = 0; i < fetching->config->nodes; i++) {
             struct asked_node *node = &fetching->node[i];
-            if (!node->response || (!node->response->pull->header && !node->response->pull->made_percent))
-                return refuse_time(node, i, err);
-            uint32_t percent = node->response->pull->header ? 100 : node->response->pull->made_percent;
-            ready += node->response->pull->header != NULL;
-            done += fetching->config->segment_size / 100 * percent;
-            if (!node->response->pull->header)
+            uint32_t percent = 100;
+            if (fetching->pull[i].ranges.count && !header_of(fetching, i)) {
+                if (!node->response || !node->response->pull->made_percent)
+                    return refuse_time(node, i, err);
+                percent = node->response->pull->made_percent;
+                ready = false;
                 asked_node_forget(node, 1);
+            }
+            done += fetching->config->segment_size / 100 * percent;
         }
         progress_update(progress, done, clock_mono_ns());
     }
     return MCOMP_OK;
 }
 
-/** Have all nodes show the same moment: the last one until this time that all their journals have. */
-static enum mcomp_status find_time(const struct cli *cli, struct fetching *fetching, char name[SNAPSHOT_NAME_BYTES], uint64_t time_ns, struct err *err)
+/** Have the nodes that are needed show the same moment: the last one until the time in fetching->name that all their journals have. */
+static enum mcomp_status find_time(struct fetching *fetching, struct err *err)
 {
     struct progress progress;
     enum mcomp_status status = MCOMP_OK;
-    fetching->name = name;
-    progress_begin(&progress, "make", config_grid_bytes(fetching->config), cli->err_terminal, clock_mono_ns());
+    progress_begin(&progress, "make", config_grid_bytes(fetching->config), fetching->cli->err_terminal, clock_mono_ns());
     for (bool same = false; !same && status == MCOMP_OK;) {
-        snapshot_name_time(name, time_ns);
+        uint64_t earliest_ns = UINT64_MAX, latest_ns = 0;
+        asked_node_forget(fetching->node, fetching->config->nodes);
         status = await_time(fetching, &progress, err);
-        uint64_t first_ns = UINT64_MAX;
-        same = true;
         for (uint32_t i = 0; i < fetching->config->nodes && status == MCOMP_OK; i++) {
-            uint64_t own_ns = fetching->node[i].response->pull->header->cut_utc_ns;
-            same = same && (i == 0 || own_ns == first_ns);
-            first_ns = own_ns < first_ns ? own_ns : first_ns;
+            const Mcomp__Snapshot__V1__Header *header = header_of(fetching, i);
+            earliest_ns = header && header->cut_utc_ns < earliest_ns ? header->cut_utc_ns : earliest_ns;
+            latest_ns = header && header->cut_utc_ns > latest_ns ? header->cut_utc_ns : latest_ns;
         }
+        same = earliest_ns == latest_ns;
         if (!same)
-            asked_node_forget(fetching->node, fetching->config->nodes);
-        time_ns = first_ns;
+            snapshot_name_time(fetching->name, earliest_ns);
     }
     progress_end(&progress);
     return status;
 }
 
+/** Sets *now_ns to the clock of the first node that reports it. Leaves it unchanged if none does. */
+static void read_grid_clock(struct fetching *fetching, uint64_t *now_ns)
+{
+    Mcomp__Snapshot__V1__RoundQuery query = MCOMP__SNAPSHOT__V1__ROUND_QUERY__INIT;
+    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY, &query);
+    uint64_t timeout_ns = fetching->timeout_ns && fetching->timeout_ns < FIRST_NS ? fetching->timeout_ns : FIRST_NS;
+    ask_node(fetching->node, fetching->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, timeout_ns);
+    for (uint32_t i = fetching->config->nodes; i-- > 0;)
+        if (fetching->node[i].response && fetching->node[i].response->round_status->clock_utc_ns)
+            *now_ns = fetching->node[i].response->round_status->clock_utc_ns;
+    asked_node_forget(fetching->node, fetching->config->nodes);
+}
+
+/** The journals use the nodes' clocks, so these also define "now" and what is still in the future. */
+static enum mcomp_status parse_time(struct fetching *fetching, const char *text, uint64_t *time_ns, struct err *err)
+{
+    uint64_t now_ns = clock_utc_ns();
+    *time_ns = 0;
+    fetching->is_relative = past_time_is_relative(text);
+    enum mcomp_status status = past_time_parse(text, now_ns, time_ns, err);
+    if (!fetching->is_relative && *time_ns <= now_ns)
+        return status;
+    read_grid_clock(fetching, &now_ns);
+    return past_time_parse(text, now_ns, time_ns, err);
+}
+
+static void warn_if_stale(const struct cli *cli, uint64_t requested_ns, uint64_t shown_ns)
+{
+    char shown[SNAPSHOT_TIME_BYTES], gap[UNITS_TEXT_BYTES];
+    if (requested_ns > shown_ns && requested_ns - shown_ns > STALE_NS)
+        cli_message(cli, "warning: this is the data of %s, %s older than the requested time: the journals have no later moment in common, "
+                    "as when a node or snapshot process was down", snapshot_format_time(shown_ns, shown), units_format_duration(requested_ns - shown_ns, gap));
+}
+
+/** Refuses to take `best`, which may be NULL, for the newest snapshot if a node has a later one that cannot be read. */
+static enum mcomp_status check_newest(const struct fetching *fetching, const Mcomp__Snapshot__V1__RoundStatus *best, struct err *err)
+{
+    for (uint32_t i = 0; i < fetching->config->nodes; i++) {
+        const Mcomp__Snapshot__V1__RoundStatus *status = fetching->node[i].response ? fetching->node[i].response->round_status : NULL;
+        if (status && snapshot_is_name(status->damaged_file, fetching->config->grid) && (!best || strcmp(status->damaged_file, best->newest_file) > 0))
+            return err_set(err, MCOMP_DATA_LOSS, "the newest snapshot, %s on node %" PRIu32 ", is damaged or unreadable ('mcomp snapshot list' says why): %s%s",
+                           status->damaged_file, i, best ? "to use the one before it, name " : "there is no other", best ? best->newest_file : "");
+    }
+    return MCOMP_OK;
+}
+
 /** What is the newest file of all nodes called? */
-static enum mcomp_status find_newest(const struct cli *cli, struct fetching *fetching, char found[SNAPSHOT_NAME_BYTES], struct err *err)
+static enum mcomp_status find_newest(struct fetching *fetching, struct err *err)
 {
     Mcomp__Snapshot__V1__RoundQuery query = MCOMP__SNAPSHOT__V1__ROUND_QUERY__INIT;
     exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY, &query);
@@ -228,13 +345,15 @@ static enum mcomp_status find_newest(const struct cli *cli, struct fetching *fet
         else if (status->newest && snapshot_is_name(status->newest_file, fetching->config->grid) && (!best || status->newest->round > best->newest->round))
             best = status;
     }
-    if (best)
-        snprintf(found, SNAPSHOT_NAME_BYTES, "%s", best->newest_file);
-    if (best && silent)
-        cli_message(cli, "%s is the newest snapshot of the nodes that answer; others may have a newer one: %s", found, silent->text);
-    enum mcomp_status status = best ? MCOMP_OK
-                               : silent ? err_set(err, silent->code, "no node that answers has a snapshot: %s", silent->text)
-                                        : err_set(err, MCOMP_NOT_FOUND, "no node has a snapshot: take one with 'mcomp snapshot now'");
+    enum mcomp_status status = check_newest(fetching, best, err);
+    if (status == MCOMP_OK && !best)
+        status = silent ? err_set(err, silent->code, "no node that answers has a snapshot: %s", silent->text)
+                        : err_set(err, MCOMP_NOT_FOUND, "no node has a snapshot: take one with 'mcomp snapshot now'");
+    if (status == MCOMP_OK && best) {
+        snprintf(fetching->name, sizeof fetching->name, "%s", best->newest_file);
+        if (silent)
+            cli_message(fetching->cli, "%s is the newest snapshot of the nodes that answer; others may have a newer one: %s", fetching->name, silent->text);
+    }
     asked_node_forget(fetching->node, fetching->config->nodes);
     return status;
 }
@@ -251,19 +370,22 @@ static enum mcomp_status take_part(struct fetching *fetching, const PullResult *
     return fetching->failed ? err->code : MCOMP_OK;
 }
 
-/** Ask the node for the next part. */
+/** Advances fetching->address to the next one that is wanted. Returns false if there is none before `end`. */
+static bool skip_unwanted(struct fetching *fetching, uint64_t end)
+{
+    fetching->address = snapshot_ranges_next(&fetching->file->ranges, fetching->address);
+    return fetching->address < end;
+}
+
+/** Ask the node for the next part. fetching->address must be wanted. */
 static enum mcomp_status pull_part(struct fetching *fetching, uint32_t number, bool *complete, struct err *err)
 {
-    Mcomp__Snapshot__V1__PullFile ask = MCOMP__SNAPSHOT__V1__PULL_FILE__INIT;
-    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE, &ask);
     exchange_response *response;
     struct exchange *exchange = &fetching->node[number].exchange;
     uint64_t deadline_ns = exchange_deadline(fetching->timeout_ns);
     enum mcomp_status status = exchange->config ? MCOMP_OK : exchange_open(exchange, fetching->config, number, deadline_ns, err);
-    ask.name = (char *)fetching->name;
-    ask.address = fetching->address;
     if (status == MCOMP_OK)
-        status = exchange_ask(exchange, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, deadline_ns, &response, err);
+        status = exchange_ask(exchange, prepare_pull(fetching, number, false), MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, deadline_ns, &response, err);
     if (status != MCOMP_OK) {
         exchange_close(exchange);
         return status;
@@ -282,7 +404,7 @@ static enum mcomp_status pull_parts(struct fetching *fetching, struct progress *
     enum mcomp_status status = MCOMP_OK;
     for (uint32_t i = 0; i < fetching->config->nodes && status == MCOMP_OK; i++) {
         fetching->address = fetching->config->segment_size * i;
-        for (bool complete = false; !complete && status == MCOMP_OK;) {
+        for (bool complete = false; !complete && status == MCOMP_OK && skip_unwanted(fetching, fetching->config->segment_size * (i + 1));) {
             status = pull_part(fetching, i, &complete, err);
             progress_update(progress, snapshot_writer_pages(fetching->writer) * SNAPSHOT_PAGE_BYTES, clock_mono_ns());
         }
@@ -295,7 +417,8 @@ static enum mcomp_status pull_all(struct fetching *fetching, struct progress *pr
 {
     uint32_t at = 0, failures = 0, holders = count_answers(fetching);
     bool complete = false;
-    while (!complete) {
+    fetching->address = 0;
+    while (!complete && skip_unwanted(fetching, UINT64_MAX)) {
         while (!fetching->node[at].response)
             at = (at + 1) % fetching->config->nodes;
         if (pull_part(fetching, at, &complete, err) == MCOMP_OK) {
@@ -304,77 +427,120 @@ static enum mcomp_status pull_all(struct fetching *fetching, struct progress *pr
         } else if (fetching->failed || ++failures == holders) {
             return err->code;
         } else {
+            if (err->code == MCOMP_DATA_LOSS)
+                cli_message(fetching->cli, "warning: one copy is damaged, so another one is tried: %s", err->text);
             at = (at + 1) % fetching->config->nodes;
         }
     }
     return MCOMP_OK;
 }
 
-/** Write the file that the nodes have into the temporary folder. */
-static enum mcomp_status write_file(const struct cli *cli, struct fetching *fetching, struct err *err)
+/** Returns how many bytes of data to expect at most. */
+static uint64_t estimate_bytes(const struct snapshot_ranges *ranges, uint64_t stored_pages)
 {
-    uint32_t first = 0;
-    uint64_t bytes;
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < ranges->count; i++)
+        bytes += ranges->end[i] - ranges->start[i];
+    return bytes < stored_pages * SNAPSHOT_PAGE_BYTES ? bytes : stored_pages * SNAPSHOT_PAGE_BYTES;
+}
+
+/** Write the file that the nodes have into the temporary folder. */
+static enum mcomp_status write_file(struct fetching *fetching, struct err *err)
+{
+    uint64_t bytes, pages = 0;
     struct progress progress;
-    while (!fetching->node[first].response)
-        first++;
-    Mcomp__Snapshot__V1__Header *header = fetching->node[first].response->pull->header;
-    for (uint32_t i = 1; fetching->is_time && i < fetching->config->nodes; i++)
-        header->pages_stored += fetching->node[i].response->pull->header->pages_stored;
-    enum mcomp_status status = snapshot_writer_open(&fetching->writer, temporary.folder, fetching->file, header->segment_size, header->nodes, err);
+    Mcomp__Snapshot__V1__Header header = *first_header(fetching);
+    for (uint32_t i = 0; i < fetching->config->nodes; i++)
+        pages += header_of(fetching, i) ? header_of(fetching, i)->pages_stored : 0;
+    pages = fetching->is_time ? pages : header.pages_stored;
+    enum mcomp_status status = snapshot_writer_open(&fetching->writer, temporary.folder, fetching->file->name, header.segment_size, header.nodes, err);
     if (status != MCOMP_OK)
         return status;
-    progress_begin(&progress, "fetch", header->pages_stored * SNAPSHOT_PAGE_BYTES, cli->err_terminal, clock_mono_ns());
+    progress_begin(&progress, "fetch", estimate_bytes(&fetching->file->ranges, pages), fetching->cli->err_terminal, clock_mono_ns());
     status = (fetching->is_time ? pull_parts : pull_all)(fetching, &progress, err);
     progress_end(&progress);
-    if (status == MCOMP_OK && snapshot_writer_pages(fetching->writer) != header->pages_stored)
-        status = err_set(err, MCOMP_DATA_LOSS, "%" PRIu64 " pages came, and the file has %" PRIu64, snapshot_writer_pages(fetching->writer),
-                         header->pages_stored);
+    if (status == MCOMP_OK && wants_all(fetching) && snapshot_writer_pages(fetching->writer) != pages)
+        status = err_set(err, MCOMP_DATA_LOSS, "%" PRIu64 " pages came, and the file has %" PRIu64, snapshot_writer_pages(fetching->writer), pages);
     if (status == MCOMP_OK)
-        status = snapshot_writer_commit(fetching->writer, header, &bytes, err);
+        status = snapshot_writer_commit(fetching->writer, &header, &bytes, err);
     if (status != MCOMP_OK)
         snapshot_writer_discard(fetching->writer);
     return status;
 }
 
-static enum mcomp_status fetch(const struct cli *cli, struct fetching *fetching, int *fd, struct err *err)
+/** Fetches the ranges of fetching->file. If they lack addresses of `part`, which may be NULL, adds those and leaves the file's fd at -1. */
+static enum mcomp_status fetch(struct fetching *fetching, const struct snapshot_part *part, struct err *err)
 {
+    struct fetched_file *file = fetching->file;
+    struct snapshot_reader *excerpt = NULL;
     struct sigaction before[ENDING];
     take_signals(before);
-    enum mcomp_status status = make_folder(fetching->file, err);
+    enum mcomp_status status = make_folder(file->name, err);
     if (status == MCOMP_OK) {
-        status = write_file(cli, fetching, err);
-        if (status == MCOMP_OK && (*fd = open(temporary.file, O_RDONLY | O_CLOEXEC)) < 0)
+        status = write_file(fetching, err);
+        if (status == MCOMP_OK && part)
+            status = snapshot_reader_open(&excerpt, temporary.file, err);
+        bool is_complete = status == MCOMP_OK && !(part && snapshot_part_extend(part, excerpt, &file->ranges));
+        if (is_complete && (file->fd = open(temporary.file, O_RDONLY | O_CLOEXEC)) < 0)
             status = err_sys(err, errno, "%s", temporary.file);
+        snapshot_reader_close(excerpt);
         remove_temporary();
     }
     give_back_signals(before);
-    return status == MCOMP_OK ? status : err_wrap(err, status, "cannot fetch %s", fetching->file);
+    return status == MCOMP_OK ? status : err_wrap(err, status, "cannot fetch %s", file->name);
 }
 
-enum mcomp_status file_fetch(const struct cli *cli, const struct config *config, const char *name, char found[SNAPSHOT_NAME_BYTES], int *fd,
-                             struct err *err)
+static enum mcomp_status fetch_time(struct fetching *fetching, const char *text, const struct snapshot_part *part, struct err *err)
 {
-    struct fetching fetching = {.config = config, .timeout_ns = (uint64_t)cli_other_timeout_ms(cli, TIMEOUT_MS) * 1000000u, .name = found, .file = found};
-    enum mcomp_status status = MCOMP_OK;
-    char time[SNAPSHOT_NAME_BYTES];
-    uint64_t time_ns;
-    bool is_time = snapshot_is_time(name, &time_ns);
-    fetching.is_time = is_time;
+    uint64_t requested_ns, shown_ns = 0;
+    enum mcomp_status status = parse_time(fetching, text, &requested_ns, err);
+    snapshot_name_time(fetching->name, requested_ns);
+    if (part)
+        snapshot_part_start(part, config_grid_bytes(fetching->config), &fetching->file->ranges);
+    while (status == MCOMP_OK && fetching->file->fd < 0) {
+        status = find_time(fetching, err);
+        if (status != MCOMP_OK)
+            break;
+        shown_ns = first_header(fetching)->cut_utc_ns;
+        snapshot_name(fetching->file->name, fetching->config->grid, 0, shown_ns);
+        status = fetch(fetching, part, err);
+    }
+    if (status == MCOMP_OK)
+        warn_if_stale(fetching->cli, requested_ns, shown_ns);
+    return status;
+}
+
+static enum mcomp_status fetch_snapshot(struct fetching *fetching, const char *name, const struct snapshot_part *part, struct err *err)
+{
+    snprintf(fetching->name, sizeof fetching->name, "%s", name);
+    enum mcomp_status status = strcmp(name, FILE_FETCH_NEWEST) == 0 ? find_newest(fetching, err) : MCOMP_OK;
+    if (status == MCOMP_OK)
+        status = find_file(fetching, err);
+    memcpy(fetching->file->name, fetching->name, sizeof fetching->name);
+    if (status == MCOMP_OK && part)
+        snapshot_part_start(part, first_header(fetching)->segment_size * first_header(fetching)->nodes, &fetching->file->ranges);
+    while (status == MCOMP_OK && fetching->file->fd < 0)
+        status = fetch(fetching, part, err);
+    return status;
+}
+
+enum mcomp_status file_fetch(const struct cli *cli, const struct config *config, const char *name, const struct snapshot_part *part,
+                             struct fetched_file *file, struct err *err)
+{
+    struct fetching fetching = {.cli = cli, .config = config, .timeout_ns = (uint64_t)cli_other_timeout_ms(cli, TIMEOUT_MS) * 1000000u, .file = file,
+                                .is_time = name[0] == '@'};
+    enum mcomp_status status;
+    *file = (struct fetched_file){.fd = -1};
+    snapshot_ranges_add(&file->ranges, 0, UINT64_MAX);
     fetching.node = calloc(config->nodes, sizeof *fetching.node);
-    if (!fetching.node)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    if (strcmp(name, FILE_FETCH_NEWEST) == 0)
-        status = find_newest(cli, &fetching, found, err);
-    else if (is_time)
-        snapshot_name(found, config->grid, 0, time_ns);
-    else
-        snprintf(found, SNAPSHOT_NAME_BYTES, "%s", name);
-    if (status == MCOMP_OK)
-        status = is_time ? find_time(cli, &fetching, time, time_ns, err) : find_file(&fetching, err);
-    if (status == MCOMP_OK)
-        status = fetch(cli, &fetching, fd, err);
-    asked_node_close(fetching.node, config->nodes);
+    fetching.pull = calloc(config->nodes, sizeof *fetching.pull);
+    if (!fetching.node || !fetching.pull) {
+        status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    } else {
+        status = fetching.is_time ? fetch_time(&fetching, name + 1, part, err) : fetch_snapshot(&fetching, name, part, err);
+        asked_node_close(fetching.node, config->nodes);
+    }
     free(fetching.node);
+    free(fetching.pull);
     return status;
 }

@@ -5,10 +5,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/clock.h"
 #include "base/text.h"
 #include "cli/file_fetch.h"
-#include "cli/past_time.h"
 #include "cli/snapshot.h"
 
 #define TAIL_BYTES (sizeof "-00000100-20260203T101112Z" SNAPSHOT_SUFFIX - 1) /* what stands behind the grid in each name */
@@ -24,27 +22,25 @@ static bool is_name(const char *text)
     return snapshot_is_name(text, grid);
 }
 
-static enum mcomp_status fetch(const struct cli *cli, const struct config *config, const char *text, struct snapshot_argument *argument, struct err *err)
+static enum mcomp_status fetch(const struct cli *cli, const struct config *config, const char *text, const struct snapshot_part *part,
+                               struct snapshot_argument *argument, struct err *err)
 {
-    char found[SNAPSHOT_NAME_BYTES], time[SNAPSHOT_NAME_BYTES], quoted[TEXT_QUOTE_BYTES];
-    uint64_t time_ns;
-    if (text[0] == '@') {
-        if (past_time_parse(text + 1, clock_utc_ns(), &time_ns, err) != MCOMP_OK)
-            return err->code;
-        snapshot_name_time(time, time_ns);
-        text = time;
-    } else if (strcmp(text, FILE_FETCH_NEWEST) != 0 && !snapshot_is_name(text, config->grid))
+    char quoted[TEXT_QUOTE_BYTES];
+    struct fetched_file file;
+    if (text[0] != '@' && strcmp(text, FILE_FETCH_NEWEST) != 0 && !snapshot_is_name(text, config->grid))
         return err_set(err, MCOMP_NOT_FOUND, "%s is not the name of a snapshot of grid %s: 'mcomp snapshot list' shows them", text_quote(text, quoted),
                        config->grid);
-    enum mcomp_status status = file_fetch(cli, config, text, found, &argument->fd, err);
+    enum mcomp_status status = file_fetch(cli, config, text, part, &file, err);
     if (status != MCOMP_OK)
         return status;
+    argument->fd = file.fd;
+    argument->ranges = file.ranges;
     snprintf(argument->path, sizeof argument->path, "/proc/self/fd/%d", argument->fd);
-    snprintf(argument->name, sizeof argument->name, "%s", found);
+    snprintf(argument->name, sizeof argument->name, "%s", file.name);
     return MCOMP_OK;
 }
 
-enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *text, struct snapshot_argument *argument)
+static enum cli_exit open_remote(const struct cli *cli, const char *text, const struct snapshot_part *part, struct snapshot_argument *argument)
 {
     struct config config;
     struct err err;
@@ -55,20 +51,46 @@ enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *t
         (void)err_wrap(&err, MCOMP_NOT_FOUND, "the grid cannot be asked for %s", text);
         return cli_fail_err(cli, &err);
     }
-    enum mcomp_status status = fetch(cli, &config, text, argument, &err);
+    enum mcomp_status status = fetch(cli, &config, text, part, argument, &err);
     config_free(&config);
     return status == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
 }
 
-enum cli_exit snapshot_argument_open(const struct cli *cli, const char *text, struct snapshot_argument *argument)
+static enum cli_exit open_any(const struct cli *cli, const char *text, const struct snapshot_part *part, struct snapshot_argument *argument)
 {
     if (access(text, F_OK) != 0 && (text[0] == '@' || strcmp(text, FILE_FETCH_NEWEST) == 0 || is_name(text)))
-        return snapshot_argument_open_remote(cli, text, argument);
+        return open_remote(cli, text, part, argument);
     *argument = (struct snapshot_argument){.fd = -1};
     (void)snprintf(argument->name, sizeof argument->name, "%s", text);
     if (snprintf(argument->path, sizeof argument->path, "%s", text) < (int)sizeof argument->path)
         return CLI_DONE;
     return cli_quit(cli, CLI_FAILED, "the path of the file is too long: give one of less than %d bytes", PATH_MAX);
+}
+
+enum cli_exit snapshot_argument_open(const struct cli *cli, const char *text, struct snapshot_argument *argument)
+{
+    return open_any(cli, text, NULL, argument);
+}
+
+enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *text, struct snapshot_argument *argument)
+{
+    return open_remote(cli, text, NULL, argument);
+}
+
+enum cli_exit snapshot_argument_open_reader(const struct cli *cli, const char *text, const struct snapshot_part *part, struct snapshot_argument *argument,
+                                            struct snapshot_reader **reader)
+{
+    struct err err;
+    enum cli_exit code = open_any(cli, text, part, argument);
+    if (code != CLI_DONE)
+        return code;
+    if (snapshot_reader_open(reader, argument->path, &err) != MCOMP_OK) {
+        code = snapshot_argument_fail(cli, argument, &err);
+        snapshot_argument_close(argument);
+    } else if (argument->fd >= 0) {
+        snapshot_reader_restrict(*reader, &argument->ranges);
+    }
+    return code;
 }
 
 enum cli_exit snapshot_argument_fail(const struct cli *cli, const struct snapshot_argument *argument, const struct err *err)

@@ -91,7 +91,7 @@ static uint64_t look_at_directory(const char *directory, char problem[ERR_TEXT_B
     return (uint64_t)disk.f_bavail * disk.f_frsize;
 }
 
-struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_entry *newest)
+struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_entry *files, size_t count)
 {
     char copy_problem[ERR_TEXT_BYTES];
     pthread_mutex_lock(&board->lock);
@@ -120,6 +120,12 @@ struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_
     status.part = part.round ? &part : NULL;
     status.files_without_copy = files_without_copy;
     status.copy_problem = copy_problem;
+    status.clock_utc_ns = clock_utc_ns();
+    if (count > 0 && !files[0].sound)
+        status.damaged_file = files[0].name;
+    struct snapshot_entry *newest = NULL;
+    for (size_t i = 0; i < count && !newest; i++)
+        newest = files[i].sound ? &files[i] : NULL;
     Mcomp__Snapshot__V1__Header header;
     if (newest) {
         listing_fill_header(&header, newest, "");

@@ -58,7 +58,7 @@ void board_post_part(struct board *board, const struct board_part *part);
 /** The same of copies, as message RoundStatus has them; problem NULL: as it was. The files thread. */
 void board_post_copies(struct board *board, uint32_t files_without_copy, const char *problem);
 
-/** Answer to a RoundQuery; newest: the newest file, if that was asked for and there is one, else NULL. Any thread. NULL: out of memory. */
-struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_entry *newest);
+/** Answer to a RoundQuery. files: the `count` snapshots of the directory, newest first, if the newest was asked for. Any thread. NULL: out of memory. */
+struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_entry *files, size_t count);
 
 #endif

@@ -64,15 +64,30 @@ enum mcomp_status files_retain(const struct config *config, struct err *err)
 
 /* ---- requests ---- */
 
+/** Advances *address to the next window that has a chunk and overlaps the ranges, or to UINT64_MAX. Reads only the index. */
+static enum mcomp_status find_wanted_window(struct snapshot_reader *reader, const struct snapshot_ranges *ranges, uint64_t *address, struct err *err)
+{
+    for (;;) {
+        uint64_t wanted = snapshot_ranges_next(ranges, *address);
+        enum mcomp_status code = snapshot_reader_next(reader, wanted, address, err);
+        if (code != MCOMP_OK || *address <= wanted || *address == UINT64_MAX)
+            return code;
+    }
+}
+
 /** Put the next chunks into reply, up to one that is damaged. Errors: the first one is, as of snapshot_reader_chunk. */
-static enum mcomp_status put_chunks(struct snapshot_reader *reader, struct outgoing *reply, struct exchange_pull *pull, struct err *err)
+static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct snapshot_ranges *ranges, struct outgoing *reply, struct exchange_pull *pull,
+                                    struct err *err)
 {
     uint64_t segment_size = snapshot_reader_header(reader)->segment_size;
     enum mcomp_status code = MCOMP_OK;
     bool found = true;
     for (uint32_t i = 0; i < EXCHANGE_PULL_CHUNKS; i++) {
         Mcomp__Snapshot__V1__Chunk chunk;
-        code = snapshot_reader_chunk(reader, pull->next_offset, &chunk, &found, err);
+        uint64_t window = pull->next_offset;
+        code = find_wanted_window(reader, ranges, &window, err);
+        if (code == MCOMP_OK)
+            code = snapshot_reader_chunk(reader, window, &chunk, &found, err);
         if (code != MCOMP_OK && i == 0)
             return code;
         if (code != MCOMP_OK || !found)
@@ -104,7 +119,9 @@ static void answer_pull(struct files *files, struct task *task)
     const Mcomp__Snapshot__V1__PullFile *ask = task->request->pull_file;
     struct exchange_pull pull = {.next_offset = ask->address};
     struct snapshot_reader *reader;
+    struct snapshot_ranges ranges;
     struct err err;
+    (void)snapshot_ranges_of_pull(ask, &ranges); /* checked when the request arrived */
     enum mcomp_status code = files_open(files, ask->name, &reader, &err);
     if (code == MCOMP_OK && ask->header) {
         task->reply = answer_header(reader, task->id);
@@ -114,8 +131,9 @@ static void answer_pull(struct files *files, struct task *task)
     if (code == MCOMP_OK && !reply)
         code = err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a part of a file");
     if (code == MCOMP_OK)
-        code = put_chunks(reader, reply, &pull, &err);
+        code = put_chunks(reader, &ranges, reply, &pull, &err);
     if (code != MCOMP_OK) {
+        close_reading(&files->reading); /* a damaged file may be replaced by an intact copy before the next request */
         free(reply);
         task_answer(task, code, err.text);
         return;
@@ -127,13 +145,11 @@ static void answer_pull(struct files *files, struct task *task)
 static void answer_newest(struct files *files, struct task *task)
 {
     struct snapshot_entry *entries = NULL;
-    size_t count = 0, i = 0;
+    size_t count = 0;
     struct err err;
     if (snapshot_list(files->config->snapshot.directory, files->config->grid, &entries, &count, &err) != MCOMP_OK)
         count = 0; /* directory_problem says why */
-    while (i < count && !entries[i].sound)
-        i++;
-    task->reply = board_answer(&files->snapd->board, task->id, i < count ? &entries[i] : NULL);
+    task->reply = board_answer(&files->snapd->board, task->id, entries, count);
     free(entries);
 }
 

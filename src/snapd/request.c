@@ -56,6 +56,10 @@ static enum mcomp_status check_copy(const struct snapd *snapd, const Mcomp__Snap
 static enum mcomp_status check_pull_file(const struct conn *conn, const Mcomp__Snapshot__V1__PullFile *pull, struct err *err)
 {
     uint64_t time_ns;
+    struct snapshot_ranges ranges;
+    if (!snapshot_ranges_of_pull(pull, &ranges))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "range_start, range_end: give up to %u ranges that are ascending, disjoint and not empty",
+                       SNAPSHOT_PULL_RANGES_MAX);
     if (!snapshot_is_name(pull->name, conn->conns->snapd->config->grid) && !snapshot_is_time(pull->name, &time_ns))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "this is not a snapshot of the grid");
     if (conn->conns->held + EXCHANGE_PULL_BYTES > CONNS_HELD_MAX / 2) /* the other half is for rounds */
@@ -249,7 +253,7 @@ static void run(struct conn *conn, Request **taken)
         return;
     }
     if (request->op_case == MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY && !request->round_query->newest) {
-        conn_answer(conn, board_answer(&snapd->board, request->id, NULL));
+        conn_answer(conn, board_answer(&snapd->board, request->id, NULL, 0));
         return;
     }
     struct task task = {0};

@@ -13,6 +13,7 @@
 #include "snapshot.pb-c.h"
 #include "snapshot/chunk.h"
 #include "snapshot/losses.h"
+#include "snapshot/ranges.h"
 
 #define SNAPSHOT_HEADER_BYTES 4096u /* magic and header record together; chunks follow */
 #define SNAPSHOT_TRAILER_BYTES 64u
@@ -62,6 +63,13 @@ uint64_t snapshot_reader_grid_bytes(const struct snapshot_reader *reader);
 
 /** The same, if the file's array fits into a grid of grid_bytes bytes. Errors: also OUT_OF_RANGE it does not (both sizes). */
 MUST_CHECK enum mcomp_status snapshot_reader_open_fitting(struct snapshot_reader **reader, const char *path, uint64_t grid_bytes, struct err *err);
+
+/** Declares that the file is an excerpt of a snapshot with only these addresses. snapshot_reader_read() then fails for other addresses with OUT_OF_RANGE,
+ *  instead of returning zeros. `ranges` is borrowed until the reader is closed. */
+void snapshot_reader_restrict(struct snapshot_reader *reader, const struct snapshot_ranges *ranges);
+
+/** Reads and checks the chunks of [address, address + length), so that a caller can refuse before it changes anything. Errors: as of snapshot_reader_read(). */
+MUST_CHECK enum mcomp_status snapshot_reader_check(struct snapshot_reader *reader, uint64_t address, uint64_t length, struct err *err);
 
 /** A number that tells this file from others, by the checksums of its header and of its index, which has those of all else. */
 uint64_t snapshot_reader_identity(const struct snapshot_reader *reader);

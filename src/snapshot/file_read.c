@@ -167,12 +167,42 @@ static void copy_out(const struct snapshot_reader *reader, uint32_t from, uint32
 
 /* ---- the interface ---- */
 
-enum mcomp_status snapshot_reader_read(struct snapshot_reader *reader, uint64_t address, uint64_t length, void *buf, struct err *err)
+void snapshot_reader_restrict(struct snapshot_reader *reader, const struct snapshot_ranges *ranges)
+{
+    reader->ranges = ranges;
+}
+
+static enum mcomp_status check_range(const struct snapshot_reader *reader, uint64_t address, uint64_t length, struct err *err)
 {
     uint64_t size = snapshot_reader_grid_bytes(reader);
-    uint8_t *out = buf;
     if (address > size || length > size - address)
         return err_set(err, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes at address 0x%" PRIx64 " of a snapshot of %" PRIu64 " bytes", length, address, size);
+    if (reader->ranges && !snapshot_ranges_contain(reader->ranges, address, address + length))
+        return err_set(err, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes at address 0x%" PRIx64 " are outside the part of the snapshot that was fetched", length,
+                       address);
+    return MCOMP_OK;
+}
+
+enum mcomp_status snapshot_reader_check(struct snapshot_reader *reader, uint64_t address, uint64_t length, struct err *err)
+{
+    enum mcomp_status status = check_range(reader, address, length, err);
+    for (uint64_t at = address; status == MCOMP_OK && at < address + length;) {
+        struct reader_entry entry;
+        bool found;
+        status = reader_find_chunk(reader, chunk_window_of(reader->segment_size, at), &entry, &found, err);
+        if (status != MCOMP_OK || !found || entry.address >= address + length)
+            break;
+        status = load_entry(reader, &entry, err);
+        at = entry.address + chunk_window_bytes(reader->segment_size, entry.address);
+    }
+    return status;
+}
+
+enum mcomp_status snapshot_reader_read(struct snapshot_reader *reader, uint64_t address, uint64_t length, void *buf, struct err *err)
+{
+    uint8_t *out = buf;
+    if (check_range(reader, address, length, err) != MCOMP_OK)
+        return err->code;
     while (length > 0) {
         uint64_t window = chunk_window_of(reader->segment_size, address);
         uint32_t from = (uint32_t)(address - window);

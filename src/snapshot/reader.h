@@ -24,6 +24,7 @@ struct snapshot_reader {
     struct reader_block *block; /* owned, slots */
     size_t slots, last_slot;
     uint64_t uses;
+    const struct snapshot_ranges *ranges; /* borrowed; the addresses that may be read, or NULL for all */
     struct chunk_opener opener;
     uint8_t *raw;        /* owned, FORMAT_CHUNK_RECORD_BYTES_MAX; the record of the window */
     size_t expected;     /* bytes of the last record: the next one is likely to be as long */
