@@ -312,8 +312,9 @@ static void warn_if_stale(const struct cli *cli, uint64_t requested_ns, uint64_t
 {
     char shown[SNAPSHOT_TIME_BYTES], gap[UNITS_TEXT_BYTES];
     if (requested_ns > shown_ns && requested_ns - shown_ns > STALE_NS)
-        cli_message(cli, "warning: this is the data of %s, %s older than the requested time: the journals have no later moment in common, "
-                    "as when a node or snapshot process was down", snapshot_format_time(shown_ns, shown), units_format_duration(requested_ns - shown_ns, gap));
+        cli_message(cli, "warning: this is the data of %s, %s older than the requested time: the journal has no moment in between, "
+                    "as when a node or snapshot process is down or a restore runs", snapshot_format_time(shown_ns, shown),
+                    units_format_duration(requested_ns - shown_ns, gap));
 }
 
 /** Refuses to take `best`, which may be NULL, for the newest snapshot if a node has a later one that cannot be read. */

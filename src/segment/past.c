@@ -41,9 +41,13 @@ static void store(void *arg, const struct change_range *range, const uint8_t *fr
     copy_field(range, from, offsetof(struct layout_header, restore_file), &past->restore_file, sizeof past->restore_file);
     if (range->length == 0 || range->place < past->data_place || offset >= past->size || range->length > past->size - offset)
         return;
-    memcpy(past->bytes + offset, from, range->length);
-    for (uint64_t i = offset / SEGMENT_PAST_PART_BYTES; i <= (offset + range->length - 1) / SEGMENT_PAST_PART_BYTES; i++)
-        past->written[i] = 1;
+    for (uint64_t done = 0, bytes; done < range->length; done += bytes) {
+        uint64_t in_part = (offset + done) % SEGMENT_PAST_PART_BYTES;
+        uint8_t *part = past->get_part(past->arg, (offset + done) / SEGMENT_PAST_PART_BYTES);
+        bytes = range->length - done < SEGMENT_PAST_PART_BYTES - in_part ? range->length - done : SEGMENT_PAST_PART_BYTES - in_part;
+        if (part)
+            memcpy(part + in_part, from + done, bytes);
+    }
 }
 
 enum mcomp_status segment_past_apply(struct segment_past *past, const uint8_t *records, size_t bytes, struct err *err)

@@ -17,8 +17,10 @@
 struct segment_past {
     uint64_t size; /* k, bytes */
     uint32_t node, nodes;
-    uint8_t *bytes;   /* borrowed; of the caller, which has set it before the first record: size bytes, zero */
-    uint8_t *written; /* borrowed; the same: one for each SEGMENT_PAST_PART_BYTES, 0 or 1. Was there a record of it? Else it is zero */
+    /* Returns the memory for the SEGMENT_PAST_PART_BYTES with this index, which starts as zeros, or NULL to skip them. It is called only for parts that a record
+     * writes to. The caller sets both members before the first record. */
+    uint8_t *(*get_part)(void *arg, uint64_t index);
+    void *arg;
     uint64_t data_place;
     uint32_t restoring;
     uint64_t restore_file;

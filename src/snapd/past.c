@@ -54,14 +54,14 @@ static struct outgoing *answer_percent(uint64_t id, uint32_t percent)
     return exchange_result(id, &response);
 }
 
-static struct outgoing *answer_header(const struct past *past, const struct segment_past *data, uint64_t time_ns, uint64_t id)
+static struct outgoing *answer_header(const struct past *past, uint64_t time_ns, uint64_t id)
 {
     Mcomp__Snapshot__V1__Header header = MCOMP__SNAPSHOT__V1__HEADER__INIT;
     Mcomp__Snapshot__V1__PullResult pull = MCOMP__SNAPSHOT__V1__PULL_RESULT__INIT;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
     header.grid = (char *)past->snapd->config->grid;
-    header.segment_size = data->size;
-    header.nodes = data->nodes;
+    header.segment_size = past->snapd->config->segment_size;
+    header.nodes = past->snapd->config->nodes;
     header.page_bytes = SNAPSHOT_PAGE_BYTES;
     header.chunk_bytes = SNAPSHOT_CHUNK_BYTES;
     header.cut_utc_ns = replay_time_ns(past->replay, time_ns);
@@ -73,14 +73,14 @@ static struct outgoing *answer_header(const struct past *past, const struct segm
     return exchange_result(id, &response);
 }
 
-/** The chunk of a part, if any of its pages is not zero. */
-static void put_part(struct past *past, const struct segment_past *data, uint64_t offset, struct outgoing *reply, uint32_t *chunks)
+/** Appends the chunk of the window at `address`, unless all its pages are zero. */
+static void put_window(struct past *past, const uint8_t *window, uint64_t address, struct outgoing *reply, uint32_t *chunks)
 {
     Mcomp__Snapshot__V1__Chunk chunk;
-    uint64_t left = data->size - offset, bytes = left < SNAPSHOT_CHUNK_BYTES ? left : SNAPSHOT_CHUNK_BYTES;
-    chunk_begin(&past->builder, data->size * data->node + offset, exchange_pull_room(reply));
+    uint32_t bytes = chunk_window_bytes(past->snapd->config->segment_size, address);
+    chunk_begin(&past->builder, address, exchange_pull_room(reply));
     for (uint32_t page = 0; page < bytes / SNAPSHOT_PAGE_BYTES; page++) {
-        memcpy(chunk_page(&past->builder), data->bytes + offset + (uint64_t)page * SNAPSHOT_PAGE_BYTES, SNAPSHOT_PAGE_BYTES);
+        memcpy(chunk_page(&past->builder), window + (uint64_t)page * SNAPSHOT_PAGE_BYTES, SNAPSHOT_PAGE_BYTES);
         (void)chunk_keep(&past->builder, page);
     }
     if (chunk_end(&past->builder, &chunk)) {
@@ -89,29 +89,33 @@ static void put_part(struct past *past, const struct segment_past *data, uint64_
     }
 }
 
-static struct outgoing *answer_part(struct past *past, const struct segment_past *data, uint64_t address, uint64_t id)
+static struct outgoing *answer_part(struct past *past, const struct window_store *store, const struct snapshot_ranges *ranges, uint64_t address, uint64_t id)
 {
     struct outgoing *reply = exchange_pull_begin(EXCHANGE_PULL_CHUNKS);
-    uint64_t base = data->size * data->node, offset = address > base ? address - base : 0;
+    uint64_t size = past->snapd->config->segment_size, base = size * past->snapd->node, offset = address > base ? address - base : 0;
     uint32_t chunks = 0;
     if (!reply)
         return NULL;
-    for (offset -= offset % SNAPSHOT_CHUNK_BYTES; offset < data->size && chunks < EXCHANGE_PULL_CHUNKS; offset += SNAPSHOT_CHUNK_BYTES)
-        if (data->written[offset / SNAPSHOT_CHUNK_BYTES])
-            put_part(past, data, offset, reply, &chunks);
-    past->read = offset >= data->size;
-    exchange_pull_end(reply, id, &(struct exchange_pull){.next_offset = base + (past->read ? data->size : offset), .complete = past->read});
+    for (offset -= offset % SNAPSHOT_CHUNK_BYTES; offset < size && chunks < EXCHANGE_PULL_CHUNKS; offset += SNAPSHOT_CHUNK_BYTES) {
+        const uint8_t *window = window_store_find(store, offset / SNAPSHOT_CHUNK_BYTES);
+        if (window && snapshot_ranges_overlap(ranges, base + offset, base + offset + chunk_window_bytes(size, offset)))
+            put_window(past, window, base + offset, reply, &chunks);
+    }
+    bool complete = offset >= size || !snapshot_ranges_overlap(ranges, base + offset, base + size);
+    if (snapshot_ranges_contain_all(ranges, replay_ranges(past->replay))) /* otherwise the replay was started for another client */
+        past->read = complete;
+    exchange_pull_end(reply, id, &(struct exchange_pull){.next_offset = base + (complete ? size : offset), .complete = complete});
     return reply;
 }
 
 /** The time that the task wants is at hand, or cannot be had. */
-static void answer(struct past *past, struct task *task, uint64_t time_ns)
+static void answer(struct past *past, struct task *task, uint64_t time_ns, const struct snapshot_ranges *ranges)
 {
     const Mcomp__Snapshot__V1__PullFile *ask = task->request->pull_file;
-    const struct segment_past *data;
+    const struct window_store *store;
     struct err err;
-    if (replay_result(past->replay, &data, &err) == MCOMP_OK) {
-        task->reply = ask->header ? answer_header(past, data, time_ns, task->id) : answer_part(past, data, ask->address, task->id);
+    if (replay_result(past->replay, &store, &err) == MCOMP_OK) {
+        task->reply = ask->header ? answer_header(past, time_ns, task->id) : answer_part(past, store, ranges, ask->address, task->id);
     } else {
         task_answer(task, err.code, err.text);
         drop(past); /* it may work the next time */
@@ -127,10 +131,10 @@ static void ended_cb(void *arg)
 }
 
 /** Returns whether the data of this time is at hand, or is known to be impossible. Otherwise it is being made, or will be. */
-static bool have(struct past *past, struct timeline_query query, uint64_t now_ns, uint32_t *percent, struct err *err)
+static bool have(struct past *past, struct timeline_query query, const struct snapshot_ranges *ranges, uint64_t now_ns, uint32_t *percent, struct err *err)
 {
     *percent = 1;
-    if (past->replay && !replay_is_for(past->replay, query)) {
+    if (past->replay && !(replay_is_for(past->replay, query) && snapshot_ranges_contain_all(replay_ranges(past->replay), ranges))) {
         bool is_ready = replay_has_ended(past->replay, percent);
         if (now_ns < past->used_ns + PATIENCE_NS && !(is_ready && past->read))
             return false;
@@ -140,7 +144,7 @@ static bool have(struct past *past, struct timeline_query query, uint64_t now_ns
     if (past->replay)
         return replay_has_ended(past->replay, percent);
     past->read = false;
-    return replay_start(&past->replay, past->snapd->config, past->snapd->node, query, ended_cb, past, err) != MCOMP_OK;
+    return replay_start(&past->replay, past->snapd->config, past->snapd->node, query, ranges, ended_cb, past, err) != MCOMP_OK;
 }
 
 /** Answer the task, or return false. */
@@ -148,11 +152,14 @@ static bool serve(struct past *past, struct task *task, uint64_t now_ns, bool no
 {
     uint64_t time_ns;
     uint32_t percent;
+    struct snapshot_ranges ranges;
     struct err err;
     (void)snapshot_is_time(task->request->pull_file->name, &time_ns);
-    bool ready = have(past, (struct timeline_query){.utc_ns = time_ns, .relative = task->request->pull_file->relative}, now_ns, &percent, &err);
+    (void)snapshot_ranges_of_pull(task->request->pull_file, &ranges);
+    const struct timeline_query query = {.utc_ns = time_ns, .relative = task->request->pull_file->relative};
+    bool ready = have(past, query, &ranges, now_ns, &percent, &err);
     if (ready && past->replay) {
-        answer(past, task, time_ns);
+        answer(past, task, time_ns, &ranges);
         return true;
     }
     if (!ready && !now)

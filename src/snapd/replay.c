@@ -1,22 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "snapd/replay.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/mman.h>
-#include <unistd.h>
 
 #include "base/clock.h"
-#include "base/durable_file.h"
 #include "base/priority.h"
-#include "base/units.h"
 #include "config/config.h"
 #include "journal/journal.h"
+#include "segment/past.h"
 #include "snapd/journal_source.h"
 #include "snapshot/chunk.h"
 
@@ -29,6 +24,7 @@ struct replay {
     const struct config *config; /* borrowed */
     uint32_t node;
     struct timeline_query query;
+    struct snapshot_ranges ranges;
     void (*ended_cb)(void *arg);
     void *arg;
     pthread_t thread;
@@ -43,39 +39,26 @@ struct replay {
     struct journal_mark mark; /* nothing has changed between its times */
     uint64_t restore_ns;      /* if the data is in the middle of a restore: the time of the block at which that began */
     struct segment_past past;
+    struct window_store *store; /* owned */
     uint64_t pages;
     struct err err; /* code MCOMP_OK: there is none */
 };
 
 /* ---- memory ---- */
 
-/** Memory with the bytes of a file that ends with this process. */
+static uint8_t *get_part(void *store, uint64_t index)
+{
+    return window_store_get(store, index);
+}
+
 static enum mcomp_status get_memory(struct replay *replay, struct err *err)
 {
-    const char *folder = replay->config->snapshot.directory;
-    char path[4200], size[UNITS_TEXT_BYTES];
-    struct segment_past *past = &replay->past;
-    if (!durable_file_make_folder(folder) || snprintf(path, sizeof path, "%s/.past-XXXXXX", folder) >= (int)sizeof path)
-        return err_sys(err, errno, "make the folder %s", folder);
-    int fd = mkostemp(path, O_CLOEXEC);
-    if (fd < 0)
-        return err_sys(err, errno, "make a file in %s", folder);
-    (void)unlink(path);
-    units_format_bytes(past->size, size);
-    int failed = posix_fallocate(fd, 0, (off_t)past->size); /* a store to the mapping could not fail later */
-    if (failed) {
-        close(fd);
-        return err_sys(err, failed, "the data of an earlier time needs %s in %s meanwhile", size, folder);
-    }
-    void *bytes = mmap(NULL, past->size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-    failed = errno;
-    close(fd);
-    if (bytes == MAP_FAILED)
-        return err_sys(err, failed, "map %s", size);
-    (void)madvise(bytes, past->size, MADV_DONTDUMP);
-    past->bytes = bytes;
-    past->written = calloc(past->size / SEGMENT_PAST_PART_BYTES + 1, 1);
-    return past->written ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    const struct config *config = replay->config;
+    enum mcomp_status code = window_store_open(&replay->store, config->snapshot.directory, config->segment_size * replay->node, config->segment_size,
+                                               &replay->ranges, err);
+    replay->past.get_part = get_part;
+    replay->past.arg = replay->store;
+    return code;
 }
 
 /* ---- the thread ---- */
@@ -112,6 +95,8 @@ static enum mcomp_status apply_all(struct replay *replay, struct journal *journa
         if (segment_past_is_whole(&replay->past))
             replay->restore_ns = block.time_ns;
         code = segment_past_apply(&replay->past, block.records, block.bytes, err);
+        if (code == MCOMP_OK)
+            code = window_store_check(replay->store, err);
         if (code != MCOMP_OK)
             return code;
         if (!wait_for(replay, 0))
@@ -119,22 +104,10 @@ static enum mcomp_status apply_all(struct replay *replay, struct journal *journa
     }
 }
 
-static void count_pages(struct replay *replay)
-{
-    struct segment_past *past = &replay->past;
-    for (uint64_t at = 0; at < past->size; at += SNAPSHOT_PAGE_BYTES) {
-        if (past->written[at / SEGMENT_PAST_PART_BYTES])
-            replay->pages += !chunk_page_is_zero(past->bytes + at);
-        else
-            at += SEGMENT_PAST_PART_BYTES - SNAPSHOT_PAGE_BYTES;
-    }
-}
-
 static void free_memory(struct replay *replay)
 {
-    if (replay->past.bytes)
-        munmap(replay->past.bytes, replay->past.size);
-    free(replay->past.written);
+    window_store_close(replay->store);
+    replay->store = NULL;
     replay->past = (struct segment_past){0};
 }
 
@@ -214,7 +187,7 @@ static enum mcomp_status make(struct replay *replay, struct err *err)
         code = build(replay, journal, err);
     }
     if (code == MCOMP_OK)
-        count_pages(replay);
+        replay->pages = window_store_count_pages(replay->store);
     return code;
 }
 
@@ -254,9 +227,9 @@ bool replay_has_ended(const struct replay *replay, uint32_t *percent)
     return atomic_load(&replay->ended);
 }
 
-enum mcomp_status replay_result(const struct replay *replay, const struct segment_past **past, struct err *err)
+enum mcomp_status replay_result(const struct replay *replay, const struct window_store **store, struct err *err)
 {
-    *past = &replay->past;
+    *store = replay->store;
     if (replay->err.code != MCOMP_OK)
         *err = replay->err;
     return replay->err.code;
@@ -267,8 +240,13 @@ uint64_t replay_pages(const struct replay *replay)
     return replay->pages;
 }
 
-enum mcomp_status replay_start(struct replay **out, const struct config *config, uint32_t node, struct timeline_query query, void (*ended)(void *arg),
-                               void *arg, struct err *err)
+const struct snapshot_ranges *replay_ranges(const struct replay *replay)
+{
+    return &replay->ranges;
+}
+
+enum mcomp_status replay_start(struct replay **out, const struct config *config, uint32_t node, struct timeline_query query,
+                               const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg, struct err *err)
 {
     struct replay *replay = calloc(1, sizeof *replay);
     *out = NULL;
@@ -277,6 +255,7 @@ enum mcomp_status replay_start(struct replay **out, const struct config *config,
     replay->config = config;
     replay->node = node;
     replay->query = query;
+    replay->ranges = *ranges;
     replay->ended_cb = ended;
     replay->arg = arg;
     atomic_store(&replay->percent, 1);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The data of this node as it was at a time, made from its journal: in a file without a name in the folder of snapshots, which takes segment_size while it is
- *  used. A thread of low priority does it. */
+/** Rebuilds this node's data, or some ranges of it, as it was at a time. A thread of low priority applies the journal to a window_store in the snapshot
+ *  directory. */
 #ifndef SNAPD_REPLAY_H
 #define SNAPD_REPLAY_H
 
@@ -9,14 +9,18 @@
 
 #include "base/err.h"
 #include "journal/timeline.h"
-#include "segment/past.h"
+#include "snapd/window_store.h"
 
 struct config;
 struct replay;
 
-/** Begin. config is borrowed. ended: on the thread, when it has come to its end. Errors: RESOURCE_EXHAUSTED, those of pthread_create(3). */
+/** Starts a replay of the windows that overlap `ranges`, which is copied. config is borrowed. The thread calls `ended` when it has finished.
+ *  Errors: RESOURCE_EXHAUSTED, those of pthread_create(3). */
 MUST_CHECK enum mcomp_status replay_start(struct replay **replay, const struct config *config, uint32_t node, struct timeline_query query,
-                                          void (*ended)(void *arg), void *arg, struct err *err);
+                                          const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg, struct err *err);
+
+/** Returns the ranges that were given to replay_start(). */
+const struct snapshot_ranges *replay_ranges(const struct replay *replay);
 
 /** Also one that is under way. NULL is allowed. */
 void replay_free(struct replay *replay);
@@ -29,7 +33,7 @@ bool replay_has_ended(const struct replay *replay, uint32_t *percent);
 
 /** It has ended. Errors: FAILED_PRECONDITION there is no journal, or the node had no data at that time; INVALID_ARGUMENT the time is in the future;
  *  RESOURCE_EXHAUSTED the disk is full; those of journal_find_time() and journal_open_past(). */
-MUST_CHECK enum mcomp_status replay_result(const struct replay *replay, const struct segment_past **past, struct err *err);
+MUST_CHECK enum mcomp_status replay_result(const struct replay *replay, const struct window_store **store, struct err *err);
 
 /** Of the result: the moment that it shows to clients that asked for this time. With several nodes, it is one that their journals have in common if all say
  *  the same; otherwise, ask all of them for the earliest that one has said. */

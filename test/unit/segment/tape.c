@@ -142,6 +142,11 @@ void tape_fill(struct tape *tape)
     segment_journal_fill_header(segment);
 }
 
+static uint8_t *get_part(void *bytes, uint64_t index)
+{
+    return (uint8_t *)bytes + index * SEGMENT_PAST_PART_BYTES;
+}
+
 /** The data alone, as it is made for those who look at the past. */
 static void assert_past(const struct tape *tape)
 {
@@ -152,21 +157,15 @@ static void assert_past(const struct tape *tape)
     segment_get_shape(segment, shape);
     assert_int_equal(segment_past_begin(&past, shape, &err), MCOMP_OK);
     assert_int_equal(past.size, segment->size);
-    uint64_t parts = past.size / SEGMENT_PAST_PART_BYTES + 1;
-    past.bytes = calloc(past.size, 1);
-    past.written = calloc(parts, 1);
-    assert_non_null(past.bytes);
-    assert_non_null(past.written);
+    past.get_part = get_part;
+    past.arg = calloc(past.size, 1);
+    assert_non_null(past.arg);
     if (segment_past_apply(&past, tape->records, tape->end - tape->first, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
-    assert_memory_equal(past.bytes, segment->bytes, past.size);
+    assert_memory_equal(past.arg, segment->bytes, past.size);
     bool is_at_mark = atomic_load(&segment->header->restore_file) == SEGMENT_RESTORE_JOURNAL;
     assert_int_equal(segment_past_is_whole(&past), atomic_load(&segment->header->restoring) == SEGMENT_RESTORE_NONE || is_at_mark);
-    for (uint64_t at = 0; at < past.size; at++)
-        if (past.bytes[at] != 0 && !past.written[at / SEGMENT_PAST_PART_BYTES])
-            fail_msg("byte %" PRIu64 " is taken for zero", at);
-    free(past.bytes);
-    free(past.written);
+    free(past.arg);
 }
 
 void tape_assert_replay(struct tape *tape)
