@@ -202,6 +202,10 @@ struct mcomp_journal {
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_journal(struct mcomp *grid, uint32_t node, struct mcomp_journal *journal, uint32_t timeout_ms,
                                                                 struct mcomp_error *error);
 
+/** Copies the node's warning about the file system of its journal to `text`, or an empty string if it has none. Errors: as mcomp_node_status(). */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_journal_warning(struct mcomp *grid, uint32_t node, char text[256], uint32_t timeout_ms,
+                                                                        struct mcomp_error *error);
+
 /** 1: reads take the bytes of this node from the memory of this machine, without asking its server (docs/guarantees.md). 0: they ask; also as long as this
  *  handle has not reached the node. Sends nothing. */
 MCOMP_API int mcomp_node_is_local(struct mcomp *grid, uint32_t node);

@@ -109,6 +109,7 @@ type OperationCount = pbOperationCount
 //	JournalSyncs               uint64
 //	JournalSlowSyncs           uint64 // times that the disk has confirmed changes since the server started; of these, above 0.1 s
 //	JournalUnmarkedMs          uint64 // time since all nodes last noted a moment in their journals; 0 = the grid has one node, or no journal
+//	JournalWarning             string // a risk of the file system that holds the journal, with the remedy; for people
 type StatusResult = pbStatusResult
 
 // A ConnectedUser is a user of a secured grid, and where it connects from. Its fields:

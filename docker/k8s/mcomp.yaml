@@ -97,8 +97,8 @@ spec:
             - { name: MCOMP_CERT, value: /etc/mcomp/tls/node-$(MCOMP_NODE).crt }
             - { name: MCOMP_KEY, value: /etc/mcomp/tls/node-$(MCOMP_NODE).key }
           ports: [{ name: memory, containerPort: 7100 }, { name: metrics, containerPort: 7300 }]
-          # What lies in /dev/shm counts here, since the server is the first to touch it: sizeLimit of the volume, max_buffers (256 MiB) and some ten MiB.
-          # Requested in full, so that the pod never uses more than it has requested.
+          # What lies in /dev/shm counts here, since the server is the first to touch it: sizeLimit of the volume, max_buffers (256 MiB), 72 MiB with a
+          # journal, and some ten MiB. Requested in full, so that the pod never uses more than it has requested.
           resources:
             requests: { cpu: 500m, memory: 512Mi }
             limits: { memory: 512Mi }
@@ -145,6 +145,8 @@ spec:
           volumeMounts:
             - { name: memory, mountPath: /dev/shm }
             - { name: config, mountPath: /etc/mcomp, readOnly: true }
+            # With the journal, from which this process reads the past.
+            - { name: snapshots, mountPath: /var/lib/mcomp, subPath: state }
             - { name: snapshots, mountPath: /var/lib/mcomp/snapshots }
             - { name: fetched, mountPath: /var/tmp }
       volumes:

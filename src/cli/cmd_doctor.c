@@ -46,6 +46,7 @@ struct patient {
     struct mcomp_security security;
     struct mcomp_copy_state copy;   /* zero: one copy is all that the node is to have, or it has not told */
     struct mcomp_journal journal;   /* zero: it has none, or has not told */
+    char journal_warning[256];      /* about the journal's file system, or empty */
     uint64_t oplog_dropped;         /* lines of its operation log */
     uint64_t delay_ns;              /* for which its server did not get the processor */
     enum mcomp_restore_state restore_state;
@@ -110,6 +111,9 @@ static void ask_server(struct patient *patient, uint32_t timeout_ms)
     if (doctor->config->journal.mode == CONFIG_JOURNAL_OFF ||
         mcomp_node_journal(doctor->grid, patient->node, &patient->journal, timeout_ms, &ignored) != MCOMP_OK)
         patient->journal = (struct mcomp_journal){0};
+    if (patient->journal.state == MCOMP_JOURNAL_STATE_NONE ||
+        mcomp_node_journal_warning(doctor->grid, patient->node, patient->journal_warning, timeout_ms, &ignored) != MCOMP_OK)
+        patient->journal_warning[0] = 0;
 }
 
 static void *ask(void *arg)
@@ -362,9 +366,11 @@ static void check_journals(struct doctor *doctor, const struct patient *patients
     for (uint32_t i = 0; i < count; i++) {
         const struct mcomp_journal *journal = &patients[i].journal;
         known += journal->state != MCOMP_JOURNAL_STATE_NONE;
-        whole += journal->state == MCOMP_JOURNAL_STATE_WHOLE;
+        whole += journal->state == MCOMP_JOURNAL_STATE_WHOLE && !patients[i].journal_warning[0];
+        if (patients[i].journal_warning[0])
+            find_at(doctor, i, GRADE_HINT, "journal", "node %" PRIu32 ": %s", i, patients[i].journal_warning);
         if (journal->state == MCOMP_JOURNAL_STATE_FAILS)
-            find_at(doctor, i, GRADE_BAD, "journal", "node %" PRIu32 " takes no changes, since its disk takes none: %s", i, journal->text);
+            find_at(doctor, i, GRADE_BAD, "journal", "node %" PRIu32 " takes no changes, since it cannot write its journal: %s", i, journal->text);
         else if (journal->state == MCOMP_JOURNAL_STATE_FIRST)
             find_at(doctor, i, GRADE_HINT, "journal", "a power cut would still cost node %" PRIu32 " its data: %s", i, journal->text);
         else if (journal->state == MCOMP_JOURNAL_STATE_WHOLE && journal->text[0])

@@ -186,7 +186,8 @@ static void explain_journals(const struct scene *scene)
     for (uint32_t i = 0, listed = 0; i < scene->count; i++)
         if (scene->nodes[i].standing == STANDING_LOST && scene->nodes[i].recovery.has_journal)
             printf("%s%" PRIu32, listed++ ? ", " : scene->journals > 1 ? "nodes " : "node ", i);
-    printf(" get%s all that %s, which may lack the last second before the power cut%s\n", scene->journals > 1 ? "" : "s",
+    printf(" get%s all that %s, which may lack the last second before the power cut,\n"
+           "            or what --salvage-journal has reported as lost%s\n", scene->journals > 1 ? "" : "s",
            scene->journals > 1 ? "their journals have" : "its journal has", scene->serving ? ".\n            The others keep their data" : "");
 }
 

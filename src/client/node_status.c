@@ -168,6 +168,18 @@ enum mcomp_status mcomp_node_journal(struct mcomp *grid, uint32_t node, struct m
     return node_status_ask(grid, node, take_journal, journal, timeout_ms, error);
 }
 
+static bool copy_journal_warning(const struct query *query, const Mcomp__V1__Response *response)
+{
+    const char *warning = response->node_status->journal_warning;
+    text_show(query->arg, 256, warning, strlen(warning));
+    return true;
+}
+
+enum mcomp_status mcomp_node_journal_warning(struct mcomp *grid, uint32_t node, char text[256], uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return node_status_ask(grid, node, copy_journal_warning, text, timeout_ms, error);
+}
+
 /* ---- prepared transactions ---- */
 
 struct prepared_list {

@@ -590,6 +590,8 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
         fill_copies(server, result);
     if (server->journal.writer)
         fill_journal(config, server->journal.writer, result);
+    if (server->journal.warning)
+        result->journal_warning = (char *)server->journal.warning;
     txn_sessions_fill_status(server->node.sessions, result);
     txn_cleanup_fill_status(server->cleanup, result);
     const struct owners_counts locks = lock_service_count(server->node.locks);

@@ -4,6 +4,8 @@
 import collections.abc
 import contextlib
 import os
+import pathlib
+import random
 import shutil
 import signal
 import subprocess
@@ -341,15 +343,20 @@ class FewNodes(unittest.TestCase):
             self.assertIn("begun anew", "".join(grid.process[0, SECOND].log))
 
     def test_damaged_table(self) -> None:
+        chance = random.Random(1)
         with Council(nodes=1) as grid:
             grid.pair()
             grid.process[0, HOME].kill()
-            with open(os.path.join(grid.folder, "state", "council.table"), "r+b") as file:
-                file.seek(30)
-                file.write(b"x")
-            grid.start((0, HOME))
-            self.assertEqual(grid.process[0, HOME].process.wait(PATIENCE_S), 1)
-            wait_until(lambda: "council.table is damaged" in "".join(grid.process[0, HOME].log), what="an explanation")
+            path = pathlib.Path(grid.folder, "state", "council.table")
+            intact = path.read_bytes()
+            for number in range(12):
+                at = chance.randrange(len(intact))
+                damaged = intact[:at] if number % 2 else intact[:at] + bytes([intact[at] ^ 1 << chance.randrange(8)]) + intact[at + 1:]
+                path.write_bytes(damaged)
+                grid.start((0, HOME))
+                self.assertEqual(grid.process[0, HOME].process.wait(PATIENCE_S), 1)
+                wait_until(lambda: "council.table is damaged" in "".join(grid.process[0, HOME].log), what="an explanation")
+                self.assertEqual(path.read_bytes(), damaged)
 
 
 class Strangers(unittest.TestCase):

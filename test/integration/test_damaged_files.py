@@ -10,6 +10,7 @@ import random
 import re
 import shutil
 import signal
+import subprocess
 import sys
 import unittest
 import urllib.request
@@ -256,6 +257,19 @@ class Journals(unittest.TestCase):
                 file.write(f'journal = "always"\njournal_directory = "{directory}/below"\n')
             self.assertIn("is in memory (tmpfs)", starts(grid))
             self.assertFalse(os.path.exists(directory))
+
+    def test_doctor_warns_of_overlayfs(self):
+        with Journaled(start=False) as grid:
+            for name in ("lower", "upper", "work", "journal"):
+                os.mkdir(f"{grid.disk}/{name}")
+            mount = f'cd {grid.disk} && mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work none journal && exec "$@"'
+            if subprocess.run(["unshare", "-m", "sh", "-c", mount, "sh", "true"], capture_output=True, check=False).returncode:
+                self.skipTest("cannot mount overlayfs")
+            grid.launcher = ["unshare", "-m", "sh", "-c", mount, "sh"]
+            grid.start()
+            findings = [finding for finding in json.loads(grid.mcomp("--json", "doctor", check=False).stdout) if finding["check"] == "journal"]
+            self.assertIn("overlayfs", findings[0]["text"])
+            self.assertNotIn("survive a power cut", str(findings))
 
     def test_alive_answers_while_the_journal_is_read(self):
         port = Port()

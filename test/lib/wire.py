@@ -86,7 +86,7 @@ SCHEMA = {
         60: ("locks_held", "uint"), 61: ("locks_waited_for", "uint"),
         62: ("copy_role", "uint"), 63: ("second_process", "bool"), 64: ("copies", "uint"), 65: ("copy_filled", "uint"), 66: ("copy_text", "string"),
         67: ("delay_ns", "uint"), 68: ("journal_state", "uint"), 69: ("journal_text", "string"), 70: ("journal_used", "uint"),
-        71: ("journal_syncs", "uint"), 72: ("journal_slow_syncs", "uint"), 73: ("journal_unmarked_ms", "uint")},
+        71: ("journal_syncs", "uint"), 72: ("journal_slow_syncs", "uint"), 73: ("journal_unmarked_ms", "uint"), 74: ("journal_warning", "string")},
     "ConnectedUser": {1: ("user", "string"), 2: ("address", "string")},
     "OperationCount": COUNT,
     "WrongNode": {1: ("node", "uint"), 2: ("address", "string"), 3: ("second_address", "string")},
