@@ -30,7 +30,7 @@ PROGRAMS = {"mcompd": "src/server/mcompd", "mcomp-snapd": "src/snapd/mcomp-snapd
             "region_user": "test/integration/region_user", "region_steps": "test/integration/region_steps", "lock_steps": "test/integration/lock_steps",
             "dict_reader": "test/integration/dict_reader", "dict_user": "test/integration/dict_user", "jobs_user": "test/integration/jobs_user",
             "log_user": "test/integration/log_user",
-            "dict_values": "test/clients/dict_values", "under_faults": "test/clients/under_faults", "across_nodes": "test/clients/across_nodes",
+            "scenario_runner": "test/clients/scenario_runner", "under_faults": "test/clients/under_faults", "across_nodes": "test/clients/across_nodes",
             "together_user": "test/integration/together_user",
             "council_steps": "test/integration/council_steps",
             "calls": "test/vectors/calls", "parts": "test/vectors/parts", "voter": "test/consensus/voter"}

@@ -1,0 +1,238 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Runs scenario steps with the Go client. See ../README.md.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	mcomp "mcomp.internal/mcomp.git/clients/go"
+)
+
+const patience = 5 * time.Minute
+
+type step struct {
+	Op, Name               string
+	Key, Value             any
+	Grid, Nodes            int
+	Cache, Strict          bool
+	Attempts, Limit, Count uint32
+	After                  uint64
+	Steps                  []step
+	IfAbsent               bool          `json:"if_absent"`
+	IfPresent              bool          `json:"if_present"`
+	ExpireMs               time.Duration `json:"expire_ms"`
+	DelayMs                time.Duration `json:"delay_ms"`
+	PerMs                  time.Duration `json:"per_ms"`
+}
+
+var (
+	ctx     = context.Background()
+	grids   []*mcomp.Grid
+	handles = map[string]any{}
+	jobs    = map[string]*mcomp.Job{} // the one last taken from each queue
+)
+
+func open[T any](s step, handle T) T {
+	id := fmt.Sprintf("%d %T %s %v", s.Grid, handle, s.Name, s.Cache)
+	if handles[id] == nil {
+		handles[id] = handle
+	}
+	return handles[id].(T)
+}
+
+func (s step) dict() *mcomp.Dict {
+	if s.Cache {
+		return open(s, grids[s.Grid].Cache(s.Name, 0, mcomp.DictNodes(s.Nodes)))
+	}
+	return open(s, grids[s.Grid].Dict(s.Name, mcomp.DictNodes(s.Nodes)))
+}
+
+func (s step) queue() *mcomp.Queue {
+	return open(s, grids[s.Grid].Jobs(s.Name, &mcomp.JobOptions{Attempts: s.Attempts, Lease: patience}))
+}
+
+func (s step) log() *mcomp.Log      { return open(s, grids[s.Grid].Log(s.Name)) }
+func (s step) key() string          { return untag(s.Key).(string) }
+func (s step) delay() time.Duration { return s.DelayMs * time.Millisecond }
+
+func (s step) options() (options []mcomp.DictOption) {
+	if s.ExpireMs != 0 {
+		options = append(options, mcomp.Expire(s.ExpireMs*time.Millisecond))
+	}
+	if s.IfAbsent {
+		options = append(options, mcomp.IfAbsent)
+	}
+	if s.IfPresent {
+		options = append(options, mcomp.IfPresent)
+	}
+	if s.Strict {
+		options = append(options, mcomp.StrictLimit)
+	}
+	return options
+}
+
+func required(found bool, err error) error {
+	if err == nil && !found {
+		return mcomp.NotFound
+	}
+	return err
+}
+
+func decoded(from interface{ Decode(any) error }) (value any) {
+	return *must(&value, from.Decode(&value))
+}
+
+func runDict(s step) (value any, err error) {
+	switch s.Op {
+	case "put":
+		err = s.dict().Put(ctx, s.key(), untag(s.Value), s.options()...)
+		if errors.Is(err, mcomp.AlreadyExists) || errors.Is(err, mcomp.NotFound) {
+			return false, nil
+		}
+		return true, err
+	case "get":
+		err = required(s.dict().Get(ctx, s.key(), &value))
+	case "pop":
+		err = required(s.dict().Pop(ctx, s.key(), &value))
+	case "renew":
+		err = required(s.dict().Renew(ctx, s.key(), s.ExpireMs*time.Millisecond, &value))
+	case "remove":
+		return s.dict().Delete(ctx, s.key())
+	case "add":
+		if delta, is := untag(s.Value).(float64); is {
+			return s.dict().AddFloat(ctx, s.key(), delta, s.options()...)
+		}
+		return s.dict().Add(ctx, s.key(), untag(s.Value).(int64), s.options()...)
+	case "count":
+		return s.dict().Len(ctx)
+	case "items":
+		items := []any{}
+		s.dict().All(ctx)(func(entry mcomp.DictEntry, failure error) bool {
+			if err = failure; err == nil {
+				items = append(items, []any{entry.Key, decoded(&entry)})
+			}
+			return true
+		})
+		value = items
+	case "clear":
+		err = s.dict().Clear(ctx)
+	case "allow":
+		answer, err := grids[s.Grid].Limiter(s.Name, s.Limit, s.PerMs*time.Millisecond, s.options()...).AllowN(ctx, s.key(), s.Count)
+		return []any{answer.Allowed, answer.Left}, err
+	default:
+		return runQueueOrLog(s)
+	}
+	return value, err
+}
+
+func runQueueOrLog(s step) (any, error) {
+	all := []any{}
+	switch s.Op {
+	case "push":
+		_, err := s.queue().PutAfter(ctx, s.delay(), untag(s.Value))
+		return nil, err
+	case "take":
+		job, err := s.queue().Take(ctx, 0)
+		if job == nil {
+			return nil, required(false, err)
+		}
+		jobs[s.Name] = job
+		return []any{decoded(job), job.Attempts}, nil
+	case "done":
+		return jobs[s.Name].Done(ctx)
+	case "retry":
+		return jobs[s.Name].Retry(ctx, s.delay())
+	case "counts":
+		counts, err := s.queue().Counts(ctx)
+		return []any{counts.Waiting, counts.Delayed, counts.Taken, counts.Failed}, err
+	case "failed":
+		failed, err := s.queue().Failed(ctx)
+		for _, job := range failed {
+			jobs[s.Name], all = job, append(all, decoded(job))
+		}
+		return all, err
+	case "append":
+		return s.log().Append(ctx, untag(s.Value))
+	case "read":
+		for after := s.After; ; {
+			entries, err := s.log().Read(ctx, after, 0)
+			if len(entries) == 0 {
+				return all, err
+			}
+			for _, entry := range entries {
+				after, all = entry.Number, append(all, []any{entry.Number, decoded(entry)})
+			}
+		}
+	case "state":
+		state, err := s.log().State(ctx)
+		return []any{state.First, state.Last}, err
+	}
+	panic("unknown operation " + s.Op)
+}
+
+// item returns the step as a part of a transaction.
+func (s step) item() mcomp.Item {
+	switch s.Op {
+	case "put":
+		return mcomp.PutEntry(s.dict(), s.key(), untag(s.Value), s.options()...)
+	case "add":
+		if delta, is := untag(s.Value).(float64); is {
+			return mcomp.AddToEntry(s.dict(), s.key(), delta, nil, s.options()...)
+		}
+		return mcomp.AddToEntry(s.dict(), s.key(), untag(s.Value).(int64), nil, s.options()...)
+	case "remove":
+		return mcomp.DeleteEntry(s.dict(), s.key())
+	case "push":
+		return mcomp.PutJob(s.queue(), s.delay(), untag(s.Value))
+	case "done":
+		return mcomp.EndJob(jobs[s.Name])
+	case "retry":
+		return mcomp.RetryJob(jobs[s.Name], s.delay())
+	case "append":
+		return mcomp.AppendToLog(s.log(), untag(s.Value))
+	}
+	panic("unknown operation " + s.Op)
+}
+
+func run(s step) (any, error) {
+	switch s.Op {
+	case "reset":
+		handles, jobs = map[string]any{}, map[string]*mcomp.Job{}
+		return nil, nil
+	case "transaction":
+		var items []mcomp.Item
+		for _, change := range s.Steps {
+			items = append(items, change.item())
+		}
+		var refused *mcomp.StepError
+		err := grids[s.Grid].Transact(ctx, items...)
+		if errors.As(err, &refused) {
+			return refused.Item, nil
+		}
+		return true, err
+	}
+	return runDict(s)
+}
+
+func main() {
+	for _, config := range os.Args[1:] {
+		grids = append(grids, must(mcomp.Open(ctx, config)))
+	}
+	in := json.NewDecoder(os.Stdin)
+	for s := (step{Count: 1}); in.Decode(&s) == nil; s = (step{Count: 1}) {
+		value, err := run(s)
+		reply := map[string]any{"value": tag(value)}
+		if failure := new(mcomp.Error); errors.As(err, &failure) {
+			reply = map[string]any{"error": failure.Status.Error(), "text": err.Error()}
+		} else if err != nil {
+			reply = map[string]any{"error": err.Error(), "text": ""}
+		}
+		fmt.Printf("%s\n", must(json.Marshal(reply)))
+	}
+}

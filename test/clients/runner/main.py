@@ -1,0 +1,180 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Runs scenario steps with the Python client. The first argument is "blocking" or "asyncio". See ../README.md."""
+from __future__ import annotations
+
+import asyncio
+import functools
+import inspect
+import json
+import sys
+from typing import Any
+
+import mcomp
+import mcomp.aio
+
+Step = dict[str, Any]
+PATIENCE_S = 300
+PARSERS = {"t": lambda text: bytes.fromhex(text).decode("utf-16-le", "surrogatepass"), "b": bytes.fromhex, "i": int, "r": float}
+
+
+def untag(tree: Any) -> Any:
+    if isinstance(tree, list):
+        return [untag(member) for member in tree]
+    if isinstance(tree, dict):
+        return {untag(key): untag(member) for key, member in tree.items()}
+    return PARSERS[tree[0]](tree[2:]) if isinstance(tree, str) else tree  # type: ignore[operator]
+
+
+def tag(value: Any) -> Any:
+    if isinstance(value, (list, tuple)):
+        return [tag(member) for member in value]
+    if isinstance(value, dict):
+        return {tag(key): tag(member) for key, member in value.items()}
+    if isinstance(value, str):
+        return "t:" + value.encode("utf-16-le", "surrogatepass").hex()
+    if isinstance(value, bytes):
+        return "b:" + value.hex()
+    return value if value is None or isinstance(value, bool) else f"{'i' if isinstance(value, int) else 'r'}:{value}"
+
+
+async def settle(result: Any) -> Any:
+    """Return the result of a blocking call, a coroutine or an asynchronous iterator."""
+    if inspect.isasyncgen(result):
+        return [member async for member in result]
+    return await result if inspect.isawaitable(result) else result
+
+
+def required(value: Any) -> Any:
+    if value is None or value is ...:
+        raise mcomp.NotFound("there is none")
+    return value
+
+
+def seconds(step: Step, name: str) -> Any:
+    return step[name] / 1000 if name in step else None
+
+
+class Runner:
+    """Each method named op_X is the operation X."""
+
+    def __init__(self, grids: list[Any]) -> None:
+        self.grids = grids
+        self.jobs: dict[str, Any] = {}  # the job last taken from each queue
+        self.open = functools.cache(lambda grid, kind, name, **options: getattr(grids[grid], kind)(name, **options))
+
+    def dict(self, step: Step) -> Any:
+        return self.open(step["grid"], "cache" if step.get("cache") else "dict", step["name"], nodes=step.get("nodes", 1))
+
+    def queue(self, step: Step) -> Any:
+        return self.open(step["grid"], "jobs", step["name"], attempts=step.get("attempts", 5), lease=PATIENCE_S)
+
+    def log(self, step: Step) -> Any:
+        return self.open(step["grid"], "log", step["name"])
+
+    def call(self, txn: Any, target: Any, method: str, *arguments: Any, **options: Any) -> Any:
+        """Call a method of the target, or add the same change to a transaction."""
+        return getattr(txn, method)(target, *arguments, **options) if txn else getattr(target, method)(*arguments, **options)
+
+    def op_reset(self, _: Step) -> None:
+        self.open.cache_clear()
+        self.jobs.clear()
+
+    def op_put(self, step: Step, txn: Any = None) -> Any:
+        return self.call(txn, self.dict(step), "put", untag(step["key"]), untag(step["value"]), expire=seconds(step, "expire_ms"),
+                         if_absent=step.get("if_absent", False), if_present=step.get("if_present", False))
+
+    async def op_get(self, step: Step) -> Any:
+        value = await settle(self.dict(step).get(untag(step["key"]), ...))
+        return value if value is None else required(value)
+
+    def op_pop(self, step: Step) -> Any:
+        return self.dict(step).pop(untag(step["key"]))
+
+    async def op_remove(self, step: Step, txn: Any = None) -> Any:
+        entries, key = self.dict(step), untag(step["key"])
+        return self.call(txn, entries, "remove", key) if txn or hasattr(entries, "remove") else entries.pop(key, ...) is not ...
+
+    async def op_add(self, step: Step, txn: Any = None) -> Any:
+        return self.call(txn, self.dict(step), "add", untag(step["key"]), untag(step["value"]), expire=seconds(step, "expire_ms"))
+
+    async def op_renew(self, step: Step) -> Any:
+        return required(await settle(self.dict(step).renew(untag(step["key"]), seconds(step, "expire_ms"))))
+
+    def op_count(self, step: Step) -> Any:
+        entries = self.dict(step)
+        return entries.count() if hasattr(entries, "count") else len(entries)
+
+    async def op_items(self, step: Step) -> Any:
+        return list(await settle(self.dict(step).items()))
+
+    def op_clear(self, step: Step) -> Any:
+        return self.dict(step).clear()
+
+    async def op_allow(self, step: Step) -> Any:
+        limiter = self.grids[step["grid"]].limiter(step["name"], step["limit"], per=seconds(step, "per_ms"), strict=step.get("strict", False))
+        answer = await settle(limiter.allow(untag(step["key"]), step.get("count", 1)))
+        return [answer.allowed, answer.left]
+
+    async def op_push(self, step: Step, txn: Any = None) -> None:
+        await settle(self.call(txn, self.queue(step), "put", untag(step["value"]), delay=seconds(step, "delay_ms") or 0))
+
+    async def op_take(self, step: Step) -> Any:
+        job = self.jobs[step["name"]] = required(await settle(self.queue(step).take()))
+        return [job.data, job.attempts]
+
+    def op_done(self, step: Step, txn: Any = None) -> Any:
+        return self.call(txn, self.jobs[step["name"]], "done")
+
+    def op_retry(self, step: Step, txn: Any = None) -> Any:
+        return self.call(txn, self.jobs[step["name"]], "retry", seconds(step, "delay_ms") or 0)
+
+    def op_counts(self, step: Step) -> Any:
+        return self.queue(step).counts()
+
+    async def op_failed(self, step: Step) -> Any:
+        failed = await settle(self.queue(step).failed())
+        self.jobs.update({step["name"]: job for job in failed})
+        return [job.data for job in failed]
+
+    def op_append(self, step: Step, txn: Any = None) -> Any:
+        return self.call(txn, self.log(step), "append", untag(step["value"]))
+
+    async def op_read(self, step: Step) -> Any:
+        return [[entry.number, entry.data] for entry in await settle(self.log(step).read(step.get("after", 0), wait=0))]
+
+    async def op_state(self, step: Step) -> Any:
+        state = await settle(self.log(step).state())
+        return [state.first, state.last]
+
+    async def op_transaction(self, step: Step) -> Any:
+        txn = self.grids[step["grid"]].transaction()
+        for change in step["steps"]:
+            await settle(getattr(self, "op_" + change["op"])(change, txn))
+        try:
+            await settle(txn.commit())
+        except mcomp.StepRefused as error:
+            return error.step
+        return True
+
+    async def run(self, step: Step) -> Any:
+        try:
+            return {"value": tag(await settle(await settle(getattr(self, "op_" + step["op"])(step))))}
+        except mcomp.Error as error:
+            return {"error": error.status.name, "text": str(error)}
+        except ValueError as error:  # as from str.encode() and json.dumps()
+            return {"error": "INVALID_ARGUMENT", "text": str(error)}
+        except TypeError as error:  # the stored value has another type
+            return {"error": "FAILED_PRECONDITION", "text": str(error)}
+
+
+async def main(mode: str, *configs: str) -> None:
+    grids: list[Any] = [(mcomp.aio.Grid if mode == "asyncio" else mcomp.Grid)(config, timeout=PATIENCE_S) for config in configs]
+    runner = Runner(grids)
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        print(json.dumps(await runner.run(json.loads(line))), flush=True)
+    for grid in grids:
+        await settle(grid.close())
+
+
+sys.setrecursionlimit(5000)  # for deeply nested values
+asyncio.run(main(*sys.argv[1:]))

@@ -1,0 +1,157 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Runs the scenarios in scenarios/ with each client, against a real grid. See README.md."""
+from __future__ import annotations
+
+import itertools
+import json
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+import unittest
+import zlib
+from typing import Any
+
+import scenario
+from languages import TOP, environment, programs
+from scenario import Failure, Scenario, Step
+
+import case
+from grid import Grid, program
+from waiting import PATIENCE_S, wait_until
+
+sys.path.insert(0, f"{TOP}/clients/python")
+import mcomp  # noqa: E402  # pylint: disable=wrong-import-position,wrong-import-order
+
+
+class Runner:
+    """A process that runs steps with one client."""
+
+    def __init__(self, name: str, process: subprocess.Popen[str]) -> None:
+        self.name, self.process = name, process
+        self.encoding = "utf-8" if name in ("c", "go") else "utf-16-le"
+        self.message = ""  # of the last failure
+
+    def tag(self, call: dict[str, Any]) -> dict[str, Any]:
+        tagged = {name: scenario.tag(call[name], self.encoding, self.name == "c") for name in ("key", "value") if name in call}
+        return {**call, **tagged, "steps": [self.tag(step) for step in call.get("steps", ())]}
+
+    def run(self, call: dict[str, Any]) -> Any:
+        assert self.process.stdin and self.process.stdout
+        print(json.dumps(self.tag(call)), file=self.process.stdin, flush=True)
+        line = self.process.stdout.readline()
+        assert line, f"the runner for {self.name} has exited"
+        reply = json.loads(line)
+        self.message = reply.get("text", "")
+        if "error" in reply:
+            return Failure(reply["error"])
+        result = scenario.untag(reply["value"], self.encoding)
+        if call["op"] == "items":  # in no order
+            assert len(dict(result)) == len(result), "a key came twice"
+            return dict(result)
+        return result
+
+
+class Scenarios(unittest.TestCase):
+    """It gets a test for each scenario."""
+
+    grid: Grid
+    admin: mcomp.Grid
+    runners: dict[str, Runner]
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        commands = programs("runner")
+        commands = {**commands, "python": [*commands["python"], "blocking"], "asyncio": [*commands["python"], "asyncio"], "c": [program("scenario_runner")]}
+        cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size="64MiB", tls=False))
+        foreign = cls.enterClassContext(Grid(nodes=3, segment_size="64MiB", tls=False))
+        cls.grid.write_config(server='max_message = "256KiB"')
+        second = shutil.copy(cls.grid.config, cls.grid.path("second.cfg"))
+        cls.grid.write_config()
+        cls.admin = cls.enterClassContext(mcomp.Grid(cls.grid.config, timeout=PATIENCE_S))
+        cls.runners = {}
+        for name, command in commands.items():
+            process = subprocess.Popen([*command, cls.grid.config, second, foreign.config], env=environment(cls.grid.config), text=True,
+                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            cls.runners[name] = Runner(name, cls.enterClassContext(process))
+
+    def run_call(self, runner: Runner, call: dict[str, Any]) -> Any:
+        """Operations that no client offers are run here. Planting bypasses the checks of values, as clients up to 0.3 did."""
+        if call["op"] == "drop":
+            return self.admin.drop_region(call["name"])
+        if not call["op"].startswith("plant_"):
+            return runner.run(call)
+        name, key, value = call["name"], call.get("key", b""), {"value": {call["value"].type: call["value"].content}}
+        part, kind, fields = {"plant_entry": (self.admin.dict(name)._entries, "dict_put", {"key": key, **value}),
+                              "plant_job": (self.admin.jobs(name)._steps, "job_put", value),
+                              "plant_event": (self.admin.log(name)._events, "log_append", value)}[call["op"]]
+        return self.admin._steps_within(part.step(kind, fields, key=key), None)
+
+    def check(self, runner: Runner, step: Step) -> None:
+        expected = scenario.canonical(step.expected)
+        if step.repeats:
+            wait_until(lambda: scenario.canonical(self.run_call(runner, step.call)) == expected, what=f"{step.place} with {runner.name}")
+            return
+        result = self.run_call(runner, step.call)
+        if isinstance(result, Failure) if step.expected is ... else scenario.canonical(result) != expected:
+            self.fail(f"{step.place} with {runner.name}: {step.call!r:.200}\n"
+                      f"expected {expected:.1000}\nbut got  {scenario.canonical(result):.1000} {runner.message}")
+
+    def reset(self, *runners: Runner) -> None:
+        for runner in runners:
+            runner.run({"op": "reset"})
+        for region in self.admin.regions():
+            if not re.match(r"dict-\d+/", region.name):  # dropped with the first part
+                self.admin.drop_region(region.name)
+
+    def play(self, played: Scenario) -> None:
+        """Run it with each client or, if it has steps for another client, with each ordered pair."""
+        firsts = [self.runners[name] for name in played.only or self.runners]
+        has_other = any(step.by_other for step in played.steps)
+        for first, other in itertools.product(firsts, self.runners.values()) if has_other else zip(firsts, firsts):
+            with self.subTest(first=first.name, other=other.name):
+                try:
+                    for step in played.steps:
+                        self.check(other if step.by_other else first, step)
+                finally:
+                    self.reset(first, other)
+
+    def test_placement(self) -> None:
+        """All clients choose the node by the name, so a dictionary, a queue and a log of the same name are on one node."""
+        self.addCleanup(self.reset, *self.runners.values())
+        for runner, suffix, operation in itertools.product(self.runners.values(), "ad", ("count", "counts", "state")):
+            runner.run(scenario.operation(operation)(runner.name + suffix))
+        regions = self.admin.regions()
+        self.assertEqual(len(regions), 6 * len(self.runners))
+        for region in regions:
+            self.assertEqual(region.address // self.admin.config.segment_size, zlib.crc32(region.name.partition("/")[2].encode()) % 2, region.name)
+
+    def test_shell(self) -> None:
+        """The command line has only some of the operations, so it has no runner."""
+        self.addCleanup(self.reset, *self.runners.values())
+        for kind, text, value in (("text", "grün", "grün"), ("integer", str(-2**63), -2**63), ("real", "inf", float("inf")),
+                                  ("json", '[1234567890123456789,"\\u0000"]', [1234567890123456789, "\0"])):
+            self.grid.mcomp("dict", "put", "--type", kind, "--", "d", "shell", text)
+            for name, runner in self.runners.items():
+                self.check(runner, Step(kind, False, False, scenario.operation("get")("d", "shell"), value))
+                self.check(runner, Step(kind, False, False, scenario.operation("put")("d", name, value), True))
+                self.assertEqual(self.grid.mcomp("dict", "get", "d", name).stdout.decode().replace(" ", ""), text + "\n")
+        for command in (("dict", "put", "d", "x"), ("jobs", "put", "q"), ("log", "append", "l")):
+            self.assertIn(b"not valid UTF-8", self.grid.mcomp(*command, "Gr\udcc3", check=False).stderr)
+            self.assertNotEqual(self.grid.mcomp(*command, '"\\ud800"', "--type", "json", check=False).returncode, 0)
+
+
+def add_tests() -> None:
+    for path in sorted(pathlib.Path(__file__).with_name("scenarios").glob("*.txt")):
+        for one in scenario.load(path):
+            name = re.sub(r"\W+", "_", f"test {path.stem} {one.title}")
+            assert not hasattr(Scenarios, name), f"{path} has two scenarios named {one.title}"
+            setattr(Scenarios, name, lambda self, played=one: self.play(played))
+
+
+if __name__ == "__main__":
+    sys.setrecursionlimit(5000)  # for deeply nested values
+    add_tests()
+    case.main()
