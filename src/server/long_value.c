@@ -81,9 +81,9 @@ enum segment_outcome long_value_store(const struct executor *with, const struct 
     if (outcome != SEGMENT_DONE)
         return outcome;
     uint64_t room = (uint64_t)dict.blocks * DICT_BLOCK_BYTES;
-    if (dict.cache && value->bytes > room / 2) {
-        (void)err_set(err, MCOMP_FAILED_PRECONDITION, "the value has %" PRIu32 " bytes, and this cache takes values of up to %" PRIu64 ", half of its room: "
-                      "make its region, dict/NAME, longer with mcomp region grow, or use a larger cache", value->bytes, room / 2);
+    if (dict.cache && value->bytes > at->length / 2) {
+        (void)err_set(err, MCOMP_FAILED_PRECONDITION, "the value has %" PRIu32 " bytes, and this cache takes values of up to %" PRIu64 ", half of its size: "
+                      "make its region, dict/NAME, longer with mcomp region grow, or use a larger cache", value->bytes, at->length / 2);
         return SEGMENT_UNDONE;
     }
     if (!dict.has_pieces)

@@ -10,11 +10,14 @@
 
 /** A thread has one at a time. */
 struct long_claim {
-    uint64_t first; /* id of the first value; the others have the next ones, LONG_CLAIM_IDS in all */
+    uint64_t first; /* id of the first value */
     _Atomic uint64_t *place;
 };
 struct long_claim long_claim_begin(void);
 void long_claim_end(const struct long_claim *claim);
+
+/** Returns one of the claim's ids. index is below LONG_CLAIM_IDS. */
+uint64_t long_claim_id(const struct long_claim *claim, uint32_t index);
 
 /** Is this id claimed? Once it is not, it never is again. */
 bool long_is_claimed(uint64_t id);

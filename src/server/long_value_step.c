@@ -176,7 +176,7 @@ static enum segment_outcome do_with_long_values(const struct executor *with, str
     for (; begun < steps->count && outcome == SEGMENT_DONE; begun++) {
         stored[begun].named.id = 0;
         if (is_long(&steps->step[begun]))
-            outcome = begin_value(with, &steps->step[begun], claim.first + begun, &stored[begun], err);
+            outcome = begin_value(with, &steps->step[begun], long_claim_id(&claim, begun), &stored[begun], err);
     }
     if (outcome == SEGMENT_DONE)
         outcome = do_steps(with, reply, steps, err);

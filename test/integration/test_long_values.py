@@ -155,6 +155,13 @@ class Rooms(Long):
             self.done("dict_remove", key)
         self.assertEqual(self.used(), (0, 0))
 
+    def test_many_values_in_one_transaction(self) -> None:
+        self.open(length=2 * MIB)
+        values = {b"%d" % key: {"data": b"%03d" % key * 3000} for key in range(100)}
+        steps = [{"part": self.part, "dict_put": {"key": key, "value": value}} for key, value in values.items()]
+        self.assertEqual(self.ask("execute_steps", items={"steps": steps})["outcome"], COMMITTED)
+        self.assertEqual(self.scan(), values)
+
     def test_many_values_without_room_in_one_transaction(self) -> None:
         self.open(length=MIB)
         number = 0
@@ -204,7 +211,11 @@ class Rooms(Long):
 
     def test_a_value_that_is_too_long_for_the_cache(self) -> None:
         self.open(length=MIB, cache=True)
-        answer = self.connection.call("execute_steps", items={"steps": [{"part": self.part, "dict_put": {"key": b"x", "value": {"data": bytes(MIB // 2)}}}]})
+        for key in b"a", b"b", b"c":
+            self.done("dict_put", key, value={"data": key * (MIB // 2)})
+            self.assertEqual(self.get(key), {"data": key * (MIB // 2)})
+        step = {"part": self.part, "dict_put": {"key": b"x", "value": {"data": bytes(MIB // 2 + 1)}}}
+        answer = self.connection.call("execute_steps", items={"steps": [step]})
         self.assertEqual(answer["status"], "FAILED_PRECONDITION")
         self.assertIn("region grow", answer["message"])
 
