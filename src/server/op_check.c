@@ -136,8 +136,7 @@ static enum mcomp_status check_all_steps(const struct node *node, const struct r
 static enum mcomp_status check_region(const struct rights *rights, const struct wire_request *request, struct err *err)
 {
     uint64_t from = request->address, to = from + request->length;
-    const Mcomp__V1__OpenPart *open = request->op == WIRE_OP_OPEN_PART ? request->full->open_part : NULL;
-    bool writes = open ? open->dict || open->jobs : server_operations[request->op].is & OP_CHANGES;
+    bool writes = request->op != WIRE_OP_OPEN_PART && server_operations[request->op].is & OP_CHANGES; /* OpenPart checks for itself if it creates. */
     enum mcomp_status code = rights_check(rights, false, from, to, err);
     return code == MCOMP_OK && writes ? rights_check(rights, true, from, to, err) : code;
 }

@@ -143,13 +143,15 @@ static void show(struct shown *shown, const struct dict_entry *entry, const stru
 
 /* ---- OpenPart ---- */
 
-/** Read the head, and make the dictionary or queue before if that is wanted. */
-static enum segment_outcome open_it(const struct executor *with, const struct dictionary *at, const Mcomp__V1__OpenPart *open, struct dict *dict,
-                                    struct err *err)
+/** Read the head, and make the dictionary or queue before if that is wanted. Only that needs the right to write. rights: NULL without security. */
+static enum segment_outcome open_it(const struct executor *with, const struct rights *rights, const struct dictionary *at, const Mcomp__V1__OpenPart *open,
+                                    struct dict *dict, struct err *err)
 {
     enum segment_outcome outcome = dictionary_read(with, at, dict, err);
     if (outcome != SEGMENT_UNDONE || err->code != MCOMP_NOT_FOUND || !(open->dict || open->jobs || open->log))
         return outcome;
+    if (rights && rights_check(rights, true, open->part->address, open->part->address + open->part->length, err) != MCOMP_OK)
+        return SEGMENT_UNDONE;
     uint32_t attempts = open->jobs && open->jobs->attempts ? open->jobs->attempts : JOBS_ATTEMPTS;
     const struct dict_options options = {open->dict && open->dict->cache, open->dict && open->dict->parts ? open->dict->parts : 1};
     outcome = open->dict ? dictionary_make(with, at, &options, err) :
@@ -233,7 +235,7 @@ enum executed run_open_part(const struct executor *with, const struct wire_reque
     struct dict dict;
     struct err err;
     at.kind = open->dict ? DICTIONARY_PLAIN : open->jobs ? DICTIONARY_QUEUE : open->log ? DICTIONARY_LOG : DICTIONARY_ANY;
-    enum segment_outcome outcome = open_it(with, &at, open, &dict, &err);
+    enum segment_outcome outcome = open_it(with, reply->caller->rights, &at, open, &dict, &err);
     if (outcome != SEGMENT_DONE)
         return dict_not_done(with->node, request, reply, outcome, &err);
     at.id = 0; /* the region has just been looked up: event_log.c */
