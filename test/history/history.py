@@ -218,7 +218,7 @@ def make_grid(nodes, copies, journal, seed):
     if copies == 2:
         return Machines(segment_size="1MiB", server=SERVER)
     if journal:
-        return Journaled(nodes=nodes, segment_size="1MiB", server=SERVER, seed=seed, longer_ms=10)
+        return Journaled(nodes=nodes, segment_size="1MiB", server=SERVER, seed=seed, longer_ms=10, step_clocks=True)
     return Grid(nodes=nodes, segment_size="1MiB", snapd=True, snapshot="interval = 0 keep = 1000", server=SERVER)
 
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Nodes with a journal lose their memory at any moment, on disks that lose what was not synced, and come back by themselves with all that was acknowledged.
+During the random power cuts, their clocks step forward and back.
 
 MCOMP_TEST_SEED repeats a run; MCOMP_TEST_SCALE makes it longer."""
 from __future__ import annotations
@@ -44,7 +45,7 @@ class Cuts(unittest.TestCase):
     def test_acknowledged_writes_survive_and_none_is_torn(self) -> None:
         total = {"acknowledged": 0, "open": 0, "maybe": 0, "there": 0}
         again = 0
-        with Journaled(segment_size="64MiB", seed=SEED) as grid, Hammer(grid, 12345, WRITERS, SEED) as first, \
+        with Journaled(segment_size="64MiB", seed=SEED, step_clocks=True) as grid, Hammer(grid, 12345, WRITERS, SEED) as first, \
                 Hammer(grid, 12345 + WRITERS * LANE_BYTES, WRITERS, SEED + 1) as second:
             for number in range(ROUNDS):
                 grid.servers[0].killed = True
@@ -70,7 +71,7 @@ class Cuts(unittest.TestCase):
         self.assertGreater(total["acknowledged"], ROUNDS)
 
     def test_sums_are_exact_whichever_nodes_lose_power(self) -> None:
-        with Journaled(nodes=NODES, segment_size="1MiB", seed=SEED) as grid:
+        with Journaled(nodes=NODES, segment_size="1MiB", seed=SEED, step_clocks=True) as grid:
             with subprocess.Popen([program("transfers"), grid.config, "8", str(OPERATIONS), str(SEED)], stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                                   text=True) as clients:
                 cuts = 0
@@ -174,7 +175,7 @@ class LastSecond(unittest.TestCase):
         self.addCleanup(self.port.close)
 
     def grid(self) -> Journaled:
-        return Journaled(root='journal = "1s"', seed=SEED, segment_size="1MiB", server=f"metrics_port = {self.port.number}")
+        return Journaled(root='journal = "1s"', seed=SEED, segment_size="1MiB", server=f"metrics_port = {self.port.number}", step_clocks=True)
 
     def figure(self, name: str) -> int:
         with urllib.request.urlopen(f"http://127.0.0.1:{self.port.number}/metrics") as answer:
@@ -239,6 +240,18 @@ class LastSecond(unittest.TestCase):
             grid.start()
             with Connection(grid.port()) as node:
                 self.assertEqual((self.last(node), node.hello["segment_id"]), (number, before), "a planned reboot costs nothing")
+
+    def test_finished_restore_outlives_a_power_cut(self) -> None:
+        with Journaled(root='journal = "1s"', seed=SEED, snapd=True) as grid:
+            grid.mcomp("write", 0, "--text", "old")
+            self.assertEqual(take(grid)["status"], "OK")
+            for _ in range(3):
+                grid.mcomp("write", 0, "--text", "new")
+                grid.mcomp("snapshot", "restore", "--yes", "newest")
+                grid.cut_power(0)
+                grid.start(0)
+                with Connection(grid.port()) as node:
+                    self.assertEqual(node.call("read", address=0, length=3).get("read"), {"data": b"old"})
 
     def test_clients_wait_for_a_disk_that_is_late(self) -> None:
         with self.grid() as grid:

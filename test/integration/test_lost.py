@@ -727,6 +727,16 @@ class NewMachine(Losing):
             grid.start(0, 1)
             wait_until(lambda: image(grid) == expected)
 
+    def test_its_clock_may_be_behind_the_snapshots(self) -> None:
+        with ClockGrid(nodes=2, segment_size=K, snapd=True) as grid:
+            expected = self.fill(grid, b"saved")
+            self.snapshot(grid)
+            lose(grid, 0, 1)
+            grid.set_clock(-3 * DAY_NS)
+            start_anew(grid, 1)
+            grid.start(0)
+            wait_until(lambda: image(grid) == expected)
+
     def test_the_doctor_tells_if_new_data_is_in_the_way(self) -> None:
         with Grid(nodes=2, segment_size=K, snapd=True) as grid:
             self.fill(grid, b"saved")

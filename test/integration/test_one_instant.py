@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""journal = "1s" on three nodes: after a power cut of all machines, the grid is as it was at one instant, with no half transaction.
+"""journal = "1s" on three nodes: after a power cut of all machines, the grid is as it was at one instant, with no half transaction. All the while, the
+clocks of the machines step forward and back.
 
 MCOMP_TEST_SEED repeats a run. MCOMP_TEST_ROUNDS=20 makes so many power cuts under load, and also fails if one costs more than two seconds."""
 from __future__ import annotations
@@ -34,7 +35,8 @@ class Powered(Journaled):
     """Three machines, each with a server and a snapshot process."""
 
     def __init__(self, on_loss: str = "ask", **options: object) -> None:
-        super().__init__(nodes=NODES, root=f'journal = "1s"\non_loss = "{on_loss}"', seed=SEED, segment_size="1MiB", snapd=True, **options)
+        super().__init__(nodes=NODES, root=f'journal = "1s"\non_loss = "{on_loss}"', seed=SEED, segment_size="1MiB", snapd=True, step_clocks=True,
+                         **options)
 
     def cut_power(self, *nodes: int) -> None:
         for node in nodes:
@@ -122,6 +124,7 @@ class OneInstant(unittest.TestCase):
                 load.end()
                 again = grid.come_back(*range(NODES))
                 numbers = self.check(grid)
+                self.assertGreaterEqual(numbers[2], load.chain.first, "changes from before a mark are lost")
                 lost_s = load.chain.lost_s(numbers[0], cut_ns)
                 print(f"power cut {number + 1}, {again} more while the nodes came back: {numbers} of {load.chain.first + len(load.chain.began) - 1}, "
                       f"{lost_s:.2f} s are lost", flush=True)
@@ -143,6 +146,23 @@ class OneInstant(unittest.TestCase):
                 load.end()
                 again = grid.come_back(*range(NODES))
                 print(f"power cut during 'snapshot {command[0]}', {again} more: {self.check(grid)}", flush=True)
+
+    def test_snapshot_counts_only_if_it_came_after_the_mark(self) -> None:
+        with Powered(on_loss="empty") as grid:  # which does not apply if all nodes lose their memory
+            for text in ("first", "other"):
+                grid.marked()
+                grid.mcomp("write", K, "--text", text)
+                self.assertEqual(take(grid)["status"], "OK")
+                grid.cut_power(*range(NODES))
+                grid.come_back(*range(NODES))
+                self.assertEqual(grid.mcomp("read", K, 5, "--raw").stdout, text.encode())
+            self.assertEqual(take(grid)["status"], "OK")
+            grid.mcomp("write", K, "--text", "later")
+            grid.marked()
+            grid.marked()
+            grid.cut_power(*range(NODES))
+            grid.come_back(*range(NODES))
+            self.assertEqual(grid.mcomp("read", K, 5, "--raw").stdout, b"later")
 
     def test_all_wait_for_a_missing_node(self) -> None:
         with Powered() as grid:

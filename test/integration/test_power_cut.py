@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Three machines with two copies of each byte lose power, at any moment, and come back in any order. Each has its own disk. Afterwards, the grid has the newest
-snapshot that is whole on any of the disks.
+snapshot that is whole on any of the disks. Meanwhile, the clocks of the machines step forward and back.
 
 MCOMP_TEST_SEED repeats a run; MCOMP_TEST_SCALE says how many of the rounds are made."""
 from __future__ import annotations
@@ -17,6 +17,7 @@ import unittest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 import case  # noqa: E402
+from clock import SteppingClocks  # noqa: E402
 from grid import program  # noqa: E402
 from snapshots import File  # noqa: E402
 from twofold import Twofold  # noqa: E402
@@ -27,6 +28,17 @@ ROUNDS = 20
 K = 1 << 20
 MACHINES = range(3)
 LOST = 4  # StatusResult.restore_state
+
+
+class Machines(Twofold):
+    """Each has its own disk, and its own clock."""
+
+    def __init__(self, clocks: SteppingClocks, **options: object) -> None:
+        super().__init__(snapd=True, own_disks=True, segment_size=K, **options)
+        self.clocks = clocks.clocks
+
+    def environment_of(self, node: int, side: int) -> dict[str, str]:
+        return self.clocks[self.machine_of(node, side)].environment
 
 
 class Disks:
@@ -116,7 +128,7 @@ class Cuts(unittest.TestCase):
 
     def test_the_newest_snapshot_on_any_disk_comes_back(self) -> None:
         rounds = case.scale(ROUNDS, 3)
-        with Twofold(snapd=True, own_disks=True, segment_size=K, snapshot="interval = 0  keep = 1000  copies = 1") as grid:
+        with SteppingClocks(len(MACHINES), SEED) as clocks, Machines(clocks, snapshot="interval = 0  keep = 1000  copies = 1") as grid:
             disks = Disks(grid)
             for number in range(rounds):
                 for _ in range(self.chance.randrange(1, 4)):
@@ -137,7 +149,7 @@ class Cuts(unittest.TestCase):
                 grid.start_snapshot_processes(*grid.everyone())
 
     def test_a_machine_that_never_returns_is_replaced(self) -> None:
-        with Twofold(snapd=True, own_disks=True, segment_size=K) as grid:
+        with SteppingClocks(len(MACHINES), SEED) as clocks, Machines(clocks) as grid:
             for gone in MACHINES:
                 expected = [grid.mcomp("write", node * K, "--text", f"saved {gone}") and f"saved {gone}".encode() for node in range(grid.nodes)]
                 grid.mcomp("snapshot", "now")

@@ -5,7 +5,9 @@
         clock.set(-3600)
 """
 import os
+import random
 import tempfile
+import threading
 
 from grid import PROGRAMS, program
 
@@ -32,4 +34,35 @@ class WallClock:
         return self
 
     def __exit__(self, *_):
+        self.close()
+
+
+class SteppingClocks:
+    """One wall clock for each machine. A thread steps them forward and back, independently, by between a few milliseconds and hours. No clock is ever behind
+    the real one, so new certificates stay valid."""
+
+    def __init__(self, machines: int, seed: int) -> None:
+        self.chance = random.Random(seed)
+        self.clocks = [WallClock(self.choose_offset()) for _ in range(machines)]
+        self.closing = threading.Event()
+        self.thread = threading.Thread(target=self.step, daemon=True)
+        self.thread.start()
+
+    def choose_offset(self) -> float:
+        return 3600 + self.chance.choice((.1, 3, 60, 3600)) * self.chance.uniform(-1, 1)
+
+    def step(self) -> None:
+        while not self.closing.wait(self.chance.random() * .5):
+            self.chance.choice(self.clocks).set(self.choose_offset())
+
+    def close(self) -> None:
+        self.closing.set()
+        self.thread.join()
+        for clock in self.clocks:
+            clock.close()
+
+    def __enter__(self) -> "SteppingClocks":
+        return self
+
+    def __exit__(self, *_: object) -> None:
         self.close()

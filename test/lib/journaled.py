@@ -10,8 +10,10 @@ import signal
 import struct
 import tempfile
 import unittest
+from typing import Any, Sequence
 
-from grid import PROGRAMS, SHARED_MEMORY, Grid, program
+from clock import SteppingClocks, WallClock
+from grid import PROGRAMS, SHARED_MEMORY, Daemon, Grid, program
 from waiting import idle
 
 PROGRAMS["weak_disk"] = "test/integration/libweak_disk.so"
@@ -19,14 +21,18 @@ PAGE = 4096
 
 
 class Journaled(Grid):
-    """As Grid. root: settings outside of all sections. longer_ms: that each sync takes, so that power goes in the middle of one more often."""
+    """As Grid. root: settings outside of all sections. longer_ms: that each sync takes, so that power goes in the middle of one more often.
+    clocks: the wall clock of each node. step_clocks: each node gets a clock that is stepped at random."""
 
-    def __init__(self, nodes: int = 1, root: str = 'journal = "always"', seed: int = 1, longer_ms: int = 0, **options: object) -> None:
+    def __init__(self, nodes: int = 1, root: str = 'journal = "always"', seed: int = 1, longer_ms: int = 0, clocks: Sequence[WallClock] = (),
+                 step_clocks: bool = False, **options: object) -> None:
         if "address" in os.environ.get("MCOMP_SANITIZE", ""):
             raise unittest.SkipTest("AddressSanitizer has to be loaded before the weak disk")
         self.disk = tempfile.mkdtemp(prefix="mcomp-disk-", dir="/var/tmp")  # /tmp may be in memory
         self.chance = random.Random(seed)
         self.root = root
+        self.stepping = SteppingClocks(nodes, seed) if step_clocks else None
+        self.clocks = self.stepping.clocks if self.stepping else clocks
         environment = {"LD_PRELOAD": program("weak_disk"), "MCOMP_TEST_DISK": self.disk, "MCOMP_TEST_DISK_MS": str(longer_ms)}
         super().__init__(nodes=nodes, environment=environment, **options)
 
@@ -35,6 +41,17 @@ class Journaled(Grid):
             super().__exit__(*reason)
         finally:
             shutil.rmtree(self.disk, ignore_errors=True)
+            if self.stepping:
+                self.stepping.close()
+
+    def launch(self, node: int = 0, arguments: Sequence[str] = (), launcher: Any = None, pass_fds: Any = (), environment: Any = None) -> Daemon:
+        clock = self.clocks[node].environment if self.clocks else {}
+        preload = {"LD_PRELOAD": f"{clock['LD_PRELOAD']} {program('weak_disk')}"} if clock else {}
+        return super().launch(node, arguments, launcher, pass_fds, {**clock, **preload, **(environment or {})})
+
+    def launch_snapd(self, node: int = 0, arguments: Sequence[str] = (), launcher: Any = (), pass_fds: Any = (), environment: Any = None) -> Daemon:
+        clock = self.clocks[node].environment if self.clocks else {}
+        return super().launch_snapd(node, arguments, launcher, pass_fds, {**clock, **(environment or {})})
 
     def write_config(self, name: str | None = None, segment_size: str | None = None, **options: str) -> None:
         super().write_config(name, segment_size, **options)
