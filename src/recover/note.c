@@ -42,6 +42,7 @@ const char *note_path(char path[NOTE_PATH_BYTES], const char *folder, const char
 #define SNAPSHOTS "\nsnapshots 1\n"
 #define ZEROS "\nzeros "
 #define JOURNAL "\njournal "
+#define LOCKS "\nlocks "
 #define JOURNAL_POSITION "\njournal_position "
 
 static void take_lines(struct note *note, const char *text)
@@ -53,6 +54,12 @@ static void take_lines(struct note *note, const char *text)
     note->zeros_ns = at ? strtoull(at + sizeof ZEROS - 1, NULL, 16) : 0;
     at = strstr(text, JOURNAL);
     note->journal = at ? strtoull(at + sizeof JOURNAL - 1, NULL, 16) : 0;
+    at = strstr(text, LOCKS);
+    if (at) {
+        char *end;
+        note->lock_number = strtoull(at + sizeof LOCKS - 1, &end, 16);
+        note->lock_segment = strtoull(end, NULL, 16);
+    }
     at = strstr(text, JOURNAL_POSITION);
     note->journal_position = at ? strtoull(at + sizeof JOURNAL_POSITION - 1, NULL, 16) : 0;
     at = strstr(text, BACK);
@@ -121,6 +128,8 @@ enum mcomp_status note_write(const char *folder, const char *grid, uint32_t node
         body += snprintf(text + body, sizeof text - (size_t)body, "zeros %016" PRIx64 "\n", note->zeros_ns);
     if (note->journal)
         body += snprintf(text + body, sizeof text - (size_t)body, "journal %016" PRIx64 "\n", note->journal);
+    if (note->lock_number)
+        body += snprintf(text + body, sizeof text - (size_t)body, "locks %016" PRIx64 " %016" PRIx64 "\n", note->lock_number, note->lock_segment);
     if (note->journal_position)
         body += snprintf(text + body, sizeof text - (size_t)body, "journal_position %016" PRIx64 "\n", note->journal_position);
     if (note->back.round)

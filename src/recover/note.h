@@ -36,6 +36,8 @@ struct note {
     uint64_t zeros_ns;   /* when that memory began with zeros, since 1970, though not all nodes were heard, or some have older snapshots; 0: it did not */
     uint64_t journal;    /* id of the journal that has the bytes, too; 0: none does */
     uint64_t journal_position; /* that journal had all records before this position; a file with fewer is an old copy */
+    uint64_t lock_number;  /* no lock got a higher number; 0 if none was taken */
+    uint64_t lock_segment; /* id of the memory that knows the exact number */
     struct note_start start[NOTE_STARTS_MAX]; /* the last first */
 };
 

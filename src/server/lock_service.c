@@ -13,6 +13,7 @@
 #include "segment/changes.h"
 #include "segment/journaled.h"
 #include "server/io_thread.h"
+#include "server/lost_memory.h"
 
 #define BYTES_MAX (128u << 20)     /* of memory for owners, locks and waiting requests */
 /* The end of the last server ended all connections, which their clients noticed. They are given longer than after the end of one, since all come at once. A
@@ -210,7 +211,7 @@ static bool swap_cb(void *arg, uint64_t address, uint64_t *found, uint64_t wante
 static uint64_t reserve_cb(void *arg, uint64_t least, uint64_t count)
 {
     struct lock_service *locks = arg;
-    return segment_reserve_lock_numbers(locks->node->segment, least, count);
+    return state_note_reserve_lock_numbers(&locks->node->lost->note, locks->node->segment, least, count);
 }
 
 static bool read_cb(void *arg, uint64_t address, uint64_t *found)

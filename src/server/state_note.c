@@ -8,6 +8,8 @@
 #include "base/log.h"
 #include "base/text.h"
 
+#define LOCK_NUMBERS_AHEAD (UINT64_C(1) << 22) /* covered by one write of the file; as many as the clock adds in half a minute */
+
 void state_note_open(struct state_note *memory, const struct config *config, uint32_t node)
 {
     struct err err;
@@ -96,6 +98,22 @@ enum mcomp_status state_note_check_intact(const struct state_note *memory, struc
                    "the node lost its memory, and its state file %s is damaged or unreadable, so it cannot tell which snapshot has its newest data. Move "
                    "the file away to start from the newest snapshot (or with zeros, if there is none), even if you had gone back to an older one",
                    note_path(path, memory->config->state, memory->config->grid, memory->node));
+}
+
+uint64_t state_note_reserve_lock_numbers(struct state_note *memory, struct segment *segment, uint64_t least, uint64_t count)
+{
+    struct note *note = &memory->note;
+    uint64_t segment_id = segment_info(segment).id;
+    LOCK_GUARD(&memory->lock);
+    if (note->lock_segment != segment_id && least <= note->lock_number)
+        least = note->lock_number + 1;
+    uint64_t first = segment_reserve_lock_numbers(segment, least, count);
+    if (first + count > note->lock_number) {
+        note->lock_number = first + count + LOCK_NUMBERS_AHEAD;
+        note->lock_segment = segment_id;
+        write_locked(memory);
+    }
+    return first;
 }
 
 /** Never 0. */

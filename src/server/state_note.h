@@ -53,6 +53,10 @@ MUST_CHECK enum mcomp_status state_note_replace_journal(struct state_note *memor
  *  and which were restored before. Errors: DATA_LOSS, the file is damaged. */
 MUST_CHECK enum mcomp_status state_note_check_intact(const struct state_note *memory, struct err *err);
 
+/** As segment_reserve_lock_numbers(), but the numbers are also higher than all that were given with memory that is lost, whatever the clock says. Writes the
+ *  file for the first lock of a server, and then once in millions. Any thread. */
+uint64_t state_note_reserve_lock_numbers(struct state_note *memory, struct segment *segment, uint64_t least, uint64_t count);
+
 /** At the start: bytes are those of a snapshot. file tells it from others, path is how it was named. To be followed by state_note_keep(). */
 void state_note_started_with(struct state_note *memory, uint64_t file, const char *path);
 

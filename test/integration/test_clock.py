@@ -14,7 +14,7 @@ import unittest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 import case  # noqa: E402
-from grid import PROGRAMS, Grid, program  # noqa: E402
+from grid import PROGRAMS, SHARED_MEMORY, Grid, program  # noqa: E402
 from snapshots import FROZEN, Exchange, directory, files, late, status, take  # noqa: E402
 from waiting import PATIENCE_S, wait_until  # noqa: E402
 from wire import Closed, Connection  # noqa: E402
@@ -48,16 +48,6 @@ class ClockGrid(Grid):
         os.pwrite(self.clock.fileno(), shift_ns.to_bytes(8, "little", signed=True), 0)
 
 
-class NewGrid(ClockGrid):
-    """Its nodes begin with zeros, whatever snapshots there are. Otherwise, a node that could not ask the others at its start takes snapshots for older than
-    itself if the clock was turned back."""
-
-    def write_config(self, name=None, segment_size=None, **options):
-        super().write_config(name, segment_size, **options)
-        with open(self.config, "a", encoding="utf-8") as config:
-            config.write('on_loss = "empty"\n')
-
-
 class Clock(unittest.TestCase):
     def snapshot(self, grid):
         answer = take(grid)
@@ -65,7 +55,7 @@ class Clock(unittest.TestCase):
         return answer["take_snapshot"]
 
     def test_the_newest_file_is_that_of_the_highest_round(self):
-        with NewGrid(nodes=2, segment_size=K, snapd=True, snapshot="interval = 0 keep = 3") as grid:
+        with ClockGrid(nodes=2, segment_size=K, snapd=True, snapshot="interval = 0 keep = 3") as grid:
             taken = []
             # back by a day, a month, to the beginning of time, and to the future
             for shift_ns in (0, -DAY_NS, -31 * DAY_NS, -time.time_ns() + HOUR_NS, 3650 * DAY_NS, -2 * DAY_NS, -3 * DAY_NS):
@@ -189,6 +179,20 @@ class Clock(unittest.TestCase):
                 wait_until(cut_off, what="a request that is not waited for")
             finally:
                 grid.snapds[1].kill(signal.SIGCONT)
+
+    def test_lock_numbers_grow_though_the_memory_is_lost_and_the_clock_goes_back(self):
+        with ClockGrid(segment_size=K) as grid:
+            numbers = []
+            for days in (1, 2, 3):
+                wait_until(lambda: grid.mcomp("read", 0, 1, check=False).returncode == 0)
+                with Connection(grid.port()) as node:
+                    taken = node.call("take", address=8, owner=os.urandom(16), ticket=1, wait_ms=PATIENCE_S * 1000)["take"]
+                numbers.append(taken["value"] >> 16)
+                grid.kill()
+                os.unlink(f"{SHARED_MEMORY}/mcomp.{grid.name}.0")
+                grid.set_clock(-days * DAY_NS)
+                grid.start()
+            self.assertEqual(numbers, sorted(set(numbers)))
 
     def test_leaders(self):
         with ClockGrid(nodes=2, segment_size=K, snapd=True, snapshot='interval = 0 takeover = "10min"') as grid:
