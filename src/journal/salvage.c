@@ -74,7 +74,7 @@ static enum mcomp_status find_usable_part(struct journal_scan *scan, struct err 
     return code;
 }
 
-enum mcomp_status journal_scan(struct journal_scan *scan, const char *folder, const char *name, uint64_t expected_position, struct err *err)
+enum mcomp_status journal_scan(struct journal_scan *scan, const char *folder, const char *name, uint64_t expected_id, uint64_t expected_position, struct err *err)
 {
     *scan = (struct journal_scan){0};
     enum mcomp_status code = journal_open_damaged(&scan->file, folder, name, &scan->damage, err);
@@ -84,7 +84,7 @@ enum mcomp_status journal_scan(struct journal_scan *scan, const char *folder, co
     }
     if (code != MCOMP_OK)
         return code;
-    if (journal_expect_position(scan->file, expected_position, err) != MCOMP_OK)
+    if (scan->file->facts.id == expected_id && journal_expect_position(scan->file, expected_position, err) != MCOMP_OK)
         keep_first_damage(scan, err);
     code = find_usable_part(scan, err);
     if (code != MCOMP_OK) {

@@ -19,9 +19,10 @@ struct journal_scan {
     uint64_t lost_ns;           /* when the last of those was written, or 0 if that is unknown */
 };
 
-/** Reads the journal. Damage is reported in *scan, and is no error. expected_position: as for journal_expect_position(). The caller closes scan->file.
- *  Errors: as journal_open(), except DATA_LOSS. */
-MUST_CHECK enum mcomp_status journal_scan(struct journal_scan *scan, const char *folder, const char *name, uint64_t expected_position, struct err *err);
+/** Reads the journal. Damage is reported in *scan, and is no error. If the journal has the id `expected_id`, it must reach `expected_position`.
+ *  The caller closes scan->file. Errors: as journal_open(), except DATA_LOSS. */
+MUST_CHECK enum mcomp_status journal_scan(struct journal_scan *scan, const char *folder, const char *name, uint64_t expected_id, uint64_t expected_position,
+                                          struct err *err);
 
 /** Creates the journal `name` with the given id from the usable part, which must exist. The new journal is marked as lacking acknowledged changes, and its
  *  past starts now. It is only as large as it has to be. Errors: as journal_create() and journal_append(). */

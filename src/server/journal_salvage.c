@@ -73,7 +73,7 @@ static enum mcomp_status diagnose(struct salvage *salvage, struct err *err)
         return code;
     salvage->has_memory = memory->exists && !memory->replaying && !memory->lost;
     state_note_open(&salvage->note, config, salvage->node);
-    code = journal_scan(&salvage->scan, config->journal.directory, salvage->name, salvage->note.note.journal_position, err);
+    code = journal_scan(&salvage->scan, config->journal.directory, salvage->name, salvage->note.note.journal, salvage->note.note.journal_position, err);
     salvage->has_file = code != MCOMP_NOT_FOUND;
     if (!salvage->has_file && (salvage->note.note.journal || (memory->journal && salvage->note.found != NOTE_WHOLE)))
         err_set(&salvage->scan.damage, MCOMP_DATA_LOSS, "the journal %s is missing", salvage->path);

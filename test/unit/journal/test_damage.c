@@ -124,7 +124,7 @@ static bool check_salvage(struct fixture *fixture, const struct history *history
     struct journal_scan scan;
     struct err err;
     uint64_t position = 0;
-    assert_ok(journal_scan(&scan, fixture->folder, FIXTURE_NAME, 0, &err), err);
+    assert_ok(journal_scan(&scan, fixture->folder, FIXTURE_NAME, 0, 0, &err), err);
     assert_int_equal(scan.damage.code, MCOMP_DATA_LOSS);
     if (scan.start.base.offset) {
         assert_ok(journal_copy_usable(&scan, fixture->folder, COPY_NAME, 99, &err), err);
