@@ -158,7 +158,7 @@ class Incidents(unittest.TestCase):
     def test_time_during_a_restore_shows_the_data_before_it(self) -> None:
         with ClockedGrid(1) as grid:
             grid.store("old")
-            with Restorer(grid) as restore:
+            with Restorer(grid, 1) as restore:
                 self.assertEqual(restore.begin(0)["status"], "OK")
                 self.assertEqual(restore.data(0, 0, b"new".ljust(4096))["status"], "OK")
                 self.assertEqual(grid.read(grid.now()), "old")
