@@ -34,6 +34,10 @@ type Grid struct {
 	held    map[*hold]struct{} // jobs that the program has
 	ballots sync.WaitGroup     // those that go on without a caller
 	work    sync.WaitGroup     // connections
+
+	refusesJobs bool                                   // Close has begun
+	takes       map[context.Context]context.CancelFunc // calls of Take in progress
+	taking      sync.WaitGroup                         // counts these calls
 }
 
 // Open makes a client of the grid that a configuration file describes, and waits until one of its nodes has confirmed that. In place of the path there may be a
@@ -119,6 +123,7 @@ func (g *Grid) greet(ctx context.Context) (*conn, *Error) {
 
 // Close ends the client. Jobs that the program has are given back. Nodes get a moment to answer what is under way; what they do not answer fails.
 func (g *Grid) Close() error {
+	g.cancelTakes()
 	g.mu.Lock()
 	g.closing = true
 	g.mu.Unlock()

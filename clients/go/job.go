@@ -41,14 +41,13 @@ func (j *Job) Decode(into any) error { return decodeValue("job_take", j.String()
 
 // Done removes the job. found false: its lease had ended, and it was given to another worker. Within Work, it is enough to return nil.
 func (j *Job) Done(ctx context.Context) (found bool, err error) {
-	done := &pbJobDone{Number: j.Number, Token: j.hold.token}
-	return j.end(func() (bool, error) {
-		return j.hold.queue.change(ctx, "job_done", &pbStep{Step: &pbStep_JobDone{JobDone: done}})
-	})
+	j.hold.isDone.Store(true)
+	return j.end(func() (bool, error) { return j.hold.queue.done(ctx, j.Number, j.hold.token) })
 }
 
 // Retry gives the job back, to be taken again after this time. A failed job begins anew. found: as for Done.
 func (j *Job) Retry(ctx context.Context, delay time.Duration) (found bool, err error) {
+	j.hold.isDone.Store(false)
 	return j.end(func() (bool, error) { return j.hold.queue.retry(ctx, j.Number, j.hold.token, delay, false) })
 }
 
@@ -95,6 +94,7 @@ type hold struct {
 	life          context.Context // ends when the program does not have the job any more
 	stop          context.CancelFunc
 	ended         atomic.Bool  // the program has called Done or Retry
+	isDone        atomic.Bool  // Done was called, and may not have reached the node
 	ending        atomic.Int32 // so many of these calls, or transactions that do the same, are under way
 }
 
@@ -103,7 +103,7 @@ func (h *hold) begin(job *Job) bool {
 	g := h.queue.grid
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.closing {
+	if g.refusesJobs {
 		h.stop()
 		return false
 	}
@@ -170,7 +170,11 @@ func (g *Grid) giveJobsBack() {
 		go func(h *hold) {
 			defer giving.Done()
 			h.release()
-			h.queue.retry(ctx, h.number, h.token, 0, true)
+			if h.isDone.Load() {
+				h.queue.done(ctx, h.number, h.token)
+			} else {
+				h.queue.retry(ctx, h.number, h.token, 0, true)
+			}
 		}(h)
 	}
 	giving.Wait()

@@ -132,8 +132,19 @@ func (q *Queue) Failed(ctx context.Context) (failed []*Job, err error) {
 }
 
 // Take returns the next job, and waits for one for so long. NotFound: there was none. End it with Done or Retry; until then, its lease is extended. Most
-// workers need only Work.
+// workers need only Work. A node that is down is waited for during that time, also beyond Config.Timeout.
 func (q *Queue) Take(ctx context.Context, wait time.Duration) (*Job, error) {
+	if taking, end, ok := q.grid.beginTake(ctx); ok {
+		defer end()
+		job, err := q.take(taking, wait)
+		if !errors.Is(err, Cancelled) || ctx.Err() != nil {
+			return job, err
+		}
+	}
+	return nil, failf(Cancelled, "the grid was closed").of("job_take", nil, nil)
+}
+
+func (q *Queue) take(ctx context.Context, wait time.Duration) (*Job, error) {
 	leaseMs, fail := q.leaseMs()
 	if fail != nil {
 		return nil, fail.of("job_take", nil, nil)
@@ -155,6 +166,8 @@ func (q *Queue) Take(ctx context.Context, wait time.Duration) (*Job, error) {
 			continue
 		case errors.As(err, &why):
 			return nil, failf(NotFound, "no job can be taken from %s now", q.name).of("job_take", nil, nil)
+		case err != nil && time.Since(begin) < wait && awaitRetry(ctx, err):
+			continue
 		case err != nil:
 			return nil, err
 		}
@@ -176,8 +189,8 @@ func (q *Queue) giveBack(taken *pbStepResult) {
 	}
 }
 
-// Work takes one job after the other, and calls `do` with it, until ctx ends or the queue cannot be used; the error says why. To do several jobs at a time,
-// call it in several goroutines.
+// Work takes one job after the other, and calls `do` with it, until ctx ends or the queue cannot be used; the error says why. It waits for a node that is
+// down. To do several jobs at a time, call it in several goroutines.
 //
 // When `do` returns nil, the job is done. After an error, it is tried again after JobOptions.Pause, or has failed. The context of `do` ends with ctx, and when
 // the job is lost, but not when `do` ends the job itself. If `do` returns an error after ctx has ended, the job is given back at once, and this attempt does
@@ -215,6 +228,9 @@ func (q *Queue) work(ctx context.Context, job *Job, do func(context.Context, *Jo
 	defer cancel()
 	if why == nil {
 		found, err := job.Done(ctx)
+		for awaitRetry(ctx, err) {
+			found, err = job.Done(ctx)
+		}
 		if err == nil && !found {
 			q.failed(job, failf(Aborted, "it was done, but its lease had ended, so another worker may do it again"))
 		}
@@ -227,6 +243,9 @@ func (q *Queue) work(ctx context.Context, job *Job, do func(context.Context, *Jo
 		q.failed(job, why)
 	}
 	_, err := q.retry(ctx, job.Number, job.hold.token, pause, stopped)
+	for awaitRetry(ctx, err) {
+		_, err = q.retry(ctx, job.Number, job.hold.token, pause, stopped)
+	}
 	return err
 }
 
@@ -240,6 +259,10 @@ func (q *Queue) change(ctx context.Context, op string, step *pbStep) (found bool
 		return false, nil
 	}
 	return err == nil, err
+}
+
+func (q *Queue) done(ctx context.Context, number, token uint64) (found bool, err error) {
+	return q.change(ctx, "job_done", &pbStep{Step: &pbStep_JobDone{JobDone: &pbJobDone{Number: number, Token: token}}})
 }
 
 func (q *Queue) retry(ctx context.Context, number, token uint64, delay time.Duration, unused bool) (found bool, err error) {

@@ -225,6 +225,89 @@ func TestJobsAreGivenBack(t *testing.T) {
 	again("a context that ended while a job was taken")
 }
 
+// Close ends a Take that waits, which must not keep the job that Close gives back, or one that comes at that moment.
+func TestJobsOfAGridThatIsClosedWhileItWaits(t *testing.T) {
+	defer func(usual time.Duration) { jobReturn = usual }(jobReturn)
+	jobReturn = patience
+	s, g := serve(t, 1, "8MiB")
+	ctx, options := patient(t), &JobOptions{Lease: 24 * time.Hour}
+	mails := g.Jobs("mails", options)
+	for i := 0; i < 20; i++ {
+		_, err := mails.Put(ctx, i)
+		check(t, err)
+		other, ended := open(t, s.Config), make(chan error)
+		theirs := other.Jobs("mails", options)
+		held := take(t, theirs)
+		go func() {
+			_, err := theirs.Take(ctx, patience)
+			ended <- err
+		}()
+		expectCounts(t, theirs, JobCounts{Taken: 1})
+		check(t, other.Close())
+		runtime.KeepAlive(held)
+		if err = <-ended; !errors.Is(err, Cancelled) {
+			t.Error(err)
+		}
+		job := take(t, mails)
+		if found, err := job.Done(ctx); !found || job.Attempts != 1 {
+			t.Fatal(found, err, job.Attempts)
+		}
+	}
+}
+
+// Requests time out during an outage, as with Config.Timeout. A worker and a follower go on all the same.
+func TestWorkersOutlastAnOutage(t *testing.T) {
+	s, g := serve(t, 1, "8MiB")
+	ctx, other := patient(t), open(t, s.Config)
+	var isDown atomic.Bool
+	var timedOut sync.Map
+	other.AddHook(Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
+		ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+		defer cancel()
+		err := next(ctx)
+		if err != nil && isDown.Load() {
+			timedOut.Store(call.Op, true)
+		}
+		return err
+	}})
+	busy, idle, events := other.Jobs("busy", nil), other.Jobs("idle", nil), other.Log("events")
+	for _, q := range []*Queue{busy, idle} {
+		until(func() bool { _, err := q.Counts(ctx); return err == nil })
+	}
+	until(func() bool { _, err := events.State(ctx); return err == nil })
+	_, err := g.Jobs("busy", nil).Put(ctx, "x")
+	check(t, err)
+	working, stop := context.WithCancel(ctx)
+	hasJob, goOn, ended := make(chan bool), make(chan bool), make(chan error, 3)
+	go func() {
+		ended <- busy.Work(working, func(context.Context, *Job) error { hasJob <- true; <-goOn; return nil })
+	}()
+	go func() { ended <- idle.Work(working, func(context.Context, *Job) error { return nil }) }()
+	go events.Follow(ctx, 0)(func(_ *LogEntry, err error) bool { ended <- err; return false })
+	<-hasJob
+	s.do(t, "kill", 0)
+	isDown.Store(true)
+	close(goOn)
+	for _, op := range []string{"job_take", "job_done", "log_read"} {
+		until(func() bool { _, ok := timedOut.Load(op); return ok })
+	}
+	s.do(t, "start", 0)
+	_, err = g.Log("events").Append(ctx, "x")
+	check(t, err)
+	check(t, <-ended)
+	_, err = g.Jobs("idle", nil).Put(ctx, "x")
+	check(t, err)
+	for _, name := range []string{"busy", "idle"} {
+		until(func() bool { counts, err := g.Jobs(name, nil).Counts(ctx); return err == nil && counts == JobCounts{} })
+	}
+	stop()
+	for i := 0; i < 2; i++ {
+		if err = <-ended; !errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
+	}
+}
+
 // leaseHolds says whether a job stays with its program while the server is killed, and for longer than the lease.
 func leaseHolds(t *testing.T, s *servers, mails *Queue) bool {
 	ctx := patient(t)

@@ -4,7 +4,9 @@ package mcomp
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 )
 
@@ -29,7 +31,15 @@ const logWait = 20 * time.Second // that a node waits for an entry before it is 
 //	}
 //
 // When a log is full, its oldest entries make room. Entries have the values of a Dict, up to 60000 bytes.
-type Log struct{ structure }
+type Log struct {
+	structure
+	last *atomic.Pointer[logPosition] // of the latest reader, so that a later read from there is checked, too
+}
+
+// A logPosition is the entry that a reader has seen last. The node compares its time, to detect a log that was replaced or restored.
+type logPosition struct {
+	number, timeMs uint64 // timeMs is 0 if it is unknown
+}
 
 // A LogEntry is one of a Log.
 type LogEntry struct {
@@ -54,7 +64,7 @@ func LogSize(bytes uint64) LogOption { return LogOption{bytes} }
 
 // Log is the log of this name, which is made when it is first used.
 func (g *Grid) Log(name string, options ...LogOption) *Log {
-	l := &Log{structure{grid: g, name: name, region: logPrefix + name, log: new(pbLogOptions), known: new(homes)}}
+	l := &Log{structure{grid: g, name: name, region: logPrefix + name, log: new(pbLogOptions), known: new(homes)}, new(atomic.Pointer[logPosition])}
 	for _, option := range options {
 		l.size = option.size
 	}
@@ -74,25 +84,62 @@ func (l *Log) Append(ctx context.Context, value any) (number uint64, err error) 
 }
 
 // Read returns the next entries after the one with this number, the oldest first, as many as one answer has; 0: from the oldest on. If there are none yet, it
-// waits for so long, and then returns none. If the first is not after + 1, those between were overwritten. OutOfRange: the log never had an entry of this
-// number, as after a restore.
+// waits for so long, and then returns none. If the first is not after + 1, those between were overwritten. OutOfRange: the log was dropped or restored, and
+// does not have the entry that was read last. A node that is down is waited for, during the wait also beyond Config.Timeout.
 func (l *Log) Read(ctx context.Context, after uint64, wait time.Duration) ([]*LogEntry, error) {
+	entries, err := l.read(ctx, l.position(after), wait)
+	if len(entries) > 0 {
+		l.advance(entries[len(entries)-1])
+	}
+	return entries, err
+}
+
+// position returns what is known of the entry with this number.
+func (l *Log) position(number uint64) logPosition {
+	if last := l.last.Load(); last != nil && last.number == number {
+		return *last
+	}
+	return logPosition{number: number}
+}
+
+// advance records that the program has got this entry, and returns its position.
+func (l *Log) advance(entry *LogEntry) logPosition {
+	at := logPosition{entry.Number, uint64(entry.Time.UnixMilli())}
+	l.last.Store(&at)
+	return at
+}
+
+func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*LogEntry, error) {
+	needsTime := at.number > 0 && at.timeMs == 0 // only a request that does not wait returns it
 	for begin := time.Now(); ; {
 		left := wait - time.Since(begin)
 		part := left
 		if part > logWait {
 			part = logWait
 		}
-		waitMs := uint32(delayMs(part))
-		response, err := l.ask(ctx, "log_read", spot{}, func(part *pbPart) *pbRequest {
-			return &pbRequest{Op: &pbRequest_LogRead{LogRead: &pbLogRead{Part: part, After: after, WaitMs: waitMs}}}
+		if needsTime {
+			part = 0
+		}
+		response, err := l.ask(ctx, "log_read", spot{}, func(place *pbPart) *pbRequest {
+			read := &pbLogRead{Part: place, After: at.number, AfterTimeMs: at.timeMs, WaitMs: uint32(delayMs(part))}
+			return &pbRequest{Op: &pbRequest_LogRead{LogRead: read}}
 		}, func(r *pbResponse) bool { return r.GetLogRead() != nil })
+		if errors.Is(err, OutOfRange) { // the program is told, and may then read the new log from anywhere
+			l.last.Store(nil)
+		}
+		if err != nil && time.Since(begin) < wait && awaitRetry(ctx, err) {
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}
 		var entries []*LogEntry
 		for _, one := range response.GetLogRead().Entries {
 			entries = append(entries, &LogEntry{one.Number, time.UnixMilli(int64(one.TimeMs)), l.name, one.Value})
+		}
+		if needsTime && len(entries) == 0 {
+			at.timeMs, needsTime = response.GetLogRead().AfterTimeMs, false
+			l.last.Store(&logPosition{at.number, at.timeMs})
 		}
 		if len(entries) > 0 || left <= part {
 			return entries, nil
@@ -104,17 +151,17 @@ func (l *Log) Read(ctx context.Context, after uint64, wait time.Duration) ([]*Lo
 // read; the error says why. With Go before 1.23, call what it returns with a function that returns false to end.
 func (l *Log) Follow(ctx context.Context, after uint64) func(yield func(*LogEntry, error) bool) {
 	return func(yield func(*LogEntry, error) bool) {
-		for last := after; ; {
-			entries, err := l.Read(ctx, last, jobForever)
+		for last := l.position(after); ; {
+			entries, err := l.read(ctx, last, jobForever)
 			if err != nil {
 				yield(nil, err)
 				return
 			}
 			for _, entry := range entries {
+				last = l.advance(entry)
 				if !yield(entry, nil) {
 					return
 				}
-				last = entry.Number
 			}
 		}
 	}

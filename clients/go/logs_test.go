@@ -116,6 +116,36 @@ func TestFollowingALog(t *testing.T) {
 	}
 }
 
+func TestReadersOfAReplacedLog(t *testing.T) {
+	_, g := serve(t, 1, "8MiB")
+	ctx, polled := patient(t), g.Log("orders")
+	_, err := polled.Append(ctx, "old")
+	check(t, err)
+	_, err = polled.Read(ctx, 1, 0)
+	check(t, err)
+	g.Log("orders").Follow(ctx, 0)(func(entry *LogEntry, why error) bool {
+		if err = why; err != nil || entry.Number > 1 {
+			return false
+		}
+		until(func() bool { return time.Since(entry.Time) > 2*time.Millisecond })
+		check(t, g.DropRegion(ctx, "log/orders"))
+		for i := 0; i < 5; i++ {
+			_, err = g.Log("orders").Append(ctx, "new")
+			check(t, err)
+		}
+		return true
+	})
+	if !errors.Is(err, OutOfRange) {
+		t.Error("a follower gets", err)
+	}
+	if _, err = polled.Read(ctx, 1, 0); !errors.Is(err, OutOfRange) {
+		t.Error("a reader that polls gets", err)
+	}
+	if entries, err := polled.Read(ctx, 1, 0); len(entries) != 4 { // it is told once
+		t.Error(entries, err)
+	}
+}
+
 // Config.Timeout does not end a reader that waits for entries.
 func TestWaitingForALogWithTimeout(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
