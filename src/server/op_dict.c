@@ -143,15 +143,26 @@ static void show(struct shown *shown, const struct dict_entry *entry, const stru
 
 /* ---- OpenPart ---- */
 
-/** Read the head, and make the dictionary or queue before if that is wanted. Only that needs the right to write. rights: NULL without security. */
-static enum segment_outcome open_it(const struct executor *with, const struct rights *rights, const struct dictionary *at, const Mcomp__V1__OpenPart *open,
+/** Replaces the NOT_FOUND in *err with PERMISSION_DENIED if the region is empty. Otherwise the region has grown, and the client must look it up again. */
+static enum segment_outcome refuse_to_create(const struct executor *with, const struct dictionary *at, struct err *err)
+{
+    uint64_t magic, address = with->node->base + at->offset;
+    enum segment_outcome outcome = segment_read(with->node->segment, at->offset, sizeof magic, &magic, with->may_sleep);
+    if (outcome == SEGMENT_DONE && magic == 0)
+        (void)err_set(err, MCOMP_PERMISSION_DENIED, "the region is empty, and creating a dictionary, queue or log there takes  write = \"0x%" PRIx64
+                      "..0x%" PRIx64 "\"  in the user's section", address, address + at->length);
+    return outcome == SEGMENT_DONE ? SEGMENT_UNDONE : outcome;
+}
+
+/** Read the head, and make the dictionary or queue before if that is wanted. Only that needs the right to write. */
+static enum segment_outcome open_it(const struct executor *with, const struct dictionary *at, const Mcomp__V1__OpenPart *open, bool may_create,
                                     struct dict *dict, struct err *err)
 {
     enum segment_outcome outcome = dictionary_read(with, at, dict, err);
     if (outcome != SEGMENT_UNDONE || err->code != MCOMP_NOT_FOUND || !(open->dict || open->jobs || open->log))
         return outcome;
-    if (rights && rights_check(rights, true, open->part->address, open->part->address + open->part->length, err) != MCOMP_OK)
-        return SEGMENT_UNDONE;
+    if (!may_create)
+        return refuse_to_create(with, at, err);
     uint32_t attempts = open->jobs && open->jobs->attempts ? open->jobs->attempts : JOBS_ATTEMPTS;
     const struct dict_options options = {open->dict && open->dict->cache, open->dict && open->dict->parts ? open->dict->parts : 1};
     outcome = open->dict ? dictionary_make(with, at, &options, err) :
@@ -235,7 +246,7 @@ enum executed run_open_part(const struct executor *with, const struct wire_reque
     struct dict dict;
     struct err err;
     at.kind = open->dict ? DICTIONARY_PLAIN : open->jobs ? DICTIONARY_QUEUE : open->log ? DICTIONARY_LOG : DICTIONARY_ANY;
-    enum segment_outcome outcome = open_it(with, reply->caller->rights, &at, open, &dict, &err);
+    enum segment_outcome outcome = open_it(with, &at, open, reply->caller->may_create, &dict, &err);
     if (outcome != SEGMENT_DONE)
         return dict_not_done(with->node, request, reply, outcome, &err);
     at.id = 0; /* the region has just been looked up: event_log.c */

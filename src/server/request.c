@@ -29,6 +29,12 @@ static const char *grow(struct reply *reply, uint64_t bytes)
     return NULL;
 }
 
+static bool may_write(const struct rights *rights, const struct wire_request *message)
+{
+    struct err err;
+    return !rights || rights_check(rights, true, message->address, message->address + message->length, &err) == MCOMP_OK;
+}
+
 /** Set kept->refusal if the request must not be executed any more. */
 static void look_at_time_and_rights(struct kept *kept)
 {
@@ -115,6 +121,7 @@ struct kept *request_keep(struct conn *conn, const struct request *request, uint
     kept->request.message.data = NULL;
     kept->request.message.txn = NULL;
     kept->request.message.full = NULL;
+    kept->caller.may_create = message->op == WIRE_OP_OPEN_PART && may_write(conn->caller.rights, message);
     kept->caller.rights = NULL; /* they have been checked */
     kept->caller.claim = NULL;
     kept->caller.traffic = &kept->traffic;

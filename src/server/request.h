@@ -40,6 +40,7 @@ struct caller {
     struct oplog_client client;
     bool greeted;                     /* its Hello was answered */
     bool may_monitor;                 /* it may learn what other users do */
+    bool may_create;                  /* Set only in a kept OpenPart: the client may write the region. */
     bool is_node;                     /* it may ask in the name of a session's owner */
 };
 

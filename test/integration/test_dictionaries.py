@@ -8,6 +8,7 @@ import os
 import sys
 import unittest
 from typing import Any
+from unittest import mock
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 import case  # noqa: E402
@@ -196,6 +197,29 @@ class Rooms(Dictionaries):
                 self.assertEqual((refused > 0, state["dropped"] > 0), (not cache, cache))
                 self.assertEqual(state["entries"] + state["dropped"] + refused, 2000)
                 self.assertEqual(self.get(b"1999") is None, not cache)
+
+
+class Rights(unittest.TestCase):
+    def test_the_rights_that_the_manual_names_are_enough(self) -> None:
+        grid = self.enterContext(Grid(nodes=1, segment_size=16 * MIB, tls=True, start=False))
+        readable = f'read = "0..4MiB, {16 * MIB - 256 * KIB}..16MiB"'
+        grid.write_config(**{'user "reader"': readable, 'user "writer"': f'{readable}  write = "0..4MiB"'})
+        users = {name: grid.authorities[grid.name].user(name).environment() for name in ("reader", "writer")}
+        grid.start()
+        changes = [("dict", "put", "one", "a", "1"), ("jobs", "put", "one", "1"), ("log", "append", "one", "1")]
+        for index, change in enumerate(changes):
+            grid.mcomp("region", "create", f"{change[0]}/one", "1MiB", "--at", index * MIB)
+            grid.mcomp(*change)
+        with mock.patch.dict(os.environ, users["writer"]):
+            for change in changes:
+                grid.mcomp(*change)
+        with mock.patch.dict(os.environ, users["reader"]), wire.Connection(grid.port(0), tls=True) as connection:
+            for index, change in enumerate(changes):
+                kind = change[0]
+                grid.mcomp(kind, "list", "one")
+                self.assertIn(b"may not write", grid.mcomp(*change, check=False).stderr)
+                for address, status in (index * MIB, "OK"), (3 * MIB, "PERMISSION_DENIED"):  # Clients always ask to create what is not there.
+                    self.assertEqual(connection.call("open_part", part={"address": address, "length": MIB}, **{kind: {}})["status"], status, kind)
 
 
 class Refused(Dictionaries):

@@ -149,6 +149,16 @@ class SameBoot(Structures):
             self.connect(grid.port())
             self.check(offset_s)
 
+    def test_across_a_restore_of_one_dictionary(self) -> None:
+        grid = self.new_grid(snapd=True)
+        self.clock.set(-DAY_S)
+        grid.mcomp("dict", "put", "sessions", "ana", "cart", "--expire", "10h")
+        self.assertEqual(take(grid)["status"], "OK")
+        grid.mcomp("dict", "remove", "sessions", "ana")
+        self.clock.set(0)
+        grid.mcomp("snapshot", "restore", "newest", "dict/sessions", "--yes")
+        self.assertEqual(grid.mcomp("dict", "get", "sessions", "ana").stdout.strip(), b"cart")
+
 
 class OtherBoot(Structures):
     """A reboot is simulated by giving the stored clocks another boot id."""

@@ -235,6 +235,7 @@ def dict_rows():
     yield "dict_add", step("dictAdd", integer="-5"), PRECONDITION
     yield "dict_add_real", step("dictAdd", real=-0.25), PRECONDITION
     yield "dict_allow", step("dictAllow", count=1, limit=10, periodMs="60000"), PRECONDITION
+    yield "dict_allow_strict", step("dictAllowStrict", count=1, limit=10, periodMs="60000"), PRECONDITION
     yield "dict_renew", step("dictRenew", expireMs="60000"), PRECONDITION
     yield "dict_check", step("dictCheck", ifVersion="7"), PRECONDITION
     check = {"steps": [{"part": part, "dictCheck": {"key": key}}]}
