@@ -147,6 +147,7 @@ struct journal_time {
     uint64_t shift_ns; /* subtract it from a steady time near this one to get the wall time */
     bool is_future;    /* by the clock of this machine */
     bool has_steps;    /* the wall clock was stepped at some time */
+    bool just_stepped; /* this machine's clock was stepped so recently that the marks may not show it yet */
 };
 
 /** Translates a wall time for journal_open_past(), or with by_marks for journal_open_mark(). Errors: as journal_open(), timeline_resolve(). */

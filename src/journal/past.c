@@ -142,9 +142,9 @@ enum mcomp_status journal_find_time(const char *folder, const char *name, bool b
     if (code != MCOMP_OK)
         return code;
     const struct timeline *timeline = timeline_of(journal, by_marks);
-    (void)journal_now(journal); /* the server may not have noticed a step yet */
-    uint64_t now_utc_ns = clock_utc_ns();
-    *time = (struct journal_time){0};
+    const struct timeline_span *own = journal->clocks.blocks.span;
+    uint64_t now_ns = journal_now(journal), now_utc_ns = clock_utc_ns(); /* the server may not have noticed a step yet */
+    *time = (struct journal_time){.just_stepped = own[1].from_ns && own[1].shift_ns != own[0].shift_ns && now_ns < own[1].until_ns + JOURNAL_MARK_NS};
     code = timeline_resolve(timeline, query, now_utc_ns, &time->steady_ns, err);
     time->shift_ns = time->steady_ns - query.utc_ns;
     time->is_future = query.utc_ns > now_utc_ns + TIMELINE_AHEAD_NS && time->shift_ns == timeline->span[0].shift_ns;
