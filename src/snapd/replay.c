@@ -9,6 +9,7 @@
 
 #include "base/clock.h"
 #include "base/priority.h"
+#include "base/steady_clock.h"
 #include "config/config.h"
 #include "journal/journal.h"
 #include "segment/past.h"
@@ -137,21 +138,36 @@ static enum mcomp_status open_moment(struct replay *replay, struct journal **jou
     return code;
 }
 
+/** Waits for the journal. A relative time was computed from the wall clock, so a step of that clock meanwhile would change its meaning. */
+static enum mcomp_status wait_for_journal(struct replay *replay, uint64_t duration_ns, struct err *err)
+{
+    struct steady_clock clock;
+    (void)steady_clock_start(&clock, 0, 0);
+    if (!wait_for(replay, duration_ns))
+        return err_set(err, MCOMP_CANCELLED, "the snapshot process ends");
+    (void)steady_clock_read(&clock, 0);
+    if (replay->query.relative && clock.shift_ns != 0)
+        return err_set(err, MCOMP_OUT_OF_RANGE, "the clock of node %" PRIu32 " was stepped just now: run the command again", replay->node);
+    return MCOMP_OK;
+}
+
 /** As open_moment(), once all that belongs to a recent moment is in the file. */
 static enum mcomp_status await_moment(struct replay *replay, struct journal **journal, struct err *err)
 {
     uint64_t lag_ns = replay->config->nodes > 1 ? MARK_LAG_NS : replay->source.mode == CONFIG_JOURNAL_1S ? LAG_NS : 0;
     int64_t ahead_ns = (int64_t)(replay->query.utc_ns - clock_utc_ns());
     bool is_recent = ahead_ns > -(int64_t)lag_ns && ahead_ns <= (int64_t)TIMELINE_AHEAD_NS, is_final;
-    if (!wait_for(replay, is_recent ? lag_ns + (uint64_t)ahead_ns : 0))
-        return err_set(err, MCOMP_CANCELLED, "the snapshot process ends");
-    enum mcomp_status code = open_moment(replay, journal, &is_final, err);
-    if (code != MCOMP_OK || is_final || is_recent)
+    enum mcomp_status code = wait_for_journal(replay, is_recent ? lag_ns + (uint64_t)ahead_ns : 0, err);
+    if (code == MCOMP_OK)
+        code = open_moment(replay, journal, &is_final, err);
+    /* The moment may be recent by the clock of the leader, or the mark that tells of a clock step may still be on its way. */
+    bool awaits_marks = replay->config->nodes > 1 && (replay->time.just_stepped || (code == MCOMP_OK && !is_final));
+    if (is_recent || !awaits_marks)
         return code;
-    journal_close(*journal); /* the moment may be recent by the clock of the leader, which made the marks */
-    if (!wait_for(replay, lag_ns))
-        return err_set(err, MCOMP_CANCELLED, "the snapshot process ends");
-    return open_moment(replay, journal, &is_final, err);
+    if (code == MCOMP_OK)
+        journal_close(*journal);
+    code = wait_for_journal(replay, lag_ns, err);
+    return code == MCOMP_OK ? open_moment(replay, journal, &is_final, err) : code;
 }
 
 /** Builds the data from an open journal, and closes that. */

@@ -121,6 +121,15 @@ class Clocks(unittest.TestCase):
             self.assertIn("showed this time twice", grid.read(moment))
             self.assertGreater(wait_until(grid.listed_since), moment)
 
+    def test_relative_time_counts_across_a_step(self) -> None:
+        """The journal is younger than the step is long, so a time that ignored the step would be refused."""
+        for nodes in (1, 2):
+            with self.subTest(nodes=nodes), ClockedGrid(nodes, LAX) as grid:
+                since = grid.store("old")
+                wait_until(lambda grid=grid, since=since: grid.now() > since + 1.5)
+                grid.set_clocks(-86400)
+                self.assertEqual(grid.read("@-1s"), "old")
+
     def test_first_moment_in_the_list_can_be_read(self) -> None:
         """The journal of node 1 has a base long before it has a mark, and its clock differs from the leader's."""
         with ClockedGrid(2) as grid:
