@@ -9,8 +9,8 @@ mcomp_part(cli
   cmd_dict_load.c cmd_dict_save.c cmd_jobs.c cmd_log.c dictionary.c entry_json.c entry_read.c entry_sender.c entry_write.c structure.c
   structure_check.c value.c commands.c connected_users.c copies.c decode_word.c dump_screen.c exchange.c file_fetch.c guard.c heat.c heat_names.c heat_png.c
   findings.c help.c hexdump.c interrupt.c journal_state.c letters.c local_file.c map_screen.c node_stats.c out.c output.c past_time.c place.c progress.c
-  place_names.c region_output.c restore_dict.c restore_part.c sampler.c screen.c snapshot.c snapshot_argument.c snapshot_part.c
-  source.c top_screen.c transfer.c which_grid.c
+  place_names.c region_output.c restore_dict.c restore_io.c restore_jobs_log.c restore_part.c sampler.c screen.c snapshot.c snapshot_argument.c
+  snapshot_part.c source.c top_screen.c transfer.c which_grid.c
   LINK mcomp_web mcomp_structures mcomp_recover mcomp_dict mcomp_region mcomp_client mcomp_serve mcomp_snapshot mcomp_wire mcomp_secure mcomp_config mcomp_base
     mcomp_proto PkgConfig::JANSSON PkgConfig::CURSES PkgConfig::PNG Threads::Threads)
 

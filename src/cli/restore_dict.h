@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Bring back a dictionary or a cache as a snapshot has it: entries that have changed since, or are gone, are stored again, and new ones are removed. Each is a
- *  change like any other, so versions go on, and programs that watch notice. */
+ *  change like any other, so versions go on, and programs that watch notice. No limiter ever allows more because of a restore. */
 #ifndef CLI_RESTORE_DICT_H
 #define CLI_RESTORE_DICT_H
 

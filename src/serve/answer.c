@@ -356,7 +356,7 @@ static struct outgoing *answer_recover(struct answering *answering)
 static bool begin_past(struct answering *answering, const Mcomp__V1__Part *part, struct past *past)
 {
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(answering->thread->reader);
-    *past = (struct past){answering->thread->reader, &answering->thread->arena, header->cut_utc_ns / 1000u, &answering->err};
+    *past = (struct past){past_read_snapshot, answering->thread->reader, &answering->thread->arena, header->cut_utc_ns / 1000u, &answering->err};
     answering->refused_address = part ? part->address : 0;
     return !part || wire_check_range(answering->config, answering->conn->node->number, part->address, part->length, &answering->err) == MCOMP_OK;
 }

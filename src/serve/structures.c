@@ -26,6 +26,16 @@ struct place {
 
 /* ---- reading ---- */
 
+enum mcomp_status past_read_snapshot(void *reader, uint64_t address, uint64_t length, void *bytes, struct err *err)
+{
+    return snapshot_reader_read(reader, address, length, bytes, err);
+}
+
+static enum mcomp_status read_bytes(const struct past *past, uint64_t address, uint64_t length, void *bytes)
+{
+    return past->read(past->source, address, length, bytes, past->err);
+}
+
 static void *get_memory(const struct past *past, size_t bytes)
 {
     void *memory = arena_alloc(past->arena, bytes);
@@ -51,7 +61,7 @@ static bool open_place(const struct past *past, const Mcomp__V1__Part *part, enu
         return false;
     }
     *place = (struct place){.past = past, .address = part->address};
-    if (snapshot_reader_read(past->reader, part->address, sizeof head, head, past->err) != MCOMP_OK ||
+    if (read_bytes(past, part->address, sizeof head, head) != MCOMP_OK ||
         dict_read_head(head, part->length, &place->dict, past->err) != MCOMP_OK)
         return false;
     memcpy(&place->clock, head + DICT_CLOCK_AT, sizeof place->clock);
@@ -71,14 +81,14 @@ static uint8_t *read_block(const struct place *place, uint32_t block)
 {
     uint8_t *bytes = get_memory(place->past, DICT_BLOCK_BYTES);
     uint64_t address = place->address + dict_block_at(&place->dict, block);
-    return bytes && snapshot_reader_read(place->past->reader, address, DICT_BLOCK_BYTES, bytes, place->past->err) == MCOMP_OK ? bytes : NULL;
+    return bytes && read_bytes(place->past, address, DICT_BLOCK_BYTES, bytes) == MCOMP_OK ? bytes : NULL;
 }
 
 /** The block with the entries of a hash. */
 static uint8_t *read_block_of(const struct place *place, uint64_t hash)
 {
     uint32_t slot = dict_slot(&place->dict, hash), word;
-    if (snapshot_reader_read(place->past->reader, place->address + dict_slot_at(slot), sizeof word, &word, place->past->err) != MCOMP_OK)
+    if (read_bytes(place->past, place->address + dict_slot_at(slot), sizeof word, &word) != MCOMP_OK)
         return NULL;
     uint32_t block = dict_block_of(&place->dict, slot, word);
     if (block < place->dict.used)
@@ -302,7 +312,7 @@ static bool look_at_block(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEA
 {
     const struct place *place = arg;
     uint64_t address = place->address + dict_block_at(&place->dict, block);
-    return snapshot_reader_read(place->past->reader, address, DICT_BLOCK_HEAD_BYTES, head, place->past->err) == MCOMP_OK;
+    return read_bytes(place->past, address, DICT_BLOCK_HEAD_BYTES, head) == MCOMP_OK;
 }
 
 static bool look_at_ends(struct place *place, struct events_block *oldest, struct events_block *newest)
@@ -370,7 +380,7 @@ static bool put_log_state(struct place *place, Mcomp__V1__OpenPartResult *result
     uint64_t address = place->address + dict_block_at(&place->dict, events_oldest_block(&place->dict));
     result->log = get_memory(place->past, sizeof *result->log);
     if (!result->log || !look_at_ends(place, &oldest, &newest) ||
-        snapshot_reader_read(place->past->reader, address, sizeof begin, begin, place->past->err) != MCOMP_OK)
+        read_bytes(place->past, address, sizeof begin, begin) != MCOMP_OK)
         return false;
     mcomp__v1__log_state__init(result->log);
     result->log->first = oldest.first;
@@ -423,7 +433,7 @@ static bool put_dict_state(const struct place *place, bool count, Mcomp__V1__Ope
         uint64_t address = place->address + dict_block_at(&place->dict, i);
         struct dict_counts counts;
         if (!block ||
-            snapshot_reader_read(place->past->reader, address, may_expire ? DICT_BLOCK_BYTES : DICT_BLOCK_HEAD_BYTES, block, place->past->err) != MCOMP_OK)
+            read_bytes(place->past, address, may_expire ? DICT_BLOCK_BYTES : DICT_BLOCK_HEAD_BYTES, block) != MCOMP_OK)
             return false;
         if (!dict_count(block, &counts) || (may_expire && !dict_count_expired(block, place->now_us / US_PER_MS, &expired)))
             return say_damaged(place, i);

@@ -9,11 +9,15 @@
 
 /** Where to look. Results are messages in the arena. */
 struct past {
-    struct snapshot_reader *reader;
+    enum mcomp_status (*read)(void *source, uint64_t address, uint64_t length, void *bytes, struct err *err); /* reads bytes of the grid */
+    void *source;
     struct arena *arena;
     uint64_t now_us; /* when the snapshot was taken: what had not ended then is there */
     struct err *err;
 };
+
+/** The `read` function for a source that is a struct snapshot_reader. */
+enum mcomp_status past_read_snapshot(void *reader, uint64_t address, uint64_t length, void *bytes, struct err *err);
 
 /* False: err says why. Errors: NOT_FOUND, FAILED_PRECONDITION, DATA_LOSS, INVALID_ARGUMENT, OUT_OF_RANGE, RESOURCE_EXHAUSTED. */
 MUST_CHECK bool past_open_part(const struct past *past, const Mcomp__V1__OpenPart *open, Mcomp__V1__OpenPartResult *result);
