@@ -196,7 +196,10 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     plan->arg = recovery;
     recovery->plan = plan;
     enum mcomp_status status = saved ? snapshot_reader_open_fitting(&plan->reader, saved->path, mcomp_size(plan->grid), &err) : MCOMP_OK;
-    if (status == MCOMP_OK && saved && (!plan->lost || recovery->is_at_mark)) /* bytes that somebody has are at stake */
+    bool has_journal = recovery->options.config->journal.mode != CONFIG_JOURNAL_OFF;
+    if (saved && saved->problem[0])
+        log_line(LOG_WARN, "recover", "skip", "", "a newer snapshot cannot be used: %s", saved->problem);
+    if (status == MCOMP_OK && saved && (!plan->lost || recovery->is_at_mark || has_journal)) /* data in memory or in a journal is at stake */
         status = restore_verify(plan, &err);
     if (status == MCOMP_OK) {
         doubt_regions(plan->grid, plan->only);

@@ -61,6 +61,13 @@ void saved_find(const struct config *config, const struct saved_bad *bad, const 
         saved->history_ns = entries[i].cut_utc_ns;
         saved->history_round = entries[i].round;
     }
+    size_t damaged = 0;
+    while (damaged < count && !entries[damaged].sound)
+        damaged++;
+    if (count > 0 && damaged == count) { /* their shape is unknown, but they must not be mistaken for a grid that never had data */
+        saved->history_ns = entries[count - 1].cut_utc_ns;
+        saved->history_round = entries[count - 1].round;
+    }
     for (size_t i = 0; i < count && !saved->round; i++) {
         if (is_bad(bad, entries[i].name))
             snprintf(saved->problem, sizeof saved->problem, "%s is damaged ('mcomp snapshot verify' tells where)", entries[i].name);

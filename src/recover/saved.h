@@ -27,7 +27,8 @@ struct saved {
     uint64_t identity; /* snapshot_reader_identity() */
     char path[SAVED_PATH_BYTES];
     char problem[ERR_TEXT_BYTES]; /* why other, newer files are of no use, or the folder cannot be read; empty: neither */
-    uint64_t history_ns; /* time of the oldest sound file that is of the grid in its present shape, so that each node had bytes then; 0: there is none */
+    uint64_t history_ns; /* time of the oldest sound file that is of the grid in its present shape, so that each node had bytes then; if all files are damaged,
+                          * of the oldest of them; 0: there is none */
     uint32_t history_round; /* round of that file */
 };
 

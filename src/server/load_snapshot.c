@@ -13,6 +13,7 @@
 #include "snapshot/file.h"
 
 #define PIECE_BYTES (1u << 20) /* read and written at a time; smaller where max_message is */
+#define VERIFY_BYTES (UINT64_C(64) << 20) /* of addresses, between two checks for signals */
 #define WRITER 0u              /* the redo record used: no other thread runs yet */
 
 /** The whole segment becomes the node's part of the image. */
@@ -36,6 +37,18 @@ static enum mcomp_status load_all(struct segment *segment, const struct config *
     }
     free(buf);
     return code;
+}
+
+enum mcomp_status load_snapshot_verify(struct snapshot_reader *reader, const char *path, struct err *err)
+{
+    uint64_t size = snapshot_reader_grid_bytes(reader);
+    enum mcomp_status code = MCOMP_OK;
+    for (uint64_t at = 0; code == MCOMP_OK && at < size; at += VERIFY_BYTES) {
+        code = snapshot_reader_check(reader, at, size - at < VERIFY_BYTES ? size - at : VERIFY_BYTES, err);
+        if (code == MCOMP_OK && signals_ask_to_end())
+            code = err_set(err, MCOMP_ABORTED, "the process was asked to end");
+    }
+    return code == MCOMP_OK ? code : err_wrap(err, code, "restore from %s: nothing was changed", path);
 }
 
 enum mcomp_status load_snapshot(struct segment *segment, const struct config *config, uint32_t node, struct snapshot_reader *reader, const char *path,

@@ -16,4 +16,8 @@ struct snapshot_reader;
 MUST_CHECK enum mcomp_status load_snapshot(struct segment *segment, const struct config *config, uint32_t node, struct snapshot_reader *reader,
                                            const char *path, struct err *err);
 
+/** Reads and checks the data of all nodes, so that either each node of a grid refuses a damaged file or none does. Call it before anything is changed.
+ *  Errors: DATA_LOSS; ABORTED a signal asks the process to exit. */
+MUST_CHECK enum mcomp_status load_snapshot_verify(struct snapshot_reader *reader, const char *path, struct err *err);
+
 #endif

@@ -218,6 +218,8 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
         server->restore_path = NULL;
         code = MCOMP_OK;
     }
+    if (file && !state_note_knows_file(&server->node.lost->note, file))
+        code = load_snapshot_verify(reader, path, err);
     if (code == MCOMP_OK && server->config.copies == 1) {
         const struct segment_options options = server_segment_options(&server->config, server->node.number, server->side);
         if (file && !state_note_knows_file(&server->node.lost->note, file)) /* the journal's data is to be replaced anyway */

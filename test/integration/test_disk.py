@@ -211,7 +211,7 @@ class Damage(unittest.TestCase):
                 self.assertEqual(grid.mcomp("read", 0, "all", "--raw").stdout, before, kind)
 
     def test_a_grid_that_was_to_be_restored_from_a_damaged_file(self):
-        """What was wrong before a byte was changed leaves the memory as it is; later, the memory is served to nobody until a restore is complete."""
+        """Wherever the damage is, the node keeps the data that it had."""
         before = random.Random(6).randbytes(CHUNK)
         sound = os.path.join(self.folder, "sound.mcsnap")
         with open(sound, "wb") as file:
@@ -234,8 +234,7 @@ class Damage(unittest.TestCase):
             self.assert_restore_tells(self.damaged(flip_data), 1, "a page of node 1", grid)
             grid.start(1)
             with Connection(grid.port(1)) as connection:
-                refused = connection.call("read", address=K, length=1)
-            self.assertEqual((refused["status"], "was not completed" in refused["message"]), ("UNAVAILABLE", True), refused)
+                self.assertEqual(connection.call("read", address=K, length=CHUNK)["read"]["data"], before)
             grid.stop()
             grid.arguments = [f"--restore={sound}"]
             grid.start()
