@@ -33,7 +33,8 @@ func Hook(tracers trace.TracerProvider, meters metric.MeterProvider) mcomp.Hook 
 	}
 	tracer := tracers.Tracer("mcomp")
 	durations, err := meters.Meter("mcomp").Float64Histogram("db.client.operation.duration", metric.WithUnit("s"),
-		metric.WithDescription("Duration of database client operations."))
+		metric.WithDescription("Duration of database client operations."),
+		metric.WithExplicitBucketBoundaries(0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10)) // the default ones are meant for milliseconds
 	if err != nil {
 		otel.Handle(err)
 	}

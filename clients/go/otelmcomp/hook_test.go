@@ -9,6 +9,8 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
+	metricapi "go.opentelemetry.io/otel/metric"
+	"go.opentelemetry.io/otel/metric/noop"
 	"go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 	"go.opentelemetry.io/otel/sdk/trace"
@@ -52,5 +54,31 @@ func TestHook(t *testing.T) {
 	histogram, is := measured.ScopeMetrics[0].Metrics[0].Data.(metricdata.Histogram[float64])
 	if !is || len(histogram.DataPoints) != 2 || histogram.DataPoints[0].Count != 1 { // with an error and without
 		t.Error(measured)
+	}
+}
+
+// advisedMeters records the buckets that a histogram is created with. The SDKs that follow this advice need Go 1.20.
+type advisedMeters struct {
+	noop.MeterProvider
+	meter advisedMeter
+}
+
+type advisedMeter struct {
+	noop.Meter
+	buckets []float64
+}
+
+func (p *advisedMeters) Meter(string, ...metricapi.MeterOption) metricapi.Meter { return &p.meter }
+
+func (m *advisedMeter) Float64Histogram(_ string, options ...metricapi.Float64HistogramOption) (metricapi.Float64Histogram, error) {
+	m.buckets = metricapi.NewFloat64HistogramConfig(options...).ExplicitBucketBoundaries()
+	return noop.Float64Histogram{}, nil
+}
+
+func TestBucketsAreInSeconds(t *testing.T) {
+	var meters advisedMeters
+	Hook(nil, &meters)
+	if buckets := meters.meter.buckets; len(buckets) == 0 || buckets[0] != 0.001 {
+		t.Error(buckets)
 	}
 }

@@ -82,10 +82,11 @@ export interface Span {
 /** What {@link openTelemetry} needs: a Tracer and a Meter of @opentelemetry/api, or one of them. */
 export interface Telemetry {
     readonly tracer?: {startSpan(name: string, options?: {kind?: number; attributes?: Attributes}): Span} | undefined;
-    readonly meter?: {createHistogram(name: string, options?: {unit?: string; description?: string}): {record(value: number, attributes?: Attributes): void}}
-        | undefined;
+    readonly meter?: {createHistogram(name: string, options?: {unit?: string; description?: string; advice?: {explicitBucketBoundaries?: number[]}}):
+        {record(value: number, attributes?: Attributes): void}} | undefined;
 }
 
+const BUCKETS = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10]; // seconds, as the conventions advise; the default ones are meant for milliseconds
 const CLIENT = 2, ERROR = 2; // SpanKind, SpanStatusCode
 
 function attributesOf({grid, operation, address, error}: CallInfo): Attributes {
@@ -104,7 +105,8 @@ function attributesOf({grid, operation, address, error}: CallInfo): Attributes {
  *
  *  Returns a function that ends it. Needs Node 18.19 or later; does nothing in earlier ones. */
 export function openTelemetry({tracer, meter}: Telemetry): () => void {
-    const durations = meter?.createHistogram("db.client.operation.duration", {unit: "s", description: "Duration of database client operations."});
+    const durations = meter?.createHistogram("db.client.operation.duration", {unit: "s", description: "Duration of database client operations.",
+        advice: {explicitBucketBoundaries: [...BUCKETS]}});
     const begun = new WeakMap<CallInfo, {readonly span: Span | undefined; readonly at: number}>();
     const subscriber = {
         start: (call: CallInfo) => {

@@ -67,7 +67,10 @@ async function isTold(grid: Grid): Promise<void> {
         return {setAttributes: add, setStatus: add, end: () => spans.push(span)};
     }};
     const record = (seconds: number, {"db.operation.name": name}: Record<string, unknown> = {}) => durations.push([name, seconds > 0]);
-    const meter = {createHistogram: () => ({record})};
+    const meter = {createHistogram(_name: string, options?: {advice?: {explicitBucketBoundaries?: number[]}}) {
+        assert.equal(options?.advice?.explicitBucketBoundaries?.[0], 0.001);
+        return {record};
+    }};
     const end = openTelemetry({tracer, meter}), none = () => {}, subscriber = {start: none, end: none, asyncStart: none, error: none,
         asyncEnd: ({operation, ranges, node, error}: CallInfo) => told.push([operation, ranges.map(({address, length}) => [address, length]), node, error])};
     tracingChannel<unknown, CallInfo>("mcomp:call").subscribe(subscriber);

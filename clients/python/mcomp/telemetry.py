@@ -11,6 +11,8 @@ from ._hooks import CallInfo, Hook
 from ._version import VERSION
 from .errors import Error
 
+_BUCKETS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0)  # seconds, as the conventions advise; the default ones are meant for milliseconds
+
 
 class OpenTelemetry(Hook):
     """Makes a span of each call, and a histogram of their durations, with the names of the semantic conventions for databases. The providers are by default
@@ -23,8 +25,12 @@ class OpenTelemetry(Hook):
             raise ImportError("this needs the package opentelemetry-api: pip install 'mcomp[otel]'") from error
         self._trace = trace
         self._tracer = trace.get_tracer("mcomp", VERSION, tracer_provider)
-        self._durations = metrics.get_meter("mcomp", VERSION, meter_provider).create_histogram(
-            "db.client.operation.duration", unit="s", description="Duration of database client operations.")
+        meter = metrics.get_meter("mcomp", VERSION, meter_provider)
+        histogram = ("db.client.operation.duration", "s", "Duration of database client operations.")
+        try:
+            self._durations = meter.create_histogram(*histogram, explicit_bucket_boundaries_advisory=_BUCKETS)
+        except TypeError:  # before OpenTelemetry 1.30, only a View can set them
+            self._durations = meter.create_histogram(*histogram)
 
     def _attributes(self, call: CallInfo) -> dict[str, Any]:
         found: dict[str, Any] = {"db.system.name": "mcomp", "db.namespace": call.grid, "db.operation.name": call.operation}

@@ -71,6 +71,7 @@ assert write.attributes["server.port"] == grid.config.addresses[0].port and writ
 assert failed.attributes["error.type"] == "CompareFailed" and not failed.status.is_ok
 (metric,) = reader.get_metrics_data().resource_metrics[0].scope_metrics[0].metrics
 assert metric.name == "db.client.operation.duration" and sum(point.count for point in metric.data.data_points) == 2
+assert metric.data.data_points[0].explicit_bounds[0] == 0.001
 """
 TYPED = """
 import asyncio
