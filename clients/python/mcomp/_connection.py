@@ -49,7 +49,8 @@ TIMEOUT_MS_MAX = (1 << 32) - 1
 # Unacknowledged data is sent again every second, so that a call goes on as soon as the network is back; by default the pauses double up to 2 minutes.
 SOCKET_OPTIONS = ((socket.IPPROTO_TCP, socket.TCP_NODELAY, 1), (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)) + tuple(
     (socket.IPPROTO_TCP, getattr(socket, name), value) for name, value in (
-        ("TCP_KEEPIDLE", 30), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 3), ("TCP_USER_TIMEOUT", 60000)) if hasattr(socket, name))
+        ("TCP_KEEPIDLE", 30), ("TCP_KEEPALIVE", 30),  # the second is the name on macOS
+        ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 3), ("TCP_USER_TIMEOUT", 60000)) if hasattr(socket, name))
 RESEND = (socket.IPPROTO_TCP, 44, 1000) if sys.platform == "linux" else None  # TCP_RTO_MAX_MS, since Linux 6.15
 
 

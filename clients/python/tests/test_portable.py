@@ -91,6 +91,10 @@ class Portable(unittest.TestCase):
         with real.Grid(nodes=2, segment_size="8MiB") as servers:
             self.assertEqual(self.run_program(USE, servers.config, VECTORS / "snapshot" / "one_page.mcsnap"), "done\n")
 
+    def test_keep_alive_as_macos_names_it(self):
+        program = "import socket; del socket.TCP_KEEPIDLE; socket.TCP_KEEPALIVE = 16; import mcomp._connection as c; print((6, 16, 30) in c.SOCKET_OPTIONS)"
+        self.assertEqual(self.run_program(program), "True\n")
+
     def test_event_loop_that_cannot_wait_for_sockets(self):
         with real.Grid(nodes=1, segment_size="64KiB") as servers:
             self.assertIn("SelectorEventLoop", self.run_program(REFUSED, servers.config))
