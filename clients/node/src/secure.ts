@@ -62,6 +62,13 @@ function read(path: string, what: string, remedy: string): Buffer {
     }
 }
 
+/** Throws unless the certificate is in PEM form. X509Certificate also accepts DER, but node:tls does not. */
+function parsePem(certificate: string | Uint8Array): X509Certificate {
+    if (!/-----BEGIN [A-Z0-9 ]*CERTIFICATE-----/.test(Buffer.from(certificate as Uint8Array).toString("latin1")))
+        throw new Error("not in PEM form");
+    return new X509Certificate(certificate);
+}
+
 /** What a file is now, as far as a change of it shows. */
 function look(path: string): string {
     const found = statSync(path, {throwIfNoEntry: false});
@@ -129,12 +136,12 @@ export class Identity {
         const [caName, certName, keyName] = [given.ca ? "ca" : paths.ca, given.cert ? "cert" : paths.cert, given.key ? "key" : paths.key];
         let own: X509Certificate, secret;
         try {
-            new X509Certificate(ca);
+            parsePem(ca);
         } catch {
             fail(`${caName}: no certificate of an authority in PEM form: copy ca.crt from a node`);
         }
         try {
-            own = new X509Certificate(cert);
+            own = parsePem(cert);
         } catch {
             return fail(`${certName}: no certificate in PEM form: ${REMEDY}`);
         }
