@@ -5,6 +5,7 @@ package mcomp
 import (
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -78,6 +79,24 @@ var (
 
 func isControl(r rune) bool { return unicode.IsControl(r) && r != '\t' }
 
+// isInvisible reports whether a character beyond ASCII shows as a blank or not at all.
+func isInvisible(r rune) bool {
+	return r > unicode.MaxASCII && (r == 0x2800 || unicode.In(r, unicode.Z, unicode.Cf, unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point))
+}
+
+// reveal escapes invisible characters, so that a message does not quote a value that looks right.
+func reveal(text string) string {
+	var shown strings.Builder
+	for _, r := range text {
+		if isInvisible(r) {
+			shown.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
+		} else {
+			shown.WriteRune(r)
+		}
+	}
+	return shown.String()
+}
+
 // readTokens takes a text apart. Comments may be in any encoding.
 func readTokens(text string) (tokens []token, err error) {
 	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") {
@@ -144,7 +163,7 @@ func explain(text string) string {
 		return `byte \x00 is not text: if the file is in UTF-16, save it as UTF-8`
 	case first == utf8.RuneError && size == 1 || isControl(first):
 		return fmt.Sprintf(`byte \x%02x is not text: mcomp.cfg is plain UTF-8 text`, text[0])
-	case !unicode.IsPrint(first):
+	case !unicode.IsPrint(first) || isInvisible(first):
 		return fmt.Sprintf("unexpected character %U, which cannot be seen: remove it, or type a space in its place", first)
 	case strings.ContainsRune("\u2018\u2019\u201a\u201b\u201c\u201d\u201e\u201f\u00ab\u00bb`", first):
 		return fmt.Sprintf(`unexpected character %c: write plain quotes, as in "64MiB"`, first)

@@ -5,7 +5,6 @@ package mcomp
 import (
 	"context"
 	"os"
-	"strings"
 	"sync"
 )
 
@@ -13,7 +12,7 @@ import (
 // answers does. If mcomp.cfg has other addresses than this machine needs, as behind a tunnel, name those of all nodes, in their order. The certificate for a
 // secured grid is where $MCOMP_CA, $MCOMP_CERT and $MCOMP_KEY say. A connection string, as Open takes it, may stand in place of the addresses.
 func Connect(ctx context.Context, addresses ...string) (*Grid, error) {
-	if len(addresses) == 1 && strings.HasPrefix(addresses[0], urlScheme) {
+	if len(addresses) == 1 && isURL(addresses[0]) {
 		return Open(ctx, addresses[0])
 	}
 	config := &Config{Nodes: addresses, CA: os.Getenv("MCOMP_CA")}

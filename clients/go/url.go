@@ -14,10 +14,7 @@ import (
 	"unicode/utf8"
 )
 
-const (
-	urlScheme = "mcomp://"
-	urlTime   = 24 * time.Hour // the longest one
-)
+const urlTime = 24 * time.Hour // the longest one
 
 // urlFiles are those that a connection string names. They come before the environment.
 type urlFiles struct {
@@ -32,18 +29,40 @@ var urlOptions = []struct {
 }{{"timeout", 0}, {"connect_timeout", 0}, {"client_name", clientBytes}, {"ca", pathBytes}, {"cert", pathBytes}, {"key", pathBytes}}
 
 var (
+	urlStart  = regexp.MustCompile(`^[^/]*://`)
+	urlScheme = regexp.MustCompile(`(?i)mcomp://`)
 	urlOption = regexp.MustCompile(`^([A-Za-z0-9_-]{1,32})=(.+)$`)
 	urlEscape = regexp.MustCompile(`%([0-9A-Fa-f]{2})?`)
 	urlForm   = regexp.MustCompile(`^([0-9]+)(ms|s|min|h)$`)
 	urlUnits  = map[string]time.Duration{"ms": time.Millisecond, "s": time.Second, "min": time.Minute, "h": time.Hour}
 )
 
+// isURL reports whether the text is meant as a connection string, valid or not, rather than a path.
+func isURL(text string) bool { return urlStart.MatchString(text) }
+
+// trimURL removes the white space around a text, and one pair of quotes, which docker run --env-file keeps.
+func trimURL(text string) string {
+	text = strings.Trim(text, " \t\r\n")
+	if len(text) >= 2 && (text[0] == '"' || text[0] == '\'') && text[len(text)-1] == text[0] {
+		return text[1 : len(text)-1]
+	}
+	return text
+}
+
+// dropLast removes last from the end of a text that has more than that.
+func dropLast(text, last string) string {
+	if text == last {
+		return text
+	}
+	return strings.TrimSuffix(text, last)
+}
+
 // find returns the configuration that Open means: a connection string, $MCOMP_URL, or a file.
 func find(path string) (*Config, error) {
 	if variable := os.Getenv("MCOMP_URL"); path == "" && variable != "" {
 		return parseURL(variable, "MCOMP_URL")
 	}
-	if strings.HasPrefix(path, urlScheme) {
+	if isURL(path) {
 		return parseURL(path, "connection string")
 	}
 	return ReadConfig(path)
@@ -63,27 +82,32 @@ func parseURL(text, name string) (*Config, error) {
 
 // takeURL returns what is wrong.
 func (c *Config) takeURL(text string) (wrong string) {
-	if !strings.HasPrefix(text, urlScheme) {
+	text = trimURL(text)
+	scheme := urlScheme.FindStringIndex(text)
+	if scheme == nil {
 		return "write mcomp://HOST:PORT"
 	}
-	text = text[len(urlScheme):]
+	if scheme[0] > 0 {
+		return "remove what stands before mcomp://, such as a quote, a space or an invisible character"
+	}
+	text = text[scheme[1]:]
 	if wrong := checkURL(text); wrong != "" {
 		return wrong
 	}
-	front, options, asked := strings.Cut(text, "?")
+	front, options, _ := strings.Cut(text, "?")
 	addresses, grid, _ := strings.Cut(front, "/")
 	if c.Nodes, wrong = urlAddresses(unescape(addresses)); wrong != "" {
 		return wrong
 	}
-	if c.Grid = unescape(grid); c.Grid != "" && !gridName.MatchString(c.Grid) {
+	if c.Grid = unescape(dropLast(grid, "/")); c.Grid != "" && !gridName.MatchString(c.Grid) {
 		return "the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, without a dot in front"
 	}
 	c.files.isURL = true
-	if !asked {
+	if options == "" {
 		return ""
 	}
 	given := map[string]bool{}
-	for i, option := range strings.Split(options, "&") {
+	for i, option := range strings.Split(dropLast(options, "&"), "&") {
 		form := urlOption.FindStringSubmatch(option)
 		if form == nil {
 			return fmt.Sprintf("option %d is not NAME=VALUE", i+1)

@@ -131,9 +131,10 @@ static void line_add_keys(struct line *line, const char *keys)
     if (*keys)
         line_add(line, " %s", keys);
     line->limit += TAIL_BYTES;
-    for (size_t i = from; i < line->used; i++) {
-        if (text_char_bytes(line->text + i, 1) == 0 && !((unsigned char)line->text[i] & 0x80))
-            line->text[i] = '?'; /* a control byte must not break the line */
+    for (size_t i = from, step; i < line->used; i += step ? step : 1) {
+        step = text_safe_bytes(line->text + i, line->used - i);
+        if (step == 0)
+            line->text[i] = '?'; /* it could break the line, or control the terminal of whoever reads the log */
     }
 }
 

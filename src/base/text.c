@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/text.h"
 
-#include <stdbool.h>
-#include <stdint.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #define ELLIPSIS "..."
 #define ELLIPSIS_BYTES (sizeof ELLIPSIS - 1)
-#define ESCAPE_BYTES_MAX 4u /* \xNN, and the longest UTF-8 character */
+#define ESCAPE_BYTES_MAX sizeof "\\U0010ffff"
+
+enum escaping { ESCAPE_UNSAFE = 0, ESCAPE_INVISIBLE = 1 << 0, ESCAPE_QUOTES = 1 << 1 };
 
 /** How many bytes a character has that begins with this one. */
 static size_t bytes_after_lead(uint8_t lead)
@@ -15,8 +17,7 @@ static size_t bytes_after_lead(uint8_t lead)
     return lead >= 0xf0 ? 4 : lead >= 0xe0 ? 3 : lead >= 0xc0 ? 2 : 1;
 }
 
-/** Length of the character that begins at in if it is UTF-8, else 0. */
-static size_t utf8_bytes(const char *in, size_t left, uint32_t *code)
+size_t text_decode(const char *in, size_t left, uint32_t *code)
 {
     const uint8_t *byte = (const uint8_t *)in;
     *code = byte[0];
@@ -41,8 +42,34 @@ static size_t utf8_bytes(const char *in, size_t left, uint32_t *code)
 size_t text_char_bytes(const char *in, size_t left)
 {
     uint32_t code;
-    size_t bytes = utf8_bytes(in, left, &code);
+    size_t bytes = text_decode(in, left, &code);
     return code < 0x20 || (code >= 0x7f && code < 0xa0) ? 0 : bytes;
+}
+
+bool text_is_unsafe(uint32_t code)
+{
+    return code < 0x20 || (code >= 0x7f && code < 0xa0) || code == 0x61c || code == 0x200e || code == 0x200f || (code >= 0x2028 && code <= 0x202e) ||
+           (code >= 0x2066 && code <= 0x2069);
+}
+
+size_t text_safe_bytes(const char *in, size_t left)
+{
+    uint32_t code;
+    size_t bytes = text_decode(in, left, &code);
+    return text_is_unsafe(code) ? 0 : bytes;
+}
+
+bool text_is_invisible(uint32_t code)
+{
+    static const uint32_t ranges[][2] = {{0xa0, 0xa0},     {0xad, 0xad},     {0x34f, 0x34f},   {0x61c, 0x61c},     {0x115f, 0x1160},   {0x1680, 0x1680},
+                                         {0x17b4, 0x17b5}, {0x180b, 0x180f}, {0x2000, 0x200f}, {0x2028, 0x202f},   {0x205f, 0x206f},   {0x2800, 0x2800},
+                                         {0x3000, 0x3000}, {0x3164, 0x3164}, {0xfe00, 0xfe0f}, {0xfeff, 0xfeff},   {0xffa0, 0xffa0},   {0xfff0, 0xfffb},
+                                         {0x1bca0, 0x1bca3}, {0x1d173, 0x1d17a}, {0xe0000, 0xe0fff}};
+    for (size_t i = 0; i < sizeof ranges / sizeof *ranges && code >= ranges[i][0]; i++) {
+        if (code <= ranges[i][1])
+            return true;
+    }
+    return false;
 }
 
 size_t text_whole(const char *text, size_t bytes)
@@ -62,7 +89,7 @@ size_t text_utf8_prefix(const char *text, size_t bytes)
         if (bytes - at >= sizeof word)
             memcpy(&word, text + at, sizeof word);
         bool is_ascii = (word & UINT64_C(0x8080808080808080)) == 0;
-        size_t step = is_ascii ? sizeof word : utf8_bytes(text + at, bytes - at, &code);
+        size_t step = is_ascii ? sizeof word : text_decode(text + at, bytes - at, &code);
         if (step == 0)
             break;
         at += step;
@@ -74,7 +101,7 @@ void text_make_utf8(char *text, size_t bytes)
 {
     uint32_t code;
     for (size_t at = 0, step; at < bytes; at += step) {
-        step = utf8_bytes(text + at, bytes - at, &code);
+        step = text_decode(text + at, bytes - at, &code);
         if (step)
             continue;
         text[at] = '?';
@@ -83,19 +110,24 @@ void text_make_utf8(char *text, size_t bytes)
 }
 
 /** One character or byte of in, escaped into out. Returns bytes taken and sets *written. */
-static size_t escape_one(char out[ESCAPE_BYTES_MAX], size_t *written, const char *in, size_t left, bool quoted)
+static size_t escape_one(char out[ESCAPE_BYTES_MAX], size_t *written, const char *in, size_t left, unsigned how)
 {
     static const char hex[] = "0123456789abcdef";
     static const char plain[] = "\"\\\n\r\t", letter[] = "\"\\nrt";
     const char *special = *in ? strchr(plain, *in) : NULL;
-    if (special && (quoted || special >= plain + 2)) {
+    if (special && (how & ESCAPE_QUOTES || special >= plain + 2)) {
         out[0] = '\\';
         out[1] = letter[special - plain];
         *written = 2;
         return 1;
     }
-    size_t bytes = text_char_bytes(in, left);
-    if (bytes > 0) {
+    uint32_t code;
+    size_t bytes = text_decode(in, left, &code);
+    if (bytes > 0 && text_is_invisible(code) && (how & ESCAPE_INVISIBLE || text_is_unsafe(code))) {
+        *written = (size_t)snprintf(out, ESCAPE_BYTES_MAX, code > 0xffff ? "\\U%08" PRIx32 : "\\u%04" PRIx32, code);
+        return bytes;
+    }
+    if (bytes > 0 && !text_is_unsafe(code)) {
         memcpy(out, in, bytes);
         *written = bytes;
         return bytes;
@@ -108,14 +140,14 @@ static size_t escape_one(char out[ESCAPE_BYTES_MAX], size_t *written, const char
     return 1;
 }
 
-static size_t escape(char *out, size_t room, const char *in, size_t in_bytes, bool quoted)
+static size_t escape(char *out, size_t room, const char *in, size_t in_bytes, unsigned how)
 {
     size_t used = 0, taken = 0;
     size_t cut = 0; /* the last place where "..." still fits */
     while (taken < in_bytes) {
         char piece[ESCAPE_BYTES_MAX];
         size_t written;
-        size_t step = escape_one(piece, &written, in + taken, in_bytes - taken, quoted);
+        size_t step = escape_one(piece, &written, in + taken, in_bytes - taken, how);
         if (used + written + 1 > room)
             break;
         if (used + ELLIPSIS_BYTES + 1 <= room)
@@ -137,12 +169,18 @@ static size_t escape(char *out, size_t room, const char *in, size_t in_bytes, bo
 
 size_t text_escape(char *out, size_t room, const char *in, size_t in_bytes)
 {
-    return escape(out, room, in, in_bytes, true);
+    return escape(out, room, in, in_bytes, ESCAPE_INVISIBLE | ESCAPE_QUOTES);
 }
 
 size_t text_show(char *out, size_t room, const char *in, size_t in_bytes)
 {
-    return escape(out, room, in, in_bytes, false);
+    return escape(out, room, in, in_bytes, ESCAPE_UNSAFE);
+}
+
+const char *text_reveal(char *out, size_t room, const char *in)
+{
+    (void)escape(out, room, in, strlen(in), ESCAPE_INVISIBLE);
+    return out;
 }
 
 const char *text_quote(const char *in, char buf[TEXT_QUOTE_BYTES])

@@ -3,6 +3,7 @@
 #include <arpa/inet.h>
 #include <string.h>
 
+#include "base/text.h"
 #include "config/internal.h"
 
 #define VOTERS_MAX 5u /* consensus_voters() */
@@ -59,12 +60,29 @@ static void PRINTF_LIKE(2, 3) add(struct advice *advice, const char *format, ...
     va_end(args);
 }
 
+/** Returns the first invisible character of a text, or 0. */
+static uint32_t find_invisible(const char *text)
+{
+    uint32_t code;
+    for (size_t left = strlen(text), step; left > 0 && (step = text_decode(text, left, &code)) > 0; text += step, left -= step) {
+        if (text_is_invisible(code))
+            return code;
+    }
+    return 0;
+}
+
 static void advise_on_paths(const struct config *config, struct advice *advice)
 {
     for (size_t i = 0; i < SCHEMA_KEYS; i++)
         if (config->literal_paths >> i & 1)
             add(advice, "%s.%s is %s, since ~ and $ are not replaced: write the whole path", schema_section_name(schema_keys[i].section), schema_keys[i].name,
                 (const char *)config + schema_keys[i].offset);
+    for (size_t i = 0; i < SCHEMA_KEYS; i++) {
+        const char *path = (const char *)config + schema_keys[i].offset;
+        uint32_t code = schema_keys[i].kind == KIND_PATH ? find_invisible(path) : 0;
+        if (code)
+            add(advice, "the path of %s has the invisible character U+%04X: remove it, unless it is part of the name", schema_keys[i].name, code);
+    }
 }
 
 /* ---- a server and its snapshot process ---- */

@@ -95,26 +95,12 @@ static void skip_blanks(struct lexer *lexer)
 
 /* ---- characters that have no place ---- */
 
-/** Shows nothing, or a blank: U+00AD, U+2000 … U+200F, U+2028 … U+202F, U+205F … U+206F, U+3000, U+FEFF. */
-static bool is_invisible(uint32_t code)
-{
-    return code == 0xad || (code >= 0x2000 && code <= 0x200f) || (code >= 0x2028 && code <= 0x202f) || (code >= 0x205f && code <= 0x206f) ||
-           code == 0x3000 || code == 0xfeff;
-}
-
-static uint32_t code_of(const char *text, size_t bytes)
-{
-    uint32_t code = bytes == 1 ? (uint8_t)*text : (uint8_t)*text & (0x7fu >> bytes);
-    for (size_t i = 1; i < bytes; i++)
-        code = code << 6 | ((uint8_t)text[i] & 0x3fu);
-    return code;
-}
-
 /** Tell what is wrong with the character at lexer->at, once for each line, and go behind it. */
 static void refuse_character(struct lexer *lexer)
 {
     size_t bytes = text_char_bytes(lexer->at, (size_t)(lexer->end - lexer->at));
-    uint32_t code = bytes ? code_of(lexer->at, bytes) : 0;
+    uint32_t code;
+    (void)text_decode(lexer->at, (size_t)(lexer->end - lexer->at), &code);
     char shown[16], text[160];
     text_escape(shown, sizeof shown, lexer->at, bytes ? bytes : 1);
     if (!*lexer->at) {
@@ -123,7 +109,7 @@ static void refuse_character(struct lexer *lexer)
     }
     if (bytes == 0)
         snprintf(text, sizeof text, "byte %s is not text: mcomp.cfg is plain UTF-8 text", shown);
-    else if (is_invisible(code))
+    else if (text_is_invisible(code))
         snprintf(text, sizeof text, "unexpected character U+%04X, which cannot be seen: remove it, or type a space in its place", code);
     else if ((code >= 0x2018 && code <= 0x201f) || code == 0xab || code == 0xbb || code == '`')
         snprintf(text, sizeof text, "unexpected character %s: write plain quotes, as in \"64MiB\"", shown);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <stdlib.h>
 
+#include "base/text.h"
 #include "config/internal.h"
 
 void problems_add(struct problems *problems, uint32_t line, const char *format, ...)
@@ -25,10 +26,12 @@ void problems_add(struct problems *problems, uint32_t line, const char *format, 
         problems->item[at] = problems->item[at - 1];
     struct problem *problem = &problems->item[at];
     problem->line = line;
+    char text[2 * sizeof problem->text];
     va_list args;
     va_start(args, format);
-    vsnprintf(problem->text, sizeof problem->text, format, args);
+    vsnprintf(text, sizeof text, format, args);
     va_end(args);
+    (void)text_reveal(problem->text, sizeof problem->text, text);
 }
 
 enum mcomp_status problems_report(struct problems *problems, const char *file, FILE *out, struct err *err)

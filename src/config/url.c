@@ -32,7 +32,8 @@ static const struct option {
 
 bool url_is(const char *text)
 {
-    return strncmp(text, URL_SCHEME, strlen(URL_SCHEME)) == 0;
+    const char *slash = strchr(text, '/');
+    return slash && slash > text && slash[-1] == ':' && slash[1] == '/';
 }
 
 const char *url_variable(void)
@@ -192,6 +193,14 @@ static enum mcomp_status take_options(struct url *url, char *text, struct err *e
     return status;
 }
 
+/** Removes `last` from the end of a text that has more than that. */
+static void drop_last(char *text, char last)
+{
+    size_t bytes = strlen(text);
+    if (bytes > 1 && text[bytes - 1] == last)
+        text[bytes - 1] = 0;
+}
+
 /** url->text is a copy of what stands behind the scheme. */
 static enum mcomp_status parse(struct url *url, struct err *err)
 {
@@ -206,21 +215,42 @@ static enum mcomp_status parse(struct url *url, struct err *err)
     if (status != MCOMP_OK)
         return status;
     if (grid && *grid) {
+        drop_last(grid, '/');
         decode(grid);
         url->grid = grid;
         if (users_wrong_name(grid))
             return err_set(err, MCOMP_INVALID_ARGUMENT, "the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, "
                            "without a dot in front");
     }
-    return take_options(url, rest, err);
+    if (rest)
+        drop_last(rest, '&');
+    return take_options(url, rest && *rest ? rest : NULL, err);
+}
+
+/** Skips the white space around a text, and one pair of quotes, which `docker run --env-file` keeps. Returns the start, and sets the length. */
+static const char *trim(const char *text, size_t *bytes)
+{
+    static const char blanks[] = " \t\r\n";
+    text += strspn(text, blanks);
+    *bytes = strlen(text);
+    while (*bytes > 0 && strchr(blanks, text[*bytes - 1]))
+        --*bytes;
+    bool quoted = *bytes >= 2 && strchr("\"'", *text) && text[*bytes - 1] == *text;
+    *bytes -= quoted ? 2 : 0;
+    return text + quoted;
 }
 
 enum mcomp_status url_parse(struct url *url, const char *text, const char *name, struct err *err)
 {
     *url = (struct url){0};
-    if (!url_is(text))
+    size_t bytes;
+    text = trim(text, &bytes);
+    const char *scheme = strcasestr(text, URL_SCHEME);
+    if (!scheme)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: write mcomp://HOST:PORT", name);
-    url->text = strdup(text + strlen(URL_SCHEME));
+    if (scheme != text)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: remove what stands before mcomp://, such as a quote, a space or an invisible character", name);
+    url->text = strndup(text + strlen(URL_SCHEME), bytes - strlen(URL_SCHEME));
     if (!url->text)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     enum mcomp_status status = parse(url, err);

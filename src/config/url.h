@@ -18,6 +18,7 @@ struct url {
     uint32_t timeout_ms, connect_timeout_ms;          /* 0: not given */
 };
 
+/** Returns true if the text is meant as a connection string, valid or not, rather than a path: its first slash is part of "://". */
 bool url_is(const char *text);
 
 /** $MCOMP_URL; NULL if it is not set or empty. Borrowed from the environment. */

@@ -66,6 +66,15 @@ const BLANKS = /(?:[ \t\r\n]|\xC2\xA0|#[^\n]*|\/\/[^\n]*|\/\*[^]*?\*\/)+/y;
 const STRING = /"(?:[^"\\\r\n]|\\[^\r\n])*"|'(?:[^'\\\r\n]|\\[^\r\n])*'/y;
 const WORD = /(?:(?!\/\*)[A-Za-z0-9_\-.:/%[\]~@])+/y;
 const CONTROL = /[\0-\x08\x0A-\x1F\x7F-\x9F]/;
+const INVISIBLE = /(?! )[\p{Z}\p{Cf}\p{Default_Ignorable_Code_Point}\u2800]/gu;
+
+/** Escapes the characters that show as a blank or not at all, so that a message does not quote a value that looks right. */
+function reveal(text: string): string {
+    return text.replace(INVISIBLE, (character) => {
+        const digits = character.codePointAt(0)!.toString(16);
+        return digits.length > 4 ? `\\U${digits.padStart(8, "0")}` : `\\u${digits.padStart(4, "0")}`;
+    });
+}
 
 function decode(bytes: string): string | undefined {
     try {
@@ -125,7 +134,7 @@ function explain(text: string): string {
     const character = [1, 2, 3, 4].map((bytes) => decode(text.slice(0, bytes))).find((one) => one !== undefined);
     if (!character || CONTROL.test(character))
         return `byte \\x${text.charCodeAt(0).toString(16).padStart(2, "0")} is not text: mcomp.cfg is plain UTF-8 text`;
-    if (/[\p{C}\p{Z}]/u.test(character))
+    if (/[\p{C}\p{Z}]/u.test(character) || reveal(character) !== character)
         return `unexpected character U+${character.codePointAt(0)!.toString(16).toUpperCase().padStart(4, "0")}, which cannot be seen: `
             + "remove it, or type a space in its place";
     if (/[\u2018-\u201F\u00AB\u00BB`]/.test(character))
@@ -370,7 +379,7 @@ export function parseConfig(text: string | Uint8Array, file = "mcomp.cfg"): Grid
         return interpret(readSettings(bytes), bytes.replace(/\n$/, "").split("\n").length, file);
     } catch (error) {
         if (error instanceof Mistake)
-            throw new McompError({status: "INVALID_ARGUMENT", text: `${file}:${error.line}: ${error.message}`});
+            throw new McompError({status: "INVALID_ARGUMENT", text: reveal(`${file}:${error.line}: ${error.message}`)});
         throw error;
     }
 }

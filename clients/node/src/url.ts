@@ -4,7 +4,7 @@ import {formatEndpoint, toEndpoint} from "./config.js";
 import {McompError} from "./errors.js";
 import {distance} from "./nearest.js";
 
-const SCHEME = "mcomp://", NODES_MAX = 256, PATH_BYTES_MAX = 4095;
+const SCHEME = /mcomp:\/\//i, NODES_MAX = 256, PATH_BYTES_MAX = 4095;
 const TIME_MAX = 86400000; // ms: 24h
 const UNITS = new Map([["ms", 1], ["s", 1000], ["min", 60000], ["h", 3600000]]);
 /** Options, and how many bytes they have at most; 0: a time. */
@@ -31,9 +31,9 @@ function fail(text: string): never {
     throw new McompError({status: "INVALID_ARGUMENT", text});
 }
 
-/** It is a connection string, and no path. */
+/** Whether this is meant as a connection string, valid or not, rather than a path. */
 export function isUrl(text: unknown): text is string {
-    return typeof text === "string" && text.startsWith(SCHEME);
+    return typeof text === "string" && /^[^/]*:\/\//.test(text);
 }
 
 /** That of a grid's configuration; undefined stands for `$MCOMP_URL` if that is set. Errors: McompError INVALID_ARGUMENT. */
@@ -120,16 +120,23 @@ function parseOptions(text: string): Map<string, string> {
     return found;
 }
 
+/** Returns what follows the scheme. Ignores white space around the text, and one pair of quotes, which `docker run --env-file` keeps. */
+function stripScheme(text: string): string {
+    const bare = text.replace(/^[ \t\r\n]+|(?<![ \t\r\n])[ \t\r\n]+$/g, "").replace(/^(["'])([^]*)\1$/, "$2");
+    const scheme = SCHEME.exec(bare) ?? fail("write mcomp://HOST:PORT");
+    if (scheme.index > 0)
+        fail("remove what stands before mcomp://, such as a quote, a space or an invisible character");
+    return bare.slice(scheme[0].length);
+}
+
 function parse(text: string): ConnectionString {
-    if (!isUrl(text))
-        return fail("write mcomp://HOST:PORT");
-    const rest = text.slice(SCHEME.length);
+    const rest = stripScheme(text);
     checkText(rest);
     const [, where, name = "", query] = /^([^/?]*)(?:\/([^?]*))?(?:\?(.*))?$/.exec(rest)!;
-    const addresses = parseAddresses(decodeURIComponent(where!)), grid = decodeURIComponent(name);
+    const addresses = parseAddresses(decodeURIComponent(where!)), grid = decodeURIComponent(name.replace(/(?<=.)\/$/, ""));
     if (grid && !/^[A-Za-z0-9_-][A-Za-z0-9._-]{0,63}$/.test(grid))
         fail("the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, without a dot in front");
-    const options = query === undefined ? new Map<string, string>() : parseOptions(query);
+    const options = query ? parseOptions(query.replace(/(?<=.)&$/, "")) : new Map<string, string>();
     const [timeout, connectTimeout, clientName, ca, cert, key] = [...OPTIONS.keys()].map((one) => options.get(one));
     return {addresses, ...(grid && {grid}), files: {...(ca && {ca}), ...(cert && {cert}), ...(key && {key})}, options: {
         ...(timeout && {timeoutMs: parseTime("timeout", timeout)}),

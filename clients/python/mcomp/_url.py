@@ -48,8 +48,8 @@ class Url(NamedTuple):
 
 
 def is_url(config: Any) -> bool:
-    """Whether this is a connection string, and no path."""
-    return isinstance(config, str) and config.startswith(SCHEME)
+    """Whether this is meant as a connection string, valid or not, rather than a path."""
+    return isinstance(config, str) and re.match("[^/]*://", config) is not None
 
 
 def find(config: Any) -> Url | None:
@@ -104,18 +104,29 @@ def _addresses(text: str) -> tuple[str, ...]:
     return tuple(found)
 
 
-def _parse(text: str) -> Url:
-    if not text.startswith(SCHEME):
+def _strip_scheme(text: str) -> str:
+    """Returns what follows the scheme. Ignores white space around the text, and one pair of quotes, which ``docker run --env-file`` keeps."""
+    text = text.strip(" \t\r\n")
+    if len(text) >= 2 and text[0] in "\"'" and text[-1] == text[0]:
+        text = text[1:-1]
+    scheme = re.search(SCHEME, text, re.IGNORECASE | re.ASCII)
+    if not scheme:
         _fail("write mcomp://HOST:PORT")
-    text = text.removeprefix(SCHEME)
+    if scheme.start():
+        _fail("remove what stands before mcomp://, such as a quote, a space or an invisible character")
+    return text[scheme.end():]
+
+
+def _parse(text: str) -> Url:
+    text = _strip_scheme(text)
     _check_text(text)
-    front, asked, rest = text.partition("?")
+    front, _, rest = text.partition("?")
     where, _, grid = front.partition("/")
-    addresses, grid = _addresses(_decode(where)), _decode(grid)
+    addresses, grid = _addresses(_decode(where)), _decode(grid.removesuffix("/") or grid)
     if grid and not _NAME.fullmatch(grid):
         _fail("the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, without a dot in front")
     options: dict[str, Any] = {}
-    for number, one in enumerate(rest.split("&") if asked else (), 1):
+    for number, one in enumerate((rest.removesuffix("&") or rest).split("&") if rest else (), 1):
         match = re.fullmatch("([A-Za-z0-9_-]{1,32})=(.+)", one)
         if not match:
             _fail(f"option {number} is not NAME=VALUE")

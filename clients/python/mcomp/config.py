@@ -9,7 +9,7 @@ import socket
 from typing import NamedTuple, NoReturn
 from collections.abc import Iterator, Sequence
 
-from .errors import ConfigError, InvalidArgument, unreadable
+from .errors import _INVISIBLE, ConfigError, InvalidArgument, unreadable
 
 PAGE_BYTES = 4096
 MESSAGE_BYTES_MIN, MESSAGE_BYTES_MAX = 4096, 1 << 30
@@ -285,7 +285,7 @@ class _Reader:
         character = rest[:4].encode("latin-1").decode("utf-8", "replace")[0]
         if character == "\ufffd" or _CONTROL.match(character):
             return f"byte \\x{ord(rest[0]):02x} is not text: mcomp.cfg is plain UTF-8 text"
-        if not character.isprintable():
+        if not character.isprintable() or _INVISIBLE.match(character):
             return f"unexpected character U+{ord(character):04X}, which cannot be seen: remove it, or type a space in its place"
         if character in "\u2018\u2019\u201a\u201b\u201c\u201d\u201e\u201f\u00ab\u00bb`":
             return f'unexpected character {character}: write plain quotes, as in "64MiB"'

@@ -8,6 +8,7 @@ ESCAPE = "a % without two hexadecimal digits behind it: write % itself as %25"
 ENCODING = "its percent-encoded bytes are not text: write UTF-8 without control characters"
 PASSWORD = "it has a user or a password: mcomp uses certificates, whose files are named in ca, cert and key. In the name of a file, write @ as %40"
 GRID = "the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, without a dot in front"
+BEFORE = "remove what stands before mcomp://, such as a quote, a space or an invisible character"
 PAIR = "option {} is not NAME=VALUE"
 TIME = "{} is not a time from 1ms to 24h: write it as in 500ms, 10s or 2min"
 KNOWN = 'unknown option "{}": write timeout, connect_timeout, client_name, ca, cert or key'
@@ -20,6 +21,15 @@ SOUND = [
     ("address", NODE, {}),
     ("slash", NODE + "/", {}),
     ("grid", NODE + "/production", {"grid": "production"}),
+    ("slash_after_grid", NODE + "/production/", {"grid": "production"}),
+    ("slash_before_options", NODE + "/production/?timeout=1s", {"grid": "production", "timeout_ms": 1000}),
+    ("scheme_in_capitals", "MCOMP://10.0.0.1:7100", {}),
+    ("double_quotes", f'"{NODE}/demo"', {"grid": "demo"}),
+    ("single_quotes", f"'{NODE}?timeout=1s'", {"timeout_ms": 1000}),
+    ("white_space_around", f" \t{NODE}/demo \r\n", {"grid": "demo"}),
+    ("white_space_around_quotes", f' "{NODE}"\r', {}),
+    ("no_options", NODE + "?", {}),
+    ("ampersand_at_end", NODE + "?timeout=1s&", {"timeout_ms": 1000}),
     ("grid_encoded", NODE + "/pro%64uction", {"grid": "production"}),
     ("longest_grid", NODE + "/" + "a" * 64, {"grid": "a" * 64}),
     ("three_nodes", "mcomp://10.0.0.1:7100,10.0.0.2:7100,10.0.0.3:7100/g", {"addresses": ["10.0.0.1:7100", "10.0.0.2:7100", "10.0.0.3:7100"], "grid": "g"}),
@@ -44,7 +54,11 @@ SOUND = [
 REFUSED = [
     ("other_scheme", "redis://10.0.0.1:7100", "write mcomp://HOST:PORT"),
     ("no_scheme", "10.0.0.1:7100", "write mcomp://HOST:PORT"),
-    ("scheme_in_capitals", "MCOMP://10.0.0.1:7100", "write mcomp://HOST:PORT"),
+    ("quote_not_closed", '"' + NODE, BEFORE),
+    ("typographic_quotes", f"\u201c{NODE}\u201d", BEFORE),
+    ("byte_order_mark", "\ufeff" + NODE, BEFORE),
+    ("name_of_the_variable", "MCOMP_URL=" + NODE, BEFORE),
+    ("no_break_space_at_end", NODE + "\u00a0", CHARACTERS),
     ("no_address", "mcomp://", ADDRESS.format(1)),
     ("no_address_but_grid", "mcomp:///demo", ADDRESS.format(1)),
     ("no_port", "mcomp://10.0.0.1/demo", ADDRESS.format(1)),
@@ -57,8 +71,8 @@ REFUSED = [
     ("too_many_addresses", "mcomp://" + ",".join(f"a:{port}" for port in range(1, 258)), "it has more than 256 addresses"),
     ("password", "mcomp://ana:secret@10.0.0.1:7100", PASSWORD),
     ("password_with_slash", "mcomp://ana:se/c?r#et@10.0.0.1:7100", PASSWORD),
-    ("space", NODE + "/demo ", CHARACTERS),
-    ("line_feed", NODE + "\n", CHARACTERS),
+    ("space", NODE + "/de mo", CHARACTERS),
+    ("line_feed", NODE + "\n/demo", CHARACTERS),
     ("fragment", NODE + "#demo", CHARACTERS),
     ("letters_not_encoded", NODE + "?ca=/home/Jörg/ca.crt", CHARACTERS),
     ("percent_alone", NODE + "?ca=100%", ESCAPE),
@@ -71,11 +85,13 @@ REFUSED = [
     ("grid_with_dot_in_front", NODE + "/.demo", GRID),
     ("grid_too_long", NODE + "/" + "a" * 65, GRID),
     ("two_slashes", NODE + "/demo/region", GRID),
-    ("no_options", NODE + "?", PAIR.format(1)),
+    ("slashes_without_grid", NODE + "//", GRID),
+    ("two_slashes_at_end", NODE + "/demo//", GRID),
+    ("ampersand_alone", NODE + "?&", PAIR.format(1)),
     ("no_value", NODE + "?ca=", PAIR.format(1)),
     ("no_name", NODE + "?timeout=1s&=5", PAIR.format(2)),
     ("name_only", NODE + "?timeout=1s&tls", PAIR.format(2)),
-    ("ampersand_at_end", NODE + "?timeout=1s&", PAIR.format(2)),
+    ("two_ampersands_at_end", NODE + "?timeout=1s&&", PAIR.format(2)),
     ("name_too_long", NODE + "?" + "a" * 33 + "=1", PAIR.format(1)),
     ("misspelt", NODE + "?timout=5s", MEANT.format("timout", "timeout")),
     ("other_case", NODE + "?connectTimeout=5s", MEANT.format("connectTimeout", "connect_timeout")),
