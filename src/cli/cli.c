@@ -19,7 +19,7 @@ static void tell(const struct cli *cli, const char *format, va_list args)
 {
     char text[2 * MCOMP_ERROR_TEXT_BYTES];
     vsnprintf(text, sizeof text, format, args);
-    fprintf(stderr, "mcomp: %s%s%s\n", cli->command ? cli->command : "", cli->command ? ": " : "", text);
+    fprintf(stderr, "mcomp: %s%s%s\n", cli->command ? cli->command : "", cli->command ? ": " : "", OUTPUT_ESCAPED(text));
 }
 
 void cli_message(const struct cli *cli, const char *format, ...)

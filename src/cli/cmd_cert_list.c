@@ -87,7 +87,7 @@ static enum cli_exit print_table(const struct cli *cli, const struct cert_found 
         return CLI_FAILED;
     for (size_t i = 0; i < count; i++) {
         if (found[i].facts.problem[0])
-            printf("%s: %s\n", found[i].path, found[i].facts.problem);
+            printf("%s: %s\n", OUTPUT_ESCAPED(found[i].path), OUTPUT_ESCAPED(found[i].facts.problem));
     }
     return CLI_DONE;
 }

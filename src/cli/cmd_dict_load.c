@@ -20,7 +20,7 @@ struct load_settings {
     const char *name, *file;
     uint64_t expire_ns;
     unsigned format, type;
-    bool if_absent, header;
+    bool if_absent, header, verbatim;
 };
 
 static const struct arg_spec options[] = {
@@ -29,6 +29,8 @@ static const struct arg_spec options[] = {
     {.name = "header", .kind = ARG_FLAG, .offset = offsetof(struct load_settings, header), .help = "skip the first line, which has names of columns"},
     {.name = "type", .kind = ARG_CHOICE, .value = VALUE_CHOICES, .offset = offsetof(struct load_settings, type),
      .help = "what programs get of the values in a csv or tsv file:\ndefault text"},
+    {.name = "verbatim", .kind = ARG_FLAG, .offset = offsetof(struct load_settings, verbatim),
+     .help = "keep an apostrophe in front of = + - @ in a csv or tsv\nfile"},
     {.name = "expire", .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct load_settings, expire_ns),
      .help = "remove the entries after this time, unless FILE has\nanother one: 90s, 12h; default: never"},
     {.name = "if-absent", .kind = ARG_FLAG, .offset = offsetof(struct load_settings, if_absent), .help = "leave entries alone whose key is there already"},
@@ -91,6 +93,9 @@ static enum cli_exit report(const struct loader *loader, const struct entry_read
     }
     if (status != MCOMP_OK)
         return cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; %s", reader->line ? reader->line : 1, bad->text, before);
+    if (reader->doubtful)
+        cli_message(cli, "an apostrophe in front of = + - or @ was removed from %" PRIu64 " field%s: to keep it, load the file with --verbatim",
+                    reader->doubtful, reader->doubtful == 1 ? "" : "s");
     if (cli->json)
         return cli_json_done(cli, output_json(json_pack("{s:o, s:o}", "stored", output_json_number(sent->stored), "kept",
                                                         output_json_number(sent->kept))));
@@ -123,7 +128,7 @@ static enum cli_exit load_file(const struct cli *cli, struct mcomp *grid, const 
     if (!reader)
         return cli_quit(cli, CLI_FAILED, "out of memory");
     const struct entry_form form = {.format = entry_format_of(settings->format, settings->file), .by_name = settings->format == ENTRY_BY_NAME,
-                                    .header = settings->header, .type = settings->type};
+                                    .header = settings->header, .verbatim = settings->verbatim, .type = settings->type};
     enum mcomp_status status = entry_reader_open(reader, fd, &form, &bad);
     enum cli_exit code = status == MCOMP_OK ? load_entries(&loader, grid, reader, length)
                                             : cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; nothing was stored", reader->line ? reader->line : 1, bad.text);

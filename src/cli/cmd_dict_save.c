@@ -16,11 +16,14 @@
 struct save_settings {
     const char *name, *file;
     unsigned format;
+    bool verbatim;
 };
 
 static const struct arg_spec options[] = {
     {.name = "format", .kind = ARG_CHOICE, .value = ENTRY_FORMATS, .offset = offsetof(struct save_settings, format),
      .help = "what to write; default: csv or tsv if the name of FILE\nends so, else json"},
+    {.name = "verbatim", .kind = ARG_FLAG, .offset = offsetof(struct save_settings, verbatim),
+     .help = "put no apostrophe in front of = + - @ in a csv or tsv\nfile; a spreadsheet may then run texts as formulas"},
 };
 static const struct arg_spec operands[] = {
     {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct save_settings, name), .help = "name of the dictionary"},
@@ -30,9 +33,9 @@ static const struct save_settings defaults = {.format = ENTRY_BY_NAME};
 
 struct saver {
     struct out out;
-    enum entry_format format;
+    struct entry_form form;
     uint64_t saved, limits; /* limits: entries of limiters, which are left out */
-    bool memory_short;
+    struct err problem;     /* why an entry could not be written; code MCOMP_OK if all could */
 };
 
 static int save_entry(void *arg, const struct mcomp_dict_entry *entry)
@@ -42,9 +45,8 @@ static int save_entry(void *arg, const struct mcomp_dict_entry *entry)
         saver->limits++;
         return 0;
     }
-    saver->memory_short = !entry_write(&saver->out, saver->format, entry);
     saver->saved++;
-    return saver->memory_short || saver->out.sys_errno;
+    return entry_write(&saver->out, &saver->form, entry, &saver->problem) != MCOMP_OK || saver->out.sys_errno;
 }
 
 /** The file is open: fill it and put it in place. */
@@ -53,10 +55,11 @@ static enum cli_exit fill_file(const struct cli *cli, struct mcomp_dict *dict, s
     struct mcomp_error error;
     struct err err;
     out_open(&saver->out, file->fd);
+    saver->form.terminal = isatty(file->fd);
     enum mcomp_status status = mcomp_dict_scan(dict, 0, save_entry, saver, cli_timeout_ms(cli), &error);
     enum cli_exit code = status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
-    if (code == CLI_DONE && saver->memory_short)
-        code = cli_quit(cli, CLI_FAILED, "out of memory");
+    if (code == CLI_DONE && saver->problem.code != MCOMP_OK)
+        code = cli_fail_err(cli, &saver->problem);
     if (code == CLI_DONE && (out_flush(&saver->out, name, &err) != MCOMP_OK || output_file_sync(file, &err) != MCOMP_OK))
         code = out_says_gone(err.sys_errno) && file->fd == STDOUT_FILENO ? cli_end_by_sigpipe() : cli_fail_err(cli, &err);
     if (code != CLI_DONE)
@@ -92,7 +95,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct saver *saver = calloc(1, sizeof *saver);
     if (!saver)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    saver->format = entry_format_of(settings->format, settings->file);
+    saver->form = (struct entry_form){.format = entry_format_of(settings->format, settings->file), .verbatim = settings->verbatim};
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE && output_file_open(&file, settings->file, 0, 0666, &err) != MCOMP_OK)
         code = cli_fail_err(cli, &err);
@@ -110,7 +113,9 @@ const struct command command_dict_save = {
     .summary = "write all entries of a dictionary to a file",
     .description = "Write each entry of dictionary NAME on a line of FILE, which 'mcomp dict load'\n"
                    "reads again. The order means nothing. FILE is created or replaced only when it\n"
-                   "is complete. The formats csv and tsv keep no types and times.",
+                   "is complete. The formats csv and tsv keep no types and times. In them, a text\n"
+                   "that a spreadsheet would take for a formula gets an apostrophe in front, which\n"
+                   "'mcomp dict load' removes.",
     .examples = "  mcomp dict save sessions sessions.jsonl\n"
                 "  mcomp dict save sessions - | jq -r .key",
     .options = ARG_TABLE(options),

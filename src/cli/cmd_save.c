@@ -123,6 +123,8 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     bool to_stdout = strcmp(settings->file, "-") == 0;
     if (to_stdout && cli->json)
         return cli_quit(cli, CLI_USAGE, "FILE - and --json both use standard output: choose one");
+    if (to_stdout && cli->out_terminal)
+        return cli_quit(cli, CLI_USAGE, "standard output is a terminal: name a file, use a pipe, or look at the bytes with 'mcomp read'");
     if (to_stdout)
         snprintf(saver.name, sizeof saver.name, "standard output");
     else

@@ -75,12 +75,14 @@ static enum cli_exit tell_done(const struct cli *cli, const struct snapshot_argu
         return cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o}", "name", output_json_text(argument->name), "file", output_json_text(path), "bytes",
                                                         output_json_number(bytes))));
     if (cli->out_terminal && strcmp(path, "-") != 0)
-        printf("%s with %s fetched to %s\n", argument->name, units_format_bytes(bytes, size), path);
+        printf("%s with %s fetched to %s\n", OUTPUT_ESCAPED(argument->name), units_format_bytes(bytes, size), path);
     return CLI_DONE;
 }
 
 static enum cli_exit save(const struct cli *cli, const struct snapshot_argument *argument, const char *file)
 {
+    if (cli->out_terminal && strcmp(file, "-") == 0)
+        return cli_quit(cli, CLI_USAGE, "standard output is a terminal, and a snapshot is binary: name a file, or use a pipe");
     char path[PATH_MAX];
     struct stat st;
     struct interrupt interrupt;

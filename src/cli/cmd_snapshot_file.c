@@ -56,7 +56,7 @@ static void print_header(const Mcomp__Snapshot__V1__Header *header, uint64_t fil
 {
     char a[UNITS_TEXT_BYTES], b[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES];
     uint64_t bytes = header->segment_size * header->nodes, pages = bytes / SNAPSHOT_PAGE_BYTES;
-    printf("grid            %s: %" PRIu32 " node%s of %s, %s in total\n", header->grid, header->nodes, header->nodes == 1 ? "" : "s",
+    printf("grid            %s: %" PRIu32 " node%s of %s, %s in total\n", OUTPUT_ESCAPED(header->grid), header->nodes, header->nodes == 1 ? "" : "s",
            units_format_bytes(header->segment_size, a), units_format_bytes(bytes, b));
     if (header->round)
         print_round(header);
@@ -66,7 +66,7 @@ static void print_header(const Mcomp__Snapshot__V1__Header *header, uint64_t fil
            pages - header->pages_stored, header->pages_preserved);
     printf("file            %s in %" PRIu64 " chunk%s, format %" PRIu32 "\n", units_format_bytes(file_bytes, a), chunks, chunks == 1 ? "" : "s",
            header->format_version);
-    printf("written by      %s\n", header->written_by);
+    printf("written by      %s\n", OUTPUT_ESCAPED(header->written_by));
     if (header->taken_for[0])
         printf("taken for       user %s\n", text_quote(header->taken_for, (char[TEXT_QUOTE_BYTES]){0}));
 }
@@ -170,9 +170,9 @@ static void take_problem(void *arg, const struct snapshot_problem *problem)
     }
     progress_end(&verifier->progress);
     if (problem->bytes > 0)
-        printf("bytes %" PRIu64 " to %" PRIu64 " of the file: %s\n", problem->offset, problem->offset + problem->bytes - 1, problem->text);
+        printf("bytes %" PRIu64 " to %" PRIu64 " of the file: %s\n", problem->offset, problem->offset + problem->bytes - 1, OUTPUT_ESCAPED(problem->text));
     else
-        printf("byte %" PRIu64 " of the file: %s\n", problem->offset, problem->text);
+        printf("byte %" PRIu64 " of the file: %s\n", problem->offset, OUTPUT_ESCAPED(problem->text));
     if (problem->length > 0)
         printf("  lost: addresses 0x%" PRIx64 " to 0x%" PRIx64 " (%s)\n", problem->address, problem->address + problem->length - 1,
                units_format_bytes(problem->length, size));

@@ -108,7 +108,7 @@ static enum cli_exit print_table(const struct cli *cli, const struct listed *fil
         return CLI_FAILED;
     for (size_t i = 0; i < count; i++) {
         if (files[i].problem[0])
-            printf("%s: %s\n", files[i].name, files[i].problem);
+            printf("%s: %s\n", OUTPUT_ESCAPED(files[i].name), OUTPUT_ESCAPED(files[i].problem));
     }
     return CLI_DONE;
 }

@@ -213,7 +213,7 @@ static enum cli_exit print_result(struct taking *taking, const Mcomp__Snapshot__
         return cli_json_done(cli, output_json(document));
     }
     char size[UNITS_TEXT_BYTES], pause[UNITS_TEXT_BYTES], duration[UNITS_TEXT_BYTES];
-    printf("%s", result->file);
+    printf("%s", OUTPUT_ESCAPED(result->file));
     if (bytes > 0)
         printf(": %s", units_format_bytes(bytes, size));
     if (header)

@@ -71,7 +71,8 @@ static bool is_agreed(const struct restore_plan *plan)
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(plan->reader);
     char size[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES];
     fprintf(stderr, "This replaces all %s of grid %s with the snapshot of grid %s taken at %s.\nAre you sure? [y/N] ",
-            units_format_bytes(mcomp_size(plan->grid), size), mcomp_name(plan->grid), header->grid, snapshot_format_time(header->cut_utc_ns, when));
+            units_format_bytes(mcomp_size(plan->grid), size), mcomp_name(plan->grid), OUTPUT_ESCAPED(header->grid),
+            snapshot_format_time(header->cut_utc_ns, when));
     fflush(stderr);
     return cli_is_agreed();
 }

@@ -81,7 +81,7 @@ static enum cli_exit print_status(const struct cli *cli, const struct config *co
         return CLI_FAILED;
     if (status->last) {
         const Mcomp__Snapshot__V1__Header *last = status->last;
-        printf("last round %08" PRIx32 ": %s, cut %s\n", last->round, status->last_file, snapshot_format_time(last->cut_utc_ns, when));
+        printf("last round %08" PRIx32 ": %s, cut %s\n", last->round, OUTPUT_ESCAPED(status->last_file), snapshot_format_time(last->cut_utc_ns, when));
         printf("  %s, writers of a node paused for at most %s", units_format_duration(last->duration_ns, a),
                units_format_duration(last->longest_pause_ns, b));
         printf(", %s/s\n  %" PRIu64 " page%s stored, %" PRIu64 " preserved for the cut\n", units_format_bytes(snapshot_rate(last), a), last->pages_stored,
@@ -89,9 +89,10 @@ static enum cli_exit print_status(const struct cli *cli, const struct config *co
                last->pages_preserved);
     }
     if (status->files_without_copy)
-        printf("%" PRIu32 " snapshots are on too few nodes%s%s\n", status->files_without_copy, status->copy_problem[0] ? ": " : "", status->copy_problem);
+        printf("%" PRIu32 " snapshots are on too few nodes%s%s\n", status->files_without_copy, status->copy_problem[0] ? ": " : "",
+               OUTPUT_ESCAPED(status->copy_problem));
     if (status->last_error[0])
-        printf("%slast error: %s%s\n", cli->out_colour ? COLOUR_RED : "", status->last_error, cli->out_colour ? COLOUR_OFF : "");
+        printf("%slast error: %s%s\n", cli->out_colour ? COLOUR_RED : "", OUTPUT_ESCAPED(status->last_error), cli->out_colour ? COLOUR_OFF : "");
     return CLI_DONE;
 }
 

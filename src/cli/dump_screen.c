@@ -175,10 +175,11 @@ static void draw(const struct dump *dump)
     draw_meaning(dump);
     attron(screen_colour(&dump->screen, SCREEN_HEAD));
     mvhline(LINES - 1, 0, ' ', COLS);
-    screen_put(LINES - 1, 0, COLS, "%s",
-               dump->message[0]  ? dump->message
-               : dump->side[1] ? "arrows  g go to  / text  x bytes  n next  d next difference  f follow pointer  b back  q quit"
-                               : "arrows  g go to  / text  x bytes  n next  f follow pointer  b back  e edit  q quit");
+    if (dump->message[0])
+        screen_put(LINES - 1, 0, COLS, "%s", dump->message);
+    else
+        screen_put_keys(dump->side[1] ? "g go to  / text  x bytes  n next  d next difference  f follow pointer  b back  arrows"
+                                      : "g go to  / text  x bytes  n next  f follow pointer  b back  e edit  arrows");
     attroff(screen_colour(&dump->screen, SCREEN_HEAD));
     refresh();
 }

@@ -19,8 +19,14 @@ struct entry_form {
     enum entry_format format;
     bool by_name;  /* the format is only what the name of the file suggests */
     bool header;   /* the first line of a table has names of columns */
+    bool verbatim; /* fields of tables are not protected from being read as formulas: see entry_needs_apostrophe() */
+    bool terminal; /* output goes to a terminal, so control characters are escaped */
     unsigned type; /* of values in tables: enum value_choice */
 };
+
+/** Returns true if a field of a table is written with an apostrophe in front, which keeps a spreadsheet from evaluating it. That is so if the text starts
+ *  like a formula after any apostrophes and spaces. The reader removes one apostrophe from exactly those fields, so every text is loaded as it was. */
+bool entry_needs_apostrophe(const char *text, size_t bytes);
 
 #define ENTRY_READ_BYTES 65536u
 
@@ -31,6 +37,8 @@ struct entry_reader {
     enum { OBJECT_NONE, OBJECT_BEGINS, OBJECT_GOES_ON, OBJECT_ENDED } object; /* not NONE: the file is one JSON object, whose members are the entries */
     unsigned type;      /* of values in tables: enum value_choice */
     int separator;      /* of columns */
+    bool verbatim;      /* as in struct entry_form */
+    uint64_t doubtful;  /* apostrophes that were removed from fields without quotes, which entry_write() does not produce */
     bool separator_guessed; /* the first line has yet to show that it is the right one */
     uint64_t line;      /* where the entry begins that was read last; 1 is the first */
     uint64_t lines;     /* that have ended */
@@ -55,7 +63,8 @@ void entry_reader_close(struct entry_reader *reader);
  *  reader->line; those of read(2); RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status entry_read(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err);
 
-/** Append an entry. entry_read() makes the same one of it; tables keep no types, times and bytes that are not text. False: memory is short. */
-MUST_CHECK bool entry_write(struct out *out, enum entry_format format, const struct mcomp_dict_entry *entry);
+/** Appends an entry, from which entry_read() makes the same one; tables keep no types and times.
+ *  Errors: INVALID_ARGUMENT: the format is a table, and the key or value is not UTF-8; RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status entry_write(struct out *out, const struct entry_form *form, const struct mcomp_dict_entry *entry, struct err *err);
 
 #endif

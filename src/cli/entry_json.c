@@ -186,19 +186,31 @@ static enum mcomp_status check_members(json_t *object, struct err *err)
     return MCOMP_OK;
 }
 
+/** Reads "left_ms". If `big`, the line has an integer beyond 64 bits, and the parser has made reals of all its numbers. */
+static bool take_left(const json_t *left, bool big, uint64_t *left_ms)
+{
+    double real = json_real_value(left);
+    *left_ms = (uint64_t)json_integer_value(left);
+    if (big && json_is_real(left) && real >= 0 && real < 0x1p53 && real == (double)(uint64_t)real) {
+        *left_ms = (uint64_t)real;
+        return true;
+    }
+    return !left || (json_is_integer(left) && json_integer_value(left) >= 0);
+}
+
 static enum mcomp_status take_object(struct entry_reader *reader, bool big, struct mcomp_dict_entry *entry, struct err *err)
 {
     json_t *object = reader->json, *key = json_object_get(object, "key"), *key_base64 = json_object_get(object, "key_base64");
     json_t *value = json_object_get(object, "value"), *left = json_object_get(object, "left_ms");
     enum mcomp_status status = check_members(object, err);
-    *entry = (struct mcomp_dict_entry){.key = json_string_value(key), .key_bytes = json_string_length(key), .left_ms = (uint64_t)json_integer_value(left)};
+    *entry = (struct mcomp_dict_entry){.key = json_string_value(key), .key_bytes = json_string_length(key)};
     if (status == MCOMP_OK && key_base64)
         status = take_base64(key_base64, &entry->key, &entry->key_bytes, err);
     if (status != MCOMP_OK)
         return status;
     if (!entry->key)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "\"key\" %s: keys are texts, in quotes", key ? "is no text" : "is missing");
-    if (left && (!json_is_integer(left) || json_integer_value(left) < 0))
+    if (!take_left(left, big, &entry->left_ms))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "\"left_ms\" is the number of milliseconds until the entry ends; 0: it does not end");
     if (json_object_get(object, "type") || json_object_get(object, "base64"))
         return take_typed(object, &entry->value, err);

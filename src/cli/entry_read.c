@@ -115,10 +115,22 @@ static enum mcomp_status read_quoted(struct entry_reader *reader, int *behind, s
     }
 }
 
+/** Removes the apostrophe that protects the field at `begin`, the last of the text, from being read as a formula. */
+static void remove_apostrophe(struct entry_reader *reader, size_t begin, bool quoted)
+{
+    char *field = reader->text + begin;
+    if (reader->verbatim || *field != '\'' || !entry_needs_apostrophe(field, reader->bytes - begin))
+        return;
+    memmove(field, field + 1, reader->bytes - begin);
+    reader->bytes--;
+    reader->doubtful += !quoted;
+}
+
 /** One field, and the byte that ends it: the separator, '\n' for any kind of line end, or END_OF_FILE. */
 static enum mcomp_status read_field(struct entry_reader *reader, struct fields *fields, int *end, struct err *err)
 {
     enum mcomp_status status = keep(reader, "", 0, err);
+    size_t begin = reader->bytes;
     int byte = next_byte(reader);
     bool quoted = byte == '"';
     if (quoted && status == MCOMP_OK)
@@ -130,6 +142,8 @@ static enum mcomp_status read_field(struct entry_reader *reader, struct fields *
         fields->other_separator |= byte == ';' || byte == '\t';
         status = keep(reader, &kept, 1, err);
     }
+    if (status == MCOMP_OK)
+        remove_apostrophe(reader, begin, quoted);
     if (byte == '\r' && peek_byte(reader) == '\n')
         reader->at++;
     *end = byte == '\r' ? '\n' : byte;
@@ -203,13 +217,6 @@ static void take_separator_line(struct entry_reader *reader)
     reader->at += bytes + 1; /* an empty line is left */
 }
 
-static bool is_utf8(const char *text, size_t bytes)
-{
-    json_t *string = json_stringn(text, bytes);
-    json_decref(string);
-    return string;
-}
-
 static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
 {
     struct fields fields;
@@ -218,7 +225,7 @@ static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict
     *more = status == MCOMP_OK && fields.count > 0;
     if (!*more)
         return status;
-    if (!is_utf8(reader->text, reader->bytes))
+    if (text_utf8_prefix(reader->text, reader->bytes) < reader->bytes)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "it is not in UTF-8: save the file as UTF-8, or convert it, as with 'iconv -f WINDOWS-1252 -t UTF-8'");
     const char *value = reader->text + fields.begin[1];
     *entry = (struct mcomp_dict_entry){.key = reader->text, .key_bytes = fields.begin[1] - 1};
@@ -455,7 +462,7 @@ static enum mcomp_status read_member(struct entry_reader *reader, struct mcomp_d
 enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_form *form, struct err *err)
 {
     struct fields names;
-    *reader = (struct entry_reader){.fd = fd, .format = form->format, .type = form->type};
+    *reader = (struct entry_reader){.fd = fd, .format = form->format, .type = form->type, .verbatim = form->verbatim};
     while (reader->end < 3 && fill(reader)) {
     }
     if (reader->end >= 2 && (memcmp(reader->buffer, "\xff\xfe", 2) == 0 || memcmp(reader->buffer, "\xfe\xff", 2) == 0))

@@ -1,14 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Writing entries to text files. */
+#include <ctype.h>
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/json_check.h"
+#include "base/text.h"
 #include "cli/base64.h"
 #include "cli/entry_json.h"
+#include "cli/output.h"
 #include "cli/value.h"
+
+#define PLAIN_DEPTH_MAX 1000u /* the entry adds a level to its value, and the parser stops at 2048 */
+
+static int write_out(const char *data, size_t bytes, void *out)
+{
+    out_put(out, data, bytes);
+    return 0;
+}
 
 /* ---- JSON lines ---- */
 
@@ -37,24 +49,36 @@ static void put_text(struct out *out, const char *before, const char *name, cons
     out_text(out, before);
     out_text(out, text ? name : base64_name);
     if (text)
-        out_text(out, text);
+        (void)output_escape(text, strlen(text), OUTPUT_JSON, write_out, out);
     else
         put_base64(out, data, bytes);
     free(text);
+}
+
+/** Returns true if arrays and objects are nested more than `depth` levels deep. */
+static bool is_deeper(json_t *json, unsigned depth)
+{
+    bool deeper = depth == 0 && (json_is_array(json) || json_is_object(json));
+    for (size_t i = 0; i < json_array_size(json) && !deeper; i++)
+        deeper = is_deeper(json_array_get(json, i), depth - 1);
+    for (void *member = json_object_iter(json); member && !deeper; member = json_object_iter_next(json, member))
+        deeper = is_deeper(json_object_iter_value(member), depth - 1);
+    return deeper;
 }
 
 /** Is it JSON that stands for itself? Then it is no text or number, which would be read as another type. */
 static bool is_plain_json(const struct mcomp_value *value, bool *valid)
 {
     json_error_t why;
-    json_t *json = entry_json_load(value->data, value->bytes, true, &why);
-    bool plain = json && !json_is_string(json) && !json_is_number(json);
-    *valid = json != NULL;
+    size_t offset;
+    *valid = value->bytes > 0 && !json_check(value->data, value->bytes, &offset);
+    json_t *json = *valid ? entry_json_load(value->data, value->bytes, true, &why) : NULL;
+    bool plain = json && !json_is_string(json) && !json_is_number(json) && !is_deeper(json, PLAIN_DEPTH_MAX);
     json_decref(json);
     return plain;
 }
 
-static void put_json(struct out *out, const struct mcomp_value *value)
+static void put_json(struct out *out, bool terminal, const struct mcomp_value *value)
 {
     const char *at = value->data, *end = at + value->bytes;
     bool valid;
@@ -71,13 +95,16 @@ static void put_json(struct out *out, const struct mcomp_value *value)
         const char *line = at;
         while (at < end && *at != '\n' && *at != '\r')
             at++;
-        out_put(out, line, (size_t)(at - line));
+        if (terminal)
+            (void)output_escape(line, (size_t)(at - line), OUTPUT_JSON, write_out, out);
+        else
+            out_put(out, line, (size_t)(at - line));
         if (at < end)
             out_put(out, " ", 1), at++;
     }
 }
 
-static void put_value(struct out *out, const struct mcomp_value *value)
+static void put_value(struct out *out, bool terminal, const struct mcomp_value *value)
 {
     char number[VALUE_REAL_BYTES];
     switch (value->type) {
@@ -95,7 +122,7 @@ static void put_value(struct out *out, const struct mcomp_value *value)
         out_text(out, isfinite(value->real) ? strpbrk(number, ".e") ? "" : ".0" : "\"");
         break;
     case MCOMP_VALUE_JSON:
-        put_json(out, value);
+        put_json(out, terminal, value);
         break;
     default:
         out_text(out, ", \"base64\": ");
@@ -103,11 +130,11 @@ static void put_value(struct out *out, const struct mcomp_value *value)
     }
 }
 
-static void write_json(struct out *out, const struct mcomp_dict_entry *entry)
+static void write_json(struct out *out, bool terminal, const struct mcomp_dict_entry *entry)
 {
     char left[48];
     put_text(out, "{", "\"key\": ", "\"key_base64\": ", entry->key, entry->key_bytes);
-    put_value(out, &entry->value);
+    put_value(out, terminal, &entry->value);
     snprintf(left, sizeof left, ", \"left_ms\": %" PRIu64, entry->left_ms);
     out_text(out, entry->left_ms ? left : "");
     out_text(out, "}\n");
@@ -115,41 +142,81 @@ static void write_json(struct out *out, const struct mcomp_dict_entry *entry)
 
 /* ---- tables ---- */
 
-static void put_field(struct out *out, char separator, const char *data, size_t bytes)
+static bool starts_with(const char *text, size_t bytes, const char *start)
+{
+    return bytes >= strlen(start) && memcmp(text, start, strlen(start)) == 0;
+}
+
+/** Returns true for texts such as -5, -0.25, -0,25 and -1e-07. */
+static bool is_negative_number(const char *text, size_t bytes)
+{
+    bool number = bytes > 1 && text[0] == '-' && isdigit((unsigned char)text[1]) && isdigit((unsigned char)text[bytes - 1]);
+    for (size_t i = 2; i < bytes && number; i++)
+        number = isdigit((unsigned char)text[i]) || (text[i] && strchr(text[i - 1] == 'e' ? "+-" : ".,e", text[i]));
+    return number;
+}
+
+bool entry_needs_apostrophe(const char *text, size_t bytes)
+{
+    /* Some locales accept the full-width forms of = + - @. */
+    static const char *const starts[] = {"=", "+", "-", "@", "\t", "\r", "\n", "\xef\xbc\x9d", "\xef\xbc\x8b", "\xef\xbc\x8d", "\xef\xbc\xa0"};
+    for (; bytes > 0 && (*text == '\'' || *text == ' ' || *text == 0); bytes--)
+        text++;
+    for (size_t i = 0; i < sizeof starts / sizeof *starts; i++) {
+        if (starts_with(text, bytes, starts[i]))
+            return !is_negative_number(text, bytes);
+    }
+    return false;
+}
+
+static bool needs_quotes(char separator, const char *data, size_t bytes)
 {
     const char special[] = {separator, '"', '\r', '\n', ';', '\t'}; /* with the last two, the separator would be in doubt */
-    bool quoted = bytes == 4 && memcmp(data, "sep=", 4) == 0;       /* it could pass for the line that names the separator */
+    bool quoted = starts_with(data, bytes, "sep=") || starts_with(data, bytes, "\xef\xbb\xbf"); /* these are special at the start of a file */
     for (size_t i = 0; i < sizeof special && !quoted; i++)
         quoted = memchr(data, special[i], bytes);
-    if (!quoted) {
-        out_put(out, data, bytes);
-        return;
-    }
-    out_text(out, "\"");
+    return quoted;
+}
+
+static void put_field(struct out *out, const struct entry_form *form, char separator, const char *data, size_t bytes)
+{
+    bool apostrophe = !form->verbatim && entry_needs_apostrophe(data, bytes), quoted = apostrophe || needs_quotes(separator, data, bytes);
+    out_text(out, apostrophe ? "\"'" : quoted ? "\"" : "");
     for (const char *end = data + bytes; data < end;) {
         const char *quote = memchr(data, '"', (size_t)(end - data)), *to = quote ? quote + 1 : end;
-        out_put(out, data, (size_t)(to - data));
+        if (form->terminal)
+            (void)output_escape(data, (size_t)(to - data), OUTPUT_LINES, write_out, out);
+        else
+            out_put(out, data, (size_t)(to - data));
         out_text(out, quote ? "\"" : "");
         data = to;
     }
-    out_text(out, "\"");
+    out_text(out, quoted ? "\"" : "");
 }
 
-bool entry_write(struct out *out, enum entry_format format, const struct mcomp_dict_entry *entry)
+enum mcomp_status entry_write(struct out *out, const struct entry_form *form, const struct mcomp_dict_entry *entry, struct err *err)
 {
-    const char separator = format == ENTRY_TSV ? '\t' : format == ENTRY_CSV ? ',' : ';';
+    const char separator = form->format == ENTRY_TSV ? '\t' : form->format == ENTRY_CSV ? ',' : ';';
+    char key[TEXT_QUOTE_BYTES];
     size_t bytes;
-    if (format == ENTRY_JSON) {
-        write_json(out, entry);
-        return true;
+    if (form->format == ENTRY_JSON) {
+        write_json(out, form->terminal, entry);
+        return MCOMP_OK;
     }
     char *value = value_text(&entry->value, &bytes);
     if (!value)
-        return false;
-    put_field(out, separator, entry->key, entry->key_bytes);
-    out_put(out, &separator, 1);
-    put_field(out, separator, value, bytes);
-    out_text(out, "\n");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    bool is_text = text_utf8_prefix(entry->key, entry->key_bytes) == entry->key_bytes && text_utf8_prefix(value, bytes) == bytes;
+    if (is_text) {
+        put_field(out, form, separator, entry->key, entry->key_bytes);
+        out_put(out, &separator, 1);
+        put_field(out, form, separator, value, bytes);
+        out_text(out, "\n");
+    }
     free(value);
-    return true;
+    if (is_text)
+        return MCOMP_OK;
+    (void)text_escape(key, sizeof key, entry->key, entry->key_bytes);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "the entry \"%s\" has bytes that are not UTF-8, which a table cannot hold: save the dictionary with "
+                   "--format json", key);
 }

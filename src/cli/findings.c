@@ -124,7 +124,8 @@ static void print_finding(const struct cli *cli, const struct finding *finding, 
         json_array_append_new(list, json_pack("{s:s, s:s, s:o}", "state", grade == GRADE_BAD ? "bad" : names[grade], "check", finding->check, "text",
                                               output_json_text(text)));
     else
-        printf("%s%-4s%s  %-13s  %s\n", cli->out_colour ? colours[grade] : "", names[grade], cli->out_colour ? COLOUR_OFF : "", finding->check, text);
+        printf("%s%-4s%s  %-13s  %s\n", cli->out_colour ? colours[grade] : "", names[grade], cli->out_colour ? COLOUR_OFF : "", finding->check,
+               OUTPUT_ESCAPED(text));
 }
 
 enum cli_exit findings_print(struct findings *findings, const struct cli *cli)

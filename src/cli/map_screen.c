@@ -128,7 +128,7 @@ static void draw(const struct view *view)
     draw_scale(view);
     attron(screen_colour(&view->screen, SCREEN_HEAD));
     mvhline(LINES - 1, 0, ' ', COLS);
-    screen_put(LINES - 1, 0, COLS, "arrows move  + zoom in  - zoom out  t time  w writes  c changes  q quit");
+    screen_put_keys("arrows move  + zoom in  - zoom out  t time  w writes  c changes");
     attroff(screen_colour(&view->screen, SCREEN_HEAD));
     refresh();
 }

@@ -7,7 +7,6 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include "base/text.h"
 #include "base/units.h"
 
 #define WIDTH_DEFAULT 80u
@@ -60,7 +59,60 @@ const char *output_bytes(uint64_t bytes, char buf[OUTPUT_BYTES_BYTES])
     return buf;
 }
 
+/* ---- text from users, files and nodes ---- */
+
+/** Returns the length of the character at `data`, or 0 if it has to be escaped. */
+static size_t plain_bytes(const char *data, size_t left, enum output_escaping how)
+{
+    if (how == OUTPUT_COLUMN)
+        return *data == '\\' ? 0 : text_safe_bytes(data, left);
+    bool is_blank = *data == '\n' || *data == '\t' || (how == OUTPUT_JSON && *data == '\r');
+    return is_blank ? 1 : text_safe_bytes(data, left);
+}
+
+int output_escape(const char *data, size_t bytes, enum output_escaping how, output_sink *sink, void *arg)
+{
+    int result = 0;
+    for (const char *end = data + bytes; data < end && result == 0;) {
+        const char *plain = data;
+        for (size_t step; data < end && (step = plain_bytes(data, (size_t)(end - data), how)) > 0;)
+            data += step;
+        if (data > plain) {
+            result = sink(plain, (size_t)(data - plain), arg);
+            continue;
+        }
+        char escape[16];
+        uint32_t code = 0;
+        size_t step = how == OUTPUT_JSON ? text_decode(data, (size_t)(end - data), &code) : 0;
+        int length = step ? snprintf(escape, sizeof escape, "\\u%04" PRIX32, code) : snprintf(escape, sizeof escape, "\\x%02x", (unsigned char)*data);
+        result = sink(escape, (size_t)length, arg);
+        data += step ? step : 1;
+    }
+    return result;
+}
+
+static int write_stream(const char *data, size_t bytes, void *out)
+{
+    return fwrite(data, 1, bytes, out) == bytes ? 0 : -1;
+}
+
+bool output_put_escaped(FILE *out, const char *data, size_t bytes, enum output_escaping how)
+{
+    return output_escape(data, bytes, how, write_stream, out) == 0;
+}
+
 /* ---- tables ---- */
+
+#define SHOWN_CELL_BYTES (4 * TABLE_CELL_BYTES) /* each byte may become \xNN */
+
+/** Escapes a cell's text. Returns the number of characters in the result. */
+static size_t show_cell(const char *text, char shown[SHOWN_CELL_BYTES])
+{
+    size_t bytes = text_show(shown, SHOWN_CELL_BYTES, text, text_whole(text, strlen(text))), characters = 0;
+    for (size_t i = 0; i < bytes; i++)
+        characters += ((unsigned char)shown[i] & 0xc0) != 0x80;
+    return characters;
+}
 
 struct table_cell *table_row(struct table *table)
 {
@@ -99,7 +151,8 @@ static void choose_widths(const struct table *table, unsigned width, size_t *wid
     for (size_t c = 0; c < table->column_count; c++) {
         widths[c] = strlen(table->columns[c].title);
         for (size_t r = 0; r < table->rows; r++) {
-            size_t length = strlen(table->cells[r * table->column_count + c].text);
+            char shown[SHOWN_CELL_BYTES];
+            size_t length = show_cell(table->cells[r * table->column_count + c].text, shown);
             if (length > widths[c])
                 widths[c] = length;
         }
@@ -116,9 +169,10 @@ static void choose_widths(const struct table *table, unsigned width, size_t *wid
 
 static void print_cell(FILE *out, const char *text, size_t width, bool right, bool last, const char *colour)
 {
-    size_t length = strlen(text);
+    char shown[SHOWN_CELL_BYTES];
+    size_t length = show_cell(text, shown);
     int blanks = (int)(width > length ? width - length : 0);
-    fprintf(out, "%*s%s%s%s%*s", right ? blanks : 0, "", colour ? colour : "", text, colour ? COLOUR_OFF : "", right || last ? 0 : blanks, "");
+    fprintf(out, "%*s%s%s%s%*s", right ? blanks : 0, "", colour ? colour : "", shown, colour ? COLOUR_OFF : "", right || last ? 0 : blanks, "");
 }
 
 /** Row `row` of the table, its titles for row 0, without blanks at the end. */
@@ -227,10 +281,16 @@ static json_t *open_boxes(json_t *document)
     return document ? unbox(document, false) : NULL;
 }
 
+/** jansson escapes only C0. Its pieces end between characters. */
+static int write_json(const char *data, size_t bytes, void *out)
+{
+    return output_escape(data, bytes, OUTPUT_JSON, write_stream, out);
+}
+
 static bool print_json(json_t *document, FILE *out, size_t flags)
 {
     json_t *open = open_boxes(document);
-    bool written = open && json_dumpf(open, out, JSON_FLAGS | flags) == 0 && putc('\n', out) != EOF;
+    bool written = open && json_dump_callback(open, write_json, out, JSON_FLAGS | flags) == 0 && putc('\n', out) != EOF;
     json_decref(open);
     return written;
 }

@@ -9,6 +9,8 @@
 #include <stdint.h>
 #include <stdio.h>
 
+#include "base/text.h"
+
 #define COLOUR_OFF "\033[0m"
 #define COLOUR_BOLD "\033[1m"
 #define COLOUR_DIM "\033[2m"
@@ -29,6 +31,27 @@ const char *output_count(uint64_t count, char buf[OUTPUT_COUNT_BYTES]);
 /** "1 byte", "4096 bytes", "5000000 bytes (4.768 MiB)": exact, and readable. Returns buf. */
 #define OUTPUT_BYTES_BYTES 64u
 const char *output_bytes(uint64_t bytes, char buf[OUTPUT_BYTES_BYTES]);
+
+/* ---- text from users, files and nodes ---- */
+
+/** A string as it may be printed within a line: see text_reveal(). The result lives until the end of the enclosing block. */
+#define OUTPUT_ESCAPED(text) text_reveal((char[OUTPUT_ESCAPED_BYTES]){0}, OUTPUT_ESCAPED_BYTES, (text))
+#define OUTPUT_ESCAPED_BYTES 4608u
+
+enum output_escaping {
+    OUTPUT_COLUMN, /* unsafe and invalid bytes, and backslashes, become \xNN: one column of a line, from which the bytes can be recovered */
+    OUTPUT_LINES,  /* the same, but line feeds, tabs and backslashes stay: for reading on a terminal */
+    OUTPUT_JSON    /* for valid JSON: unsafe characters in its strings become \uNNNN, which means the same */
+};
+
+/** Receives output piece by piece. Returns 0 on success, like jansson's json_dump_callback_t. */
+typedef int output_sink(const char *data, size_t bytes, void *arg);
+
+/** Passes data of any length to the sink, with what text_is_unsafe() names escaped. Returns 0, or the sink's first other result. */
+int output_escape(const char *data, size_t bytes, enum output_escaping how, output_sink *sink, void *arg);
+
+/** The same for a stream. Returns false if a write failed. */
+bool output_put_escaped(FILE *out, const char *data, size_t bytes, enum output_escaping how);
 
 /* ---- tables ---- */
 
@@ -56,7 +79,7 @@ struct table {
 struct table_cell *table_row(struct table *table);
 void table_free(struct table *table);
 
-/** Print; width 0 = as wide as it gets. Columns stand two spaces apart. */
+/** Print; width 0 = as wide as it gets. Columns stand two spaces apart. Unsafe characters in cells are escaped. */
 void table_print(const struct table *table, FILE *out, unsigned width, bool colour);
 
 /* ---- JSON ---- */

@@ -12,6 +12,8 @@
 #include <unistd.h>
 #include <wchar.h>
 
+#include "base/text.h"
+
 #define ESCAPE 27
 #define ESCAPE_WAIT_MS 25 /* after ESC, for the rest of a key's sequence */
 #define HEAT_PAIRS 16     /* first pair of the scale */
@@ -131,14 +133,27 @@ static int fitting(const char *text, int columns)
 
 void screen_put(int y, int x, int width, const char *format, ...)
 {
-    char text[1024];
+    char raw[1024], text[sizeof raw];
     va_list args;
     va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
+    vsnprintf(raw, sizeof raw, format, args);
     va_end(args);
+    (void)text_show(text, sizeof text, raw, strlen(raw));
     int room = COLS - x < width ? COLS - x : width;
     if (y >= 0 && y < LINES && x >= 0 && room > 0)
         mvaddnstr(y, x, text, fitting(text, room));
+}
+
+void screen_put_keys(const char *keys)
+{
+    static const char quit[] = "  q quit";
+    int length = (int)strlen(keys), room = COLS - (int)strlen(quit);
+    if (length > room) {
+        length = room > 0 ? room : 0;
+        while (length > 0 && strncmp(keys + length, "  ", 2) != 0)
+            length--;
+    }
+    screen_put(LINES - 1, 0, COLS, "%.*s%s", length, keys, length ? quit : quit + 2);
 }
 
 bool screen_ask(struct screen *screen, const char *question, char *text, size_t room)

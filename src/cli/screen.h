@@ -61,7 +61,10 @@ enum cli_exit screen_exit(const struct screen *screen);
 /** Ask for a line of text in the last line of the screen, with what is in `text` to begin with. false: ESC, or SCREEN_END. */
 bool screen_ask(struct screen *screen, const char *question, char *text, size_t room);
 
-/** Text with at most `width` columns at (y, x), cut if it must be. */
+/** Text with at most `width` columns at (y, x), cut if it must be. Control characters are escaped. */
 void screen_put(int y, int x, int width, const char *format, ...) PRINTF_LIKE(4, 5);
+
+/** Shows the keys in the last line, followed by "q quit". Two spaces separate the keys; the last ones are left out if the terminal is too narrow. */
+void screen_put_keys(const char *keys);
 
 #endif

@@ -172,7 +172,7 @@ static void draw(const struct top *top)
     }
     attron(screen_colour(&top->screen, SCREEN_HEAD));
     mvhline(LINES - 1, 0, ' ', COLS);
-    screen_put(LINES - 1, 0, COLS, "sort by: n node  o ops  b bytes  l latency    p pause  + - interval  arrows scroll  q quit");
+    screen_put_keys("sort by: n node  o ops  b bytes  l latency  p pause  + - interval  arrows scroll");
     attroff(screen_colour(&top->screen, SCREEN_HEAD));
     refresh();
 }

@@ -72,7 +72,8 @@ enum cli_exit value_print(const struct cli *cli, const struct mcomp_value *value
     char *text = value_text(value, &bytes);
     if (!text)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    bool printed = fwrite(text, 1, bytes, stdout) == bytes && putchar('\n') != EOF;
+    bool printed = cli->out_terminal ? output_put_escaped(stdout, text, bytes, OUTPUT_LINES) : fwrite(text, 1, bytes, stdout) == bytes;
+    printed = printed && putchar('\n') != EOF;
     free(text);
     return printed ? CLI_DONE : CLI_FAILED;
 }
@@ -122,11 +123,5 @@ bool value_parse_bytes(const char *text, size_t bytes, unsigned type, struct mco
 
 void value_put_escaped(const char *data, size_t bytes)
 {
-    for (size_t i = 0; i < bytes; i++) {
-        unsigned char byte = (unsigned char)data[i];
-        if (byte < ' ' || byte == 0x7f || byte == '\\')
-            printf("\\x%02x", byte);
-        else
-            putchar(byte);
-    }
+    (void)output_put_escaped(stdout, data, bytes, OUTPUT_COLUMN);
 }

@@ -17,7 +17,7 @@ const char *value_real_text(double real, char text[VALUE_REAL_BYTES]);
 char *value_text(const struct mcomp_value *value, size_t *bytes);
 const char *value_type_name(const struct mcomp_value *value);
 
-/** Print it, and end the line. */
+/** Prints the value and a line feed. A terminal gets control characters as escapes; a pipe gets the bytes as they are. */
 enum cli_exit value_print(const struct cli *cli, const struct mcomp_value *value);
 
 /** Print text in which nothing disturbs a terminal, or the columns. */

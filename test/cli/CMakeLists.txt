@@ -16,7 +16,7 @@ endfunction()
 
 set(names transfer bench watch lock map top dict dict_files jobs log structures)
 if(NOT MCOMP_SANITIZE STREQUAL thread) # the others are about a program with one thread, and servers that the tests of test/integration try harder
-  list(APPEND names usage url unreachable output snapshot stats doctor dump json config cert)
+  list(APPEND names usage url unreachable output snapshot stats doctor dump json config cert terminal dict_round_trip)
 endif()
 if(NOT MCOMP_SANITIZE) # the pages and the shells' completion, about commands that the tests above run, too
   list(APPEND names manuals completion examples)
