@@ -99,13 +99,37 @@ void run_explain(struct run *run, uint32_t node, const struct err *why)
     run->explained = true;
 }
 
-static void memory_short(struct run *run)
+/** Fails the run with the error that run_say() has set. Nothing may be in flight. */
+static void fail_soon(struct run *run)
 {
-    run_say(run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     run->refused = true;
     run->state = RUN_PAUSES;
     run->pause_ns = 0;
     op_set_deadline(run->op, 0); /* the next run of the queue ends it */
+}
+
+static void memory_short(struct run *run)
+{
+    run_say(run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    fail_soon(run);
+}
+
+/** Fails the run and returns false if it exceeds the max_message of a node, which may be less than ours. That node would close the connection at each
+ *  attempt. */
+static bool fits_nodes(struct run *run)
+{
+    const struct mcomp_txn *txn = run->txn;
+    for (const struct txn_share *share = txn->shares; share < txn->shares + txn->share_count; share++) {
+        const struct conn *conn = run->op->queue->conns[share->node];
+        if (conn->max_response >= txn->grid->config.server.max_message || conn->state != CONN_READY || txn_share_bytes(txn, share) <= conn->max_response)
+            continue;
+        run_say(run, share->node, MCOMP_INVALID_ARGUMENT,
+                "the request has %" PRIu64 " bytes, and the node's server.max_message is %" PRIu64 ": send less at a time, or raise that setting",
+                txn_share_bytes(txn, share), conn->max_response);
+        fail_soon(run);
+        return false;
+    }
+    return true;
 }
 
 /** A node has just refused a session, and will not be asked for one yet. */
@@ -171,6 +195,8 @@ static void try(struct run *run)
         op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
         return;
     }
+    if (!fits_nodes(run))
+        return;
     run->op->deadline_ns = NEVER; /* an attempt keeps it */
     run->attempts++;
     txn_forget(run->txn);

@@ -70,15 +70,21 @@ static bool is_first_there(const struct txn_steps *steps, uint32_t number)
     return true;
 }
 
+uint64_t txn_share_bytes(const struct mcomp_txn *txn, const struct txn_share *share)
+{
+    const struct txn_steps *steps = txn->steps;
+    uint64_t bytes = share->bytes;
+    for (uint32_t i = 0; steps && i < steps->count; i++)
+        bytes += steps->step[i].node == share->node ? steps->step[i].bytes : 0;
+    return bytes;
+}
+
 /** A node closes the connection of a client that sends more than max_message. */
 static enum mcomp_status check_bytes(const struct mcomp_txn *txn, struct mcomp_error *error)
 {
-    const struct txn_steps *steps = txn->steps;
     uint64_t max_message = txn->grid->config.server.max_message;
     for (const struct txn_share *share = txn->shares; share < txn->shares + txn->share_count; share++) {
-        uint64_t bytes = share->bytes;
-        for (uint32_t i = 0; i < steps->count; i++)
-            bytes += steps->step[i].node == share->node ? steps->step[i].bytes : 0;
+        uint64_t bytes = txn_share_bytes(txn, share);
         if (bytes > max_message)
             return error_set(error, MCOMP_INVALID_ARGUMENT, 0, share->node,
                              "the transaction has %" PRIu64 " bytes on node %" PRIu32 "; the maximum is %" PRIu64 " (max_message)", bytes, share->node,

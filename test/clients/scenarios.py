@@ -66,7 +66,8 @@ class Scenarios(unittest.TestCase):
         commands = programs("runner")
         commands = {**commands, "python": [*commands["python"], "blocking"], "asyncio": [*commands["python"], "asyncio"], "c": [program("scenario_runner")]}
         cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size="64MiB", tls=False))
-        foreign = cls.enterClassContext(Grid(nodes=3, segment_size="64MiB", tls=False))
+        foreign = cls.enterClassContext(Grid(nodes=3, segment_size="64MiB", server='max_message = "256KiB"', tls=False))
+        foreign.write_config(server="")
         cls.grid.write_config(server='max_message = "256KiB"')
         second = shutil.copy(cls.grid.config, cls.grid.path("second.cfg"))
         cls.grid.write_config()
