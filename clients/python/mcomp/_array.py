@@ -172,9 +172,7 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
 
     def _read_elements(self) -> Iterator[Any]:
         found = self._read()
-        if not (self.views and self.dtype.names):
-            return iter(found)
-        return (Record.attach(found[number, ...], self._part(self.select(number))) for number in range(len(found)))
+        return Record.attach(found, self) if self.views and self.dtype.names else iter(found)
 
     def __contains__(self, value: Any) -> bool:
         return value in np.asarray(self)
@@ -242,7 +240,7 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
             return part
         found = part._read()
         if self.views and found.dtype.names:
-            return Record.attach(found, part)
+            return next(Record.attach(found, part))
         return found if found.ndim or ... in as_tuple(key) else found[()]
 
     def __setitem__(self, key: Any, value: Any) -> None:
