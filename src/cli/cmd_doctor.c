@@ -53,6 +53,7 @@ struct patient {
     uint64_t asked_ns, answered_ns; /* by our clock, since 1970 */
     exchange_response *round;       /* owned; what its snapshot process says; NULL: nothing */
     char snapshot_problem[ERR_TEXT_BYTES];
+    bool is_snapshot_denied;        /* snapshot_problem is about the user's rights */
 };
 
 static void PRINTF_LIKE(5, 0) add_finding(struct doctor *doctor, uint32_t node, enum grade grade, const char *check, const char *format, va_list args)
@@ -85,6 +86,11 @@ static void PRINTF_LIKE(5, 6) find_at(struct doctor *doctor, uint32_t node, enum
 static bool is_down(const struct patient *patient)
 {
     return patient->status == MCOMP_UNAVAILABLE || patient->status == MCOMP_DEADLINE_EXCEEDED;
+}
+
+static bool is_denied(const struct patient *patient)
+{
+    return patient->status == MCOMP_PERMISSION_DENIED;
 }
 
 static void ask_server(struct patient *patient, uint32_t timeout_ms)
@@ -128,25 +134,33 @@ static void *ask(void *arg)
         return NULL;
     uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * 1000000u);
     if (exchange_open(&exchange, doctor->config, patient->node, deadline_ns, &err) != MCOMP_OK ||
-        exchange_ask_round(&exchange, true, deadline_ns, &patient->round, &err) != MCOMP_OK)
+        exchange_ask_round(&exchange, true, deadline_ns, &patient->round, &err) != MCOMP_OK) {
         snprintf(patient->snapshot_problem, sizeof patient->snapshot_problem, "%s", err.text);
+        patient->is_snapshot_denied = err.code == MCOMP_PERMISSION_DENIED;
+    }
     exchange_close(&exchange);
     return NULL;
 }
 
 /* ---- checks; each has one finding if all is well ---- */
 
-/** Returns how many nodes answer. */
+/** Returns how many nodes have sent a diagnosis. A node that denies it to this user is not at fault. */
 static uint32_t check_answers(struct doctor *doctor, const struct patient *patients, uint32_t count)
 {
-    uint32_t well = 0;
+    uint32_t well = 0, denied = 0;
+    const char *denial = NULL;
     for (uint32_t i = 0; i < count; i++) {
         well += patients[i].status == MCOMP_OK;
-        if (patients[i].status != MCOMP_OK)
+        denied += is_denied(&patients[i]);
+        if (is_denied(&patients[i]))
+            denial = denial ? denial : patients[i].error.text;
+        else if (patients[i].status != MCOMP_OK)
             find_at(doctor, i, GRADE_BAD, "servers", "%s", patients[i].error.text);
     }
-    if (well == count)
-        find(doctor, GRADE_OK, "servers", "%" PRIu32 " of %" PRIu32 " answer", well, count);
+    if (well + denied == count)
+        find(doctor, GRADE_OK, "servers", "%" PRIu32 " of %" PRIu32 " answer", count, count);
+    if (denial)
+        find(doctor, GRADE_HINT, "rights", "configuration, clocks, memory, copies, journals and network are not checked: %s", denial);
     return well;
 }
 
@@ -285,9 +299,12 @@ static void check_restore(struct doctor *doctor, const struct patient *patients,
 {
     for (uint32_t i = 0; i < count; i++) {
         enum mcomp_restore_state state = patients[i].restore_state;
-        if (state == MCOMP_RESTORE_STATE_NONE || state == MCOMP_RESTORE_STATE_LOST)
+        if (state == MCOMP_RESTORE_STATE_NONE || (state == MCOMP_RESTORE_STATE_LOST && !is_denied(&patients[i])))
             continue;
-        if (patients[i].has_recovery && patients[i].recovery.restoring)
+        if (is_denied(&patients[i]))
+            find_at(doctor, i, GRADE_BAD, "memory", "node %" PRIu32 " refuses requests because %s: ask an administrator to run 'mcomp doctor'", i,
+                    state == MCOMP_RESTORE_STATE_LOST ? "it lost its memory" : "a restore has not finished");
+        else if (patients[i].has_recovery && patients[i].recovery.restoring)
             find_at(doctor, i, GRADE_HINT, "restore", "node %" PRIu32 " is being restored from a snapshot, and refuses requests until that is done", i);
         else
             find_at(doctor, i, GRADE_BAD, "restore", "node %" PRIu32 " refuses requests because the restore of a snapshot was interrupted: run 'mcomp snapshot "
@@ -536,15 +553,22 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
     uint64_t need = config_grid_bytes(doctor->config);
     char have[UNITS_TEXT_BYTES], want[UNITS_TEXT_BYTES];
     const Mcomp__Snapshot__V1__RoundStatus *leader = NULL;
+    const char *denial = NULL;
     if (doctor->cli->connect)
         find(doctor, GRADE_HINT, "snapshots", "not checked: with --connect, mcomp does not know the snapshot processes; use --config");
     for (uint32_t i = 0; i < count; i++) {
+        if (patients[i].is_snapshot_denied) {
+            denial = denial ? denial : patients[i].snapshot_problem;
+            continue;
+        }
         if (patients[i].snapshot_problem[0])
             find_at(doctor, i, GRADE_BAD, "snapshots", "%s: start mcomp-snapd there; without it, every snapshot fails", patients[i].snapshot_problem);
         const Mcomp__Snapshot__V1__RoundStatus *status = patients[i].round ? patients[i].round->round_status : NULL;
         if (status && status->leader == i)
             leader = status;
     }
+    if (denial)
+        find(doctor, GRADE_HINT, "snapshots", "not checked: %s", denial);
     if (!leader)
         return;
     if (leader->directory_problem[0])
@@ -569,7 +593,7 @@ static void take_structure(void *arg, enum structure_grade grade, const char *ch
 static void check_structures(struct doctor *doctor, const struct patient *patients, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        if (patients[i].status != MCOMP_OK || patients[i].restore_state != MCOMP_RESTORE_STATE_NONE)
+        if ((patients[i].status != MCOMP_OK && !is_denied(&patients[i])) || patients[i].restore_state != MCOMP_RESTORE_STATE_NONE)
             return;
     structure_check(doctor->grid, cli_timeout_ms(doctor->cli), take_structure, doctor);
 }

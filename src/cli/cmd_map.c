@@ -131,7 +131,7 @@ static enum cli_exit judge(const struct cli *cli, const struct heat *heat)
         if (heat->parts[i].known)
             continue;
         cli_message(cli, "%s", heat->parts[i].error.text);
-        code = CLI_UNREACHABLE;
+        code = heat->parts[i].error.status == MCOMP_PERMISSION_DENIED && code != CLI_UNREACHABLE ? CLI_FAILED : CLI_UNREACHABLE;
     }
     return code;
 }

@@ -113,7 +113,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
         if (nodes[i].status == MCOMP_OK)
             continue;
         cli_message(cli, "%s", nodes[i].error.text);
-        code = CLI_UNREACHABLE;
+        code = nodes[i].status == MCOMP_PERMISSION_DENIED && code != CLI_UNREACHABLE ? CLI_FAILED : CLI_UNREACHABLE;
     }
     if (!each && !node_stats_sum(nodes, count, &all)) {
         cli_message(cli, "out of memory");

@@ -51,10 +51,13 @@ static void print_line(const struct sampler *sampler, uint64_t look)
     top_snapshot_text(sampler, snapshot, sizeof snapshot);
     if (look % HEAD_EVERY == 0)
         printf("TIME      NODES UP     OPS/S         IN/S        OUT/S      P50      P99  CONNS  SNAPSHOT\n");
-    printf("%s  %3" PRIu32 " of %-3" PRIu32 "  %8s %12s %12s %8s %8s %6" PRIu32 "  %s\n", when, up, sampler->count,
-           output_count((uint64_t)all->operations, operations), top_rate_text(all->bytes_in, in), top_rate_text(all->bytes_out, out),
-           top_latency_text(all, 50, p50), top_latency_text(all, 99, p99),
-           all->status.connections, snapshot + sizeof "snapshot: " - 1);
+    printf("%s  %3" PRIu32 " of %-3" PRIu32 "  ", when, up, sampler->count);
+    if (all->is_hidden)
+        printf("%-59s", "not shown: needs the right monitor");
+    else
+        printf("%8s %12s %12s %8s %8s %6" PRIu32, output_count((uint64_t)all->operations, operations), top_rate_text(all->bytes_in, in),
+               top_rate_text(all->bytes_out, out), top_latency_text(all, 50, p50), top_latency_text(all, 99, p99), all->status.connections);
+    printf("  %s\n", snapshot + sizeof "snapshot: " - 1);
 }
 
 static json_t *sample_json(const struct node_sample *sample)
@@ -65,6 +68,8 @@ static json_t *sample_json(const struct node_sample *sample)
                      "p99_ns", output_json_number(mcomp_latency_percentile(&sample->latency, 99)), "connections", (int)sample->status.connections,
                      "prepared", (int)sample->status.prepared);
     copies_add_json(object, &sample->copy);
+    if (sample->is_hidden)
+        json_object_set_new(object, "partial", json_true());
     return object;
 }
 

@@ -7,6 +7,7 @@
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/output.h"
+#include "mcomp_look.h"
 #include "mcomp_txn.h"
 
 
@@ -59,6 +60,7 @@ struct listing {
     struct table table;
     json_t *array; /* owned */
     uint64_t total, shown;
+    bool is_partial; /* the user may see only their own transactions */
     enum cli_exit code;
 };
 
@@ -73,6 +75,10 @@ static void list_node(const struct cli *cli, struct mcomp *grid, uint32_t node, 
         listing->code = cli_fail(&quiet, &error, false);
         return;
     }
+    struct mcomp_security *security = listing->is_partial ? NULL : malloc(sizeof *security);
+    if (security && mcomp_node_security(grid, node, security, cli_timeout_ms(cli), &error) == MCOMP_OK)
+        listing->is_partial = security->partial;
+    free(security);
     uint64_t count = total < MCOMP_PREPARED_MAX ? total : MCOMP_PREPARED_MAX;
     listing->total += total;
     listing->shown += count;
@@ -98,6 +104,8 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
             printf("%" PRIu64 " more\n", listing.total - listing.shown);
         json_decref(listing.array);
     }
+    if (listing.is_partial)
+        cli_message(cli, "other users' transactions are not shown: that needs the right monitor");
     table_free(&listing.table);
     return listing.code;
 }

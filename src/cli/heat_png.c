@@ -68,7 +68,8 @@ static uint32_t rows_of(const struct heat_part *part)
 static void draw_part(struct picture *picture, const struct heat *heat, const struct heat_part *part, enum heat_by by, uint32_t y)
 {
     char text[ERR_TEXT_BYTES];
-    snprintf(text, sizeof text, "node %" PRIu32 "%s", part->node, part->known ? "" : ": did not answer");
+    const char *reason = part->error.status == MCOMP_PERMISSION_DENIED ? ": no right to read" : ": did not answer";
+    snprintf(text, sizeof text, "node %" PRIu32 "%s", part->node, part->known ? "" : reason);
     fill(picture, LEFT, y + NODE_GAP - 5, COLUMNS * CELL, 1, ink);
     write_text(picture, LEFT, y + 4, 2, ink, text);
     y += NODE_GAP;

@@ -68,6 +68,8 @@ static void add_parts(struct shown *shown, const struct mcomp_region_info *list,
         if (!region_part_of(&list[i], whole) || strcmp(whole, shown->info.name) != 0)
             continue;
         shown->info.bytes += list[i].bytes;
+        if (more->unread != MCOMP_OK)
+            shown->structure.unread = more->unread;
         shown->structure.entries += more->entries;
         shown->structure.used_bytes += more->used_bytes;
         shown->structure.room_bytes += more->room_bytes;
@@ -168,7 +170,7 @@ enum cli_exit region_print(const struct cli *cli, const struct mcomp_region_info
     printf("nodes      %s%s\n", nodes, info->one_node ? ", and never beyond" : "");
     if (info->type[0])
         printf("array      %s\n", format_array(info, text));
-    if (structure->kind != STRUCTURE_NONE)
+    if (structure->kind != STRUCTURE_NONE || structure->unread != MCOMP_OK)
         printf("holds      %s\n", structure_text(structure, held));
     if (structure->parts > 1)
         printf("part       0 of %" PRIu32 ": 'mcomp dict status %s' shows the whole dictionary\n", structure->parts, strchr(info->name, '/') + 1);

@@ -26,8 +26,12 @@ static bool ask_latency(const struct asked *asked, struct mcomp_latency *latency
     struct mcomp_error ignored;
     struct node_stats stats = {.list = calloc(MCOMP_OPERATIONS_MAX, sizeof *stats.list)};
     *latency = (struct mcomp_latency){0};
-    bool ok = stats.list && mcomp_node_stats(asked->sampler->grid, asked->sample->node, stats.list, MCOMP_OPERATIONS_MAX, &stats.count,
-                                             asked->sampler->timeout_ms, &ignored) == MCOMP_OK;
+    enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
+    if (stats.list)
+        status = mcomp_node_stats(asked->sampler->grid, asked->sample->node, stats.list, MCOMP_OPERATIONS_MAX, &stats.count, asked->sampler->timeout_ms,
+                                  &ignored);
+    bool ok = status == MCOMP_OK;
+    asked->sample->is_hidden = status == MCOMP_PERMISSION_DENIED;
     for (size_t i = 0; ok && i < sizeof names / sizeof *names; i++) {
         const struct mcomp_operation_stats *operation = node_stats_find(&stats, names[i]);
         if (operation)
@@ -74,7 +78,9 @@ static void ask_leader(struct sampler *sampler)
     struct err ignored;
     mcomp__snapshot__v1__response__free_unpacked(sampler->round, NULL);
     sampler->round = NULL;
-    if (exchange_open_leader(&exchange, sampler->config, (uint64_t)sampler->timeout_ms * 1000000u, &sampler->round, &ignored) != MCOMP_OK)
+    enum mcomp_status status = exchange_open_leader(&exchange, sampler->config, (uint64_t)sampler->timeout_ms * 1000000u, &sampler->round, &ignored);
+    sampler->is_round_hidden = status == MCOMP_PERMISSION_DENIED;
+    if (status != MCOMP_OK)
         sampler->round = NULL;
     exchange_close(&exchange);
 }
@@ -116,6 +122,7 @@ static void add_up(struct sampler *sampler)
 {
     struct node_sample *all = &sampler->all;
     all->state = NODE_UP;
+    all->is_hidden = false;
     all->operations = all->bytes_in = all->bytes_out = all->transactions = all->errors = 0;
     all->latency = (struct mcomp_latency){0};
     all->status = (struct mcomp_node_status){0};
@@ -129,6 +136,7 @@ static void add_up(struct sampler *sampler)
             all->copy.role = MCOMP_COPY_ROLE_PRIMARY;
             all->copy.copies = node->copy.copies;
         }
+        all->is_hidden |= node->is_hidden;
         all->operations += node->operations;
         all->bytes_in += node->bytes_in;
         all->bytes_out += node->bytes_out;

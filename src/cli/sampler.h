@@ -20,6 +20,7 @@ struct node_sample {
     struct mcomp_error error;        /* AWAY, FAILED */
     struct mcomp_node_status status; /* UP, RESTORING; else as it was last */
     struct mcomp_copy_state copy;    /* zero: the node has one copy of each byte, or has not told */
+    bool is_hidden;                  /* the user lacks the right to monitor, so the counters and rates are unknown, and zero */
     /* Since the look before, for each second. Zero at the first look, and when the server was started anew. */
     double operations, bytes_in, bytes_out, transactions, errors;
     struct mcomp_latency latency;    /* of the operations that touch bytes */
@@ -38,6 +39,7 @@ struct sampler {
     struct node_sample *nodes;   /* owned */
     struct node_sample all;      /* sums; state: the worst */
     exchange_response *round;    /* owned: what the process that leads snapshots says; NULL: none does */
+    bool is_round_hidden;        /* round is NULL because the user lacks the right to see snapshots */
 };
 
 /** The caller calls sampler_close(). false: no memory. */

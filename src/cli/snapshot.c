@@ -166,8 +166,9 @@ json_t *snapshot_ask_node(const struct config *config, uint32_t node, uint64_t t
         status = exchange_ask_round(&exchange, false, deadline_ns, &response, &err);
     json_t *object = status == MCOMP_OK ? snapshot_status_json(config, response->round_status) : json_pack("{s:o}", "error", output_json_text(err.text));
     bool silent = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
+    bool is_up = status == MCOMP_OK || status == MCOMP_PERMISSION_DENIED; /* it has answered */
     if (object)
-        json_object_set_new(object, "state", json_string(status == MCOMP_OK ? "up" : silent ? "unreachable" : "failed"));
+        json_object_set_new(object, "state", json_string(is_up ? "up" : silent ? "unreachable" : "failed"));
     mcomp__snapshot__v1__response__free_unpacked(response, NULL);
     exchange_close(&exchange);
     return object;

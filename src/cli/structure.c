@@ -111,12 +111,14 @@ struct structure *structure_look_all(struct mcomp *grid, const struct mcomp_regi
     for (size_t i = 0; all && is_silent && i < count; i++) {
         bool *silent = &is_silent[regions[i].address / mcomp_segment_size(grid)];
         struct mcomp_error error;
-        if (*silent)
+        if (*silent) {
+            all[i].unread = structure_named(&regions[i]) == STRUCTURE_NONE ? MCOMP_OK : MCOMP_UNAVAILABLE;
             continue;
+        }
         enum mcomp_status status = structure_look(grid, &regions[i], &all[i], timeout_ms < SILENT_MS ? timeout_ms : SILENT_MS, &error);
         *silent = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
         if (status != MCOMP_OK)
-            all[i] = (struct structure){0};
+            all[i] = (struct structure){.unread = status};
     }
     free(is_silent);
     return all;
@@ -135,6 +137,8 @@ const char *structure_text(const struct structure *structure, char text[STRUCTUR
     text[0] = 0;
     if (structure->is_damaged)
         (void)snprintf(text, STRUCTURE_TEXT_BYTES, "damaged at 0x%" PRIx64, structure->damaged_at);
+    else if (structure->unread != MCOMP_OK)
+        (void)snprintf(text, STRUCTURE_TEXT_BYTES, "unknown: %s", structure->unread == MCOMP_PERMISSION_DENIED ? "no right to read" : "cannot be read now");
     else if (structure->kind != STRUCTURE_NONE)
         (void)snprintf(text, STRUCTURE_TEXT_BYTES, "%" PRIu64 " %s, %u %% full", structure->entries, forms[structure->kind][structure->entries != 1],
                        structure_percent(structure));

@@ -28,6 +28,7 @@ struct structure {
     bool is_damaged;     /* a program wrote over it, at damaged_at; the counts are of what could be read */
     uint64_t damaged_at; /* address */
     bool is_other;       /* kind is NONE: it holds something else, in spite of its name */
+    enum mcomp_status unread; /* kind is NONE: why structure_look_all() could not read it, or OK */
 };
 
 /** What the name says that the region is for. DICTIONARY: or a cache. */
@@ -44,7 +45,7 @@ struct structure *structure_look_all(struct mcomp *grid, const struct mcomp_regi
 /** How much of the room is in use. */
 unsigned structure_percent(const struct structure *structure);
 
-/** "3 entries, 12 % full", "" for NONE. Returns text. */
+/** "3 entries, 12 % full", why it is unknown, or "" if the region holds no structure. Returns text. */
 #define STRUCTURE_TEXT_BYTES 96u
 const char *structure_text(const struct structure *structure, char text[STRUCTURE_TEXT_BYTES]);
 

@@ -114,11 +114,20 @@ void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_tell *te
     struct mcomp_error error;
     const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = &error};
     enum mcomp_status status = region_load(&call, &directory);
+    uint32_t denied[STRUCTURE_KINDS] = {0};
+    if (status == MCOMP_PERMISSION_DENIED)
+        tell(&checking, STRUCTURE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: %s", error.text);
     if (status != MCOMP_OK)
         return;
-    for (size_t i = 0; i < directory.count && status != MCOMP_UNAVAILABLE && status != MCOMP_DEADLINE_EXCEEDED; i++)
-        if (directory.entries[i].state == REGION_IN_USE) /* what this user may not read is left out */
-            status = check_one(&checking, &directory, &directory.entries[i], &error);
+    for (size_t i = 0; i < directory.count && status != MCOMP_UNAVAILABLE && status != MCOMP_DEADLINE_EXCEEDED; i++) {
+        if (directory.entries[i].state != REGION_IN_USE)
+            continue;
+        status = check_one(&checking, &directory, &directory.entries[i], &error);
+        denied[structure_named(&directory.entries[i].info)] += status == MCOMP_PERMISSION_DENIED;
+    }
+    for (enum structure_kind kind = STRUCTURE_DICTIONARY; kind < STRUCTURE_KINDS; kind++)
+        if (denied[kind])
+            tell(&checking, STRUCTURE_HINT, kind, "%" PRIu32 " not checked: this user has no right to read them", denied[kind]);
     region_directory_free(&directory);
     if (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
         return;

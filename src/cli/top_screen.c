@@ -58,7 +58,7 @@ void top_snapshot_text(const struct sampler *sampler, char *text, size_t room)
 {
     const Mcomp__Snapshot__V1__RoundStatus *status = sampler->round ? sampler->round->round_status : NULL;
     if (!status) {
-        snprintf(text, room, "snapshot: no snapshot process answers");
+        snprintf(text, room, "snapshot: %s", sampler->is_round_hidden ? "not shown: needs the right snapshots" : "no snapshot process answers");
         return;
     }
     if (status->phase != MCOMP__SNAPSHOT__V1__ROUND_STATUS__PHASE__PHASE_IDLE) {
@@ -110,6 +110,10 @@ static void draw_node(const struct top *top, const struct node_sample *sample, c
     attroff(screen_colour(&top->screen, one ? SCREEN_WARN : tones[sample->state]));
     if (sample->state > NODE_RESTORING && sample != &top->sampler->all) {
         screen_put(y, 18, COLS - 18, "%s", sample->error.text);
+        return;
+    }
+    if (sample->is_hidden) {
+        screen_put(y, 18, COLS - 18, "not shown: needs the right monitor");
         return;
     }
     screen_put(y, 18, COLS, "%8s %12s %12s %8s %8s %6" PRIu32 " %8s %4" PRIu32, output_count((uint64_t)sample->operations, operations),

@@ -318,6 +318,25 @@ class Rights(unittest.TestCase):
         self.assertEqual(done.returncode, 1)
         self.assertIn(b'write = "0..4KiB, 0x1000..0x1003"', done.stderr)
 
+    def test_a_missing_right_is_not_reported_as_a_fault(self) -> None:
+        self.assertEqual(self.mcomp("root", "region", "create", "dict/secret", "64KiB").returncode, 0)
+        self.addCleanup(self.mcomp, "root", "region", "drop", "dict/secret")
+        done = self.mcomp("clerk", "--json", "doctor")
+        hints = {one["check"]: one["text"] for one in json.loads(done.stdout) if one["state"] == "hint"}
+        self.assertEqual(done.returncode, 0, done.stdout)
+        self.assertRegex(hints["rights"], "not checked: .*monitor = true")
+        self.assertRegex(hints["snapshots"], "^not checked: .*snapshots = true")
+        self.assertIn("1 not checked", hints["dictionaries"])
+        self.assertIn(b"not checked, nor queues and logs", self.mcomp("nobody", "doctor").stdout)
+        self.assertRegex(self.mcomp("clerk", "top", "-n", "1").stdout, rb"2 of 2 +not shown: needs the right monitor +not shown: needs the right snapshots")
+        self.assertTrue(json.loads(self.mcomp("clerk", "--json", "top", "-n", "1").stdout)["nodes"][0]["partial"])
+        self.assertEqual(json.loads(self.mcomp("clerk", "--json", "status").stdout)[0]["snapshot"]["state"], "up")
+        self.assertRegex(self.mcomp("clerk", "region", "list").stdout, rb"dict/secret .* unknown: no right to read")
+        self.assertIn(b"other users' transactions are not shown", self.mcomp("clerk", "txn", "list").stderr)
+        self.assertEqual(self.mcomp("watcher", "txn", "list").stderr, b"")
+        for command in ("stats", "map"):
+            self.assertEqual(self.mcomp("clerk", command).returncode, 1, "4 would mean that a node is unreachable")
+
     def test_addresses_are_enough(self) -> None:
         arguments = [program("mcomp"), "--connect", f"127.0.0.1:{self.grid.port(1)}", "--timeout", PATIENCE, "read", "0", "8"]
         environment = os.environ | self.certificates["bo"]
