@@ -8,6 +8,7 @@
 
 #include <jansson.h>
 
+#include "cli/ask_all_nodes.h"
 #include "cli/commands.h"
 #include "cli/interrupt.h"
 #include "cli/local_file.h"
@@ -18,10 +19,11 @@
 
 #define PROGRAM "/proc/self/exe"
 #define PEM_BYTES_MAX 65536u
+#define LIST_TIMEOUT_NS UINT64_C(5000000000)
 #define SESSIONS 32u
 
 struct web_settings {
-    const char *listen, *certificate, *key;
+    const char *listen, *url, *certificate, *key;
     bool write;
 };
 
@@ -30,6 +32,8 @@ static const struct web_settings web_defaults = {.listen = "127.0.0.1:7180"};
 static const struct arg_spec web_option_list[] = {
     {.name = "listen", .letter = 'l', .kind = ARG_TEXT, .value = "HOST:PORT", .offset = offsetof(struct web_settings, listen),
      .help = "address of the page; default 127.0.0.1:7180"},
+    {.name = "url", .kind = ARG_TEXT, .value = "URL", .offset = offsetof(struct web_settings, url),
+     .help = "address at which a reverse proxy offers the page"},
     {.name = "cert", .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct web_settings, certificate),
      .help = "certificate for https, in PEM. Addresses that other\nmachines can reach need one"},
     {.name = "key", .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct web_settings, key), .help = "the certificate's private key"},
@@ -53,6 +57,32 @@ static enum mcomp_status read_pem(const char *path, char **text, struct err *err
     free(*text);
     *text = NULL;
     return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: this is no PEM file", path);
+}
+
+/** Implements web_find_journal_start for a struct config. */
+static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns, struct err *err)
+{
+    const struct config *config = arg;
+    Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
+    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);
+    struct asked_node *asked = calloc(config->nodes, sizeof *asked);
+    enum mcomp_status code = MCOMP_OK;
+    if (!asked)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    ask_node(asked, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, LIST_TIMEOUT_NS);
+    uint64_t latest_ns = 0;
+    bool all_have_one = true;
+    for (uint32_t i = 0; code == MCOMP_OK && i < config->nodes; i++) {
+        uint64_t own_ns = asked[i].response ? asked[i].response->list->past_since_ns : 0;
+        if (!asked[i].response)
+            code = err_set(err, asked[i].err.code, "%s", asked[i].err.text);
+        all_have_one &= own_ns != 0;
+        latest_ns = own_ns > latest_ns ? own_ns : latest_ns;
+    }
+    *start_ns = all_have_one ? latest_ns : 0;
+    asked_node_close(asked, config->nodes);
+    free(asked);
+    return code;
 }
 
 /** Tell the address, and wait for a signal, or until no program reads standard output any more. */
@@ -84,6 +114,8 @@ static enum cli_exit serve(const struct cli *cli, struct mcomp *grid, struct web
     options->grid = grid;
     options->grid_name = config.grid;
     options->program = program;
+    options->find_journal_start = find_journal_start;
+    options->journal_arg = &config;
     enum cli_exit code = CLI_DONE;
     if (interrupt_open(&interrupt, &err) != MCOMP_OK) {
         code = cli_fail_err(cli, &err);
@@ -99,7 +131,7 @@ static enum cli_exit serve(const struct cli *cli, struct mcomp *grid, struct web
 static enum cli_exit run_web(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct web_settings *settings = opaque;
-    struct web_options options = {.write = settings->write};
+    struct web_options options = {.write = settings->write, .url = settings->url};
     struct err err;
     char *certificate = NULL, *key = NULL;
     if (endpoint_parse_listen(&options.listen, settings->listen, &err) != MCOMP_OK)

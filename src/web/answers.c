@@ -1,12 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "web/answers.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/text.h"
 
-#define REST 20u /* an answer that takes a second is made every 20 s at most. Most of that second the program starts, or waits; little is a node's time */
+#define REST 20u /* a slow answer is cached for this multiple of the time that it took, which limits the load on the nodes */
+#define REST_MAX_NS UINT64_C(10000000000)
+#define ERROR_NS UINT64_C(1000000000)
+
+struct answer answer_from_json(unsigned code, json_t *json)
+{
+    struct answer answer = {.code = code, .text = json ? json_dumps(json, JSON_COMPACT) : NULL};
+    answer.bytes = answer.text ? strlen(answer.text) : 0;
+    json_decref(json);
+    return answer;
+}
+
+struct answer answer_from_error(unsigned code, const char *text)
+{
+    char valid[2 * ERR_TEXT_BYTES];
+    snprintf(valid, sizeof valid, "%s", text);
+    text_make_utf8(valid, strlen(valid));
+    return answer_from_json(code, json_pack("{s:s}", "error", valid));
+}
 
 void answers_open(struct answers *answers)
 {
@@ -62,15 +82,18 @@ static struct answers_entry *find(struct answers *answers, const char *key)
     return *oldest;
 }
 
-static bool is_fresh(const struct answers_entry *entry, uint64_t now_ns, uint32_t fresh_ms)
+static bool is_fresh(const struct answers *answers, const struct answers_entry *entry, uint64_t now_ns, uint32_t fresh_ms)
 {
-    uint64_t rest_ns = entry->took_ns * REST, fresh_ns = (uint64_t)fresh_ms * 1000000;
-    return entry->made_ns && now_ns < entry->made_ns + (rest_ns > fresh_ns ? rest_ns : fresh_ns);
+    uint64_t rest_ns = entry->took_ns * REST < REST_MAX_NS ? entry->took_ns * REST : REST_MAX_NS, fresh_ns = (uint64_t)fresh_ms * 1000000;
+    bool is_complete = entry->answer.code == 200 && !entry->answer.warning[0];
+    uint64_t lifetime_ns = !is_complete ? ERROR_NS : rest_ns > fresh_ns ? rest_ns : fresh_ns;
+    return entry->made_ns && entry->generation == answers->generation && now_ns < entry->made_ns + lifetime_ns;
 }
 
 static void renew(struct answers *answers, struct answers_entry *entry, answers_make *make, void *arg)
 {
     entry->is_being_made = true;
+    entry->generation = answers->generation;
     pthread_mutex_unlock(&answers->lock);
     uint64_t begin_ns = clock_mono_ns();
     struct answer answer = make(arg);
@@ -89,7 +112,7 @@ struct answer answers_get(struct answers *answers, const char *key, uint32_t fre
         return make(arg);
     pthread_mutex_lock(&answers->lock);
     struct answers_entry *entry = find(answers, key);
-    while (entry && entry->is_being_made && !entry->made_ns) {
+    while (entry && entry->is_being_made) {
         pthread_cond_wait(&answers->made, &answers->lock);
         entry = find(answers, key); /* another key may have its place by now */
     }
@@ -98,9 +121,9 @@ struct answer answers_get(struct answers *answers, const char *key, uint32_t fre
         return make(arg);
     }
     entry->used_ns = clock_mono_ns();
-    if (!entry->is_being_made && !is_fresh(entry, entry->used_ns, fresh_ms))
+    if (!is_fresh(answers, entry, entry->used_ns, fresh_ms))
         renew(answers, entry, make, arg);
-    struct answer answer = copy(&entry->answer); /* of the second before, while it is made anew */
+    struct answer answer = copy(&entry->answer);
     pthread_mutex_unlock(&answers->lock);
     return answer;
 }
@@ -108,8 +131,6 @@ struct answer answers_get(struct answers *answers, const char *key, uint32_t fre
 void answers_forget(struct answers *answers)
 {
     pthread_mutex_lock(&answers->lock);
-    for (unsigned i = 0; i < ANSWERS_MAX; i++)
-        if (answers->entry[i])
-            answers->entry[i]->took_ns = answers->entry[i]->made_ns = 0;
+    answers->generation++;
     pthread_mutex_unlock(&answers->lock);
 }

@@ -6,13 +6,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/text.h"
-#include "mcomp_dict.h"
+#include "web/values.h"
 
 #define TIMEOUT_MS 20000u
 #define PLACE_BYTES 16u  /* that are shown */
 #define PLACE_GAP 8u     /* equal bytes between two differences that belong together, as those of one number do */
-#define VALUE_BYTES 300u /* of a value that are shown */
 
 /* ---- bytes ---- */
 
@@ -147,35 +145,15 @@ static struct item *find_item(const struct looking *looking, const struct mcomp_
     return looking->count ? bsearch(&wanted, looking->item, looking->count, sizeof wanted, by_key) : NULL;
 }
 
-/** A text of any bytes, cut. */
-static json_t *text_json(const void *data, size_t bytes)
-{
-    char text[VALUE_BYTES + 4];
-    size_t shown = bytes > VALUE_BYTES ? text_whole(data, VALUE_BYTES) : bytes;
-    memcpy(text, data, shown);
-    text_make_utf8(text, shown);
-    if (shown < bytes) {
-        memcpy(text + shown, "\xe2\x80\xa6", 3);
-        shown += 3;
-    }
-    return json_stringn(text, shown);
-}
-
 static json_t *value_json(const struct mcomp_value *value)
 {
-    char text[2 * PLACE_BYTES + 1];
-    if (value->type == MCOMP_VALUE_TEXT || value->type == MCOMP_VALUE_JSON)
-        return text_json(value->data, value->bytes);
-    if (value->type == MCOMP_VALUE_DATA) {
-        put_hex(value->data, value->bytes, text);
-        return json_sprintf("%zu bytes: %s%s", value->bytes, text, value->bytes > PLACE_BYTES ? "\xe2\x80\xa6" : "");
-    }
-    return value->type == MCOMP_VALUE_REAL ? json_sprintf("%.17g", value->real) : json_sprintf("%" PRId64, value->integer);
+    return values_format(value, VALUES_PREVIEW_BYTES);
 }
 
 static void add_entry(json_t *list, const struct mcomp_dict_entry *entry, json_t *before, json_t *after)
 {
-    json_array_append_new(list, json_pack("{s:o, s:o, s:o}", "key", text_json(entry->key, entry->key_bytes), "before", before, "after", after));
+    json_array_append_new(list, json_pack("{s:o, s:o, s:o, s:o}", "id", values_hex(entry->key, entry->key_bytes), "key",
+                                          values_text(entry->key, entry->key_bytes, VALUES_PREVIEW_BYTES), "before", before, "after", after));
 }
 
 static int look_after(void *arg, const struct mcomp_dict_entry *entry)
@@ -207,15 +185,6 @@ static int look_for_lost(void *arg, const struct mcomp_dict_entry *entry)
     return 0;
 }
 
-/** Open it, as a dictionary or as a cache. */
-static enum mcomp_status open_dict(struct mcomp *grid, const char *name, struct mcomp_dict **dict, struct mcomp_error *error)
-{
-    struct mcomp_dict_options options = {.must_exist = 1};
-    enum mcomp_status code = mcomp_dict_open(grid, name, &options, dict, TIMEOUT_MS, error);
-    options.cache = 1;
-    return code == MCOMP_FAILED_PRECONDITION ? mcomp_dict_open(grid, name, &options, dict, TIMEOUT_MS, error) : code;
-}
-
 static enum mcomp_status look(struct looking *looking, struct mcomp_dict *after, struct mcomp_error *error)
 {
     enum mcomp_status code = mcomp_dict_scan(looking->before, 0, note_before, looking, TIMEOUT_MS, error);
@@ -233,9 +202,9 @@ enum mcomp_status details_keys(const struct two_moments *moments, const char *na
     struct looking looking = {.changed = json_array(), .fresh = json_array(), .gone = json_array()};
     struct mcomp_dict *after = NULL;
     struct mcomp_error error;
-    enum mcomp_status code = open_dict(moments->from->grid, name, &looking.before, &error);
+    enum mcomp_status code = values_open_dict(moments->from->grid, name, &looking.before, TIMEOUT_MS, &error);
     if (code == MCOMP_OK)
-        code = open_dict(moments->to->grid, name, &after, &error);
+        code = values_open_dict(moments->to->grid, name, &after, TIMEOUT_MS, &error);
     if (code == MCOMP_OK)
         code = look(&looking, after, &error);
     mcomp_dict_close(after);

@@ -20,8 +20,8 @@ struct two_moments {
  *  Each is within a page, and tells of 16 bytes at most. The caller gives *json back. Errors: those of mcomp_read(); OUT_OF_RANGE. */
 MUST_CHECK enum mcomp_status details_places(const struct two_moments *moments, uint64_t address, uint64_t length, json_t **json, struct err *err);
 
-/** Entries of a dictionary that differ: {"entries": [{"key": TEXT, "before": TEXT or null, "after": TEXT or null}], "changed": N, "new": N, "gone": N, "same":
- *  N}, with the first of each kind. Values are cut. Errors: those of mcomp_dict_open() and mcomp_dict_scan(). */
+/** Entries of a dictionary that differ: {"entries": [{"id": HEX, "key": TEXT, "before": TEXT or null, "after": TEXT or null}], "changed": N, "new": N,
+ *  "gone": N, "same": N}, with the first of each kind. Values are cut. Errors: those of mcomp_dict_open() and mcomp_dict_scan(). */
 MUST_CHECK enum mcomp_status details_keys(const struct two_moments *moments, const char *name, json_t **json, struct err *err);
 
 #endif

@@ -25,6 +25,13 @@ FILE_IN_PROGRAM(panel, "panel.js")
 FILE_IN_PROGRAM(snapshots, "snapshots.js")
 FILE_IN_PROGRAM(text, "text.js")
 FILE_IN_PROGRAM(time, "time.js")
+FILE_IN_PROGRAM(bytes, "bytes.js")
+FILE_IN_PROGRAM(clients, "clients.js")
+FILE_IN_PROGRAM(data, "data.js")
+FILE_IN_PROGRAM(health, "health.js")
+FILE_IN_PROGRAM(history, "history.js")
+FILE_IN_PROGRAM(overview, "overview.js")
+FILE_IN_PROGRAM(rows, "rows.js")
 
 #define ENTRY(name, path, type) {path, type, web_##name##_begin, web_##name##_end}
 #define SCRIPT "text/javascript; charset=utf-8"
@@ -43,6 +50,13 @@ static const struct web_file files[] = {
     ENTRY(snapshots, "/snapshots.js", SCRIPT),
     ENTRY(text, "/text.js", SCRIPT),
     ENTRY(time, "/time.js", SCRIPT),
+    ENTRY(bytes, "/bytes.js", SCRIPT),
+    ENTRY(clients, "/clients.js", SCRIPT),
+    ENTRY(data, "/data.js", SCRIPT),
+    ENTRY(health, "/health.js", SCRIPT),
+    ENTRY(history, "/history.js", SCRIPT),
+    ENTRY(overview, "/overview.js", SCRIPT),
+    ENTRY(rows, "/rows.js", SCRIPT),
 };
 
 const struct web_file *web_file_find(const char *path)

@@ -17,9 +17,9 @@
 
 static const struct list lists[] = {
     {.path = "/api/regions", .word = {"region", "list"}, .keep = " name address_str length_str type shape structure part_of ", .fresh_ms = 3000},
-    {.path = "/api/doctor", .word = {"doctor"}, .fresh_ms = 15000},
+    {.path = "/api/doctor", .word = {"doctor"}, .fresh_ms = 10000},
     {.path = "/api/clients", .word = {"clients"}, .fresh_ms = 2000},
-    {.path = "/api/status", .word = {"status"}, .keep = " node state copies journal ", .fresh_ms = 2000},
+    {.path = "/api/status", .word = {"status"}, .keep = " node state copies journal uptime_ms ", .fresh_ms = 2000},
     {.path = "/api/snapshots", .word = {"snapshot", "list"}, .fresh_ms = 5000},
     {.path = "/api/dict", .word = {"dict", "list"}, .operand = {"name"}, .has_lines = true, .fresh_ms = 2000},
     {.path = "/api/entry", .word = {"dict", "get"}, .operand = {"name", "key"}, .fresh_ms = 1000},
@@ -39,16 +39,6 @@ const struct list *list_find(const char *path)
         if (strcmp(lists[i].path, path) == 0)
             return &lists[i];
     return NULL;
-}
-
-/** {"error": TEXT}. */
-static struct answer fail(unsigned code, const char *text)
-{
-    json_t *json = json_pack("{s:o}", "error", json_stringn_nocheck(text, strlen(text)));
-    struct answer answer = {.code = code, .text = json ? json_dumps(json, JSON_COMPACT) : NULL};
-    answer.bytes = answer.text ? strlen(answer.text) : 0;
-    json_decref(json);
-    return answer;
 }
 
 /** Leave out what the page does not need: hundreds of nodes say a megabyte. */
@@ -89,16 +79,19 @@ static struct answer run(void *arg)
     struct err err;
     const struct list *list = running->list;
     if (command_run(&running->words, list->has_lines ? LINES_BYTES_MAX : BYTES_MAX, list->changes ? CHANGE_TIMEOUT_MS : TIMEOUT_MS, &output, &err) != MCOMP_OK)
-        return fail(504, err.text);
+        return answer_from_error(504, err.text);
     bool is_silent = !output.text || output.bytes == 0; /* `mcomp doctor` finds a fault, and prints what it has found */
     if (is_silent && output.exit_code != 0) {
         free(output.text);
-        return fail(502, output.problem[0] ? output.problem : "mcomp has ended without a word");
+        return answer_from_error(502, output.problem[0] ? output.problem : "mcomp has ended without a word");
     }
     if (list->keep)
         thin(list, &output);
     bool has_failed = output.exit_code != 0 && strncmp(output.text, FAILURE, sizeof FAILURE - 1) == 0;
-    return (struct answer){.code = has_failed ? 502 : 200, .text = output.text, .bytes = output.bytes, .is_cut = output.is_cut};
+    struct answer answer = {.code = has_failed ? 502 : 200, .text = output.text, .bytes = output.bytes, .is_cut = output.is_cut};
+    if (!has_failed && output.exit_code != 0) /* `mcomp clients` prints what some nodes know, and reports the others on standard error */
+        snprintf(answer.warning, sizeof answer.warning, "%s", output.problem);
+    return answer;
 }
 
 /** All that the answer depends on. False: it is too long. */

@@ -97,7 +97,7 @@ enum mcomp_status memory_map(struct tiles *tiles, const struct memory_squares *a
     struct tile_run run[RUNS_MAX];
     struct tile_question question = {0};
     unsigned count;
-    uint64_t round = 0;
+    uint64_t round = 0, after_s = 0;
     if (!cell || !take_whole_number(cell, TILES_PAGE_BYTES, UINT64_C(1) << 48, &question.cell_bytes) ||
         (question.cell_bytes & (question.cell_bytes - 1)) != 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "cell: use a power of 2 from 4096 on");
@@ -105,9 +105,12 @@ enum mcomp_status memory_map(struct tiles *tiles, const struct memory_squares *a
         return err_set(err, MCOMP_INVALID_ARGUMENT, "by: use time, writes or changed");
     if (since && !take_whole_number(since, 0, UINT32_MAX, &round))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "since: use the number of a snapshot");
+    if (asked->after && !take_whole_number(asked->after, 0, UINT32_MAX, &after_s))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "after: use seconds since 1970");
     if (!runs || !take_runs(tiles, runs, question.cell_bytes, run, &question, &count))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "tiles: use NODE:FIRST-LAST,... in their order, with at most %u tiles of the grid", TILES_MAX);
     question.since_round = (uint32_t)round;
+    question.since_s = (uint32_t)after_s;
     *answer = (struct answer){.code = 200, .text = malloc((size_t)count * TILE_CELLS), .bytes = (size_t)count * TILE_CELLS};
     if (!answer->text)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
@@ -120,16 +123,20 @@ enum mcomp_status memory_map(struct tiles *tiles, const struct memory_squares *a
 
 /* ---- bytes ---- */
 
-/** Read pages of one node in one request. *silent: a node that did not answer before, which is not asked again now. */
+/** Reads pages of one node in one request, or one by one if the user may not read all of them. *silent: a node that did not answer before, which is not asked
+ *  again now. */
 static void read_pages(struct mcomp *grid, uint64_t first, uint64_t count, uint32_t node, uint32_t *silent, uint8_t *to)
 {
     uint8_t *bytes = malloc(count * MCOMP_PAGE_BYTES);
     enum mcomp_status code = MCOMP_UNAVAILABLE;
     if (bytes && node != *silent)
         code = mcomp_read(grid, first * MCOMP_PAGE_BYTES, bytes, count * MCOMP_PAGE_BYTES, TIMEOUT_MS, NULL);
-    if (code == MCOMP_UNAVAILABLE || code == MCOMP_DEADLINE_EXCEEDED)
-        *silent = node;
+    const bool is_denied = code == MCOMP_PERMISSION_DENIED && count > 1;
     for (uint64_t i = 0; i < count; i++, to += 1 + MCOMP_PAGE_BYTES) {
+        if (is_denied && node != *silent)
+            code = mcomp_read(grid, (first + i) * MCOMP_PAGE_BYTES, bytes + i * MCOMP_PAGE_BYTES, MCOMP_PAGE_BYTES, TIMEOUT_MS, NULL);
+        if (code == MCOMP_UNAVAILABLE || code == MCOMP_DEADLINE_EXCEEDED)
+            *silent = node;
         to[0] = code == MCOMP_OK;
         if (code == MCOMP_OK)
             memcpy(to + 1, bytes + i * MCOMP_PAGE_BYTES, MCOMP_PAGE_BYTES);

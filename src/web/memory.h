@@ -16,6 +16,7 @@ struct memory_squares {
     const char *tiles; /* "NODE:FIRST-LAST,NODE:FIRST", by node and number */
     const char *by;    /* "time", "writes" or "changed" */
     const char *since; /* a snapshot's round */
+    const char *after; /* with "time": show only writes from then on; seconds since 1970 */
     const struct changes *changes; /* colour by these instead */
 };
 

@@ -52,6 +52,7 @@ static enum mcomp_status wait_until_ready(struct moment *moment, struct err *err
     const char *why = json_string_value(json_object_get(json_object_get(json, "error"), "text"));
     snprintf(moment->path, sizeof moment->path, "%s", path ? path : "");
     snprintf(moment->file, sizeof moment->file, "%s", file ? file : "");
+    moment->time_ms = (uint64_t)(json_number_value(json_object_get(json_object_get(json, "header"), "cut_utc_ns")) / 1e6);
     if (!path)
         code = err_set(err, MCOMP_UNAVAILABLE, "%s", why ? why : "mcomp serve did not say where its file is");
     json_decref(json);

@@ -20,6 +20,7 @@ struct moment {
     char config[128];    /* path of its mcomp.cfg */
     char path[PATH_MAX]; /* of its file, as long as the moment is there */
     char file[MOMENT_NAME_BYTES]; /* what a copy of the file is called */
+    uint64_t time_ms;             /* of its data, since 1970; may be earlier than the time that was requested */
     struct command command;
     struct mcomp *grid;
 };

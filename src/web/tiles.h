@@ -27,7 +27,7 @@ enum tile_by {
 #define TILE_MOST 239u
 #define TILE_OUTSIDE 253u /* of the node */
 #define TILE_NEVER 254u   /* written, or not in this time */
-#define TILE_UNKNOWN 255u /* the node does not answer */
+#define TILE_UNKNOWN 255u /* the node does not answer, or the user may not read all of the tile */
 
 /** A number of tiles that follow each other on a node. */
 struct tile_run {
@@ -65,6 +65,7 @@ struct tile_question {
     enum tile_by by;
     uint64_t cell_bytes;
     uint32_t since_round;
+    uint32_t since_s; /* for TILE_BY_TIME: squares whose last write is older count as never written; seconds since 1970 */
     const struct tile_run *run;
     unsigned runs;
 };

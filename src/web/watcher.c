@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,7 +28,12 @@ static void drop_oldest(struct watcher *watcher)
 
 static void keep(struct watcher *watcher, const char *text, size_t bytes)
 {
-    char *line = strndup(text, bytes);
+    json_t *sample = json_loadb(text, bytes, 0, NULL);
+    bool is_sample = json_is_array(json_object_get(sample, "nodes")); /* an error is printed on standard output, too */
+    if (is_sample && history_add_sample(watcher->history, sample))
+        answers_forget(watcher->answers);
+    json_decref(sample);
+    char *line = is_sample ? strndup(text, bytes) : NULL;
     if (!line)
         return;
     pthread_mutex_lock(&watcher->lock);
@@ -35,6 +41,7 @@ static void keep(struct watcher *watcher, const char *text, size_t bytes)
         drop_oldest(watcher);
     watcher->line[watcher->next++ % WATCHER_LINES] = line;
     watcher->bytes += strlen(line);
+    watcher->newest_ns = clock_mono_ns();
     watcher->problem[0] = '\0';
     pthread_cond_broadcast(&watcher->news);
     pthread_mutex_unlock(&watcher->lock);
@@ -115,7 +122,8 @@ char *watcher_tell(struct watcher *watcher, uint64_t from, uint32_t wait_ms)
     while (is_in_time && (from >= watcher->next || watcher->first == watcher->next) && !watcher->is_ending && !watcher->problem[0])
         is_in_time = clock_cond_wait(&watcher->news, &watcher->lock, until_ns);
     json_t *problem = json_string(watcher->problem);
-    fprintf(out, "{\"next\":%llu,\"problem\":", (unsigned long long)watcher->next);
+    fprintf(out, "{\"next\":%" PRIu64 ",\"now_ms\":%" PRIu64 ",\"age_ms\":%" PRIu64 ",\"problem\":", watcher->next, clock_utc_ns() / 1000000,
+            (clock_mono_ns() - watcher->newest_ns) / 1000000);
     if (problem)
         json_dumpf(problem, out, JSON_ENCODE_ANY);
     else
@@ -136,9 +144,10 @@ char *watcher_tell(struct watcher *watcher, uint64_t from, uint32_t wait_ms)
 
 /* ---- life ---- */
 
-enum mcomp_status watcher_open(struct watcher *watcher, const struct command_words *words, struct err *err)
+enum mcomp_status watcher_open(struct watcher *watcher, const struct command_words *words, struct history *history, struct answers *answers,
+                               struct err *err)
 {
-    *watcher = (struct watcher){.words = words, .first = 1, .next = 1};
+    *watcher = (struct watcher){.words = words, .history = history, .answers = answers, .first = 1, .next = 1};
     if (pipe2(watcher->stop, O_CLOEXEC) != 0)
         return err_sys(err, errno, "cannot make a pipe");
     pthread_mutex_init(&watcher->lock, NULL);

@@ -16,12 +16,16 @@
 #include <jansson.h>
 #include <microhttpd.h>
 
+#include "base/text.h"
+#include "base/units.h"
+#include "web/access.h"
 #include "web/files.h"
 #include "web/lists.h"
 #include "web/locks.h"
 #include "web/memory.h"
 #include "web/past.h"
 #include "web/regions.h"
+#include "web/rows.h"
 #include "web/watcher.h"
 
 #define CONNECTIONS_MAX 128u /* a page has up to six */
@@ -30,6 +34,8 @@
 #define TOKEN_BYTES 16u
 #define TOKEN_HEADER "X-Mcomp-Token"
 #define WATCH_MS 15000u /* how long a page waits for the next second */
+#define ROWS_FRESH_MS 1000u
+#define JOURNAL_FRESH_MS 5000u
 #define JSON "application/json"
 #define FILES "/files/" /* before a ticket */
 
@@ -41,6 +47,8 @@
 struct web {
     struct web_options options;
     struct command_words top;
+    struct public_url url;
+    struct history history;
     struct watcher watcher;
     struct tiles tiles;
     struct answers answers;
@@ -52,10 +60,23 @@ struct web {
     bool has_moments, has_watcher;
     bool is_loopback, is_everywhere;
     char token[2 * TOKEN_BYTES + 1];
-    char address[512];
+    char address[2 * ACCESS_URL_BYTES + 64];
 };
 
 /* ---- answers ---- */
+
+/** Adds the header X-Mcomp-Warning. Its value is a JSON string, which keeps it on one line and in ASCII. */
+static void add_warning(struct MHD_Response *response, const char *warning)
+{
+    char line[ERR_TEXT_BYTES];
+    text_show(line, sizeof line, warning, strcspn(warning, "\n"));
+    json_t *json = json_string(line);
+    char *value = json_dumps(json, JSON_ENCODE_ANY | JSON_ENSURE_ASCII);
+    if (value)
+        (void)MHD_add_response_header(response, "X-Mcomp-Warning", value);
+    free(value);
+    json_decref(json);
+}
 
 static enum MHD_Result send_answer(struct MHD_Connection *connection, const struct answer *answer, const char *type, enum MHD_ResponseMemoryMode mode)
 {
@@ -73,19 +94,23 @@ static enum MHD_Result send_answer(struct MHD_Connection *connection, const stru
     (void)MHD_add_response_header(response, "Cross-Origin-Resource-Policy", "same-origin");
     if (answer->is_cut)
         (void)MHD_add_response_header(response, "X-Mcomp-Cut", "1");
+    if (answer->warning[0])
+        add_warning(response, answer->warning);
     enum MHD_Result result = MHD_queue_response(connection, answer->code, response);
     MHD_destroy_response(response);
     return result;
 }
 
+/** Sends a JSON answer, and frees its text. */
+static enum MHD_Result send_json(struct MHD_Connection *connection, struct answer answer)
+{
+    return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+}
+
 /** {"error": TEXT}. */
 static enum MHD_Result refuse(struct MHD_Connection *connection, unsigned code, const char *text)
 {
-    json_t *json = json_pack("{s:s}", "error", text);
-    struct answer answer = {.code = code, .text = json ? json_dumps(json, JSON_COMPACT) : NULL};
-    answer.bytes = answer.text ? strlen(answer.text) : 0;
-    json_decref(json);
-    return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+    return send_json(connection, answer_from_error(code, text));
 }
 
 /** How a failure is told. */
@@ -96,20 +121,9 @@ static enum MHD_Result refuse_err(struct MHD_Connection *connection, const struc
 
 /* ---- which requests are answered ---- */
 
-/** Only names of ours: a page of another site, whose name leads here, asks with that name. */
-static bool is_our_host(const struct web *web, const char *host)
+static const char *header(struct MHD_Connection *connection, const char *name)
 {
-    char ours[320];
-    const char *const names[] = {web->options.listen.host, "localhost", "127.0.0.1", "::1"};
-    if (web->is_everywhere)
-        return true;
-    for (size_t i = 0; host && i < sizeof names / sizeof *names; i++) {
-        bool is_v6 = strchr(names[i], ':') != NULL;
-        snprintf(ours, sizeof ours, "%s%s%s:%u", is_v6 ? "[" : "", names[i], is_v6 ? "]" : "", web->options.listen.port);
-        if (strcasecmp(host, ours) == 0 && (i == 0 || web->is_loopback))
-            return true;
-    }
-    return false;
+    return MHD_lookup_connection_value(connection, MHD_HEADER_KIND, name);
 }
 
 /** Takes as long whatever the token is. */
@@ -121,11 +135,19 @@ static bool is_our_token(const struct web *web, const char *token)
     return !differs;
 }
 
-/** A request that changes something comes from the page itself. */
-static bool is_our_origin(const char *host, const char *origin)
+static bool is_same_origin(const struct web *web, struct MHD_Connection *connection)
 {
-    const char *name = origin ? strstr(origin, "://") : NULL;
-    return !origin || (name && host && strcasecmp(name + 3, host) == 0);
+    const struct origin_headers headers = {.fetch_site = header(connection, "Sec-Fetch-Site"), .origin = header(connection, MHD_HTTP_HEADER_ORIGIN),
+                                           .host = header(connection, MHD_HTTP_HEADER_HOST), .forwarded_host = header(connection, "X-Forwarded-Host"),
+                                           .page_host = header(connection, "X-Mcomp-Host")};
+    return access_is_same_origin(&web->url, &headers);
+}
+
+/** Removes the path of --url from a request's path, unless the proxy has done so. */
+static const char *strip_prefix(const struct web *web, const char *path)
+{
+    size_t bytes = strlen(web->url.path);
+    return strncmp(path, web->url.path, bytes) == 0 && path[bytes] == '/' ? path + bytes : path;
 }
 
 /* ---- questions ---- */
@@ -146,10 +168,7 @@ static enum MHD_Result tell_grid(const struct web *web, struct MHD_Connection *c
     snprintf(size, sizeof size, "%llu", (unsigned long long)mcomp_segment_size(web->options.grid));
     json_t *json = json_pack("{s:s, s:i, s:s, s:b, s:s}", "grid", web->options.grid_name, "nodes", (int)mcomp_nodes(web->options.grid), "segment_size", size,
                              "write", web->options.write, "version", MCOMP_VERSION);
-    struct answer answer = {.code = MHD_HTTP_OK, .text = json ? json_dumps(json, JSON_COMPACT) : NULL};
-    answer.bytes = answer.text ? strlen(answer.text) : 0;
-    json_decref(json);
-    return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+    return send_json(connection, answer_from_json(MHD_HTTP_OK, json));
 }
 
 static enum MHD_Result tell_seconds(struct web *web, struct MHD_Connection *connection)
@@ -194,9 +213,68 @@ static enum MHD_Result tell_list(struct web *web, struct MHD_Connection *connect
     else if (moment)
         source.where = there;
     struct answer answer = list_get(&source, list, value);
+    if (restores && answer.code == MHD_HTTP_OK) {
+        char event[HISTORY_TEXT_BYTES];
+        snprintf(event, sizeof event, "%s restored", value[1] ? value[1] : "grid");
+        history_add_event(&web->history, event);
+    }
     if (moment)
         moments_leave(&web->moments, moment);
     return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+}
+
+static enum MHD_Result tell_rows(struct web *web, struct MHD_Connection *connection)
+{
+    struct moment *moment;
+    struct err err;
+    char key[ANSWER_KEY_BYTES + 1]; /* answers_get() does not cache a key that fills this */
+    if (enter_moment(web, connection, &moment, &err) != MCOMP_OK)
+        return refuse_err(connection, &err);
+    struct rows_query query = {.grid = moment ? moment->grid : web->options.grid, .kind = argument(connection, "kind"), .name = argument(connection, "name"),
+                               .cursor = argument(connection, "cursor"), .state = argument(connection, "state"), .id = argument(connection, "id")};
+    const char *const parts[] = {"rows", moment ? moment->config : NULL, query.kind, query.name, query.cursor, query.state};
+    size_t used = 0;
+    for (size_t i = 0; i < sizeof parts / sizeof *parts && used < sizeof key; i++)
+        used += (size_t)snprintf(key + used, sizeof key - used, "%d %s ", parts[i] ? (int)strlen(parts[i]) : -1, parts[i] ? parts[i] : "");
+    struct answer answer = query.id ? rows_get(&query) : answers_get(&web->answers, key, ROWS_FRESH_MS, rows_get, &query);
+    if (moment)
+        moments_leave(&web->moments, moment);
+    return send_json(connection, answer);
+}
+
+/** Sends {"time_ms": N}: the time of the data that a moment shows. */
+static enum MHD_Result tell_moment(struct web *web, struct MHD_Connection *connection)
+{
+    struct moment *moment;
+    struct err err;
+    if (enter_moment(web, connection, &moment, &err) != MCOMP_OK)
+        return refuse_err(connection, &err);
+    if (!moment)
+        return refuse(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is no text");
+    json_t *json = json_pack("{s:I}", "time_ms", (json_int_t)moment->time_ms);
+    moments_leave(&web->moments, moment);
+    return send_json(connection, answer_from_json(MHD_HTTP_OK, json));
+}
+
+/** For answers_get(): returns {"start_ms": N}, the oldest time that the journals can show, or 0. */
+static struct answer get_journal_start(void *arg)
+{
+    const struct web_options *options = arg;
+    uint64_t start_ns;
+    struct err err;
+    if (options->find_journal_start(options->journal_arg, &start_ns, &err) != MCOMP_OK)
+        return answer_from_error(MHD_HTTP_BAD_GATEWAY, err.text);
+    return answer_from_json(MHD_HTTP_OK, json_pack("{s:I}", "start_ms", (json_int_t)((start_ns + 999999) / 1000000)));
+}
+
+static enum MHD_Result tell_history(struct web *web, struct MHD_Connection *connection)
+{
+    const char *text = argument(connection, "seconds");
+    uint64_t seconds;
+    struct err err;
+    if (!text || units_parse_integer(text, &seconds, &err) != MCOMP_OK || seconds > UINT32_MAX)
+        return refuse(connection, MHD_HTTP_BAD_REQUEST, "seconds: use the length of the timeline");
+    return send_json(connection, answer_from_json(MHD_HTTP_OK, history_json(&web->history, (uint32_t)seconds)));
 }
 
 static enum mcomp_status get_bytes(struct web *web, struct MHD_Connection *connection, struct answer *answer, struct err *err)
@@ -215,7 +293,7 @@ static enum mcomp_status get_map(struct web *web, struct MHD_Connection *connect
 {
     const char *from = argument(connection, "from"), *to = argument(connection, "to");
     struct memory_squares asked = {.cell = argument(connection, "cell"), .tiles = argument(connection, "tiles"), .by = argument(connection, "by"),
-                                   .since = argument(connection, "since")};
+                                   .since = argument(connection, "since"), .after = argument(connection, "after")};
     enum mcomp_status code = from && to ? comparisons_enter(&web->comparisons, from, to, &asked.changes, err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = memory_map(&web->tiles, &asked, answer, err);
@@ -280,10 +358,7 @@ static enum MHD_Result tell_ticket(struct web *web, struct MHD_Connection *conne
     moments_leave(&web->moments, moment);
     tickets_make(&web->tickets, argument(connection, "at"), ticket);
     json_t *json = json_pack("{s:s+}", "path", FILES, ticket);
-    struct answer answer = {.code = MHD_HTTP_OK, .text = json ? json_dumps(json, JSON_COMPACT) : NULL};
-    answer.bytes = answer.text ? strlen(answer.text) : 0;
-    json_decref(json);
-    return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+    return send_json(connection, answer_from_json(MHD_HTTP_OK, json));
 }
 
 /** The file stays open, and so readable, when the moment ends. */
@@ -340,6 +415,14 @@ static enum MHD_Result answer_question(struct web *web, struct MHD_Connection *c
         return tell_seconds(web, connection);
     if (strcmp(path, "/api/map") == 0 || strcmp(path, "/api/bytes") == 0)
         return tell_memory(web, connection, strcmp(path, "/api/map") == 0);
+    if (strcmp(path, "/api/rows") == 0)
+        return tell_rows(web, connection);
+    if (strcmp(path, "/api/moment") == 0)
+        return tell_moment(web, connection);
+    if (strcmp(path, "/api/journal") == 0)
+        return send_json(connection, answers_get(&web->answers, "journal", JOURNAL_FRESH_MS, get_journal_start, &web->options));
+    if (strcmp(path, "/api/history") == 0)
+        return tell_history(web, connection);
     if (strcmp(path, "/api/locks") == 0)
         return tell_locks(web, connection);
     if (strcmp(path, "/api/written") == 0)
@@ -364,10 +447,11 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *connection, cons
         *upload_bytes = 0;
         return MHD_YES;
     }
-    const char *host = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, MHD_HTTP_HEADER_HOST);
+    path = strip_prefix(web, path);
     bool is_post = strcmp(method, MHD_HTTP_METHOD_POST) == 0, is_get = strcmp(method, MHD_HTTP_METHOD_GET) == 0 || strcmp(method, MHD_HTTP_METHOD_HEAD) == 0;
-    if (!is_our_host(web, host))
-        return refuse(connection, MHD_HTTP_FORBIDDEN, "this is another host's name: use the address that mcomp web has printed");
+    if (!web->is_everywhere && !access_allows_host(&web->url, web->options.listen.host, header(connection, MHD_HTTP_HEADER_HOST)))
+        return refuse(connection, MHD_HTTP_FORBIDDEN,
+                      "unknown host name: use the address that mcomp web has printed, or start it with --url and the address that the browser shows");
     if (!is_post && !is_get)
         return refuse(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET or POST");
     if (is_get && strncmp(path, FILES, sizeof FILES - 1) == 0)
@@ -379,9 +463,9 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *connection, cons
         const struct answer answer = {.code = MHD_HTTP_OK, .text = (char *)(uintptr_t)file->text, .bytes = (size_t)(file->end - file->text)};
         return send_answer(connection, &answer, file->type, MHD_RESPMEM_PERSISTENT);
     }
-    if (!is_our_token(web, MHD_lookup_connection_value(connection, MHD_HEADER_KIND, TOKEN_HEADER)))
-        return refuse(connection, MHD_HTTP_UNAUTHORIZED, "open the address that mcomp web has printed, with all that stands behind #");
-    if (is_post && !is_our_origin(host, MHD_lookup_connection_value(connection, MHD_HEADER_KIND, MHD_HTTP_HEADER_ORIGIN)))
+    if (!is_our_token(web, header(connection, TOKEN_HEADER)))
+        return refuse(connection, MHD_HTTP_UNAUTHORIZED, "open the address that mcomp web has printed, including the token after #");
+    if (is_post && !is_same_origin(web, connection))
         return refuse(connection, MHD_HTTP_FORBIDDEN, "only the page itself may change something");
     return answer_question(web, connection, path, is_post);
 }
@@ -457,8 +541,11 @@ static void make_address(struct web *web)
     const struct web_options *options = &web->options;
     const char *host = web->is_everywhere ? "localhost" : options->listen.host;
     bool is_v6 = strchr(host, ':') != NULL;
-    snprintf(web->address, sizeof web->address, "%s://%s%s%s:%u/#token=%s", options->certificate ? "https" : "http", is_v6 ? "[" : "", host, is_v6 ? "]" : "",
-             options->listen.port, web->token);
+    if (options->url)
+        snprintf(web->address, sizeof web->address, "%s%s/#token=%s", web->url.origin, web->url.path, web->token);
+    else
+        snprintf(web->address, sizeof web->address, "%s://%s%s%s:%u/#token=%s", options->certificate ? "https" : "http", is_v6 ? "[" : "", host,
+                 is_v6 ? "]" : "", options->listen.port, web->token);
 }
 
 /** Listen, and begin all that answers. What was begun is ended by release(). */
@@ -467,14 +554,16 @@ static enum mcomp_status begin(struct web *web, struct err *err)
     const struct web_options *options = &web->options;
     if (!tiles_open(&web->tiles, options->grid))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    enum mcomp_status code = listen_at(web, &web->fd, err);
+    enum mcomp_status code = options->url ? access_parse_url(&web->url, options->url, err) : MCOMP_OK;
+    if (code == MCOMP_OK)
+        code = listen_at(web, &web->fd, err);
     if (code == MCOMP_OK)
         code = moments_open(&web->moments, options->program, web->options.where, err);
     web->has_moments = code == MCOMP_OK;
     if (web->has_moments)
         comparisons_open(&web->comparisons, &web->moments);
     if (code == MCOMP_OK)
-        code = watcher_open(&web->watcher, &web->top, err);
+        code = watcher_open(&web->watcher, &web->top, &web->history, &web->answers, err);
     web->has_watcher = code == MCOMP_OK;
     return code == MCOMP_OK ? start_daemon(web, err) : code;
 }
@@ -496,6 +585,7 @@ static void release(struct web *web)
     pthread_mutex_destroy(&web->tickets.lock);
     tiles_close(&web->tiles);
     answers_close(&web->answers);
+    history_close(&web->history);
     free(web);
 }
 
@@ -509,6 +599,7 @@ enum mcomp_status web_open(struct web **out, const struct web_options *options, 
     web->fd = -1;
     make_token(web);
     answers_open(&web->answers);
+    history_open(&web->history);
     pthread_mutex_init(&web->tickets.lock, NULL);
     const char *const top[] = {options->program, "--json", options->where[0], options->where[1], "top"};
     for (size_t i = 0; i < sizeof top / sizeof *top; i++)

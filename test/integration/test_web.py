@@ -14,12 +14,13 @@ import tempfile
 import unittest
 import urllib.parse
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", folder) for folder in ("lib", "../clients/python")]
 import case  # noqa: E402
+import mcomp  # noqa: E402
 from certificates import Authority  # noqa: E402
 from grid import Grid, Port, program  # noqa: E402
 from snapshots import take  # noqa: E402
-from waiting import wait_until  # noqa: E402
+from waiting import PATIENCE_S, wait_until  # noqa: E402
 
 PAGE, NEVER, UNKNOWN = 4096, 254, 255
 
@@ -27,8 +28,8 @@ PAGE, NEVER, UNKNOWN = 4096, 254, 255
 class Web:
     """mcomp web of a grid, and what it answers."""
 
-    def __init__(self, grid, *options, host="127.0.0.1", environment=None):
-        self.port = Port()
+    def __init__(self, grid, *options, host="127.0.0.1", environment=None, port=None):
+        self.port, self.owns_port = port or Port(), not port
         self.process = subprocess.Popen([program("mcomp"), "--config", grid.config, "web", "--listen", f"{host}:{self.port.number}", *options],
                                         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env={**os.environ, **(environment or {})})
         self.address = self.process.stdout.readline().strip()
@@ -40,7 +41,8 @@ class Web:
     def __exit__(self, *_):
         self.process.terminate()
         _, problem = self.process.communicate()
-        self.port.close()
+        if self.owns_port:
+            self.port.close()
         assert self.process.returncode == 0, (self.process.returncode, problem)
 
     def ask(self, path, method="GET", **headers):
@@ -70,7 +72,9 @@ class Who(unittest.TestCase):
                     (200, "/api/grid", {}), (200, "/api/grid", {"Host": f"localhost:{web.port.number}"}), (200, "/", {"X_Mcomp_Token": None}),
                     (401, "/api/grid", {"X_Mcomp_Token": None}), (401, "/api/grid", {"X_Mcomp_Token": ""}),
                     (401, "/api/grid", {"X_Mcomp_Token": web.token[:-1] + ("0" if web.token[-1] != "0" else "1")}),
-                    (403, "/api/grid", {"Host": f"example.org:{web.port.number}"}), (403, "/", {"Host": "127.0.0.1:1"}),
+                    (403, "/api/grid", {"Host": f"example.org:{web.port.number}"}), (403, "/", {"Host": "127.0.0.1.example.org"}),
+                    (403, "/", {"Host": "example.org", "X_Forwarded_Host": host}), (403, "/", {"Host": "localhost:1@example.org"}),
+                    *((200, "/api/grid", {"Host": tunnel}) for tunnel in ("localhost", "127.0.0.1:1", "[::1]:8000", "192.0.2.7:80")),
                     (404, "/api/nothing", {}), (404, "/etc/passwd", {}), (404, "/../mcomp.cfg", {})):
                 with self.subTest(path=path, headers=headers):
                     status, body, _ = web.ask(path, **headers)
@@ -90,6 +94,48 @@ class Who(unittest.TestCase):
             self.assertEqual(web.json("snapshots"), [])
             self.assertEqual(web.ask("/api/snapshot", "POST", Origin=f"http://127.0.0.1:{web.port.number}")[0], 200)
             self.assertEqual(len(web.json("snapshots")), 1)
+
+    def test_changes_through_a_proxy(self) -> None:
+        """Status 400 means that the request was admitted: it lacks its arguments."""
+        public = "https://tools.example.org"
+        with Grid() as grid, Web(grid, "--write") as web:
+            for expected, headers in (
+                    (400, {"Origin": public, "Sec_Fetch_Site": "same-origin"}), (400, {"Origin": public, "X_Forwarded_Host": "tools.example.org"}),
+                    (400, {"Origin": public, "X_Mcomp_Host": "tools.example.org"}), (400, {"Origin": "http://localhost:9", "Host": "localhost:9"}),
+                    (403, {"Origin": public}), (403, {"Origin": "http://localhost:8", "Host": "localhost:9"}),
+                    (403, {"Origin": public, "Sec_Fetch_Site": "same-site", "X_Mcomp_Host": "tools.example.org"}),
+                    (403, {"Sec_Fetch_Site": "cross-site"}), (401, {"Sec_Fetch_Site": "same-origin", "X_Mcomp_Token": None})):
+                with self.subTest(headers=headers):
+                    self.assertEqual(web.ask("/api/retry", "POST", **headers)[0], expected)
+            status, _, headers = web.ask("/api/retry", "OPTIONS", Origin=public, Access_Control_Request_Method="POST")
+            self.assertEqual((status, headers["Access-Control-Allow-Origin"]), (405, None))
+            self.assertIn(b"--url", web.ask("/", Host="tools.example.org")[1])
+
+    def test_a_proxy_that_passes_on_its_host_and_path(self) -> None:
+        with Grid() as grid, Web(grid, "--write", "--url", "https://tools.example.org:443/grid/") as web:
+            self.assertEqual(web.address, f"https://tools.example.org/grid/#token={web.token}")
+            for path in ("/grid/", "/grid/main.js", "/grid/api/grid", "/api/grid"):
+                self.assertEqual(web.ask(path, Host="tools.example.org")[0], 200, path)
+            self.assertEqual(web.ask("/grid/", Host="other.example.org")[0], 403)
+            self.assertEqual(web.ask("/grid/api/retry", "POST", Origin="https://tools.example.org")[0], 400)
+            self.assertEqual(web.ask("/grid/api/retry", "POST", Origin="http://tools.example.org")[0], 403)
+            for url in ("tools.example.org", "https://", "https://a/b?c", "https://a:x/", "ftp://a/", "https://a/" + "x" * 1000):
+                self.assertIn(b"is not a valid address", grid.mcomp("web", "--url", url, check=False).stderr, url)
+
+    def test_a_restricted_user_sees_the_permitted_part(self) -> None:
+        with Grid(segment_size="4MiB", tls=True, start=False) as grid:
+            grid.write_config(**{'user "app"': 'read = "0..1MiB"'})
+            grid.start()
+            grid.mcomp("write", str(255 * PAGE), "--text", "mine")
+            with Web(grid, environment=grid.authorities[grid.name].user("app").environment()) as web:
+                shades = wait_until(lambda: (found := web.get("map", cell=PAGE, by="time", tiles="0:0-3"))[0] == NEVER and found, what="the map")
+                self.assertLess(shades[255], NEVER)
+                self.assertEqual(set(shades[256:]), {UNKNOWN})
+                pages = wait_until(lambda: (found := web.get("bytes", pages="255-256"))[0] and found, what="the bytes")
+                self.assertEqual((pages[1:5], pages[1 + PAGE]), (b"mine", 0))
+                self.assertIn("monitor = true", web.ask("/api/clients")[2]["X-Mcomp-Warning"])
+                web.json("seconds")
+                self.assertEqual(set(web.json("history", seconds=60)["activity"]), {None})
 
     def test_other_users_cannot_read_the_past_of_a_secured_grid(self):
         """It is served without TLS, in a folder that they may not enter."""
@@ -132,7 +178,10 @@ class Answers(unittest.TestCase):
                     ("map?cell=4096&by=time&tiles=1:0,0:0", "tiles: use"), ("map?cell=4096&by=time&tiles=", "tiles: use"),
                     ("map?cell=4096&by=time&tiles=0:0,", "tiles: use"), ("bytes?pages=-1", "pages: use"), ("bytes?pages=0-100000000", "pages: use"),
                     ("bytes", "pages: use"), ("bytes?pages=18446744073709551615", "pages"), ("dict", "name is missing"),
-                    ("dict?name=a%00b", "name is missing, or is no text"), ("regions?at=..%2Fx", "at: use the name of a snapshot")):
+                    ("dict?name=a%00b", "name is missing, or is no text"), ("regions?at=..%2Fx", "at: use the name of a snapshot"),
+                    ("rows?name=a", "kind: use"), ("rows?kind=log", "name is missing"), ("rows?kind=log&name=a&cursor=-1", "cursor: use"),
+                    ("rows?kind=jobs&name=a&state=x", "state: use"), ("rows?kind=jobs&name=a&id=0", "id: use"), ("history?seconds=x", "seconds: use"),
+                    ("moment", "at is missing"), ("map?cell=4096&by=time&tiles=0:0&after=-1", "after: use")):
                 with self.subTest(path=path):
                     status, body, _ = web.ask(f"/api/{path}")
                     self.assertEqual(status, 400, body)
@@ -172,6 +221,67 @@ class Answers(unittest.TestCase):
             _, body, headers = web.ask("/api/dict?name=many")
             self.assertEqual(headers["X-Mcomp-Cut"], "1")
             self.assertGreater(len(body), 250000)
+
+    def read_pages(self, web: Web, **query: str) -> list[dict]:
+        page = web.json("rows", **query)
+        rows = page["rows"]
+        while page["next"]:
+            page = web.json("rows", cursor=page["next"], **query)
+            rows += page["rows"]
+        return rows
+
+    def test_every_entry_can_be_reached_however_long(self) -> None:
+        with Grid(segment_size="32MiB") as grid, Web(grid) as web, mcomp.Grid(grid.config) as client:
+            entries, traces = client.dict("entries"), client.log("traces")
+            for i in range(250):
+                entries[f"key {i}"] = i
+                traces.append(f"{i + 1} " + "x" * 3000)
+            entries.update({"long": "ä" * 200000, "exact": 2**63 - 1, "json": [2**53 + 1], b"\xff\0": b"\xfe"})
+            rows = {row["key"]: row for row in self.read_pages(web, kind="dict", name="entries")}
+            self.assertEqual(len(rows), 254)
+            self.assertEqual([rows[key]["value"] for key in ("long", "exact", "json", "\\xff\\x00")],
+                             ["ä" * 150 + "…", str(2**63 - 1), f"[{2**53 + 1}]", "\\xfe"])
+            for key, value in (("long", "ä" * 200000), ("\\xff\\x00", "\\xfe")):
+                self.assertEqual(web.json("rows", kind="dict", name="entries", id=rows[key]["id"])["rows"][0]["value"], value)
+            self.assertEqual(web.json("rows", kind="dict", name="entries", id="00")["rows"], [])
+            self.assertEqual([int(row["id"]) for row in self.read_pages(web, kind="log", name="traces")], list(range(250, 0, -1)))
+            self.assertEqual([row["value"] for row in web.json("rows", kind="log", name="traces", id=7)["rows"]], ["7 " + "x" * 3000])
+            self.assertEqual(web.json("rows", kind="log", name="traces", id=251)["rows"], [])
+
+    def test_failed_jobs_come_first_and_are_complete(self) -> None:
+        with Grid(segment_size="128MiB") as grid, Web(grid) as web, mcomp.Grid(grid.config) as client:
+            mails = client.jobs("mails", attempts=1)
+            for i in range(250):
+                mails.put(f"job {i}")
+            for _ in range(130):
+                mails.take(wait=PATIENCE_S).retry()
+            rows = self.read_pages(web, kind="jobs", name="mails")
+            self.assertEqual([(int(row["id"]), row["state"]) for row in rows], [(n, "failed" if n <= 130 else "waiting") for n in range(1, 251)])
+            self.assertEqual(len(self.read_pages(web, kind="jobs", name="mails", state="waiting")), 120)
+            for _ in range(20):
+                mails.put("x" * 1000000)
+            page = web.json("rows", kind="jobs", name="mails", state="taken")
+            self.assertEqual((page["rows"], page["counts"]), ([], {"failed": 130, "taken": 0, "waiting": 140, "delayed": 0}))
+            self.assertLess(page["scanned"], 140, "a long queue is not scanned to its end")
+            self.assertEqual(len(self.read_pages(web, kind="jobs", name="mails", state="failed")), 130)
+            self.assertEqual(len(web.json("rows", kind="jobs", name="mails", id=270)["rows"][0]["value"]), 1000000)
+
+    def test_an_outage_is_recorded_and_leaves_no_stale_answers(self) -> None:
+        with Grid(segment_size="4MiB") as grid, Web(grid) as web:
+            def outages() -> list[dict]:
+                return [event for event in web.json("history", seconds=600)["events"] if event["outage"]]
+
+            def states() -> set[str]:
+                return {finding["state"] for finding in web.json("doctor") if finding["check"] == "servers"}
+            wait_until(lambda: states() == {"ok"}, what="a healthy grid")
+            grid.kill(0)
+            wait_until(lambda: outages() and outages()[0]["to_age_ms"] < outages()[0]["from_age_ms"], what="the outage")
+            self.assertEqual(outages()[0]["text"], "node 0 down")
+            wait_until(lambda: states() == {"bad"}, what="the finding")
+            grid.restart(0)
+            wait_until(lambda: web.json("seconds")["seconds"][-1]["nodes"][0]["state"] == "up", what="the node")
+            self.assertEqual(states(), {"ok"})
+            self.assertTrue(any(value is not None for value in web.json("history", seconds=600)["activity"]))
 
     def test_the_past(self):
         with Grid(nodes=2, segment_size="2MiB", snapd=True) as grid, Web(grid, "--write") as web:

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What differs between two moments, in the panel: by region, by key of a dictionary, and down to the bytes. */
 import { between, grid, list } from "./grid.js";
-import { bytes, clock, count, fill, hex, setText, span, visible } from "./text.js";
+import { valueCell } from "./rows.js";
+import { bytes, clock, count, fill, hex, messageOf, setText, span, visible } from "./text.js";
 
 const UNUSUAL_SHARE = 0.2, UNUSUAL_TIMES = 4, UNUSUAL_PAGES = 8;
 
@@ -68,12 +69,13 @@ async function fillPlaces(parts, region, show) {
 
 /** @param {any} parts @param {string} name */
 async function fillKeys(parts, name) {
-  const { entries, same, ...counts } = await ask("keys", { ...between(), name }), all = counts.changed + counts.new + counts.gone;
+  const { from, to } = between(), { entries, same, ...counts } = await ask("keys", { from, to, name }), all = counts.changed + counts.new + counts.gone;
   setText(parts.found, `${Object.entries(counts).map(([what, n]) => `${count(Number(n))} ${what}`).join(", ")}; ${count(same)} the same`);
   setText(parts.say, all > entries.length ? `These are the first ${entries.length}.` : "");
-  const value = (/** @type {string | null} */ text) => (text === null ? "–" : { text: visible(text, 300), title: visible(text, 300) });
-  fill(parts.entries, ["Key", "Before", "After"], entries.map((/** @type {any} */ entry) => ({ key: entry.key, cells: [
-    { text: visible(entry.key), title: visible(entry.key) }, value(entry.before), value(entry.after)] })));
+  const value = (/** @type {any} */ { id, key }, /** @type {string | null} */ text, /** @type {string} */ at) => (
+    text === null ? "–" : valueCell(text, visible(key), { kind: "dict", name, id, at }));
+  fill(parts.entries, ["Key", "Before", "After"], entries.map((/** @type {any} */ entry) => ({ key: entry.id, cells: [
+    { text: visible(entry.key), title: visible(entry.key) }, value(entry, entry.before, from), value(entry, entry.after, to)] })));
 }
 
 /** One region: by key, if it is a dictionary at both moments, else by place. @param {any} parts @param {any} region @param {string | null} dictionary its name
@@ -87,8 +89,9 @@ export async function fillRegion(parts, region, dictionary, show) {
   }
   try {
     await fillKeys(parts, dictionary);
-  } catch { // it was none then, or has another size
+  } catch (error) { // it may not have existed at one of the moments
     await fillPlaces(parts, region, show);
+    setText(parts.say, `These are bytes, because the keys cannot be compared: ${messageOf(error)}`);
   }
 }
 

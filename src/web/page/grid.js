@@ -1,47 +1,47 @@
 // SPDX-License-Identifier: Apache-2.0
 /** What the page knows of the grid, and how it asks for more. Hidden pages ask for nothing. */
+import { dateTime, messageOf } from "./text.js";
 
-const SECONDS_KEPT = 300, HAS_LINES = new Set(["dict", "jobs", "log"]); // with a document on each line
+const SECONDS_KEPT = 300, LIVE_MS = 10000, RETRY_MS = 2000;
+const OLDER_MS = 5000; // a moment whose data is this much older than its time gets a warning
+const tokenKey = () => `token ${location.pathname}`; // a proxy may offer several grids under different paths
 
-/** The token stands behind # in the address that `mcomp web` prints. It is kept for this tab, so that the page can be loaded again. */
-function takeToken() {
+/** Moves the token from the address to the tab's storage, so that it survives a reload. Returns false if the address has none. */
+function storeToken() {
   const here = new URLSearchParams(location.hash.slice(1)), token = here.get("token");
   if (token) {
-    sessionStorage.setItem("token", token);
+    sessionStorage.setItem(tokenKey(), token);
     here.delete("token");
     history.replaceState(null, "", `#${here}`);
   }
-  return sessionStorage.getItem("token") ?? "";
+  return Boolean(token);
 }
-const token = takeToken();
 
-/** A server's refusal, in its own words. */
-export class Refused extends Error {}
+/** Takes the token of this address, and of any that is pasted later: a browser loads nothing if only the part after # changes. */
+export function followToken() {
+  storeToken();
+  globalThis.addEventListener("hashchange", () => { if (storeToken()) location.reload(); });
+}
 
-/** @param {string} path @param {Record<string, string>} [values] @param {string} [method] */
+/** Sends a request to `mcomp web`. The path is relative, for proxies. @param {string} path @param {Record<string, string>} [values] @param {string} [method] */
 async function ask(path, values = {}, method = "GET") {
   const query = new URLSearchParams(values).toString();
-  const response = await fetch(`/api/${path}${query ? `?${query}` : ""}`, { method, headers: { "X-Mcomp-Token": token }, cache: "no-store" });
-  if (response.ok)
+  const headers = { "X-Mcomp-Token": sessionStorage.getItem(tokenKey()) ?? "", "X-Mcomp-Host": location.host };
+  const response = await fetch(`api/${path}${query ? `?${query}` : ""}`, { method, headers, cache: "no-store" }).catch(() => null);
+  if (response?.ok)
     return response;
-  const text = await response.text();
-  let why = text;
-  try {
-    const { error } = JSON.parse(text);
-    why = error.text ?? error;
-  } catch { /* it is no JSON: tell what it is */ }
-  throw new Refused(why || `${response.status} ${response.statusText}`);
+  const error = (await response?.json().catch(() => null))?.error; // a proxy's own errors are not JSON
+  if (error)
+    throw new Error(error.text ?? error);
+  throw new Error(`mcomp web does not answer${response ? ` (the proxy reports status ${response.status})` : ""}. ${
+    method === "POST" ? "The change may still have been made, or be in progress." : "Does it still run?"}`);
 }
 
-/** A list, as it was at the moment that the page shows. Long ones are cut.
- *  @param {string} path @param {Record<string, string>} [values] @param {boolean} [always_now] */
+/** Fetches a document, as it was at the moment that the page shows. `warning` says why it is incomplete, or is empty.
+ *  @param {string} path @param {Record<string, string>} [values] @param {boolean} [always_now] @returns {Promise<{items: any, warning: string}>} */
 export async function list(path, values = {}, always_now = false) {
-  const response = await ask(path, always_now ? values : { ...values, ...past() }), text = await response.text(), is_cut = response.headers.has("X-Mcomp-Cut");
-  if (!HAS_LINES.has(path))
-    return { items: JSON.parse(text), is_cut };
-  const lines = text.split("\n");
-  lines.pop(); // nothing, or a part of one
-  return { items: lines.map((line) => JSON.parse(line)), is_cut };
+  const response = await ask(path, always_now ? values : { ...values, ...past() });
+  return { items: await response.json(), warning: JSON.parse(response.headers.get("X-Mcomp-Warning") ?? '""') };
 }
 
 /** Change something. @param {string} path @param {Record<string, string>} [values] */
@@ -58,14 +58,20 @@ export const grid = {
   name: "", nodes: 0, node_bytes: 0, total: 0, digits: 8, write: false, version: "",
   /** @type {Region[]} by address */
   regions: [],
+  /** When `regions` was fetched, or 0 if the regions of the moment that is shown are unknown. */
+  regions_ms: 0,
+  /** Why the last attempt to fetch them failed, or empty. */
+  regions_problem: "",
   /** @type {any[]} what `mcomp top` said in each of the last seconds */
   seconds: [],
-  /** @type {string} why the page shows nothing new; "": it does */
-  problem: "",
-  /** @type {number} when the last second came, ms */
+  /** @type {Map<string, string>} messages for the banner, by source. Only its source removes a message */
+  problems: new Map(),
+  /** @type {number} when the last second came, ms since 1970, or 0 */
   heard: 0,
   /** What the page shows; null: now. @type {Moment | null} */
   moment: null,
+  /** True if that moment cannot be read. */
+  is_moment_missing: false,
   /** An earlier moment, with which that one is compared. @type {Moment | null} */
   base: null,
   /** What changes from this one to `base` is the usual. @type {Moment | null} */
@@ -74,10 +80,22 @@ export const grid = {
   newest_round: 0,
 };
 
+let clock_offset_ms = 0, heard_at = -Infinity; // heard_at is by performance.now()
+
+/** Returns the time on the machine of `mcomp web`, in ms since 1970. The browser's clock may differ from the grid's. */
+export const now = () => Date.now() + clock_offset_ms;
+
+/** Returns true if the last element of `grid.seconds` describes the present. */
+export const isLive = () => !grid.problems.has("seconds") && performance.now() - heard_at < LIVE_MS;
+
+/** Returns the numbers of the nodes that were not serving requests in the last second. @returns {number[]} */
+export const nodesDown = () => (grid.seconds.at(-1)?.nodes ?? []).filter((/** @type {any} */ node) => node.state !== "up").map(
+  (/** @type {any} */ node) => node.node);
+
 /** What to ask with for the moment that the page shows. @returns {Record<string, string>} */
 export const past = () => (grid.moment ? { at: grid.moment.file } : {});
 
-/** @type {Set<(what: string) => void>} called with "seconds", "regions", "moment" or "problem" */
+/** @type {Set<(what: string) => void>} called with "seconds", "regions", "moment", "problem", or "tick" once a second */
 const listeners = new Set();
 /** @param {(what: string) => void} listener */
 export const listen = (listener) => { listeners.add(listener); };
@@ -89,29 +107,57 @@ export const between = () => (grid.base && grid.moment ? { from: grid.base.file,
 
 /** Show another moment, or compare two. @param {Moment | null} moment @param {Moment | null} base @param {Moment | null} usual */
 export function setMoments(moment, base, usual) {
+  if (moment !== grid.moment) {
+    Object.assign(grid, { regions: [], regions_ms: 0, regions_problem: "", is_moment_missing: false });
+    grid.problems.delete("moment");
+  }
+  grid.problems.delete("memory");
   Object.assign(grid, { moment, base, usual });
+  tell("regions");
   tell("moment");
-  void askRegions().catch(() => { /* the next time tells why */ });
+  void askRegions();
+}
+
+/** Returns a warning if a moment's data is much older than its time. Throws if the moment cannot be read. @param {Moment} moment */
+async function checkMoment(moment) {
+  const { time_ms } = (await list("moment", { at: moment.file }, true)).items;
+  return moment.ms - time_ms > OLDER_MS ? `This is the grid at ${dateTime(time_ms)}, the last moment before ${dateTime(moment.ms)} that the journal has.` : "";
 }
 
 async function askRegions() {
-  const { moment } = grid, answer = await list("regions");
+  const { moment } = grid;
+  let warning = "", problem = "", is_missing = moment !== null, regions = null;
+  try {
+    warning = moment ? await checkMoment(moment) : "";
+    is_missing = false;
+    regions = (await list("regions", moment ? { at: moment.file } : {}, true)).items.regions;
+  } catch (error) {
+    problem = `${moment && is_missing ? `No data for ${dateTime(moment.ms)}` : "The regions cannot be listed"}: ${messageOf(error)}`;
+  }
   if (moment !== grid.moment)
     return;
-  grid.regions = answer.items.regions.map((/** @type {any} */ region) => {
-    const at = Number(region.address_str), size = Number(region.length_str);
-    return { name: region.name, at, end: at + size, bytes: size, structure: region.structure, type: region.type, shape: region.shape,
-      part_of: region.part_of };
-  });
+  if (regions) {
+    grid.regions_ms = now();
+    grid.regions = regions.map((/** @type {any} */ region) => {
+      const at = Number(region.address_str), size = Number(region.length_str);
+      return { name: region.name, at, end: at + size, bytes: size, structure: region.structure, type: region.type, shape: region.shape,
+        part_of: region.part_of };
+    });
+  }
+  Object.assign(grid, { regions_problem: problem, is_moment_missing: is_missing });
+  setProblem("moment", is_missing ? problem : warning);
   tell("regions");
 }
 
-/** @param {string} problem */
-function setProblem(problem) {
-  if (grid.problem !== problem) {
-    grid.problem = problem;
-    tell("problem");
-  }
+/** Shows a message in the banner, or removes that of this source. @param {string} source @param {string} problem empty: none */
+export function setProblem(source, problem) {
+  if ((grid.problems.get(source) ?? "") === problem)
+    return;
+  if (problem)
+    grid.problems.set(source, problem);
+  else
+    grid.problems.delete(source);
+  tell("problem");
 }
 
 /** @param {number} ms */
@@ -125,20 +171,27 @@ export const seen = () => new Promise((done) => {
   document.addEventListener("visibilitychange", look);
 });
 
-/** Call work() again and again, as long as the page is seen. Errors are the page's problem, and end with the next success.
- *  @param {() => Promise<number>} work returns how many ms to rest */
-export async function repeat(work) {
-  for (;;) {
-    await seen();
-    let ms = 2000;
-    try {
-      ms = await work();
-      setProblem("");
-    } catch (error) {
-      setProblem(error instanceof Refused ? error.message : "mcomp web does not answer. Does it still run?");
+/** Calls work() repeatedly while the page is visible. An error stays in the banner until the same work succeeds. Returns a function that ends a pause.
+ *  @param {string} source for setProblem() @param {() => Promise<number>} work returns how many ms to pause */
+export function repeat(source, work) {
+  let wake = () => {};
+  void (async () => {
+    for (;;) {
+      await seen();
+      let ms = RETRY_MS;
+      try {
+        ms = await work();
+        setProblem(source, "");
+      } catch (error) {
+        setProblem(source, messageOf(error));
+      }
+      await new Promise((done) => {
+        wake = () => { done(undefined); };
+        setTimeout(done, ms);
+      });
     }
-    await rest(ms);
-  }
+  })();
+  return () => { wake(); };
 }
 
 export async function open() {
@@ -155,24 +208,27 @@ export async function open() {
 /** Keep asking for what changes each second, and for regions. */
 export function follow() {
   let next = 0;
-  void repeat(async () => {
+  repeat("seconds", async () => {
     const news = await (await ask("seconds", { from: String(next) })).json();
+    clock_offset_ms = news.now_ms - Date.now();
     if (news.problem)
-      throw new Refused(news.problem);
+      throw new Error(news.problem);
     next = news.next;
     for (const node of news.seconds.flatMap((/** @type {any} */ second) => second.nodes))
       node.operations = node.operations_per_s + node.transactions_per_s; // also changes of dictionaries, queues and logs
     if (news.seconds.length) {
       grid.seconds = [...grid.seconds, ...news.seconds].slice(-SECONDS_KEPT);
-      grid.heard = Date.now();
+      grid.heard = news.now_ms - news.age_ms;
+      heard_at = performance.now() - news.age_ms;
       tell("seconds");
     }
     return 50;
   });
-  void repeat(async () => {
+  repeat("regions", async () => {
     await askRegions();
     return 4000;
   });
+  setInterval(() => { if (!document.hidden) tell("tick"); }, 1000);
 }
 
 /** The last answer of regionAt(), which is that for all addresses from `at` to `end`. @type {{of: Region[] | null, at: number, end: number, index: number}} */

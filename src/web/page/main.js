@@ -1,15 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The page of `mcomp web`: puts the map, the panel and the keys together. */
-import { follow, grid, listen, open, regionAt } from "./grid.js";
-import { calls, describe, isAll, kinds, middle, move, openMap, ramp, recolour, redraw, show, showAll, showsBytes, squareBytes, under, zoom } from "./map.js";
+import { follow, followToken, grid, isLive, listen, open, regionAt, rest, setProblem } from "./grid.js";
+import { followHealth } from "./health.js";
+import { calls, describe, isAll, kinds, middle, move, openMap, ramp, recolour, redraw, show, showAll, showsBytes, showsUnknown, squareBytes, under,
+  zoom } from "./map.js";
 import { askSoon, colouredBy, followMemory, memory } from "./memory.js";
-import { bytesChanged, openPanel, openTab, regionsChanged, renew, second, shown } from "./panel.js";
-import { $, bytes, el, hex, visible } from "./text.js";
+import { drawPanel, openPanel, openTab, renew, shown } from "./panel.js";
+import { $, bytes, dateTime, el, hex, messageOf, setText, visible } from "./text.js";
 import { drawActions, openSnapshots } from "./snapshots.js";
 import { drawTime, goTo, openTime, timeCalls } from "./time.js";
 
 const MODES = { time: "Last write", writes: "Writes", changed: "Changes" };
-const TYPING_MS = 1200, CLICK_PX = 5;
+const TYPING_MS = 1200, CLICK_PX = 5, RECONNECT_MS = 3000;
 
 /* ---- around the map ---- */
 
@@ -38,12 +40,13 @@ function swatch(colour, text, name = "") {
 
 function drawLegend() {
   const legend = $("legend"), by = colouredBy(), is_dark = document.documentElement.hasAttribute("data-dark");
-  const text = [grid.moment !== null, grid.base !== null, showsBytes() || `${by}${squareBytes()}`, is_dark].join();
-  if (legend.told === text)
+  const text = [grid.moment !== null, grid.base !== null, showsBytes() || `${by}${squareBytes()}`, is_dark, grid.newest_round > 0, showsUnknown()];
+  const unknown = showsUnknown() ? el("span", {}, el("i", { className: "swatch hatched" }), grid.is_moment_missing ? "no data" : "no answer or no right") : "";
+  if (legend.told === text.join())
     return;
-  legend.told = text;
+  legend.told = text.join();
   if (showsBytes()) {
-    legend.replaceChildren(swatch("var(--never)", "zero", "wide"), ...kinds().map(([name, colour]) => swatch(colour, name, "wide")),
+    legend.replaceChildren(unknown, swatch("var(--never)", "zero", "wide"), ...kinds().map(([name, colour]) => swatch(colour, name, "wide")),
       swatch("var(--lit)", grid.base ? "another one before" : grid.moment ? "something else now" : "just changed"));
     return;
   }
@@ -55,9 +58,10 @@ function drawLegend() {
   const shares = ["1 %", "100 %"], writes = is_page ? ["0.001/s", "1 k/s"] : ["0.1/s", "100 k/s"];
   const ends = { time: ["6 h ago", "1 s ago"], writes, changed: shares, between: shares }[by] ?? [];
   const names = { time: "last write", writes: "writes to a square", between: "differs between A and B",
-    changed: grid.moment?.round ? "written since then" : "written since the newest snapshot" };
-  legend.replaceChildren(el("b", { className: "wide" }, names[/** @type {keyof typeof names} */ (by)]),
-    swatch("var(--never)", by === "time" ? "never" : "none", "wide"), ends[0], scale, ends[1],
+    changed: grid.newest_round ? "written since the newest snapshot" : "ever written (no snapshot is known)" };
+  const name = grid.moment && !grid.base ? "written since then" : names[/** @type {keyof typeof names} */ (by)];
+  legend.replaceChildren(unknown, el("b", { className: grid.moment ? "" : "wide" }, name),
+    swatch("var(--never)", by === "time" && !grid.moment ? "never" : "none", "wide"), ends[0], scale, ends[1],
     el("span", { className: "wide" }, "■ = ", el("b", {}, bytes(squareBytes()))));
 }
 
@@ -74,8 +78,9 @@ function colourBy(by) {
 calls.moved = () => {
   drawCrumbs();
   drawLegend();
-  $("modes").hidden = showsBytes() || Boolean(grid.moment?.round) || grid.base !== null;
+  $("modes").hidden = showsBytes() || grid.moment !== null;
 };
+calls.drawn = drawLegend;
 
 /* ---- going somewhere ---- */
 
@@ -112,7 +117,9 @@ function find(text) {
     show(number - number % 256, number - number % 256 + 256);
     choose(number);
   } else if (wanted.startsWith("@")) {
-    tellMiss("Write a time as @16:44:10 or @-5min.");
+    tellMiss("Write a time as @16:44:10 or @-5min. It must be in the past.");
+  } else if (!grid.regions_ms) {
+    tellMiss(grid.regions_problem || `There is no region with ${visible(wanted, 60)} so far: the list is still being loaded.`);
   } else {
     tellMiss(`There is no region with ${visible(wanted, 60)}, and no such address.`);
   }
@@ -235,21 +242,58 @@ function setTheme(theme) {
   document.documentElement.toggleAttribute("data-dark", dark);
 }
 
-function drawProblem() {
-  const problem = $("problem"), since = grid.heard ? ` Shown is what was known at ${new Date(grid.heard).toLocaleTimeString()}.` : "";
-  problem.hidden = !grid.problem;
-  problem.textContent = `▲ ${visible(grid.problem, 400)}${since}`;
+/** Shows all current problems in the banner. One that an action has caused stays until it is dismissed. */
+function drawProblems() {
+  const messages = new Set(grid.problems.values()), is_stale = grid.heard > 0 && !isLive();
+  if (is_stale)
+    messages.add(`${grid.problems.has("seconds") ? "" : "No updates arrive. "}Shown is what was known at ${dateTime(grid.heard)}.`);
+  $("banner").hidden = messages.size === 0;
+  $("dismiss").hidden = !grid.problems.has("action");
+  setText($("problem"), messages.size ? `▲ ${[...messages].join(" ")}` : "");
+}
+
+/** @param {string} what has changed */
+function update(what) {
+  if (what === "regions") {
+    const names = grid.regions.map((region) => region.name), places = $("places");
+    if (places.drawn !== names.join()) // replacing the options closes an open list
+      places.replaceChildren(...names.map((value) => el("option", { value })));
+    places.drawn = names.join();
+    drawCrumbs();
+  }
+  if (what === "moment") {
+    memory.pages.clear();
+    drawActions();
+    recolour();
+    calls.moved();
+    renew();
+  }
+  drawPanel();
+  drawProblems();
+  if (what !== "tick" || !isLive())
+    redraw();
+}
+
+/** Waits until `mcomp web` answers. */
+async function connect() {
+  for (;;) {
+    try {
+      await open();
+      setProblem("connect", "");
+      return;
+    } catch (error) {
+      setProblem("connect", messageOf(error));
+    } finally {
+      drawProblems();
+    }
+    await rest(RECONNECT_MS);
+  }
 }
 
 async function begin() {
   setTheme(localStorage.getItem("theme") ?? "");
-  try {
-    await open();
-  } catch (error) {
-    grid.problem = /** @type {Error} */ (error).message;
-    drawProblem();
-    return;
-  }
+  followToken();
+  await connect();
   document.title = `${visible(grid.name, 60)} · mcomp`;
   $("grid").textContent = visible(grid.name, 60);
   $("rights").textContent = grid.write ? "may write" : "read-only";
@@ -259,34 +303,18 @@ async function begin() {
     button.dataset.by = by;
     return button;
   }));
-  listen((what) => {
-    if (what === "seconds")
-      second();
-    if (what === "regions") {
-      $("places").replaceChildren(...grid.regions.map((region) => el("option", { value: region.name })));
-      regionsChanged();
-      drawCrumbs();
-    }
-    if (what === "moment") {
-      memory.pages.clear();
-      drawActions();
-      recolour();
-      calls.moved();
-      askSoon();
-      renew();
-    }
-    drawProblem();
-    redraw();
-  });
+  listen(update);
   memory.changed = () => {
     redraw();
-    bytesChanged();
+    if (shown.tab === "bytes")
+      drawPanel();
   };
   openMap();
   colourBy("time");
   openPanel();
   followPointer();
   follow();
+  followHealth();
   followMemory();
   openTime();
   openSnapshots();
@@ -302,6 +330,7 @@ async function begin() {
   $("in").onclick = () => { zoom(2); };
   $("out").onclick = () => { zoom(0.5); };
   $("all").onclick = showAll;
+  $("dismiss").onclick = () => { setProblem("action", ""); };
   $("theme").onclick = () => {
     const theme = document.documentElement.hasAttribute("data-dark") ? "light" : "dark";
     localStorage.setItem("theme", theme);

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The map: draws the memory in view, moves and zooms. */
 import { NEVER, OUTSIDE, UNKNOWN, readColours } from "./colours.js";
-import { grid, regionAt } from "./grid.js";
+import { grid, isLive, regionAt } from "./grid.js";
 import { addressAt, arrange, around, eachSquare, nodeAt, place } from "./layout.js";
 import { askSoon, memory, question } from "./memory.js";
-import { $, PAGE, bytes, count, hex } from "./text.js";
+import { $, PAGE, bytes, count, hex, visible } from "./text.js";
 
 const SIDE_MOST = 52, BYTES_FROM = 2, TEXT_FROM = 15, LETTERS_FROM = 26, RULERS_FROM = 22; // pixels for a byte
-const NAME_PX = 900; // in the smallest region that has room for a name
+const LABEL_HIGH = 16, LABEL_FROM = 12, LABEL_WIDE = 110; // pixels: a region gets a name from LABEL_FROM on, and that may overhang up to LABEL_WIDE
 const SQUARE_LEAST = 2.2, SQUARES_MOST = 120000, PAGES_MOST = 250, FLIGHT_MS = 350, FADE_MS = 200;
 
 /** @type {HTMLCanvasElement} */ let canvas;
@@ -18,12 +18,12 @@ const SQUARE_LEAST = 2.2, SQUARES_MOST = 120000, PAGES_MOST = 250, FLIGHT_MS = 3
 /** @type {import("./layout.js").Layout} */ let lay;
 /** @type {import("./colours.js").Colours} */ let colours;
 /** @type {any} */ let flight = null;
-let width = 0, height = 0, dpr = 1, is_dirty = true;
+let width = 0, height = 0, dpr = 1, is_dirty = true, has_hatching = false;
 
 /** x, y: the middle of the screen on the map. side: pixels of a byte. */
 export const view = { x: 0, y: 0, side: 1 };
-/** @type {{moved: () => void}} */
-export const calls = { moved: () => {} };
+/** @type {{moved: () => void, drawn: () => void}} */
+export const calls = { moved: () => {}, drawn: () => {} };
 
 /* ---- places ---- */
 
@@ -84,12 +84,14 @@ function step() {
 
 const edges = () => [view.x - width / 2 / view.side, view.y - height / 2 / view.side, view.x + width / 2 / view.side, view.y + height / 2 / view.side];
 export const showsBytes = () => view.side >= BYTES_FROM;
+/** Returns true if the last frame had hatched squares, whose state is unknown. */
+export const showsUnknown = () => has_hatching;
 
 /** Bytes of a square of the map: the smallest that can be seen. */
 export function squareBytes() {
   let size = PAGE;
-  const visible = Math.min(grid.total, width * height / view.side / view.side);
-  while (size * 16 <= lay.square && (Math.sqrt(size) * view.side * dpr < SQUARE_LEAST || visible / size > SQUARES_MOST))
+  const in_view = Math.min(grid.total, width * height / view.side / view.side);
+  while (size * 16 <= lay.square && (Math.sqrt(size) * view.side * dpr < SQUARE_LEAST || in_view / size > SQUARES_MOST))
     size *= 16;
   return size;
 }
@@ -130,6 +132,7 @@ function fillSquare(x, y, side, colour, owner, hatched = false) {
   const scale = view.side * dpr, left = width / 2 * dpr - view.x * scale, top = height / 2 * dpr - view.y * scale, wide = image.width;
   const x0 = Math.max(0, Math.round(x * scale + left)), x1 = Math.min(wide, Math.round((x + side) * scale + left)); // shared edges are rounded in the same way
   const y0 = Math.max(0, Math.round(y * scale + top)), y1 = Math.min(image.height, Math.round((y + side) * scale + top));
+  has_hatching ||= hatched;
   for (let row = y0; row < y1; row++) {
     for (let at = row * wide + x0, end = row * wide + x1; at < end; at++) {
       pixels[at] = colour;
@@ -152,7 +155,7 @@ function drawSquares() {
       end = Math.min(from + of_tile, base + grid.node_bytes);
       tile = memory.tiles.get(`${key}/${node}:${number}`);
     }
-    const shade = tile ? tile[(address - from) / size] : NEVER, owner = regionAt(address) + 1;
+    const shade = grid.is_moment_missing ? UNKNOWN : tile ? tile[(address - from) / size] : NEVER, owner = regionAt(address) + 1;
     if (shade !== OUTSIDE)
       fillSquare(x, y, side, shade === NEVER && !owner ? colours.free : colours.shade[shade], owner, shade === UNKNOWN);
   });
@@ -176,7 +179,7 @@ function drawBytes() {
     }
     const is_number = owner >= 0 && grid.regions[owner].type !== null;
     const colour = !page ? colours.free : page.lit[offset] > now ? colours.lit : colourOf(page.bytes[offset], is_number);
-    fillSquare(x, y, 1 - gap, colour, owner + 1, page ? !page.known : false);
+    fillSquare(x, y, 1 - gap, colour, owner + 1, page ? !page.known : grid.is_moment_missing);
   });
 }
 
@@ -238,54 +241,53 @@ function drawRulers() {
   }
 }
 
-/** @param {string} text @param {number} x @param {number} y */
-function label(text, x, y) {
-  context.font = `600 12px ${colours.css.sans}`;
-  context.textAlign = "left";
-  context.textBaseline = "alphabetic";
-  const wide = context.measureText(text).width;
-  context.globalAlpha = 0.92;
-  context.fillStyle = colours.css.surface;
-  context.beginPath();
-  context.roundRect(x, y, wide + 10, 18, 4);
-  context.fill();
-  context.globalAlpha = 1;
-  context.fillStyle = colours.css.ink;
-  context.fillText(text, x + 5, y + 13);
-}
-
-/** Where a region has room for its name: the highest place with a row of whole squares that is wide enough. @param {import("./grid.js").Region} region */
-function roomFor(region) {
-  context.font = `600 12px ${colours.css.sans}`;
-  const need = context.measureText(region.name).width + 16, node = Math.floor(region.at / grid.node_bytes), base = node * grid.node_bytes;
-  const end = Math.min(region.end, base + grid.node_bytes) - base;
-  for (let size = lay.square; size >= 256; size /= 16) {
-    if (Math.sqrt(size) * view.side < 20)
-      return null;
-    const from = Math.ceil((region.at - base) / size), until = Math.floor(end / size);
-    for (let i = from; i < until; i++) {
-      const [x, y] = place(lay, base + i * size), side = Math.sqrt(size);
-      let last = i;
-      while (last + 1 < until && place(lay, base + (last + 1) * size)[1] === y && place(lay, base + (last + 1) * size)[0] === x + (last + 1 - i) * side)
-        last++;
-      const [left, top] = toScreen(x, y), room = Math.min(width, left + (last - i + 1) * side * view.side) - Math.max(0, left);
-      if (room >= need && top + side * view.side > 24 && top < height - 24)
-        return [Math.max(0, left) + 4, Math.max(0, top) + 4];
-      i = last;
+/** Finds where each region in view can have its name: the highest of its widest rows of pixels, as far as the name needs the width.
+ *  @param {(owner: number) => number} widthOf the name @returns {Map<number, {x: number, y: number, wide: number}>} by owner, in CSS pixels */
+function findLabelSpots(widthOf) {
+  const spots = new Map(), { width: wide, height: high } = image, step = Math.round(3 * dpr);
+  for (let y = 0; y < high - LABEL_HIGH * dpr; y += step) {
+    for (let x = 0, end = 1; x < wide; x = end++) {
+      const owner = owners[y * wide + x];
+      while (end < wide && owners[y * wide + end] === owner)
+        end++;
+      const run = owner && end - x >= LABEL_FROM * dpr ? Math.min((end - x) / dpr, widthOf(owner)) : 0;
+      if (run > (spots.get(owner)?.wide ?? 0) + 1)
+        spots.set(owner, { x: x / dpr, y: y / dpr, wide: run });
     }
   }
-  return null;
+  return spots;
 }
 
-function drawNames() {
-  for (const region of grid.regions) {
-    const at = view.side < BYTES_FROM && region.bytes * view.side * view.side > NAME_PX ? roomFor(region) : null;
-    if (at)
-      label(region.name, at[0], at[1]);
+/** Labels regions, the largest first. A name that would cover another one is left out. */
+function drawRegionNames() {
+  context.font = `600 ${width < 500 ? 10 : 12}px ${colours.css.sans}`;
+  context.textAlign = "left";
+  context.textBaseline = "middle";
+  const widths = new Map(), measure = (/** @type {string} */ text) => context.measureText(text).width + 8, /** @type {number[][]} */ taken = [];
+  const widthOf = (/** @type {number} */ owner) => widths.get(owner) ?? widths.set(owner, measure(grid.regions[owner - 1].name) + 4).get(owner);
+  for (const [owner, spot] of [...findLabelSpots(widthOf)].sort(([a], [b]) => grid.regions[b - 1].bytes - grid.regions[a - 1].bytes)) {
+    let text = visible(grid.regions[owner - 1].name);
+    while (measure(text) > Math.max(spot.wide, LABEL_WIDE))
+      text = `${text.slice(0, -2)}…`;
+    const wide = measure(text), x = Math.min(spot.x + 2, width - wide), y = spot.y + 1;
+    if (taken.some(([left, top, right]) => x < right && x + wide > left && Math.abs(y - top) < LABEL_HIGH))
+      continue;
+    taken.push([x, y, x + wide]);
+    context.globalAlpha = 0.92;
+    context.fillStyle = colours.css.surface;
+    context.beginPath();
+    context.roundRect(x, y, wide, LABEL_HIGH, 4);
+    context.fill();
+    context.globalAlpha = 1;
+    context.fillStyle = colours.css.ink;
+    context.fillText(text, x + 4, y + LABEL_HIGH / 2 + 0.5);
   }
+}
+
+function drawNodeNames() {
   if (lay.nodes > 12 && isAll())
     return;
-  const load = grid.seconds.at(-1)?.nodes ?? [];
+  const load = isLive() && !grid.moment ? grid.seconds.at(-1).nodes : [];
   context.textBaseline = "alphabetic";
   for (let node = 0; node < lay.nodes; node++) {
     const [x, y] = toScreen(...nodeAt(lay, node)), wide = lay.node_width * view.side;
@@ -300,8 +302,8 @@ function drawNames() {
     context.textAlign = "right";
     const is_up = !state || state.state === "up";
     context.fillStyle = is_up ? colours.css.muted : colours.css.bad;
-    if (state && wide > 130)
-      context.fillText(is_up ? `${count(state.operations)} ops/s` : `▲ ${state.state}`, x + wide, y - 8);
+    if (state && (!is_up || (wide > 130 && !state.partial)))
+      context.fillText(is_up ? `${count(state.operations)} ops/s` : `▲ ${wide > 150 ? state.state : ""}`, x + wide, y - 8);
   }
 }
 
@@ -312,7 +314,7 @@ function draw() {
   }
   if (!is_dirty)
     return;
-  is_dirty = false;
+  is_dirty = has_hatching = false;
   pixels.fill(colours.surface);
   owners.fill(0);
   if (showsBytes())
@@ -326,7 +328,10 @@ function draw() {
   context.setTransform(dpr, 0, 0, dpr, 0, 0);
   drawText();
   drawRulers();
-  drawNames();
+  if (!showsBytes())
+    drawRegionNames();
+  drawNodeNames();
+  calls.drawn();
 }
 
 /* ---- life ---- */

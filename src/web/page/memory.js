@@ -37,14 +37,25 @@ export const memory = {
   wanted: { by: "time", cell: PAGE, tiles: new Map(), pages: [] },
   /** @type {() => void} something has come */
   changed: () => {},
+  /** @type {number | null} the page that the Bytes tab shows, which need not be in view */
+  selected_page: null,
   lit_until: 0,
 };
 
-/** What squares are coloured by. For a snapshot it is what was written since; for two moments, what differs. */
-export const colouredBy = () => (grid.base ? "between" : grid.moment?.round ? "changed" : memory.wanted.by);
-const since = () => (grid.moment?.round ? grid.moment.round : memory.wanted.by === "changed" ? grid.newest_round : 0);
+/** What squares are coloured by. For a past moment it is what was written since; for two moments, what differs. */
+export const colouredBy = () => (grid.base ? "between" : grid.moment ? grid.moment.round ? "changed" : "time" : memory.wanted.by);
+
+/** Returns the arguments that select the colours. @returns {Record<string, string>} */
+function colouring() {
+  const { moment } = grid, by = colouredBy();
+  if (by === "between")
+    return between();
+  if (by === "changed")
+    return { by, since: String(moment?.round ?? grid.newest_round) };
+  return moment ? { by, after: String(Math.max(0, Math.floor(moment.ms / 1000))) } : { by };
+}
 /** Which question its tiles answer. */
-export const question = () => `${colouredBy()}/${grid.base ? Object.values(between()).join() : since()}/${memory.wanted.cell}`;
+export const question = () => `${Object.values(colouring()).join()}/${memory.wanted.cell}`;
 
 async function askTiles() {
   const { cell, tiles } = memory.wanted, key = question(), names = [], runs = [];
@@ -57,8 +68,7 @@ async function askTiles() {
     return;
   if (grid.base && names.every((name) => memory.tiles.has(name)))
     return; // the past does not change
-  const shades = await binary("map", { by: memory.wanted.by, cell: String(cell), tiles: runs.join(","),
-    ...(grid.base ? between() : { by: colouredBy(), since: String(since()) }) });
+  const shades = await binary("map", { cell: String(cell), tiles: runs.join(","), ...colouring() });
   names.forEach((name, i) => {
     memory.tiles.delete(name);
     memory.tiles.set(name, shades.subarray(i * TILE, (i + 1) * TILE));
@@ -91,7 +101,7 @@ function compare(number, other) {
 }
 
 async function askPages() {
-  const pages = memory.wanted.pages.toSorted((a, b) => a - b);
+  const pages = [...new Set([...memory.wanted.pages, memory.selected_page ?? []].flat())].sort((a, b) => a - b);
   if (!pages.length)
     return;
   const { moment, base } = grid, values = { pages: ranges(pages).join(",") };
@@ -118,8 +128,10 @@ export const askSoon = () => { hurry?.(); };
 
 /** Keep asking for what is in view. */
 export function followMemory() {
-  void repeat(async () => {
-    await Promise.all([askTiles(), askPages()]);
+  repeat("memory", async () => {
+    const { moment } = grid;
+    if (!grid.is_moment_missing)
+      await Promise.all([askTiles(), askPages()]).catch((error) => { if (moment === grid.moment && !grid.is_moment_missing) throw error; });
     const ms = memory.wanted.pages.length ? memory.wanted.pages.length > 16 ? 500 : 250 : 1000;
     await new Promise((done) => {
       const timer = setTimeout(done, ms);

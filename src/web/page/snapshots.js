@@ -1,14 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Snapshots: take, download and restore them, or bring back one region as it was. */
-import { change, grid, list } from "./grid.js";
-import { $, bytes, clock, el, fill, setText, span, visible, wholeName } from "./text.js";
+import { change, grid, list, now, setProblem } from "./grid.js";
+import { $, READ_ONLY, bytes, dateTime, el, fill, messageOf, setText, span, visible, wholeName } from "./text.js";
 import { goToMoment, goToNow, look, snapshots } from "./time.js";
 
-const READ_ONLY = "This page is read-only: start it with mcomp web --write", ALIVE_MS = 60000, LOSSES = 8;
+const ALIVE_MS = 60000, LOSSES = 8;
 
 /** @typedef {import("./grid.js").Moment} Moment */
-/** @param {unknown} error */
-const why = (error) => visible(/** @type {Error} */ (error).message, 400);
 
 /* ---- taking and keeping ---- */
 
@@ -17,10 +15,11 @@ async function runFor(button, meanwhile, work) {
   const { textContent } = button;
   button.disabled = true;
   button.textContent = meanwhile;
+  setProblem("action", "");
   try {
     await work();
   } catch (error) {
-    $("say").textContent = $("hint").textContent = why(error);
+    setProblem("action", `${textContent}: ${messageOf(error)}`);
   }
   button.textContent = textContent;
   button.disabled = false;
@@ -40,7 +39,7 @@ export const takeButton = () => el("p", { className: "narrow" }, el("button", { 
 /** The file comes by an address that is good once. @param {any} button @param {Moment} moment */
 const download = (button, moment) => runFor(button, "Fetching …", async () => {
   const { path } = (await list("ticket", { at: moment.file }, true)).items;
-  el("a", { href: path, download: "" }).click();
+  el("a", { href: `.${path}`, download: "" }).click();
 });
 
 /* ---- restoring ---- */
@@ -53,7 +52,7 @@ async function findLosses(moment) {
     return [...regions.map(pages).toSorted((/** @type {any} */ a, /** @type {any} */ b) => b.pages - a.pages),
       ...(unnamed_pages ? [{ name: "outside of regions", text: bytes(unnamed_pages * 4096) }] : [])];
   }
-  const now = `@${(Date.now() / 1000 - 1).toFixed(1)}`, { regions } = (await list("changes", { from: moment.file, to: now }, true)).items;
+  const recent = `@${(now() / 1000 - 1).toFixed(1)}`, { regions } = (await list("changes", { from: moment.file, to: recent }, true)).items;
   return regions.map(pages).toSorted((/** @type {any} */ a, /** @type {any} */ b) => b.pages - a.pages);
 }
 
@@ -66,14 +65,14 @@ async function tellLosses(parts, moment, region) {
     if (losses.length > LOSSES)
       setText(parts.more, `and ${losses.length - LOSSES} more regions`);
   } catch (error) {
-    setText(parts.lost, `It is not known what was written since then: ${why(error)}`);
+    setText(parts.lost, `It is not known what was written since then: ${messageOf(error)}`);
   }
 }
 
 /** Ask, and do it. @param {Moment} moment @param {string} [region] only this one */
 export function askRestore(moment, region) {
   /** @type {any} */
-  const parts = {}, then = clock(moment.ms), ago = span((Date.now() - moment.ms) / 1000);
+  const parts = {}, then = dateTime(moment.ms), ago = span((now() - moment.ms) / 1000);
   let is_running = false;
   const restore = async () => {
     const { ownerDocument } = parts.yes;
@@ -91,7 +90,7 @@ export function askRestore(moment, region) {
       ownerDocument.getElementById("say").textContent = `${region ?? "The grid"} is as it was at ${then}.`;
       await look();
     } catch (error) {
-      setText(parts.state, `▲ ${why(error)}`);
+      setText(parts.state, `▲ ${messageOf(error)}`);
       is_running = parts.yes.disabled = parts.no.disabled = parts.first.disabled = false;
     }
   };
@@ -133,10 +132,11 @@ export function openSnapshots() {
   drawActions();
 }
 
-/** @param {any} table @param {any} found */
-export function fillSnapshots(table, found) {
-  const all = snapshots().toReversed();
-  setText(found, all.length ? `${all.length}, the newest first` : "none yet");
+/** @param {any} table @param {any} caption @param {any} remark for the reason why the list is unknown or incomplete */
+export function fillSnapshots(table, caption, remark) {
+  const { newest_first: all, is_known, problem } = snapshots;
+  setText(caption, !is_known ? "unknown" : all.length ? `${all.length}, the newest first` : problem ? "none found" : "none yet");
+  setText(remark, problem);
   fill(table, all.length ? ["Taken", ">Size", "", ""] : [], all.map((moment) => ({ key: moment.file, cells: [
     { text: new Date(moment.ms).toLocaleString([], { dateStyle: "short", timeStyle: "medium" }), go: () => { goToMoment(moment); } }, bytes(moment.bytes ?? 0),
     { text: "Download", go: (/** @type {any} */ event) => { void download(event.currentTarget, moment); } },

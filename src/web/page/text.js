@@ -2,6 +2,7 @@
 /** Numbers and bytes as text for people, and elements of the page. */
 
 export const KIB = 1024, MIB = KIB * KIB, GIB = KIB * MIB, TIB = KIB * GIB, PAGE = 4096;
+export const READ_ONLY = "This page is read-only: start it with mcomp web --write";
 
 /** @param {number} n a number of bytes */
 export function bytes(n) {
@@ -40,6 +41,13 @@ export function span(seconds) {
 /** @param {number} ms since 1970 */
 export const clock = (ms) => new Date(ms).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", second: "2-digit" });
 
+/** Returns the time, with the date if that is not today. @param {number} ms since 1970 */
+export const dateTime = (ms) => (new Date(ms).toDateString() === new Date().toDateString() ? clock(ms) :
+  new Date(ms).toLocaleString([], { dateStyle: "short", timeStyle: "medium" }));
+
+/** @param {number} n @param {string} noun */
+export const plural = (n, noun) => `${n} ${noun}${n === 1 ? "" : "s"}`;
+
 /** @param {number} address @param {number} [digits] */
 export const hex = (address, digits = 8) => `0x${address.toString(16).padStart(digits, "0")}`;
 
@@ -49,6 +57,9 @@ export function visible(text, most = 200) {
   const cut = text.length > most ? `${text.slice(0, most)}…` : text;
   return cut.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (c) => `\\u${(c.codePointAt(0) ?? 0).toString(16).padStart(4, "0")}`);
 }
+
+/** Returns an error's message, escaped, and with a full stop. @param {unknown} error */
+export const messageOf = (error) => visible(/** @type {Error} */ (error).message, 1000).replace(/(?<![.?…])$/, ".");
 
 /** A dictionary on several nodes has a region on each: dict/NAME, dict-1/NAME, … @param {string} region @returns {string} that of the whole */
 export const wholeName = (region) => region.replace(/^dict-\d+\//, "dict/");
@@ -71,17 +82,22 @@ export function el(tag, props = {}, ...kids) {
   return made;
 }
 
+/** @param {string} title @param {any} [caption] an element at the right */
+export const heading = (title, caption) => el("h2", {}, title, caption);
+/** @param {string} label */
+export const table = (label) => el("table", { ariaLabel: label });
+
 /** Set a text only if it is another one: focus, selection and screen readers stay as they are. @param {any} element @param {string} text */
 export const setText = (element, text) => { if (element && element.textContent !== text) element.textContent = text; };
 
 /** A table whose cells keep their place: only text that has changed is set again.
  *  @param {any} table @param {string[]} heads "text" to the left, ">text" to the right @param {{key: string, cells: any[]}[]} rows a cell is text, or {text,
- *  go} for a button, or {text, title} */
+ *  go} for a button, {text, expand} for a value that can be opened, or {text, title} */
 export function fill(table, heads, rows) {
   if (table.heads !== heads.join("|")) {
     table.heads = heads.join("|");
     table.replaceChildren(el("thead", {}, el("tr", {}, heads.map((head) => el("th", { className: head[0] === ">" ? "num" : "", scope: "col" },
-      head.replace(/^>/, ""))))), el("tbody"));
+      head.replace(/^>/, "") || el("span", { className: "hidden" }, "Action"))))), el("tbody"));
   }
   const body = table.tBodies[0], kept = new Map([...body.rows].map((row) => [row.dataset.key, row]));
   rows.forEach(({ key, cells }, i) => {
@@ -98,15 +114,21 @@ export function fill(table, heads, rows) {
 
 /** @param {any} cell @param {any} value */
 function setCell(cell, value) {
-  const { text, go, title, disabled } = typeof value === "object" ? value : { text: value, go: null, title: null, disabled: false };
-  if (go && !cell.firstElementChild)
-    cell.replaceChildren(el("button", { type: "button" }));
-  const target = go ? cell.firstElementChild : cell;
+  const { text, go, expand, title, disabled } = typeof value === "object" ? value : /** @type {any} */ ({ text: value });
+  const tag = go ? "BUTTON" : expand ? "A" : undefined;
+  if (cell.firstElementChild?.tagName !== tag)
+    cell.replaceChildren(go ? el("button", { type: "button" }) : expand ? el("a", { href: "#", ariaHasPopup: "dialog" }) : "");
+  cell.classList.toggle("value", Boolean(expand));
+  const target = cell.firstElementChild ?? cell;
   if (target.textContent !== String(text))
     target.textContent = text;
   if (go) {
     target.onclick = go;
     target.disabled = Boolean(disabled);
+  }
+  if (expand) {
+    target.onclick = (/** @type {Event} */ event) => { event.preventDefault(); expand(); };
+    target.ariaLabel = String(text).trim() ? null : "Blank value";
   }
   if ((cell.title || "") !== (title ?? ""))
     cell.title = title ?? "";

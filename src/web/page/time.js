@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The line of time: back to a snapshot, or to any second that the journals have, and the whole page shows the grid as it was. A second handle compares. */
-import { grid, list, repeat, setMoments } from "./grid.js";
-import { $, clock, el, span, visible } from "./text.js";
+import { grid, isLive, list, listen, nodesDown, now, repeat, setMoments } from "./grid.js";
+import { drawHistory, followHistory, journal } from "./history.js";
+import { $, clock, dateTime, el, messageOf, plural, setText, span } from "./text.js";
 
-const HINT = "◆ snapshot: click one to see the grid as it was", HINT_JOURNAL = "Click the line, or type @16:44:10, to see the grid as it was. ◆ snapshot";
+const KEY = "◆ snapshot \u2002▲ event \u2002height: operations";
 const HOURS = [1 / 6, 1, 6, 24, 168], EDGE = 16, REACH = 160, NEAR = 8, DAY_MS = 86400000, REST_MS = 250, COMPARED_MS = 60000;
 const NICE_MS = [60, 300, 600, 1800, 3600, 10800, 21600, 43200, 86400].map((seconds) => seconds * 1000);
 
@@ -11,7 +12,8 @@ const NICE_MS = [60, 300, 600, 1800, 3600, 10800, 21600, 43200, 86400].map((seco
 /** @type {Moment[]} snapshots that the nodes have, the oldest first */
 let moments = [];
 let hours = 1, until = 0; // 0: now; else the line stands still while the past is shown
-let has_journal = false; // then each second can be shown
+/** Returns true if each second since `journal.start_ms` can be shown. */
+const hasJournal = () => journal.start_ms > 0;
 
 /** Where the handles are. The page follows when they rest: each moment costs a file. `to` null: now. `from`: what it is compared with.
  *  @type {{to: Moment | null, from: Moment | null}} */
@@ -20,11 +22,11 @@ const aim = { to: null, from: null };
 let resting = null;
 
 export const timeCalls = { compared: () => {} };
-/** The snapshots, for their list. */
-export const snapshots = () => moments;
+/** The snapshots, for their list. `problem` says why they are unknown, or that some are damaged. */
+export const snapshots = { newest_first: /** @type {Moment[]} */ ([]), is_known: false, problem: "" };
 
 const line = () => /** @type {HTMLCanvasElement} */ ($("line"));
-const end = () => until || Date.now();
+const end = () => until || now();
 /** @param {number} ms */
 const placeOf = (ms) => EDGE + (1 - (end() - ms) / (hours * 3600000)) * (line().clientWidth - 2 * EDGE);
 
@@ -50,7 +52,7 @@ function drawScale(context, css, wide, bottom) {
  *  @param {string} letter */
 function drawHandle(context, css, bottom, moment, letter) {
   const x = Math.max(EDGE, placeOf(moment?.ms ?? end()));
-  context.fillStyle = css(moment ? "accent" : "ok");
+  context.fillStyle = css(moment ? "accent" : isLive() && !nodesDown().length ? "ok" : "bad");
   if (letter)
     context.fillRect(x - 0.75, bottom - 22, 1.5, 22);
   context.beginPath();
@@ -80,6 +82,7 @@ function drawLine() {
     context.globalAlpha = 1;
   }
   drawScale(context, css, wide, bottom);
+  drawHistory({ context, css, left: EDGE, right: wide - EDGE, top: 14, bottom, xOf: placeOf });
   for (const moment of moments) {
     const x = placeOf(moment.ms), size = moment.file === aim.to?.file && !aim.from ? 8 : 5;
     if (x < EDGE)
@@ -100,8 +103,8 @@ function drawLine() {
 
 /** As a slider, for screen readers. @param {any} handle @param {Moment | null} moment @param {string} text */
 function tellPlace(handle, moment, text) {
-  const values = { "aria-valuetext": text, "aria-valuemin": "0", "aria-valuemax": String(has_journal ? hours * 3600 : moments.length),
-    "aria-valuenow": String(has_journal ? Math.max(0, Math.round(hours * 3600 - (end() - (moment?.ms ?? end())) / 1000)) :
+  const values = { "aria-valuetext": text, "aria-valuemin": "0", "aria-valuemax": String(hasJournal() ? hours * 3600 : moments.length),
+    "aria-valuenow": String(hasJournal() ? Math.max(0, Math.round(hours * 3600 - (end() - (moment?.ms ?? end())) / 1000)) :
       moment ? Math.max(0, moments.findIndex((one) => one.file === moment.file)) : moments.length) };
   for (const [name, value] of Object.entries(values)) {
     if (handle.getAttribute(name) !== value)
@@ -110,14 +113,17 @@ function tellPlace(handle, moment, text) {
 }
 
 function drawClock() {
-  const { to, from } = aim, now = Date.now(), ago = (/** @type {Moment} */ moment) => `${span((now - moment.ms) / 1000)} ago`;
-  const text = from && to ? `${clock(from.ms)} → ${clock(to.ms)}` : to ? `${new Date(to.ms).toLocaleString()}, ${ago(to)}` : clock(now);
-  $("clock").textContent = text;
+  const { to, from } = aim, ago = (/** @type {Moment} */ moment) => `${span((now() - moment.ms) / 1000)} ago`, down = nodesDown().length;
+  const trouble = !isLive() ? grid.heard ? "▲ Not live" : "Connecting" : down === grid.nodes ? "▲ Grid down" : down ? `▲ ${plural(down, "node")} down` : "";
+  const advice = hasJournal() ? "Click the line, or type @16:44:10, to go back." : moments.length ? "Click a snapshot to go back." : "";
+  setText($("clock"), from && to ? `${dateTime(from.ms)} → ${dateTime(to.ms)}` : to ? `${dateTime(to.ms)}, ${ago(to)}` : clock(now()));
+  setText($("hint"), `${advice} \u2002${KEY}`);
   $("live").disabled = !to;
-  $("live").textContent = to ? "Back to now" : "● Live";
-  $("compare").textContent = from ? "End comparison" : "Compare";
-  $("compare").disabled = !from && !has_journal && moments.length < 2;
-  $("compare").title = $("compare").disabled ? "There have to be two snapshots, or a journal" : "";
+  $("live").classList.toggle("bad", Boolean(trouble));
+  setText($("live"), to ? "Back to now" : trouble || "● Live");
+  setText($("compare"), from ? "End comparison" : "Compare");
+  $("compare").disabled = !from && !hasJournal() && moments.length < 2;
+  $("compare").title = $("compare").disabled ? journal.problem || "There have to be two snapshots, or a journal" : "";
   tellPlace($("line"), to, to ? `${clock(to.ms)}, ${ago(to)}` : "now");
   $("before").hidden = !from;
   if (from) {
@@ -133,7 +139,7 @@ export const drawTime = () => { drawLine(); drawClock(); };
 /** What usually changes, changes in about as much time before `from`. @param {Moment} from @param {Moment} to */
 function usualOf(from, to) {
   const ms = from.ms - (to.ms - from.ms), earlier = moments.filter((one) => one.ms < from.ms);
-  return has_journal ? momentAt(ms) : earlier.toSorted((a, b) => Math.abs(a.ms - ms) - Math.abs(b.ms - ms))[0] ?? null;
+  return hasJournal() && ms >= journal.start_ms ? momentAt(ms) : earlier.toSorted((a, b) => Math.abs(a.ms - ms) - Math.abs(b.ms - ms))[0] ?? null;
 }
 
 /** Let the page show what the handles say. */
@@ -143,7 +149,7 @@ function follow() {
   if (from && to && from.ms > to.ms)
     [from, to] = [to, from];
   Object.assign(aim, { to, from });
-  until = to ? until || Date.now() : 0;
+  until = to ? until || now() : 0;
   if (to?.file !== grid.moment?.file || from?.file !== grid.base?.file) {
     document.documentElement.toggleAttribute("data-past", to !== null);
     setMoments(to, from, from && to ? usualOf(from, to) : null);
@@ -158,7 +164,7 @@ function go(moment, at_once = true, before = false) {
     aim.from = moment ?? aim.from;
   else if (moment || !aim.from)
     aim.to = moment ?? null;
-  until = aim.to ? until || Date.now() : 0;
+  until = aim.to ? until || now() : 0;
   drawTime();
   clearTimeout(resting);
   if (at_once)
@@ -178,42 +184,53 @@ export const goToMoment = (moment) => { aim.from = null; go(moment); };
 /** A moment that the journals may have. @param {number} ms @returns {Moment} */
 const momentAt = (ms) => ({ file: `@${(ms / 1000).toFixed(1)}`, round: 0, ms });
 
+/** Returns the moment nearest to a time among those that the journals have. Its name is rounded to 0.1 s. @param {number} ms */
+const journalMoment = (ms) => momentAt(Math.max(journal.start_ms + 100, Math.min(now() - 1000, ms)));
+
 /** What is meant by a place of the line: now at its end, a snapshot near it, or the moment itself, if there are journals. @param {number} x
  *  @param {Moment | null} otherwise */
 function meant(x, otherwise) {
-  const by = moments.toSorted((a, b) => Math.abs(placeOf(a.ms) - x) - Math.abs(placeOf(b.ms) - x))[0], reach = has_journal ? NEAR : REACH;
-  const to_now = aim.from ? Infinity : Math.abs(placeOf(Date.now()) - x);
+  const by = moments.toSorted((a, b) => Math.abs(placeOf(a.ms) - x) - Math.abs(placeOf(b.ms) - x))[0], reach = hasJournal() ? NEAR : REACH;
+  const to_now = aim.from ? Infinity : Math.abs(placeOf(now()) - x);
   if (by && Math.abs(placeOf(by.ms) - x) < Math.min(to_now, reach))
     return by;
-  if (to_now < (has_journal ? NEAR : REACH))
+  if (to_now < (hasJournal() ? NEAR : REACH))
     return null;
   const share = Math.max(0, Math.min(1, (x - EDGE) / (line().clientWidth - 2 * EDGE)));
-  return has_journal ? momentAt(Math.min(Date.now() - 1000, end() - (1 - share) * hours * 3600000)) : otherwise;
+  return hasJournal() ? journalMoment(end() - (1 - share) * hours * 3600000) : otherwise;
 }
 
-/** Show the grid as it was at "-5min", "16:44" or "16:44:10". False: that is no time. @param {string} text */
-export function goTo(text) {
-  const ago = /^-(\d+) ?(s|min|h)$/.exec(text), clock_time = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/.exec(text);
-  const units = { s: 1000, min: 60000, h: 3600000 };
+/** Parses "-5min", "16:44:10" or "2026-02-03T16:44:10+01:00". Returns ms since 1970, or NaN. @param {string} text */
+function parseTime(text) {
+  const ago = /^-(\d+) ?(s|min|h|d)$/.exec(text), clock_time = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/.exec(text);
+  const units = { s: 1000, min: 60000, h: 3600000, d: DAY_MS }, then = new Date(now());
   if (ago)
-    go(momentAt(Date.now() - Number(ago[1]) * units[/** @type {keyof typeof units} */ (ago[2])]));
-  if (clock_time) {
-    const then = new Date();
-    then.setHours(Number(clock_time[1]), Number(clock_time[2]), Number(clock_time[3] ?? 0), 0);
-    go(momentAt(then.getTime() - (then.getTime() > Date.now() ? DAY_MS : 0)));
-  }
-  return Boolean(ago ?? clock_time);
+    return now() - Number(ago[1]) * units[/** @type {keyof typeof units} */ (ago[2])];
+  if (!clock_time)
+    return /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/.test(text) ? Date.parse(text.replace(" ", "T")) : NaN;
+  then.setHours(Number(clock_time[1]), Number(clock_time[2]), Number(clock_time[3] ?? 0), 0);
+  return then.getTime() > now() ? then.setDate(then.getDate() - 1) : then.getTime();
+}
+
+/** Shows the grid as it was at a time, or "now". Returns false if the text is not a past time. @param {string} text */
+export function goTo(text) {
+  const ms = parseTime(text), is_past = ms > 0 && ms <= now();
+  if (text === "now")
+    goToNow();
+  else if (is_past)
+    go(momentAt(ms));
+  return text === "now" || is_past;
 }
 
 /** Keys move a handle by seconds where there are journals, else from snapshot to snapshot. @param {KeyboardEvent} event @param {boolean} before */
 function onKey(event, before) {
   const way = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageUp: -10, PageDown: 10 }[event.key], at = before ? aim.from : aim.to;
-  const ms = at?.ms ?? Date.now();
+  const ms = at?.ms ?? now();
   if (event.key === "End" && !before)
     goToNow();
-  else if (way && has_journal) {
+  else if (way && hasJournal()) {
     const next = ms + way * (Math.abs(way) > 1 || event.shiftKey ? 60000 : 1000);
-    go(next < Date.now() - 500 ? momentAt(next) : aim.from ? at : null, false, before);
+    go(next < now() - 500 ? journalMoment(next) : aim.from ? at : null, false, before);
   } else if (way) {
     const earlier = moments.filter((one) => one.ms < ms), later = moments.filter((one) => one.ms > ms), far = Math.abs(way) > 1 ? 5 : 1;
     go(way < 0 ? earlier.at(-far) ?? moments[0] : later[far - 1] ?? (aim.from ? at : null), false, before); // behind the last one is now
@@ -229,22 +246,27 @@ function compare() {
     follow();
     return;
   }
-  const to = aim.to ?? (has_journal ? momentAt(Date.now() - 1000) : moments.at(-1)), from = to && moments.findLast((one) => one.ms < to.ms);
+  const to = aim.to ?? (hasJournal() ? momentAt(now() - 1000) : moments.at(-1)), from = to && moments.findLast((one) => one.ms < to.ms);
   if (!to)
     return;
   aim.to = to;
-  aim.from = from ?? (has_journal ? momentAt(to.ms - COMPARED_MS) : moments.find((one) => one.ms > to.ms) ?? null);
+  aim.from = from ?? (hasJournal() ? journalMoment(to.ms - COMPARED_MS) : moments.find((one) => one.ms > to.ms) ?? null);
   follow();
   timeCalls.compared();
 }
 
-/** Ask which snapshots there are. */
+/** Fetches the list of snapshots. The nodes send it newest first, by round. */
 export async function look() {
-  const { items } = await list("snapshots", {}, true);
-  moments = items.filter((/** @type {any} */ one) => one.sound).map((/** @type {any} */ one) => (
-    { file: one.file, round: one.round, bytes: one.bytes, ms: Number(one.header.cut_utc_ns_str) / 1e6 })).sort(
-    (/** @type {Moment} */ a, /** @type {Moment} */ b) => a.ms - b.ms);
-  grid.newest_round = moments.at(-1)?.round ?? 0;
+  try {
+    const { items } = await list("snapshots", {}, true), valid = items.filter((/** @type {any} */ one) => one.sound), damaged = items.length - valid.length;
+    const problem = damaged ? `▲ ${plural(damaged, "damaged file")} not shown: see mcomp snapshot list.` : "";
+    Object.assign(snapshots, { is_known: true, problem: problem || (journal.problem && `Some may be missing: ${journal.problem}`), newest_first: valid.map(
+      (/** @type {any} */ one) => ({ file: one.file, round: one.round, bytes: one.bytes, ms: Number(one.header.cut_utc_ns_str) / 1e6 })) });
+  } catch (error) {
+    Object.assign(snapshots, { is_known: false, problem: `They cannot be listed: ${messageOf(error)}`, newest_first: [] });
+  }
+  moments = snapshots.newest_first.toSorted((a, b) => a.ms - b.ms);
+  grid.newest_round = snapshots.newest_first[0]?.round ?? 0;
   drawTime();
 }
 
@@ -267,12 +289,14 @@ function followPointer() {
   canvas.addEventListener("pointercancel", () => { is_down = false; });
 }
 
-function makeHours() {
+/** @param {() => void} changed */
+function makeHours(changed) {
   /** @param {number} value @param {any} button */
   const choose = (value, button) => {
     hours = value;
     for (const other of $("hours").children)
       other.setAttribute("aria-checked", String(other === button));
+    changed();
     drawTime();
   };
   $("hours").append(...HOURS.map((value) => el("button", { type: "button", role: "radio", ariaChecked: String(value === hours),
@@ -282,22 +306,15 @@ function makeHours() {
 
 export function openTime() {
   followPointer();
-  makeHours();
+  makeHours(followHistory(() => end() - hours * 3600000, drawTime));
   line().addEventListener("keydown", (event) => { onKey(event, false); });
   $("before").addEventListener("keydown", (/** @type {KeyboardEvent} */ event) => { onKey(event, true); });
   $("live").onclick = goToNow;
   $("compare").onclick = compare;
   new ResizeObserver(drawTime).observe(line());
-  setInterval(drawClock, 1000);
-  void repeat(async () => {
-    try {
-      await look();
-      const { items } = await list("status", {}, true);
-      has_journal = items.every((/** @type {any} */ node) => node.journal === "whole");
-      $("hint").textContent = has_journal ? HINT_JOURNAL : HINT;
-    } catch (error) { // a grid need not have snapshots
-      $("hint").textContent = visible(/** @type {Error} */ (error).message);
-    }
-    return 10000;
+  listen(drawTime);
+  repeat("snapshots", async () => {
+    await look();
+    return snapshots.is_known ? 10000 : 4000;
   });
 }

@@ -1,0 +1,144 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The Data tab: regions and locks, the contents of one region, or what differs between two moments. */
+import { fillChanges, fillRegion } from "./changes.js";
+import { grid, list } from "./grid.js";
+import { show } from "./map.js";
+import { makeRows } from "./rows.js";
+import { askRestore } from "./snapshots.js";
+import { READ_ONLY, bytes, clock, count, el, fill, heading, hex, setText, span, table, visible, wholeName } from "./text.js";
+
+const ROWS = 200;
+
+/** @typedef {import("./grid.js").Region} Region @typedef {import("./panel.js").View} View */
+/** What the tab asks of the panel.
+ *  @typedef {{select: (region: Region | null) => void, showByte: (address: number) => void, reload: () => void}} Navigation */
+
+/** Returns the kind of structure that a region's name stands for, or null. The contents may be unreadable, or something else. @param {Region} region */
+const structureOf = ({ name, type }) => /** @type {"dict" | "jobs" | "log" | null} */ (type ? null : /^(dict|jobs|log)\//.exec(wholeName(name))?.[1] ?? null);
+
+/** @param {Region} region */
+function kindOf(region) {
+  const { structure } = region;
+  if (structure)
+    return structure.damaged ? "▲ damaged" : structure.kind === "queue" ? "jobs" : structure.kind;
+  return structureOf(region) ? "unknown" : "bytes";
+}
+
+/** Names of structures are those of their regions without what stands before the slash. @param {Region} region */
+const plainName = (region) => region.name.slice(region.name.indexOf("/") + 1);
+
+/** @param {Region} region @param {Navigation} navigation */
+function open(region, navigation) {
+  show(region.at, region.end);
+  navigation.select(region);
+}
+
+/* ---- all regions ---- */
+
+/** A dictionary on several nodes is one, with what all its regions have. `entries` is NaN if any of them could not be read. */
+function listRegions() {
+  const all = new Map(grid.regions.map((region) => [region.name, { region, size: region.bytes, entries: Number(region.structure?.entries) }]));
+  for (const [name, { region, size, entries }] of all) {
+    const whole = region.part_of === null ? undefined : all.get(region.part_of);
+    if (whole === undefined)
+      continue;
+    whole.size += size;
+    whole.entries += entries;
+    all.delete(name);
+  }
+  return [...all.values()];
+}
+
+/** Locks with their holders, those with the most waiters first. @param {any} locks_table @param {any[]} locks */
+function drawLocks(locks_table, locks) {
+  fill(locks_table, ["Lock", "Held by", ">For", ">Waiting"], locks.toSorted((a, b) => b.waiting - a.waiting || b.total - a.total).map((lock) => {
+    const [first] = lock.holders, holder = (/** @type {any} */ one) => visible(one.user ? `${one.name}, ${one.user}` : one.name, 100);
+    const more = lock.total > 1 ? ` and ${lock.total - 1} more` : "", all = lock.holders.map(holder).join("\n");
+    return { key: lock.name, cells: [{ text: visible(lock.name), title: lock.shared ? "shared" : "" },
+      first ? { text: `${holder(first)}${more}`, title: all } : lock.unclaimed ? "its holder is expected back" : "free",
+      first ? span(first.held_ms / 1000) : "", count(lock.waiting)] };
+  }));
+}
+
+/** @param {Navigation} navigation @returns {View} */
+function makeRegionList(navigation) {
+  let /** @type {any[]} */ locks = [], limit = ROWS;
+  const hint = "Find a region", caption = el("span"), regions = table("Regions"), held = el("span"), locks_table = table("Locks");
+  const search = el("input", { className: "search", placeholder: hint, ariaLabel: hint, spellcheck: false, autocomplete: "off", oninput: () => { draw(); } });
+  const more = el("button", { type: "button", className: "do", hidden: true, onclick: () => { limit += ROWS; draw(); } }, "Show more");
+  const locks_box = el("div", { className: "after", hidden: true }, heading("Locks", held), locks_table);
+  const draw = () => {
+    const isWanted = (/** @type {{name: string}} */ { name }) => name.toLowerCase().includes(search.value.toLowerCase());
+    const all = listRegions(), found = all.filter(({ region }) => isWanted(region)), lock_names = new Set(locks.map((lock) => lock.name));
+    setText(caption, grid.regions_ms ? `${Math.min(limit, found.length)} of ${all.length}` : grid.regions_problem ? "unknown" : "loading …");
+    more.hidden = found.length <= limit;
+    fill(regions, ["Region", "Kind", ">Entries", ">Size"], found.slice(0, limit).map(({ region, size, entries }) => ({ key: region.name, cells: [
+      { text: visible(region.name), go: () => { open(region, navigation); } }, lock_names.has(region.name) ? "lock" : kindOf(region),
+      !structureOf(region) ? "" : Number.isNaN(entries) ? "?" : count(entries), bytes(size)] })));
+    locks_box.hidden = locks.length === 0;
+    setText(held, `${locks.filter((lock) => lock.total).length} held`);
+    drawLocks(locks_table, locks.filter(isWanted));
+  };
+  return {
+    nodes: [search, heading("Regions", caption), regions, more, locks_box],
+    draw,
+    problem: () => grid.regions_problem && `${grid.regions_problem}${grid.regions_ms ? ` Shown is what was known at ${clock(grid.regions_ms)}.` : ""}`,
+    load: async () => {
+      if (grid.moment)
+        return "";
+      const { items, warning } = await list("locks", {}, true);
+      locks = items;
+      return warning && `Some locks may be missing: ${warning}`;
+    },
+  };
+}
+
+/* ---- one region ---- */
+
+/** @param {string} label @param {Navigation} navigation */
+const backButton = (label, navigation) => el("p", {}, el("button", { className: "do", type: "button", onclick: () => { navigation.select(null); } }, label));
+
+/** To bring the open region back as it was: at the earlier one of two moments. @param {Region} region */
+function restoreButton(region) {
+  const moment = grid.base ?? grid.moment;
+  return moment ? el("p", {}, el("button", { className: "do", type: "button", disabled: !grid.write, title: grid.write ? "" : READ_ONLY,
+    onclick: () => { askRestore(moment, wholeName(region.name)); } }, `Bring it back as it was at ${clock(moment.ms)}`)) : null;
+}
+
+/** @param {Region} region @param {Navigation} navigation @returns {View} */
+function makeContents(region, navigation) {
+  const caption = el("span"), place = el("p", { className: "muted small" }), structure = structureOf(region);
+  const rows = structure ? makeRows(structure, plainName(region), caption, navigation.reload) : null;
+  const draw = () => { // the region may have been selected at another moment, or have been dropped or moved since
+    const current = grid.regions.find((one) => one.name === region.name);
+    const absent = grid.regions_ms ? `There ${grid.moment ? "was no such region at this time" : "is no such region now"}.` : "";
+    const advice = structure ? "" : ". These are bytes without a structure that mcomp knows: zoom in, or open Bytes.";
+    setText(place, current ? `${kindOf(current)}, ${bytes(current.bytes)} at ${hex(current.at, grid.digits)}${advice}` : absent);
+  };
+  return { nodes: [backButton("‹ All regions", navigation), heading(visible(region.name), caption), place, ...rows?.nodes ?? [], restoreButton(region)],
+    draw, load: rows?.load };
+}
+
+/* ---- two moments ---- */
+
+/** @param {Region | null} region @param {Navigation} navigation @returns {View} */
+function makeComparison(region, navigation) {
+  const parts = { found: el("span"), regions: table("Changed regions"), entries: table("What differs"),
+    say: el("p", { className: "muted small", role: "status" }) };
+  if (region) {
+    return { nodes: [backButton("‹ All changes", navigation), heading(visible(region.name), parts.found), parts.entries, parts.say, restoreButton(region)],
+      load: () => fillRegion(parts, region, structureOf(region) === "dict" ? plainName(region) : null, navigation.showByte) };
+  }
+  const select = (/** @type {any} */ { name, address_str, length_str }) => {
+    const at = Number(address_str), size = Number(length_str);
+    open({ name, at, end: at + size, bytes: size, structure: null, type: null, shape: null, part_of: null }, navigation);
+  };
+  return { nodes: [heading("Changed", parts.found), parts.regions, parts.say], load: () => fillChanges(parts, select) };
+}
+
+/** @param {Region | null} region that is selected @param {Navigation} navigation @returns {View} */
+export function makeData(region, navigation) {
+  if (grid.base)
+    return makeComparison(region, navigation);
+  return region ? makeContents(region, navigation) : makeRegionList(navigation);
+}
