@@ -70,15 +70,6 @@ static bool is_first_there(const struct txn_steps *steps, uint32_t number)
     return true;
 }
 
-uint64_t txn_share_bytes(const struct mcomp_txn *txn, const struct txn_share *share)
-{
-    const struct txn_steps *steps = txn->steps;
-    uint64_t bytes = share->bytes;
-    for (uint32_t i = 0; steps && i < steps->count; i++)
-        bytes += steps->step[i].node == share->node ? steps->step[i].bytes : 0;
-    return bytes;
-}
-
 /** A node closes the connection of a client that sends more than max_message. */
 static enum mcomp_status check_bytes(const struct mcomp_txn *txn, struct mcomp_error *error)
 {
