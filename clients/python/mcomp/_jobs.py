@@ -12,9 +12,10 @@ from . import _regions as regions
 from . import _wire as wire
 from ._hooks import logger, tell_failure
 from ._leases import DONE, UNUSED, Ending, Lease
-from ._parts import JOB_LOST, NO_JOB, Part, Refused, decode, encode
+from ._parts import JOB_LOST, NO_JOB, Part, Refused
 from ._regions import JOBS_PREFIX, Steps
 from ._waits import OUTAGE, Wait
+from ._values import decode, encode
 from .errors import Conflict, Error, FailedPrecondition, InvalidArgument
 
 ATTEMPTS, LEASE_S, PAUSE_S = 5, 30.0, 10.0  # unless the program says otherwise

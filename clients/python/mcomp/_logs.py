@@ -8,9 +8,10 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Any, NamedTuple
 
 from . import _wire as wire
-from ._parts import Part, decode, encode
+from ._parts import Part
 from ._regions import LOG_PREFIX, Steps
 from ._waits import Wait
+from ._values import decode, encode
 from .errors import Error, FailedPrecondition, InvalidArgument, OutOfRange
 
 

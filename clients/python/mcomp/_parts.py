@@ -18,7 +18,6 @@ from ._epochs import are_old, confirm
 from ._ops import NO_EPOCHS, Epochs, NodeOp, Question
 from ._plan import Plan, Share
 from ._regions import Named, RegionInfo, Steps
-from ._values import decode as decode, encode as encode  # pylint: disable=useless-import-alias,unused-import
 from .errors import Aborted, AlreadyExists, Error, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, ResourceExhausted, Status, make_error
 
 if TYPE_CHECKING:
