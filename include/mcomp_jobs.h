@@ -50,7 +50,8 @@ struct mcomp_jobs; /* any number of threads use it at once */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_open(struct mcomp *grid, const char *name, const struct mcomp_jobs_options *options,
                                                              struct mcomp_jobs **jobs, uint32_t timeout_ms, struct mcomp_error *error);
 
-/** No call on it may be running. Jobs that were taken stay so until their leases end. NULL is allowed. */
+/** No call on it may be running. Gives back the jobs whose leases the library still extends, and their attempts do not count; if the node does not respond
+ *  within 2 s, they are free when their leases end. NULL is allowed. */
 MCOMP_API void mcomp_jobs_close(struct mcomp_jobs *jobs);
 
 struct mcomp_jobs_counts {
@@ -90,6 +91,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_put(struct mcomp_jobs *j
 
 /** Take the job that has been ready for longest. If there is none, wait for up to wait_ms milliseconds; 0: not at all; MCOMP_NO_TIMEOUT: without end. Workers
  *  are served in the order in which they came. timeout_ms is that of each request, without the wait. A call that waits counts for mcomp_options.max_sessions.
+ *  If the node is down, it is waited for during wait_ms, too.
  *  lease_ms: so long the job is the worker's, 1000 to 86400000 milliseconds; 0: 30000.
  *  Errors: NOT_FOUND         there was no job
  *          INVALID_ARGUMENT  the lease */

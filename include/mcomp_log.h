@@ -75,8 +75,8 @@ typedef int (*mcomp_log_visitor)(void *arg, const struct mcomp_log_entry *entry)
 
 /** Visit the entries after this number, the oldest first; after 0: all. Then wait for new ones, up to wait_ms milliseconds for each; 0: not at all;
  *  MCOMP_NO_TIMEOUT: without end. If the first number is not after + 1, those between were overwritten. timeout_ms is that of each request, without the wait.
- *  A call that waits counts for mcomp_options.max_sessions.
- *  Errors: OUT_OF_RANGE: the log has no entry `after` yet, for example since an older snapshot was restored. After any error, go on with the last number that
+ *  A call that waits counts for mcomp_options.max_sessions. If the node is down, it is waited for during wait_ms, too.
+ *  Errors: OUT_OF_RANGE: the log was dropped or restored, and does not have the entry that was read last. After other errors, go on with the last number that
  *          the visitor has seen */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, mcomp_log_visitor visitor, void *arg,
                                                             uint32_t timeout_ms, struct mcomp_error *error);

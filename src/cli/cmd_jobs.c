@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** mcomp jobs: queues of jobs. */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,6 +9,7 @@
 #include "cli/commands.h"
 #include "cli/output.h"
 #include "cli/value.h"
+#include "dict/wait.h"
 #include "mcomp_jobs.h"
 
 /* ---- what all have in common ---- */
@@ -22,15 +24,20 @@ struct settings {
 
 static const struct arg_spec name_operands[] = {NAME_OPERAND};
 
+static enum cli_exit fail_to_open(const struct cli *cli, const char *name, const struct mcomp_error *error)
+{
+    if (error->status == MCOMP_NOT_FOUND)
+        return cli_quit(cli, CLI_FAILED, "there is no queue %s: 'mcomp jobs put' makes it", name);
+    return cli_fail(cli, error, false);
+}
+
 /** Open a queue; make: there may be none yet. Owns: on DONE, the caller closes *jobs. */
 static enum cli_exit open_queue(const struct cli *cli, struct mcomp *grid, const char *name, bool make, struct mcomp_jobs **jobs)
 {
     const struct mcomp_jobs_options options = {.must_exist = !make};
     struct mcomp_error error;
     enum mcomp_status status = mcomp_jobs_open(grid, name, &options, jobs, cli_timeout_ms(cli), &error);
-    if (status == MCOMP_NOT_FOUND)
-        return cli_quit(cli, CLI_FAILED, "there is no queue %s: 'mcomp jobs put' makes it", name);
-    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+    return status == MCOMP_OK ? CLI_DONE : fail_to_open(cli, name, &error);
 }
 
 static uint64_t milliseconds(uint64_t ns)
@@ -89,33 +96,46 @@ static const struct arg_spec take_options[] = {
      .help = "if there is no job, wait for one, at most this long:\n90s, 12h; default: do not wait"},
 };
 
-/** Print the job, and then remove it: if it cannot be printed, others get it when its lease ends. */
-static enum cli_exit finish_job(const struct cli *cli, struct mcomp_jobs *jobs, const struct mcomp_job *job)
+/** Prints the job, and then removes it, for which it waits until until_ns if the node is down. A job that cannot be printed is given back. */
+static enum cli_exit finish_job(const struct cli *cli, struct mcomp *grid, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t until_ns)
 {
     struct mcomp_error error;
-    enum cli_exit code = cli_finish_output(cli, value_print(cli, &job->value));
-    enum mcomp_status status = code == CLI_DONE ? mcomp_jobs_done(jobs, job, cli_timeout_ms(cli), &error) : MCOMP_OK;
+    enum cli_exit code = value_print(cli, &job->value);
+    if (code != CLI_DONE || fflush(stdout) != 0 || ferror(stdout)) { /* before cli_finish_output(), which may end the process */
+        int reason = errno;
+        if (mcomp_jobs_retry(jobs, job, 0, 1, cli_timeout_ms(cli), &error) != MCOMP_OK)
+            cli_message(cli, "job %" PRIu64 " is free when its lease ends: %s", job->number, error.text);
+        errno = reason;
+        return cli_finish_output(cli, code);
+    }
+    enum mcomp_status status = mcomp_jobs_done(jobs, job, dict_add_wait(grid, cli_timeout_ms(cli), dict_wait_left_ms(until_ns)), &error);
     if (status == MCOMP_NOT_FOUND)
         return cli_quit(cli, CLI_FAILED, "job %" PRIu64 " was given to another worker meanwhile", job->number);
-    return status == MCOMP_OK ? code : cli_fail(cli, &error, true);
+    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, true);
 }
 
+/** With --wait, it also waits for the queue to exist. It does not create one, because the program that puts jobs chooses the settings. */
 static enum cli_exit run_take(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct settings *settings = opaque;
-    const uint64_t wait_ms = milliseconds(settings->wait_ns);
+    const struct mcomp_jobs_options options = {.must_exist = 1};
+    const uint64_t wait_ms = milliseconds(settings->wait_ns), until_ns = dict_wait_end_ns(wait_ms < MCOMP_NO_TIMEOUT ? (uint32_t)wait_ms : MCOMP_NO_TIMEOUT);
     struct mcomp_jobs *jobs = NULL;
     struct mcomp_job job = {0};
     struct mcomp_error error;
-    enum cli_exit code = open_queue(cli, grid, settings->name, false, &jobs);
-    if (code == CLI_DONE) {
-        enum mcomp_status status = mcomp_jobs_take(jobs, wait_ms < MCOMP_NO_TIMEOUT ? (uint32_t)wait_ms : MCOMP_NO_TIMEOUT, 0, &job, cli_timeout_ms(cli),
-                                                   &error);
-        if (status == MCOMP_NOT_FOUND)
-            code = cli_quit(cli, CLI_FAILED, "%s has no job that can be taken now", settings->name);
-        else
-            code = status == MCOMP_OK ? finish_job(cli, jobs, &job) : cli_fail(cli, &error, true);
-    }
+    enum mcomp_status status;
+    do {
+        status = jobs ? MCOMP_OK : mcomp_jobs_open(grid, settings->name, &options, &jobs, cli_timeout_ms(cli), &error);
+        if (status == MCOMP_OK)
+            status = mcomp_jobs_take(jobs, dict_wait_left_ms(until_ns), 0, &job, cli_timeout_ms(cli), &error);
+    } while ((status == MCOMP_NOT_FOUND || dict_is_outage(status)) && dict_pause_for_retry(until_ns));
+    enum cli_exit code;
+    if (!jobs)
+        code = fail_to_open(cli, settings->name, &error);
+    else if (status == MCOMP_NOT_FOUND)
+        code = cli_quit(cli, CLI_FAILED, "%s has no job that can be taken now", settings->name);
+    else
+        code = status == MCOMP_OK ? finish_job(cli, grid, jobs, &job, until_ns) : cli_fail(cli, &error, true);
     mcomp_value_free(&job.value);
     mcomp_jobs_close(jobs);
     return code;

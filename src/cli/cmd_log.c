@@ -8,6 +8,7 @@
 #include "cli/commands.h"
 #include "cli/output.h"
 #include "cli/value.h"
+#include "dict/wait.h"
 #include "mcomp_log.h"
 
 #define TIME_BYTES 40u
@@ -136,12 +137,28 @@ static int print_entry(void *arg, const struct mcomp_log_entry *entry)
     return reading->code != CLI_DONE;
 }
 
+/** For --follow: opens the log as soon as it exists and its node is up. Returns NULL after any other error. */
+static struct mcomp_log *await_log(const struct cli *cli, struct mcomp *grid, const char *name)
+{
+    const struct mcomp_log_options options = {.must_exist = 1};
+    struct mcomp_log *log = NULL;
+    struct mcomp_error error;
+    for (bool is_first = true;; is_first = false) {
+        enum mcomp_status status = mcomp_log_open(grid, name, &options, &log, cli_timeout_ms(cli), &error);
+        if (status != MCOMP_NOT_FOUND && !dict_is_outage(status))
+            return log;
+        if (is_first)
+            cli_message(cli, "%s; waiting", error.text);
+        (void)dict_pause_for_retry(UINT64_MAX);
+    }
+}
+
 static enum cli_exit read_log(const struct cli *cli, struct mcomp *grid, const struct settings *settings, bool is_list)
 {
     struct reading reading = {.cli = cli, .is_list = is_list};
-    struct mcomp_log *log = NULL;
+    struct mcomp_log *log = settings->follow ? await_log(cli, grid, settings->name) : NULL;
     struct mcomp_error error;
-    reading.code = open_log(cli, grid, settings->name, false, &log);
+    reading.code = log ? CLI_DONE : open_log(cli, grid, settings->name, false, &log);
     if (reading.code == CLI_DONE && mcomp_log_read(log, settings->after, settings->follow ? MCOMP_NO_TIMEOUT : 0, print_entry, &reading, cli_timeout_ms(cli),
                                                    &error) != MCOMP_OK)
         reading.code = cli_fail(cli, &error, false);

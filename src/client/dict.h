@@ -113,13 +113,20 @@ struct dict_page {
 MUST_CHECK enum mcomp_status dict_read_page(struct mcomp *grid, const struct wire_part *part, uint64_t from, bool only_keys, struct dict_page **page,
                                             uint32_t timeout_ms, struct mcomp_error *error);
 
+/** The entry that a reader has seen last. The node compares its time, to detect a log that was replaced or restored. */
+struct log_position {
+    uint64_t number;
+    uint64_t time_ms; /* 0: unknown */
+};
+
 struct log_page {
+    uint64_t after_time_ms; /* of a page without entries that was not waited for: the time of the entry at the position, or 0 */
     size_t count;
     struct mcomp_log_entry entries[]; /* what they point to is behind them */
 };
 
-/** The entries of a log after this number. If there is none, the node waits for so long, which timeout_ms includes. The rest as above. In log.c. */
-MUST_CHECK enum mcomp_status log_read_page(struct mcomp *grid, const struct wire_part *part, uint64_t after, uint32_t wait_ms, struct log_page **page,
-                                           uint32_t timeout_ms, struct mcomp_error *error);
+/** The entries of a log after this position. If there is none, the node waits for so long, which timeout_ms includes. The rest as above. In log.c. */
+MUST_CHECK enum mcomp_status log_read_page(struct mcomp *grid, const struct wire_part *part, struct log_position after, uint32_t wait_ms,
+                                           struct log_page **page, uint32_t timeout_ms, struct mcomp_error *error);
 
 #endif

@@ -16,6 +16,7 @@ static bool take_page(const struct query *query, const Mcomp__V1__Response *resp
     *page = malloc(bytes);
     if (!*page)
         return true;
+    (*page)->after_time_ms = result->after_time_ms;
     (*page)->count = result->n_entries;
     char *at = (char *)&(*page)->entries[result->n_entries];
     for (size_t i = 0; i < result->n_entries; i++) {
@@ -28,13 +29,14 @@ static bool take_page(const struct query *query, const Mcomp__V1__Response *resp
     return true;
 }
 
-enum mcomp_status log_read_page(struct mcomp *grid, const struct wire_part *part, uint64_t after, uint32_t wait_ms, struct log_page **page,
+enum mcomp_status log_read_page(struct mcomp *grid, const struct wire_part *part, struct log_position after, uint32_t wait_ms, struct log_page **page,
                                 uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__LogRead read = MCOMP__V1__LOG_READ__INIT;
     Mcomp__V1__Part message = dict_part_message(part);
     read.part = &message;
-    read.after = after;
+    read.after = after.number;
+    read.after_time_ms = after.time_ms;
     read.wait_ms = wait_ms;
     *page = NULL;
     enum mcomp_status status = call_node(grid, WIRE_OP_LOG_READ, split_node(&grid->segment, part->address), &read, take_page, page, timeout_ms, error);

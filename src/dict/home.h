@@ -40,13 +40,4 @@ MUST_CHECK enum mcomp_status dict_check_value(const struct mcomp *grid, const st
  *  Call it before other threads use the handle. */
 void dict_allow_malformed(struct mcomp_dict *dict);
 
-/* ---- calls that wait at a node, in jobs.c ---- */
-
-/** Until when a call waits, monotonic. 0: not at all. */
-uint64_t dict_wait_end_ns(uint32_t wait_ms);
-/** How long the node is to wait in the next request. */
-uint32_t dict_next_wait_ms(uint64_t until_ns);
-/** The time-out of a request for which the node may wait so long. */
-uint32_t dict_add_wait(const struct mcomp *grid, uint32_t timeout_ms, uint32_t wait_ms);
-
 #endif

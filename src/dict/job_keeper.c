@@ -12,6 +12,7 @@
 #define RENEWALS 3u           /* in a lease */
 #define RENEWAL_MS_MAX 10000u /* after a restart, a node gives jobs of others away after 15 s */
 #define AGAIN_MS 1000u        /* until a renewal that failed is tried again */
+#define RELEASE_MS 2000u      /* timeout for giving a job back when the queue is closed */
 #define LOOK_MS 100           /* while renewals are under way, the thread looks so often whether there is more to do */
 
 struct kept_job {
@@ -22,6 +23,7 @@ struct kept_job {
     uint32_t lease_ms;
     uint64_t renew_ns;
     bool under_way;                /* a renewal is */
+    bool is_done;                  /* the program has finished it, but the node may not know */
     bool ended;                    /* to be freed when none is */
 };
 
@@ -130,8 +132,12 @@ void job_keeper_close(struct job_keeper *keeper)
     if (keeper->queue)
         pthread_join(keeper->thread, NULL);
     mcomp_queue_close(keeper->queue); /* calls back for what is under way */
-    for (struct kept_job *kept = keeper->first; kept; kept = kept->next)
+    enum mcomp_status status = MCOMP_OK;
+    for (struct kept_job *kept = keeper->first; kept; kept = kept->next) {
+        if (!kept->ended && (status == MCOMP_OK || status == MCOMP_NOT_FOUND))
+            status = jobs_release(keeper->jobs, &kept->job, kept->is_done, RELEASE_MS);
         kept->ended = true;
+    }
     sweep_locked(keeper);
     pthread_cond_destroy(&keeper->woken);
     pthread_mutex_destroy(&keeper->lock);
@@ -171,6 +177,14 @@ bool job_keeper_add(struct job_keeper *keeper, const struct mcomp_job *job, uint
     if (kept->renew_ns < keeper->look_ns) /* seldom, so that the thread does not wake up for each job */
         pthread_cond_signal(&keeper->woken);
     return true;
+}
+
+void job_keeper_set_done(struct job_keeper *keeper, const struct mcomp_job *job, bool is_done)
+{
+    LOCK_GUARD(&keeper->lock);
+    for (struct kept_job *kept = keeper->first; kept; kept = kept->next)
+        if (kept->job.number == job->number && kept->job.token == job->token)
+            kept->is_done = is_done;
 }
 
 void job_keeper_change(struct job_keeper *keeper, const struct mcomp_job *job, uint32_t lease_ms)

@@ -27,7 +27,7 @@ struct job_keeper {
 
 void job_keeper_open(struct job_keeper *keeper, struct mcomp *grid, struct mcomp_jobs *jobs);
 
-/** The leases end by themselves. */
+/** Gives back the jobs that the program still has. If the node does not respond, they are free when their leases end. */
 void job_keeper_close(struct job_keeper *keeper);
 
 /** A job is about to be taken into *job: the program has no other there from now on. Starts the thread. Errors: RESOURCE_EXHAUSTED. */
@@ -38,6 +38,12 @@ bool job_keeper_add(struct job_keeper *keeper, const struct mcomp_job *job, uint
 
 /** The program has given it another lease; 0: it has ended it. */
 void job_keeper_change(struct job_keeper *keeper, const struct mcomp_job *job, uint32_t lease_ms);
+
+/** Records whether the program has finished a job that it could not end. job_keeper_close() removes such a job instead of giving it back. */
+void job_keeper_set_done(struct job_keeper *keeper, const struct mcomp_job *job, bool is_done);
+
+/** In jobs.c: removes a job, or gives it back unused. Does not create a queue that was dropped. Errors: NOT_FOUND: the job or the queue is gone. */
+MUST_CHECK enum mcomp_status jobs_release(struct mcomp_jobs *jobs, const struct mcomp_job *job, bool is_done, uint32_t timeout_ms);
 
 /** In jobs.c: find the queue of jobs again, but make none. Errors: NOT_FOUND: it is gone. */
 MUST_CHECK enum mcomp_status jobs_follow(struct mcomp_jobs *jobs, uint32_t timeout_ms);

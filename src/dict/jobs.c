@@ -8,14 +8,11 @@
 #include "client/region_io.h"
 #include "dict/home.h"
 #include "dict/job_keeper.h"
+#include "dict/wait.h"
 #include "region/grid.h"
 
-#define NS_PER_MS UINT64_C(1000000)
-#define WITHOUT_END UINT64_MAX
-#define WAIT_MS 20000u     /* that a node waits for a job before it is asked again */
 #define WAIT_MS_MAX 60000u /* that a node can wait */
 #define LEASE_MS 30000u    /* unless the program says otherwise */
-#define OUTCOME_MS 250u    /* more than the last part of a time-out in which a call waits no longer, but finds out what became of its step (txn_run.c) */
 
 struct mcomp_jobs {
     struct mcomp_dict place;
@@ -126,26 +123,8 @@ static enum mcomp_status check(const struct mcomp *grid, const struct jobs_step 
     return step->kind != JOBS_PUT || dict_check_value(grid, &step->value, &err) == MCOMP_OK ? MCOMP_OK : fail(error, &err);
 }
 
-uint64_t dict_wait_end_ns(uint32_t wait_ms)
-{
-    return wait_ms == MCOMP_NO_TIMEOUT ? WITHOUT_END : wait_ms > 0 ? clock_mono_ns() + wait_ms * NS_PER_MS : 0;
-}
-
-uint32_t dict_add_wait(const struct mcomp *grid, uint32_t timeout_ms, uint32_t wait_ms)
-{
-    if (wait_ms == 0)
-        return timeout_ms;
-    uint64_t all_ms = (uint64_t)region_io_left_ms(region_io_end_ns(grid, timeout_ms)) + wait_ms + OUTCOME_MS;
-    return all_ms < MCOMP_NO_TIMEOUT ? (uint32_t)all_ms : MCOMP_NO_TIMEOUT;
-}
-
-uint32_t dict_next_wait_ms(uint64_t until_ns)
-{
-    uint64_t now_ns = clock_mono_ns(), left_ms = until_ns > now_ns ? (until_ns - now_ns - 1) / NS_PER_MS + 1 : 0;
-    return left_ms < WAIT_MS ? (uint32_t)left_ms : WAIT_MS;
-}
-
-/** Execute it wherever the queue is by now. until_ns: until then it waits for a job; 0: not at all. */
+/** Executes the step wherever the queue is by now. Until until_ns, which may be 0, it waits for a job and for a node that is down. The timeout of a request
+ *  lasts that long, too, because a take that gave up during an outage might have got a job. */
 static enum mcomp_status do_now(struct mcomp_jobs *jobs, struct jobs_step step, uint64_t until_ns, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp *grid = jobs->place.grid;
@@ -156,18 +135,30 @@ static enum mcomp_status do_now(struct mcomp_jobs *jobs, struct jobs_step step, 
     for (;;) {
         bool none = false;
         step.results.none = &none;
-        step.wait_ms = dict_next_wait_ms(until_ns);
-        if (until_ns > 0) /* each request has the whole time-out */
-            end_ns = region_io_end_ns(grid, dict_add_wait(grid, timeout_ms, step.wait_ms));
+        step.wait_ms = step.kind == JOBS_TAKE ? dict_next_wait_ms(until_ns) : 0;
+        if (until_ns > 0)
+            end_ns = region_io_end_ns(grid, dict_add_wait(grid, timeout_ms, dict_wait_left_ms(until_ns)));
         status = jobs_now(grid, &jobs->place.home, &step, region_io_left_ms(end_ns), error);
         if (status == MCOMP_ABORTED && dict_has_moved(&jobs->place, &step.part)) {
             status = mcomp_jobs_refresh(jobs, region_io_left_ms(end_ns), error);
-            if (status != MCOMP_OK)
-                return status;
-        } else if (!none || clock_mono_ns() >= until_ns) {
-            return status;
+            if (status == MCOMP_OK)
+                continue;
         }
+        bool is_repeated = none ? clock_mono_ns() < until_ns : dict_is_outage(status) && dict_pause_for_retry(until_ns);
+        if (!is_repeated)
+            return status;
     }
+}
+
+enum mcomp_status jobs_release(struct mcomp_jobs *jobs, const struct mcomp_job *job, bool is_done, uint32_t timeout_ms)
+{
+    struct jobs_step step = is_done ? step_of(JOBS_DONE, job) : retry_of(job, 0, 1);
+    struct mcomp_error error;
+    enum mcomp_status status = jobs_now(jobs->place.grid, &jobs->place.home, &step, timeout_ms, &error);
+    if (status != MCOMP_ABORTED)
+        return status;
+    status = jobs_follow(jobs, timeout_ms);
+    return status == MCOMP_OK ? jobs_now(jobs->place.grid, &jobs->place.home, &step, timeout_ms, &error) : status;
 }
 
 static enum mcomp_status do_later(struct mcomp_queue *queue, struct mcomp_jobs *jobs, struct jobs_step step, uint32_t timeout_ms, mcomp_callback callback,
@@ -212,6 +203,8 @@ static enum mcomp_status end_job(struct mcomp_jobs *jobs, const struct mcomp_job
     enum mcomp_status status = do_now(jobs, step, 0, timeout_ms, error);
     if (status == MCOMP_OK || status == MCOMP_NOT_FOUND)
         job_keeper_change(&jobs->keeper, job, 0);
+    else
+        job_keeper_set_done(&jobs->keeper, job, step.kind == JOBS_DONE);
     return status;
 }
 
@@ -252,10 +245,11 @@ enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
     struct jobs_step steps[2] = {step_of(JOBS_DONE, job), take_of(lease_ms, &next)};
     steps[1].results.none = &none;
     steps[1].wait_ms = dict_next_wait_ms(until_ns);
-    jobs_both_now(grid, &jobs->place.home, steps, dict_add_wait(grid, timeout_ms, steps[1].wait_ms), status, errors);
-    if (status[0] == MCOMP_ABORTED) /* the queue is elsewhere */
-        status[0] = mcomp_jobs_done(jobs, job, timeout_ms, &errors[0]);
+    jobs_both_now(grid, &jobs->place.home, steps, dict_add_wait(grid, timeout_ms, dict_wait_left_ms(until_ns)), status, errors);
+    if (status[0] == MCOMP_ABORTED || (dict_is_outage(status[0]) && dict_pause_for_retry(until_ns))) /* ABORTED: the queue is elsewhere */
+        status[0] = do_now(jobs, steps[0], until_ns, timeout_ms, &errors[0]);
     if (status[0] != MCOMP_OK && status[0] != MCOMP_NOT_FOUND) { /* the program still has the old job, and nothing else */
+        job_keeper_set_done(&jobs->keeper, job, true);
         if (status[1] == MCOMP_OK)
             (void)do_now(jobs, retry_of(&next, 0, 1), 0, timeout_ms, NULL);
         mcomp_value_free(&next.value);
@@ -267,9 +261,9 @@ enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
     job->number = 0;
     if (status[1] == MCOMP_OK)
         return keep_next(jobs, &next, lease_ms, job, error);
-    uint64_t now_ns = clock_mono_ns(), left_ms = until_ns > now_ns ? (until_ns - now_ns) / NS_PER_MS : 0;
-    if (status[1] == MCOMP_ABORTED || (none && left_ms > 0))
-        return mcomp_jobs_take(jobs, until_ns == WITHOUT_END ? MCOMP_NO_TIMEOUT : (uint32_t)left_ms, lease_ms, job, timeout_ms, error);
+    uint32_t left_ms = dict_wait_left_ms(until_ns);
+    if (status[1] == MCOMP_ABORTED || ((none || dict_is_outage(status[1])) && left_ms > 0))
+        return mcomp_jobs_take(jobs, left_ms, lease_ms, job, timeout_ms, error);
     if (error)
         *error = errors[1];
     return status[1];

@@ -3,14 +3,18 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/lock_guard.h"
 #include "client/region_io.h"
 #include "dict/home.h"
+#include "dict/wait.h"
 #include "region/grid.h"
 
 #define ENTRY_BYTES_MAX 60000u
 
 struct mcomp_log {
     struct mcomp_dict place;
+    pthread_mutex_t lock;     /* guards `last` */
+    struct log_position last; /* where the latest read stopped, so that a later read from there is checked, too */
 };
 
 static enum mcomp_status fail(struct mcomp_error *error, const struct err *err)
@@ -33,6 +37,7 @@ enum mcomp_status mcomp_log_open(struct mcomp *grid, const char *name, const str
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
         return fail(error, &err);
     }
+    pthread_mutex_init(&made->lock, NULL);
     made->place.grid = grid;
     made->place.home.kind = HOME_LOG;
     made->place.must_exist = options->must_exist;
@@ -47,8 +52,10 @@ enum mcomp_status mcomp_log_open(struct mcomp *grid, const char *name, const str
 
 void mcomp_log_close(struct mcomp_log *log)
 {
-    if (log)
-        dict_end(&log->place);
+    if (!log)
+        return;
+    dict_end(&log->place);
+    pthread_mutex_destroy(&log->lock);
     free(log);
 }
 
@@ -116,7 +123,7 @@ enum mcomp_status mcomp_txn_log_append(struct mcomp_txn *txn, struct mcomp_log *
 /* ---- reading ---- */
 
 /** One page, wherever the log is by now. */
-static enum mcomp_status read_page(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, struct log_page **page, uint32_t timeout_ms,
+static enum mcomp_status read_page(struct mcomp_log *log, struct log_position after, uint32_t wait_ms, struct log_page **page, uint32_t timeout_ms,
                                    struct mcomp_error *error)
 {
     struct mcomp *grid = log->place.grid;
@@ -132,20 +139,41 @@ static enum mcomp_status read_page(struct mcomp_log *log, uint64_t after, uint32
     }
 }
 
+static struct log_position recall_position(struct mcomp_log *log, uint64_t number)
+{
+    LOCK_GUARD(&log->lock);
+    return log->last.number == number ? log->last : (struct log_position){.number = number};
+}
+
+static void save_position(struct mcomp_log *log, struct log_position position)
+{
+    LOCK_GUARD(&log->lock);
+    log->last = position;
+}
+
 enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, mcomp_log_visitor visitor, void *arg, uint32_t timeout_ms,
                                  struct mcomp_error *error)
 {
     uint64_t until_ns = dict_wait_end_ns(wait_ms);
+    struct log_position at = recall_position(log, after);
+    bool needs_time = after > 0 && at.time_ms == 0; /* only a request that does not wait returns it */
     bool stop = false, is_end = false;
     while (!stop && !is_end) {
         struct log_page *page;
-        enum mcomp_status status = read_page(log, after, dict_next_wait_ms(until_ns), &page, timeout_ms, error);
+        enum mcomp_status status = read_page(log, at, needs_time ? 0 : dict_next_wait_ms(until_ns), &page, timeout_ms, error);
+        if (dict_is_outage(status) && dict_pause_for_retry(until_ns))
+            continue;
+        if (status == MCOMP_OUT_OF_RANGE) /* the program is told, and may then read the new log from anywhere */
+            save_position(log, (struct log_position){0});
         if (status != MCOMP_OK)
             return status;
+        at.time_ms = needs_time ? page->after_time_ms : at.time_ms;
+        needs_time = false;
         for (size_t i = 0; i < page->count && !stop; i++) {
-            after = page->entries[i].number;
+            at = (struct log_position){page->entries[i].number, page->entries[i].time_ms};
             stop = visitor(arg, &page->entries[i]) != 0;
         }
+        save_position(log, at);
         is_end = page->count == 0 && clock_mono_ns() >= until_ns;
         until_ns = page->count > 0 ? dict_wait_end_ns(wait_ms) : until_ns;
         free(page);

@@ -4,12 +4,13 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import unittest
 
-from cli import run
+from cli import run, start
 import case
-from grid import Grid
+from grid import Grid, program
 import wire
 
 
@@ -29,6 +30,26 @@ class Jobs(unittest.TestCase):
         done = self.jobs(*arguments)
         self.assertEqual((done.returncode, done.stdout), (code, ""), arguments)
         self.assertIn(text, done.stderr)
+
+    def test_a_worker_waits_for_its_node_and_its_queue(self) -> None:
+        self.grid.kill()
+        worker = start("--timeout", "200ms", "jobs", "take", "mails", "--wait", "1h", config=self.grid.config)
+        self.addCleanup(worker.kill)
+        self.assertNotEqual(run("--timeout", "1s", "jobs", "status", "mails", config=self.grid.config).returncode, 0)
+        self.grid.start()
+        self.told("put", "mails", "late")
+        self.assertIn("late", str(worker.communicate()[0]))
+        self.assertEqual((worker.returncode, self.told("status", "mails")), (0, "0 waiting, 0 delayed, 0 taken, 0 failed\n"))
+
+    def test_a_job_that_cannot_be_printed_is_given_back(self) -> None:
+        self.told("put", "mails", "x")
+        reading, writing = os.pipe()
+        os.close(reading)
+        with open(writing, "wb") as closed:
+            for options in ((), ("--json",)):
+                done = subprocess.run([program("mcomp"), "--config", self.grid.config, *options, "jobs", "take", "mails"], stdout=closed, check=False)
+                self.assertNotEqual(done.returncode, 0)
+                self.assertEqual(self.told("list", "mails"), "1\twaiting\t0\tx\n")
 
     def test_jobs(self) -> None:
         self.refused(1, "mcomp jobs put", "take", "mails")

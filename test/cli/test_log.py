@@ -63,6 +63,27 @@ class Log(unittest.TestCase):
         reader.send_signal(signal.SIGINT)
         self.assertNotEqual(reader.wait(), 0)
 
+    def test_a_follower_waits_for_its_log_and_its_node_and_notices_a_new_log(self) -> None:
+        reader = start("--timeout", "200ms", "log", "read", "orders", "--follow", config=self.grid.config)
+        self.addCleanup(reader.communicate)
+        self.addCleanup(reader.kill)
+        assert reader.stdout is not None and reader.stderr is not None
+        self.assertIn("waiting", str(reader.stderr.readline()))
+        self.told("append", "orders", "first")
+        self.assertIn("first", str(reader.stdout.readline()))
+        self.grid.kill()
+        self.assertNotEqual(self.grid.mcomp("--timeout", "1s", "log", "status", "orders", check=False).returncode, 0)
+        self.grid.start()
+        self.told("append", "orders", "second")
+        self.assertIn("second", str(reader.stdout.readline()))
+        reader.send_signal(signal.SIGSTOP)
+        self.grid.mcomp("region", "drop", "log/orders")
+        for _ in range(3):
+            self.told("append", "orders", "new")
+        reader.send_signal(signal.SIGCONT)
+        self.assertEqual((reader.wait(), len(reader.stdout.read())), (1, 0))
+        self.assertIn("restored", str(reader.stderr.read()))
+
     def test_what_holds_something_else(self) -> None:
         self.grid.mcomp("dict", "add", "one", "n")
         length = json.loads(self.grid.mcomp("--json", "region", "show", "dict/one").stdout)["length"]

@@ -269,6 +269,36 @@ static void test_keeps(void)
     mcomp_jobs_close(other);
 }
 
+/** A queue that is closed gives its jobs back, and their attempts do not count. */
+static void test_closes(void)
+{
+    struct mcomp_jobs *one = open_jobs("one", &(struct mcomp_jobs_options){.attempts = 1}), *other = open_jobs("one", NULL);
+    struct mcomp_job job = {0};
+    SAYS(MCOMP_OK, put(one, 1));
+    SAYS(MCOMP_OK, take(one, &job));
+    mcomp_jobs_close(one);
+    SAYS(MCOMP_OK, mcomp_jobs_take(other, T, HOUR_MS, &job, T, &error));
+    CHECK(job.attempts == 1);
+    SAYS(MCOMP_OK, mcomp_region_drop(grid, "jobs/one", T, &error));
+    mcomp_jobs_close(other);
+    SAYS(MCOMP_NOT_FOUND, mcomp_jobs_open(grid, "one", &(struct mcomp_jobs_options){.must_exist = 1}, &one, T, &error));
+    mcomp_value_free(&job.value);
+}
+
+/** Takes a job, and goes on to the next one while the test has stopped the server. Each line of input or output is a step of the test. */
+static void test_outage(void)
+{
+    struct mcomp_jobs *one = open_jobs("one", NULL);
+    struct mcomp_job job = {0};
+    SAYS(MCOMP_OK, put(one, 1));
+    SAYS(MCOMP_OK, take(one, &job));
+    CHECK(puts("at work") >= 0 && fflush(stdout) == 0 && getchar() == '\n');
+    SAYS(MCOMP_OK, mcomp_jobs_next(one, MCOMP_NO_TIMEOUT, HOUR_MS, &job, 1, &error));
+    CHECK(job.number == 2 && has(one, 0, 0, 1, 0));
+    mcomp_value_free(&job.value);
+    mcomp_jobs_close(one);
+}
+
 /* ---- a region that is dropped, replaced, or full ---- */
 
 static void test_moves(void)
@@ -464,7 +494,8 @@ int main(int argc, char **argv)
         const char *name;
         void (*run)(void);
     } tests[] = {{"calls", test_calls}, {"next", test_next},   {"types", test_types}, {"scan", test_scan}, {"waits", test_waits},
-                 {"keeps", test_keeps}, {"moves", test_moves}, {"grows", test_grows}, {"queue", test_queue}};
+                 {"keeps", test_keeps}, {"moves", test_moves}, {"grows", test_grows}, {"queue", test_queue},
+                 {"closes", test_closes}, {"outage", test_outage}};
     if (argc < 3)
         return 2;
     SAYS(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));

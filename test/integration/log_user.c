@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Uses logs of events by the C library, for test_log_library.py:
  *
- *      log_user CONFIG calls|moves|queue  checks these calls, and says which result is wrong
- *      log_user CONFIG append ENTRIES             appends so many, which a second thread reads. Prints a line after a tenth of them
+ *      log_user CONFIG calls|moves|queue|replaced  checks these calls, and says which result is wrong
+ *      log_user CONFIG append ENTRIES              appends so many, which a second thread reads. Prints a line after a tenth of them
  *
  *  Exits 0 if all was right. */
 #include <inttypes.h>
@@ -140,6 +140,27 @@ static void test_moves(void)
     mcomp_log_close(log);
 }
 
+/** A reader is told that the log was replaced, though the new one has grown past it. */
+static void test_replaced(void)
+{
+    struct mcomp_log *log = open_log("one", NULL);
+    struct mcomp_log_state old, new;
+    struct seen seen = {.last = 1};
+    append(log, 1);
+    SAYS(MCOMP_OK, mcomp_log_read(log, 1, 0, see, &seen, T, &error));
+    SAYS(MCOMP_OK, mcomp_log_status(log, &old, T, &error));
+    do {
+        SAYS(MCOMP_OK, mcomp_region_drop(grid, "log/one", T, &error));
+        append(log, 1);
+        SAYS(MCOMP_OK, mcomp_log_status(log, &new, T, &error));
+    } while (new.first_ms == old.first_ms);
+    append(log, 2);
+    SAYS(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 1, 0, see, &seen, T, &error));
+    SAYS(MCOMP_OK, mcomp_log_read(log, 1, 0, see, &seen, T, &error)); /* it is told once */
+    CHECK(seen.last == 2);
+    mcomp_log_close(log);
+}
+
 static void complete(void *arg, const struct mcomp_completion *completion)
 {
     CHECK(completion->status == MCOMP_OK);
@@ -169,7 +190,7 @@ int main(int argc, char **argv)
     static const struct {
         const char *name;
         void (*run)(void);
-    } tests[] = {{"calls", test_calls}, {"moves", test_moves}, {"queue", test_queue}};
+    } tests[] = {{"calls", test_calls}, {"moves", test_moves}, {"queue", test_queue}, {"replaced", test_replaced}};
     CHECK(argc >= 3);
     SAYS(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
     if (argc > 3)

@@ -21,7 +21,7 @@ class Library(unittest.TestCase):
         self.grid = self.enterContext(Grid(nodes=nodes, segment_size=8 * MIB))
 
     def test_calls(self) -> None:
-        for name in ("calls", "moves", "queue"):
+        for name in ("calls", "moves", "queue", "replaced"):
             with self.subTest(name):
                 self.open(2)
                 done = subprocess.run([program("log_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
