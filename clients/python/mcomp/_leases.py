@@ -48,15 +48,17 @@ DONE = Ending("job_done", {})
 UNUSED = Ending("job_retry", {"unused": True})  # the attempt does not count
 
 
-class _ResolveOp(PlainOp):
-    """Asks a node for the outcome of a transaction. The node aborts one that it has not executed yet. The value is the TransactionResult."""
+class _CancelOp(PlainOp):
+    """Sends a Decide that aborts a transaction, or a Resolve that asks for its answer. The value is the TransactionResult."""
 
-    def __init__(self, engine: Engine, timeout: float, node: int, name: bytes) -> None:
+    def __init__(self, engine: Engine, timeout: float, node: int, kind: int, name: bytes) -> None:
         super().__init__(engine, timeout)
         self.name = name
-        self.add_piece(node, wire.RESOLVE)
+        self.add_piece(node, kind)
 
     def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
+        if piece.kind == wire.DECIDE:
+            return wire.decide_request(piece.id, timeout_ms, self.name, False, False)
         return wire.resolve_request(piece.id, timeout_ms, self.name, True)
 
     def take(self, piece: Piece, answer: wire.Answer) -> bool:
@@ -138,9 +140,12 @@ class Lease:
         if plan is None or self.number:
             return
         plan.is_abandoned = self.is_cancelled = True
-        share = plan.share
-        if share.found is None and plan.name:
-            outcome = own._run(Call((), lambda engine, seconds: _ResolveOp(engine, seconds, share.node, plan.name).begin(), result), timeout)
+        share, name = plan.share, plan.name
+
+        def send(kind: int) -> Any:
+            return own._run(Call((), lambda engine, seconds: _CancelOp(engine, seconds, share.node, kind, name).begin(), result), timeout)
+        if share.found is None and name and send(wire.DECIDE).outcome != Says.ABORTED:  # a Resolve alone would wait for the take's own connection
+            outcome = send(wire.RESOLVE)
             if outcome.outcome == Says.COMMITTED:
                 share.take(Says.COMMITTED, Reason.NONE, outcome)
         if share.found is not None:  # the caller's connection may have brought it meanwhile
