@@ -158,6 +158,9 @@ func (l *Log) Follow(ctx context.Context, after uint64) func(yield func(*LogEntr
 				return
 			}
 			for _, entry := range entries {
+				if ctx.Err() != nil { // the next read reports it
+					break
+				}
 				last = l.advance(entry)
 				if !yield(entry, nil) {
 					return
