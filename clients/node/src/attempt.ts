@@ -120,6 +120,8 @@ export class Attempt implements TxnOwner, Listed<Attempt> {
 
     request({index, message}: TxnPiece): Op {
         const {id, share} = this.parts[index]!, wantAnswer = (this.user ?? this.late) !== undefined && !this.coordinator.parts[index]!.answered;
+        if (message === "EXECUTE")
+            this.user!.plan.onSend?.(id);
         switch (message) {
             case "EXECUTE": return {case: this.user!.plan.request, value: {id, items: this.user!.plan.message(share), waitMs: this.user!.waitMs}};
             case "PREPARE": return {case: this.user!.plan.prepare(share), value: {id, items: this.user!.plan.message(share),

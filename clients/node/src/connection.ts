@@ -215,19 +215,24 @@ export class Connection implements FrameSink, Watched {
         }
     }
 
+    /** Returns the first frame of a connection. It is valid until the next frame is encoded. */
+    helloFrame(): Uint8Array {
+        const {config, clientName, program, connectTimeoutMs, isKnown} = this.context;
+        const ours = {grid: config.grid, segmentSize: config.segmentSize, nodes: config.nodes.length, nodePlusOne: this.node + 1};
+        const self = {client: clientName, program, library: LIBRARY, processId: BigInt(process.pid)};
+        const hello = {protocolVersion: PROTOCOL_VERSION, ...self, takesFarewell: true, ...(isKnown && ours)};
+        return encodeRequest(HELLO_ID, toTimeout(connectTimeoutMs), {case: "hello", value: hello});
+    }
+
     private onConnect(): void {
-        const {config, clientName, program, connectTimeoutMs, identity, isKnown} = this.context;
-        const distrust = identity?.judge(this.socket as TLSSocket, this.node);
+        const distrust = this.context.identity?.judge(this.socket as TLSSocket, this.node);
         if (distrust) {
             this.refused(distrust);
             return;
         }
-        const ours = {grid: config.grid, segmentSize: config.segmentSize, nodes: config.nodes.length, nodePlusOne: this.node + 1};
-        const self = {client: clientName, program, library: LIBRARY, processId: BigInt(process.pid)};
-        const hello = {protocolVersion: PROTOCOL_VERSION, ...self, takesFarewell: true, ...(isKnown && ours)};
         this.state = "hello";
         this.outbox = new Outbox(this.socket!, () => this.onRoom());
-        this.outbox.put(encodeRequest(HELLO_ID, toTimeout(connectTimeoutMs), {case: "hello", value: hello}));
+        this.outbox.put(this.helloFrame());
         this.flush();
     }
 

@@ -30,8 +30,9 @@ export class FastPath implements TxnOwner {
     }
 
     request(): Op {
-        const {plan, waitMs} = this.user;
-        return {case: plan.request, value: {id: this.lane.id(), items: plan.message(plan.shares[0]!), waitMs}};
+        const {plan, waitMs} = this.user, id = this.lane.id();
+        plan.onSend?.(id);
+        return {case: plan.request, value: {id, items: plan.message(plan.shares[0]!), waitMs}};
     }
 
     epoch(): bigint {

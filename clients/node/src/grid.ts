@@ -694,7 +694,7 @@ export class Grid extends EventEmitter {
         const finished = Promise.all(attempts.all().map((attempt) => new Promise<void>((resolve) => (attempt.onEnd = resolve))));
         await Promise.race([finished, new Promise((resolve) => (timer = setTimeout(resolve, CLOSE_TIME)))]);
         clearTimeout(timer);
-        await giveJobsBack(this);
+        await giveJobsBack(this.context);
         for (const attempt of attempts.all())
             attempt.abandon();
         await Promise.all([watches, this.locks.close(), ...this.conns.map((conn) => conn.close())]);

@@ -2,21 +2,20 @@
 // Queues of jobs: docs/jobs.md. A node executes each step at one instant.
 import {create} from "@bufbuild/protobuf";
 import {type CallOptions, checkTimeout} from "./call.js";
-import {now} from "./context.js";
+import {type Context, now} from "./context.js";
 import {fail} from "./directory.js";
 import {type Job as Found, JobDoneSchema, JobKeepSchema, JobPhase, JobPutSchema, JobRetrySchema, type JobScanResult, JobTakeSchema, type OpenPartResult,
     Refusal, type StepResult} from "./gen/mcomp_pb.js";
-import type {Grid} from "./grid.js";
 import type {Access} from "./home.js";
-import {Lease, type LeaseUser} from "./leases.js";
+import {Lease, type LeaseUser, renewalMsOf} from "./leases.js";
 import {hasStatus} from "./region.js";
 import type {Integer} from "./split.js";
 import {Refused, type StepOf, type StepOptions, Structure} from "./structure.js";
 import type {StepItem} from "./together.js";
 import {decode, encode} from "./values.js";
+import {pauseForRetry, requestWaitMs} from "./waits.js";
 
 const PREFIX = "jobs/"; // of the regions' names
-const WAIT = 20000; // ms: that a node waits for a job before it is asked again
 const FAREWELL = 10000; // ms: to finish a job, or to give it back, after the signal of its worker has fired
 const END = 1000; // ms: the same for a program that ends
 
@@ -42,7 +41,8 @@ export interface DelayOptions extends CallOptions {
 
 /** Options of {@link Queue.take}. */
 export interface TakeOptions extends CallOptions {
-    /** Milliseconds to wait for a job, in addition to the usual time-out; Infinity: until there is one. Default 0. */
+    /** Milliseconds to wait for a job, in addition to the usual time-out; Infinity: until there is one. A node that is down is waited for
+     *  during that time, too. Default 0. */
     readonly waitMs?: number | undefined;
 }
 
@@ -67,6 +67,7 @@ function milliseconds(value: number, what: string): number {
 /** The steps of a queue. */
 export class Jobs extends Structure implements LeaseUser {
     readonly leaseMs: number;
+    readonly renewalMs: number;
     readonly pauseMs: number;
     readonly onError: NonNullable<QueueOptions["onError"]>;
 
@@ -77,12 +78,13 @@ export class Jobs extends Structure implements LeaseUser {
         if (!(leaseMs >= 1000 && leaseMs <= 86400000))
             throw fail("INVALID_ARGUMENT", `leaseMs = ${leaseMs}: give milliseconds from 1000 to 86400000`);
         this.leaseMs = Math.ceil(leaseMs);
+        this.renewalMs = renewalMsOf(leaseMs);
         this.pauseMs = milliseconds(pauseMs, "pauseMs");
         this.onError = onError ?? ((error, job) => console.error(`mcomp: job ${job.number} of ${name}, attempt ${job.attempts}:`, error));
     }
 
-    get grid(): Grid {
-        return this.access.grid;
+    get context(): Context {
+        return this.access.context;
     }
 
     get defaultMs(): number {
@@ -104,16 +106,18 @@ export class Jobs extends Structure implements LeaseUser {
         return {structure: this, step: {case: "jobPut", value: put}, text: `a new job of ${this.name}`, value: ({number}) => Number(number)};
     }
 
-    /** undefined: there is none. late: gets one that comes after the call was cancelled. */
-    async take(waitMs: number, options: CallOptions): Promise<Found | undefined> {
-        const late = ({jobs}: StepResult) => jobs.forEach(({number, token}) => {
-            const lease = new Lease(this, number, token);
-            lease.begin();
-            void lease.giveBack();
+    /** undefined: there is none. A job that comes after the call has failed is given back. */
+    async take(lease: Lease, waitMs: number, options: CallOptions): Promise<Found | undefined> {
+        const late = ({jobs}: StepResult) => jobs.forEach((job) => {
+            const unwanted = new Lease(this);
+            unwanted.begin(job);
+            void unwanted.giveBack();
         });
+        const take: StepOf = {case: "jobTake", value: create(JobTakeSchema, {leaseMs: this.leaseMs})};
         try {
-            return (await this.step({case: "jobTake", value: create(JobTakeSchema, {leaseMs: this.leaseMs})}, {...options, waitMs, late})).jobs[0];
+            return (await this.step(take, {...options, waitMs, late, onSend: (spot, name) => lease.noteTake(spot, name)})).jobs[0];
         } catch (error) {
+            lease.dropTake(!(error instanceof Refused));
             if (error instanceof Refused)
                 return undefined;
             throw error;
@@ -136,7 +140,9 @@ export class Jobs extends Structure implements LeaseUser {
         return this.change({case: "jobKeep", value: create(JobKeepSchema, {number, token, leaseMs: this.leaseMs})}, {});
     }
 
-    done({number, token}: Lease, options: CallOptions): Promise<boolean> {
+    done(lease: Lease, options: StepOptions): Promise<boolean> {
+        const {number, token} = lease;
+        lease.noteDone();
         return this.change({case: "jobDone", value: create(JobDoneSchema, {number, token})}, options);
     }
 
@@ -146,7 +152,8 @@ export class Jobs extends Structure implements LeaseUser {
     }
 
     giveBack(lease: Lease): Promise<boolean> {
-        return this.retry(lease, 0, true, {timeoutMs: END, isLast: true});
+        const options = {timeoutMs: END, isLast: true};
+        return lease.isDone ? this.done(lease, options) : this.retry(lease, 0, true, options);
     }
 
     async counts(options: CallOptions): Promise<JobCounts> {
@@ -165,7 +172,8 @@ export class Jobs extends Structure implements LeaseUser {
     }
 }
 
-/** A job that this program has taken. Its lease is extended until it is done or given back, the grid is closed, or nothing refers to the job any more. */
+/** A job that this program has taken. Its lease is extended, also while the event loop is blocked, until it is done or given back, the grid is
+ *  closed, or nothing refers to the job any more. */
 export class Job<Value = unknown> {
     /** What was put. */
     readonly data: Value;
@@ -178,15 +186,15 @@ export class Job<Value = unknown> {
     readonly #lease: Lease;
     readonly #signal: AbortSignal | undefined;
 
-    /** @internal Use {@link Queue}. signal: of its worker. */
-    constructor(steps: Jobs, {number, token, attempts, value}: Found, isTaken: boolean, signal?: AbortSignal) {
+    /** @internal Use {@link Queue}. lease: of its take; a failed job has none. signal: of its worker. */
+    constructor(steps: Jobs, found: Found, lease?: Lease, signal?: AbortSignal) {
+        const {number, token, attempts, value} = found;
         this.#steps = steps;
         this.#signal = signal;
-        this.#lease = new Lease(steps, number, token);
+        this.#lease = lease ?? new Lease(steps, number, token);
         this.number = Number(number);
         this.attempts = attempts;
-        if (isTaken)
-            this.#lease.begin(this);
+        lease?.begin(found, this);
         this.data = decode(value) as Value;
     }
 
@@ -249,10 +257,11 @@ export class Job<Value = unknown> {
             this.#steps.onError(fail("ABORTED", "the job was done, but its lease had ended, so another worker may do it again"), this as Job);
     }
 
-    /** @internal The loop was left. */
+    /** @internal The loop was left. If its signal has fired, the attempt does not count. */
     async leave(): Promise<void> {
-        if (!this.#ended)
-            await this.#finish((options) => this.#steps.retry(this.#lease, this.#steps.pauseMs, false, options));
+        const stopped = this.#signal?.aborted === true;
+        if (!this.#ended && !this.lost.aborted)
+            await this.#finish((options) => this.#steps.retry(this.#lease, stopped ? 0 : this.#steps.pauseMs, stopped, options));
     }
 
     /** Waits for a node that is down, but not for long once the worker shall end. */
@@ -265,7 +274,13 @@ export class Job<Value = unknown> {
         else
             signal?.addEventListener("abort", onAbort);
         try {
-            return await this.#end(step({timeoutMs: Infinity, signal: late.signal}));
+            for (;;) {
+                try {
+                    return await this.#end(step({timeoutMs: Infinity, signal: late.signal}));
+                } catch (error) {
+                    await pauseForRetry(error, Infinity);
+                }
+            }
         } finally {
             clearTimeout(timer);
             signal?.removeEventListener("abort", onAbort);
@@ -298,11 +313,17 @@ export class Queue<Value = unknown> {
             throw new RangeError(`waitMs = ${waitMs} is no time: give milliseconds from 0 on`);
         checkTimeout(timeoutMs);
         for (const end = now() + waitMs;;) {
-            const part = Math.max(0, Math.min(end - now(), WAIT)), found = await this.steps.take(part, {timeoutMs: part + timeoutMs, signal});
-            if (found)
-                return new Job<Value>(this.steps, found, true, signal);
-            if (now() >= end)
-                return undefined;
+            const part = requestWaitMs(end), lease = new Lease(this.steps);
+            try {
+                const found = await this.steps.take(lease, part, {timeoutMs: part + timeoutMs, signal});
+                if (found)
+                    return new Job<Value>(this.steps, found, lease, signal);
+                if (now() >= end)
+                    return undefined;
+            } catch (error) {
+                if (!lease.wasBlocked || hasStatus(error, "CANCELLED"))
+                    await pauseForRetry(error, end);
+            }
         }
     }
 
@@ -321,6 +342,8 @@ export class Queue<Value = unknown> {
                 throw error;
             }
             try {
+                if (signal?.aborted)
+                    return;
                 yield job!;
                 isLeft = false;
             } finally {
@@ -342,6 +365,6 @@ export class Queue<Value = unknown> {
 
     /** Those that have failed, in the order in which they were put: call retry() or done() of each. */
     async failed(options: CallOptions = {}): Promise<Job<Value>[]> {
-        return (await this.steps.failed(options)).map((job) => new Job<Value>(this.steps, job, false));
+        return (await this.steps.failed(options)).map((job) => new Job<Value>(this.steps, job));
     }
 }

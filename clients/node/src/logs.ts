@@ -11,9 +11,9 @@ import type {Integer} from "./split.js";
 import {Structure} from "./structure.js";
 import type {StepItem} from "./together.js";
 import {decode, encode} from "./values.js";
+import {pauseForRetry, requestWaitMs} from "./waits.js";
 
 const PREFIX = "log/"; // of the regions' names
-const WAIT = 20000;    // ms: that a node waits for an entry before it is asked again
 
 /** Options of {@link Grid.log}. */
 export interface LogOptions {
@@ -25,7 +25,8 @@ export interface LogOptions {
 export interface ReadOptions extends CallOptions {
     /** Number of the last entry that the reader has seen. Default 0: it begins with the oldest. */
     readonly after?: number | undefined;
-    /** Milliseconds to wait for another entry when there are no more; 0: do not wait. Default Infinity: until the signal fires. */
+    /** Milliseconds to wait for another entry when there are no more; 0: do not wait. A node that is down is waited for during that time, too.
+     *  Default Infinity: until the signal fires. */
     readonly waitMs?: number | undefined;
 }
 
@@ -53,8 +54,20 @@ export interface LogState {
     readonly room: number;
 }
 
+/** The entry that a reader has seen last. The node compares its time, to detect a log that was replaced or restored. */
+interface Position {
+    readonly number: number;
+    /** 0: unknown. */
+    readonly timeMs: bigint;
+}
+
+const START: Position = {number: 0, timeMs: 0n};
+
 /** What a log does at its node. */
 export class Events extends Structure {
+    /** Of the latest reader, so that a later read from there is checked, too. */
+    position = START;
+
     constructor(access: Access, name: string, {size}: LogOptions) {
         super(access, name, PREFIX + name, size, {log: {}});
     }
@@ -78,12 +91,17 @@ export class Events extends Structure {
         return {structure: this, step: {case: "logAppend", value: append}, text: `a new entry of ${this.name}`, value: ({number}) => Number(number)};
     }
 
-    /** The next entries, as many as one answer has. None for so long: an empty list. */
-    async next<Value>(after: number, waitMs: number, options: CallOptions): Promise<LogEntry<Value>[]> {
+    /** The next entries, as many as one answer has, or none after `waitMs`. */
+    async next({number, timeMs}: Position, waitMs: number, options: CallOptions): Promise<LogReadResult> {
         this.access.checkOpen();
-        const {entries} = await this.look<LogReadResult>((part) => ({case: "logRead", value: {part, after: BigInt(after), waitMs: Math.ceil(waitMs)}}),
-            "logRead", options);
-        return entries.map(({number, timeMs, value}) => ({number: Number(number), time: new Date(Number(timeMs)), data: decode(value) as Value}));
+        const read = {after: BigInt(number), afterTimeMs: timeMs, waitMs: Math.ceil(waitMs)};
+        try {
+            return await this.look<LogReadResult>((part) => ({case: "logRead", value: {part, ...read}}), "logRead", options);
+        } catch (error) {
+            if (hasStatus(error, "OUT_OF_RANGE")) // the program has been told, and may now read the new log from anywhere
+                this.position = START;
+            throw error;
+        }
     }
 
     async state(options: CallOptions): Promise<Found> {
@@ -115,30 +133,39 @@ export class Log<Value = unknown> {
      *  ```
      *
      *  If the first number is not `after + 1`, the entries between were overwritten. It ends when the signal fires, or no entry has come for `waitMs`.
-     *  Errors: OUT_OF_RANGE: the log never had the entry `after`, as after a restore. */
+     *  Errors: OUT_OF_RANGE: the log was dropped or restored, and does not have the entry that was read last. */
     async *read({after = 0, waitMs = Infinity, timeoutMs = this.events.defaultMs, signal}: ReadOptions = {}): AsyncGenerator<LogEntry<Value>, void, undefined> {
         if (!(Number.isSafeInteger(after) && after >= 0))
             throw new RangeError(`after = ${after}: give the number of an entry, or 0 for the oldest`);
         if (!(waitMs >= 0))
             throw new RangeError(`waitMs = ${waitMs} is no time: give milliseconds from 0 on`);
         checkTimeout(timeoutMs);
-        for (let last = after, end = now() + waitMs; !signal?.aborted;) {
-            const part = Math.max(0, Math.min(end - now(), WAIT));
-            let found: LogEntry<Value>[];
+        const {events} = this;
+        let last = events.position.number === after ? events.position : {number: after, timeMs: 0n};
+        let needsTime = after > 0 && last.timeMs === 0n; // only a request that does not wait returns it
+        for (let end = now() + waitMs; !signal?.aborted;) {
+            const part = needsTime ? 0 : requestWaitMs(end);
+            let found: LogReadResult;
             try {
-                found = await this.events.next<Value>(last, part, {timeoutMs: part + timeoutMs, signal});
+                found = await events.next(last, part, {timeoutMs: part + timeoutMs, signal});
             } catch (error) {
                 if (signal?.aborted && hasStatus(error, "CANCELLED"))
                     return;
-                throw error;
+                await pauseForRetry(error, end);
+                continue;
             }
-            if (found.length === 0 && now() >= end)
+            if (needsTime && found.entries.length === 0)
+                events.position = last = {number: after, timeMs: found.afterTimeMs};
+            needsTime = false;
+            if (found.entries.length === 0 && now() >= end)
                 return;
-            for (const entry of found) {
-                yield entry;
-                last = entry.number;
+            for (const {number, timeMs, value} of found.entries) {
+                if (signal?.aborted)
+                    return;
+                events.position = last = {number: Number(number), timeMs};
+                yield {number: last.number, time: new Date(Number(timeMs)), data: decode(value) as Value};
             }
-            if (found.length > 0)
+            if (found.entries.length > 0)
                 end = now() + waitMs;
         }
     }

@@ -4,6 +4,7 @@ import type {MessageInitShape} from "@bufbuild/protobuf";
 import type {Context} from "./context.js";
 import {McompError, MEMORY_GONE, type Outcome, type RangeOutcome} from "./errors.js";
 import type {ItemsSchema, TransactionResult} from "./gen/mcomp_pb.js";
+import type {TxnName} from "./packer.js";
 import {append} from "./lists.js";
 import {takeWord} from "./packer.js";
 import {RANGES_MAX} from "./piece.js";
@@ -80,6 +81,8 @@ export abstract class Work {
     readonly request: "execute" | "executeSteps" = "execute";
     /** Called if it is committed after the call has ended with an error. */
     readonly onLate: (() => void) | undefined = undefined;
+    /** Called whenever it is sent to its only node. */
+    readonly onSend: ((name: TxnName) => void) | undefined = undefined;
     abstract readonly shares: readonly Share[];
 
     /** The request for a vote on a share. */

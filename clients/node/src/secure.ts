@@ -83,7 +83,7 @@ export class Identity {
     private readonly anyNode: boolean;
     private readonly paths: {readonly ca: string; readonly cert: string; readonly key: string};
     private seen = "";
-    private now: {readonly context: SecureContext; readonly own: X509Certificate} | undefined;
+    private now: {readonly context: SecureContext; readonly own: X509Certificate; readonly options: object} | undefined;
 
     /** undefined: the grid is not secured. Throws McompError UNAUTHENTICATED. */
     static of(config: GridConfig, given: Certificates, files: CertificateFiles): Identity | undefined {
@@ -128,7 +128,17 @@ export class Identity {
         return connect({...options, secureContext, rejectUnauthorized: false, checkServerIdentity: () => undefined} as ConnectionOptions);
     }
 
-    private load(): {context: SecureContext; own: X509Certificate} {
+    /** Returns what another thread needs to connect to a node: the options for node:tls, and the URI that the node's certificate must have. */
+    exportFor(node: number): {tls: object; identity: string} {
+        try {
+            this.context();
+        } catch {
+            // the files cannot be used now; connections of this thread report that
+        }
+        return {tls: this.now!.options, identity: `mcomp://${this.grid}/node/${node}`};
+    }
+
+    private load(): {context: SecureContext; own: X509Certificate; options: object} {
         const {given, paths} = this;
         const remedy = `this grid lets in only who has a certificate: ${REMEDY}, and put its two files there, or name them ${NAMED}`;
         const ca = given.ca ?? read(paths.ca, "the authority's certificate", "copy ca.crt from a node, or name it in MCOMP_CA");
@@ -159,7 +169,7 @@ export class Identity {
         if (names.length !== 1 || !names[0]!.startsWith(`mcomp://${this.grid}/`))
             fail(`${certName}: it is for ${names.join(" and ") || "something other than mcomp"}, and this is grid "${this.grid}": ${REMEDY} for this grid`);
         const options = {ca, cert, key, minVersion: "TLSv1.3", allowPartialTrustChain: true}; // the authority may have been issued by another
-        return {context: createSecureContext(options as SecureContextOptions), own};
+        return {context: createSecureContext(options as SecureContextOptions), own, options};
     }
 
     /** What is wrong with the certificate that a node has shown; undefined: it is the right one. */

@@ -8,6 +8,7 @@ import type {Op} from "./frame.js";
 import {type Items, type Part, Refusal, type Step, type StepResult, StepResultSchema, type TransactionResult} from "./gen/mcomp_pb.js";
 import {Home, type Kind, type Spot} from "./home.js";
 import {operationName} from "./hooks.js";
+import type {TxnName} from "./packer.js";
 import {Share, Work} from "./plan.js";
 import {hasStatus} from "./region.js";
 import {Run} from "./run.js";
@@ -20,6 +21,8 @@ export interface StepOptions extends CallOptions {
     readonly waitMs?: number;
     /** Gets the result if it was done after the call had ended with an error. */
     readonly late?: (result: StepResult) => void;
+    /** Called whenever it is sent, with the place and the name of its transaction. */
+    readonly onSend?: (spot: Spot, name: TxnName) => void;
     /** It belongs to the end of the grid. */
     readonly isLast?: boolean;
 }
@@ -41,15 +44,17 @@ class StepShare extends Share {
 class StepWork extends Work {
     override readonly request = "executeSteps";
     override readonly onLate: (() => void) | undefined;
+    override readonly onSend: ((name: TxnName) => void) | undefined;
     override readonly shares: readonly Share[];
     result: StepResult | undefined;
     refusal = Refusal.UNSPECIFIED;
     private readonly part: Part;
 
-    constructor({node, part}: Spot, private readonly step: StepOf, late: ((result: StepResult) => void) | undefined) {
+    constructor(spot: Spot, private readonly step: StepOf, {late, onSend}: StepOptions) {
         super();
-        this.part = part;
-        this.shares = [new StepShare(node)];
+        this.part = spot.part;
+        this.shares = [new StepShare(spot.node)];
+        this.onSend = onSend && ((name) => onSend(spot, name));
         this.onLate = late && (() => late(this.result!));
     }
 
@@ -127,7 +132,7 @@ export abstract class Structure extends Home {
             throw fail("INVALID_ARGUMENT", `a value of ${content.length} bytes: server.max_message = ${most} is too small. Use 2MiB or more`);
         const {context, defaultMs} = this.access, operation = operationName(step.case!), key = keyOf(step);
         for (;;) {
-            const spot = this.known(key) ?? await this.locate(key, options), work = new StepWork(spot, step, options.late);
+            const spot = this.known(key) ?? await this.locate(key, options), work = new StepWork(spot, step, options);
             try {
                 if (await new Run(context, work, options, defaultMs, false, operation).run())
                     return work.result!;

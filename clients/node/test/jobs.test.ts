@@ -2,6 +2,7 @@
 // Queues of jobs on real servers, with workers and servers that are killed.
 import assert from "node:assert/strict";
 import {type ChildProcess, spawn} from "node:child_process";
+import {once} from "node:events";
 import {createInterface} from "node:readline";
 import {describe, test} from "node:test";
 import {setImmediate as turn} from "node:timers/promises";
@@ -34,7 +35,31 @@ function start(config: string, code: string): ChildProcess {
     const program = `const {Grid} = require(${JSON.stringify(require.resolve("../src/index.js"))});
         (${String(bePatient)})(require(${JSON.stringify(require.resolve("../src/jobs.js"))}).Jobs, ${PATIENCE});
         Grid.open({config: ${JSON.stringify(config)}, timeoutMs: ${PATIENCE}, connectTimeoutMs: ${PATIENCE}}).then(async (grid) => {${code}});`;
-    return spawn(process.execPath, ["--eval", program], {stdio: ["ignore", "pipe", "inherit"]});
+    return spawn(process.execPath, ["--eval", program], {stdio: ["pipe", "pipe", "inherit"]});
+}
+
+/** Whether a worker keeps a job while its event loop is blocked for two leases and the queue grows. isInFlight: it has not read the answer to its take. */
+async function keepsWhileBlocked(grid: Grid, config: string, leaseMs: number, isInFlight: boolean): Promise<boolean> {
+    const name = `blocked-${leaseMs}-${isInFlight}`, queue = grid.jobs(name, {size: MIB});
+    await queue.counts();
+    const worker = start(config, `const fs = require("node:fs"), queue = grid.jobs("${name}", {leaseMs: ${leaseMs}});
+        await queue.take();
+        const taking = queue.take({waitMs: ${PATIENCE}});
+        await grid.read(0, 1);
+        fs.writeSync(1, "waiting\\n");
+        if (!${isInFlight}) await taking;
+        fs.readSync(0, Buffer.alloc(1));
+        const job = await taking;
+        console.log(job.attempts === 1 && await job.done());`);
+    const lines = createInterface({input: worker.stdout!})[Symbol.asyncIterator]();
+    await lines.next();
+    await queue.put("x");
+    await Promise.all(Array.from({length: 30}, () => queue.put(Buffer.alloc(50000), {delayMs: DAY})));
+    const stolen = await queue.take({waitMs: 2 * leaseMs});
+    if (stolen)
+        worker.kill();
+    worker.stdin!.end();
+    return (await lines.next()).value === "true";
 }
 
 describe("queues of jobs", () => {
@@ -163,6 +188,45 @@ describe("queues of jobs", () => {
             });
             assert.equal((await next).attempts, 2);
         }));
+
+    test("get jobs back from process.exit(), unless the program has failed", shared(async (grid, servers) => {
+        const mails = grid.jobs("mails", {leaseMs: DAY}), prelude = "const mails = grid.jobs('mails', {leaseMs: 86400000}), job = await mails.take();";
+        const counts = async (code: string) => {
+            await mails.put("x");
+            await once(start(servers.config, prelude + code), "close");
+            return mails.counts();
+        };
+        for (const code of ["process.exit()", "void mails.take({waitMs: 60000}); await grid.read(0, 1); process.exit(143)"]) {
+            assert.deepEqual(await counts(code), {...NONE, waiting: 1}, code);
+            const job = await take(mails);
+            assert.deepEqual([job.attempts, await job.done()], [1, true]);
+        }
+        assert.deepEqual(await counts("void job.done(); process.exit()"), NONE);
+        assert.deepEqual(await counts("job.done().catch(() => {}); await grid.close()"), NONE);
+        assert.deepEqual(await counts("process.exit(1)"), {...NONE, taken: 1});
+    }));
+
+    test("spend no attempt when a loop is left because of its signal", shared(async (grid) => {
+        const mails = grid.jobs("mails", {pauseMs: DAY}), end = new AbortController();
+        await mails.put("x");
+        for await (const job of mails.each({signal: end.signal})) {
+            end.abort();
+            assert.equal(job.attempts, 1);
+            break;
+        }
+        assert.equal((await mails.take())?.attempts, 1);
+    }));
+
+    for (const tls of [false, true]) {
+        test(`leave a job with a worker whose event loop is blocked${tls ? ", with TLS" : ""}`,
+            () => TestGrid.withClient({nodes: 1, segment_size: 64 * MIB, tls}, async (grid, servers) => {
+                for (const isInFlight of [false, true]) {
+                    let leaseMs = 1000;
+                    while (!await keepsWhileBlocked(grid, servers.config, leaseMs, isInFlight))
+                        assert.ok((leaseMs *= 2) < 30000); // a slow machine needs a longer lease
+                }
+            }));
+    }
 
     test("tell a worker that it has lost its job", shared(async (grid) => {
         const errors: unknown[] = [], mails = grid.jobs("mails", {leaseMs: 1000, onError: (error) => errors.push(error)});

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import type {LogEntry} from "../src/index.js";
-import {failure, TestGrid} from "./lib.js";
+import {failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 async function all(entries: AsyncIterable<LogEntry>): Promise<LogEntry[]> {
     const found: LogEntry[] = [];
@@ -54,6 +54,31 @@ describe("logs", () => {
             assert.equal(number, 1);
             break;
         }
+    }));
+
+    test("tell readers that they were replaced, though the new log has grown past them", shared(async (grid) => {
+        const orders = grid.log("orders"), running = grid.log("orders").read({waitMs: 0});
+        assert.deepEqual(await all(orders.read({after: await orders.append("old"), waitMs: 0})), []);
+        const {time} = (await running.next()).value!;
+        await until(() => Date.now() > time.getTime() + 1);
+        await grid.dropRegion("log/orders");
+        for (let i = 0; i < 5; i++)
+            await grid.log("orders").append("new");
+        assert.equal((await failure(running.next())).status, "OUT_OF_RANGE");
+        assert.equal((await failure(all(orders.read({after: 1, waitMs: 0})))).status, "OUT_OF_RANGE"); // one that polls
+        assert.equal((await all(orders.read({after: 1, waitMs: 0}))).length, 4); // it is told once
+    }));
+
+    test("keep readers and workers waiting while their node is down", () => TestGrid.withClient({nodes: 1, segment_size: "8MiB"}, async (grid, servers) => {
+        const orders = grid.log("orders"), mails = grid.jobs("mails"), timeoutMs = 200;
+        await orders.append("seen");
+        await servers.do("kill", 0);
+        const waiting = Promise.all([orders.read({after: 1, timeoutMs}).next(), mails.take({waitMs: PATIENCE, timeoutMs})]);
+        for (let i = 0; i < 3; i++)
+            await failure(grid.read(0, 1, {timeoutMs}));
+        await servers.do("start", 0);
+        await Promise.all([orders.append("x"), mails.put("y")]);
+        assert.deepEqual((await waiting).map((one) => one && ("value" in one ? one.value!.data : one.data)), ["x", "y"]);
     }));
 
     test("drop the oldest entries when they are full", shared(async (grid) => {
