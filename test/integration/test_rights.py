@@ -319,7 +319,7 @@ class Rights(unittest.TestCase):
         self.assertIn(b'write = "0..4KiB, 0x1000..0x1003"', done.stderr)
 
     def test_a_missing_right_is_not_reported_as_a_fault(self) -> None:
-        self.assertEqual(self.mcomp("root", "region", "create", "dict/secret", "64KiB").returncode, 0)
+        self.assertEqual(self.mcomp("root", "region", "create", "--node", "1", "dict/secret", "64KiB").returncode, 0)
         self.addCleanup(self.mcomp, "root", "region", "drop", "dict/secret")
         done = self.mcomp("clerk", "--json", "doctor")
         hints = {one["check"]: one["text"] for one in json.loads(done.stdout) if one["state"] == "hint"}
