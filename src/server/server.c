@@ -205,6 +205,17 @@ static enum mcomp_status check_state_file(const struct server *server, struct er
     return code == MCOMP_OK && !found.exists ? state_note_check_intact(&server->node.lost->note, err) : code;
 }
 
+/** Returns false only for a node that is new or was reset, which a failed restore cannot harm. */
+static bool may_have_data(const struct server *server)
+{
+    struct segment_found found;
+    struct err ignored; /* opening the segment reports the same */
+    if (state_note_had_bytes(&server->node.lost->note) || server->row.had_backup || server->config.journal.mode != CONFIG_JOURNAL_OFF)
+        return true;
+    uint32_t number = server->node.number | (server->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0);
+    return segment_find(server->config.grid, number, &found, &ignored) != MCOMP_OK || found.exists;
+}
+
 /** Attach to the memory, or make it, and fill it if a snapshot was given. */
 static enum mcomp_status bring_memory(struct server *server, struct err *err)
 {
@@ -218,7 +229,7 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
         server->restore_path = NULL;
         code = MCOMP_OK;
     }
-    if (file && !state_note_knows_file(&server->node.lost->note, file))
+    if (file && !state_note_knows_file(&server->node.lost->note, file) && may_have_data(server))
         code = load_snapshot_verify(reader, path, err);
     if (code == MCOMP_OK && server->config.copies == 1) {
         const struct segment_options options = server_segment_options(&server->config, server->node.number, server->side);

@@ -122,7 +122,7 @@ class Restore(unittest.TestCase):
             self.assertIn(f"its array of {3 * K} bytes does not fit into this grid of {2 * K}", done.stderr)
             self.assertNotIn("op=create", done.stderr, "nothing is touched")
 
-    def test_a_damaged_file_changes_nothing(self):
+    def test_a_damaged_file_changes_no_data_and_half_a_restore_is_not_served(self):
         with Grid(nodes=3, segment_size=K, snapd=True) as grid:
             expected = self.filled(grid)
             file = self.snapshot(grid, "half")
@@ -140,6 +140,14 @@ class Restore(unittest.TestCase):
             self.assertIn("DATA_LOSS", done.stderr)
             grid.start()
             self.assertEqual(image(grid), expected[:K] + b"newer" + expected[K + 5:])
+            grid.stop()
+            grid.run("--reset", node=1)
+            self.assertIn("DATA_LOSS", grid.run(f"--restore={damaged}", node=1).stderr)
+            grid.start(1)
+            self.assertIn("the restore of a snapshot was not completed", grid.servers[1].log())
+            with Connection(grid.port(1)) as node:
+                refused = node.call("read", address=K, length=1)
+                self.assertEqual((refused["status"], "was not completed" in refused["message"]), ("UNAVAILABLE", True), refused)
             grid.stop()
             grid.arguments = [f"--restore={file}"]
             grid.start()
