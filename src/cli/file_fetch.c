@@ -295,17 +295,20 @@ static void read_grid_clock(struct fetching *fetching, uint64_t *now_ns)
     asked_node_forget(fetching->node, fetching->config->nodes);
 }
 
-/** The journals use the nodes' clocks, so these also define "now" and what is still in the future. */
+/** The journals use the nodes' clocks, so these also define "now" and what is still in the future. On failure, *time_ns is 0
+ *  unless the time is valid but in the future. */
 static enum mcomp_status parse_time(struct fetching *fetching, const char *text, uint64_t *time_ns, struct err *err)
 {
     uint64_t now_ns = clock_utc_ns();
     *time_ns = 0;
     fetching->is_relative = past_time_is_relative(text);
     enum mcomp_status status = past_time_parse(text, now_ns, time_ns, err);
-    if (!fetching->is_relative && *time_ns <= now_ns)
-        return status;
-    read_grid_clock(fetching, &now_ns);
-    return past_time_parse(text, now_ns, time_ns, err);
+    if (fetching->is_relative || *time_ns > now_ns) {
+        read_grid_clock(fetching, &now_ns);
+        status = past_time_parse(text, now_ns, time_ns, err);
+    }
+    *time_ns = status == MCOMP_OK || *time_ns > now_ns ? *time_ns : 0;
+    return status;
 }
 
 static void warn_if_stale(const struct cli *cli, uint64_t requested_ns, uint64_t shown_ns)
@@ -494,7 +497,10 @@ static enum mcomp_status fetch(struct fetching *fetching, const struct snapshot_
 static enum mcomp_status fetch_time(struct fetching *fetching, const char *text, const struct snapshot_part *part, struct err *err)
 {
     uint64_t requested_ns, shown_ns = 0;
-    enum mcomp_status status = parse_time(fetching, text, &requested_ns, err);
+    struct err refusal;
+    /* A journal has times that are in the future if the clock has been set back, so the nodes are asked even then. */
+    bool is_refused = parse_time(fetching, text, &requested_ns, &refusal) != MCOMP_OK;
+    enum mcomp_status status = is_refused && (requested_ns == 0 || requested_ns == UINT64_MAX) ? refusal.code : MCOMP_OK;
     snapshot_name_time(fetching->name, requested_ns);
     if (part)
         snapshot_part_start(part, config_grid_bytes(fetching->config), &fetching->file->ranges);
@@ -502,9 +508,14 @@ static enum mcomp_status fetch_time(struct fetching *fetching, const char *text,
         status = find_time(fetching, err);
         if (status != MCOMP_OK)
             break;
+        is_refused = false;
         shown_ns = first_header(fetching)->cut_utc_ns;
         snapshot_name(fetching->file->name, fetching->config->grid, 0, shown_ns);
         status = fetch(fetching, part, err);
+    }
+    if (is_refused) {
+        *err = refusal;
+        return refusal.code;
     }
     if (status == MCOMP_OK)
         warn_if_stale(fetching->cli, requested_ns, shown_ns);

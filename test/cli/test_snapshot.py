@@ -475,6 +475,14 @@ class Moments(unittest.TestCase):
             done = run("snapshot", "read", "@1000000000", 0, 4, config=actors.config)
         self.assertEqual((done.returncode, done.stdout, done.stderr), (0, "\0" * 4, ""))
 
+    def test_data_that_is_much_older_than_requested_gets_a_warning(self):
+        header = {"grid": "demo", "nodes": 1, "segment_size": K, "page_bytes": PAGE, "chunk_bytes": 256 << 10, "cut_utc_ns": 10 ** 18}
+        with Actors(lambda _: {"pull": {"header": header, "next_offset": K, "complete": True}}) as actors:
+            self.assertEqual(run("snapshot", "read", "@1000000002", 0, 4, config=actors.config).stderr, "")
+            done = run("snapshot", "read", "@1000000030", 0, 4, config=actors.config)
+        self.assertEqual(done.returncode, 0)
+        self.assertRegex(done.stderr, r"warning: this is the data of 2001-09-09 01:46:40.000 UTC, 30[.0]* s older than the requested time")
+
     def test_a_late_year_is_not_taken_for_an_early_one(self):
         with Actors(None) as actors:
             self.assertIn("still to come", run("snapshot", "show", "@2560-01-01T00:00Z", "--timeout", "1s", config=actors.config).stderr)

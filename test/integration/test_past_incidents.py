@@ -98,6 +98,18 @@ class Clocks(unittest.TestCase):
                 self.assertEqual({text: grid.read(moment) for text, moment in moments.items()}, {text: text for text in moments})
                 self.assertIn("skipped this time", grid.read(moments["one"] + 1800))
 
+    def test_now_is_that_of_the_nodes(self) -> None:
+        with ClockedGrid(1) as grid:
+            grid.store("old")
+            grid.set_clocks(3600)
+            ahead = grid.store("new")
+            for moment in ("@now", f"@{ahead:.6f}"):  # this command's clock is an hour behind
+                self.assertEqual(grid.mcomp("snapshot", "read", moment, 0, 3, "--raw").stdout, b"new")
+            grid.set_clocks(1800)
+            grid.store("end")
+            self.assertEqual(grid.read(ahead), "new", "the time is in the future by all clocks, but the journal has it")
+            self.assertIn("still to come", grid.read(ahead + 3600))
+
     def test_clock_that_is_set_back_during_a_restart(self) -> None:
         with ClockedGrid(1) as grid:
             grid.set_clocks(7200)
