@@ -7,7 +7,9 @@
 #include <string.h>
 
 #include "cli/output.h"
+#include "client/dict.h"
 #include "region/format.h"
+#include "structures/dict_clock.h"
 #include "structures/events.h"
 
 #define BLOCKS_AT_ONCE 256u /* in one request, for which the node excludes writers from their stripes */
@@ -53,6 +55,22 @@ static enum mcomp_status count_blocks(struct mcomp *grid, uint64_t address, cons
     return status;
 }
 
+/** Replaces the counts of a dictionary with those of its node, which leaves out expired entries. Only the node knows the dictionary's time. */
+static enum mcomp_status count_unexpired(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *found, uint32_t timeout_ms,
+                                         struct mcomp_error *error)
+{
+    struct wire_part part = {.address = region->address, .length = region->bytes};
+    struct dict_opening opening = {.count = true};
+    enum mcomp_status status = dict_open_part(grid, &part, &opening, timeout_ms, error);
+    if (status == MCOMP_OK) {
+        found->entries = opening.state.entries;
+        found->used_bytes = opening.state.used_bytes;
+    } else if (status == MCOMP_DATA_LOSS) {
+        note_damage(found, region->address);
+    }
+    return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ? status : MCOMP_OK; /* The region may have just been dropped, or lie on two nodes. */
+}
+
 /** From the oldest and the newest block of a log, as they are at one instant. */
 static enum mcomp_status count_log(struct mcomp *grid, uint64_t address, const struct dict *dict, struct structure *found, uint32_t timeout_ms,
                                    struct mcomp_error *error)
@@ -78,10 +96,12 @@ static enum mcomp_status count_log(struct mcomp *grid, uint64_t address, const s
     return MCOMP_OK;
 }
 
-enum mcomp_status structure_look(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *found, uint32_t timeout_ms,
-                                 struct mcomp_error *error)
+/** timeout_ms applies to short reads, and count_timeout_ms to a request for which the node reads all entries. */
+static enum mcomp_status look(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *found, uint32_t timeout_ms,
+                              uint32_t count_timeout_ms, struct mcomp_error *error)
 {
-    uint8_t head[DICT_HEAD_BYTES];
+    uint8_t head[DICT_CLOCK_END];
+    struct dict_clock clock;
     struct dict dict;
     struct err err;
     *found = (struct structure){0};
@@ -101,7 +121,16 @@ enum mcomp_status structure_look(struct mcomp *grid, const struct mcomp_region_i
     found->kind = dict.is_log ? STRUCTURE_LOG : dict.attempts ? STRUCTURE_QUEUE : dict.cache ? STRUCTURE_CACHE : STRUCTURE_DICTIONARY;
     found->parts = dict.parts ? dict.parts : 1;
     found->room_bytes = (uint64_t)dict.blocks * DICT_BLOCK_BYTES;
-    return (dict.is_log ? count_log : count_blocks)(grid, region->address, &dict, found, timeout_ms, error);
+    status = (dict.is_log ? count_log : count_blocks)(grid, region->address, &dict, found, timeout_ms, error);
+    memcpy(&clock, head + DICT_CLOCK_AT, sizeof clock);
+    bool may_expire = !dict.is_log && !dict.attempts && !dict_clock_is_unused(&clock);
+    return status == MCOMP_OK && may_expire && found->entries > 0 && !found->is_damaged ? count_unexpired(grid, region, found, count_timeout_ms, error) : status;
+}
+
+enum mcomp_status structure_look(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *found, uint32_t timeout_ms,
+                                 struct mcomp_error *error)
+{
+    return look(grid, region, found, timeout_ms, timeout_ms, error);
 }
 
 struct structure *structure_look_all(struct mcomp *grid, const struct mcomp_region_info *regions, size_t count, uint32_t timeout_ms)
@@ -115,7 +144,7 @@ struct structure *structure_look_all(struct mcomp *grid, const struct mcomp_regi
             all[i].unread = structure_named(&regions[i]) == STRUCTURE_NONE ? MCOMP_OK : MCOMP_UNAVAILABLE;
             continue;
         }
-        enum mcomp_status status = structure_look(grid, &regions[i], &all[i], timeout_ms < SILENT_MS ? timeout_ms : SILENT_MS, &error);
+        enum mcomp_status status = look(grid, &regions[i], &all[i], timeout_ms < SILENT_MS ? timeout_ms : SILENT_MS, timeout_ms, &error);
         *silent = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
         if (status != MCOMP_OK)
             all[i] = (struct structure){.unread = status};

@@ -34,7 +34,8 @@ struct structure {
 /** What the name says that the region is for. DICTIONARY: or a cache. */
 enum structure_kind structure_named(const struct mcomp_region_info *region);
 
-/** Reads 24 bytes of each 64 KiB in use, and nothing of a region whose name is for none of these. Errors: those of mcomp_read(). */
+/** Reads 24 bytes of each 64 KiB in use, and nothing of a region whose name is for none of these. If entries may have expired, the node counts them.
+ *  Errors: those of mcomp_read(). */
 MUST_CHECK enum mcomp_status structure_look(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *found, uint32_t timeout_ms,
                                             struct mcomp_error *error);
 

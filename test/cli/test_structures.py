@@ -91,6 +91,14 @@ class Structures(unittest.TestCase):
         self.assertEqual(self.held(config), held)
         self.assertEqual(self.held()["dict/plain"]["entries"], 0)
 
+    def test_expired_entries_neither_count_nor_fill_a_dictionary(self) -> None:
+        plain = self.open("dict/sessions", 0, dict={})
+        self.step(plain, dict_put={"key": b"stays", "value": {"integer": 1}})
+        for number in range(50):
+            self.step(plain, dict_put={"key": b"%d" % number, "value": {"data": bytes(1000)}, "expire_ms": 1})
+        wait_until(lambda: self.held()["dict/sessions"]["entries"] == 1)
+        self.assertEqual(self.held()["dict/sessions"]["used_bytes"], 48)
+
     def test_logs(self) -> None:
         part = self.open("log/orders", 0, log={})
         self.assertEqual(self.held()["log/orders"]["entries"], 0)
