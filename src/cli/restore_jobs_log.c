@@ -16,6 +16,7 @@
 #include "base/units.h"
 #include "cli/output.h"
 #include "cli/snapshot.h"
+#include "dict/home.h"
 #include "mcomp_jobs.h"
 #include "mcomp_log.h"
 #include "mcomp_txn.h"
@@ -145,6 +146,8 @@ static enum cli_exit move_jobs(struct successor *successor, const char *name)
     enum cli_exit code = list_jobs(successor, &list, &count);
     if (code == CLI_DONE)
         code = check(restore, mcomp_jobs_open(restore->part->grid, name, &options, &jobs, timeout_of(restore), &restore->error));
+    if (code == CLI_DONE)
+        jobs_allow_malformed(jobs);
     for (size_t i = 0; i < count && code == CLI_DONE; i++)
         if (list[i]->number > successor->moved)
             code = check(restore, move_job(successor, jobs, list[i]));
@@ -175,6 +178,8 @@ static enum cli_exit move_entries(struct successor *successor, const char *name)
     Mcomp__V1__LogRead read = MCOMP__V1__LOG_READ__INIT;
     read.part = &successor->part;
     enum cli_exit code = check(restore, mcomp_log_open(restore->part->grid, name, &options, &log, timeout_of(restore), &restore->error));
+    if (code == CLI_DONE)
+        log_allow_malformed(log);
     for (uint64_t end = UINT64_MAX; code == CLI_DONE && successor->moved + 1 < end;) {
         Mcomp__V1__LogReadResult result = MCOMP__V1__LOG_READ_RESULT__INIT;
         read.after = successor->moved;
@@ -389,8 +394,8 @@ static enum cli_exit report(struct restore *restore)
 
 enum cli_exit restore_jobs_log(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *region, const struct dict *head)
 {
-    struct restore restore = {.cli = cli, .part = part, .region = region, .is_log = head->is_log, .prefix = head->is_log ? REGION_LOG_PREFIX : REGION_JOBS_PREFIX,
-                              .kind = head->is_log ? "log" : "queue", .items = head->is_log ? "entries" : "jobs"};
+    struct restore restore = {.cli = cli, .part = part, .region = region, .is_log = head->is_log, .kind = head->is_log ? "log" : "queue",
+                              .prefix = head->is_log ? REGION_LOG_PREFIX : REGION_JOBS_PREFIX, .items = head->is_log ? "entries" : "jobs"};
     struct live_region live, retired;
     restore_temporary_name(restore.staging, restore.prefix, "restoring", head->id);
     restore_temporary_name(restore.retired, "", "replaced", head->id);

@@ -47,10 +47,10 @@ static enum mcomp_status check_syntax(const struct wire_value *value, struct err
     return MCOMP_OK;
 }
 
-enum mcomp_status dict_check_value(const struct mcomp *grid, const struct wire_value *value, struct err *err)
+enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err)
 {
-    enum mcomp_status status = check_size_and_type(grid, value, err);
-    return status == MCOMP_OK ? check_syntax(value, err) : status;
+    enum mcomp_status status = check_size_and_type(dict->grid, value, err);
+    return status == MCOMP_OK && !dict->allows_malformed ? check_syntax(value, err) : status;
 }
 
 void dict_allow_malformed(struct mcomp_dict *dict)
@@ -119,7 +119,7 @@ static enum mcomp_status check(const struct mcomp_dict *dict, const struct wire_
         (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the key has %zu bytes: use 1 to %u", step->key_bytes, KEY_BYTES_MAX);
     else if (step->kind == WIRE_STEP_ADD && !number)
         (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "what is added is no number: use mcomp_integer() or mcomp_real()");
-    else if (step->kind != WIRE_STEP_PUT || (dict->allows_malformed ? check_size_and_type : dict_check_value)(dict->grid, value, &err) == MCOMP_OK)
+    else if (step->kind != WIRE_STEP_PUT || dict_check_value(dict, value, &err) == MCOMP_OK)
         return MCOMP_OK;
     return region_fail(&call, &err);
 }

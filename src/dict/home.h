@@ -34,10 +34,14 @@ struct wire_part dict_part(struct mcomp_dict *dict);
 
 /** The value as it is sent, which borrows from the caller's; and whether it can be stored. */
 struct wire_value dict_wire_value(const struct mcomp_value *value);
-MUST_CHECK enum mcomp_status dict_check_value(const struct mcomp *grid, const struct wire_value *value, struct err *err);
+MUST_CHECK enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err);
 
 /** Lets this handle store text that is not UTF-8, and invalid JSON. Old clients stored such values, and loading or restoring a dictionary must not lose them.
  *  Call it before other threads use the handle. */
 void dict_allow_malformed(struct mcomp_dict *dict);
+struct mcomp_jobs;
+void jobs_allow_malformed(struct mcomp_jobs *jobs);
+struct mcomp_log;
+void log_allow_malformed(struct mcomp_log *log);
 
 #endif

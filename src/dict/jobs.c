@@ -117,10 +117,15 @@ static struct jobs_step retry_of(const struct mcomp_job *job, uint64_t delay_ms,
     return step;
 }
 
-static enum mcomp_status check(const struct mcomp *grid, const struct jobs_step *step, struct mcomp_error *error)
+void jobs_allow_malformed(struct mcomp_jobs *jobs)
+{
+    dict_allow_malformed(&jobs->place);
+}
+
+static enum mcomp_status check(const struct mcomp_jobs *jobs, const struct jobs_step *step, struct mcomp_error *error)
 {
     struct err err;
-    return step->kind != JOBS_PUT || dict_check_value(grid, &step->value, &err) == MCOMP_OK ? MCOMP_OK : fail(error, &err);
+    return step->kind != JOBS_PUT || dict_check_value(&jobs->place, &step->value, &err) == MCOMP_OK ? MCOMP_OK : fail(error, &err);
 }
 
 /** Executes the step wherever the queue is by now. Until until_ns, which may be 0, it waits for a job and for a node that is down. The timeout of a request
@@ -128,7 +133,7 @@ static enum mcomp_status check(const struct mcomp *grid, const struct jobs_step 
 static enum mcomp_status do_now(struct mcomp_jobs *jobs, struct jobs_step step, uint64_t until_ns, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp *grid = jobs->place.grid;
-    enum mcomp_status status = check(grid, &step, error);
+    enum mcomp_status status = check(jobs, &step, error);
     if (status != MCOMP_OK)
         return status;
     uint64_t end_ns = region_io_end_ns(grid, timeout_ms);
@@ -164,7 +169,7 @@ enum mcomp_status jobs_release(struct mcomp_jobs *jobs, const struct mcomp_job *
 static enum mcomp_status do_later(struct mcomp_queue *queue, struct mcomp_jobs *jobs, struct jobs_step step, uint32_t timeout_ms, mcomp_callback callback,
                                   void *arg, struct mcomp_error *error)
 {
-    enum mcomp_status status = check(jobs->place.grid, &step, error);
+    enum mcomp_status status = check(jobs, &step, error);
     return status == MCOMP_OK ? jobs_later(queue, &jobs->place.home, &step, timeout_ms, callback, arg, error) : status;
 }
 
@@ -307,7 +312,7 @@ enum mcomp_status mcomp_queue_jobs_retry(struct mcomp_queue *queue, struct mcomp
 
 static enum mcomp_status add_to(struct mcomp_txn *txn, struct mcomp_jobs *jobs, struct jobs_step step, struct mcomp_error *error)
 {
-    enum mcomp_status status = check(jobs->place.grid, &step, error);
+    enum mcomp_status status = check(jobs, &step, error);
     return status == MCOMP_OK ? jobs_add_to(txn, &jobs->place.home, &step, error) : status;
 }
 

@@ -74,15 +74,20 @@ enum mcomp_status mcomp_log_status(struct mcomp_log *log, struct mcomp_log_state
 
 /* ---- appending ---- */
 
+void log_allow_malformed(struct mcomp_log *log)
+{
+    dict_allow_malformed(&log->place);
+}
+
 /** The step. Errors: as dict_check_value(). */
-static enum mcomp_status make_step(const struct mcomp *grid, struct wire_step *step, const struct mcomp_value *value, struct mcomp_error *error)
+static enum mcomp_status make_step(const struct mcomp_log *log, struct wire_step *step, const struct mcomp_value *value, struct mcomp_error *error)
 {
     struct err err;
     *step = (struct wire_step){.kind = WIRE_STEP_APPEND, .value = dict_wire_value(value)};
     if (step->value.bytes > ENTRY_BYTES_MAX)
         (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the entry has %zu bytes: use up to %u, and put longer ones into a dictionary", step->value.bytes,
                       ENTRY_BYTES_MAX);
-    else if (dict_check_value(grid, &step->value, &err) == MCOMP_OK)
+    else if (dict_check_value(&log->place, &step->value, &err) == MCOMP_OK)
         return MCOMP_OK;
     return fail(error, &err);
 }
@@ -92,7 +97,7 @@ enum mcomp_status mcomp_log_append(struct mcomp_log *log, struct mcomp_value val
     struct mcomp *grid = log->place.grid;
     const struct dict_wish wish = {.number = number};
     struct wire_step step;
-    enum mcomp_status status = make_step(grid, &step, &value, error);
+    enum mcomp_status status = make_step(log, &step, &value, error);
     uint64_t end_ns = region_io_end_ns(grid, timeout_ms);
     while (status == MCOMP_OK) {
         status = dict_now(grid, &log->place.home, &step, &wish, region_io_left_ms(end_ns), error);
@@ -108,7 +113,7 @@ enum mcomp_status mcomp_queue_log_append(struct mcomp_queue *queue, struct mcomp
 {
     const struct dict_wish wish = {.number = number};
     struct wire_step step;
-    enum mcomp_status status = make_step(log->place.grid, &step, &value, error);
+    enum mcomp_status status = make_step(log, &step, &value, error);
     return status == MCOMP_OK ? dict_later(queue, &log->place.home, &step, &wish, timeout_ms, callback, arg, error) : status;
 }
 
@@ -116,7 +121,7 @@ enum mcomp_status mcomp_txn_log_append(struct mcomp_txn *txn, struct mcomp_log *
 {
     const struct dict_wish wish = {.number = number};
     struct wire_step step;
-    enum mcomp_status status = make_step(log->place.grid, &step, &value, error);
+    enum mcomp_status status = make_step(log, &step, &value, error);
     return status == MCOMP_OK ? dict_add_to(txn, &log->place.home, &step, &wish, error) : status;
 }
 

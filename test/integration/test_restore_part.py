@@ -194,6 +194,16 @@ class CreatedAgain(unittest.TestCase):
         mails.take().retry(0)
         self.assertEqual([job.data for job in mails.failed()], ["old"])
 
+    def test_text_that_an_old_client_stored_is_moved_unchanged(self) -> None:
+        for kind, store in (("jobs", "put"), ("log", "append")):
+            self.grid.mcomp(kind, store, "texts", "old")
+            self.snapshot_and_drop(f"{kind}/texts")
+            self.grid.mcomp(kind, store, "texts", "valid?")
+            offset = self.grid.mcomp("read", f"{kind}/texts", "--raw").stdout.index(b"valid?")
+            self.grid.mcomp("write", f"{kind}/texts+{offset + 5}", stdin=b"\xff")
+            self.assertEqual(self.restore(f"{kind}/texts")["merged"], 1)
+            self.assertIn(b"valid\xff", self.grid.mcomp("read", f"{kind}/texts", "--raw").stdout)
+
     def test_log_keeps_the_entries_of_a_busy_writer(self) -> None:
         events = self.client.log("events")
         events.append("old")
