@@ -17,6 +17,7 @@
 #include "cli/structure_check.h"
 #include "mcomp_look.h"
 #include "mcomp_recover.h"
+#include "snapshot/file.h"
 
 #define SESSIONS 256u
 #define CLOCK_NS UINT64_C(500000000)      /* clocks may differ by so much */
@@ -537,6 +538,8 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
         find(doctor, GRADE_BAD, "snapshots", "the last one failed: %s", status->last_error);
         return;
     }
+    if (status->damaged_file[0]) /* reported with its node */
+        return;
     const Mcomp__Snapshot__V1__Header *last = status->last ? status->last : status->newest; /* the latter: of before the process started */
     if (!last) {
         find(doctor, GRADE_HINT, "snapshots", "node %" PRIu32 ", the leader, has none: take one with 'mcomp snapshot now'", status->node);
@@ -564,6 +567,9 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
         if (patients[i].snapshot_problem[0])
             find_at(doctor, i, GRADE_BAD, "snapshots", "%s: start mcomp-snapd there; without it, every snapshot fails", patients[i].snapshot_problem);
         const Mcomp__Snapshot__V1__RoundStatus *status = patients[i].round ? patients[i].round->round_status : NULL;
+        if (status && snapshot_is_name(status->damaged_file, doctor->config->grid))
+            find_at(doctor, i, GRADE_BAD, "snapshots", "its newest one, %s, is damaged or unreadable: 'mcomp snapshot list' says why; take another with "
+                    "'mcomp snapshot now'", status->damaged_file);
         if (status && status->leader == i)
             leader = status;
     }

@@ -260,7 +260,7 @@ const struct command command_snapshot_restore = {
                    "they keep doing so until the same command is run again.\n"
                    "With ADDR, only that range or region goes back, and the grid serves meanwhile:\n"
                    "up to max_message bytes at one instant, more in pieces. The region dict/NAME is\n"
-                   "dictionary NAME, whose entries come back one by one.\n"
+                   "dictionary NAME, whose entries come back one by one. Only that part is fetched.\n"
                    "Asks for confirmation on a terminal; in scripts, use --yes.",
     .examples = "  mcomp snapshot restore newest\n"
                 "  mcomp snapshot restore --yes newest 0x1000 64KiB\n"

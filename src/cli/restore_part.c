@@ -38,7 +38,8 @@ static enum cli_exit look_for_region(const struct cli *cli, const struct restore
         return *dropped ? CLI_DONE : cli_fail(cli, &error, false);
     enum cli_exit code = is_queue_or_log(info) ? restore_find_live(cli, part->grid, info->name, &live) : CLI_DONE;
     if (live.head_status == MCOMP_OK)
-        return cli_quit(cli, CLI_FAILED, "%s holds a queue or log now, and held none in the snapshot: choose a later one, or drop the region first", info->name);
+        return cli_quit(cli, CLI_FAILED, "%s holds a queue or log now, and held none in the snapshot: choose a later one, or drop the region first",
+                        info->name);
     return code;
 }
 
@@ -50,7 +51,8 @@ static enum cli_exit make_again(const struct cli *cli, struct mcomp *grid, const
                                                  .dimensions = info->dimensions,
                                                  .or_open = 1};
     struct mcomp_error error;
-    return mcomp_region_create(grid, info->name, info->bytes, &options, NULL, cli_timeout_ms(cli), &error) == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+    enum mcomp_status status = mcomp_region_create(grid, info->name, info->bytes, &options, NULL, cli_timeout_ms(cli), &error);
+    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
 /** Find where the bytes go. info: their region in the snapshot, or NULL. If it was dropped, it is made again, but only once the user has agreed. */

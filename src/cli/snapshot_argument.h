@@ -25,8 +25,8 @@ MUST_CHECK enum cli_exit snapshot_argument_open(const struct cli *cli, const cha
 /** The same, but always from the grid. */
 MUST_CHECK enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *text, struct snapshot_argument *argument);
 
-/** As snapshot_argument_open(), but fetches only what is needed to read `part`, or all if that is NULL, and opens *reader, which refuses addresses that were not
- *  fetched. Owns: on CLI_DONE the caller closes the reader, and then the argument. */
+/** As snapshot_argument_open(), but fetches only what is needed to read `part`, or all if that is NULL, and opens *reader, which refuses addresses that were
+ *  not fetched. Owns: on CLI_DONE the caller closes the reader, and then the argument. */
 MUST_CHECK enum cli_exit snapshot_argument_open_reader(const struct cli *cli, const char *text, const struct snapshot_part *part,
                                                        struct snapshot_argument *argument, struct snapshot_reader **reader);
 

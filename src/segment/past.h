@@ -17,8 +17,8 @@
 struct segment_past {
     uint64_t size; /* k, bytes */
     uint32_t node, nodes;
-    /* Returns the memory for the SEGMENT_PAST_PART_BYTES with this index, which starts as zeros, or NULL to skip them. It is called only for parts that a record
-     * writes to. The caller sets both members before the first record. */
+    /* Returns the memory for the SEGMENT_PAST_PART_BYTES with this index, which starts as zeros, or NULL to skip them. It is called only for parts that a
+     * record writes to. The caller sets both members before the first record. */
     uint8_t *(*get_part)(void *arg, uint64_t index);
     void *arg;
     uint64_t data_place;

@@ -124,6 +124,15 @@ class Doctor(unittest.TestCase):
             self.assertIn("cannot write to its folder", found["snapshots"][0][1])
             os.remove(folder)
 
+    def test_a_newest_snapshot_that_is_damaged(self):
+        with Grid(nodes=1, snapd=True) as grid:
+            self.assertEqual(run("snapshot", "now", config=grid.config).returncode, 0)
+            (name,) = os.listdir(grid.path("snapshots"))
+            os.truncate(grid.path(f"snapshots/{name}"), 100)
+            (state, text), = self.findings(grid)[1]["snapshots"]
+            self.assertEqual(state, "bad")
+            self.assertIn(f"{name}, is damaged", text)
+
     def test_a_snapshot_of_before_the_process_started(self):
         with Grid(nodes=1, snapd=True) as grid:
             self.assertIn("has none", self.findings(grid)[1]["snapshots"][0][1])
