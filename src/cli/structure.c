@@ -68,7 +68,7 @@ static enum mcomp_status count_unexpired(struct mcomp *grid, const struct mcomp_
     } else if (status == MCOMP_DATA_LOSS) {
         note_damage(found, region->address);
     }
-    return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ? status : MCOMP_OK; /* The region may have just been dropped, or lie on two nodes. */
+    return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ? status : MCOMP_OK; /* It may have been dropped, or lie on two nodes. */
 }
 
 /** From the oldest and the newest block of a log, as they are at one instant. */
@@ -124,7 +124,9 @@ static enum mcomp_status look(struct mcomp *grid, const struct mcomp_region_info
     status = (dict.is_log ? count_log : count_blocks)(grid, region->address, &dict, found, timeout_ms, error);
     memcpy(&clock, head + DICT_CLOCK_AT, sizeof clock);
     bool may_expire = !dict.is_log && !dict.attempts && !dict_clock_is_unused(&clock);
-    return status == MCOMP_OK && may_expire && found->entries > 0 && !found->is_damaged ? count_unexpired(grid, region, found, count_timeout_ms, error) : status;
+    if (status != MCOMP_OK || !may_expire || found->entries == 0 || found->is_damaged)
+        return status;
+    return count_unexpired(grid, region, found, count_timeout_ms, error);
 }
 
 enum mcomp_status structure_look(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *found, uint32_t timeout_ms,
