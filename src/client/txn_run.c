@@ -121,11 +121,12 @@ static bool fits_nodes(struct run *run)
     const struct mcomp_txn *txn = run->txn;
     for (const struct txn_share *share = txn->shares; share < txn->shares + txn->share_count; share++) {
         const struct conn *conn = run->op->queue->conns[share->node];
-        if (conn->max_response >= txn->grid->config.server.max_message || conn->state != CONN_READY || txn_share_bytes(txn, share) <= conn->max_response)
+        uint64_t bytes = share->bytes + (txn->steps ? share->step_bytes : 0);
+        if (bytes <= conn->max_response || conn->state != CONN_READY)
             continue;
         run_say(run, share->node, MCOMP_INVALID_ARGUMENT,
                 "the request has %" PRIu64 " bytes, and the node's server.max_message is %" PRIu64 ": send less at a time, or raise that setting",
-                txn_share_bytes(txn, share), conn->max_response);
+                bytes, conn->max_response);
         fail_soon(run);
         return false;
     }

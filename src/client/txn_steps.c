@@ -70,12 +70,16 @@ static bool is_first_there(const struct txn_steps *steps, uint32_t number)
     return true;
 }
 
-/** A node closes the connection of a client that sends more than max_message. */
-static enum mcomp_status check_bytes(const struct mcomp_txn *txn, struct mcomp_error *error)
+/** Sets step_bytes of each share, and checks the total. A node closes the connection of a client that sends more than max_message. */
+static enum mcomp_status check_bytes(struct mcomp_txn *txn, struct mcomp_error *error)
 {
+    const struct txn_steps *steps = txn->steps;
     uint64_t max_message = txn->grid->config.server.max_message;
-    for (const struct txn_share *share = txn->shares; share < txn->shares + txn->share_count; share++) {
-        uint64_t bytes = txn_share_bytes(txn, share);
+    for (struct txn_share *share = txn->shares; share < txn->shares + txn->share_count; share++) {
+        share->step_bytes = 0;
+        for (uint32_t i = 0; i < steps->count; i++)
+            share->step_bytes += steps->step[i].node == share->node ? steps->step[i].bytes : 0;
+        uint64_t bytes = share->bytes + share->step_bytes;
         if (bytes > max_message)
             return error_set(error, MCOMP_INVALID_ARGUMENT, 0, share->node,
                              "the transaction has %" PRIu64 " bytes on node %" PRIu32 "; the maximum is %" PRIu64 " (max_message)", bytes, share->node,

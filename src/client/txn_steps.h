@@ -29,16 +29,6 @@ struct txn_steps {
 /** Before it is sent: note where the dictionaries are by now. Errors: INVALID_ARGUMENT: it is to wait; RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status txn_steps_place(struct mcomp_txn *txn, struct mcomp_error *error);
 
-/** Returns the bytes of the share's items and steps, which count against max_message. */
-static inline uint64_t txn_share_bytes(const struct mcomp_txn *txn, const struct txn_share *share)
-{
-    const struct txn_steps *steps = txn->steps;
-    uint64_t bytes = share->bytes;
-    for (uint32_t i = 0; steps && i < steps->count; i++)
-        bytes += steps->step[i].node == share->node ? steps->step[i].bytes : 0;
-    return bytes;
-}
-
 /** Are any of them on the node of this share? */
 bool txn_steps_are_in(const struct txn_steps *steps, const struct txn_share *share);
 
