@@ -7,7 +7,7 @@ const DEPTH_MAX = 512;      // nested arrays and objects; all clients have this 
 const LENGTH_MAX = 1 << 20; // no value is longer, so serialization can stop there
 const SURROGATE = /\p{Surrogate}/u; // with the u flag, this matches only unpaired ones
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-const PLAIN_STRING = /^[^"\\\0-\x1f\ud800-\udfff]*$/; // needs no escapes
+const NEEDS_ESCAPE = /["\\\p{Cc}\p{Surrogate}]/u;
 
 const REMEDIES: Readonly<Record<string, string>> = {
     Map: "convert it with Object.fromEntries()",
@@ -25,7 +25,7 @@ export function checkWellFormed(text: string, what: string): string {
 }
 
 function quote(text: string): string {
-    return PLAIN_STRING.test(text) ? `"${text}"` : JSON.stringify(checkWellFormed(text, "a string within the value"));
+    return NEEDS_ESCAPE.test(text) ? JSON.stringify(checkWellFormed(text, "a string within the value")) : `"${text}"`;
 }
 
 /** Numbers that are not safe integers get a fraction or an exponent, so that all languages read them as floating point. */

@@ -27,7 +27,7 @@ def _check_length(content: bytes) -> bytes:
 
 def _check_structure(value: Any) -> None:
     """Refuse deep nesting, and keys that the json module would silently turn into strings. The value must have no cycles."""
-    level = [value] if isinstance(value, CONTAINERS) else []
+    level: list[Any] = [value] if isinstance(value, CONTAINERS) else []
     for _ in range(JSON_DEPTH_MAX):
         below = []
         for members in level:

@@ -24,11 +24,11 @@ type step struct {
 	Attempts, Limit, Count uint32
 	After                  uint64
 	Steps                  []step
-	IfAbsent               bool          `json:"if_absent"`
-	IfPresent              bool          `json:"if_present"`
-	ExpireMs               time.Duration `json:"expire_ms"`
-	DelayMs                time.Duration `json:"delay_ms"`
-	PerMs                  time.Duration `json:"per_ms"`
+	IfAbsent               bool `json:"if_absent"`
+	IfPresent              bool `json:"if_present"`
+	ExpireMs               int  `json:"expire_ms"`
+	DelayMs                int  `json:"delay_ms"`
+	PerMs                  int  `json:"per_ms"`
 }
 
 var (
@@ -46,6 +46,8 @@ func open[T any](s step, handle T) T {
 	return handles[id].(T)
 }
 
+func milliseconds(count int) time.Duration { return time.Duration(count) * time.Millisecond }
+
 func (s step) dict() *mcomp.Dict {
 	if s.Cache {
 		return open(s, grids[s.Grid].Cache(s.Name, 0, mcomp.DictNodes(s.Nodes)))
@@ -59,11 +61,11 @@ func (s step) queue() *mcomp.Queue {
 
 func (s step) log() *mcomp.Log      { return open(s, grids[s.Grid].Log(s.Name)) }
 func (s step) key() string          { return untag(s.Key).(string) }
-func (s step) delay() time.Duration { return s.DelayMs * time.Millisecond }
+func (s step) delay() time.Duration { return milliseconds(s.DelayMs) }
 
 func (s step) options() (options []mcomp.DictOption) {
 	if s.ExpireMs != 0 {
-		options = append(options, mcomp.Expire(s.ExpireMs*time.Millisecond))
+		options = append(options, mcomp.Expire(milliseconds(s.ExpireMs)))
 	}
 	if s.IfAbsent {
 		options = append(options, mcomp.IfAbsent)
@@ -101,7 +103,7 @@ func runDict(s step) (value any, err error) {
 	case "pop":
 		err = required(s.dict().Pop(ctx, s.key(), &value))
 	case "renew":
-		err = required(s.dict().Renew(ctx, s.key(), s.ExpireMs*time.Millisecond, &value))
+		err = required(s.dict().Renew(ctx, s.key(), milliseconds(s.ExpireMs), &value))
 	case "remove":
 		return s.dict().Delete(ctx, s.key())
 	case "add":
@@ -123,7 +125,7 @@ func runDict(s step) (value any, err error) {
 	case "clear":
 		err = s.dict().Clear(ctx)
 	case "allow":
-		answer, err := grids[s.Grid].Limiter(s.Name, s.Limit, s.PerMs*time.Millisecond, s.options()...).AllowN(ctx, s.key(), s.Count)
+		answer, err := grids[s.Grid].Limiter(s.Name, s.Limit, milliseconds(s.PerMs), s.options()...).AllowN(ctx, s.key(), s.Count)
 		return []any{answer.Allowed, answer.Left}, err
 	default:
 		return runQueueOrLog(s)
