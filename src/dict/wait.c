@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "dict/wait.h"
 
+#include <poll.h>
+
 #include "base/clock.h"
 #include "client/region_io.h"
 
@@ -38,10 +40,9 @@ uint32_t dict_add_wait(const struct mcomp *grid, uint32_t timeout_ms, uint32_t w
 
 bool dict_pause_for_retry(uint64_t until_ns)
 {
-    uint64_t now_ns = clock_mono_ns(), end_ns = now_ns + RETRY_PAUSE_MS * NS_PER_MS;
-    if (now_ns >= until_ns)
+    uint32_t left_ms = dict_wait_left_ms(until_ns);
+    if (left_ms == 0)
         return false;
-    const struct timespec end = clock_timespec(end_ns < until_ns ? end_ns : until_ns);
-    (void)clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &end, NULL); /* a signal only makes the retry earlier */
+    (void)poll(NULL, 0, (int)(left_ms < RETRY_PAUSE_MS ? left_ms : RETRY_PAUSE_MS));
     return true;
 }

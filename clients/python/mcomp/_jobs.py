@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import os
-import time
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -184,7 +183,7 @@ class Job(BaseJob):
                     found: bool = self._grid._steps_within(self._end(ending), timeout)
                     return found
                 except Error as error:
-                    time.sleep(waiting.retry_pause(error))
+                    back_off(waiting.retry_pause(error))
         finally:
             self._hand_over(ending)
 
@@ -237,7 +236,7 @@ class Queue:
                 if job is not None or waiting.is_over():
                     return job
             except BaseException as error:  # pylint: disable=broad-except
-                time.sleep(recover_take(lease, waiting, error))
+                back_off(recover_take(lease, waiting, error))
 
     def _take_once(self, lease: Lease, wait: float) -> Job | None:
         grid = self._grid

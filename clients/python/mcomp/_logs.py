@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import AsyncIterator, Iterator
 from typing import Any, NamedTuple
 
@@ -121,7 +120,7 @@ class Log:
             try:
                 found = self._grid._steps_within(reader.fetch(), reader.timeout())
             except Error as error:
-                time.sleep(reader.wait.retry_pause(error))
+                back_off(reader.wait.retry_pause(error))
                 continue
             yield from map(reader.advance, found)
             if found:

@@ -2,6 +2,7 @@
 """Long waits of workers and log readers, which consist of many requests and outlast outages."""
 from __future__ import annotations
 
+import threading
 import time
 
 from ._hooks import logger
@@ -10,6 +11,11 @@ from .errors import Error, InvalidArgument, TimedOut, Unavailable
 REQUEST_WAIT_S = 20.0  # longest time that a node waits in one request
 RETRY_PAUSE_S = 0.2  # before a request is repeated during an outage
 OUTAGE = (TimedOut, Unavailable)  # errors that end when the node is back
+
+
+def back_off(seconds: float) -> None:
+    """Blocks the thread before a retry. A node that is down sends no event that could be waited for."""
+    threading.Event().wait(seconds)
 
 
 class Wait:

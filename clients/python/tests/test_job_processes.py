@@ -281,6 +281,14 @@ class Workers(unittest.TestCase):
         new = self.take()
         self.assertEqual((new.number, old.done(), old.retry(), new.done()), (old.number, False, False, True))
 
+    def test_a_malformed_value_stops_neither_a_worker_nor_a_reader(self) -> None:
+        events = self.grid.log("events")
+        for value in ({"text": b"\xc3"}, {"json": b"{"}, {"text": b"after"}):
+            self.grid._steps_within(self.work._steps.step("job_put", {"value": value}), None)
+            self.grid._steps_within(events._events.step("log_append", {"value": value}), None)
+        for found in (itertools.islice(self.work, 3), events.read(wait=0)):
+            self.assertEqual([one.data for one in found], [b"\xc3", b"{", "after"])
+
     def test_each_page_of_failed_jobs_has_its_own_timeout(self) -> None:
         queue = self.grid.jobs("failing", 2 * MIB, attempts=1)
         for _ in range(60):
