@@ -13,7 +13,7 @@ from ._hooks import logger, tell_failure
 from ._leases import DONE, UNUSED, Ending, Lease
 from ._parts import JOB_LOST, NO_JOB, Part, Refused
 from ._regions import JOBS_PREFIX, Steps
-from ._waits import OUTAGE, Wait
+from ._waits import OUTAGE, Wait, back_off
 from ._values import decode, encode
 from .errors import Conflict, Error, FailedPrecondition, InvalidArgument
 

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from . import _wire as wire
 from ._parts import Part
 from ._regions import LOG_PREFIX, Steps
-from ._waits import Wait
+from ._waits import Wait, back_off
 from ._values import decode, encode
 from .errors import Error, FailedPrecondition, InvalidArgument, OutOfRange
 
