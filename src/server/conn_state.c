@@ -379,6 +379,7 @@ void conn_renew_rights(struct conn *conn)
     if (conn_refresh_rights(conn)) { /* the client asks again, and then the new rights count */
         watch_end(conn);
         lock_service_renew_rights(conn);
+        waiting_revoke(&conn->io->server->waiting, conn, &conn->caller.tenant->waiting, atomic_load(&conn->revocations));
     }
     conn_settle(conn);
 }

@@ -492,7 +492,8 @@ void waiting_set_alarm(struct waiting *waiting, struct alarm *alarm, uint64_t at
     pthread_mutex_unlock(&rest->lock);
 }
 
-void waiting_end(struct waiting *waiting, const struct conn *conn, struct share *share)
+/** Refuses the connection's requests that were checked before its `revocations`-th loss of rights, or all of them if that is 0. */
+static void refuse_watching(struct waiting *waiting, const struct conn *conn, struct share *share, uint32_t revocations)
 {
     struct waiting_rest *rest = waiting->rest;
     if (atomic_load(&waiting->watching) == 0)
@@ -500,10 +501,21 @@ void waiting_end(struct waiting *waiting, const struct conn *conn, struct share 
     pthread_mutex_lock(&rest->lock);
     for (struct kept *kept = share->oldest, *newer; kept; kept = newer) {
         newer = kept->waiter.newer;
-        if (kept->conn == conn && waiting_is_watching(kept->waiter.wait.kind))
-            refuse(waiting, kept, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
+        if (kept->conn == conn && waiting_is_watching(kept->waiter.wait.kind) && (!revocations || kept->revocations < revocations))
+            refuse(waiting, kept, MCOMP_UNAVAILABLE, revocations ? "the client's rights changed while the request waited" : NODE_STOPPING_TEXT);
     }
     pthread_mutex_unlock(&rest->lock);
+}
+
+void waiting_end(struct waiting *waiting, const struct conn *conn, struct share *share)
+{
+    refuse_watching(waiting, conn, share, 0);
+}
+
+void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct share *share, uint32_t revocations)
+{
+    if (revocations > 0)
+        refuse_watching(waiting, conn, share, revocations);
 }
 
 /* ---- the thread ---- */

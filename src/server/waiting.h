@@ -115,6 +115,10 @@ void waiting_set_alarm(struct waiting *waiting, struct alarm *alarm, uint64_t at
  *  will be. */
 void waiting_end(struct waiting *waiting, const struct conn *conn, struct share *share);
 
+/** Like waiting_end(), but refuses only the requests that were checked before the client last lost rights. The client repeats them.
+ *  `revocations` is the connection's current count. */
+void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct share *share, uint32_t revocations);
+
 /* Any thread. */
 
 /** The segment takes writes again. */

@@ -523,6 +523,24 @@ class Rights(unittest.TestCase):
         self.assertEqual(ana.call("read", address=0, length=8)["status"], "OK")
 
 
+class Waits(unittest.TestCase):
+    def test_a_reader_of_a_log_fails_when_its_right_is_withdrawn(self) -> None:
+        """It does not wait on until the next entry."""
+        with Grid(segment_size="8MiB", tls=True, start=False) as grid:
+            grid.write_config(**{'user "bo"': 'read = "all"'})
+            grid.start()
+            grid.mcomp("log", "append", "events", "first")
+            environment = os.environ | grid.authorities[grid.name].user("bo").environment()
+            reader = self.enterContext(subprocess.Popen([program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, "log", "read", "events", "--follow"],
+                                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment))
+            self.addCleanup(reader.kill)
+            assert reader.stdout
+            self.assertEqual(reader.stdout.readline(), b"first\n")
+            grid.write_config(**{'user "bo"': "monitor = true"})
+            grid.servers[0].kill(signal.SIGHUP)
+            self.assertIn(b"user bo may not read", reader.communicate(timeout=PATIENCE_S)[1])
+
+
 class Nodes(unittest.TestCase):
     def test_a_backup_closes_the_connection_of_a_revoked_certificate(self) -> None:
         with Pairs(nodes=1, tls=True) as grid, wire.Connection(grid.second_port(), hello=False, tls=True) as connection:
