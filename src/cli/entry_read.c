@@ -217,6 +217,26 @@ static void take_separator_line(struct entry_reader *reader)
     reader->at += bytes + 1; /* an empty line is left */
 }
 
+/** Chooses the separator of a .csv file if its first line has semicolons or tabs outside of quotes, but no comma. Spreadsheets save such files where
+ *  numbers have a decimal comma. */
+static void detect_separator(struct entry_reader *reader)
+{
+    bool quoted = false, comma = false, semicolon = false, tab = false;
+    for (size_t i = 0; reader->at + i < reader->end || (i < ENTRY_READ_BYTES && fill(reader)); i++) {
+        int byte = reader->buffer[reader->at + i];
+        quoted ^= byte == '"';
+        if (!quoted && (byte == '\r' || byte == '\n') && (comma || semicolon || tab))
+            break;
+        comma |= !quoted && byte == ',';
+        semicolon |= !quoted && byte == ';';
+        tab |= !quoted && byte == '\t';
+    }
+    if (comma || semicolon == tab)
+        return;
+    reader->separator = semicolon ? ';' : '\t';
+    reader->separator_guessed = false;
+}
+
 static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
 {
     struct fields fields;
@@ -479,6 +499,8 @@ enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const s
     reader->separator = form->format == ENTRY_TSV ? '\t' : form->format == ENTRY_CSV ? ',' : ';';
     reader->separator_guessed = form->by_name && form->format == ENTRY_CSV;
     take_separator_line(reader);
+    if (reader->separator_guessed)
+        detect_separator(reader);
     return form->header ? read_columns(reader, &names, err) : judge_read(reader, err);
 }
 

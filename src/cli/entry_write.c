@@ -171,7 +171,7 @@ bool entry_needs_apostrophe(const char *text, size_t bytes)
 
 static bool needs_quotes(char separator, const char *data, size_t bytes)
 {
-    const char special[] = {separator, '"', '\r', '\n', ';', '\t'}; /* with the last two, the separator would be in doubt */
+    const char special[] = {'"', '\r', '\n', ';', '\t', separator == '\t' ? '\t' : ','}; /* with another separator, the real one would be in doubt */
     bool quoted = starts_with(data, bytes, "sep=") || starts_with(data, bytes, "\xef\xbb\xbf"); /* these are special at the start of a file */
     for (size_t i = 0; i < sizeof special && !quoted; i++)
         quoted = memchr(data, special[i], bytes);

@@ -93,10 +93,21 @@ class Files(unittest.TestCase):
             self.assertEqual(self.saved(name=f"n{number}"), values, text)
         self.refused("a,1\rb,2\r\nc\r", "line 3: there is no value", "--format", "csv")
 
+    def test_the_first_line_shows_the_separator(self) -> None:
+        path = self.grid.path("prices.csv")
+        for number, text in enumerate(("name;price\r\napple;0,3\r\n", '\n"name, in full"\tprice\napple\t0,3')):
+            with open(path, "w", encoding="utf-8") as file:
+                file.write(text)
+            self.assertEqual(self.dict("load", f"n{number}", path, "--header").stdout, "1 entry stored\n")
+            self.assertEqual(self.saved(name=f"n{number}"), ['{"key": "apple", "value": "0,3"}'])
+        self.dict("save", "n0", path, "--format", "csv-semicolon")
+        self.dict("load", "again", path)
+        self.assertEqual(self.saved(name="again"), self.saved(name="n0"))
+
     def test_a_separator_in_doubt_is_not_guessed(self) -> None:
         """Where numbers have a decimal comma, spreadsheets save semicolons in a .csv file."""
         path = self.grid.path("prices.csv")
-        for text, options in (("apple;0,3\npear;0,45\n", ()), ("name;price\napple;0,3\n", ("--header",)), ("apple\t0,3\n", ())):
+        for text, options in (("apple;0,3\npear;0,45\n", ()), ("name;price,net\napple;0,3\n", ("--header",)), ("apple\t0,3\n", ())):
             with open(path, "w", encoding="utf-8") as file:
                 file.write(text)
             done = self.dict("load", "one", path, *options)
