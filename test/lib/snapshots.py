@@ -55,7 +55,7 @@ SCHEMA = {
                     10: ("last_error", "string"), 11: ("last_file", "string"), 12: ("last", "Header"), 13: ("last_bytes", "uint"),
                     14: ("last_commit_ns", "uint"), 15: ("part", "NodeRound"), 16: ("directory_free_bytes", "uint"),
                     17: ("directory_problem", "string"), 18: ("newest_file", "string"), 19: ("newest_bytes", "uint"), 20: ("newest", "Header"),
-                    21: ("files_without_copy", "uint"), 22: ("copy_problem", "string")},
+                    21: ("files_without_copy", "uint"), 22: ("copy_problem", "string"), 23: ("clock_utc_ns", "uint"), 24: ("damaged_file", "string")},
     "Copy": {1: ("node", "uint"), 2: ("name", "string"), 3: ("bytes", "uint"), 4: ("header", "Header"), 5: ("inode", "uint"), 6: ("changed_ns", "uint")},
     "CopyResult": {1: ("outcome", "uint")},
     "Mark": {1: ("number", "uint"), 2: ("step", "uint"), 3: ("lease_ms", "uint"), 4: ("time_ns", "uint"), 5: ("shift_ns", "uint"),
