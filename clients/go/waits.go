@@ -12,9 +12,9 @@ import (
 const outagePause = 200 * time.Millisecond
 
 // awaitRetry reports whether a request that failed with err is to be repeated, and pauses first if so. That is the case if its node was away and ctx has not
-// ended. DeadlineExceeded then comes from Config.Timeout.
+// ended. DeadlineExceeded then comes from Config.Timeout, and Aborted from a transaction that locks the data while it waits for another node.
 func awaitRetry(ctx context.Context, err error) bool {
-	if ctx.Err() != nil || errors.Is(err, Cancelled) || !(errors.Is(err, Unavailable) || errors.Is(err, DeadlineExceeded)) {
+	if ctx.Err() != nil || errors.Is(err, Cancelled) || !(errors.Is(err, Unavailable) || errors.Is(err, DeadlineExceeded) || errors.Is(err, Aborted)) {
 		return false
 	}
 	timer := time.NewTimer(outagePause)

@@ -6,6 +6,7 @@ import {hasStatus} from "./region.js";
 
 const REQUEST_WAIT = 20000; // ms: longest time that a node waits in one request
 const RETRY_PAUSE = 200; // ms: before a request is repeated during an outage
+const OUTAGE = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "ABORTED"] as const; // ABORTED: a transaction that waits for another node locks the data
 
 /** Returns how long the node may wait in the next request of a wait that ends at this time of now(). */
 export function requestWaitMs(end: number): number {
@@ -14,7 +15,7 @@ export function requestWaitMs(end: number): number {
 
 /** Pauses before a failed request is repeated. Throws the error unless it is an outage and the wait has not ended. */
 export async function pauseForRetry(error: unknown, end: number): Promise<void> {
-    if (!(hasStatus(error, "UNAVAILABLE") || hasStatus(error, "DEADLINE_EXCEEDED")) || now() >= end)
+    if (!OUTAGE.some((status) => hasStatus(error, status)) || now() >= end)
         throw error;
     await sleep(RETRY_PAUSE);
 }

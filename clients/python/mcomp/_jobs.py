@@ -15,7 +15,7 @@ from ._parts import JOB_LOST, NO_JOB, Part, Refused
 from ._regions import JOBS_PREFIX, Steps
 from ._waits import OUTAGE, Wait, back_off
 from ._values import decode, encode
-from .errors import Conflict, Error, FailedPrecondition, InvalidArgument
+from .errors import Error, FailedPrecondition, InvalidArgument
 
 ATTEMPTS, LEASE_S, PAUSE_S = 5, 30.0, 10.0  # unless the program says otherwise
 FAILED = 3  # enum JobPhase
@@ -91,7 +91,7 @@ def recover_take(lease: Lease, waiting: Wait, error: BaseException) -> float:
     lease.hand_over(UNUSED)
     if not isinstance(error, Error):
         raise error
-    if was_cancelled and isinstance(error, (Conflict, *OUTAGE)):
+    if was_cancelled and isinstance(error, OUTAGE):
         lease.check_open()
         return 0.0
     return waiting.retry_pause(error)

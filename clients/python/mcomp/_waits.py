@@ -6,11 +6,11 @@ import threading
 import time
 
 from ._hooks import logger
-from .errors import Error, InvalidArgument, TimedOut, Unavailable
+from .errors import Conflict, Error, InvalidArgument, TimedOut, Unavailable
 
 REQUEST_WAIT_S = 20.0  # longest time that a node waits in one request
 RETRY_PAUSE_S = 0.2  # before a request is repeated during an outage
-OUTAGE = (TimedOut, Unavailable)  # errors that end when the node is back
+OUTAGE = (TimedOut, Unavailable, Conflict)  # errors that end when a node is back. Conflict: a transaction that waits for another node locks the data
 
 
 def back_off(seconds: float) -> None:
