@@ -74,7 +74,8 @@ static enum mcomp_status find_usable_part(struct journal_scan *scan, struct err 
     return code;
 }
 
-enum mcomp_status journal_scan(struct journal_scan *scan, const char *folder, const char *name, uint64_t expected_id, uint64_t expected_position, struct err *err)
+enum mcomp_status journal_scan(struct journal_scan *scan, const char *folder, const char *name, uint64_t expected_id, uint64_t expected_position,
+                               struct err *err)
 {
     *scan = (struct journal_scan){0};
     enum mcomp_status code = journal_open_damaged(&scan->file, folder, name, &scan->damage, err);
