@@ -21,7 +21,7 @@ NODES = 3
 MIB = 1 << 20
 K = 8 * MIB
 ENGINE = None  # an engine.Engine, set by run
-BRIEF = False  # leave out what belongs to the group long-image; set by run
+BRIEF = False  # leave out the tests that only `scripts/test image` runs; set by run
 LIVE = []
 
 SERVERS = [f"mcompd-{i}" for i in range(NODES)]

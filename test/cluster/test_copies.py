@@ -56,7 +56,7 @@ class Copies(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         if containers.BRIEF:
-            raise unittest.SkipTest("scripts/test long-image has it")
+            raise unittest.SkipTest("scripts/test image has it")
         cls.cluster = cls.enterClassContext(Cluster(FILES))
 
     def roles(self):

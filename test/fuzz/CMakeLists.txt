@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # libFuzzer targets, for clang: cmake --preset fuzz && cmake --build --preset fuzz && ctest --preset fuzz
-set(MCOMP_FUZZ_SECONDS 20 CACHE STRING "How long ctest runs each fuzz target")
+set(MCOMP_FUZZ_SECONDS 60 CACHE STRING "How long ctest runs each fuzz target")
 
 add_custom_target(fuzz_targets)
 

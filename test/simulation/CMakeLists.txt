@@ -32,7 +32,7 @@ set(mistakes_with_copies START_UNCOUNTED LATE_WISH START_ANY_ROW HEARD_BEFORE HE
 function(finds program)
   foreach(mistake ${ARGN})
     add_test(NAME simulation-finds-${mistake} COMMAND ${program} --break ${mistake} --caught --seeds 60000)
-    set_tests_properties(simulation-finds-${mistake} PROPERTIES TIMEOUT 1800 LABELS "simulation;long-simulation")
+    set_tests_properties(simulation-finds-${mistake} PROPERTIES TIMEOUT 1800 LABELS "simulation;long")
   endforeach()
 endfunction()
 finds(sim_rounds ${mistakes})

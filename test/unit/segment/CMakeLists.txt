@@ -40,7 +40,7 @@ if(NOT MCOMP_SANITIZE) # they stop after each instruction, which are to be those
   target_compile_definitions(test_segment_format_steps PRIVATE MCOMP_GOLDEN="${CMAKE_SOURCE_DIR}/test/golden/segment-v1")
   set_tests_properties(unit-segment_steps unit-segment_capture_steps unit-segment_transaction_steps unit-segment_format_steps
     unit-segment_changes_steps unit-segment_journaled_steps
-    PROPERTIES LABELS "unit;long-segment" COST 30)
+    PROPERTIES LABELS "unit;long" COST 30)
 endif()
 
 # The segment's code with pauses between its steps, and with a defect each that the test must see: sources with these switches are compiled into the
@@ -67,5 +67,5 @@ if(NOT MCOMP_SANITIZE)
   mcomp_unit_test(segment_broken_in_doubt test_transaction_stress.c ${with_switches} LINK segment_fixture mcomp_segment)
   target_compile_definitions(test_segment_broken_in_doubt PRIVATE SEGMENT_BROKEN_IN_DOUBT=1)
   set_tests_properties(unit-segment_broken_cas_once unit-segment_broken_no_final unit-segment_broken_no_drain unit-segment_broken_in_doubt
-    PROPERTIES LABELS "unit;long-segment" COST 30)
+    PROPERTIES LABELS "unit;long" COST 30)
 endif()
