@@ -32,10 +32,14 @@ if(MCOMP_FUZZ)
   add_link_options(${fuzz_flags})
 endif()
 
-# mcomp_part(NAME SOURCES... LINK LIBS...): one folder of src as a static library.
+# mcomp_part(NAME SOURCES... [EXCEPT FILES...] [LINK LIBS...]): the static library mcomp_NAME. A directory among SOURCES stands for its .c files.
 function(mcomp_part name)
-  cmake_parse_arguments(PART "" "" "LINK" ${ARGN})
-  add_library(mcomp_${name} STATIC ${PART_UNPARSED_ARGUMENTS})
+  cmake_parse_arguments(PART "" "" "EXCEPT;LINK" ${ARGN})
+  list(TRANSFORM PART_UNPARSED_ARGUMENTS REPLACE "^\\.$" "*.c")
+  list(TRANSFORM PART_UNPARSED_ARGUMENTS APPEND "/*.c" REGEX "^[^.]+$")
+  file(GLOB sources CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} ${PART_UNPARSED_ARGUMENTS})
+  list(REMOVE_ITEM sources ${PART_EXCEPT} "")
+  add_library(mcomp_${name} STATIC ${sources})
   target_link_libraries(mcomp_${name} PUBLIC ${PART_LINK} PRIVATE mcomp_flags)
   target_include_directories(mcomp_${name} PUBLIC ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/src)
 endfunction()

@@ -7,7 +7,7 @@ export default typescript.config(js.configs.recommended, ...typescript.configs.r
     languageOptions: {globals: {console: "readonly", process: "readonly", Buffer: "readonly", setTimeout: "readonly", clearTimeout: "readonly"}},
     rules: {"@typescript-eslint/no-unused-vars": ["error", {caughtErrors: "none", argsIgnorePattern: "^_", varsIgnorePattern: "^_"}]},
 }, {
-    files: ["**/src/web/page/*.js"], // in browsers
+    files: ["**/src/cli/web/page/*.js"], // in browsers
     languageOptions: {globals: {document: "readonly", location: "readonly", history: "readonly", sessionStorage: "readonly", localStorage: "readonly",
         fetch: "readonly", URLSearchParams: "readonly", performance: "readonly", requestAnimationFrame: "readonly", ResizeObserver: "readonly",
         matchMedia: "readonly", getComputedStyle: "readonly", devicePixelRatio: "readonly", setInterval: "readonly", clearInterval: "readonly",

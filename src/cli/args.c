@@ -5,10 +5,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/suggest.h"
 #include "base/text.h"
 #include "base/units.h"
-#include "region/format.h"
-#include "base/suggest.h"
+#include "core/regions/format.h"
 
 #define LONG_BASE 1000 /* above every letter: val of long option i of set s is LONG_BASE + s·ARG_OPTIONS_MAX + i */
 

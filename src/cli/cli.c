@@ -11,8 +11,8 @@
 #include <unistd.h>
 
 #include "base/units.h"
-#include "cli/out.h"
-#include "cli/output.h"
+#include "cli/output/out.h"
+#include "cli/output/output.h"
 #include "config/config.h"
 
 static void tell(const struct cli *cli, const char *format, va_list args)

@@ -6,10 +6,10 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/suggest.h"
 #include "base/text.h"
 #include "cli/cli.h"
-#include "cli/output.h"
-#include "base/suggest.h"
+#include "cli/output/output.h"
 #include "config/config.h"
 
 /** Occupy descriptors 0 to 2 if the caller closed them, so that no socket or file takes their place and receives our messages. The

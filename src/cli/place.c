@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cli/snapshot.h"
-#include "region/directory.h"
+#include "cli/snapshot/snapshot.h"
+#include "core/regions/directory.h"
 
 /** Without the offset. */
 static void name_of(const struct arg_place *place, char name[MCOMP_REGION_NAME_BYTES])

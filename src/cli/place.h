@@ -5,7 +5,7 @@
 
 #include "cli/cli.h"
 #include "mcomp_region.h"
-#include "snapshot/file.h"
+#include "storage/snapshot/file.h"
 
 /** Find the address, and the room there is from it to the end of the region or grid; length (may be NULL) becomes that if it is ARG_ALL, and must fit
  *  else. Only names cost requests. Tells what is wrong, and returns the exit code for that, else

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "cli/cli.h"
-#include "client/discover.h"
+#include "client/conn/discover.h"
 #include "config/config.h"
 
 #define LEARNED_PATH "the grid" /* of the configuration that the nodes told */

@@ -1,15 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-mcomp_part(client
-  call.c clients.c conn.c connect.c copies.c dict.c dict_home.c dict_local.c discover.c error.c
-  failover_probe.c local_multi.c grid.c hello.c jobs.c local.c lock.c lock_session.c log.c map.c
-  multi.c node_status.c op.c open.c operations.c piece.c plan.c pool.c query.c queue.c receive.c recover.c region_io.c restore.c route.c run.c
-  send.c sessions.c socket.c span.c split.c stats.c submit.c txn.c txn_attempt.c txn_call.c txn_execute.c txn_message.c
-  txn_queueing.c txn_run.c txn_steps.c watch.c
-  LINK mcomp_base mcomp_config mcomp_secure mcomp_wire mcomp_txn mcomp_local mcomp_structures Threads::Threads)
+mcomp_part(client . admin conn direct locks regions structures txn
+  LINK mcomp_base mcomp_config mcomp_tls mcomp_wire mcomp_txn mcomp_regions mcomp_structures Threads::Threads)
 
 # libmcomp for others. Each holds all parts it consists of; only what mcomp.h declares can be seen from outside, in the archive too:
 # its objects are linked into one, in which every hidden name becomes a local one, so that it cannot clash with a name of the user's.
-set(parts mcomp_dict mcomp_region mcomp_client mcomp_local mcomp_structures mcomp_txn mcomp_wire mcomp_secure mcomp_config mcomp_base mcomp_proto)
+set(parts mcomp_client mcomp_regions mcomp_structures mcomp_txn mcomp_wire mcomp_tls mcomp_config mcomp_base mcomp_proto)
 set(objects)
 foreach(part ${parts})
   list(APPEND objects $<TARGET_OBJECTS:${part}>)

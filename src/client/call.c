@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/call.h"
 
-#include "client/local.h"
-#include "client/local_multi.h"
+#include "client/direct/direct_multi.h"
+#include "client/direct/direct_read.h"
 #include "client/operation_functions.h"
 #include "client/queue.h"
 #include "client/submit.h"

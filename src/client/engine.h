@@ -42,12 +42,12 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "client/conn/route.h"
+#include "client/conn/socket.h"
 #include "client/handle.h"
-#include "client/route.h"
-#include "client/socket.h"
 #include "client/span.h"
 #include "client/split.h"
-#include "wire/wire.h"
+#include "net/wire/wire.h"
 
 /* ---- bounds ---- */
 

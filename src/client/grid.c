@@ -6,13 +6,13 @@
 #include <time.h>
 
 #include "base/text.h"
+#include "client/conn/receive.h"
+#include "client/conn/route.h"
+#include "client/direct/direct_read.h"
 #include "client/end_use.h"
-#include "client/lock_session.h"
-#include "client/local.h"
+#include "client/locks/lock_session.h"
 #include "client/queue.h"
-#include "client/route.h"
-#include "client/receive.h"
-#include "secure/files.h"
+#include "net/tls/files.h"
 
 #define TIMEOUT_MS_DEFAULT 10000u
 #define CONNECT_TIMEOUT_MS_DEFAULT 2000u

@@ -8,7 +8,7 @@
 
 #include "base/lock_guard.h"
 #include "client/split.h"
-#include "client/txn_queueing.h"
+#include "client/txn/txn_queueing.h"
 #include "config/config.h"
 #include "mcomp.h"
 

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/connect.h"
-#include "client/send.h"
+#include "client/conn/connect.h"
+#include "client/conn/send.h"
 #include "client/trace.h"
 
 #define OPS_CHUNK 64u

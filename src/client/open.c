@@ -2,7 +2,7 @@
 /** The ways to say which grid: a file, addresses of nodes, or a connection string. */
 #include <stdlib.h>
 
-#include "client/discover.h"
+#include "client/conn/discover.h"
 
 /** Ask the nodes at these addresses, and open the grid that they belong to. What options leave out, url may say. */
 static enum mcomp_status open_url(struct mcomp **grid, const struct url *url, const struct mcomp_options *options, struct mcomp_error *error)

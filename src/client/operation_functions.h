@@ -3,7 +3,7 @@
 #ifndef CLIENT_OPERATION_FUNCTIONS_H
 #define CLIENT_OPERATION_FUNCTIONS_H
 
-#include "client/conn.h"
+#include "client/conn/conn.h"
 
 /* ---- for these functions ---- */
 
@@ -43,7 +43,7 @@ bool query_plan(struct op *op, const struct submission *wanted);
 uint8_t *query_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 bool query_take(struct piece *piece, const struct wire_response *response);
 
-/* dict.c. Steps are sent as EXECUTE. */
+/* dict_request.c. Steps are sent as EXECUTE. */
 enum mcomp_status dict_check_step(const struct mcomp *grid, struct submission *wanted, struct mcomp_error *error);
 bool dict_plan_get(struct op *op, const struct submission *wanted);
 uint8_t *dict_encode_get(uint8_t *out, struct piece *piece, uint32_t timeout_ms);

@@ -9,9 +9,9 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-#include "client/lock_session.h"
+#include "client/conn/receive.h"
+#include "client/locks/lock_session.h"
 #include "client/op.h"
-#include "client/receive.h"
 
 /* ---- making ---- */
 

@@ -9,11 +9,11 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-#include "client/connect.h"
-#include "client/failover_probe.h"
+#include "client/conn/connect.h"
+#include "client/conn/failover_probe.h"
+#include "client/conn/receive.h"
+#include "client/conn/send.h"
 #include "client/op.h"
-#include "client/receive.h"
-#include "client/send.h"
 #include "client/trace.h"
 
 #define EVENTS_MAX 64

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/submit.h"
 
-#include "client/local.h"
-#include "client/local_multi.h"
+#include "client/direct/direct_multi.h"
+#include "client/direct/direct_read.h"
 #include "client/op.h"
 
 #define COARSE_FROM_MS 100u /* longer time-outs use the cheap clock, which is up to a tick behind */

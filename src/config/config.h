@@ -69,7 +69,7 @@ enum config_journal {
     CONFIG_JOURNAL_1S      /* within a second; for a grid of one node */
 };
 
-/** What encrypts the data of a connection after the handshake: src/secure/records.c, or OpenSSL as it is. */
+/** What encrypts the data of a connection after the handshake: src/net/tls/records.c, or OpenSSL as it is. */
 enum config_records { CONFIG_RECORDS_MCOMP, CONFIG_RECORDS_OPENSSL };
 
 enum config_compression { CONFIG_COMPRESSION_NONE, CONFIG_COMPRESSION_ZSTD };

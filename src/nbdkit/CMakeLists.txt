@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-mcomp_part(nbdkit disk.c settings.c LINK mcomp_region mcomp_client mcomp_base Threads::Threads)
+mcomp_part(nbdkit . EXCEPT plugin.c LINK mcomp_client)
 
 # The plugin of nbdkit. All of libmcomp that it needs is in it, so that it works wherever it lies; nobody sees that from outside.
 pkg_check_modules(NBDKIT QUIET nbdkit>=1.30)

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "client/regions/range.h"
 #include "mcomp_txn.h"
-#include "region/range.h"
 
 #define PIECES 16u              /* of a request, at once: as many as a node gives lanes to a session */
 #define READ_BYTES (256u << 10) /* of a piece; longer ones leave the cache on their way */

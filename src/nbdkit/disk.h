@@ -22,7 +22,7 @@ struct disk_host {
     void (*say)(const char *text); /* one line for people */
 };
 
-/** A disk on a region of a grid, or on a range of it (region/range.h). Both stay the caller's and must live longer. timeout_ms: how long a node may
+/** A disk on a region of a grid, or on a range of it (client/regions/range.h). Both stay the caller's and must live longer. timeout_ms: how long a node may
  *  leave a piece unanswered, as in mcomp.h.
  *  Owns: on OK, the caller gives *disk back with disk_close(). Errors: RESOURCE_EXHAUSTED. */
 MCOMP_MUST_CHECK enum mcomp_status disk_open(struct disk **disk, struct mcomp *grid, struct mcomp_region *region, uint32_t timeout_ms,

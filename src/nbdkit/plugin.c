@@ -14,12 +14,12 @@
 #include <unistd.h>
 
 #include "client/end_use.h"
+#include "client/regions/range.h"
 #include "config/config.h"
 #include "config/url.h"
+#include "core/regions/format.h"
 #include "nbdkit/disk.h"
 #include "nbdkit/settings.h"
-#include "region/format.h"
-#include "region/range.h"
 
 #define THREAD_MODEL NBDKIT_THREAD_MODEL_PARALLEL
 #define TIMEOUT_MS_DEFAULT 120000u

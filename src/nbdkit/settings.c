@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/units.h"
-#include "region/format.h"
+#include "core/regions/format.h"
 
 #define NS_PER_MS 1000000u
 

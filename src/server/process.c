@@ -2,7 +2,7 @@
 #include "server/process.h"
 
 #include "base/log.h"
-#include "daemon/notify.h"
+#include "net/daemon/notify.h"
 
 #define SIGN_S 5. /* at most from one sign to the next: a server that was frozen as a whole, as by `docker pause`, gives one before it is taken for hung */
 

@@ -5,8 +5,8 @@
 
 #include <ev.h>
 
-#include "daemon/daemon.h"
-#include "server/metrics.h"
+#include "net/daemon/daemon.h"
+#include "server/monitor/metrics.h"
 #include "server/server.h"
 
 /** Owner: main() or failover_run(); main loop's thread only. */

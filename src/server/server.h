@@ -8,14 +8,14 @@
 #include <stdint.h>
 
 #include "config/config.h"
-#include "council/table.h"
-#include "daemon/listener.h"
-#include "server/buffers.h"
-#include "server/tenants.h"
-#include "server/execute.h"
-#include "server/node_journal.h"
-#include "server/waiting.h"
-#include "server/workers.h"
+#include "core/council/table.h"
+#include "net/daemon/listener.h"
+#include "server/conn/buffers.h"
+#include "server/conn/tenants.h"
+#include "server/journal/startup.h"
+#include "server/request/execute.h"
+#include "server/request/waiting.h"
+#include "server/request/workers.h"
 
 struct io_thread;
 struct council_member;

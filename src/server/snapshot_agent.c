@@ -10,13 +10,13 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/priority.h"
-#include "copies/feed.h"
-#include "copies/journal_writer.h"
-#include "segment/segment.h"
-#include "server/node.h"
-#include "server/restore_gate.h"
-#include "server/waiting.h"
-#include "snapshot/freeze.h"
+#include "core/snapshot/freeze.h"
+#include "server/journal/writer.h"
+#include "server/recovery/restore_gate.h"
+#include "server/request/feed.h"
+#include "server/request/node.h"
+#include "server/request/waiting.h"
+#include "storage/segment/segment.h"
 
 #define HOLD_MS_MAX 1000u
 

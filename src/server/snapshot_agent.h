@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The server's agent for snapshots: a thread that answers the node's snapshot process through the segment's mailbox, closes and opens the gate for
- *  writers, and cuts. What it does when is decided by snapshot/freeze.h. */
+ *  writers, and cuts. What it does when is decided by core/snapshot/freeze.h. */
 #ifndef SERVER_SNAPSHOT_AGENT_H
 #define SERVER_SNAPSHOT_AGENT_H
 

@@ -9,10 +9,10 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "base/signals.h"
-#include "daemon/notify.h"
-#include "server/listeners.h"
-#include "server/lost_memory.h"
+#include "net/daemon/notify.h"
+#include "server/conn/listeners.h"
 #include "server/process.h"
+#include "server/recovery/lost_memory.h"
 
 /** Owner: standalone_run(); all on the main loop. */
 struct single {

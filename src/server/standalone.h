@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The process of a node with copies = 1: it serves the node until it is asked to end. If the node lost its memory, and is told up to where its journal counts
- *  (journal_recovery.h), the process starts the server anew. */
+ *  (common_mark.h), the process starts the server anew. */
 #ifndef SERVER_STANDALONE_H
 #define SERVER_STANDALONE_H
 

@@ -12,7 +12,7 @@
 #include "base/file_permissions.h"
 #include "base/text.h"
 #include "snapd/exchange.h"
-#include "snapd/listing.h"
+#include "snapd/files/listing.h"
 
 void board_open(struct board *board, uint32_t node, uint32_t nodes, const char *directory)
 {

@@ -9,9 +9,9 @@
 
 #include "base/err.h"
 #include "base/limits.h"
-#include "link/outgoing.h"
+#include "net/link/outgoing.h"
 #include "snapshot.pb-c.h"
-#include "snapshot/file.h"
+#include "storage/snapshot/file.h"
 
 /** This node's part in a round, as message NodeRound has it. */
 struct board_part {

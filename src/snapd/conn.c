@@ -12,10 +12,10 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/priority.h"
-#include "snapd/director.h"
 #include "snapd/exchange.h"
-#include "snapd/member.h"
 #include "snapd/oplog.h"
+#include "snapd/round/director.h"
+#include "snapd/round/member.h"
 
 #define STALL_NS 30000000000u /* half a frame, or answers that are not taken, are waited for so long */
 #define FINISH_NS 2000000000u /* how long we wait for the client to read our last words */

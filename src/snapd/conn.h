@@ -10,11 +10,11 @@
 #include <stdint.h>
 
 #include "base/log_limit.h"
+#include "net/daemon/listener.h"
+#include "net/daemon/rights.h"
+#include "net/link/stream.h"
 #include "snapd/snapd.h"
-#include "daemon/listener.h"
-#include "daemon/rights.h"
-#include "link/stream.h"
-#include "snapshot/file.h"
+#include "storage/snapshot/file.h"
 
 #define CONNECTIONS_MAX 256u         /* besides one for each node of the grid */
 #define CONN_TASKS_MAX 16u           /* requests of one connection that others have in hand; then its input waits */

@@ -7,7 +7,7 @@
 
 #include "base/text.h"
 #include "base/varint.h"
-#include "snapshot/format.h"
+#include "storage/snapshot/format.h"
 
 typedef Mcomp__Snapshot__V1__Response Response;
 

@@ -11,9 +11,9 @@
 #include <stdint.h>
 
 #include "base/err.h"
-#include "link/outgoing.h"
+#include "net/link/outgoing.h"
 #include "snapshot.pb-c.h"
-#include "snapshot/chunk.h"
+#include "storage/snapshot/chunk.h"
 
 #define EXCHANGE_REQUEST_BYTES_MAX 1024u /* no request of the exchange comes near */
 #define EXCHANGE_TEXT_BYTES_MAX 512u     /* of Response.message */

@@ -8,15 +8,15 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/priority.h"
-#include "daemon/daemon.h"
-#include "daemon/tls_accept.h"
-#include "daemon/listener.h"
-#include "daemon/notify.h"
-#include "secure/context.h"
+#include "net/daemon/daemon.h"
+#include "net/daemon/listener.h"
+#include "net/daemon/notify.h"
+#include "net/daemon/tls_accept.h"
+#include "net/tls/context.h"
 #include "snapd/conn.h"
-#include "snapd/director.h"
-#include "snapd/files.h"
-#include "snapd/member.h"
+#include "snapd/files/files.h"
+#include "snapd/round/director.h"
+#include "snapd/round/member.h"
 
 #define OTHER_DESCRIPTORS 64u /* besides connections: listening sockets, loops, logs, the segment, files */
 

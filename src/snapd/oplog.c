@@ -9,7 +9,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "daemon/oplog_line.h"
+#include "net/daemon/oplog_line.h"
 
 const char *peer_text(int fd, char text[PEER_TEXT_BYTES])
 {

@@ -5,7 +5,7 @@
 
 #include "base/err.h"
 #include "config/config.h"
-#include "secure/channel.h"
+#include "net/tls/channel.h"
 
 #define PEER_TEXT_BYTES 96u
 

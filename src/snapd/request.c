@@ -8,11 +8,11 @@
 #include "base/priority.h"
 #include "base/text.h"
 #include "snapd/conn.h"
-#include "snapd/director.h"
 #include "snapd/exchange.h"
-#include "snapd/files.h"
-#include "snapd/member.h"
+#include "snapd/files/files.h"
 #include "snapd/oplog.h"
+#include "snapd/round/director.h"
+#include "snapd/round/member.h"
 
 typedef Mcomp__Snapshot__V1__Request Request;
 

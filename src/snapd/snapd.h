@@ -10,9 +10,9 @@
 
 #include "base/clock.h"
 #include "config/config.h"
-#include "segment/segment.h"
 #include "snapd/board.h"
 #include "snapd/task.h"
+#include "storage/segment/segment.h"
 
 struct member;
 struct director;

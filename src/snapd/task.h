@@ -10,8 +10,8 @@
 #include <stdint.h>
 
 #include "base/err.h"
-#include "link/outgoing.h"
-#include "secure/identity.h"
+#include "net/link/outgoing.h"
+#include "net/tls/identity.h"
 #include "snapshot.pb-c.h"
 
 struct conn;

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "snapshot/file.h"
+#include "storage/snapshot/file.h"
 #include "teller.h"
 
 #define TOUCHED 256u /* accounts of one transaction: fewer than it may have ranges on a node */

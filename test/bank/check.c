@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "bank.h"
-#include "snapshot/file.h"
+#include "storage/snapshot/file.h"
 
 bool checker_open(struct checker *checker, const struct bank *bank)
 {

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "bank.h"
-#include "snapshot/file.h"
+#include "storage/snapshot/file.h"
 
 /** Read a snapshot's array into malloc'ed memory; NULL: it cannot be read. */
 static uint8_t *read_array(const struct bank *bank, const char *path, Mcomp__Snapshot__V1__Header *header)

@@ -13,7 +13,7 @@ add_executable(wire_bench wire_bench.c)
 target_link_libraries(wire_bench PRIVATE mcomp_wire mcomp_flags)
 # Records of TLS, with our cipher and OpenSSL's.
 add_executable(records_bench records_bench.c)
-target_link_libraries(records_bench PRIVATE mcomp_secure mcomp_flags)
+target_link_libraries(records_bench PRIVATE mcomp_tls mcomp_flags)
 # Writes that are timed one by one while something else goes on; used by test/bench/snapshot.
 add_executable(writer writer.c)
 target_link_libraries(writer PRIVATE mcomp_client mcomp_base mcomp_flags)
@@ -28,13 +28,13 @@ add_executable(queuer queuer.c)
 target_link_libraries(queuer PRIVATE mcomp_shared mcomp_flags)
 # Gets, puts and adds in a dictionary, and entries of a log; used by test/bench/dict.
 add_executable(dicter dicter.c)
-target_link_libraries(dicter PRIVATE mcomp_dict mcomp_region mcomp_client mcomp_base mcomp_flags)
+target_link_libraries(dicter PRIVATE mcomp_client mcomp_base mcomp_flags)
 
 add_executable(cacher cacher.c)
-target_link_libraries(cacher PRIVATE mcomp_dict mcomp_region mcomp_client mcomp_base mcomp_flags m)
+target_link_libraries(cacher PRIVATE mcomp_client mcomp_base mcomp_flags m)
 # Jobs that are taken and done, one after the other; used by test/bench/dict.
 add_executable(doer doer.c)
-target_link_libraries(doer PRIVATE mcomp_dict mcomp_region mcomp_client mcomp_base mcomp_flags)
+target_link_libraries(doer PRIVATE mcomp_client mcomp_base mcomp_flags)
 # Writes that a replica of Redis has, too; used by test/bench/copies.
 add_executable(replicated replicated.c)
 target_link_libraries(replicated PRIVATE mcomp_base mcomp_flags)

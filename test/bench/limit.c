@@ -23,7 +23,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "wire/wire.h"
+#include "net/wire/wire.h"
 
 #define BATCH_BYTES (256u * 1024) /* received or sent at once, as in mcompd */
 #define WARM_UP_S 0.2

@@ -17,7 +17,7 @@
 
 #include "mcomp.h"
 #include "mcomp_look.h"
-#include "segment/layout.h"
+#include "storage/segment/layout.h"
 
 #define READ_BYTES 64u
 #define TURN_NS UINT64_C(25000000)

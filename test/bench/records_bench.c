@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
-#include "secure/records.h"
+#include "net/tls/records.h"
 
 #define RUNS 20u
 #define RUN_BYTES (8u << 20) /* of all records of a run, with what each costs besides */

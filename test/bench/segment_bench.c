@@ -17,9 +17,9 @@
 
 #include "base/clock.h"
 #include "base/limits.h"
-#include "segment/capture.h"
-#include "segment/segment.h"
-#include "segment/transaction.h"
+#include "storage/segment/capture/capture.h"
+#include "storage/segment/segment.h"
+#include "storage/segment/txn/transaction.h"
 
 #define SEGMENT_BYTES (UINT64_C(64) << 20)
 #define RUNS 9

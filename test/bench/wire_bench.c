@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "wire/wire.h"
+#include "net/wire/wire.h"
 
 #define ROUNDS 2000000u
 #define BATCH 64u /* messages between two resets of the arena, as in a server under load */

@@ -13,7 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "consensus/store.h"
+#include "server/council/raft/store.h"
 
 #define ENTRIES 24u
 #define LAST_TERM (ENTRIES / 4)

@@ -20,9 +20,9 @@
 #include <unistd.h>
 
 #include "base/log.h"
-#include "consensus/consensus.h"
+#include "server/council/raft/consensus.h"
 #include "copies.pb-c.h"
-#include "wire/wire.h"
+#include "net/wire/wire.h"
 
 #define FRAME_MAX 4096u
 

@@ -7,10 +7,10 @@
 #include <unistd.h>
 
 #include "base/le.h"
-#include "segment/changes.h"
-#include "segment/internal.h"
-#include "segment/recording.h"
-#include "segment/transaction.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/internal.h"
+#include "storage/segment/changes/recording.h"
+#include "storage/segment/txn/transaction.h"
 
 #define REIGN 7u
 #define WRITE_BYTES 4096u

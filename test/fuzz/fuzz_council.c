@@ -10,8 +10,8 @@
 
 #include "base/le.h"
 #include "base/log.h"
-#include "consensus/engine.h"
-#include "council/table.h"
+#include "server/council/raft/engine.h"
+#include "core/council/table.h"
 
 #define NODES 3u
 #define HEAD_BYTES 3u

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "secure/identity.h"
+#include "net/tls/identity.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
 

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
-#include "journal/format.h"
-#include "journal/journal.h"
+#include "storage/journal/format.h"
+#include "storage/journal/journal.h"
 
 #define PAGES 40u
 #define ID 77u

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "secure/records.h"
+#include "net/tls/records.h"
 
 #define ROOM (RECORD_HEAD_BYTES + RECORD_SEALED_BYTES)
 #define KIND_RAW 255

@@ -10,7 +10,7 @@
 
 #include "base/crc32c.h"
 #include "base/le.h"
-#include "snapshot/format.h"
+#include "storage/snapshot/format.h"
 
 #define WINDOWS_READ 64u
 

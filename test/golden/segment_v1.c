@@ -3,7 +3,7 @@
  *  again, in a working tree of that commit which is built:
  *
  *      gcc -std=gnu11 -D_GNU_SOURCE -Iinclude -Isrc -Itest/unit/segment -o make segment_v1.c test/unit/segment/{fixture,stepper}.c \
- *          build/release/src/segment/libmcomp_segment.a build/release/src/base/libmcomp_base.a -lcmocka -lpthread && ./make >segment-v1
+ *          build/release/src/storage/segment/libmcomp_segment.a build/release/src/base/libmcomp_base.a -lcmocka -lpthread && ./make >segment-v1
  *
  *  The file has the object's parts that are not zero: where (u64), how many bytes (u64), the bytes. test/unit/segment/test_format.c knows what is in it. */
 #include <stdio.h>

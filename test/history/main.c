@@ -13,7 +13,7 @@
 
 #include "base/clock.h"
 #include "history.h"
-#include "snapshot/file.h"
+#include "storage/snapshot/file.h"
 
 #define CLIENTS_MAX 64u
 #define QUEUES 4u /* every so many clients one has a queue */

@@ -10,28 +10,28 @@ add_executable(outage outage.c)
 target_link_libraries(outage PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
 add_executable(region_steps region_steps.c)
-target_link_libraries(region_steps PRIVATE mcomp_region mcomp_client mcomp_flags)
+target_link_libraries(region_steps PRIVATE mcomp_client mcomp_flags)
 target_link_options(region_steps PRIVATE -Wl,--wrap=mcomp_txn_commit)
 
 add_executable(region_user region_user.c)
-target_link_libraries(region_user PRIVATE mcomp_region mcomp_client mcomp_flags)
+target_link_libraries(region_user PRIVATE mcomp_client mcomp_flags)
 
 add_executable(dict_reader dict_reader.c)
-target_link_libraries(dict_reader PRIVATE mcomp_dict mcomp_region mcomp_client mcomp_flags Threads::Threads)
+target_link_libraries(dict_reader PRIVATE mcomp_client mcomp_flags Threads::Threads)
 add_executable(dict_user dict_user.c)
-target_link_libraries(dict_user PRIVATE mcomp_dict mcomp_region mcomp_client mcomp_flags Threads::Threads)
+target_link_libraries(dict_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
 add_executable(jobs_user jobs_user.c)
-target_link_libraries(jobs_user PRIVATE mcomp_dict mcomp_region mcomp_client mcomp_flags Threads::Threads)
+target_link_libraries(jobs_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
 add_executable(log_user log_user.c)
-target_link_libraries(log_user PRIVATE mcomp_dict mcomp_region mcomp_client mcomp_flags Threads::Threads)
+target_link_libraries(log_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
 add_executable(together_user together_user.c)
-target_link_libraries(together_user PRIVATE mcomp_dict mcomp_region mcomp_client mcomp_flags Threads::Threads)
+target_link_libraries(together_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
 add_executable(lock_steps lock_steps.c)
-target_link_libraries(lock_steps PRIVATE mcomp_region mcomp_client mcomp_flags)
+target_link_libraries(lock_steps PRIVATE mcomp_client mcomp_flags)
 
 add_executable(council_steps council_steps.c)
 target_link_libraries(council_steps PRIVATE mcomp_server mcomp_flags)

@@ -16,10 +16,10 @@
 #include <unistd.h>
 
 #include "config/endpoint.h"
-#include "daemon/daemon.h"
-#include "daemon/listener.h"
-#include "copies/council_member.h"
-#include "wire/wire.h"
+#include "net/daemon/daemon.h"
+#include "net/daemon/listener.h"
+#include "server/council/member.h"
+#include "net/wire/wire.h"
 
 #define ROOM 8192u
 

@@ -23,7 +23,7 @@ from snapshots import take  # noqa: E402
 from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
 from wire import STATUS, Closed, Connection, decode, encode, frame, take_varint, tls_context  # noqa: E402
 
-GUESTS_MAX = 512  # of src/daemon/tls_accept.h
+GUESTS_MAX = 512  # of src/net/daemon/tls_accept.h
 RESERVED = 8     # connections above max_connections, for administrators
 
 

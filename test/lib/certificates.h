@@ -3,7 +3,7 @@
 #ifndef TEST_LIB_CERTIFICATES_H
 #define TEST_LIB_CERTIFICATES_H
 
-#include "secure/context.h"
+#include "net/tls/context.h"
 
 /** What may be wrong with a certificate; zero for what is right. */
 struct certificate_odd {

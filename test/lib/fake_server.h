@@ -14,7 +14,7 @@
 #include <stdint.h>
 
 #include "mcomp.h"
-#include "wire/wire.h"
+#include "net/wire/wire.h"
 
 enum fake_action {
     FAKE_ANSWER,       /* as it should be */

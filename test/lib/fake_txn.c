@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/le.h"
-#include "txn/participant.h"
+#include "core/txn/participant.h"
 
 #define SESSIONS_MAX 64u
 #define LINE_BYTES 64u

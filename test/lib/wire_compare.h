@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "wire/key.h"
-#include "wire/plain.h"
-#include "wire/wire.h"
+#include "net/wire/key.h"
+#include "net/wire/plain.h"
+#include "net/wire/wire.h"
 
 #define WIRE_SAME(left, right) ((left) == (right) ? (void)0 : abort())
 
@@ -300,7 +300,7 @@ static inline void wire_compare_response(const uint8_t *body, size_t bytes, stru
     bool fast_ok = wire_response_decode(&fast, body, bytes, arena);
     bool slow_ok = wire_response_decode_generated(&slow, body, bytes, arena);
     if (fast_ok && !slow_ok && (fast.result == WIRE_OP_DICT_GET || (fast.txn && fast.txn->step.data)))
-        return; /* what is said of dictionaries is only taken apart by wire/dict.h */
+        return; /* what is said of dictionaries is only taken apart by net/wire/dict.h */
     WIRE_SAME(fast_ok, slow_ok);
     wire_compare_plain(body, bytes, &fast);
     wire_compare_short(body, bytes, &fast);

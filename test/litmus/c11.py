@@ -12,7 +12,7 @@ It keeps those that the axioms of RC11 permit (O. Lahav et al., "Repairing seque
 C++20. Processors such as ARM do less than that, and what is right here is right there. One rule of RC11 is left out: that no load reads from a store
 behind it. ARM lets loads wait for so long.
 
-Plain accesses are taken for relaxed ones, as src/segment/copy.h explains."""
+Plain accesses are taken for relaxed ones, as src/storage/segment/copy.h explains."""
 from __future__ import annotations
 
 import itertools

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The orders of loads and stores of src/segment and src/local, against all that the memory model of C11 allows (c11.py).
+"""The orders of loads and stores of src/storage/segment and src/client/direct, against all that the memory model of C11 allows (c11.py).
 
 Each test has a few lines of the C code as threads. Then it leaves out one order or fence at a time, and has to find a wrong result. This shows that it would
 find a mistake in the code."""

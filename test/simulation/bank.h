@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** A bank in the simulated grid: accounts in the segments, clients that move money between them with transactions, and a judge who knows all of it.
  *
- *  Participants, resolvers, collectors and coordinators are the machines of src/txn; what is between them is a model: lane records and sessions, which
+ *  Participants, resolvers, collectors and coordinators are the machines of src/core/txn; what is between them is a model: lane records and sessions, which
  *  outlive servers; line locks, which do not; a network. All functions that other parts call do nothing in a world without bank. */
 #ifndef SIMULATION_BANK_H
 #define SIMULATION_BANK_H
 
 #include "simulation/world.h"
-#include "txn/collector.h"
-#include "txn/coordinator.h"
-#include "txn/participant.h"
-#include "txn/resolver.h"
+#include "core/txn/collector.h"
+#include "core/txn/coordinator.h"
+#include "core/txn/participant.h"
+#include "core/txn/resolver.h"
 
 #define SESSIONS 6u        /* of a node */
 #define SESSION_LANES 2u   /* of a session's, those that clients use */

@@ -10,8 +10,8 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include "council/council_leader.h"
-#include "council/table.h"
+#include "core/council/leader.h"
+#include "core/council/table.h"
 #include "simulation/rng.h"
 #include "simulation/seeds.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** A grid in one thread and in virtual time: nodes with a segment, a server and a snapshot process each; clients; a network; and what goes wrong.
  *
- *  The rounds are the machines of src/snapshot; all else is a model. Everything that happens follows from the seed.
+ *  The rounds are the machines of src/storage/snapshot; all else is a model. Everything that happens follows from the seed.
  *  A ghost (ghost.c) knows what really happened in which order and judges every round that is declared done. */
 #ifndef SIMULATION_WORLD_H
 #define SIMULATION_WORLD_H
@@ -12,11 +12,11 @@
 
 #include "simulation/rng.h"
 #include "simulation/seeds.h"
-#include "snapshot/freeze.h"
-#include "snapshot/leader.h"
-#include "snapshot/round.h"
-#include "snapshot/schedule.h"
-#include "txn/message.h"
+#include "core/snapshot/freeze.h"
+#include "core/snapshot/leader.h"
+#include "core/snapshot/round.h"
+#include "core/snapshot/schedule.h"
+#include "core/txn/message.h"
 
 #define NODES_MAX 7u
 #define PAGES 6u /* of a segment */

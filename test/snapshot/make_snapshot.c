@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "snapshot/file.h"
+#include "storage/snapshot/file.h"
 
 static uint64_t random_next(uint64_t *seed)
 {

@@ -3,7 +3,7 @@
 add_executable(calls calls.c)
 target_link_libraries(calls PRIVATE mcomp_client mcomp_flags)
 add_executable(parts parts.c)
-target_link_libraries(parts PRIVATE mcomp_region mcomp_config mcomp_wire mcomp_snapshot mcomp_flags)
+target_link_libraries(parts PRIVATE mcomp_client mcomp_config mcomp_wire mcomp_snapshot mcomp_flags)
 target_include_directories(parts PRIVATE ${PROJECT_SOURCE_DIR}/test)
 
 # mcomp_vectors_test(NAME SCRIPT ARGUMENTS...): run by ctest as vectors-NAME.

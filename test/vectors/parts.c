@@ -24,8 +24,8 @@
 #include "config/endpoint.h"
 #include "config/url.h"
 #include "lib/wire_compare.h"
-#include "region/place.h"
-#include "snapshot/file.h"
+#include "core/regions/place.h"
+#include "storage/snapshot/file.h"
 
 struct buffer {
     uint8_t *bytes; /* owned */

@@ -2,7 +2,7 @@
 /** Each byte has one place on the map, and each place one byte, whatever the grid. */
 import assert from "node:assert/strict";
 import {test} from "node:test";
-import {addressAt, arrange, around, eachSquare, place} from "../../src/web/page/layout.js";
+import {addressAt, arrange, around, eachSquare, place} from "../../src/cli/web/page/layout.js";
 
 const MIB = 1 << 20, GRIDS = [[1, MIB], [3, 64 * MIB], [3, 12 * MIB + 4096], [256, 16 * 1024 * MIB], [12, 2 ** 40], [1, 4096], [5, 3 * 4096]];
 

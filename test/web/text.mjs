@@ -2,8 +2,8 @@
 /** Names, keys and numbers as people read them. */
 import assert from "node:assert/strict";
 import {test} from "node:test";
-import {sumTraffic} from "../../src/web/page/clients.js";
-import {bytes, count, span, visible, wholeName} from "../../src/web/page/text.js";
+import {sumTraffic} from "../../src/cli/web/page/clients.js";
+import {bytes, count, span, visible, wholeName} from "../../src/cli/web/page/text.js";
 
 test("what cannot be seen, or turns the text around, is escaped", () => {
     assert.equal(visible("ana\u202e\n\u0000\u200b"), "ana\\u202e\\u000a\\u0000\\u200b");

@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "cli/client_table.h"
+#include "cli/inspect/client_table.h"
 
 static const struct mcomp_client clients[] = {
     {.user = "user ana", .program = "fill", .process_id = 7, .address = "10.0.0.7:1", .connected_ms = 5, .requests = 1, .total = {1, 10, 2, 20, 3}},

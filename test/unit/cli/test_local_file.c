@@ -15,9 +15,9 @@
 
 #include <cmocka.h>
 
-#include "cli/local_file.h"
-#include "cli/out.h"
-#include "cli/source.h"
+#include "cli/data/local_file.h"
+#include "cli/output/out.h"
+#include "cli/data/source.h"
 
 static char folder[64];
 

@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "cli/past_time.h"
+#include "cli/snapshot/past_time.h"
 
 #define S UINT64_C(1000000000)
 #define NOON (UINT64_C(1798027200) * S) /* 2026-12-23 12:00:00 UTC */

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "cli/snapshot.h"
+#include "cli/snapshot/snapshot.h"
 
 static void times_are_utc_with_milliseconds(void **state)
 {

@@ -12,10 +12,10 @@
 
 #include <cmocka.h>
 
-#include "cli/base64.h"
-#include "cli/hexdump.h"
-#include "cli/output.h"
-#include "cli/progress.h"
+#include "cli/output/base64.h"
+#include "cli/output/hexdump.h"
+#include "cli/output/output.h"
+#include "cli/output/progress.h"
 #include "base/suggest.h"
 
 #define TEXT_MAX 65536

@@ -3,7 +3,7 @@
 #include <poll.h>
 #include <string.h>
 
-#include "client/txn_internal.h"
+#include "client/txn/txn_internal.h"
 #include "fixture.h"
 
 /** A transaction as it waits: here with an operation of the test. */

@@ -10,8 +10,8 @@
 #include <string.h>
 
 #include "config/config.h"
-#include "copies/feed.h"
-#include "segment/changes.h"
+#include "server/request/feed.h"
+#include "storage/segment/changes/changes.h"
 
 static void point(void);
 
@@ -21,7 +21,7 @@ static void point(void);
 #define atomic_load(object) ({ point(); atomic_load_explicit(object, memory_order_seq_cst); })
 #define atomic_store(object, value) ({ point(); atomic_store_explicit(object, value, memory_order_seq_cst); })
 #define atomic_fetch_add(object, value) ({ point(); atomic_fetch_add_explicit(object, value, memory_order_seq_cst); })
-#include "copies/feed.c" /* NOLINT: the code under test, with the names above */
+#include "server/request/feed.c" /* NOLINT: the code under test, with the names above */
 #undef atomic_load
 #undef atomic_store
 #undef atomic_fetch_add

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "council/council_leader.h"
+#include "core/council/leader.h"
 
 #define MS 1000000ull
 #define TURNS 10u /* silence */

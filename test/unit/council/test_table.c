@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "council/table.h"
+#include "core/council/table.h"
 #include "simulation/rng.h"
 
 #define NODES 3u

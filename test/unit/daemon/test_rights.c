@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-#include "daemon/rights.h"
+#include "net/daemon/rights.h"
 
 #define SEED UINT64_C(20261221)
 #define ROUNDS 300u

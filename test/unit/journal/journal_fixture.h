@@ -11,8 +11,8 @@
 #include <cmocka.h>
 /* clang-format on */
 
-#include "journal/format.h"
-#include "journal/journal.h"
+#include "storage/journal/format.h"
+#include "storage/journal/journal.h"
 
 #define FIXTURE_NAME "x" JOURNAL_SUFFIX
 #define FIXTURE_ID 0x1234567u

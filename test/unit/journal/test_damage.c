@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
-#include "journal/salvage.h"
+#include "storage/journal/salvage.h"
 
 #define SECTOR 512u
 #define BLOCKS_MAX 400u

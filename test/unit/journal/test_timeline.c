@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "journal/timeline.h"
+#include "storage/journal/timeline.h"
 
 #define S UINT64_C(1000000000)
 #define T0 (UINT64_C(1700000000) * S)

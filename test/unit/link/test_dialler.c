@@ -16,8 +16,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "link/dialler.h"
-#include "wire/wire.h"
+#include "net/link/dialler.h"
+#include "net/wire/wire.h"
 
 #define LIMIT 4096u
 #define PLACES 3u

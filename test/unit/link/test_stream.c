@@ -13,7 +13,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "link/stream.h"
+#include "net/link/stream.h"
 #include "base/varint.h"
 
 #define LIMIT (2u << 20)

@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "locks/owners.h"
+#include "core/locks/owners.h"
 
 #define MS UINT64_C(1000000)
 #define SECOND (1000 * MS)

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <sys/resource.h>
 
-#include "region/range.h"
+#include "client/regions/range.h"
 #include "unit/client/fixture.h"
 
 static atomic_bool wanted;

@@ -8,8 +8,8 @@
 #include <cmocka.h>
 
 #include "lib/fake_server.h"
-#include "client/route.h"
-#include "recover/asking.h"
+#include "client/conn/route.h"
+#include "server/recovery/survey.h"
 
 /** The fake server is one of the first release: it refuses Recover, and answers StatusQuery. */
 static void a_look_for_snapshots_may_take_longer_and_earlier_versions_tell_nothing(void **state)

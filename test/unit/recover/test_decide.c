@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "recover/decide.h"
+#include "server/recovery/decide.h"
 
 #define SERVED {.answered = true}
 #define LOST(...) {.answered = true, .lost = true, .bytes = DECIDE_PART, __VA_ARGS__}

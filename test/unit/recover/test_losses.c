@@ -18,7 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "recover/decide.h"
+#include "server/recovery/decide.h"
 
 #define SEEDS 30000u
 #define NODES 4u

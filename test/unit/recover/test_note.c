@@ -14,7 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "recover/note.h"
+#include "server/recovery/state_file.h"
 
 static const struct note written = {.back = {3, 0x100}, .snapshots = 1, .segment_id = 0x0123456789abcdefu, .start = {{UINT64_MAX, 7}, {1, UINT64_MAX}}};
 

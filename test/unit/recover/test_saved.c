@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "file_fixture.h"
-#include "recover/saved.h"
+#include "server/recovery/local_snapshots.h"
 
 #define NODES 2u
 #define K (UINT64_C(4) * SNAPSHOT_CHUNK_BYTES)

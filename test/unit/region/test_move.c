@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "region/move.h"
+#include "core/regions/move.h"
 
 #define PAGE UINT64_C(4096)
 #define MIB (UINT64_C(1) << 20)

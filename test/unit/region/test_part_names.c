@@ -8,7 +8,7 @@
 #include <cmocka.h>
 /* clang-format on */
 
-#include "region/format.h"
+#include "core/regions/format.h"
 
 static void test_names(void **state)
 {

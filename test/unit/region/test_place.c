@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "region/place.h"
+#include "core/regions/place.h"
 
 #define SEGMENT (8 * REGION_PAGE_BYTES)
 #define NODES 3u

@@ -11,10 +11,10 @@
 #include <cmocka.h>
 #include <openssl/ssl.h>
 
-#include "client/socket.h"
+#include "client/conn/socket.h"
 #include "lib/certificates.h"
-#include "secure/channel.h"
-#include "secure/internal.h"
+#include "net/tls/channel.h"
+#include "net/tls/internal.h"
 
 #define BYTES (3u << 20)
 

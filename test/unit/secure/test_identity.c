@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "secure/identity.h"
+#include "net/tls/identity.h"
 
 #define NAME64 "abcdefghijklmnopqrstuvwxyz.ABCDEFGHIJKLMNOPQRSTUVWXYZ_0123456789"
 #define NAME65 "x" NAME64

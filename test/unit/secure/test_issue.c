@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "secure/issue.h"
+#include "net/tls/issue.h"
 
 struct folder {
     char path[64], cert[96], key[96];

@@ -11,7 +11,7 @@
 #include <openssl/err.h>
 
 #include "lib/certificates.h"
-#include "secure/records.h"
+#include "net/tls/records.h"
 
 #define ROOM (RECORD_BYTES + 1024u)
 enum { ALERT = 21, HANDSHAKE = 22, DATA = 23 };

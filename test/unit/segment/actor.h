@@ -4,7 +4,7 @@
 #define TEST_SEGMENT_ACTOR_H
 
 #include "fixture.h"
-#include "segment/transaction.h"
+#include "storage/segment/txn/transaction.h"
 
 struct actor {
     struct segment *segment;

@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
-#include "segment/object.h"
+#include "storage/segment/object.h"
 
 uint32_t fixture_rounds(uint32_t full)
 {

@@ -15,9 +15,9 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
-#include "segment/capture.h"
-#include "segment/layout.h"
-#include "segment/segment.h"
+#include "storage/segment/capture/capture.h"
+#include "storage/segment/layout.h"
+#include "storage/segment/segment.h"
 
 #include "multi.h"
 

@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "segment/internal.h"
+#include "storage/segment/internal.h"
 #include "txn.h"
 
 static void open_copy(struct follower *follower)

@@ -4,8 +4,8 @@
 #define TEST_SEGMENT_FOLLOWER_H
 
 #include "fixture.h"
-#include "segment/changes.h"
-#include "segment/recording.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/changes/recording.h"
 
 #define FOLLOWER_REIGN 7u
 #define FOLLOWER_ROOM (UINT64_C(4) << 20)

@@ -3,7 +3,7 @@
 #ifndef TEST_SEGMENT_MULTI_H
 #define TEST_SEGMENT_MULTI_H
 
-#include "segment/transaction.h"
+#include "storage/segment/txn/transaction.h"
 
 struct read_range {
     uint64_t offset, length;

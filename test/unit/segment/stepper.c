@@ -17,7 +17,7 @@
 #include <unistd.h>
 
 #include "fixture.h"
-#include "segment/object.h"
+#include "storage/segment/object.h"
 
 #define WINDOWS_MAX 24
 #define WINDOW_BYTES_MAX 1024u

@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "follower.h"
-#include "segment/internal.h"
-#include "segment/past.h"
+#include "storage/segment/internal.h"
+#include "storage/segment/changes/apply_data.h"
 #include "txn.h"
 
 #define TAPE_BYTES (256u << 20)

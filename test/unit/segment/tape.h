@@ -4,8 +4,8 @@
 #define TEST_SEGMENT_TAPE_H
 
 #include "fixture.h"
-#include "segment/changes.h"
-#include "segment/journaled.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/changes/journaled.h"
 
 #define TAPE_ID 77u
 #define TAPE_ENDS 64u

@@ -17,8 +17,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "segment/object.h"
-#include "segment/preserve.h"
+#include "storage/segment/object.h"
+#include "storage/segment/capture/preserve.h"
 
 #define SIZE FIXTURE_BYTES
 #define PAGES (SIZE / PAGE_BYTES)

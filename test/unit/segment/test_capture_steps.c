@@ -11,7 +11,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "segment/object.h"
+#include "storage/segment/object.h"
 #include "stepper.h"
 
 #define SIZE FIXTURE_BYTES

@@ -16,7 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "segment/test_defects.h"
+#include "storage/segment/test_defects.h"
 
 #define PAGES 24u /* few, so that all meet often */
 #define SIZE ((uint64_t)PAGES * PAGE_BYTES)

@@ -7,7 +7,7 @@
 
 #include "actor.h"
 #include "follower.h"
-#include "segment/internal.h"
+#include "storage/segment/internal.h"
 #include "txn.h"
 
 #define THREADS 3u

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "follower.h"
-#include "segment/internal.h"
+#include "storage/segment/internal.h"
 #include "stepper.h"
 #include "txn.h"
 

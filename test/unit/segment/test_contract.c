@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Who breaks the contract of the segment's operations ends there, and not later with damaged bytes. */
-#include "segment/contract.h"
+#include "storage/segment/contract.h"
 #include "txn.h"
 
 #include <signal.h>

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "golden.h"
-#include "segment/object.h"
+#include "storage/segment/object.h"
 #include "txn.h"
 
 static void segment_of_the_first_release_is_taken_over(void **state)

@@ -13,8 +13,8 @@
 #include <sys/syscall.h>
 
 #include "base/clock.h"
-#include "segment/futex.h"
-#include "segment/gate.h"
+#include "storage/segment/futex.h"
+#include "storage/segment/gate.h"
 
 #define WRITERS 3u
 #define RUN_NS UINT64_C(500000000)

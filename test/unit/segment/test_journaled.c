@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "actor.h"
-#include "segment/internal.h"
+#include "storage/segment/internal.h"
 #include "tape.h"
 #include "txn.h"
 

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "segment/internal.h"
+#include "storage/segment/internal.h"
 #include "stepper.h"
 #include "tape.h"
 #include "txn.h"

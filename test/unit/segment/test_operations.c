@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/le.h"
-#include "segment/copy.h"
+#include "storage/segment/copy.h"
 
 #define SIZE FIXTURE_BYTES
 

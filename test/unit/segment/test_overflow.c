@@ -4,8 +4,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "segment/changes.h"
-#include "segment/internal.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/internal.h"
 #include "txn.h"
 
 #define LONG_BYTES (UINT64_C(200) << 10)

@@ -14,9 +14,9 @@
 #include <unistd.h>
 
 #include "base/signals.h"
-#include "segment/guard.h"
-#include "segment/internal.h"
-#include "segment/prefault.h"
+#include "storage/segment/guard.h"
+#include "storage/segment/internal.h"
+#include "storage/segment/prefault.h"
 
 #define LARGE_BYTES (UINT64_C(72) << 20) /* more than one thread allocates at once */
 #define HOLE_AT (UINT64_C(31) << 20)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** src/local, by which another process reads the bytes itself: it sees what the server would have answered, or finds that it has to ask. */
+/** src/client/direct, by which another process reads the bytes itself: it sees what the server would have answered, or finds that it has to ask. */
 #include <fcntl.h>
 #include <linux/futex.h>
 #include <sched.h>
@@ -12,9 +12,9 @@
 #include <unistd.h>
 
 #include "fixture.h"
-#include "local/reader.h"
-#include "segment/changes.h"
-#include "segment/internal.h"
+#include "client/direct/reader.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/internal.h"
 #include "txn.h"
 
 /* As a client does when the server has answered Hello. */

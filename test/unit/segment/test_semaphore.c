@@ -33,7 +33,7 @@ static long model_futex(_Atomic uint32_t *word, int operation, uint32_t value);
 #define atomic_fetch_sub_explicit(object, value, order) ({ point(); *(object) -= (value); uint64_t rest = *(object); rest + (value); })
 #define atomic_compare_exchange_weak_explicit(object, expected, desired, success, failure) model_cas(object, expected, desired)
 #define syscall(number, word, operation, value, ...) model_futex(word, operation, (uint32_t)(value))
-#include "segment/semaphore.c" /* NOLINT: the code under test, with the names above */
+#include "storage/segment/semaphore.c" /* NOLINT: the code under test, with the names above */
 #undef syscall
 
 /* ---- the search: one execution for each sequence of choices ---- */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Steps (segment/step.h): what they store, answer and refuse is recorded like a transaction. */
+/** Steps (storage/segment/txn/step.h): what they store, answer and refuse is recorded like a transaction. */
 #include "fixture.h"
 
 #include "txn.h"

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "segment/short.h"
+#include "storage/segment/txn/fast_step.h"
 #include "stepper.h"
 #include "txn.h"
 

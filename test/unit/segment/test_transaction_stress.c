@@ -16,7 +16,7 @@
 #include <string.h>
 
 #include "base/le.h"
-#include "segment/test_defects.h"
+#include "storage/segment/test_defects.h"
 #include "txn.h"
 
 #define WORKERS 4u

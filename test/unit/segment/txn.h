@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "fixture.h"
-#include "segment/transaction.h"
+#include "storage/segment/txn/transaction.h"
 
 /** Lane 0 of the session of a client with this number, its next sequence. */
 static inline struct lane_id txn_open(struct segment *segment, uint8_t client)

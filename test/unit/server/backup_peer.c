@@ -8,8 +8,8 @@
 
 #include "base/log.h"
 #include "copies.pb-c.h"
-#include "segment/changes.h"
-#include "wire/wire.h"
+#include "storage/segment/changes/changes.h"
+#include "net/wire/wire.h"
 
 #define STRIPES_MAX 64u
 

@@ -10,8 +10,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "link/stream.h"
-#include "segment/segment.h"
+#include "net/link/stream.h"
+#include "storage/segment/segment.h"
 
 struct peer {
     struct segment *copy;     /* borrowed; the thread's while it runs */

@@ -14,10 +14,10 @@
 
 #include "base/clock.h"
 #include "copies.pb-c.h"
-#include "segment/changes.h"
-#include "segment/segment.h"
-#include "server/backup.h"
-#include "wire/wire.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/segment.h"
+#include "server/replication/backup.h"
+#include "net/wire/wire.h"
 
 #define REIGN 77
 #define PATIENCE_NS UINT64_C(60000000000)

@@ -6,10 +6,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "server/dict_fast_path.h"
-#include "server/dictionary.h"
-#include "server/structure_clock.h"
-#include "server/structure_count.h"
+#include "server/structures/dict_fast_path.h"
+#include "server/structures/dictionary.h"
+#include "server/structures/structure_clock.h"
+#include "server/structures/structure_count.h"
 #include "txn.h"
 
 #define SEGMENT_BYTES (UINT64_C(4) << 20)

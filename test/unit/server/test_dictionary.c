@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "server/dictionary.h"
-#include "server/structure_count.h"
+#include "server/structures/dictionary.h"
+#include "server/structures/structure_count.h"
 
 #define SEGMENT_BYTES (UINT64_C(4) << 20)
 #define REGION_BYTES (UINT64_C(3) << 20)

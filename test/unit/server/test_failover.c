@@ -22,12 +22,12 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "mcomp.pb-c.h"
-#include "segment/changes.h"
-#include "segment/segment.h"
-#include "server/failover.h"
-#include "copies/council_member.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/segment.h"
+#include "server/replication/failover.h"
+#include "server/council/member.h"
 #include "server/server.h"
-#include "wire/wire.h"
+#include "net/wire/wire.h"
 
 #define CHANGES 300 /* times MCOMP_TEST_SCALE: each maps the memory anew */
 #define SETTLED 20 /* changes after which the process has all that it needs */

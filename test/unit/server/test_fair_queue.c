@@ -7,7 +7,7 @@
 #include <cmocka.h>
 /* clang-format on */
 
-#include "server/fair_queue.h"
+#include "server/conn/fair_queue.h"
 
 static void lines_take_turns(void **state)
 {

@@ -5,7 +5,7 @@
 #include <sched.h>
 #include <string.h>
 
-#include "server/job_queue.h"
+#include "server/structures/job_queue.h"
 
 #define SEGMENT_BYTES (UINT64_C(4) << 20)
 #define REGION_BYTES (UINT64_C(1) << 20)

@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/le.h"
-#include "server/multi_step.h"
-#include "server/structure_count.h"
+#include "server/structures/multi_step.h"
+#include "server/structures/structure_count.h"
 
 #define SEGMENT_BYTES (UINT64_C(8) << 20)
 #define REGION_BYTES (UINT64_C(2) << 20)

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "base/varint.h"
-#include "server/operations.h"
+#include "server/request/operations.h"
 
 /** What users see of an operation: names in logs, statistics and metrics; the counter of `mcomp status`; the operation log; and what docs/protocol.md says
  *  about repeating it. */
@@ -91,7 +91,7 @@ static void each_operation_has_a_row(void **state)
         assert_true(wire_request_decode(&decoded, body, put_empty(body, field), &arena));
         const struct operation *operation = &server_operations[decoded.op];
         if (decoded.op == WIRE_OP_NONE || !operation->name)
-            fail_msg("the server has no row for the operation %s (src/server/operations.c), or src/wire/fields.h none for its field", field->name);
+            fail_msg("the server has no row for the operation %s (src/server/request/operations.c), or src/net/wire/fields.h none for its field", field->name);
         assert_string_equal(operation->name, seen->name);
         assert_int_equal(operation->counter, protobuf_c_message_descriptor_get_field_by_name(status, seen->counter)->offset);
         assert_int_equal((operation->is & OP_LOGGED) != 0, seen->logged);

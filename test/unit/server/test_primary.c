@@ -11,9 +11,9 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "backup_peer.h"
-#include "segment/internal.h"
-#include "copies/feed.h"
-#include "copies/primary.h"
+#include "storage/segment/internal.h"
+#include "server/request/feed.h"
+#include "server/replication/primary.h"
 
 #define WRITES (UNDER_TSAN || UNDER_ASAN ? 200u : 5000u) /* between two things that happen, at most */
 #define WAIT_S 60u /* for what must happen; a machine may be busy */

@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "base/limits.h"
-#include "server/restore_gate.h"
+#include "server/recovery/restore_gate.h"
 
 #define PAGES 70u
 #define WRITERS 3u

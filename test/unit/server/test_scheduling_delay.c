@@ -7,7 +7,7 @@
 #include <cmocka.h>
 /* clang-format on */
 
-#include "server/scheduling_delay.h"
+#include "server/monitor/scheduling_delay.h"
 
 #define MS UINT64_C(1000000)
 #define SECOND (1000 * MS)

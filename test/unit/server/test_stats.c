@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "server/stats.h"
+#include "server/monitor/stats.h"
 
 static void each_latency_is_in_its_bucket(void **state)
 {

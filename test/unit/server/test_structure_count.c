@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "server/structure_count.h"
+#include "server/structures/structure_count.h"
 
 #define SEGMENT_BYTES (UINT64_C(4) << 20)
 #define REGION_BYTES (UINT64_C(1) << 20)

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "server/connected_users.h"
+#include "server/conn/connected_users.h"
 
 #define SECOND UINT64_C(1000000000)
 

@@ -12,8 +12,8 @@
 
 #include "base/clock.h"
 #include "base/limits.h"
-#include "server/txn_sessions.h"
-#include "txn/collector.h"
+#include "server/txn/txn_sessions.h"
+#include "core/txn/collector.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define CONN 7u

@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "server/node.h"
-#include "server/request.h"
+#include "server/request/node.h"
+#include "server/request/request.h"
 
 #define PATIENCE_NS UINT64_C(300000000000)
 #define BYTES_MAX (UINT64_C(1) << 40)

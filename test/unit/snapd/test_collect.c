@@ -9,7 +9,7 @@
 
 #include <stdlib.h>
 
-#include "snapd/collect.h"
+#include "snapd/round/collect.h"
 #include "snapd/exchange.h"
 
 #define PAGE 4096u

@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "snapd/exchange.h"
-#include "wire/wire.h"
+#include "net/wire/wire.h"
 
 typedef Mcomp__Snapshot__V1__Chunk Chunk;
 typedef Mcomp__Snapshot__V1__Response Response;

@@ -9,8 +9,8 @@
 #include <cmocka.h>
 
 #include "base/log.h"
-#include "snapd/marker.h"
-#include "snapd/peer.h"
+#include "snapd/past/marker.h"
+#include "snapd/round/peer.h"
 #include "snapd/snapd.h"
 
 #define NODES 3u

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The member thread over a segment that is made up here: this file has its own segment/capture.h, as a script for the tests. */
+/* The member thread over a segment that is made up here: this file has its own storage/segment/capture/capture.h, as a script for the tests. */
 /* clang-format off: cmocka.h needs these before it */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -15,11 +15,11 @@
 
 #include "base/crc32c.h"
 #include "base/log.h"
-#include "segment/capture.h"
+#include "storage/segment/capture/capture.h"
 #include "snapd/exchange.h"
-#include "snapd/member.h"
+#include "snapd/round/member.h"
 #include "snapd/snapd.h"
-#include "wire/wire.h"
+#include "net/wire/wire.h"
 
 #define K (5 * SNAPSHOT_CHUNK_BYTES + SNAPSHOT_PAGE_BYTES) /* the last window has one page */
 #define NODE 2u

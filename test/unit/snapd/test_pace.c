@@ -9,7 +9,7 @@
 
 #include <stdbool.h>
 
-#include "snapd/pace.h"
+#include "snapd/round/pace.h"
 
 #define MIB (UINT64_C(1) << 20)
 #define SECOND UINT64_C(1000000000)

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 /* clang-format on */
 
-#include "snapd/yield.h"
+#include "snapd/round/yield.h"
 
 #define MS UINT64_C(1000000)
 #define SIZE (UINT64_C(1) << 30)

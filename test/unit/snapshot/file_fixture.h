@@ -11,7 +11,7 @@
 #include <cmocka.h>
 /* clang-format on */
 
-#include "snapshot/file.h"
+#include "storage/snapshot/file.h"
 
 #define FIXTURE_ROUND 0x1200u
 #define FIXTURE_UTC_NS 1770113472000000000ull /* 2026-02-03T10:11:12Z */

@@ -11,7 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "snapshot/copies.h"
+#include "storage/snapshot/copies.h"
 
 static struct copies copies;
 static uint64_t now = 1000;

@@ -7,8 +7,8 @@
 
 #include <cmocka.h>
 
-#include "snapshot/freeze.h"
-#include "snapshot/number.h"
+#include "core/snapshot/freeze.h"
+#include "core/snapshot/number.h"
 
 #define LEASE 500000000ull
 #define MS 1000000ull

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
-#include "snapshot/reader.h"
+#include "storage/snapshot/reader.h"
 
 #define NAME "x.mcsnap"
 #define RECORD(kind) MCOMP__SNAPSHOT__V1__RECORD__KIND_##kind

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "snapshot/leader.h"
+#include "core/snapshot/leader.h"
 
 #define TAKEOVER 4000u
 #define INTERVAL (TAKEOVER / LEADER_PINGS)

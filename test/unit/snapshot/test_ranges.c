@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "snapshot/ranges.h"
+#include "storage/snapshot/ranges.h"
 
 #define SIZE 4000u
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "snapshot/retention.h"
+#include "storage/snapshot/retention.h"
 
 #define HOUR 3600000000000ull
 #define DAY (24 * HOUR)

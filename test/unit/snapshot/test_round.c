@@ -8,8 +8,8 @@
 
 #include <cmocka.h>
 
-#include "snapshot/freeze.h"
-#include "snapshot/round.h"
+#include "core/snapshot/freeze.h"
+#include "core/snapshot/round.h"
 
 #define MS 1000000ull
 #define NODES 3u

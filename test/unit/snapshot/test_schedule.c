@@ -7,8 +7,8 @@
 
 #include <cmocka.h>
 
-#include "snapshot/round.h"
-#include "snapshot/schedule.h"
+#include "core/snapshot/round.h"
+#include "core/snapshot/schedule.h"
 
 #define S 1000000000ull
 #define BEGIN (77 * S)

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "structures/events.h"
+#include "core/structures/event_log.h"
 
 struct event_log {
     uint8_t *bytes;       /* owned */

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "structures/dict_long.h"
-#include "structures/dict_reads.h"
+#include "core/structures/dict_long.h"
+#include "core/structures/dict_reads.h"
 
 #define ROOM_ATTEMPTS 16u
 

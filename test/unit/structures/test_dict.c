@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "region.h"
-#include "structures/siphash.h"
+#include "core/structures/siphash.h"
 
 #define NOW_US UINT64_C(1700000000000000)
 #define SECOND_US UINT64_C(1000000)

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "structures/dict_clock.h"
+#include "core/structures/dict_clock.h"
 
 #define START_US UINT64_C(1700000000000000)
 #define SECOND_US UINT64_C(1000000)

@@ -10,7 +10,7 @@
 #include "base/le.h"
 #include "region.h"
 #include "simulation/rng.h"
-#include "structures/jobs.h"
+#include "core/structures/jobs.h"
 
 #define REGION_BYTES (UINT64_C(16) << 20) /* never full */
 #define BEGIN_US UINT64_C(1700000000000000)

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "txn/collector.h"
+#include "core/txn/collector.h"
 
 #define MS 1000000ull
 

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "txn/coordinator.h"
+#include "core/txn/coordinator.h"
 
 #define MS 1000000ull
 #define START (1000 * MS)

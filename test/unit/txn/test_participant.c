@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "base/limits.h"
-#include "txn/participant.h"
+#include "core/txn/participant.h"
 
 #define GENERATION 7u
 #define SEQUENCE 5u

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "txn/resolver.h"
+#include "core/txn/resolver.h"
 
 #define MS 1000000ull
 #define START (1000 * MS)

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "wire/arena.h"
+#include "net/wire/arena.h"
 
 /* Goal: memory is aligned, distinct and keeps its content until the reset. Method: many sizes, each filled with its number. */
 static void memory_is_distinct_and_aligned(void **state)

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "lib/wire_compare.h"
-#include "wire/dict.h"
+#include "net/wire/dict.h"
 
 #define FRAME_BYTES 8192u
 

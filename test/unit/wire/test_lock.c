@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "lib/wire_compare.h"
-#include "wire/wire.h"
+#include "net/wire/wire.h"
 
 #define FRAME_BYTES 512u
 

@@ -1,0 +1,445 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp cert init, node, user, admin, renew: the certificates of a grid with a section security, without OpenSSL's options. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/text.h"
+#include "base/units.h"
+#include "cli/admin/cert_files.h"
+#include "cli/commands.h"
+#include "cli/output/output.h"
+
+#define NS_OF_S 1000000000u
+#define DATE_BYTES 10           /* of a time: 2027-12-21 */
+#define RENEW_WITHIN_DAYS 60    /* before doctor and log begin to warn */
+#define DAY_S INT64_C(86400)
+#define NOBODY UINT32_MAX
+
+struct work;
+
+struct cert_settings {
+    enum mcomp_status (*act)(struct work *work, struct err *err);
+    const char *role;  /* of a person */
+    const char *who;   /* operand */
+    const char *names; /* for other tools */
+    uint64_t days, owner; /* owner: NOBODY: not given */
+    bool replace, mine, all;
+};
+
+#define DAYS_OPTION(text)                                                                                                    \
+    {.name = "days", .kind = ARG_COUNT, .value = "N", .min = 1, .max = ISSUE_DAYS_MAX, .offset = offsetof(struct cert_settings, days), .help = (text)}
+#define REPLACE_OPTION                                                                                                       \
+    {.name = "replace", .kind = ARG_FLAG, .offset = offsetof(struct cert_settings, replace),                                 \
+     .help = "make a new key and certificate in place of those\nthat are there"}
+
+#define OWNER_OPTION                                                                                                         \
+    {.name = "owner", .kind = ARG_COUNT, .value = "UID", .min = 0, .max = UINT32_MAX - 1, .offset = offsetof(struct cert_settings, owner), \
+     .help = "number of the user who is to have the files, such as\n7100 for containers; only root may give them away"}
+
+/** What a command has to do with. */
+struct work {
+    const struct cli *cli;
+    const struct cert_settings *settings;
+    struct config config;         /* owned */
+    struct cert_paths authority;
+    struct issuer *issuer;        /* owned; NULL: not needed */
+    json_t *made;                 /* owned; with --json */
+};
+
+/* ---- telling ---- */
+
+static const char *date(int64_t seconds, char text[CLOCK_TEXT_BYTES])
+{
+    clock_format_utc(seconds > 0 ? (uint64_t)seconds * NS_OF_S : 0, text);
+    text[DATE_BYTES] = 0;
+    return text;
+}
+
+/** One line, or one object. key: NULL: it stays. */
+static void tell_made(struct work *work, const struct cert_paths *paths, bool key)
+{
+    struct issue_facts facts;
+    char who[IDENTITY_TEXT_BYTES], until[CLOCK_TEXT_BYTES];
+    if (issue_look(paths->cert, work->authority.cert, work->config.grid, &facts, NULL) != MCOMP_OK)
+        return;
+    snprintf(who, sizeof who, "%s", "authority");
+    if (!facts.authority)
+        identity_text(&facts.identity, who);
+    date(facts.identity.not_after_s, until);
+    if (work->cli->json)
+        json_array_append_new(work->made, json_pack("{s:s, s:o, s:o, s:s, s:o}", "who", who, "cert", output_json_text(paths->cert), "key",
+                                                    key ? output_json_text(paths->key) : json_null(), "serial", facts.identity.serial, "not_after",
+                                                    output_json_number((uint64_t)facts.identity.not_after_s)));
+    else if (key)
+        printf("%s, until %s:\n  %s\n  %s\n", who, until, paths->cert, paths->key);
+    else
+        printf("%s, until %s:\n  %s\n", who, until, paths->cert);
+}
+
+/** What is left to do, for people. */
+static void PRINTF_LIKE(2, 3) advise(const struct work *work, const char *format, ...)
+{
+    if (work->cli->json)
+        return;
+    va_list args;
+    va_start(args, format);
+    vprintf(format, args);
+    va_end(args);
+}
+
+static void advise_section(const struct work *work)
+{
+    if (!work->config.security.on)
+        advise(work, "To switch TLS on, add the line 'security { }' to %s on all machines, and restart the servers.\n", work->config.path);
+}
+
+/* ---- doing ---- */
+
+/** "user-ana": how 'mcomp cert renew' knows somebody. */
+static const char *short_name(const struct identity *who, char text[IDENTITY_TEXT_BYTES])
+{
+    identity_text(who, text);
+    char *space = strchr(text, ' ');
+    if (space)
+        *space = '-';
+    return text;
+}
+
+/** Of a file that is there, and may be wanted. */
+static enum mcomp_status add_remedy(enum mcomp_status code, const char *name, struct err *err)
+{
+    char text[192];
+    if (code != MCOMP_ALREADY_EXISTS)
+        return code;
+    snprintf(text, sizeof text, ": 'mcomp cert renew %s' makes it valid for longer, --replace puts a new key and certificate in its place", name);
+    err_append(err, text);
+    return code;
+}
+
+static enum mcomp_status issue(struct work *work, const struct identity *who, struct err *err)
+{
+    struct issue_pem cert = {0}, key = {0};
+    struct cert_paths paths;
+    char hosts[ISSUE_NAMES_BYTES];
+    bool node = who->role == IDENTITY_NODE;
+    const char *given = work->settings->names;
+    snprintf(hosts, sizeof hosts, "%s%s%s", node ? work->config.node[who->node].address.host : "", node && given ? "," : "", given ? given : "");
+    char *zone = strchr(hosts, '%'); /* of an IPv6 address: means nothing elsewhere */
+    if (zone)
+        memmove(zone, zone + strcspn(zone, ","), strlen(zone + strcspn(zone, ",")) + 1);
+    const struct issue_wish wish = {.identity = *who, .hosts = *hosts ? hosts : NULL, .days = (uint32_t)work->settings->days};
+    uint32_t owner = work->settings->owner != NOBODY ? (uint32_t)work->settings->owner : node ? cert_files_daemon(&work->config) : NOBODY;
+    if (work->settings->owner != NOBODY && owner != geteuid() && geteuid() != 0)
+        return err_set(err, MCOMP_PERMISSION_DENIED, "--owner=%" PRIu32 ": only root may give files to another user: use sudo", owner);
+    enum mcomp_status code = work->settings->mine ? cert_files_own(work->config.grid, &paths, err) : cert_files_of(&work->config, who, &paths, err);
+    if (code == MCOMP_OK)
+        code = issue_new(work->issuer, &wish, &cert, &key, err);
+    if (code == MCOMP_OK)
+        code = cert_files_write(&paths, &cert, &key, work->settings->replace, owner, err);
+    issue_pem_free(&cert);
+    issue_pem_free(&key);
+    if (code == MCOMP_OK)
+        tell_made(work, &paths, true);
+    return code;
+}
+
+static enum mcomp_status run_init(struct work *work, struct err *err)
+{
+    struct issue_pem cert = {0}, key = {0};
+    enum mcomp_status code = issue_authority(work->config.grid, (uint32_t)work->settings->days, &cert, &key, err);
+    if (code == MCOMP_OK)
+        code = cert_files_write(&work->authority, &cert, &key, work->settings->replace, UINT32_MAX, err);
+    issue_pem_free(&cert);
+    issue_pem_free(&key);
+    if (code != MCOMP_OK)
+        return add_remedy(code, "ca", err);
+    tell_made(work, &work->authority, true);
+    advise(work, "Copy the first file to all machines of the grid and of its clients. The second makes certificates: keep it here, and copy it nowhere.\n"
+                 "Next: mcomp cert node\n");
+    return MCOMP_OK;
+}
+
+static enum mcomp_status parse_node(const struct work *work, uint32_t *node, struct err *err)
+{
+    uint64_t number;
+    char quoted[TEXT_QUOTE_BYTES];
+    if (units_parse_integer(work->settings->who, &number, NULL) != MCOMP_OK || number >= work->config.nodes)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is no node of the grid: write a number from 0 to %" PRIu32 ", or nothing for all nodes",
+                       text_quote(work->settings->who, quoted), work->config.nodes - 1);
+    *node = (uint32_t)number;
+    return MCOMP_OK;
+}
+
+static enum mcomp_status run_node(struct work *work, struct err *err)
+{
+    uint32_t first = 0, end = work->config.nodes, made = 0;
+    struct identity who = {.role = IDENTITY_NODE};
+    char text[IDENTITY_TEXT_BYTES];
+    enum mcomp_status code = work->settings->who ? parse_node(work, &first, err) : MCOMP_OK;
+    if (code != MCOMP_OK)
+        return code;
+    if (work->settings->who)
+        end = first + 1;
+    memcpy(who.grid, work->config.grid, sizeof who.grid);
+    for (who.node = first; who.node < end; who.node++) {
+        code = issue(work, &who, err);
+        made += code == MCOMP_OK;
+        if (code == MCOMP_ALREADY_EXISTS && !work->settings->who)
+            advise(work, "node %" PRIu32 ": %s\n", who.node, err->text); /* the others are made */
+        else if (code != MCOMP_OK)
+            return add_remedy(code, short_name(&who, text), err);
+    }
+    if (made == 0)
+        return MCOMP_OK;
+    advise(work, "Copy the files of each node, and %s, to the same place on its machine.\n", work->authority.cert);
+    advise_section(work);
+    advise(work, "Next: mcomp cert admin NAME --mine\n");
+    return MCOMP_OK;
+}
+
+static void advise_person(const struct work *work, const struct identity *who)
+{
+    const struct config_user *user = config_user_find(&work->config, who->name);
+    if (!work->settings->mine)
+        advise(work, "Give both files and %s to that person or program, as ~/.config/mcomp/%s.crt and .key, or named by MCOMP_CERT and MCOMP_KEY.\n",
+               work->authority.cert, work->config.grid);
+    if (who->role == IDENTITY_USER && !user)
+        advise(work, "The user may do nothing yet: add a line such as  user \"%s\" { read = \"all\" }  to %s, and send the servers SIGHUP.\n", who->name,
+               work->config.path);
+    else if (who->role == IDENTITY_USER && user->serial[0])
+        advise(work, "Line %" PRIu32 " of %s lets in only the certificate %s: put the new serial number there ('mcomp cert list').\n", user->line,
+               work->config.path, user->serial);
+    advise_section(work);
+}
+
+static enum mcomp_status run_person(struct work *work, struct err *err)
+{
+    char uri[GRID_NAME_BYTES_MAX + TEXT_QUOTE_BYTES + 32], quoted[TEXT_QUOTE_BYTES], text[IDENTITY_TEXT_BYTES];
+    struct identity who;
+    int n = snprintf(uri, sizeof uri, "mcomp://%s/%s/%s", work->config.grid, work->settings->role, work->settings->who);
+    if ((size_t)n >= sizeof uri || identity_parse(&who, uri, (size_t)n, NULL) != MCOMP_OK)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is no name: write 1 to 64 letters, digits and . _ - without a dot in front, such as ana",
+                       text_quote(work->settings->who, quoted));
+    enum mcomp_status code = issue(work, &who, err);
+    if (code != MCOMP_OK)
+        return add_remedy(code, short_name(&who, text), err);
+    advise_person(work, &who);
+    return MCOMP_OK;
+}
+
+/* ---- renewing ---- */
+
+/** "ca", "node-0", "user-ana", or a path. */
+static bool is_called(const struct cert_found *found, const char *name)
+{
+    char text[IDENTITY_TEXT_BYTES];
+    return strcmp(found->path, name) == 0 || strcmp(found->facts.authority ? "ca" : short_name(&found->facts.identity, text), name) == 0;
+}
+
+/** The authority must outlive what it is to make. */
+static bool is_due(const struct cert_found *found)
+{
+    int64_t left = found->facts.identity.not_after_s - (int64_t)(clock_utc_ns() / NS_OF_S);
+    return left < DAY_S * (found->facts.authority ? ISSUE_DAYS : RENEW_WITHIN_DAYS);
+}
+
+static enum mcomp_status renew_one(struct work *work, const struct cert_found *found, struct err *err)
+{
+    struct issue_pem cert;
+    struct cert_paths paths = {0};
+    uint32_t days = work->settings->days ? (uint32_t)work->settings->days : found->facts.authority ? ISSUE_AUTHORITY_DAYS : ISSUE_DAYS;
+    snprintf(paths.cert, sizeof paths.cert, "%s", found->path);
+    enum mcomp_status code = issue_again(work->issuer, found->path, days, &cert, err);
+    if (code == MCOMP_OK)
+        code = cert_files_write(&paths, &cert, NULL, true, UINT32_MAX, err);
+    issue_pem_free(&cert);
+    if (code == MCOMP_OK)
+        tell_made(work, &paths, false);
+    if (code == MCOMP_OK && found->facts.authority) { /* the others may be valid for as long as the new one */
+        issuer_close(work->issuer);
+        work->issuer = NULL;
+        code = issuer_open(&work->issuer, work->authority.cert, work->authority.key, err);
+    }
+    return code;
+}
+
+static enum mcomp_status run_renew(struct work *work, struct err *err)
+{
+    struct cert_found *found;
+    size_t count, renewed = 0;
+    const char *who = work->settings->who;
+    char quoted[TEXT_QUOTE_BYTES];
+    enum mcomp_status code = cert_files_find(&work->config, &found, &count, err);
+    if (code != MCOMP_OK)
+        return code;
+    for (size_t i = 0; i < count && code == MCOMP_OK; i++) {
+        if (who ? !is_called(&found[i], who) : !work->settings->all && !is_due(&found[i]))
+            continue;
+        code = renew_one(work, &found[i], err);
+        renewed += code == MCOMP_OK;
+        if (code == MCOMP_INVALID_ARGUMENT && !who) { /* another tool takes care of it */
+            advise(work, "%s\n", err->text);
+            code = MCOMP_OK;
+        }
+    }
+    free(found);
+    if (code != MCOMP_OK)
+        return code;
+    if (who && renewed == 0)
+        return err_set(err, MCOMP_NOT_FOUND, "there is no certificate called %s: 'mcomp cert list' shows them all", text_quote(who, quoted));
+    if (renewed == 0)
+        advise(work, "Nothing ends within %d days.\n", RENEW_WITHIN_DAYS);
+    else
+        advise(work, "The keys stay. Copy the new certificates to where the old ones are; servers take them on SIGHUP (systemctl reload), clients by\n"
+                     "themselves.\n");
+    return MCOMP_OK;
+}
+
+/* ---- commands ---- */
+
+static enum cli_exit run(const struct cli *cli, const void *opaque)
+{
+    const struct cert_settings *settings = opaque;
+    struct work work = {.cli = cli, .settings = settings, .made = json_array()};
+    struct err err;
+    enum mcomp_status code = config_load(&work.config, cli->config_path, NULL, &err);
+    if (code == MCOMP_OK)
+        code = cert_files_authority(&work.config, &work.authority, &err);
+    if (code == MCOMP_OK && settings->act != run_init) {
+        code = issuer_open(&work.issuer, work.authority.cert, work.authority.key, &err);
+        if (code == MCOMP_NOT_FOUND)
+            err_append(&err, ". Run this where 'mcomp cert init' has made the authority, or run that first");
+    }
+    if (code == MCOMP_OK)
+        code = settings->act(&work, &err);
+    issuer_close(work.issuer);
+    config_free(&work.config);
+    if (code == MCOMP_OK && cli->json)
+        return cli_json_done(cli, output_json(work.made));
+    json_decref(work.made);
+    return code == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
+}
+
+static const struct cert_settings init_defaults = {.act = run_init, .days = ISSUE_AUTHORITY_DAYS, .owner = NOBODY},
+                                  node_defaults = {.act = run_node, .days = ISSUE_DAYS, .owner = NOBODY},
+                                  user_defaults = {.act = run_person, .role = "user", .days = ISSUE_DAYS, .owner = NOBODY},
+                                  admin_defaults = {.act = run_person, .role = "admin", .days = ISSUE_DAYS, .owner = NOBODY},
+                                  renew_defaults = {.act = run_renew};
+
+static const struct arg_spec init_options[] = {
+    DAYS_OPTION("how long the authority is valid; default 3650"),
+    REPLACE_OPTION,
+};
+
+const struct command command_cert_init = {
+    .name = "cert init",
+    .wants_file = true,
+    .summary = "make the authority that issues a grid's certificates",
+    .description = "Make the authority of the grid: ca.crt, which everybody needs, and ca.key, which\n"
+                   "makes certificates and stays on this machine. They go where the configuration\n"
+                   "says (section security), by default to the folder tls beside it.",
+    .examples = "  mcomp cert init\n"
+                "  mcomp cert node\n"
+                "  mcomp cert admin ana --mine",
+    .options = ARG_TABLE(init_options),
+    .defaults = &init_defaults,
+    .settings_bytes = sizeof init_defaults,
+    .run = run,
+};
+
+static const struct arg_spec node_options[] = {
+    {.name = "name", .kind = ARG_TEXT, .value = "HOST,...", .offset = offsetof(struct cert_settings, names),
+     .help = "host names and addresses for tools that check them,\nbesides the node's address and GRID.mcomp"},
+    DAYS_OPTION("how long it is valid; default 365"),
+    OWNER_OPTION,
+    REPLACE_OPTION,
+};
+
+static const struct arg_spec node_operands[] = {
+    {.name = "I", .kind = ARG_TEXT, .optional = true, .offset = offsetof(struct cert_settings, who), .help = "number of the node; default: all nodes"},
+};
+
+const struct command command_cert_node = {
+    .name = "cert node",
+    .wants_file = true,
+    .summary = "make the certificates of nodes",
+    .description = "Make a key and a certificate for a node, or for each node that has none. The\n"
+                   "node's server and its snapshot process use them.",
+    .examples = "  mcomp cert node\n"
+                "  mcomp cert node 2 --replace --name node2.example,10.0.0.3",
+    .options = ARG_TABLE(node_options),
+    .operands = ARG_TABLE(node_operands),
+    .defaults = &node_defaults,
+    .settings_bytes = sizeof node_defaults,
+    .run = run,
+};
+
+static const struct arg_spec person_options[] = {
+    {.name = "mine", .kind = ARG_FLAG, .offset = offsetof(struct cert_settings, mine),
+     .help = "put it where the programs of this user on this\nmachine find it: ~/.config/mcomp"},
+    DAYS_OPTION("how long it is valid; default 365"),
+    OWNER_OPTION,
+    REPLACE_OPTION,
+};
+
+static const struct arg_spec person_operands[] = {
+    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct cert_settings, who), .help = "of the person or program"},
+};
+
+const struct command command_cert_user = {
+    .name = "cert user",
+    .wants_file = true,
+    .summary = "make the certificate of a user",
+    .description = "Make a key and a certificate for a person or program. The section user of that\n"
+                   "name in the configuration says what it may do.",
+    .examples = "  mcomp cert user ana\n"
+                "  mcomp cert user backup --days 90",
+    .options = ARG_TABLE(person_options),
+    .operands = ARG_TABLE(person_operands),
+    .defaults = &user_defaults,
+    .settings_bytes = sizeof user_defaults,
+    .run = run,
+};
+
+const struct command command_cert_admin = {
+    .name = "cert admin",
+    .wants_file = true,
+    .summary = "make the certificate of an administrator",
+    .description = "Make a key and a certificate for an administrator, who may do everything.",
+    .examples = "  mcomp cert admin ana --mine",
+    .options = ARG_TABLE(person_options),
+    .operands = ARG_TABLE(person_operands),
+    .defaults = &admin_defaults,
+    .settings_bytes = sizeof admin_defaults,
+    .run = run,
+};
+
+static const struct arg_spec renew_options[] = {
+    {.name = "all", .kind = ARG_FLAG, .offset = offsetof(struct cert_settings, all), .help = "renew all certificates that 'mcomp cert list' shows"},
+    DAYS_OPTION("how long they are valid; default 365, the\nauthority's 3650"),
+};
+
+static const struct arg_spec renew_operands[] = {
+    {.name = "NAME", .kind = ARG_TEXT, .optional = true, .offset = offsetof(struct cert_settings, who),
+     .help = "ca, node-0, user-ana ..., or a certificate's path;\ndefault: all that end soon"},
+};
+
+const struct command command_cert_renew = {
+    .name = "cert renew",
+    .wants_file = true,
+    .summary = "make certificates valid for longer",
+    .description = "Replace certificates by new ones that say the same, for the same keys. The keys\n"
+                   "need not be on this machine. Without NAME, renew what ends within 60 days, and\n"
+                   "the authority in its last year.",
+    .examples = "  mcomp cert renew\n"
+                "  mcomp cert renew user-ana",
+    .options = ARG_TABLE(renew_options),
+    .operands = ARG_TABLE(renew_operands),
+    .defaults = &renew_defaults,
+    .settings_bytes = sizeof renew_defaults,
+    .run = run,
+};

@@ -1,0 +1,329 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp copies: what each of a node's two server processes is, and back to one copy of each byte. docs/copies.md */
+#include <inttypes.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/parallel.h"
+#include "cli/commands.h"
+#include "cli/inspect/copies.h"
+#include "cli/output/output.h"
+#include "mcomp_look.h"
+
+#define END_TIMEOUT_MS 30000u
+#define STEP_TIMEOUT_MS 2000u
+#define STEP_PAUSE_MS 100
+#define WAITS_BYTES 256u
+#define LOOK_PAUSE_MS 500
+
+struct copies_settings {
+    const char *number; /* NULL: only look */
+    uint64_t wait_ns;   /* 0: not given */
+};
+
+static const struct arg_spec options[] = {
+    {.name = "wait", .letter = 'w', .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct copies_settings, wait_ns),
+     .help = "wait until each node has two copies, at most this\nlong: 30min, 2h; exit 1 if one has not"},
+};
+
+static const struct arg_spec operands[] = {
+    {.name = "1", .kind = ARG_TEXT, .optional = true, .words = "1", .offset = offsetof(struct copies_settings, number),
+     .help = "turn the second copies off; default: only show them"},
+};
+
+/* ---- looking ---- */
+
+/** One process. */
+struct process {
+    struct mcomp *grid; /* borrowed: of home processes, or second ones */
+    uint32_t node;
+    uint32_t timeout_ms;
+    enum mcomp_status status;
+    struct mcomp_copy_state state;
+    struct mcomp_error error;
+};
+
+static void *ask(void *arg)
+{
+    struct process *process = arg;
+    process->status = mcomp_node_copy(process->grid, process->node, &process->state, process->timeout_ms, &process->error);
+    return NULL;
+}
+
+static const char *role_of(const struct process *process)
+{
+    return process->status != MCOMP_OK ? "unreachable" : copies_role(process->state.role);
+}
+
+/** Bytes that a process has, which is being filled; 0: it is not, or nobody knows. Only its primary does. Processes stand in pairs: home, second. */
+static uint64_t filled_of(const struct process *processes, uint32_t i)
+{
+    const struct process *process = &processes[i], *partner = &processes[i ^ 1u];
+    bool filling = process->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_FILLING;
+    return filling && partner->status == MCOMP_OK ? partner->state.filled : 0;
+}
+
+/** Why it is not as it should be; empty: it is. */
+static const char *reason_of(const struct process *process)
+{
+    return process->status != MCOMP_OK ? process->error.text : process->state.text;
+}
+
+enum { COLUMN_NODE, COLUMN_PROCESS, COLUMN_ROLE, COLUMN_ADDRESS, COLUMNS };
+static const struct table_column columns[COLUMNS] = {{.title = "NODE", .right = true}, {.title = "PROCESS"}, {.title = "ROLE"}, {.title = "ADDRESS"}};
+
+static bool fill(struct table *table, const struct process *processes, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        const struct process *process = &processes[i];
+        struct table_cell *row = table_row(table);
+        if (!row)
+            return false;
+        bool well = process->status == MCOMP_OK && (process->state.role == MCOMP_COPY_ROLE_PRIMARY || process->state.role == MCOMP_COPY_ROLE_BACKUP);
+        snprintf(row[COLUMN_NODE].text, TABLE_CELL_BYTES, "%" PRIu32, process->node);
+        snprintf(row[COLUMN_PROCESS].text, TABLE_CELL_BYTES, "%s", i % 2 ? "second" : "home");
+        if (filled_of(processes, i) > 0)
+            snprintf(row[COLUMN_ROLE].text, TABLE_CELL_BYTES, "%s, %" PRIu32 "%%", role_of(process),
+                     copies_percent(&processes[i ^ 1u].state, mcomp_segment_size(process->grid)));
+        else
+            snprintf(row[COLUMN_ROLE].text, TABLE_CELL_BYTES, "%s", role_of(process));
+        row[COLUMN_ROLE].colour = well ? COLOUR_GREEN : process->status == MCOMP_OK ? COLOUR_YELLOW : COLOUR_RED;
+        snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "%s", mcomp_node_address(process->grid, process->node));
+    }
+    return true;
+}
+
+static json_t *processes_json(const struct process *processes, uint32_t count)
+{
+    json_t *array = json_array();
+    for (uint32_t i = 0; i < count; i++) {
+        const struct process *process = &processes[i];
+        json_t *object = json_pack("{s:i, s:s, s:s, s:s}", "node", (int)process->node, "process", i % 2 ? "second" : "home", "role", role_of(process),
+                                   "address", mcomp_node_address(process->grid, process->node));
+        if (filled_of(processes, i) > 0)
+            json_object_set_new(object, "filled", output_json_number(filled_of(processes, i)));
+        if (process->status == MCOMP_OK)
+            json_object_set_new(object, "text", output_json_text(process->state.text));
+        else
+            json_object_set_new(object, "error", cli_error_json(&process->error));
+        json_array_append_new(array, object);
+    }
+    return array;
+}
+
+static enum cli_exit show(const struct cli *cli, struct process *processes, uint32_t count)
+{
+    enum cli_exit code = CLI_DONE;
+    if (cli->json) {
+        code = cli_json_done(cli, output_json(processes_json(processes, count)));
+    } else {
+        struct table table = {.columns = columns, .column_count = COLUMNS};
+        if (!cli_print_table(cli, &table, fill(&table, processes, count)))
+            return CLI_FAILED;
+        fflush(stdout);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        bool backup = processes[i].status == MCOMP_OK && processes[i].state.role == MCOMP_COPY_ROLE_BACKUP;
+        if (!backup && reason_of(&processes[i])[0])
+            cli_message(cli, "node %" PRIu32 ", %s process: %s", processes[i].node, i % 2 ? "second" : "home", reason_of(&processes[i]));
+        if (processes[i].status != MCOMP_OK && code == CLI_DONE)
+            code = CLI_UNREACHABLE;
+    }
+    return code;
+}
+
+/** Whether one process of each node serves it, and the other one has every byte. */
+static bool are_whole(const struct process *processes, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i += 2) {
+        const struct process *home = &processes[i], *second = &processes[i + 1];
+        if (home->status != MCOMP_OK || second->status != MCOMP_OK)
+            return false;
+        const struct process *primary = home->state.role == MCOMP_COPY_ROLE_PRIMARY ? home : second, *backup = primary == home ? second : home;
+        if (primary->state.role != MCOMP_COPY_ROLE_PRIMARY || backup->state.role != MCOMP_COPY_ROLE_BACKUP)
+            return false;
+    }
+    return true;
+}
+
+static enum cli_exit ask_and_show(const struct cli *cli, struct process *processes, uint32_t count, uint64_t wait_ns)
+{
+    uint64_t begun_ns = clock_mono_ns();
+    run_parallel(ask, processes, sizeof *processes, count);
+    while (!are_whole(processes, count) && clock_mono_ns() - begun_ns < wait_ns) {
+        (void)poll(NULL, 0, LOOK_PAUSE_MS);
+        run_parallel(ask, processes, sizeof *processes, count);
+    }
+    enum cli_exit code = show(cli, processes, count);
+    if (wait_ns == 0 || are_whole(processes, count))
+        return code;
+    return cli_quit(cli, CLI_FAILED, "some nodes still do not have two copies");
+}
+
+/** An answer, too. */
+static enum cli_exit show_none(const struct cli *cli)
+{
+    if (cli->json)
+        return cli_json_done(cli, output_json(json_array()));
+    puts("the grid keeps one copy of each byte: mcomp.cfg does not say copies = 2");
+    return CLI_DONE;
+}
+
+static enum cli_exit look(const struct cli *cli, uint64_t wait_ns)
+{
+    const struct mcomp_options usual = {0};
+    struct mcomp *grid[2] = {NULL, NULL};
+    struct mcomp_error error;
+    enum cli_exit code = CLI_DONE;
+    for (int second = 1; second >= 0 && code == CLI_DONE; second--) { /* whether there are second ones is what matters */
+        enum mcomp_status status = mcomp_open_processes(&grid[second], cli->config_path, second, &usual, &error);
+        if (status == MCOMP_NOT_FOUND && second)
+            return show_none(cli);
+        if (status != MCOMP_OK)
+            code = cli_fail(cli, &error, false);
+    }
+    uint32_t count = code == CLI_DONE ? 2 * mcomp_nodes(grid[0]) : 0;
+    struct process *processes = calloc(count + 1, sizeof *processes);
+    if (!processes)
+        code = cli_quit(cli, CLI_FAILED, "out of memory");
+    for (uint32_t i = 0; i < count && processes; i++)
+        processes[i] = (struct process){.grid = grid[i % 2], .node = i / 2, .timeout_ms = cli_timeout_ms(cli)};
+    if (code == CLI_DONE)
+        code = ask_and_show(cli, processes, count, wait_ns);
+    free(processes);
+    mcomp_close(grid[0]);
+    mcomp_close(grid[1]);
+    return code;
+}
+
+/* ---- switching off ---- */
+
+struct ending {
+    int done;
+    bool hopeless;                /* it will not get better by itself */
+    enum mcomp_status status;     /* of the last step */
+    char waits[WAITS_BYTES], told[WAITS_BYTES];
+    struct mcomp_error error;
+};
+
+static bool is_hopeless(enum mcomp_status status)
+{
+    return status == MCOMP_FAILED_PRECONDITION || status == MCOMP_UNIMPLEMENTED || status == MCOMP_PERMISSION_DENIED || status == MCOMP_UNAUTHENTICATED;
+}
+
+/** One more step at each node. Returns how many are not through. */
+static uint32_t step(const struct cli *cli, struct mcomp *grid, struct ending *endings, uint32_t count)
+{
+    uint32_t left = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        struct ending *ending = &endings[i];
+        if (ending->done || ending->hopeless)
+            continue;
+        ending->status = mcomp_node_end_copies(grid, i, &ending->done, ending->waits, STEP_TIMEOUT_MS, &ending->error);
+        ending->hopeless = is_hopeless(ending->status);
+        const char *now = ending->status == MCOMP_OK ? ending->waits : ending->error.text;
+        if (ending->status == MCOMP_OK && ending->done && !cli->json)
+            printf("node %" PRIu32 " has one copy, at %s\n", i, mcomp_node_address(grid, i));
+        else if (cli->err_terminal && !ending->hopeless && strncmp(ending->told, now, WAITS_BYTES - 1) != 0)
+            fprintf(stderr, "node %" PRIu32 ": %s\n", i, now);
+        snprintf(ending->told, WAITS_BYTES, "%s", now);
+        left += !ending->done && !ending->hopeless;
+    }
+    fflush(stdout);
+    return left;
+}
+
+static json_t *endings_json(const struct ending *endings, uint32_t count)
+{
+    json_t *array = json_array();
+    for (uint32_t i = 0; i < count; i++) {
+        json_t *object = json_pack("{s:i, s:b}", "node", (int)i, "done", endings[i].done);
+        if (endings[i].status != MCOMP_OK)
+            json_object_set_new(object, "error", cli_error_json(&endings[i].error));
+        else if (!endings[i].done)
+            json_object_set_new(object, "waits", output_json_text(endings[i].waits));
+        json_array_append_new(array, object);
+    }
+    return array;
+}
+
+static enum cli_exit conclude(const struct cli *cli, const struct ending *endings, uint32_t count)
+{
+    enum cli_exit code = CLI_DONE;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct ending *ending = &endings[i];
+        if (ending->done)
+            continue;
+        code = CLI_FAILED;
+        if (ending->status == MCOMP_UNIMPLEMENTED)
+            cli_message(cli, "node %" PRIu32 ": its server is of an earlier release, which does not know this command: start it with this one", i);
+        else if (ending->status == MCOMP_OK)
+            cli_message(cli, "node %" PRIu32 " still has two processes: %s", i, ending->waits);
+        else
+            cli_message(cli, "%s", ending->error.text);
+    }
+    if (cli->json)
+        return cli_json_done(cli, output_json(endings_json(endings, count))) == CLI_DONE ? code : CLI_FAILED;
+    if (code != CLI_DONE)
+        return cli_quit(cli, code, "some nodes still have two copies. No data is lost: remove the cause, then run 'mcomp copies 1' again");
+    printf("\nNow stop the second processes, set copies = 1 in mcomp.cfg on all machines, and restart the home processes one by one.\n"
+           "A server that is restarted with copies = 2 begins to fill its second copy again.\n");
+    return CLI_DONE;
+}
+
+static enum cli_exit switch_off(const struct cli *cli)
+{
+    struct mcomp *grid;
+    if (cli_open(cli, 0, &grid) != MCOMP_OK)
+        return CLI_FAILED;
+    uint32_t count = mcomp_nodes(grid), timeout_ms = cli_other_timeout_ms(cli, END_TIMEOUT_MS);
+    struct ending *endings = calloc(count, sizeof *endings);
+    uint64_t end_ns = timeout_ms ? clock_mono_ns() + UINT64_C(1000000) * timeout_ms : UINT64_MAX;
+    while (endings && step(cli, grid, endings, count) > 0 && clock_mono_ns() < end_ns)
+        (void)poll(NULL, 0, STEP_PAUSE_MS);
+    enum cli_exit code = endings ? conclude(cli, endings, count) : cli_quit(cli, CLI_FAILED, "out of memory");
+    free(endings);
+    mcomp_close(grid);
+    return code;
+}
+
+/* ---- the command ---- */
+
+static enum cli_exit run(const struct cli *cli, const void *opaque)
+{
+    const struct copies_settings *settings = opaque;
+    if (!settings->number)
+        return look(cli, settings->wait_ns);
+    if (settings->wait_ns)
+        return cli_quit(cli, CLI_USAGE, "--wait: leave out %s, which changes the number of copies", settings->number);
+    if (strcmp(settings->number, "1") == 0)
+        return switch_off(cli);
+    if (strcmp(settings->number, "2") == 0)
+        return cli_quit(cli, CLI_USAGE, "second copies are turned on in mcomp.cfg: set copies = 2, give each node a second_address, and restart the servers");
+    return cli_quit(cli, CLI_USAGE, "a node has one or two copies: 'mcomp copies 1' turns the second copies off; copies = 2 in mcomp.cfg turns them on");
+}
+
+const struct command command_copies = {
+    .name = "copies",
+    .timeout_ms = 3000,
+    .timeout_note = "with 1, 30s in all",
+    .summary = "show both copies of each node, or go back to one",
+    .description = "In a grid with copies = 2, show both server processes of each node and their\n"
+                   "roles: primary (serves the node), backup (has every byte, and takes over when\n"
+                   "the primary fails), filling (is receiving data), waiting, or unreachable. Exits\n"
+                   "4 if one is unreachable.\n"
+                   "With 1, go back to one copy of each byte, while clients continue to work: each\n"
+                   "node moves to its home process. Do this before you remove copies = 2 from\n"
+                   "mcomp.cfg, because servers without this setting refuse memory that has a second\n"
+                   "copy. It takes up to 30 s, or the time given by --timeout.",
+    .examples = "  mcomp copies\n"
+                "  mcomp copies --wait 1h        # before you restart the next machine\n"
+                "  mcomp copies 1",
+    .options = ARG_TABLE(options),
+    .operands = ARG_TABLE(operands),
+    .settings_bytes = sizeof(struct copies_settings),
+    .run = run,
+};

@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp load: a file into the grid. */
+#include "cli/commands.h"
+#include "cli/data/source.h"
+#include "cli/place.h"
+#include "client/regions/directory_access.h"
+
+struct load_settings {
+    const char *file;
+    struct arg_place at;
+};
+
+static const struct arg_spec operands[] = {
+    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct load_settings, file), .help = "the file to load, or - for standard input"},
+    {.name = "ADDR", .kind = ARG_PLACE, .offset = offsetof(struct load_settings, at),
+     .help = "address, or NAME or NAME+OFFSET of a region"},
+};
+
+/** The file may be that of a whole grid of another size, whose regions are to be found in this one, too. */
+static enum cli_exit adopt_regions(const struct cli *cli, struct mcomp *grid, uint64_t bytes)
+{
+    struct mcomp_error error = {0};
+    const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
+    enum mcomp_status status = region_adopt(&call, bytes);
+    if (status == MCOMP_OK || status == MCOMP_PERMISSION_DENIED) /* who may not see names has loaded bytes */
+        return CLI_DONE;
+    return cli_quit(cli, CLI_FAILED, "the data is in the grid, but its named regions are not: %s", error.text);
+}
+
+static enum cli_exit run(const struct cli *cli, const void *opaque)
+{
+    const struct load_settings *settings = opaque;
+    struct source source;
+    struct err err;
+    struct mcomp *grid;
+    if (source_open_file(&source, settings->file, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    enum cli_exit code = CLI_FAILED;
+    if (cli_open(cli, 0, &grid) == MCOMP_OK) {
+        code = source_to_grid(cli, grid, &source, settings->at, transfer_piece_bulk(grid), "load");
+        if (code == CLI_DONE && !settings->at.region && settings->at.address == 0)
+            code = adopt_regions(cli, grid, source.stored);
+        mcomp_close(grid);
+    }
+    source_close(&source);
+    return code;
+}
+
+const struct command command_load = {
+    .name = "load",
+    .summary = "copy a file into the grid",
+    .description = "Copy FILE into the grid, starting at address ADDR, in many pieces at once. Each\n"
+                   "piece is written atomically on its node, the file as a whole is not. A file that\n"
+                   "does not fit is rejected before anything is written. If FILE has all bytes of a\n"
+                   "smaller grid, and ADDR is 0, this grid also gets its named regions.\n"
+                   "Ctrl-C stops the copy and reports what was written. --timeout applies to each\n"
+                   "piece.",
+    .examples = "  mcomp load data.bin 0\n"
+                "  zstd -dc data.zst | mcomp load - 64MiB",
+    .operands = ARG_TABLE(operands),
+    .settings_bytes = sizeof(struct load_settings),
+    .run = run,
+};

@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp lock list: who holds a lock. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/units.h"
+#include "cli/commands.h"
+#include "cli/output/output.h"
+#include "cli/place.h"
+#include "mcomp_lock.h"
+
+#define HOLDERS_MAX 1000u /* that a node tells of */
+
+struct list_settings {
+    struct arg_place at;
+};
+
+static const struct arg_spec operands[] = {
+    {.name = "PLACE", .kind = ARG_PLACE, .offset = offsetof(struct list_settings, at), .help = "name of the lock; or NAME+OFFSET of a region, or an\naddress"},
+};
+
+enum { COLUMN_NAME, COLUMN_HELD, COLUMN_USER, COLUMNS };
+static const struct table_column columns[COLUMNS] = {{.title = "HOLDER"}, {.title = "FOR", .right = true}, {.title = "USER", .optional = 1}};
+
+static bool fill(struct table *table, const struct mcomp_lock_holder *holders, size_t count)
+{
+    char held[UNITS_TEXT_BYTES];
+    for (size_t i = 0; i < count; i++) {
+        struct table_cell *row = table_row(table);
+        if (!row)
+            return false;
+        snprintf(row[COLUMN_NAME].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1, holders[i].name);
+        snprintf(row[COLUMN_HELD].text, TABLE_CELL_BYTES, "%s", units_format_duration(holders[i].held_ms * 1000000, held));
+        snprintf(row[COLUMN_USER].text, TABLE_CELL_BYTES, "%s", holders[i].user);
+    }
+    return true;
+}
+
+static enum cli_exit print(const struct cli *cli, const struct mcomp_lock_state *state, const struct mcomp_lock_holder *holders, size_t count)
+{
+    struct table table = {.columns = columns, .column_count = COLUMNS};
+    if (count > 0 && !cli_print_table(cli, &table, fill(&table, holders, count)))
+        return CLI_FAILED;
+    if (state->holders > count)
+        printf("%" PRIu64 " more\n", (uint64_t)state->holders - count);
+    if (state->holders == 0 && state->unclaimed == 0)
+        puts("free");
+    if (state->unclaimed)
+        printf("%" PRIu32 " not back since the server started; free in 5 s at most\n", state->unclaimed);
+    if (state->waiting)
+        printf("%" PRIu32 " waiting\n", state->waiting);
+    return CLI_DONE;
+}
+
+static json_t *state_json(uint64_t address, const struct mcomp_lock_state *state, const struct mcomp_lock_holder *holders, size_t count)
+{
+    json_t *list = json_array();
+    for (size_t i = 0; i < count; i++)
+        json_array_append_new(list, json_pack("{s:o, s:o, s:o, s:o}", "name", output_json_text(holders[i].name), "user", output_json_text(holders[i].user),
+                                              "id", output_json_value(holders[i].id), "held_ms", output_json_number(holders[i].held_ms)));
+    return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o}", "address", output_json_number(address), "number", output_json_number(state->number), "shared",
+                     state->shared, "holders", list, "total", output_json_number(state->holders), "waiting", output_json_number(state->waiting), "unclaimed",
+                     output_json_number(state->unclaimed));
+}
+
+static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    static struct mcomp_lock_holder holders[HOLDERS_MAX];
+    struct arg_place at = ((const struct list_settings *)opaque)->at;
+    struct mcomp_lock_state state;
+    struct mcomp_error error;
+    uint64_t length = 8;
+    enum cli_exit code = place_find(cli, grid, &at, &length);
+    if (code != CLI_DONE)
+        return code;
+    if (mcomp_lock_watch(grid, at.address, 0, 0, &state, holders, HOLDERS_MAX, &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    size_t count = state.holders < HOLDERS_MAX ? state.holders : HOLDERS_MAX;
+    return cli->json ? cli_json_done(cli, output_json(state_json(at.address, &state, holders, count))) : print(cli, &state, holders, count);
+}
+
+const struct command command_lock_list = {
+    .name = "lock list",
+    .summary = "show who holds a lock",
+    .description = "Show who holds the lock PLACE, the longest first, and how many wait for it.",
+    .examples = "  mcomp lock list backup\n"
+                "  mcomp --json lock list backup | jq -r '.holders[].name'",
+    .operands = ARG_TABLE(operands),
+    .settings_bytes = sizeof(struct list_settings),
+    .run_on_grid = run,
+    .sessions = 1,
+};

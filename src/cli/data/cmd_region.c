@@ -1,0 +1,270 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp region: names for ranges of the grid. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/units.h"
+#include "cli/commands.h"
+#include "cli/data/region_output.h"
+#include "cli/output/output.h"
+#include "client/end_use.h"
+
+#define NOT_GIVEN UINT64_MAX
+
+struct name_settings {
+    const char *name;
+};
+
+static const struct arg_spec name_operands[] = {
+    {.name = "NAME", .kind = ARG_REGION, .offset = offsetof(struct name_settings, name), .help = "name of the region"},
+};
+
+/* ---- list ---- */
+
+static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const void *unused UNUSED)
+{
+    struct mcomp_region_info *list = NULL;
+    struct mcomp_error error;
+    uint32_t timeout_ms = cli_timeout_ms(cli);
+    size_t room = 0, count = 0;
+    enum mcomp_status status = MCOMP_OK;
+    do { /* there may be more each time */
+        room = count;
+        free(list);
+        list = calloc(room + 1, sizeof *list);
+        if (!list)
+            return cli_quit(cli, CLI_FAILED, "out of memory");
+        status = mcomp_region_list(grid, list, room, &count, timeout_ms, &error);
+    } while (status == MCOMP_OK && count > room);
+    if (status != MCOMP_OK) {
+        free(list);
+        return cli_fail(cli, &error, false);
+    }
+    struct structure *structures = structure_look_all(grid, list, count, timeout_ms);
+    enum cli_exit code = structures ? region_print_list(cli, list, structures, count, mcomp_segment_size(grid)) : cli_quit(cli, CLI_FAILED, "out of memory");
+    free(structures);
+    free(list);
+    return code;
+}
+
+const struct command command_region_list = {
+    .name = "region list",
+    .summary = "list the named parts of the grid",
+    .description = "List all regions, ordered by address: ranges of the grid that have a name. A\n"
+                   "region may hold an array, whose type and shape are then shown, or a dictionary,\n"
+                   "a cache, a queue of jobs or a log: then how much it has, and how full it is.",
+    .examples = "  mcomp region list\n"
+                "  mcomp --json region list | jq -r '.regions[].name'",
+    .run_on_grid = run_list,
+    .sessions = 1,
+};
+
+/* ---- show ---- */
+
+static enum cli_exit run_show(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct name_settings *settings = opaque;
+    struct mcomp_error error;
+    struct mcomp_region *region;
+    if (mcomp_region_open(grid, settings->name, &region, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    const struct mcomp_region_info *info = mcomp_region_info(region);
+    struct structure *structure = structure_look_all(grid, info, 1, cli_timeout_ms(cli));
+    enum cli_exit code = structure ? region_print(cli, info, structure, mcomp_segment_size(grid)) : cli_quit(cli, CLI_FAILED, "out of memory");
+    free(structure);
+    mcomp_region_close(region);
+    return code;
+}
+
+const struct command command_region_show = {
+    .name = "region show",
+    .summary = "show where a region is and what it holds",
+    .description = "Print the addresses, size and nodes of region NAME, and type and shape of the\n"
+                   "array if it holds one. Of a dictionary, cache or queue, also how full it is.",
+    .examples = "  mcomp region show jobs\n"
+                "  mcomp --json region show jobs | jq .address",
+    .operands = ARG_TABLE(name_operands),
+    .settings_bytes = sizeof(struct name_settings),
+    .run_on_grid = run_show,
+    .sessions = 1,
+};
+
+/* ---- create ---- */
+
+struct create_settings {
+    const char *name, *type, *shape;
+    uint64_t bytes, alignment, at, node;
+    bool if_missing, over_disk;
+};
+
+static const struct create_settings create_defaults = {.at = NOT_GIVEN, .node = NOT_GIVEN};
+
+static const struct arg_spec create_options[] = {
+    {.name = "align", .kind = ARG_BYTES, .value = "SIZE", .offset = offsetof(struct create_settings, alignment),
+     .help = "a power of 2 of which the address is a multiple;\ndefault 64, for regions of 4KiB or more 4KiB"},
+    {.name = "node", .kind = ARG_COUNT, .value = "I", .min = 0, .max = 255, .offset = offsetof(struct create_settings, node),
+     .help = "keep it on this node; default: on any one node where\nit fits, otherwise across nodes"},
+    {.name = "at", .kind = ARG_BYTES, .value = "ADDR", .offset = offsetof(struct create_settings, at),
+     .help = "name the bytes that are there already; they are not\nchanged, now or when the region is dropped"},
+    {.name = "type", .kind = ARG_TEXT, .value = "TYPE", .offset = offsetof(struct create_settings, type),
+     .help = "it holds an array with elements of this type, as\nnumpy names them: f8, uint8, '>i4'"},
+    {.name = "shape", .kind = ARG_TEXT, .value = "NxN...", .offset = offsetof(struct create_settings, shape),
+     .help = "dimensions of the array: 1000 or 1000x3"},
+    {.name = "if-missing", .kind = ARG_FLAG, .offset = offsetof(struct create_settings, if_missing),
+     .help = "succeed if there is such a region already"},
+    {.name = "over-disk", .kind = ARG_FLAG, .offset = offsetof(struct create_settings, over_disk),
+     .help = "a disk that took the whole grid is not needed any\nmore, so names may be kept in its last bytes"},
+};
+
+static const struct arg_spec create_operands[] = {
+    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct create_settings, name),
+     .help = "1 to 64 letters, digits and characters of ._-/,\nbeginning with a letter"},
+    {.name = "SIZE", .kind = ARG_BYTES, .optional = true, .offset = offsetof(struct create_settings, bytes),
+     .help = "number of bytes; not needed with --type"},
+};
+
+/** "1000x3" */
+static bool parse_shape(const char *text, uint64_t shape[MCOMP_REGION_DIMENSIONS_MAX], uint32_t *dimensions)
+{
+    for (*dimensions = 0; *dimensions < MCOMP_REGION_DIMENSIONS_MAX; text++) {
+        char number[24];
+        size_t length = strspn(text, "0123456789");
+        struct err ignored;
+        if (length == 0 || length >= sizeof number)
+            return false;
+        snprintf(number, sizeof number, "%.*s", (int)length, text);
+        if (units_parse_integer(number, &shape[*dimensions], &ignored) != MCOMP_OK)
+            return false;
+        (*dimensions)++;
+        text += length;
+        if (*text == 0)
+            return true;
+        if (*text != 'x')
+            return false;
+    }
+    return false;
+}
+
+static enum cli_exit create(const struct cli *cli, const struct create_settings *settings, const struct mcomp_region_options *options)
+{
+    struct mcomp_error error;
+    struct mcomp_region *region;
+    struct mcomp *grid;
+    if (cli_open(cli, 1, &grid) != MCOMP_OK)
+        return CLI_FAILED;
+    enum cli_exit code = CLI_DONE;
+    if (settings->over_disk)
+        end_use_set(grid, END_USE_NONE);
+    if (mcomp_region_create(grid, settings->name, settings->bytes, options, &region, cli_timeout_ms(cli), &error) != MCOMP_OK) {
+        code = cli_fail(cli, &error, false);
+    } else {
+        const struct mcomp_region_info *info = mcomp_region_info(region);
+        char size[UNITS_TEXT_BYTES];
+        if (cli->json)
+            code = region_print(cli, info, &(struct structure){0}, mcomp_segment_size(grid));
+        else
+            printf("%s: %s at 0x%" PRIx64 "\n", info->name, units_format_bytes(info->bytes, size), info->address);
+        mcomp_region_close(region);
+    }
+    mcomp_close(grid);
+    return code;
+}
+
+static enum cli_exit run_create(const struct cli *cli, const void *opaque)
+{
+    const struct create_settings *settings = opaque;
+    uint64_t shape[MCOMP_REGION_DIMENSIONS_MAX];
+    struct mcomp_region_options options = {
+        .alignment = settings->alignment,
+        .on_node = settings->node != NOT_GIVEN,
+        .node = settings->node != NOT_GIVEN ? (uint32_t)settings->node : 0,
+        .in_place = settings->at != NOT_GIVEN,
+        .at = settings->at != NOT_GIVEN ? settings->at : 0,
+        .or_open = settings->if_missing,
+        .type = settings->type,
+        .shape = shape,
+    };
+    if (!settings->type != !settings->shape)
+        return cli_quit(cli, CLI_USAGE, "an array needs both --type and --shape");
+    if (settings->shape && !parse_shape(settings->shape, shape, &options.dimensions))
+        return cli_quit(cli, CLI_USAGE, "--shape: write 1 to %u numbers with x between them: 1000 or 1000x3", MCOMP_REGION_DIMENSIONS_MAX);
+    if (!settings->type && settings->bytes == 0)
+        return cli_quit(cli, CLI_USAGE, "SIZE is missing: the number of bytes, at least 1");
+    return create(cli, settings, &options);
+}
+
+const struct command command_region_create = {
+    .name = "region create",
+    .summary = "give a name to free memory, or to memory in use",
+    .description = "Create region NAME with SIZE bytes, all zero. Bytes that are not zero are never\n"
+                   "taken, but memory that programs use without a name may be zero in part: name it\n"
+                   "first, with --at.",
+    .examples = "  mcomp region create jobs 1MiB\n"
+                "  mcomp region create sessions 8MiB --at 64MiB  # what a program uses already\n"
+                "  mcomp region create prices --type f8 --shape 1000x3",
+    .options = ARG_TABLE(create_options),
+    .operands = ARG_TABLE(create_operands),
+    .defaults = &create_defaults,
+    .settings_bytes = sizeof create_defaults,
+    .run = run_create,
+};
+
+/* ---- grow, drop ---- */
+
+struct grow_settings {
+    const char *name;
+    uint64_t bytes;
+};
+
+static const struct arg_spec grow_operands[] = {
+    {.name = "NAME", .kind = ARG_REGION, .offset = offsetof(struct grow_settings, name), .help = "name of the region"},
+    {.name = "SIZE", .kind = ARG_BYTES, .offset = offsetof(struct grow_settings, bytes), .help = "its new size"},
+};
+
+static enum cli_exit run_grow(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct grow_settings *settings = opaque;
+    struct mcomp_error error;
+    if (mcomp_region_grow(grid, settings->name, settings->bytes, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    return cli->json ? run_show(cli, grid, &(struct name_settings){settings->name}) : CLI_DONE;
+}
+
+const struct command command_region_grow = {
+    .name = "region grow",
+    .summary = "make a region longer if there is room behind it",
+    .description = "Make region NAME longer: SIZE bytes in all. What it holds stays where it is and\n"
+                   "can be used meanwhile; the new bytes are zero. If what follows is in use, the\n"
+                   "message says how large the region can become. Of an array, the first dimension\n"
+                   "grows.",
+    .examples = "  mcomp region grow jobs 2MiB",
+    .operands = ARG_TABLE(grow_operands),
+    .settings_bytes = sizeof(struct grow_settings),
+    .run_on_grid = run_grow,
+    .sessions = 1,
+};
+
+static enum cli_exit run_drop(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct name_settings *settings = opaque;
+    struct mcomp_error error;
+    if (mcomp_region_drop(grid, settings->name, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    return cli->json ? cli_json_done(cli, output_json(json_pack("{s:s}", "dropped", settings->name))) : CLI_DONE;
+}
+
+const struct command command_region_drop = {
+    .name = "region drop",
+    .summary = "remove a region and clear its bytes",
+    .description = "Remove region NAME, without asking, and overwrite its bytes with zeros. Bytes\n"
+                   "that were named with 'mcomp region create --at' stay as they are. Programs that\n"
+                   "have opened the region get an error from then on. Those that use its addresses,\n"
+                   "such as disks, do not notice: stop them first.",
+    .examples = "  mcomp region drop jobs",
+    .operands = ARG_TABLE(name_operands),
+    .settings_bytes = sizeof(struct name_settings),
+    .run_on_grid = run_drop,
+    .sessions = 1,
+};

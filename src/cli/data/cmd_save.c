@@ -1,0 +1,153 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp save: a range of the grid into a file. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/text.h"
+#include "base/units.h"
+#include "cli/commands.h"
+#include "cli/data/local_file.h"
+#include "cli/data/transfer.h"
+#include "cli/output/out.h"
+#include "cli/output/output.h"
+#include "cli/place.h"
+#include "cli/structures/structure.h"
+
+struct save_settings {
+    struct arg_place at;
+    uint64_t length;
+    const char *file;
+};
+
+static const struct arg_spec operands[] = {
+    {.name = "ADDR", .kind = ARG_PLACE, .offset = offsetof(struct save_settings, at),
+     .help = "address, or NAME or NAME+OFFSET of a region"},
+    {.name = "LEN", .kind = ARG_LENGTH, .offset = offsetof(struct save_settings, length),
+     .help = "number of bytes, or 'all'; a region needs none"},
+    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct save_settings, file), .help = "the file to write, or - for standard output"},
+};
+
+struct saver {
+    struct output_file file;
+    char name[TEXT_QUOTE_BYTES]; /* for messages */
+};
+
+static enum mcomp_status take_bytes(void *self, uint8_t *bytes, size_t *length, struct err *err)
+{
+    struct saver *saver = self;
+    int reason = out_write_all(saver->file.fd, bytes, *length);
+    return reason == 0 ? MCOMP_OK : err_sys(err, reason, "cannot write to %s", saver->name);
+}
+
+/** The file is open: fill it and put it in place. */
+static enum cli_exit fill_file(const struct cli *cli, struct mcomp *grid, const struct transfer_plan *plan, struct saver *saver)
+{
+    struct transfer_result result;
+    struct err err;
+    char what[TEXT_QUOTE_BYTES + 48];
+    bool to_stdout = saver->file.fd == STDOUT_FILENO;
+    enum mcomp_status status = transfer_run(cli, grid, plan, &result);
+    if (status == MCOMP_OK && result.end == TRANSFER_DONE) {
+        status = output_file_sync(&saver->file, &err);
+        if (status != MCOMP_OK) {
+            (void)cli_fail_err(cli, &err);
+        } else if (interrupt_take(plan->interrupt)) { /* syncing may take long */
+            result.end = TRANSFER_INTERRUPTED;
+            result.error = (struct mcomp_error){.status = MCOMP_CANCELLED, .node = MCOMP_NO_NODE, .text = "interrupted"};
+        }
+    }
+    if (status != MCOMP_OK || result.end != TRANSFER_DONE)
+        output_file_discard(&saver->file);
+    if (status != MCOMP_OK)
+        return CLI_FAILED;
+    if (result.end != TRANSFER_DONE)
+        return transfer_fail(cli, plan, &result);
+    if (output_file_commit(&saver->file, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    snprintf(what, sizeof what, "from 0x%" PRIx64 " saved to %s", plan->address, saver->name);
+    return to_stdout ? CLI_DONE : transfer_done(cli, plan, &result, what);
+}
+
+/** The bytes of one part would be of no use: its keys are those that the number of parts gives it. */
+static enum cli_exit refuse_spread(const struct cli *cli, struct mcomp *grid, const char *name)
+{
+    struct mcomp_region *region;
+    struct structure found = {0};
+    struct mcomp_error error;
+    if (mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        return CLI_DONE; /* place_find() says why */
+    bool is_spread = structure_look(grid, mcomp_region_info(region), &found, cli_timeout_ms(cli), &error) == MCOMP_OK && found.parts > 1;
+    mcomp_region_close(region);
+    if (!is_spread)
+        return CLI_DONE;
+    return cli_quit(cli, CLI_FAILED, "%s is only a part of a dictionary on several nodes: save its entries with 'mcomp dict save %s FILE'", name,
+                    strchr(name, '/') + 1);
+}
+
+static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const struct save_settings *settings, struct saver *saver)
+{
+    struct interrupt interrupt;
+    struct arg_place at = settings->at;
+    uint64_t length = settings->length;
+    enum cli_exit placed = at.region ? refuse_spread(cli, grid, at.region) : CLI_DONE;
+    if (placed == CLI_DONE)
+        placed = place_find(cli, grid, &at, &length);
+    if (placed != CLI_DONE)
+        return placed;
+    struct transfer_plan plan = {
+        .direction = TRANSFER_FROM_GRID,
+        .address = at.address,
+        .length = length,
+        .piece = transfer_piece_bulk(grid),
+        .title = "save",
+        .interrupt = &interrupt,
+        .move = take_bytes,
+        .self = saver,
+    };
+    struct err err;
+    if (interrupt_open(&interrupt, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    enum mcomp_status status = output_file_open(&saver->file, settings->file, plan.length, 0666, &err);
+    enum cli_exit code = status == MCOMP_OK ? fill_file(cli, grid, &plan, saver) : cli_fail_err(cli, &err);
+    interrupt_close(&interrupt);
+    return code;
+}
+
+static enum cli_exit run(const struct cli *cli, const void *opaque)
+{
+    const struct save_settings *settings = opaque;
+    struct saver saver;
+    struct mcomp *grid;
+    bool to_stdout = strcmp(settings->file, "-") == 0;
+    if (to_stdout && cli->json)
+        return cli_quit(cli, CLI_USAGE, "FILE - and --json both use standard output: choose one");
+    if (to_stdout && cli->out_terminal)
+        return cli_quit(cli, CLI_USAGE, "standard output is a terminal: name a file, use a pipe, or look at the bytes with 'mcomp read'");
+    if (to_stdout)
+        snprintf(saver.name, sizeof saver.name, "standard output");
+    else
+        (void)text_quote(settings->file, saver.name);
+    if (cli_open(cli, 0, &grid) != MCOMP_OK)
+        return CLI_FAILED;
+    enum cli_exit code = save_grid(cli, grid, settings, &saver);
+    mcomp_close(grid);
+    return code;
+}
+
+const struct command command_save = {
+    .name = "save",
+    .summary = "copy a range of the grid into a file",
+    .description = "Copy LEN bytes, starting at address ADDR, into FILE, in many pieces at once.\n"
+                   "Each piece is read at a single instant, the range as a whole is not. FILE is\n"
+                   "created or replaced only when all of its data is on disk.\n"
+                   "Ctrl-C stops the copy and leaves no file behind. --timeout applies to each\n"
+                   "piece.",
+    .examples = "  mcomp save 0 64MiB node-0.bin\n"
+                "  mcomp save 0 all grid.bin\n"
+                "  mcomp save 0 all - | zstd > grid.zst",
+    .operands = ARG_TABLE(operands),
+    .settings_bytes = sizeof(struct save_settings),
+    .run = run,
+};

@@ -1,0 +1,190 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/data/guard.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define FAILED_CODE 1
+#define SIGNAL_CODE 128
+
+/* ---- signals ---- */
+
+/** A defect of this process, or nothing that ends one. */
+static bool is_own(int number)
+{
+    static const int own[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGABRT, SIGSYS, SIGPIPE, SIGWINCH, SIGURG, SIGCONT, SIGKILL, SIGSTOP};
+    for (size_t i = 0; i < sizeof own / sizeof *own; i++)
+        if (own[i] == number)
+            return true;
+    return false;
+}
+
+static bool is_stop(int number)
+{
+    return number == SIGTSTP || number == SIGTTIN || number == SIGTTOU;
+}
+
+/** Those that would end this process. What it was told to ignore, as by nohup, it does. */
+static void find_signals(sigset_t *set)
+{
+    struct sigaction now;
+    sigemptyset(set);
+    for (int i = 1; i <= SIGRTMAX; i++)
+        if (!is_own(i) && !is_stop(i) && sigaction(i, NULL, &now) == 0 && now.sa_handler != SIG_IGN)
+            sigaddset(set, i);
+    sigaddset(set, SIGCHLD);
+}
+
+/* ---- the front ---- */
+
+static void kill_and_tell(int number)
+{
+    guard_kill_all();
+    fprintf(stderr, "mcomp: the process that held the lock got signal %d: the command was killed\n", number);
+}
+
+static int attend(pid_t worker, const sigset_t *signals)
+{
+    for (;;) {
+        siginfo_t info;
+        int status, number = sigwaitinfo(signals, &info);
+        if (number > 0 && number != SIGCHLD) {
+            const union sigval by_terminal = {.sival_int = info.si_code == SI_KERNEL};
+            (void)sigqueue(worker, number, by_terminal);
+            continue;
+        }
+        pid_t changed = waitpid(worker, &status, WNOHANG | WUNTRACED);
+        if (changed != worker)
+            continue;
+        if (WIFSTOPPED(status)) {
+            (void)kill(worker, SIGCONT); /* the command goes on, so the lock must */
+        } else if (WIFEXITED(status)) {
+            return WEXITSTATUS(status);
+        } else {
+            kill_and_tell(WTERMSIG(status));
+            return FAILED_CODE;
+        }
+    }
+}
+
+bool guard_split(struct guard *guard, int *code)
+{
+    int alive[2];
+    sigset_t signals;
+    *guard = (struct guard){.front = getpid(), .front_fd = -1, .signal_fd = -1};
+    find_signals(&signals);
+    sigprocmask(SIG_BLOCK, &signals, NULL);
+    (void)prctl(PR_SET_CHILD_SUBREAPER, 1L, 0L, 0L, 0L); /* those whose parents have ended are ours */
+    fflush(NULL);
+    if (pipe2(alive, O_CLOEXEC) == 0) {
+        pid_t worker = fork();
+        if (worker > 0) {
+            close(alive[0]); /* the other end closes with this process */
+            *code = attend(worker, &signals);
+            return false;
+        }
+        close(alive[1]);
+        if (worker == 0)
+            guard->front_fd = alive[0];
+        else
+            close(alive[0]);
+    }
+    (void)prctl(PR_SET_CHILD_SUBREAPER, 1L, 0L, 0L, 0L);
+    if (guard->front_fd >= 0)
+        (void)prctl(PR_SET_NAME, "lock-keeper", 0L, 0L, 0L); /* not what 'pkill mcomp' looks for */
+    guard->signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
+    sigaddset(&signals, SIGTSTP);
+    sigaddset(&signals, SIGTTIN);
+    sigaddset(&signals, SIGTTOU);
+    sigprocmask(SIG_BLOCK, &signals, NULL);
+    return true;
+}
+
+/* ---- the worker ---- */
+
+int guard_take_signal(const struct guard *guard, bool *by_terminal)
+{
+    struct signalfd_siginfo info;
+    while (read(guard->signal_fd, &info, sizeof info) == (ssize_t)sizeof info) {
+        bool alone = guard->front_fd < 0;
+        *by_terminal = alone ? info.ssi_code == SI_KERNEL : info.ssi_int;
+        if (info.ssi_signo == SIGCHLD || alone || (info.ssi_code == SI_QUEUE && info.ssi_pid == (uint32_t)guard->front)) /* others come from there, too */
+            return (int)info.ssi_signo;
+    }
+    return 0;
+}
+
+int guard_start(char **line, pid_t *child)
+{
+    int failed[2], error = 0;
+    pid_t self = getpid();
+    if (pipe2(failed, O_CLOEXEC) < 0)
+        return errno;
+    *child = fork();
+    if (*child == 0) {
+        sigset_t none;
+        sigemptyset(&none);
+        signal(SIGPIPE, SIG_DFL);
+        (void)prctl(PR_SET_PDEATHSIG, (long)SIGKILL, 0L, 0L, 0L);
+        if (getppid() != self)
+            _exit(FAILED_CODE);
+        sigprocmask(SIG_SETMASK, &none, NULL);
+        execvp(line[0], line);
+        error = errno;
+        (void)!write(failed[1], &error, sizeof error);
+        _exit(FAILED_CODE);
+    }
+    error = *child < 0 ? errno : 0;
+    close(failed[1]);
+    if (*child > 0 && read(failed[0], &error, sizeof error) == (ssize_t)sizeof error)
+        (void)waitpid(*child, NULL, 0);
+    close(failed[0]);
+    return error;
+}
+
+/** The parent of a process; 0: it is gone. */
+static pid_t parent_of(const char *pid)
+{
+    char path[64], text[512];
+    int parent = 0;
+    snprintf(path, sizeof path, "/proc/%.20s/stat", pid);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return 0;
+    ssize_t count = read(fd, text, sizeof text - 1);
+    close(fd);
+    text[count > 0 ? count : 0] = 0;
+    const char *name_end = strrchr(text, ')');
+    return name_end && sscanf(name_end, ") %*c %d", &parent) == 1 ? (pid_t)parent : 0;
+}
+
+/** Those whose parents end become ours, so that this comes to an end. */
+void guard_kill_all(void)
+{
+    pid_t self = getpid();
+    do {
+        DIR *all = opendir("/proc");
+        if (!all)
+            return;
+        for (const struct dirent *one; (one = readdir(all));)
+            if (one->d_name[0] >= '1' && one->d_name[0] <= '9' && parent_of(one->d_name) == self)
+                (void)kill((pid_t)strtol(one->d_name, NULL, 10), SIGKILL);
+        closedir(all);
+    } while (waitpid(-1, NULL, 0) > 0);
+}
+
+void guard_end(struct guard *guard)
+{
+    if (guard->signal_fd >= 0)
+        close(guard->signal_fd);
+    if (guard->front_fd >= 0)
+        close(guard->front_fd);
+}

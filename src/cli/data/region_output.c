@@ -1,0 +1,182 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/data/region_output.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/limits.h"
+#include "base/units.h"
+#include "cli/output/output.h"
+#include "core/regions/format.h"
+
+#define ARRAY_BYTES 224u
+
+enum { COLUMN_NAME, COLUMN_ADDRESS, COLUMN_SIZE, COLUMN_NODES, COLUMN_HOLDS, COLUMN_CREATED, COLUMNS };
+
+static const struct table_column columns[COLUMNS] = {
+    [COLUMN_NAME] = {"NAME", false, 0},   [COLUMN_ADDRESS] = {"ADDRESS", true, 0}, [COLUMN_SIZE] = {"SIZE", true, 0},
+    [COLUMN_NODES] = {"NODES", false, 1}, [COLUMN_HOLDS] = {"HOLDS", false, 0},    [COLUMN_CREATED] = {"CREATED", false, 2},
+};
+
+/** What is shown of a region. Of a dictionary on several nodes, all its regions together are one. */
+struct shown {
+    struct mcomp_region_info info; /* bytes: of all */
+    struct structure structure;
+    bool is_on[GRID_NODES_MAX];
+};
+
+static void format_nodes(const struct mcomp_region_info *info, uint64_t segment_size, char *text, size_t room)
+{
+    uint64_t first = info->address / segment_size, last = (info->address + info->bytes - 1) / segment_size;
+    if (first == last)
+        snprintf(text, room, "%" PRIu64, first);
+    else
+        snprintf(text, room, "%" PRIu64 "-%" PRIu64, first, last);
+}
+
+/** "<f8 1000x3"; "" if it holds none. */
+static const char *format_array(const struct mcomp_region_info *info, char text[ARRAY_BYTES])
+{
+    int used = snprintf(text, ARRAY_BYTES, "%s", info->type);
+    for (uint32_t i = 0; i < info->dimensions && used < (int)ARRAY_BYTES; i++)
+        used += snprintf(text + used, ARRAY_BYTES - (size_t)used, "%c%" PRIu64, i == 0 ? ' ' : 'x', info->shape[i]);
+    return text;
+}
+
+static const struct mcomp_region_info *find(const struct mcomp_region_info *list, size_t count, const char *name)
+{
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(list[i].name, name) == 0)
+            return &list[i];
+    return NULL;
+}
+
+static void note_nodes(struct shown *shown, const struct mcomp_region_info *info, uint64_t segment_size)
+{
+    for (uint64_t node = info->address / segment_size; node <= (info->address + info->bytes - 1) / segment_size && node < GRID_NODES_MAX; node++)
+        shown->is_on[node] = true;
+}
+
+/** Add the other parts of a dictionary. */
+static void add_parts(struct shown *shown, const struct mcomp_region_info *list, const struct structure *structures, size_t count, uint64_t segment_size)
+{
+    char whole[MCOMP_REGION_NAME_BYTES];
+    for (size_t i = 0; i < count; i++) {
+        const struct structure *more = &structures[i];
+        if (!region_part_of(&list[i], whole) || strcmp(whole, shown->info.name) != 0)
+            continue;
+        shown->info.bytes += list[i].bytes;
+        if (more->unread != MCOMP_OK)
+            shown->structure.unread = more->unread;
+        shown->structure.entries += more->entries;
+        shown->structure.used_bytes += more->used_bytes;
+        shown->structure.room_bytes += more->room_bytes;
+        if (more->is_damaged && !shown->structure.is_damaged) {
+            shown->structure.is_damaged = true;
+            shown->structure.damaged_at = more->damaged_at;
+        }
+        note_nodes(shown, &list[i], segment_size);
+    }
+}
+
+/** "0", "0-2", "0,2-3" */
+static void format_shown_nodes(const struct shown *shown, char *text, size_t room)
+{
+    size_t used = 0;
+    text[0] = 0;
+    for (unsigned node = 0; node < GRID_NODES_MAX && used < room; node++) {
+        unsigned last = node;
+        if (!shown->is_on[node])
+            continue;
+        while (last + 1 < GRID_NODES_MAX && shown->is_on[last + 1])
+            last++;
+        int more = snprintf(text + used, room - used, last > node ? "%s%u-%u" : "%s%u", used ? "," : "", node, last);
+        used += (size_t)more;
+        node = last;
+    }
+}
+
+static bool fill_row(struct table *table, const struct shown *shown)
+{
+    const struct mcomp_region_info *info = &shown->info;
+    char text[ARRAY_BYTES], held[STRUCTURE_TEXT_BYTES];
+    struct table_cell *row = table_row(table);
+    if (!row)
+        return false;
+    snprintf(row[COLUMN_NAME].text, TABLE_CELL_BYTES, "%s", info->name);
+    snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "0x%08" PRIx64, info->address);
+    snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s", units_format_bytes(info->bytes, text));
+    format_shown_nodes(shown, row[COLUMN_NODES].text, TABLE_CELL_BYTES);
+    snprintf(row[COLUMN_HOLDS].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1,
+             info->type[0] ? format_array(info, text) : structure_text(&shown->structure, held));
+    snprintf(row[COLUMN_CREATED].text, TABLE_CELL_BYTES, "%.31s", clock_format_utc(info->created_ns, text));
+    return true;
+}
+
+static json_t *region_json(const struct mcomp_region_info *info, const struct structure *structure, uint64_t segment_size)
+{
+    char whole[MCOMP_REGION_NAME_BYTES];
+    bool is_later = region_part_of(info, whole);
+    json_t *shape = info->type[0] ? json_array() : json_null(), *nodes = json_array();
+    for (uint32_t i = 0; i < info->dimensions; i++)
+        json_array_append_new(shape, output_json_number(info->shape[i]));
+    for (uint64_t node = info->address / segment_size; node <= (info->address + info->bytes - 1) / segment_size; node++)
+        json_array_append_new(nodes, json_integer((json_int_t)node));
+    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:o, s:o}", "name", info->name, "address", output_json_number(info->address), "length",
+                     output_json_number(info->bytes), "nodes", nodes, "type", info->type[0] ? json_string(info->type) : json_null(), "shape", shape, "id",
+                     output_json_number(info->id), "alignment", output_json_number(info->alignment), "created_ns", output_json_number(info->created_ns),
+                     "in_place", info->in_place, "structure", structure_json(structure), "part_of", is_later ? json_string(whole) : json_null());
+}
+
+enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region_info *list, const struct structure *structures, size_t count,
+                                uint64_t segment_size)
+{
+    if (cli->json) {
+        json_t *array = json_array();
+        for (size_t i = 0; i < count; i++)
+            json_array_append_new(array, region_json(&list[i], &structures[i], segment_size));
+        return cli_json_done(cli, output_json(json_pack("{s:o}", "regions", array)));
+    }
+    if (count == 0) {
+        puts("The grid has no regions: 'mcomp region create NAME SIZE' creates the first.");
+        return CLI_DONE;
+    }
+    struct table table = {.columns = columns, .column_count = COLUMNS};
+    bool filled = true;
+    for (size_t i = 0; i < count && filled; i++) {
+        struct shown shown = {.info = list[i], .structure = structures[i]};
+        char whole[MCOMP_REGION_NAME_BYTES];
+        if (region_part_of(&list[i], whole) && find(list, count, whole))
+            continue;
+        note_nodes(&shown, &list[i], segment_size);
+        if (structures[i].parts > 1)
+            add_parts(&shown, list, structures, count, segment_size);
+        filled = fill_row(&table, &shown);
+    }
+    return cli_print_table(cli, &table, filled) ? CLI_DONE : CLI_FAILED;
+}
+
+enum cli_exit region_print(const struct cli *cli, const struct mcomp_region_info *info, const struct structure *structure, uint64_t segment_size)
+{
+    char text[ARRAY_BYTES], held[STRUCTURE_TEXT_BYTES], nodes[UNITS_TEXT_BYTES], size[OUTPUT_BYTES_BYTES];
+    if (cli->json)
+        return cli_json_done(cli, output_json(region_json(info, structure, segment_size)));
+    format_nodes(info, segment_size, nodes, sizeof nodes);
+    printf("name       %s\n", info->name);
+    printf("addresses  0x%" PRIx64 " to 0x%" PRIx64 "\n", info->address, info->address + info->bytes - 1);
+    printf("size       %s\n", output_bytes(info->bytes, size));
+    printf("nodes      %s%s\n", nodes, info->one_node ? ", and never beyond" : "");
+    if (info->type[0])
+        printf("array      %s\n", format_array(info, text));
+    if (structure->kind != STRUCTURE_NONE || structure->unread != MCOMP_OK)
+        printf("holds      %s\n", structure_text(structure, held));
+    if (structure->parts > 1)
+        printf("part       0 of %" PRIu32 ": 'mcomp dict status %s' shows the whole dictionary\n", structure->parts, strchr(info->name, '/') + 1);
+    printf("alignment  %" PRIu64 "\n", info->alignment);
+    printf("created    %s\n", clock_format_utc(info->created_ns, text));
+    if (info->in_place)
+        puts("created over existing data, which stays when the region is dropped");
+    return CLI_DONE;
+}

@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/data/source.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/text.h"
+#include "base/units.h"
+#include "cli/data/local_file.h"
+#include "cli/place.h"
+
+enum mcomp_status source_open_file(struct source *source, const char *path, struct err *err)
+{
+    char quoted[TEXT_QUOTE_BYTES];
+    *source = (struct source){.fd = -1};
+    bool standard = strcmp(path, "-") == 0;
+    snprintf(source->name, sizeof source->name, "%s", standard ? "standard input" : text_quote(path, quoted));
+    return input_file_open(path, &source->fd, &source->length, err);
+}
+
+enum mcomp_status source_open_memory(struct source *source, const void *bytes, size_t length, struct err *err)
+{
+    *source = (struct source){.fd = -1, .name = "memory", .length = length, .memory = malloc(length + 1)};
+    if (!source->memory)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory: %zu bytes are needed", length);
+    memcpy(source->memory, bytes, length);
+    return MCOMP_OK;
+}
+
+static int hex_digit(char c)
+{
+    if (c >= '0' && c <= '9')
+        return c - '0';
+    if (c >= 'a' && c <= 'f')
+        return c - 'a' + 10;
+    return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
+}
+
+static bool is_blank(char c)
+{
+    return c == ' ' || c == '\t' || c == '\n' || c == '\r';
+}
+
+enum mcomp_status source_check_hex(const char *digits, struct err *err)
+{
+    for (const char *at = digits; *at; at++) {
+        if (is_blank(*at))
+            continue;
+        if (hex_digit(*at) < 0 || hex_digit(at[1]) < 0)
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "expected two hexadecimal digits at character %zu: write bytes as 00 to ff, without 0x",
+                           (size_t)(at - digits) + 1);
+        at++;
+    }
+    return MCOMP_OK;
+}
+
+enum mcomp_status source_open_hex(struct source *source, const char *digits, struct err *err)
+{
+    enum mcomp_status status = source_open_memory(source, digits, strlen(digits), err);
+    if (status != MCOMP_OK)
+        return status;
+    source->length = 0;
+    for (const char *at = digits; *at; at++) {
+        if (!is_blank(*at)) {
+            source->memory[source->length++] = (uint8_t)(hex_digit(at[0]) << 4 | hex_digit(at[1]));
+            at++;
+        }
+    }
+    return MCOMP_OK;
+}
+
+void source_close(struct source *source)
+{
+    if (source->fd >= 0)
+        input_file_close(source->fd);
+    free(source->memory);
+    *source = (struct source){.fd = -1};
+}
+
+static enum mcomp_status give_bytes(void *self, uint8_t *bytes, size_t *length, struct err *err)
+{
+    struct source *source = self;
+    if (source->fd >= 0) {
+        int reason = transfer_read_all(source->fd, bytes, length);
+        return reason == 0 ? MCOMP_OK : err_sys(err, reason, "cannot read %s", source->name);
+    }
+    size_t left = (size_t)source->length - source->taken;
+    *length = left < *length ? left : *length;
+    memcpy(bytes, source->memory + source->taken, *length);
+    source->taken += *length;
+    return MCOMP_OK;
+}
+
+static enum cli_exit run_transfer(const struct cli *cli, struct mcomp *grid, const struct transfer_plan *plan, struct source *source)
+{
+    struct transfer_result result;
+    char what[48];
+    if (transfer_run(cli, grid, plan, &result) != MCOMP_OK)
+        return CLI_FAILED;
+    source->stored = result.done;
+    snprintf(what, sizeof what, "written at 0x%" PRIx64, plan->address);
+    return result.end == TRANSFER_DONE ? transfer_done(cli, plan, &result, what) : transfer_fail(cli, plan, &result);
+}
+
+enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct source *source, struct arg_place at, uint64_t piece, const char *title)
+{
+    struct interrupt interrupt;
+    struct err err;
+    uint64_t length = source->length == TRANSFER_UNTIL_END ? 0 : source->length;
+    enum cli_exit placed = place_find(cli, grid, &at, &length);
+    if (placed != CLI_DONE)
+        return placed;
+    if (interrupt_open(&interrupt, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    struct transfer_plan plan = {
+        .direction = TRANSFER_TO_GRID,
+        .address = at.address,
+        .room = at.room,
+        .length = source->length,
+        .piece = piece,
+        .title = title,
+        .interrupt = &interrupt,
+        .move = give_bytes,
+        .self = source,
+    };
+    enum cli_exit code = run_transfer(cli, grid, &plan, source);
+    interrupt_close(&interrupt);
+    return code;
+}

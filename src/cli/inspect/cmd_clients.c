@@ -1,0 +1,313 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp clients: who reads and writes how much; and mcomp clients end, which closes connections. */
+#include <arpa/inet.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/parallel.h"
+#include "cli/commands.h"
+#include "cli/inspect/client_table.h"
+#include "cli/output/output.h"
+#include "cli/snapshot/snapshot.h"
+
+#define SESSIONS 256u    /* as many as a grid can have nodes */
+#define CLIENTS_STEP 256u
+
+struct clients_settings {
+    const char *node; /* NULL: all */
+    bool each;
+};
+
+struct end_settings {
+    const char *who;
+    const char *node;
+};
+
+#define NODE_OPTION(settings)                                                                                      \
+    {                                                                                                              \
+        .name = "node", .kind = ARG_TEXT, .value = "I", .words = "self", .offset = offsetof(struct settings, node), \
+        .help = "ask only this node; self: $MCOMP_NODE, else the node\nwhose address is this machine's"            \
+    }
+
+static const struct arg_spec options[] = {
+    {.name = "each", .kind = ARG_FLAG, .offset = offsetof(struct clients_settings, each), .help = "show each connection separately"},
+    NODE_OPTION(clients_settings),
+};
+
+static const struct arg_spec end_options[] = {NODE_OPTION(end_settings)};
+
+static const struct arg_spec end_operands[] = {
+    {.name = "WHO", .kind = ARG_TEXT, .offset = offsetof(struct end_settings, who),
+     .help = "a user: ana, admin/bo; or an address: 192.0.2.7,\n192.0.2.7:51234, unix:4711"},
+};
+
+/* ---- nodes ---- */
+
+/** One node, and what it is asked. */
+struct asked {
+    struct mcomp *grid; /* borrowed */
+    uint32_t node, timeout_ms;
+    enum mcomp_status status;
+    struct mcomp_error error;     /* if status is not OK */
+    struct mcomp_client *clients; /* owned */
+    size_t count;
+    const char *user, *address;   /* to end */
+    uint32_t ended;
+};
+
+static enum cli_exit pick_node(const struct cli *cli, const char *node, uint32_t *first)
+{
+    struct config config;
+    if (snapshot_configure(cli, &config) != MCOMP_OK)
+        return CLI_FAILED;
+    enum cli_exit code = snapshot_pick_node(cli, &config, node, first);
+    config_free(&config);
+    return code;
+}
+
+/** Ask all nodes, or the one of --node. Owns: on CLI_DONE the caller calls free_asked(). */
+static enum cli_exit ask(const struct cli *cli, struct mcomp *grid, const char *node, void *(*question)(void *), struct asked prototype,
+                         struct asked **asked, uint32_t *count)
+{
+    uint32_t first = 0;
+    enum cli_exit code = node ? pick_node(cli, node, &first) : CLI_DONE;
+    if (code != CLI_DONE)
+        return code;
+    *count = node ? 1 : mcomp_nodes(grid);
+    *asked = calloc(*count, sizeof **asked);
+    if (!*asked)
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+    for (uint32_t i = 0; i < *count; i++) {
+        (*asked)[i] = prototype;
+        (*asked)[i].grid = grid;
+        (*asked)[i].node = first + i;
+        (*asked)[i].timeout_ms = cli_timeout_ms(cli);
+    }
+    run_parallel(question, *asked, sizeof **asked, *count);
+    return CLI_DONE;
+}
+
+static void free_asked(struct asked *asked, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        free(asked[i].clients);
+    free(asked);
+}
+
+/** Say why nodes have not answered. A node that cannot be reached outweighs all else. */
+static enum cli_exit judge(const struct cli *cli, const struct asked *asked, uint32_t count)
+{
+    enum cli_exit code = CLI_DONE;
+    for (uint32_t i = 0; i < count; i++) {
+        enum mcomp_status status = asked[i].status;
+        if (status == MCOMP_OK)
+            continue;
+        if (status == MCOMP_UNIMPLEMENTED)
+            cli_message(cli, "node %" PRIu32 ": its server is of an earlier release, which does not know this command: upgrade it",
+                        asked[i].node);
+        else
+            cli_message(cli, "%s", asked[i].error.text);
+        if (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
+            code = CLI_UNREACHABLE;
+        else if (code == CLI_DONE)
+            code = CLI_FAILED;
+    }
+    return code;
+}
+
+/* ---- looking ---- */
+
+static void *ask_clients(void *arg)
+{
+    struct asked *asked = arg;
+    size_t more = 1;
+    while (more > 0) {
+        struct mcomp_client *larger = realloc(asked->clients, (asked->count + CLIENTS_STEP) * sizeof *larger);
+        if (!larger) {
+            asked->status = MCOMP_RESOURCE_EXHAUSTED;
+            snprintf(asked->error.text, sizeof asked->error.text, "out of memory");
+            return NULL;
+        }
+        asked->clients = larger;
+        asked->status = mcomp_node_clients(asked->grid, asked->node, asked->count ? larger[asked->count - 1].connection : 0, larger + asked->count,
+                                           CLIENTS_STEP, &more, asked->timeout_ms, &asked->error);
+        asked->count += more;
+    }
+    return NULL;
+}
+
+static json_t *traffic_json(const struct mcomp_traffic *traffic)
+{
+    return json_pack("{s:o, s:o, s:o, s:o, s:o}", "reads", output_json_number(traffic->reads), "read_bytes", output_json_number(traffic->read_bytes),
+                     "writes", output_json_number(traffic->writes), "written_bytes", output_json_number(traffic->written_bytes), "others",
+                     output_json_number(traffic->others));
+}
+
+/** A text, or null for what is not known. */
+static json_t *text_json(const char *text)
+{
+    return *text ? output_json_text(text) : json_null();
+}
+
+static json_t *row_json(const struct client_row *row)
+{
+    const struct mcomp_client *client = row->client;
+    return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "node", json_integer(row->node), "connection",
+                     output_json_number(client->connection), "user", text_json(client->user), "address", text_json(client->address), "program",
+                     text_json(client->program), "library", text_json(client->library), "process_id",
+                     client->process_id ? output_json_number(client->process_id) : json_null(), "connected_ms", output_json_number(client->connected_ms),
+                     "requests", output_json_number(client->requests), "total", traffic_json(&client->total), "rate", traffic_json(&client->rate));
+}
+
+static enum cli_exit print_json(const struct cli *cli, const struct client_row *rows, size_t count)
+{
+    json_t *document = json_array();
+    for (size_t i = 0; i < count; i++)
+        json_array_append_new(document, row_json(&rows[i]));
+    return cli_json_done(cli, output_json(document));
+}
+
+static enum cli_exit show(const struct cli *cli, const struct asked *asked, uint32_t nodes, bool each)
+{
+    size_t count = 0;
+    for (uint32_t i = 0; i < nodes; i++)
+        count += asked[i].count;
+    struct client_row *rows = calloc(count + 1, sizeof *rows);
+    if (!rows)
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+    count = 0;
+    for (uint32_t i = 0; i < nodes; i++)
+        for (size_t at = 0; at < asked[i].count; at++)
+            rows[count++] = client_row_of(&asked[i].clients[at], asked[i].node);
+    if (!each && !cli->json)
+        count = client_rows_merge(rows, count);
+    client_rows_sort(rows, count);
+    enum cli_exit code = CLI_DONE;
+    if (cli->json)
+        code = print_json(cli, rows, count);
+    else if (count > 0 && !client_rows_print(cli, rows, count))
+        code = CLI_FAILED;
+    free(rows);
+    return code;
+}
+
+static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct clients_settings *settings = opaque;
+    struct asked *asked;
+    uint32_t count;
+    enum cli_exit code = ask(cli, grid, settings->node, ask_clients, (struct asked){0}, &asked, &count);
+    if (code != CLI_DONE)
+        return code;
+    enum cli_exit printed = show(cli, asked, count, settings->each);
+    code = judge(cli, asked, count);
+    free_asked(asked, count);
+    return code == CLI_DONE ? printed : code;
+}
+
+/* ---- ending ---- */
+
+static void *ask_end(void *arg)
+{
+    struct asked *asked = arg;
+    asked->status = mcomp_node_end_clients(asked->grid, asked->node, asked->user, asked->address, &asked->ended, asked->timeout_ms, &asked->error);
+    return NULL;
+}
+
+static bool is_address(const char *who)
+{
+    struct in6_addr address;
+    return strchr(who, ':') || inet_pton(AF_INET, who, &address) == 1;
+}
+
+/** "ana", "user/ana" and "user ana" are "user ana". user: room for who and "user ". */
+static void take_user(const char *who, char *user, size_t room)
+{
+    snprintf(user, room, "%s%s", strpbrk(who, "/ ") ? "" : "user ", who);
+    char *slash = strchr(user, '/');
+    if (slash)
+        *slash = ' ';
+}
+
+static enum cli_exit print_ended(const struct cli *cli, const struct asked *asked, uint32_t count, const char *who)
+{
+    uint64_t ended = 0;
+    json_t *document = json_array();
+    for (uint32_t i = 0; i < count; i++) {
+        ended += asked[i].ended;
+        if (asked[i].status == MCOMP_OK)
+            json_array_append_new(document, json_pack("{s:i, s:o}", "node", (int)asked[i].node, "ended", output_json_number(asked[i].ended)));
+        else
+            json_array_append_new(document, json_pack("{s:i, s:o}", "node", (int)asked[i].node, "error", cli_error_json(&asked[i].error)));
+    }
+    if (cli->json)
+        return cli_json_done(cli, output_json(document));
+    json_decref(document);
+    if (ended > 0)
+        printf("%" PRIu64 " connection%s ended\n", ended, ended == 1 ? "" : "s");
+    return ended > 0 ? CLI_DONE : cli_quit(cli, CLI_FAILED, "%s has no connection: see 'mcomp clients'", who);
+}
+
+static enum cli_exit run_end(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct end_settings *settings = opaque;
+    char user[sizeof((struct mcomp_client *)0)->user];
+    struct asked prototype = {0}, *asked;
+    uint32_t count;
+    if (!settings->who[0] || strlen(settings->who) + sizeof "user " > sizeof user)
+        return cli_quit(cli, CLI_USAGE, "WHO is neither a user nor an address: see 'mcomp clients'");
+    take_user(settings->who, user, sizeof user);
+    if (is_address(settings->who))
+        prototype.address = settings->who;
+    else
+        prototype.user = user;
+    enum cli_exit code = ask(cli, grid, settings->node, ask_end, prototype, &asked, &count);
+    if (code != CLI_DONE)
+        return code;
+    code = judge(cli, asked, count);
+    enum cli_exit printed = code == CLI_DONE || cli->json ? print_ended(cli, asked, count, settings->who) : CLI_DONE;
+    free_asked(asked, count);
+    return code == CLI_DONE ? printed : code;
+}
+
+/* ---- the commands ---- */
+
+const struct command command_clients = {
+    .name = "clients",
+    .timeout_ms = 2000,
+    .summary = "show which programs read and write how much",
+    .description = "Show the programs that are connected to the servers, those first that move most\n"
+                   "bytes now: user, program and process, machine, number of connections, and what\n"
+                   "they read and write, per second over the last 5 to 10 seconds and in total since\n"
+                   "they connected. A narrow terminal shows fewer columns. Reads that programs on a\n"
+                   "node's machine make directly from its memory are not counted.\n"
+                   "With --json, show each connection separately.\n"
+                   "Exits 4 if a node did not answer; the others are still shown.",
+    .examples = "  mcomp clients\n"
+                "  mcomp clients --each --node 2\n"
+                "  mcomp --json clients | jq '.[] | select(.rate.written_bytes > 1e6) | .address'",
+    .options = ARG_TABLE(options),
+    .settings_bytes = sizeof(struct clients_settings),
+    .run_on_grid = run,
+    .sessions = SESSIONS,
+};
+
+const struct command command_clients_end = {
+    .name = "clients end",
+    .timeout_ms = 2000,
+    .summary = "close the connections of a user or an address",
+    .description = "Close all connections of a user, or from an address. On a grid with a section\n"
+                   "security, this takes the certificate of an administrator.\n"
+                   "Programs connect again, as after any lost connection. To keep a user out, first\n"
+                   "remove its section from mcomp.cfg, or revoke its certificate, on all machines.\n"
+                   "Exits 1 if there was no such connection, 4 if a node did not answer.",
+    .examples = "  mcomp clients end ana\n"
+                "  mcomp clients end 192.0.2.7:51234",
+    .options = ARG_TABLE(end_options),
+    .operands = ARG_TABLE(end_operands),
+    .settings_bytes = sizeof(struct end_settings),
+    .run_on_grid = run_end,
+    .sessions = SESSIONS,
+};

@@ -1,0 +1,670 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp doctor: checks what usually goes wrong, and says what to do. */
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/clock.h"
+#include "base/parallel.h"
+#include "base/units.h"
+#include "cli/admin/cert_files.h"
+#include "cli/commands.h"
+#include "cli/inspect/findings.h"
+#include "cli/snapshot/snapshot.h"
+#include "cli/structures/structure_check.h"
+#include "mcomp_look.h"
+#include "mcomp_recover.h"
+#include "storage/snapshot/file.h"
+
+#define SESSIONS 256u
+#define CLOCK_NS UINT64_C(500000000)      /* clocks may differ by so much */
+#define DELAY_NS UINT64_C(20000000)       /* less is usual where several programs share a processor */
+#define HUGE_FROM_BYTES (UINT64_C(1) << 30) /* segments from here on gain by huge pages */
+#define NS_OF_S 1000000000u
+#define RETURNED_NS (UINT64_C(86400) * NS_OF_S) /* so long, it is told that a node came back without its last writes */
+#define WARN_S (30u * 86400u)             /* before a certificate ends */
+#define OTHER_FILES 64u                   /* that a server needs besides connections */
+
+struct doctor {
+    const struct cli *cli;
+    const struct config *config;
+    struct mcomp *grid;
+    struct findings findings;
+};
+
+/** One node, and the thread that asks it. */
+struct patient {
+    const struct doctor *doctor;
+    uint32_t node;
+    enum mcomp_status status;
+    struct mcomp_error error;
+    struct mcomp_diagnosis diagnosis;
+    bool has_recovery;              /* servers of the first release do not tell */
+    struct mcomp_recovery recovery;
+    struct mcomp_security security;
+    struct mcomp_copy_state copy;   /* zero: one copy is all that the node is to have, or it has not told */
+    struct mcomp_journal journal;   /* zero: it has none, or has not told */
+    char journal_warning[256];      /* about the journal's file system, or empty */
+    uint64_t oplog_dropped;         /* lines of its operation log */
+    uint64_t delay_ns;              /* for which its server did not get the processor */
+    enum mcomp_restore_state restore_state;
+    uint64_t asked_ns, answered_ns; /* by our clock, since 1970 */
+    exchange_response *round;       /* owned; what its snapshot process says; NULL: nothing */
+    char snapshot_problem[ERR_TEXT_BYTES];
+    bool is_snapshot_denied;        /* snapshot_problem is about the user's rights */
+};
+
+static void PRINTF_LIKE(5, 0) add_finding(struct doctor *doctor, uint32_t node, enum grade grade, const char *check, const char *format, va_list args)
+{
+    char text[2 * ERR_TEXT_BYTES];
+    vsnprintf(text, sizeof text, format, args);
+    findings_add(&doctor->findings, node, grade, check, text);
+}
+
+/** Reports a finding about the whole grid. */
+static void PRINTF_LIKE(4, 5) find(struct doctor *doctor, enum grade grade, const char *check, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    add_finding(doctor, MCOMP_NO_NODE, grade, check, format, args);
+    va_end(args);
+}
+
+/** Reports a finding about one node. If many nodes have the same one, it is printed once. */
+static void PRINTF_LIKE(5, 6) find_at(struct doctor *doctor, uint32_t node, enum grade grade, const char *check, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    add_finding(doctor, node, grade, check, format, args);
+    va_end(args);
+}
+
+/* ---- asking ---- */
+
+static bool is_down(const struct patient *patient)
+{
+    return patient->status == MCOMP_UNAVAILABLE || patient->status == MCOMP_DEADLINE_EXCEEDED;
+}
+
+static bool is_denied(const struct patient *patient)
+{
+    return patient->status == MCOMP_PERMISSION_DENIED;
+}
+
+static void ask_server(struct patient *patient, uint32_t timeout_ms)
+{
+    const struct doctor *doctor = patient->doctor;
+    patient->asked_ns = clock_utc_ns();
+    patient->status = mcomp_node_diagnose(doctor->grid, patient->node, &patient->diagnosis, timeout_ms, &patient->error);
+    patient->answered_ns = clock_utc_ns();
+    if (is_down(patient))
+        return; /* each further question would wait as long */
+    struct mcomp_error ignored;
+    patient->has_recovery = mcomp_node_recovery(doctor->grid, patient->node, 0, &patient->recovery, timeout_ms, &ignored) == MCOMP_OK;
+    if (mcomp_node_security(doctor->grid, patient->node, &patient->security, timeout_ms, &ignored) != MCOMP_OK)
+        patient->security = (struct mcomp_security){0};
+    struct mcomp_node_status status;
+    if (mcomp_node_status(doctor->grid, patient->node, &status, timeout_ms, &ignored) == MCOMP_OK) {
+        patient->oplog_dropped = status.oplog_dropped;
+        patient->restore_state = status.restore_state;
+    }
+    if (mcomp_node_delay(doctor->grid, patient->node, &patient->delay_ns, timeout_ms, &ignored) != MCOMP_OK)
+        patient->delay_ns = 0;
+    if (doctor->config->copies < 2 || mcomp_node_copy(doctor->grid, patient->node, &patient->copy, timeout_ms, &ignored) != MCOMP_OK)
+        patient->copy = (struct mcomp_copy_state){0};
+    if (doctor->config->journal.mode == CONFIG_JOURNAL_OFF ||
+        mcomp_node_journal(doctor->grid, patient->node, &patient->journal, timeout_ms, &ignored) != MCOMP_OK)
+        patient->journal = (struct mcomp_journal){0};
+    if (patient->journal.state == MCOMP_JOURNAL_STATE_NONE ||
+        mcomp_node_journal_warning(doctor->grid, patient->node, patient->journal_warning, timeout_ms, &ignored) != MCOMP_OK)
+        patient->journal_warning[0] = 0;
+}
+
+static void *ask(void *arg)
+{
+    struct patient *patient = arg;
+    const struct doctor *doctor = patient->doctor;
+    struct exchange exchange = {0};
+    struct err err;
+    uint32_t timeout_ms = cli_timeout_ms(doctor->cli);
+    ask_server(patient, timeout_ms);
+    if (!doctor->config->node[patient->node].snapshot_address.host[0])
+        return NULL;
+    uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * 1000000u);
+    if (exchange_open(&exchange, doctor->config, patient->node, deadline_ns, &err) != MCOMP_OK ||
+        exchange_ask_round(&exchange, true, deadline_ns, &patient->round, &err) != MCOMP_OK) {
+        snprintf(patient->snapshot_problem, sizeof patient->snapshot_problem, "%s", err.text);
+        patient->is_snapshot_denied = err.code == MCOMP_PERMISSION_DENIED;
+    }
+    exchange_close(&exchange);
+    return NULL;
+}
+
+/* ---- checks; each has one finding if all is well ---- */
+
+/** Returns how many nodes have sent a diagnosis. A node that denies it to this user is not at fault. */
+static uint32_t check_answers(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    uint32_t well = 0, denied = 0;
+    const char *denial = NULL;
+    for (uint32_t i = 0; i < count; i++) {
+        well += patients[i].status == MCOMP_OK;
+        denied += is_denied(&patients[i]);
+        if (is_denied(&patients[i]))
+            denial = denial ? denial : patients[i].error.text;
+        else if (patients[i].status != MCOMP_OK)
+            find_at(doctor, i, GRADE_BAD, "servers", "%s", patients[i].error.text);
+    }
+    if (well + denied == count)
+        find(doctor, GRADE_OK, "servers", "%" PRIu32 " of %" PRIu32 " answer", count, count);
+    if (denial)
+        find(doctor, GRADE_HINT, "rights", "configuration, clocks, memory, copies, journals and network are not checked: %s", denial);
+    return well;
+}
+
+static bool has_file(const struct patient *patient, const struct config *file)
+{
+    uint32_t theirs = patient->diagnosis.config_hash;
+    return theirs == file->hash || theirs == file->hash_0_1;
+}
+
+/** A client's file may be another one than the nodes', with the addresses that the client sees: outside of containers, or behind port forwarding. */
+static void check_configuration(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    struct config ours;
+    struct err err;
+    const struct patient *first = NULL;
+    uint32_t other = 0;
+    bool alike = true;
+    if (doctor->cli->connect) /* there is no file to compare */
+        return;
+    if (config_load(&ours, doctor->cli->config_path, NULL, &err) != MCOMP_OK) {
+        find(doctor, GRADE_BAD, "configuration", "no server would start with this: %s", err.text);
+        return;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        if (patients[i].status != MCOMP_OK)
+            continue;
+        first = first ? first : &patients[i];
+        alike = alike && patients[i].diagnosis.config_hash == first->diagnosis.config_hash;
+        other += !has_file(&patients[i], &ours);
+    }
+    if (!other)
+        find(doctor, GRADE_OK, "configuration", "%s is the same on all nodes that answer", ours.path);
+    else if (alike)
+        find(doctor, GRADE_HINT, "configuration",
+             "the nodes that answer all run with the same mcomp.cfg, but not with %s as it is now: if that file is for servers, copy it to all machines and "
+             "restart them; if only clients use it, all is well",
+             ours.path);
+    for (uint32_t i = 0; i < count && !alike; i++)
+        if (patients[i].status == MCOMP_OK && !has_file(&patients[i], &ours))
+            find_at(doctor, i, GRADE_BAD, "configuration",
+                 "node %" PRIu32 " runs with a different mcomp.cfg, or with an older version of it, than %s is now: copy the file there and restart the server",
+                 i, ours.path);
+    config_free(&ours);
+}
+
+/** The node looked at its clock somewhere between our question and its answer. */
+static void check_clocks(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    char by[UNITS_TEXT_BYTES];
+    uint32_t wrong = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct patient *patient = &patients[i];
+        uint64_t time_ns = patient->diagnosis.time_ns;
+        bool early = time_ns < patient->asked_ns;
+        uint64_t difference = early ? patient->asked_ns - time_ns : time_ns > patient->answered_ns ? time_ns - patient->answered_ns : 0;
+        if (patient->status != MCOMP_OK || difference < CLOCK_NS)
+            continue;
+        wrong++;
+        find_at(doctor, i, GRADE_HINT, "clocks", "the clock of node %" PRIu32 " is %s %s this machine's: synchronize both with chrony or systemd-timesyncd", i,
+             units_format_duration(difference, by), early ? "behind" : "ahead of");
+    }
+    if (!wrong)
+        find(doctor, GRADE_OK, "clocks", "synchronized");
+}
+
+static void check_machine(struct doctor *doctor, const struct patient *patient)
+{
+    const struct config *config = doctor->config;
+    const struct mcomp_diagnosis *diagnosis = &patient->diagnosis;
+    char delay[UNITS_TEXT_BYTES];
+    if (patient->delay_ns >= DELAY_NS)
+        find_at(doctor, patient->node, GRADE_HINT, "processor",
+                "node %" PRIu32 ": the server had to wait up to %s for a processor in the last 10 s, and so did its clients: "
+             "look for other programs on its machine, a limit (CPUQuota=, docker run --cpus=…), or a busy host of the virtual machine",
+             patient->node, units_format_duration(patient->delay_ns, delay));
+    char have[UNITS_TEXT_BYTES], want[UNITS_TEXT_BYTES];
+    uint64_t preserve = config->snapshot.preserve_limit - config->snapshot.preserve_limit / 8; /* an eighth is there already */
+    if (diagnosis->shared_memory_free_bytes < preserve)
+        find_at(doctor, patient->node, GRADE_HINT, "shared memory",
+                "node %" PRIu32 ": /dev/shm has %s free; a snapshot under full write load may need %s: enlarge /dev/shm",
+             patient->node, units_format_bytes(diagnosis->shared_memory_free_bytes, have), units_format_bytes(preserve, want));
+    bool denied = strcmp(diagnosis->huge_pages, "deny") == 0;
+    if (config->segment_size >= HUGE_FROM_BYTES && (denied || strcmp(diagnosis->huge_pages, "never") == 0))
+        find_at(doctor, patient->node, GRADE_HINT, "huge pages",
+                "node %" PRIu32 ": a large segment is faster with them, but /dev/shm has none: %s, before the segment is made",
+             patient->node, denied ? "echo never > /sys/kernel/mm/transparent_hugepage/shmem_enabled" : "mount -o remount,huge=advise /dev/shm");
+    if (diagnosis->files_max < config->server.max_connections + OTHER_FILES)
+        find_at(doctor, patient->node, GRADE_HINT, "open files",
+             "node %" PRIu32 ": the limit of %" PRIu64 " is too low for max_connections = %" PRIu32 ": raise ulimit -n or LimitNOFILE",
+             patient->node, diagnosis->files_max, config->server.max_connections);
+}
+
+/** Whether the node has had the bytes of a snapshot in place of lost ones for less than a day. */
+static bool has_returned(const struct mcomp_recovery *recovery)
+{
+    return !recovery->lost_ns && recovery->returned_ns && clock_utc_ns() < recovery->returned_ns + RETURNED_NS;
+}
+
+/** Memory that is gone, and folders that cannot keep that it was there. */
+static void check_memory(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    char when[CLOCK_TEXT_BYTES];
+    uint32_t known = 0, troubled = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct mcomp_recovery *recovery = &patients[i].recovery;
+        known += patients[i].has_recovery;
+        if (!patients[i].has_recovery)
+            continue;
+        troubled += recovery->lost_ns || recovery->zeros_ns || recovery->state_problem[0] || has_returned(recovery);
+        if (recovery->lost_ns)
+            find_at(doctor, i, GRADE_BAD, "memory", "node %" PRIu32 " lost its own (found at %s) and refuses requests; %s", i,
+                 clock_format_utc(recovery->lost_ns, when), recovery->doing[0] ? recovery->doing : "see 'mcomp recover'");
+        if (has_returned(recovery) && recovery->returned_moment_ns)
+            find_at(doctor, i, GRADE_HINT, "memory",
+                    "node %" PRIu32 " lost its own, and went back to %s with all nodes, by their journals: what was written later "
+                 "is gone", i, clock_format_utc(recovery->returned_moment_ns, when));
+        else if (has_returned(recovery))
+            find_at(doctor, i, GRADE_HINT, "memory", "node %" PRIu32 " lost its own, and got its part of a snapshot at %s: what was written to it after that "
+                 "snapshot is gone", i, clock_format_utc(recovery->returned_ns, when));
+        if (recovery->zeros_ns)
+            find_at(doctor, i, GRADE_BAD, "memory",
+                    "node %" PRIu32 " began with zeros at %s, though older snapshots on other nodes have data of it: restore one "
+                 "with 'mcomp snapshot restore FILE', or delete them if you do not want the data", i, clock_format_utc(recovery->zeros_ns, when));
+        if (recovery->state_problem[0])
+            find_at(doctor, i, GRADE_BAD, "memory",
+                 "node %" PRIu32 " would not notice a loss of its memory after a reboot: %s: make the folder writable, or name another one by state "
+                 "in mcomp.cfg, "
+                 "and restart its server", i, recovery->state_problem);
+    }
+    if (known && !troubled)
+        find(doctor, GRADE_OK, "memory", "no node has lost its own");
+}
+
+/** Nodes that refuse requests because of a restore. */
+static void check_restore(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        enum mcomp_restore_state state = patients[i].restore_state;
+        if (state == MCOMP_RESTORE_STATE_NONE || (state == MCOMP_RESTORE_STATE_LOST && !is_denied(&patients[i])))
+            continue;
+        if (is_denied(&patients[i]))
+            find_at(doctor, i, GRADE_BAD, "memory", "node %" PRIu32 " refuses requests because %s: ask an administrator to run 'mcomp doctor'", i,
+                    state == MCOMP_RESTORE_STATE_LOST ? "it lost its memory" : "a restore has not finished");
+        else if (patients[i].has_recovery && patients[i].recovery.restoring)
+            find_at(doctor, i, GRADE_HINT, "restore", "node %" PRIu32 " is being restored from a snapshot, and refuses requests until that is done", i);
+        else
+            find_at(doctor, i, GRADE_BAD, "restore", "node %" PRIu32 " refuses requests because the restore of a snapshot was interrupted: run 'mcomp snapshot "
+                 "restore' again, with the same file", i);
+    }
+}
+
+/** The first node that has both copies on one machine, as far as names tell; count: none. */
+static uint32_t find_pair(const struct config *config, uint32_t count)
+{
+    uint32_t i = 0;
+    while (i < count && strcmp(config->node[i].address.host, config->node[i].second_address.host) != 0)
+        i++;
+    return i;
+}
+
+/** Reports a node with one copy. The server tells the reason only as a text, which is the same in all releases. */
+static void report_single_copy(struct doctor *doctor, const struct patient *patient)
+{
+    const struct mcomp_copy_state *copy = &patient->copy;
+    const struct config_node *node = &doctor->config->node[patient->node];
+    char remedy[ERR_TEXT_BYTES] = "'mcomp copies --wait 1h' returns when it has two";
+    if (strstr(copy->text, "does not follow"))
+        snprintf(remedy, sizeof remedy, "check that 'mcompd --node %" PRIu32 "%s' runs at %s", patient->node, copy->second ? "" : " --second",
+                 copy->second ? node->address.text : node->second_address.text);
+    find_at(doctor, patient->node, GRADE_BAD, "copies", "node %" PRIu32 " has only one copy of its data: %s: %s", patient->node, copy->text, remedy);
+}
+
+/** Nodes that the next failure would take away. */
+static void check_copies(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    struct node_set switched_off = {0};
+    char nodes[NODE_SET_TEXT_BYTES];
+    uint32_t well = 0, known = 0, off = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct mcomp_copy_state *copy = &patients[i].copy;
+        known += copy->copies > 0;
+        well += copy->copies > 1;
+        switched_off.has[i] = copy->copies == 1 && strstr(copy->text, "switched off");
+        off += switched_off.has[i];
+        if (copy->copies == 1 && !switched_off.has[i])
+            report_single_copy(doctor, &patients[i]);
+    }
+    if (off)
+        find(doctor, GRADE_BAD, "copies", "two copies are switched off for %s, but mcomp.cfg still has copies = 2: to keep one copy, stop the second "
+             "processes, remove copies and the second addresses from mcomp.cfg, and restart the home processes; to get two again, just restart the home "
+             "processes", node_set_format(&switched_off, nodes));
+    uint32_t pair = find_pair(doctor->config, count);
+    if (known && well == known && pair < count)
+        find(doctor, GRADE_HINT, "copies", "%" PRIu32 " of %" PRIu32 " nodes have two, but node %" PRIu32 " has both on one machine, and is lost with it: see "
+             "'mcomp config check'", well, count, pair);
+    else if (known && well == known)
+        find(doctor, GRADE_OK, "copies", "%" PRIu32 " of %" PRIu32 " nodes have two, and survive the loss of a machine", well, count);
+}
+
+#define SLOW_SHARE 100u /* one sync in so many may be slow */
+#define UNMARKED_MS 10000u /* marks are made about once a second */
+
+/** After a power cut of all nodes, they go back to the last mark. */
+static void check_marks(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    char age[UNITS_TEXT_BYTES];
+    uint64_t longest_ms = 0;
+    for (uint32_t i = 0; i < count; i++)
+        longest_ms = patients[i].journal.unmarked_ms > longest_ms ? patients[i].journal.unmarked_ms : longest_ms;
+    if (longest_ms > UNMARKED_MS)
+        find(doctor, GRADE_BAD, "journal", "a power cut of all machines would cost the changes of the last %s: the snapshot processes make no common mark in "
+             "the journals. Their logs say which node is in the way", units_format_duration(longest_ms * 1000000u, age));
+}
+
+/** Nodes that a power cut would cost data, or that take no changes. */
+static void check_journals(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    uint32_t whole = 0, known = 0;
+    bool lax = doctor->config->journal.mode == CONFIG_JOURNAL_1S;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct mcomp_journal *journal = &patients[i].journal;
+        known += journal->state != MCOMP_JOURNAL_STATE_NONE;
+        whole += journal->state == MCOMP_JOURNAL_STATE_WHOLE && !patients[i].journal_warning[0];
+        if (patients[i].journal_warning[0])
+            find_at(doctor, i, GRADE_HINT, "journal", "node %" PRIu32 ": %s", i, patients[i].journal_warning);
+        if (journal->state == MCOMP_JOURNAL_STATE_FAILS)
+            find_at(doctor, i, GRADE_BAD, "journal", "node %" PRIu32 " takes no changes, since it cannot write its journal: %s", i, journal->text);
+        else if (journal->state == MCOMP_JOURNAL_STATE_FIRST)
+            find_at(doctor, i, GRADE_HINT, "journal", "a power cut would still cost node %" PRIu32 " its data: %s", i, journal->text);
+        else if (journal->state == MCOMP_JOURNAL_STATE_WHOLE && journal->text[0])
+            find_at(doctor, i, GRADE_BAD, "journal",
+                    "clients wait for the journal of node %" PRIu32 ", since %s: set journal_directory to a faster disk, or one "
+                 "with less other work", i, journal->text);
+        if (!lax && journal->slow_syncs * SLOW_SHARE > journal->syncs)
+            find_at(doctor, i, GRADE_HINT, "journal", "node %" PRIu32 ": %" PRIu64 " of %" PRIu64 " syncs took longer than 0.1 s, and clients waited: set "
+                 "journal_directory to a faster disk, or one with less other work", i, journal->slow_syncs, journal->syncs);
+    }
+    if (lax)
+        check_marks(doctor, patients, count);
+    if (known && whole == known)
+        find(doctor, GRADE_OK, "journal", "%" PRIu32 " of %" PRIu32 " nodes have all their data on disk%s, and survive a power cut", whole, count,
+             lax ? ", but for the last second" : "");
+}
+
+/** A certificate that ends soon, or has ended. Returns whether it did. */
+static bool check_end(struct doctor *doctor, uint32_t node, const char *whose, uint64_t end_s, const char *remedy)
+{
+    char when[CLOCK_TEXT_BYTES];
+    uint64_t now_s = clock_utc_ns() / NS_OF_S;
+    if (end_s == 0 || end_s > now_s + WARN_S)
+        return false;
+    clock_format_utc(end_s * NS_OF_S, when);
+    find_at(doctor, node, end_s <= now_s ? GRADE_BAD : GRADE_HINT, "security", "the certificate of %s %s %s: %s", whose,
+         end_s <= now_s ? "expired at" : "expires at", when, remedy);
+    return true;
+}
+
+/** Whoever reads a key can pass for its owner. Returns whether everybody can. */
+static bool check_key(struct doctor *doctor, const char *path)
+{
+    struct stat info;
+    if (!path || stat(path, &info) != 0 || !(info.st_mode & S_IROTH))
+        return false;
+    find(doctor, GRADE_HINT, "security", "every user of this machine can read %s, and so pass for you: run 'chmod o= %s'", path, path);
+    return true;
+}
+
+/** Those on this machine: nobody else knows when they end. */
+static bool check_own(struct doctor *doctor)
+{
+    struct cert_paths own;
+    struct issue_facts facts;
+    const char *cert = getenv("MCOMP_CERT"), *ca = doctor->config->security.ca, *grid = doctor->config->grid;
+    bool given = cert && *cert, found = false;
+    if (issue_look(ca, ca, grid, &facts, NULL) == MCOMP_OK)
+        found = check_end(doctor, MCOMP_NO_NODE, "the authority", (uint64_t)facts.identity.not_after_s,
+                          "run 'mcomp cert renew ca', and copy ca.crt to all machines");
+    if (!given && cert_files_own(grid, &own, NULL) != MCOMP_OK)
+        return found;
+    if (issue_look(given ? cert : own.cert, ca, grid, &facts, NULL) == MCOMP_OK)
+        found |= check_end(doctor, MCOMP_NO_NODE, "this client", (uint64_t)facts.identity.not_after_s, "let 'mcomp cert renew' make a new one");
+    return check_key(doctor, given ? getenv("MCOMP_KEY") : own.key) || found;
+}
+
+static void check_security(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    uint32_t secure = 0, found = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct mcomp_security *security = &patients[i].security;
+        char whose[32], remedy[128];
+        snprintf(whose, sizeof whose, "node %" PRIu32, i);
+        snprintf(remedy, sizeof remedy, "run 'mcomp cert renew node-%" PRIu32 "', copy the file there, and send its servers SIGHUP", i);
+        secure += security->secure != 0;
+        found += check_end(doctor, i, whose, security->certificate_end_s, remedy);
+        if (security->exposed)
+            find_at(doctor, i, GRADE_HINT, "security", "anyone who can connect to node %" PRIu32 " at %s may read and change everything: add a section "
+                 "security to mcomp.cfg "
+                 "(mcomp cert --help)", i, doctor->config->node[i].address.text);
+    }
+    if (secure && doctor->config->security.on)
+        found += check_own(doctor);
+    if (secure && !found)
+        find(doctor, GRADE_OK, "security", "every connection has TLS, and no certificate expires within 30 days");
+}
+
+static void check_oplog(struct doctor *doctor, const struct patient *patient)
+{
+    if (patient->has_recovery && patient->recovery.oplog_problem[0])
+        find_at(doctor, patient->node, GRADE_BAD, "operation log", "node %" PRIu32 ": %s: make room on that disk, or name another file by oplog in mcomp.cfg",
+             patient->node, patient->recovery.oplog_problem);
+    else if (patient->oplog_dropped)
+        find_at(doctor, patient->node, GRADE_HINT, "operation log",
+             "node %" PRIu32 " has lost %" PRIu64 " lines since its server started: the disk was full, or is too slow for so many operations", patient->node,
+             patient->oplog_dropped);
+}
+
+/** The nodes that cannot reach one node. */
+struct broken_links {
+    struct node_set from;
+    const char *problem; /* as the first of them reports it; NULL if there are none, or they were reported */
+};
+
+/** Reports one finding for all nodes that the same nodes cannot reach, so that an isolated node or a partition makes two. */
+static void report_broken_links(struct doctor *doctor, struct broken_links *links, uint32_t count)
+{
+    char sources[NODE_SET_TEXT_BYTES], targets[NODE_SET_TEXT_BYTES];
+    for (uint32_t i = 0; i < count; i++) {
+        struct node_set to = {0};
+        const char *problem = links[i].problem;
+        if (!problem)
+            continue;
+        for (uint32_t other = i; other < count; other++) {
+            to.has[other] = memcmp(&links[other].from, &links[i].from, sizeof to) == 0;
+            links[other].problem = to.has[other] ? NULL : links[other].problem;
+        }
+        find(doctor, GRADE_BAD, "network", "%s cannot reach %s: %s; transactions between them can hang", node_set_format(&links[i].from, sources),
+             node_set_format(&to, targets), problem);
+    }
+}
+
+/** Checks the connections from each node to each. A server that is down is not a fault of the network: check_answers() has reported it. */
+static void check_network(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    struct broken_links links[GRID_NODES_MAX] = {0};
+    uint64_t slowest_ns = 0, broken = 0;
+    uint32_t from = 0, to = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        for (uint32_t at = 0; patients[i].status == MCOMP_OK && at < patients[i].diagnosis.peer_count; at++) {
+            const struct mcomp_peer_state *peer = &patients[i].diagnosis.peers[at];
+            broken += !peer->round_trip_ns;
+            if (!peer->round_trip_ns && peer->node < count && !is_down(&patients[peer->node])) {
+                links[peer->node].from.has[i] = true;
+                links[peer->node].problem = links[peer->node].problem ? links[peer->node].problem : peer->problem;
+            } else if (peer->round_trip_ns > slowest_ns) {
+                slowest_ns = peer->round_trip_ns;
+                from = i;
+                to = peer->node;
+            }
+        }
+    }
+    report_broken_links(doctor, links, count);
+    char slowest[UNITS_TEXT_BYTES];
+    if (!broken && slowest_ns)
+        find(doctor, GRADE_OK, "network", "all nodes can reach each other; the slowest connection, from %" PRIu32 " to %" PRIu32 ", takes %s", from, to,
+             units_format_duration(slowest_ns, slowest));
+}
+
+static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1__RoundStatus *status)
+{
+    const struct config *config = doctor->config;
+    char age[UNITS_TEXT_BYTES];
+    uint64_t now_ns = clock_utc_ns();
+    if (status->last_error[0]) {
+        find(doctor, GRADE_BAD, "snapshots", "the last one failed: %s", status->last_error);
+        return;
+    }
+    if (status->damaged_file[0]) /* reported with its node */
+        return;
+    const Mcomp__Snapshot__V1__Header *last = status->last ? status->last : status->newest; /* the latter: of before the process started */
+    if (!last) {
+        find(doctor, GRADE_HINT, "snapshots", "node %" PRIu32 ", the leader, has none: take one with 'mcomp snapshot now'", status->node);
+        return;
+    }
+    uint64_t age_ns = now_ns > last->cut_utc_ns ? now_ns - last->cut_utc_ns : 0;
+    bool old = config->snapshot.interval_ns && age_ns > 3 * config->snapshot.interval_ns;
+    find(doctor, old ? GRADE_HINT : GRADE_OK, "snapshots", "the last one is %s old%s; check it with 'mcomp snapshot verify'",
+         units_format_duration(age_ns, age), old ? ", more than three times the interval" : "");
+}
+
+static void check_snapshots(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    uint64_t need = config_grid_bytes(doctor->config);
+    char have[UNITS_TEXT_BYTES], want[UNITS_TEXT_BYTES];
+    const Mcomp__Snapshot__V1__RoundStatus *leader = NULL;
+    const char *denial = NULL;
+    if (doctor->cli->connect)
+        find(doctor, GRADE_HINT, "snapshots", "not checked: with --connect, mcomp does not know the snapshot processes; use --config");
+    for (uint32_t i = 0; i < count; i++) {
+        if (patients[i].is_snapshot_denied) {
+            denial = denial ? denial : patients[i].snapshot_problem;
+            continue;
+        }
+        if (patients[i].snapshot_problem[0])
+            find_at(doctor, i, GRADE_BAD, "snapshots", "%s: start mcomp-snapd there; without it, every snapshot fails", patients[i].snapshot_problem);
+        const Mcomp__Snapshot__V1__RoundStatus *status = patients[i].round ? patients[i].round->round_status : NULL;
+        if (status && snapshot_is_name(status->damaged_file, doctor->config->grid))
+            find_at(doctor, i, GRADE_BAD, "snapshots", "its newest one, %s, is damaged or unreadable: 'mcomp snapshot list' says why; take another with "
+                    "'mcomp snapshot now'", status->damaged_file);
+        if (status && status->leader == i)
+            leader = status;
+    }
+    if (denial)
+        find(doctor, GRADE_HINT, "snapshots", "not checked: %s", denial);
+    if (!leader)
+        return;
+    if (leader->directory_problem[0])
+        find(doctor, GRADE_BAD, "snapshots", "node %" PRIu32 ", the leader, cannot write to its folder: %s", leader->node, leader->directory_problem);
+    else if (leader->directory_free_bytes < need)
+        find(doctor, GRADE_HINT, "snapshots", "node %" PRIu32 ", the leader, has %s of free disk space; a full snapshot may need %s", leader->node,
+             units_format_bytes(leader->directory_free_bytes, have), units_format_bytes(need, want));
+    check_last_snapshot(doctor, leader);
+    if (leader->files_without_copy && leader->copy_problem[0])
+        find(doctor, GRADE_HINT, "snapshots", "%" PRIu32 " are on too few nodes: %s", leader->files_without_copy, leader->copy_problem);
+}
+
+/* ---- dictionaries and queues ---- */
+
+static void take_structure(void *arg, enum structure_grade grade, const char *check, const char *text)
+{
+    static const enum grade grades[] = {[STRUCTURE_WELL] = GRADE_OK, [STRUCTURE_HINT] = GRADE_HINT, [STRUCTURE_BAD] = GRADE_BAD};
+    find(arg, grades[grade], check, "%s", text);
+}
+
+/** Only if all nodes serve their bytes: each question to another one would take until its time-out. */
+static void check_structures(struct doctor *doctor, const struct patient *patients, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if ((patients[i].status != MCOMP_OK && !is_denied(&patients[i])) || patients[i].restore_state != MCOMP_RESTORE_STATE_NONE)
+            return;
+    structure_check(doctor->grid, cli_timeout_ms(doctor->cli), take_structure, doctor);
+}
+
+/* ---- the command ---- */
+
+static enum cli_exit examine(struct doctor *doctor)
+{
+    uint32_t count = doctor->config->nodes;
+    struct patient *patients = calloc(count, sizeof *patients);
+    if (!patients)
+        return cli_quit(doctor->cli, CLI_FAILED, "out of memory");
+    for (uint32_t i = 0; i < count; i++) {
+        patients[i].doctor = doctor;
+        patients[i].node = i;
+    }
+    run_parallel(ask, patients, sizeof *patients, count);
+    if (check_answers(doctor, patients, count) > 0) { /* who is silent agrees with nobody */
+        check_configuration(doctor, patients, count);
+        check_clocks(doctor, patients, count);
+    }
+    for (uint32_t i = 0; i < count; i++)
+        if (patients[i].status == MCOMP_OK)
+            check_machine(doctor, &patients[i]);
+    check_memory(doctor, patients, count);
+    check_restore(doctor, patients, count);
+    check_copies(doctor, patients, count);
+    check_journals(doctor, patients, count);
+    check_security(doctor, patients, count);
+    for (uint32_t i = 0; i < count; i++)
+        check_oplog(doctor, &patients[i]);
+    check_network(doctor, patients, count);
+    check_snapshots(doctor, patients, count);
+    check_structures(doctor, patients, count);
+    for (uint32_t i = 0; i < count; i++)
+        mcomp__snapshot__v1__response__free_unpacked(patients[i].round, NULL);
+    free(patients);
+    return findings_print(&doctor->findings, doctor->cli);
+}
+
+static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *settings UNUSED)
+{
+    struct config config;
+    struct doctor doctor = {.cli = cli, .grid = grid, .config = &config, .findings.config = &config};
+    if (snapshot_configure(cli, &config) != MCOMP_OK) {
+        (void)findings_print(&doctor.findings, cli);
+        return CLI_FAILED;
+    }
+    enum cli_exit code = examine(&doctor);
+    config_free(&config);
+    return code;
+}
+
+const struct command command_doctor = {
+    .name = "doctor",
+    .timeout_ms = 5000,
+    .summary = "check for common problems and suggest fixes",
+    .description = "Check, and report in one line each: whether all servers answer and have the same\n"
+                   "mcomp.cfg, clocks, shared memory, huge pages, limits, lost memory, copies,\n"
+                   "journals, operation logs, the network between all nodes, the snapshot\n"
+                   "processes and their folder, the last snapshot, and whether dictionaries, queues\n"
+                   "and logs are damaged or full, or have failed jobs.\n"
+                   "Exits 1 if a check finds a problem; hints alone do not count.",
+    .examples = "  mcomp doctor\n"
+                "  mcomp --json doctor | jq '.[] | select(.state != \"ok\")'",
+    .run_on_grid = run,
+    .sessions = SESSIONS,
+};

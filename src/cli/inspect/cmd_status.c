@@ -1,0 +1,498 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp status: all nodes, asked side by side. */
+#include <inttypes.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/parallel.h"
+#include "base/units.h"
+#include "cli/commands.h"
+#include "cli/inspect/connected_users.h"
+#include "cli/inspect/copies.h"
+#include "cli/inspect/journal_state.h"
+#include "cli/inspect/node_stats.h"
+#include "cli/output/output.h"
+#include "cli/snapshot/snapshot.h"
+#include "mcomp_look.h"
+#include "mcomp_recover.h"
+
+#define STATUS_SESSIONS 256u    /* as many nodes as a grid can have: nobody waits for anybody */
+
+struct status_settings {
+    const char *node; /* NULL: all */
+};
+
+static const struct arg_spec options[] = {
+    {.name = "node", .kind = ARG_TEXT, .value = "I", .words = "self", .offset = offsetof(struct status_settings, node),
+     .help = "ask only this node; self: $MCOMP_NODE, else the node\n"
+             "whose address is this machine's"},
+};
+
+/** One node and what it is asked. */
+struct asked {
+    struct mcomp *grid; /* borrowed */
+    uint32_t node, timeout_ms;
+    enum mcomp_status outcome;
+    struct mcomp_node_status status; /* when outcome is OK */
+    struct mcomp_error error;        /* else */
+    bool has_recovery;
+    struct mcomp_recovery recovery;  /* if has_recovery: servers of the first release do not tell */
+    struct mcomp_security *security; /* owned; NULL: it has not told */
+    struct mcomp_copy_state copy;    /* zero: the node has one copy of each byte, or has not told */
+    struct mcomp_journal journal;    /* zero: the node has none, or has not told */
+    const struct config *config;     /* borrowed */
+    bool ask_snapshot;               /* its snapshot process, too */
+    uint64_t snapshot_timeout_ns;
+    json_t *snapshot;                /* owned; what that says */
+};
+
+static void *ask_node(void *arg)
+{
+    struct asked *asked = arg;
+    struct mcomp_error ignored;
+    asked->outcome = mcomp_node_status(asked->grid, asked->node, &asked->status, asked->timeout_ms, &asked->error);
+    asked->has_recovery =
+        asked->outcome == MCOMP_OK && mcomp_node_recovery(asked->grid, asked->node, 0, &asked->recovery, asked->timeout_ms, &ignored) == MCOMP_OK;
+    asked->security = asked->outcome == MCOMP_OK ? malloc(sizeof *asked->security) : NULL;
+    if (asked->security && mcomp_node_security(asked->grid, asked->node, asked->security, asked->timeout_ms, &ignored) != MCOMP_OK) {
+        free(asked->security);
+        asked->security = NULL;
+    }
+    if (asked->outcome != MCOMP_OK || asked->config->copies < 2 ||
+        mcomp_node_copy(asked->grid, asked->node, &asked->copy, asked->timeout_ms, &ignored) != MCOMP_OK)
+        asked->copy = (struct mcomp_copy_state){0};
+    if (asked->outcome != MCOMP_OK || asked->config->journal.mode == CONFIG_JOURNAL_OFF ||
+        mcomp_node_journal(asked->grid, asked->node, &asked->journal, asked->timeout_ms, &ignored) != MCOMP_OK)
+        asked->journal = (struct mcomp_journal){0};
+    if (asked->ask_snapshot)
+        asked->snapshot = snapshot_ask_node(asked->config, asked->node, asked->snapshot_timeout_ns);
+    return NULL;
+}
+
+static const char *state_name(const struct asked *asked)
+{
+    switch (asked->outcome) {
+    case MCOMP_OK:
+        return asked->status.restore_state == MCOMP_RESTORE_STATE_NONE   ? "up"
+               : asked->status.restore_state == MCOMP_RESTORE_STATE_LOST ? "lost"
+                                                                         : "restoring";
+    case MCOMP_UNAVAILABLE:
+    case MCOMP_DEADLINE_EXCEEDED:
+        return "unreachable";
+    case MCOMP_FAILED_PRECONDITION:
+    case MCOMP_WRONG_NODE:
+        return "mismatch";
+    default:
+        return "failed";
+    }
+}
+
+/** Of the process that serves the node, or should. */
+static const char *address_of(const struct asked *asked)
+{
+    return asked->copy.second ? copies_address(asked->config, asked->node, &asked->copy) : mcomp_node_address(asked->grid, asked->node);
+}
+
+/* ---- the table ---- */
+
+enum { COLUMN_NODE, COLUMN_STATE, COLUMN_ADDRESS, COLUMN_SEGMENT, COLUMN_CONNECTIONS, COLUMN_OPS, COLUMN_READ, COLUMN_WRITE, COLUMN_ADD,
+       COLUMN_CAS, COLUMN_MULTI, COLUMN_TXN, COLUMN_PREPARED, COLUMN_ERRORS, COLUMN_TRIP, COLUMN_UPTIME,
+       COLUMN_COPIES, /* the last: only shown where nodes have two, or a journal in their place */
+       COLUMNS };
+
+static const struct table_column columns[COLUMNS] = {
+    [COLUMN_NODE] = {"NODE", true, 0},       [COLUMN_STATE] = {"STATE", false, 0},  [COLUMN_ADDRESS] = {"ADDRESS", false, 0},
+    [COLUMN_SEGMENT] = {"SEGMENT", true, 1}, [COLUMN_CONNECTIONS] = {"CONNS", true, 1},
+    [COLUMN_OPS] = {"OPS", true, 0},         [COLUMN_READ] = {"READ", true, 3},     [COLUMN_WRITE] = {"WRITE", true, 3},
+    [COLUMN_ADD] = {"ADD", true, 4},         [COLUMN_CAS] = {"CAS", true, 4},       [COLUMN_MULTI] = {"MULTI", true, 4},
+    [COLUMN_TXN] = {"TXN", true, 4},         [COLUMN_PREPARED] = {"PREPARED", true, 2},
+    [COLUMN_ERRORS] = {"ERRORS", true, 2},   [COLUMN_TRIP] = {"ROUND TRIP", true, 0},
+    [COLUMN_UPTIME] = {"UPTIME", true, 1},   [COLUMN_COPIES] = {"COPIES", false, 0},
+};
+
+static void fill_count(struct table_cell *row, int column, uint64_t count)
+{
+    char text[OUTPUT_COUNT_BYTES];
+    snprintf(row[column].text, TABLE_CELL_BYTES, "%s", output_count(count, text));
+}
+
+static void fill_up(struct table_cell *row, const struct mcomp_node_status *status)
+{
+    char text[UNITS_TEXT_BYTES];
+    uint64_t errors = node_errors(status);
+    snprintf(row[COLUMN_SEGMENT].text, TABLE_CELL_BYTES, "%s", units_format_bytes(status->segment_size, text));
+    fill_count(row, COLUMN_CONNECTIONS, status->connections);
+    fill_count(row, COLUMN_OPS, node_operations(status));
+    fill_count(row, COLUMN_READ, status->read.count);
+    fill_count(row, COLUMN_WRITE, status->write.count);
+    fill_count(row, COLUMN_ADD, status->fetch_add.count);
+    fill_count(row, COLUMN_CAS, status->compare_and_swap.count);
+    fill_count(row, COLUMN_MULTI, status->multi.count);
+    fill_count(row, COLUMN_TXN, status->transaction.count);
+    fill_count(row, COLUMN_PREPARED, status->prepared);
+    row[COLUMN_PREPARED].colour = status->in_doubt ? COLOUR_YELLOW : NULL;
+    if (status->prepared) {
+        char doubt[32] = "";
+        if (status->in_doubt)
+            snprintf(doubt, sizeof doubt, " (%" PRIu32 " in doubt)", status->in_doubt);
+        snprintf(row[COLUMN_PREPARED].text, TABLE_CELL_BYTES, "%" PRIu32 "%s, %s", status->prepared, doubt,
+                 units_format_duration(status->prepared_oldest_ms * 1000000, text));
+    }
+    fill_count(row, COLUMN_ERRORS, errors);
+    row[COLUMN_ERRORS].colour = errors ? COLOUR_YELLOW : NULL;
+    snprintf(row[COLUMN_TRIP].text, TABLE_CELL_BYTES, "%s", units_format_duration(status->round_trip_ns, text));
+    snprintf(row[COLUMN_UPTIME].text, TABLE_CELL_BYTES, "%s", units_format_duration(status->uptime_ms * 1000000, text));
+}
+
+static void fill_copies(struct table_cell *cell, const struct asked *asked)
+{
+    char text[COPIES_TEXT_BYTES];
+    snprintf(cell->text, TABLE_CELL_BYTES, "%s", copies_text(&asked->copy, asked->status.segment_size, text));
+    cell->colour = asked->copy.copies > 1 ? COLOUR_GREEN : COLOUR_YELLOW;
+}
+
+static void fill_journal(struct table_cell *cell, const struct asked *asked)
+{
+    snprintf(cell->text, TABLE_CELL_BYTES, "%s", journal_state_text(&asked->journal, asked->config->journal.mode == CONFIG_JOURNAL_1S));
+    cell->colour = asked->journal.state == MCOMP_JOURNAL_STATE_WHOLE && !asked->journal.text[0] ? COLOUR_GREEN : COLOUR_YELLOW;
+}
+
+/** Zeros that are none: the node does not tell this user what others do. */
+static void hide_counts(struct table_cell *row)
+{
+    for (int column = COLUMN_CONNECTIONS; column <= COLUMN_ERRORS; column++)
+        snprintf(row[column].text, TABLE_CELL_BYTES, "-");
+}
+
+static void print_people(const struct cli *cli, const struct asked *asked, uint32_t count)
+{
+    const struct mcomp_security **nodes = calloc(count, sizeof *nodes);
+    for (uint32_t i = 0; nodes && i < count; i++)
+        nodes[i] = asked[i].security;
+    if (nodes)
+        connected_users_print(cli, &(struct connected_users){nodes, count});
+    free(nodes);
+}
+
+static void print_summary(const struct mcomp *grid, const struct asked *asked, uint32_t count)
+{
+    uint64_t up = 0, connections = 0, total = 0;
+    bool partial = false;
+    char size[UNITS_TEXT_BYTES], ops[OUTPUT_COUNT_BYTES];
+    for (uint32_t i = 0; i < count; i++) {
+        if (asked[i].outcome != MCOMP_OK)
+            continue;
+        up += asked[i].status.restore_state == MCOMP_RESTORE_STATE_NONE;
+        connections += asked[i].status.connections;
+        total += node_operations(&asked[i].status);
+        partial |= asked[i].security && asked[i].security->partial;
+    }
+    printf("grid %s: %" PRIu64 " of %" PRIu32 " nodes up, %s", mcomp_name(grid), up, count, units_format_bytes(mcomp_size(grid), size));
+    if (!partial)
+        printf(", %" PRIu64 " connection%s, %s operation%s", connections, connections == 1 ? "" : "s", output_count(total, ops), total == 1 ? "" : "s");
+    putchar('\n');
+}
+
+/** Nodes whose home processes do not serve them. */
+static void print_seconds(const struct asked *asked, uint32_t count)
+{
+    const char *before = "served by the second process: node ";
+    for (uint32_t i = 0; i < count; i++) {
+        if (!asked[i].copy.second)
+            continue;
+        printf("%s%" PRIu32, before, asked[i].node);
+        before = ", ";
+    }
+    if (before[0] == ',')
+        putchar('\n');
+}
+
+/** Name the nodes of which that is true. */
+static void print_nodes(struct mcomp *grid, const struct asked *asked, uint32_t count, const char *before, int (*is)(struct mcomp *grid, uint32_t node))
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (!is(grid, asked[i].node))
+            continue;
+        printf("%s%" PRIu32, before, asked[i].node);
+        before = ", ";
+    }
+    if (before[0] == ',')
+        putchar('\n');
+}
+
+static bool print_table(const struct cli *cli, struct mcomp *grid, const struct asked *asked, uint32_t count)
+{
+    bool copies = asked[0].config->copies > 1, journal = asked[0].config->journal.mode != CONFIG_JOURNAL_OFF;
+    struct table_column shown[COLUMNS];
+    memcpy(shown, columns, sizeof shown);
+    if (journal)
+        shown[COLUMN_COPIES].title = "JOURNAL";
+    struct table table = {.columns = shown, .column_count = copies || journal ? COLUMNS : COLUMN_COPIES};
+    for (uint32_t i = 0; i < count; i++) {
+        struct table_cell *row = table_row(&table);
+        if (!row)
+            return cli_print_table(cli, &table, false);
+        bool up = asked[i].outcome == MCOMP_OK;
+        snprintf(row[COLUMN_NODE].text, TABLE_CELL_BYTES, "%" PRIu32, asked[i].node);
+        bool serves = up && asked[i].status.restore_state == MCOMP_RESTORE_STATE_NONE;
+        snprintf(row[COLUMN_STATE].text, TABLE_CELL_BYTES, "%s", state_name(&asked[i]));
+        row[COLUMN_STATE].colour = serves ? COLOUR_GREEN : up ? COLOUR_YELLOW : COLOUR_RED;
+        snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "%s", address_of(&asked[i]));
+        if (up)
+            fill_up(row, &asked[i].status);
+        if (up && copies)
+            fill_copies(&row[COLUMN_COPIES], &asked[i]);
+        else if (up && journal)
+            fill_journal(&row[COLUMN_COPIES], &asked[i]);
+        if (asked[i].security && asked[i].security->partial)
+            hide_counts(row);
+    }
+    (void)cli_print_table(cli, &table, true);
+    if (count == mcomp_nodes(grid)) {
+        print_summary(grid, asked, count);
+        print_nodes(grid, asked, count, "on this machine, read directly from memory: node ", mcomp_node_is_local);
+        print_nodes(grid, asked, count, "connected through a Unix socket: node ", mcomp_node_uses_unix);
+        print_seconds(asked, count);
+    }
+    print_people(cli, asked, count);
+    return true;
+}
+
+/* ---- JSON ---- */
+
+static json_t *count_json(const struct mcomp_operation_count *count)
+{
+    return json_pack("{s:o, s:o, s:o}", "count", output_json_number(count->count), "errors", output_json_number(count->errors), "bytes",
+                     output_json_number(count->bytes));
+}
+
+static void set_number(json_t *object, const char *key, uint64_t value)
+{
+    json_object_set_new(object, key, output_json_number(value));
+}
+
+static void set_count(json_t *object, const char *key, uint32_t value)
+{
+    json_object_set_new(object, key, json_integer(value));
+}
+
+static const char *restore_name(enum mcomp_restore_state state)
+{
+    switch (state) {
+    case MCOMP_RESTORE_STATE_NONE:
+        return "none";
+    case MCOMP_RESTORE_STATE_BEGUN:
+        return "begun";
+    case MCOMP_RESTORE_STATE_PART:
+        return "part";
+    case MCOMP_RESTORE_STATE_COMPLETE:
+        return "complete";
+    case MCOMP_RESTORE_STATE_LOST:
+        return "lost";
+    }
+    return "unknown";
+}
+
+static void add_transactions(json_t *object, const struct mcomp_node_status *status)
+{
+    json_object_set_new(object, "transaction", count_json(&status->transaction));
+    set_count(object, "sessions", status->sessions);
+    set_count(object, "sessions_max", status->sessions_max);
+    set_count(object, "prepared", status->prepared);
+    set_count(object, "in_doubt", status->in_doubt);
+    set_number(object, "prepared_oldest_ms", status->prepared_oldest_ms);
+    set_number(object, "transactions_committed", status->transactions_committed);
+    set_number(object, "transactions_aborted_busy", status->transactions_aborted_busy);
+    set_number(object, "transactions_aborted_compare", status->transactions_aborted_compare);
+    set_number(object, "transactions_aborted_frozen", status->transactions_aborted_frozen);
+    set_number(object, "transactions_aborted_other", status->transactions_aborted_other);
+    set_number(object, "transactions_resolved", status->transactions_resolved);
+    set_number(object, "sessions_collected", status->sessions_collected);
+}
+
+static void add_status(json_t *object, const struct mcomp_node_status *status)
+{
+    json_object_set_new(object, "server", output_json_text(status->server));
+    set_number(object, "round_trip_ns", status->round_trip_ns);
+    set_number(object, "segment_size", status->segment_size);
+    json_object_set_new(object, "segment_id", output_json_value(status->segment_id));
+    set_number(object, "process_id", status->process_id);
+    set_number(object, "uptime_ms", status->uptime_ms);
+    set_number(object, "attach_count", status->attach_count);
+    set_number(object, "writes_finished_at_start", status->writes_finished_at_start);
+    set_count(object, "connections", status->connections);
+    set_number(object, "connections_accepted", status->connections_accepted);
+    set_number(object, "connections_refused", status->connections_refused);
+    set_number(object, "connections_broken", status->connections_broken);
+    set_number(object, "operations", node_operations(status));
+    json_object_set_new(object, "read", count_json(&status->read));
+    json_object_set_new(object, "write", count_json(&status->write));
+    json_object_set_new(object, "fetch_add", count_json(&status->fetch_add));
+    json_object_set_new(object, "compare_and_swap", count_json(&status->compare_and_swap));
+    json_object_set_new(object, "multi", count_json(&status->multi));
+    json_object_set_new(object, "other", count_json(&status->other));
+    set_number(object, "jobs_handed_to_workers", status->jobs_handed_to_workers);
+    set_count(object, "jobs_waiting", status->jobs_waiting);
+    set_number(object, "bytes_in", status->bytes_in);
+    set_number(object, "bytes_out", status->bytes_out);
+    set_number(object, "buffered_in", status->buffered_in);
+    set_number(object, "buffered_out", status->buffered_out);
+    set_number(object, "oplog_lines", status->oplog_lines);
+    set_number(object, "oplog_dropped", status->oplog_dropped);
+    json_object_set_new(object, "restore_state", json_string(restore_name(status->restore_state)));
+    json_object_set_new(object, "restore_id", output_json_value(status->restore_id));
+    json_object_set_new(object, "restore_file", output_json_value(status->restore_file));
+    set_count(object, "restore_round", status->restore_round);
+    add_transactions(object, status);
+}
+
+static void add_recovery(json_t *object, const struct mcomp_recovery *recovery)
+{
+    set_number(object, "lost_ns", recovery->lost_ns);
+    json_object_set_new(object, "recovery", output_json_text(recovery->doing));
+    json_object_set_new(object, "state_problem", output_json_text(recovery->state_problem));
+    json_object_set_new(object, "restore_in_progress", json_boolean(recovery->restoring));
+}
+
+static bool print_json(const struct cli *cli, struct mcomp *grid, const struct asked *asked, uint32_t count)
+{
+    json_t *array = json_array();
+    for (uint32_t i = 0; i < count; i++) {
+        json_t *object = json_pack("{s:i, s:s, s:s}", "node", (int)asked[i].node, "address", address_of(&asked[i]), "state",
+                                   state_name(&asked[i]));
+        if (!object)
+            break;
+        if (asked[i].outcome == MCOMP_OK)
+            add_status(object, &asked[i].status);
+        else
+            json_object_set_new(object, "error", cli_error_json(&asked[i].error));
+        json_object_set_new(object, "local", json_boolean(mcomp_node_is_local(grid, asked[i].node)));
+        json_object_set_new(object, "unix_socket", json_boolean(mcomp_node_uses_unix(grid, asked[i].node)));
+        copies_add_json(object, &asked[i].copy);
+        journal_state_add_json(object, &asked[i].journal);
+        if (asked[i].has_recovery)
+            add_recovery(object, &asked[i].recovery);
+        if (asked[i].security)
+            connected_users_add_json(object, asked[i].security);
+        if (asked[i].snapshot)
+            json_object_set(object, "snapshot", asked[i].snapshot);
+        json_array_append_new(array, object);
+    }
+    return cli_json_done(cli, output_json(array)) == CLI_DONE;
+}
+
+/* ---- the command ---- */
+
+static void tell_trouble(const struct cli *cli, const struct asked *asked)
+{
+    char when[CLOCK_TEXT_BYTES];
+    if (asked->outcome == MCOMP_OK && asked->status.restore_state == MCOMP_RESTORE_STATE_LOST)
+        cli_message(cli, "node %" PRIu32 " lost its memory (found at %s) and refuses requests; %s", asked->node,
+                    clock_format_utc(asked->recovery.lost_ns, when), asked->recovery.doing[0] ? asked->recovery.doing : "see 'mcomp recover'");
+    else if (asked->outcome == MCOMP_OK && asked->has_recovery && !asked->recovery.restoring)
+        cli_message(cli, "node %" PRIu32 " refuses requests because the restore of a snapshot was interrupted: run 'mcomp snapshot restore' again, with the "
+                    "same file%s", asked->node, asked->status.restore_state == MCOMP_RESTORE_STATE_COMPLETE ? ", which finishes it" : "");
+    else if (asked->outcome == MCOMP_OK)
+        cli_message(cli, "node %" PRIu32 " refuses requests until the restore of a snapshot completes%s", asked->node,
+                    asked->status.restore_state == MCOMP_RESTORE_STATE_COMPLETE ? "; its own part is complete" : "");
+    else
+        cli_message(cli, "%s", asked->error.text);
+}
+
+static const char *journal_trouble(const struct mcomp_journal *journal)
+{
+    return journal->state == MCOMP_JOURNAL_STATE_FAILS   ? "takes no changes"
+           : journal->state == MCOMP_JOURNAL_STATE_WHOLE ? "is late, and clients wait for it"
+                                                         : "does not protect it yet";
+}
+
+/** Say what is wrong with each node that is not up. Unreachable outweighs all else. */
+static enum cli_exit judge(const struct cli *cli, const struct asked *asked, uint32_t count)
+{
+    enum cli_exit code = CLI_DONE;
+    for (uint32_t i = 0; i < count; i++) {
+        if (asked[i].has_recovery && asked[i].recovery.state_problem[0])
+            cli_message(cli, "node %" PRIu32 " would not notice a loss of its memory after a reboot: %s", asked[i].node, asked[i].recovery.state_problem);
+        if (strcmp(state_name(&asked[i]), "up") == 0) {
+            if (asked[i].copy.copies == 1)
+                cli_message(cli, "node %" PRIu32 " has only one copy of its data: %s", asked[i].node, asked[i].copy.text);
+            if (asked[i].journal.text[0])
+                cli_message(cli, "the journal of node %" PRIu32 " %s: %s", asked[i].node, journal_trouble(&asked[i].journal), asked[i].journal.text);
+            continue;
+        }
+        tell_trouble(cli, &asked[i]);
+        if (strcmp(state_name(&asked[i]), "unreachable") == 0)
+            code = CLI_UNREACHABLE;
+        else if (code == CLI_DONE)
+            code = CLI_FAILED;
+    }
+    return code;
+}
+
+/** Nodes first … first + count - 1. */
+static enum cli_exit show_status(const struct cli *cli, struct mcomp *grid, const struct config *config, uint32_t first, uint32_t count)
+{
+    struct asked *asked = calloc(count, sizeof *asked);
+    if (!asked)
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+    for (uint32_t i = 0; i < count; i++) {
+        asked[i].grid = grid;
+        asked[i].node = first + i;
+        asked[i].timeout_ms = cli_timeout_ms(cli);
+        asked[i].config = config;
+        asked[i].ask_snapshot = cli->json;
+        asked[i].snapshot_timeout_ns = snapshot_timeout_ns(cli);
+    }
+    run_parallel(ask_node, asked, sizeof *asked, count);
+    enum cli_exit code = judge(cli, asked, count);
+    bool printed = cli->json ? print_json(cli, grid, asked, count) : print_table(cli, grid, asked, count);
+    for (uint32_t i = 0; i < count; i++) {
+        json_decref(asked[i].snapshot);
+        free(asked[i].security);
+    }
+    free(asked);
+    return code == CLI_DONE && !printed ? CLI_FAILED : code;
+}
+
+static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct status_settings *settings = opaque;
+    struct config config;
+    uint32_t first = 0;
+    if (snapshot_configure(cli, &config) != MCOMP_OK)
+        return CLI_FAILED;
+    enum cli_exit code = settings->node ? snapshot_pick_node(cli, &config, settings->node, &first) : CLI_DONE;
+    if (code == CLI_DONE)
+        code = show_status(cli, grid, &config, first, settings->node ? 1 : mcomp_nodes(grid));
+    config_free(&config);
+    return code;
+}
+
+const struct command command_status = {
+    .name = "status",
+    .timeout_ms = 2000,
+    .summary = "show the state of all nodes",
+    .description = "Ask all nodes for their state and print a table: state, address, segment size,\n"
+                   "connections, operations since the server started (in total and by kind), round\n"
+                   "trip and uptime. A narrow terminal shows fewer columns. Also show which nodes\n"
+                   "are on this machine, where programs can read their memory directly, and, on a\n"
+                   "grid with a section security, which users are connected.\n"
+                   "States: up; restoring (a restore of a snapshot is in progress or was\n"
+                   "interrupted); lost (its memory is gone: see 'mcomp recover'); unreachable;\n"
+                   "mismatch (its configuration differs from this one); failed.\n"
+                   "With --json, also show what each node's snapshot process reports. With --node,\n"
+                   "report on that node alone, for use as a health check.\n"
+                   "Exits 4 if a node is unreachable, 1 if one is not up for another reason; the\n"
+                   "others are still shown.",
+    .examples = "  mcomp status\n"
+                "  mcomp status --timeout 500ms\n"
+                "  mcomp status --node self\n"
+                "  mcomp status --json | jq '.[] | select(.state != \"up\")'",
+    .options = ARG_TABLE(options),
+    .settings_bytes = sizeof(struct status_settings),
+    .run_on_grid = run,
+    .sessions = STATUS_SESSIONS,
+};

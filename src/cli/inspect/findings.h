@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The findings of `mcomp doctor`: collects them, merges those that many nodes have in common, and prints them. */
+#ifndef CLI_INSPECT_FINDINGS_H
+#define CLI_INSPECT_FINDINGS_H
+
+#include "base/limits.h"
+#include "cli/cli.h"
+#include "config/config.h"
+
+enum grade { GRADE_OK, GRADE_HINT, GRADE_BAD };
+
+struct node_set {
+    bool has[GRID_NODES_MAX];
+};
+
+#define NODE_SET_TEXT_BYTES 160u
+
+/** Formats a set as "node 3" or "nodes 0-4, 7". A list that does not fit ends with "...". Returns text. */
+const char *node_set_format(const struct node_set *set, char text[NODE_SET_TEXT_BYTES]);
+
+/** Set `config` and zero the other members. One thread. */
+struct findings {
+    const struct config *config; /* borrowed */
+    struct finding *items;       /* owned */
+    size_t count, capacity;
+    bool out_of_memory;          /* a finding is missing */
+};
+
+/** Adds a finding about one node, or about the whole grid if `node` is MCOMP_NO_NODE. `check` must outlive the findings. */
+void findings_add(struct findings *findings, uint32_t node, enum grade grade, const char *check, const char *text);
+
+/** Prints the findings in the order in which they were added, and frees them. Three or more that differ only in node, address and numbers are printed
+ *  as one. Returns CLI_FAILED if any is GRADE_BAD. */
+enum cli_exit findings_print(struct findings *findings, const struct cli *cli);
+
+#endif

@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/inspect/node_stats.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/parallel.h"
+
+struct asked {
+    struct node_stats *stats;
+    struct mcomp *grid;
+    uint32_t timeout_ms;
+};
+
+static void *ask_node(void *arg)
+{
+    struct asked *asked = arg;
+    struct node_stats *stats = asked->stats;
+    stats->status = mcomp_node_stats(asked->grid, stats->node, stats->list, MCOMP_OPERATIONS_MAX, &stats->count, asked->timeout_ms, &stats->error);
+    return NULL;
+}
+
+struct node_stats *node_stats_ask(struct mcomp *grid, uint32_t timeout_ms)
+{
+    uint32_t count = mcomp_nodes(grid);
+    struct node_stats *nodes = calloc(count, sizeof *nodes);
+    struct asked *asked = calloc(count, sizeof *asked);
+    bool ok = nodes && asked;
+    for (uint32_t i = 0; ok && i < count; i++) {
+        nodes[i].node = i;
+        nodes[i].list = calloc(MCOMP_OPERATIONS_MAX, sizeof *nodes[i].list);
+        ok = nodes[i].list;
+    }
+    if (!ok) {
+        node_stats_free(nodes, count);
+        free(asked);
+        return NULL;
+    }
+    for (uint32_t i = 0; i < count; i++)
+        asked[i] = (struct asked){.stats = &nodes[i], .grid = grid, .timeout_ms = timeout_ms};
+    run_parallel(ask_node, asked, sizeof *asked, count);
+    free(asked);
+    return nodes;
+}
+
+void node_stats_free(struct node_stats *nodes, uint32_t count)
+{
+    for (uint32_t i = 0; nodes && i < count; i++)
+        free(nodes[i].list);
+    free(nodes);
+}
+
+struct mcomp_operation_stats *node_stats_find(const struct node_stats *stats, const char *operation)
+{
+    for (size_t i = 0; i < stats->count; i++)
+        if (strcmp(stats->list[i].operation, operation) == 0)
+            return &stats->list[i];
+    return NULL;
+}
+
+bool node_stats_sum(const struct node_stats *nodes, uint32_t count, struct node_stats *sum)
+{
+    *sum = (struct node_stats){.list = calloc(MCOMP_OPERATIONS_MAX, sizeof *sum->list)};
+    if (!sum->list)
+        return false;
+    for (uint32_t i = 0; i < count; i++)
+        for (size_t at = 0; at < nodes[i].count; at++) {
+            const struct mcomp_operation_stats *from = &nodes[i].list[at];
+            struct mcomp_operation_stats *to = node_stats_find(sum, from->operation);
+            if (!to && sum->count < MCOMP_OPERATIONS_MAX) {
+                to = &sum->list[sum->count++];
+                memcpy(to->operation, from->operation, sizeof to->operation);
+            }
+            if (!to)
+                continue;
+            to->count.count += from->count.count;
+            to->count.errors += from->count.errors;
+            to->count.bytes += from->count.bytes;
+            mcomp_latency_add(&to->latency, &from->latency);
+        }
+    return true;
+}
+
+uint64_t node_operations(const struct mcomp_node_status *status)
+{
+    return status->read.count + status->write.count + status->fetch_add.count + status->compare_and_swap.count + status->multi.count +
+           status->transaction.count;
+}
+
+uint64_t node_errors(const struct mcomp_node_status *status)
+{
+    return status->read.errors + status->write.errors + status->fetch_add.errors + status->compare_and_swap.errors + status->multi.errors +
+           status->transaction.errors;
+}

@@ -1,0 +1,128 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/inspect/place_names.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/le.h"
+#include "base/text.h"
+#include "core/regions/directory.h"
+#include "core/structures/dict.h"
+#include "core/structures/event_log.h"
+
+struct place_names {
+    const struct byte_view *view; /* borrowed */
+    struct region_directory directory;
+    uint8_t block[DICT_BLOCK_BYTES];
+};
+
+/* ---- regions ---- */
+
+static enum mcomp_status read_view(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
+{
+    return byte_view_read(self, address, bytes, length, err);
+}
+
+struct place_names *place_names_open(const struct byte_view *view)
+{
+    struct place_names *names = malloc(sizeof *names);
+    const struct region_source source = {.grid_bytes = view->size, .segment_bytes = view->segment_size,
+                                         .atomic_bytes = view->grid ? mcomp_max_message(view->grid) : UINT64_MAX, .read = read_view,
+                                         .self = (void *)(uintptr_t)view};
+    struct err err;
+    if (!names)
+        return NULL;
+    names->view = view;
+    if (region_directory_read(&names->directory, &source, &err) == MCOMP_OK)
+        return names;
+    free(names);
+    return NULL;
+}
+
+void place_names_close(struct place_names *names)
+{
+    if (names)
+        region_directory_free(&names->directory);
+    free(names);
+}
+
+/* ---- what is in a block ---- */
+
+struct search {
+    const uint8_t *at; /* in the block */
+    const struct dict *dict;
+    bool found;
+    char *text; /* PLACE_NAMES_BYTES, where something follows */
+    size_t room;
+};
+
+static void look_at_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry *entry)
+{
+    struct search *search = arg;
+    char key[64];
+    if (search->at < entry->key - DICT_ENTRY_HEAD_BYTES || search->at >= entry->value.data + entry->value.bytes)
+        return;
+    search->found = true;
+    if (search->dict->attempts) {
+        snprintf(search->text, search->room, ": job %" PRIu64, le64_get(entry->key));
+        return;
+    }
+    (void)text_show(key, sizeof key, (const char *)entry->key, entry->key_bytes);
+    snprintf(search->text, search->room, ": %s %s", search->at >= entry->value.data ? "value of" : search->at >= entry->key ? "key" : "entry of", key);
+}
+
+static void look_at_events(struct search *search, const uint8_t *block)
+{
+    struct events_run run;
+    struct event event;
+    if (!events_select(block, 0, UINT32_MAX, UINT32_MAX, &run) || search->at < block + run.at)
+        return;
+    const uint8_t *at = block + run.at;
+    for (uint64_t number = run.number; at && at < block + run.end; number++) {
+        at = events_take(at, block + run.end, &event);
+        if (at <= search->at)
+            continue;
+        search->found = true;
+        snprintf(search->text, search->room, ": entry %" PRIu64, number);
+        return;
+    }
+}
+
+/** Tell what of a structure is at this offset of its region. False: nothing in particular. */
+static bool look_into(struct place_names *names, const struct mcomp_region_info *region, uint64_t offset, char *text, size_t room)
+{
+    uint8_t head[DICT_HEAD_BYTES];
+    struct dict dict;
+    struct err err;
+    if (!region_is_for_structure(region->name) || region->bytes < sizeof head || byte_view_read(names->view, region->address, head, sizeof head, &err) ||
+        dict_read_head(head, region->bytes, &dict, &err) != MCOMP_OK || offset < dict.first || (offset - dict.first) / DICT_BLOCK_BYTES >= dict.used)
+        return false;
+    uint64_t at = (offset - dict.first) % DICT_BLOCK_BYTES;
+    struct search search = {.at = names->block + at, .dict = &dict, .text = text, .room = room};
+    if (byte_view_read(names->view, region->address + offset - at, names->block, sizeof names->block, &err) != MCOMP_OK)
+        return false;
+    if (dict.is_log)
+        look_at_events(&search, names->block);
+    else
+        (void)!dict_each(&dict, names->block, 0, look_at_entry, &search); /* also in a damaged block, as far as it can be read */
+    return search.found;
+}
+
+const char *place_names_tell(struct place_names *names, uint64_t address, char text[PLACE_NAMES_BYTES])
+{
+    text[0] = 0;
+    for (size_t i = 0; names && i < names->directory.count; i++) {
+        const struct region_entry *entry = &names->directory.entries[i];
+        const struct mcomp_region_info *region = &entry->info;
+        if (entry->state != REGION_IN_USE || address < region->address || address - region->address >= region->bytes)
+            continue;
+        size_t used = (size_t)snprintf(text, PLACE_NAMES_BYTES, "%s", region->name);
+        uint64_t offset = address - region->address;
+        if (!look_into(names, region, offset, text + used, PLACE_NAMES_BYTES - used) && offset > 0)
+            snprintf(text + used, PLACE_NAMES_BYTES - used, "+0x%" PRIx64, offset);
+        break;
+    }
+    return text;
+}

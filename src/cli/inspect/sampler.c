@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/inspect/sampler.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/parallel.h"
+#include "cli/inspect/node_stats.h"
+
+struct asked {
+    struct sampler *sampler;
+    struct node_sample *sample; /* NULL: the process that leads is asked */
+    double seconds; /* since the look before; 0: there was none */
+};
+
+static double rate(uint64_t now, uint64_t before, double seconds)
+{
+    return seconds > 0 && now >= before ? (double)(now - before) / seconds : 0;
+}
+
+/** The latencies of what touches bytes. false: they cannot be told. */
+static bool ask_latency(const struct asked *asked, struct mcomp_latency *latency)
+{
+    static const char *const names[] = {"read", "write", "add", "cas", "multi", "execute", "prepare", "decide", "resolve"};
+    struct mcomp_error ignored;
+    struct node_stats stats = {.list = calloc(MCOMP_OPERATIONS_MAX, sizeof *stats.list)};
+    *latency = (struct mcomp_latency){0};
+    enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
+    if (stats.list)
+        status = mcomp_node_stats(asked->sampler->grid, asked->sample->node, stats.list, MCOMP_OPERATIONS_MAX, &stats.count, asked->sampler->timeout_ms,
+                                  &ignored);
+    bool ok = status == MCOMP_OK;
+    asked->sample->is_hidden = status == MCOMP_PERMISSION_DENIED;
+    for (size_t i = 0; ok && i < sizeof names / sizeof *names; i++) {
+        const struct mcomp_operation_stats *operation = node_stats_find(&stats, names[i]);
+        if (operation)
+            mcomp_latency_add(latency, &operation->latency);
+    }
+    free(stats.list);
+    return ok;
+}
+
+/** Operations are counted by their latencies: two answers would count one between them in one interval, and tell its latency in another. */
+static void take_latencies(struct asked *asked, double seconds)
+{
+    struct node_sample *sample = asked->sample;
+    struct mcomp_latency all;
+    bool told = ask_latency(asked, &all);
+    if (told && sample->latency_told && seconds > 0) {
+        sample->latency = all;
+        mcomp_latency_since(&sample->latency, &sample->latency_all);
+        uint64_t count = 0;
+        for (uint32_t i = 0; i < sample->latency.buckets; i++)
+            count += sample->latency.count[i];
+        sample->operations = (double)count / seconds;
+    }
+    sample->latency_all = all;
+    sample->latency_told = told;
+}
+
+static void take_rates(struct asked *asked, const struct mcomp_node_status *now)
+{
+    struct node_sample *sample = asked->sample;
+    const struct mcomp_node_status *before = &sample->status;
+    double seconds = now->process_id == before->process_id ? asked->seconds : 0;
+    sample->operations = rate(node_operations(now), node_operations(before), seconds);
+    sample->errors = rate(node_errors(now), node_errors(before), seconds);
+    sample->bytes_in = rate(now->bytes_in, before->bytes_in, seconds);
+    sample->bytes_out = rate(now->bytes_out, before->bytes_out, seconds);
+    sample->transactions = rate(now->transactions_committed, before->transactions_committed, seconds);
+    take_latencies(asked, seconds);
+}
+
+static void ask_leader(struct sampler *sampler)
+{
+    struct exchange exchange = {0};
+    struct err ignored;
+    mcomp__snapshot__v1__response__free_unpacked(sampler->round, NULL);
+    sampler->round = NULL;
+    enum mcomp_status status = exchange_open_leader(&exchange, sampler->config, (uint64_t)sampler->timeout_ms * 1000000u, &sampler->round, &ignored);
+    sampler->is_round_hidden = status == MCOMP_PERMISSION_DENIED;
+    if (status != MCOMP_OK)
+        sampler->round = NULL;
+    exchange_close(&exchange);
+}
+
+static void *ask(void *arg)
+{
+    struct asked *asked = arg;
+    struct node_sample *sample = asked->sample;
+    if (!sample) {
+        ask_leader(asked->sampler);
+        return NULL;
+    }
+    struct mcomp_node_status now;
+    enum mcomp_status status = mcomp_node_status(asked->sampler->grid, sample->node, &now, asked->sampler->timeout_ms, &sample->error);
+    sample->operations = sample->bytes_in = sample->bytes_out = sample->transactions = sample->errors = 0;
+    sample->latency = (struct mcomp_latency){0};
+    struct mcomp_error ignored;
+    if (status != MCOMP_OK || asked->sampler->config->copies < 2 ||
+        mcomp_node_copy(asked->sampler->grid, sample->node, &sample->copy, asked->sampler->timeout_ms, &ignored) != MCOMP_OK)
+        sample->copy = (struct mcomp_copy_state){0};
+    if (status == MCOMP_OK) {
+        take_rates(asked, &now);
+        sample->status = now;
+        sample->state = now.restore_state == MCOMP_RESTORE_STATE_NONE ? NODE_UP : NODE_RESTORING;
+    } else {
+        sample->state = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ? NODE_AWAY : NODE_FAILED;
+    }
+    return NULL;
+}
+
+static void remember(struct node_sample *sample)
+{
+    sample->history[sample->history_end] = (float)sample->operations;
+    sample->history_end = (sample->history_end + 1) % SAMPLER_HISTORY;
+    sample->history_count += sample->history_count < SAMPLER_HISTORY;
+}
+
+static void add_up(struct sampler *sampler)
+{
+    struct node_sample *all = &sampler->all;
+    all->state = NODE_UP;
+    all->is_hidden = false;
+    all->operations = all->bytes_in = all->bytes_out = all->transactions = all->errors = 0;
+    all->latency = (struct mcomp_latency){0};
+    all->status = (struct mcomp_node_status){0};
+    all->copy = (struct mcomp_copy_state){0};
+    for (uint32_t i = 0; i < sampler->count; i++) {
+        const struct node_sample *node = &sampler->nodes[i];
+        all->state = node->state > all->state ? node->state : all->state;
+        if (node->state > NODE_RESTORING)
+            continue;
+        if (node->copy.copies && (!all->copy.copies || node->copy.copies < all->copy.copies)) {
+            all->copy.role = MCOMP_COPY_ROLE_PRIMARY;
+            all->copy.copies = node->copy.copies;
+        }
+        all->is_hidden |= node->is_hidden;
+        all->operations += node->operations;
+        all->bytes_in += node->bytes_in;
+        all->bytes_out += node->bytes_out;
+        all->transactions += node->transactions;
+        all->errors += node->errors;
+        all->status.connections += node->status.connections;
+        all->status.prepared += node->status.prepared;
+        mcomp_latency_add(&all->latency, &node->latency);
+    }
+}
+
+void sampler_look(struct sampler *sampler)
+{
+    uint64_t now_ns = clock_mono_ns();
+    struct asked *asked = calloc(sampler->count + 1, sizeof *asked);
+    for (uint32_t i = 0; asked && i <= sampler->count; i++) {
+        asked[i].sampler = sampler;
+        asked[i].sample = i < sampler->count ? &sampler->nodes[i] : NULL;
+        asked[i].seconds = sampler->looked_ns ? (double)(now_ns - sampler->looked_ns) / 1e9 : 0;
+    }
+    if (asked)
+        run_parallel(ask, asked, sizeof *asked, sampler->count + 1);
+    for (uint32_t i = 0; asked && i < sampler->count; i++)
+        remember(&sampler->nodes[i]);
+    free(asked);
+    add_up(sampler);
+    remember(&sampler->all);
+    sampler->looked_ns = now_ns;
+}
+
+bool sampler_open(struct sampler *sampler, struct mcomp *grid, const struct config *config, uint32_t timeout_ms)
+{
+    *sampler = (struct sampler){.grid = grid, .config = config, .timeout_ms = timeout_ms, .count = mcomp_nodes(grid)};
+    sampler->nodes = calloc(sampler->count, sizeof *sampler->nodes);
+    for (uint32_t i = 0; sampler->nodes && i < sampler->count; i++)
+        sampler->nodes[i].node = i;
+    return sampler->nodes;
+}
+
+void sampler_close(struct sampler *sampler)
+{
+    mcomp__snapshot__v1__response__free_unpacked(sampler->round, NULL);
+    free(sampler->nodes);
+}
+
+const char *node_state_name(enum node_state state)
+{
+    static const char *const names[] = {"up", "restoring", "unreachable", "failed"};
+    return names[state];
+}

@@ -1,0 +1,159 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp snapshot fetch: a snapshot from the disks of the nodes into a file of one's own. */
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/file_permissions.h"
+#include "base/units.h"
+#include "cli/commands.h"
+#include "cli/data/local_file.h"
+#include "cli/interrupt.h"
+#include "cli/output/out.h"
+#include "cli/output/output.h"
+#include "cli/snapshot/file_fetch.h"
+#include "cli/snapshot/snapshot_argument.h"
+
+#define PIECE_BYTES (1u << 20)
+
+struct fetch_settings {
+    const char *name, *file;
+};
+
+static const struct fetch_settings defaults = {.file = "."};
+
+static const struct arg_spec operands[] = {
+    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct fetch_settings, name), .words = FILE_FETCH_NEWEST,
+     .help = "a name that 'snapshot list' shows, 'newest', or a\ntime: @16:44:10, @-5min"},
+    {.name = "FILE", .optional = true, .kind = ARG_FILE, .offset = offsetof(struct fetch_settings, file),
+     .help = "the file to write, a folder for one of the same name\n(default: this one), or - for standard output"},
+};
+
+/** Errors: those of reading and writing; CANCELLED by a signal. */
+static enum mcomp_status copy_bytes(int from, int to, const char *name, struct interrupt *interrupt, struct err *err)
+{
+    uint8_t *piece = malloc(PIECE_BYTES);
+    enum mcomp_status status = piece ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    while (status == MCOMP_OK) {
+        ssize_t n = read(from, piece, PIECE_BYTES);
+        int reason = n < 0 ? errno : n > 0 ? out_write_all(to, piece, (size_t)n) : 0;
+        if (interrupt_take(interrupt))
+            status = err_set(err, MCOMP_CANCELLED, "interrupted");
+        else if (reason != 0)
+            status = err_sys(err, reason, "cannot write to %s", name);
+        else if (n == 0)
+            break;
+    }
+    free(piece);
+    return status;
+}
+
+/** Errors: as of copy_bytes; those of making the file. */
+static enum mcomp_status write_copy(const struct snapshot_argument *argument, const char *path, uint64_t bytes, struct interrupt *interrupt, struct err *err)
+{
+    struct output_file file;
+    enum mcomp_status status = output_file_open(&file, path, bytes, 0600, err);
+    if (status != MCOMP_OK)
+        return status;
+    status = copy_bytes(argument->fd, file.fd, strcmp(path, "-") == 0 ? "standard output" : path, interrupt, err);
+    if (status == MCOMP_OK)
+        status = output_file_sync(&file, err);
+    if (status == MCOMP_OK)
+        return output_file_commit(&file, err);
+    output_file_discard(&file);
+    return status;
+}
+
+static enum cli_exit tell_done(const struct cli *cli, const struct snapshot_argument *argument, const char *path, uint64_t bytes)
+{
+    char size[UNITS_TEXT_BYTES];
+    if (cli->json)
+        return cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o}", "name", output_json_text(argument->name), "file", output_json_text(path), "bytes",
+                                                        output_json_number(bytes))));
+    if (cli->out_terminal && strcmp(path, "-") != 0)
+        printf("%s with %s fetched to %s\n", OUTPUT_ESCAPED(argument->name), units_format_bytes(bytes, size), path);
+    return CLI_DONE;
+}
+
+static enum cli_exit save(const struct cli *cli, const struct snapshot_argument *argument, const char *file)
+{
+    if (cli->out_terminal && strcmp(file, "-") == 0)
+        return cli_quit(cli, CLI_USAGE, "standard output is a terminal, and a snapshot is binary: name a file, or use a pipe");
+    char path[PATH_MAX];
+    struct stat st;
+    struct interrupt interrupt;
+    struct err err;
+    bool in_folder = strcmp(file, "-") != 0 && stat(file, &st) == 0 && S_ISDIR(st.st_mode);
+    const char *slash = in_folder && file[strlen(file) - 1] != '/' ? "/" : "";
+    if (snprintf(path, sizeof path, "%s%s%s", file, slash, in_folder ? argument->name : "") >= (int)sizeof path)
+        return cli_quit(cli, CLI_FAILED, "the path of the file is too long: give one of less than %d bytes", PATH_MAX);
+    if (fstat(argument->fd, &st) != 0) {
+        (void)err_sys(&err, errno, "%s", argument->name);
+        return cli_fail_err(cli, &err);
+    }
+    if (interrupt_open(&interrupt, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    enum mcomp_status status = write_copy(argument, path, (uint64_t)st.st_size, &interrupt, &err);
+    interrupt_close(&interrupt);
+    if (status == MCOMP_OK)
+        return tell_done(cli, argument, path, (uint64_t)st.st_size);
+    enum cli_exit code = out_says_gone(err.sys_errno) ? cli_end_by_sigpipe() : cli_fail_err(cli, &err);
+    return status == MCOMP_CANCELLED ? CLI_INTERRUPTED : code;
+}
+
+/** Can a file be made there? Asked before a large one is fetched in vain. Tells what is wrong. */
+static bool may_write(const struct cli *cli, const char *file)
+{
+    char folder[PATH_MAX];
+    struct stat st;
+    struct err err;
+    const char *slash = strrchr(file, '/');
+    bool exists = stat(file, &st) == 0;
+    if (strcmp(file, "-") == 0 || (exists && !S_ISDIR(st.st_mode)))
+        return true;
+    if (exists)
+        snprintf(folder, sizeof folder, "%s", file);
+    else
+        snprintf(folder, sizeof folder, "%.*s", slash ? (int)(slash - file) + 1 : 1, slash ? file : ".");
+    if (access(folder, W_OK | X_OK) == 0)
+        return true;
+    (void)err_path(&err, errno, folder, "cannot create a file in folder %s", folder);
+    (void)cli_fail_err(cli, &err);
+    return false;
+}
+
+static enum cli_exit run(const struct cli *cli, const void *opaque)
+{
+    const struct fetch_settings *settings = opaque;
+    struct snapshot_argument argument;
+    if (cli->json && strcmp(settings->file, "-") == 0)
+        return cli_quit(cli, CLI_USAGE, "FILE - and --json both use standard output: choose one");
+    if (!may_write(cli, settings->file))
+        return CLI_FAILED;
+    enum cli_exit code = snapshot_argument_open_remote(cli, settings->name, &argument);
+    if (code == CLI_DONE) {
+        code = save(cli, &argument, settings->file);
+        snapshot_argument_close(&argument);
+    }
+    return code;
+}
+
+const struct command command_snapshot_fetch = {
+    .name = "snapshot fetch",
+    .wants_file = true,
+    .summary = "copy a snapshot from the nodes into a file",
+    .description = "Fetch a snapshot from a node that has it, and write it to FILE. All data is\n"
+                   "verified, and FILE is created or replaced only when it is complete and on disk.\n"
+                   "Needs room for a second copy in $TMPDIR, by default /var/tmp.",
+    .examples = "  mcomp snapshot fetch newest backup\n"
+                "  mcomp snapshot fetch newest newest.mcsnap\n"
+                "  mcomp snapshot fetch newest - | zstd > newest.zst",
+    .operands = ARG_TABLE(operands),
+    .defaults = &defaults,
+    .settings_bytes = sizeof defaults,
+    .run = run,
+};

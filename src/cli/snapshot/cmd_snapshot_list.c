@@ -1,0 +1,336 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp snapshot list: the files that the nodes have, or those of a folder. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/units.h"
+#include "cli/commands.h"
+#include "cli/output/output.h"
+#include "cli/snapshot/ask_all_nodes.h"
+#include "cli/snapshot/snapshot.h"
+#include "storage/snapshot/file.h"
+
+#define OTHERS_NS 2000000000u /* for nodes that do not lead: one that is down must not keep the list waiting */
+
+struct list_settings {
+    const char *directory, *grid;
+};
+
+static const struct arg_spec options[] = {
+    {.name = "directory", .kind = ARG_FOLDER, .value = "DIR", .offset = offsetof(struct list_settings, directory),
+     .help = "list the files in this folder instead"},
+    {.name = "grid", .kind = ARG_TEXT, .value = "NAME", .offset = offsetof(struct list_settings, grid),
+     .help = "with --directory: only files of this grid; default:\n"
+             "the one in the configuration"},
+};
+
+/** One file, from either source. Texts are borrowed. */
+struct listed {
+    const char *name, *problem; /* problem: "" when sound */
+    uint64_t bytes, cut_utc_ns, grid_bytes, pause_ns;
+    uint32_t round;
+    json_t *header; /* owned; NULL: damaged, or not asked for */
+    const uint32_t *node; /* of those that have it, ascending; NULL: it is from a folder */
+    size_t nodes;
+};
+
+/* ---- what is printed ---- */
+
+enum { COLUMN_ROUND, COLUMN_TIME, COLUMN_SIZE, COLUMN_ARRAY, COLUMN_PAUSE, COLUMN_NODES, COLUMN_FILE, COLUMN_PROBLEM, COLUMNS };
+
+static const struct table_column columns[COLUMNS] = {
+    [COLUMN_ROUND] = {"ROUND", true, 0}, [COLUMN_TIME] = {"CUT", false, 0},   [COLUMN_SIZE] = {"SIZE", true, 1},       [COLUMN_ARRAY] = {"ARRAY", true, 3},
+    [COLUMN_PAUSE] = {"PAUSE", true, 2}, [COLUMN_NODES] = {"NODES", false, 0}, [COLUMN_FILE] = {"FILE", false, 0}, [COLUMN_PROBLEM] = {"PROBLEM", false, 0},
+};
+
+/** "0-2, 7" */
+static void print_nodes(char text[TABLE_CELL_BYTES], const struct listed *file)
+{
+    size_t used = 0;
+    text[0] = 0;
+    for (size_t i = 0, end; i < file->nodes && used < TABLE_CELL_BYTES; i = end) {
+        const char *comma = i ? ", " : "";
+        for (end = i + 1; end < file->nodes && file->node[end] == file->node[end - 1] + 1;)
+            end++;
+        int n = end - i > 2 ? snprintf(text + used, TABLE_CELL_BYTES - used, "%s%" PRIu32 "-%" PRIu32, comma, file->node[i], file->node[end - 1])
+                            : snprintf(text + used, TABLE_CELL_BYTES - used, "%s%" PRIu32, comma, file->node[i]);
+        end = end - i > 2 ? end : i + 1;
+        used += (size_t)n;
+    }
+}
+
+static bool fill_row(struct table *table, const struct listed *file)
+{
+    char text[SNAPSHOT_TIME_BYTES];
+    struct table_cell *row = table_row(table);
+    if (!row)
+        return false;
+    bool sound = !file->problem[0];
+    if (file->round)
+        snprintf(row[COLUMN_ROUND].text, TABLE_CELL_BYTES, "%08" PRIx32, file->round);
+    if (file->cut_utc_ns)
+        snprintf(row[COLUMN_TIME].text, TABLE_CELL_BYTES, "%s", snapshot_format_time(file->cut_utc_ns, text));
+    snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s", units_format_bytes(file->bytes, text));
+    if (sound) {
+        snprintf(row[COLUMN_ARRAY].text, TABLE_CELL_BYTES, "%s", units_format_bytes(file->grid_bytes, text));
+        snprintf(row[COLUMN_PAUSE].text, TABLE_CELL_BYTES, "%s", units_format_duration(file->pause_ns, text));
+    }
+    struct table_cell *cell = &row[COLUMN_NODES]; /* from here on columns may be left out */
+    if (file->node)
+        print_nodes((cell++)->text, file);
+    snprintf((cell++)->text, TABLE_CELL_BYTES, "%s", file->name);
+    if (!sound) {
+        snprintf(cell->text, TABLE_CELL_BYTES, "damaged");
+        cell->colour = COLOUR_RED;
+    }
+    return true;
+}
+
+/** The table, and below it what is wrong with files, in full. */
+static enum cli_exit print_table(const struct cli *cli, const struct listed *files, size_t count)
+{
+    bool filled = true, all_sound = true, with_nodes = count > 0 && files[0].node;
+    struct table_column shown[COLUMNS];
+    memcpy(shown, columns, sizeof shown);
+    if (!with_nodes)
+        memmove(&shown[COLUMN_NODES], &columns[COLUMN_FILE], (COLUMNS - COLUMN_FILE) * sizeof *shown);
+    for (size_t i = 0; i < count; i++)
+        all_sound &= !files[i].problem[0];
+    struct table table = {.columns = shown, .column_count = (size_t)COLUMNS - all_sound - !with_nodes};
+    for (size_t i = 0; i < count && filled; i++)
+        filled = fill_row(&table, &files[i]);
+    if (!cli_print_table(cli, &table, filled))
+        return CLI_FAILED;
+    for (size_t i = 0; i < count; i++) {
+        if (files[i].problem[0])
+            printf("%s: %s\n", OUTPUT_ESCAPED(files[i].name), OUTPUT_ESCAPED(files[i].problem));
+    }
+    return CLI_DONE;
+}
+
+static enum cli_exit print_json(const struct cli *cli, struct listed *files, size_t count)
+{
+    json_t *array = json_array();
+    for (size_t i = 0; i < count; i++) {
+        json_t *header = files[i].header ? files[i].header : json_null();
+        files[i].header = NULL;
+        json_t *file = json_pack("{s:o, s:o, s:o, s:b, s:o, s:o}", "file", output_json_text(files[i].name), "bytes",
+                                               output_json_number(files[i].bytes), "round", files[i].round ? json_integer(files[i].round) : json_null(),
+                                               "sound", !files[i].problem[0], "problem", output_json_text(files[i].problem), "header", header);
+        json_t *nodes = files[i].node ? json_array() : NULL;
+        for (size_t j = 0; nodes && j < files[i].nodes; j++)
+            json_array_append_new(nodes, json_integer(files[i].node[j]));
+        if (nodes)
+            json_object_set_new(file, "nodes", nodes);
+        json_array_append_new(array, file);
+    }
+    return cli_json_done(cli, output_json(array));
+}
+
+static enum cli_exit print_files(const struct cli *cli, struct listed *files, size_t count)
+{
+    enum cli_exit code = cli->json ? print_json(cli, files, count) : print_table(cli, files, count);
+    for (size_t i = 0; i < count; i++)
+        json_decref(files[i].header);
+    return code;
+}
+
+/* ---- from a folder ---- */
+
+static json_t *entry_json(const struct snapshot_entry *entry, const char *grid)
+{
+    return json_pack("{s:o, s:i, s:o, s:o, s:o, s:o, s:o}", "grid", output_json_text(grid), "nodes", (int)entry->nodes, "segment_size",
+                     output_json_number(entry->segment_size), "cut_utc_ns", output_json_number(entry->cut_utc_ns), "longest_pause_ns",
+                     output_json_number(entry->longest_pause_ns), "duration_ns", output_json_number(entry->duration_ns), "pages_stored",
+                     output_json_number(entry->pages_stored));
+}
+
+static enum cli_exit list_folder(const struct cli *cli, const char *directory, const char *grid)
+{
+    struct snapshot_entry *entries = NULL;
+    size_t count = 0;
+    struct err err;
+    if (access(directory, X_OK) != 0) {
+        /* To the writer of snapshots a missing folder is an empty one; who names a folder wants to know. */
+        (void)err_sys(&err, errno, "%s", directory);
+        return cli_fail_err(cli, &err);
+    }
+    if (snapshot_list(directory, grid, &entries, &count, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    struct listed *files = calloc(count + 1, sizeof *files);
+    enum cli_exit code = CLI_FAILED;
+    for (size_t i = 0; files && i < count; i++) {
+        const struct snapshot_entry *entry = &entries[i];
+        files[i] = (struct listed){.name = entry->name, .problem = entry->problem, .bytes = entry->bytes, .cut_utc_ns = entry->cut_utc_ns,
+                                   .grid_bytes = entry->segment_size * entry->nodes, .pause_ns = entry->longest_pause_ns, .round = entry->round};
+        if (entry->sound)
+            files[i].problem = "";
+        if (entry->sound && cli->json)
+            files[i].header = entry_json(entry, grid);
+    }
+    if (files)
+        code = print_files(cli, files, count);
+    else
+        cli_message(cli, "out of memory");
+    free(files);
+    free(entries);
+    return code;
+}
+
+/* ---- from the nodes ---- */
+
+typedef Mcomp__Snapshot__V1__ListResult__File ListedFile;
+
+/** A file of a node. */
+struct found {
+    const ListedFile *file; /* borrowed */
+    uint32_t node;
+};
+
+/** By name, the newest first, which their numbers and times see to; the sound ones before others; then by node. */
+static int newest_first(const void *left, const void *right)
+{
+    const struct found *a = left, *b = right;
+    int order = strcmp(b->file->name, a->file->name);
+    if (order != 0)
+        return order;
+    if (!a->file->header != !b->file->header)
+        return a->file->header ? -1 : 1;
+    return a->node < b->node ? -1 : a->node > b->node;
+}
+
+static struct listed describe(const ListedFile *file, bool json)
+{
+    const Mcomp__Snapshot__V1__Header *header = file->header;
+    struct listed listed = {.name = file->name, .problem = file->problem, .bytes = file->bytes};
+    if (!header) {
+        listed.problem = file->problem[0] ? file->problem : "damaged";
+        return listed;
+    }
+    listed.cut_utc_ns = header->cut_utc_ns;
+    listed.grid_bytes = header->segment_size * header->nodes;
+    listed.pause_ns = header->longest_pause_ns;
+    listed.round = header->round;
+    listed.header = json ? snapshot_header_json(header) : NULL;
+    return listed;
+}
+
+/** From when on each moment can be shown. */
+static void print_past(const struct asked_node *asked, uint32_t nodes)
+{
+    char since[CLOCK_TEXT_BYTES];
+    uint64_t since_ns = 0;
+    for (uint32_t i = 0; i < nodes; i++) {
+        uint64_t own_ns = asked[i].response ? asked[i].response->list->past_since_ns : 0;
+        if (own_ns == 0)
+            return;
+        since_ns = own_ns > since_ns ? own_ns : since_ns;
+    }
+    printf("each moment since %s is there, too: write @TIME in place of a file, as in @16:44:10 or @-5min\n",
+           clock_format_utc(since_ns + 999999999u, since));
+}
+
+/** One line for each file, with all nodes that have it. */
+static enum cli_exit print_answers(const struct cli *cli, const struct asked_node *asked, uint32_t nodes)
+{
+    size_t total = 0, count = 0;
+    for (uint32_t i = 0; i < nodes; i++)
+        total += asked[i].response ? asked[i].response->list->n_file : 0;
+    struct found *found = calloc(total + 1, sizeof *found);
+    struct listed *files = calloc(total + 1, sizeof *files);
+    uint32_t *node = calloc(total + 1, sizeof *node);
+    enum cli_exit code = CLI_FAILED;
+    total = 0;
+    for (uint32_t i = 0; found && files && node && i < nodes; i++)
+        for (size_t j = 0; asked[i].response && j < asked[i].response->list->n_file; j++)
+            found[total++] = (struct found){.file = asked[i].response->list->file[j], .node = i};
+    if (found && files && node) {
+        qsort(found, total, sizeof *found, newest_first);
+        for (size_t i = 0; i < total; i++) {
+            const ListedFile *file = found[i].file;
+            node[i] = found[i].node;
+            if (i == 0 || strcmp(found[i - 1].file->name, file->name) != 0 || !file->header) {
+                files[count] = describe(file, cli->json);
+                files[count++].node = &node[i];
+            }
+            files[count - 1].nodes++;
+        }
+        code = print_files(cli, files, count);
+    } else {
+        cli_message(cli, "out of memory");
+    }
+    free(node);
+    free(files);
+    free(found);
+    if (code == CLI_DONE && !cli->json)
+        print_past(asked, nodes);
+    for (uint32_t i = 0; i < nodes && !cli->json; i++)
+        if (!asked[i].response)
+            cli_message(cli, "files that only node %" PRIu32 " has are missing: %s", i, asked[i].err.text);
+    return code;
+}
+
+static enum cli_exit ask_grid(const struct cli *cli, const struct config *config)
+{
+    uint64_t timeout_ns = snapshot_timeout_ns(cli);
+    Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
+    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);
+    struct exchange exchange = {0};
+    exchange_response *response = NULL;
+    struct err err;
+    enum mcomp_status status = exchange_open_leader(&exchange, config, timeout_ns, &response, &err);
+    if (status != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    mcomp__snapshot__v1__response__free_unpacked(response, NULL);
+    struct asked_node *asked = calloc(config->nodes, sizeof *asked);
+    if (!asked) {
+        exchange_close(&exchange);
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+    }
+    struct asked_node *leader = &asked[exchange.node];
+    leader->exchange = exchange;
+    status = exchange_ask(&leader->exchange, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, exchange_deadline(timeout_ns), &leader->response, &err);
+    if (status == MCOMP_OK)
+        ask_node(asked, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns > 0 && timeout_ns < OTHERS_NS ? timeout_ns : OTHERS_NS);
+    enum cli_exit code = status == MCOMP_OK ? print_answers(cli, asked, config->nodes) : cli_fail_err(cli, &err);
+    asked_node_close(asked, config->nodes);
+    free(asked);
+    return code;
+}
+
+static enum cli_exit run(const struct cli *cli, const void *opaque)
+{
+    const struct list_settings *settings = opaque;
+    struct config config;
+    if (settings->grid && !settings->directory)
+        return cli_quit(cli, CLI_USAGE, "--grid needs --directory: the nodes always list the files of their own grid");
+    if (settings->grid)
+        return list_folder(cli, settings->directory, settings->grid);
+    if (snapshot_configure(cli, &config) != MCOMP_OK)
+        return CLI_FAILED;
+    enum cli_exit code = settings->directory ? list_folder(cli, settings->directory, config.grid) : ask_grid(cli, &config);
+    config_free(&config);
+    return code;
+}
+
+const struct command command_snapshot_list = {
+    .name = "snapshot list",
+    .wants_file = true,
+    .summary = "list the snapshot files",
+    .description = "List the snapshot files of all nodes, or those in a folder, newest first: round,\n"
+                   "time, size of the file and of the grid, the longest pause of writers, and which\n"
+                   "nodes have the file. Damaged files are listed with the problem. Only the\n"
+                   "beginning and end of each file are checked; 'snapshot verify' checks all of it.\n"
+                   "Exits 4 if no leading snapshot process can be reached.",
+    .examples = "  mcomp snapshot list\n"
+                "  mcomp snapshot list --directory backup --grid demo\n"
+                "  mcomp --json snapshot list | jq -r '.[0].file'",
+    .options = ARG_TABLE(options),
+    .settings_bytes = sizeof(struct list_settings),
+    .run = run,
+};

@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp snapshot read, diff: the bytes of the array that a snapshot file holds. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/units.h"
+#include "cli/commands.h"
+#include "cli/output/byte_output.h"
+#include "cli/output/output.h"
+#include "cli/place.h"
+#include "cli/snapshot/snapshot_argument.h"
+#include "storage/snapshot/file.h"
+
+#define PIECE_BYTES (1u << 20)
+
+/* ---- read ---- */
+
+struct read_settings {
+    const char *file;
+    struct arg_place at;
+    uint64_t length;
+    bool hex, raw;
+};
+
+static const struct arg_spec read_options[] = {
+    {.name = "hex", .kind = ARG_FLAG, .offset = offsetof(struct read_settings, hex), .help = "print a hex dump, even in a pipe"},
+    {.name = "raw", .kind = ARG_FLAG, .offset = offsetof(struct read_settings, raw), .help = "print raw bytes, even on a terminal"},
+};
+
+static const struct arg_spec read_operands[] = {
+    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct read_settings, file), .help = NAMED_HELP},
+    {.name = "ADDR", .kind = ARG_PLACE, .offset = offsetof(struct read_settings, at),
+     .help = "address, or NAME or NAME+OFFSET of a region"},
+    {.name = "LEN", .kind = ARG_LENGTH, .offset = offsetof(struct read_settings, length),
+     .help = "number of bytes, or 'all'; a region needs none"},
+};
+
+/** Output and a piece of the array. */
+struct reading {
+    struct byte_output output;
+    uint8_t piece[PIECE_BYTES];
+};
+
+static enum cli_exit copy_range(const struct cli *cli, struct snapshot_reader *reader, uint64_t address, uint64_t length, struct reading *reading)
+{
+    struct byte_output *output = &reading->output;
+    struct err err, write_err;
+    while (length > 0) {
+        uint64_t n = length < PIECE_BYTES ? length : PIECE_BYTES;
+        if (snapshot_reader_read(reader, address, n, reading->piece, &err) != MCOMP_OK) {
+            struct mcomp_error error = {.status = err.code, .sys_errno = err.sys_errno, .node = MCOMP_NO_NODE};
+            snprintf(error.text, sizeof error.text, "%s", err.text);
+            (void)(byte_output_end(output, &error, &write_err) == MCOMP_OK); /* the first failure is the one to tell */
+            return byte_output_fail(output, cli, &err);
+        }
+        if (byte_output_put(output, reading->piece, (size_t)n, &err) != MCOMP_OK)
+            return byte_output_fail(output, cli, &err);
+        address += n;
+        length -= n;
+    }
+    return byte_output_end(output, NULL, &err) == MCOMP_OK ? CLI_DONE : byte_output_fail(output, cli, &err);
+}
+
+static enum cli_exit run_read(const struct cli *cli, const void *opaque)
+{
+    const struct read_settings *settings = opaque;
+    struct snapshot_reader *reader = NULL;
+    struct snapshot_argument argument;
+    enum byte_form form;
+    if (!byte_output_choose(cli, settings->hex, settings->raw, &form))
+        return CLI_USAGE;
+    const struct snapshot_part part = {.at = settings->at, .length = settings->length};
+    enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &part, &argument, &reader);
+    if (code != CLI_DONE)
+        return code;
+    code = CLI_FAILED;
+    struct reading *reading = malloc(sizeof *reading);
+    struct arg_place at = settings->at;
+    uint64_t length = settings->length;
+    if (!reading) {
+        cli_message(cli, "out of memory");
+    } else if ((code = place_find_in_snapshot(cli, reader, &at, &length)) == CLI_DONE) {
+        byte_output_begin(&reading->output, cli, form, at.address, length, snapshot_reader_header(reader)->segment_size);
+        code = copy_range(cli, reader, at.address, length, reading);
+    }
+    free(reading);
+    snapshot_reader_close(reader);
+    snapshot_argument_close(&argument);
+    return code;
+}
+
+const struct command command_snapshot_read = {
+    .name = "snapshot read",
+    .summary = "print bytes of the grid from a snapshot",
+    .description = "Print LEN bytes, starting at address ADDR, as they were when the snapshot was\n"
+                   "taken: as a hex dump on a terminal, as raw bytes in a pipe. Every chunk that is\n"
+                   "read is verified, and damaged data is never printed. A file needs no grid and no\n"
+                   "configuration. Of a name that 'snapshot list' shows, or of a time, only these\n"
+                   "bytes are fetched from the nodes.",
+    .examples = "  mcomp snapshot read yesterday.mcsnap 0 256\n"
+                "  mcomp snapshot read yesterday.mcsnap 0 all | sha256sum\n"
+                "  mcomp snapshot read yesterday.mcsnap 0x1000 4KiB --hex | less",
+    .options = ARG_TABLE(read_options),
+    .operands = ARG_TABLE(read_operands),
+    .settings_bytes = sizeof(struct read_settings),
+    .run = run_read,
+    .without_grid = true,
+};
+
+/* ---- diff ---- */
+
+struct diff_settings {
+    const char *left, *right;
+};
+
+static const struct arg_spec diff_operands[] = {
+    {.name = "A", .kind = ARG_FILE, .offset = offsetof(struct diff_settings, left), .help = NAMED_HELP},
+    {.name = "B", .kind = ARG_FILE, .offset = offsetof(struct diff_settings, right), .help = "another one; k and N may differ"},
+};
+
+struct difference {
+    const struct cli *cli;
+    uint64_t ranges, bytes;
+};
+
+static void take_range(void *arg, uint64_t address, uint64_t length)
+{
+    struct difference *difference = arg;
+    char size[UNITS_TEXT_BYTES];
+    if (difference->cli->json) {
+        (void)output_json_line(json_pack("{s:o, s:o}", "address", output_json_number(address), "length", output_json_number(length)), stdout);
+    } else {
+        if (difference->ranges == 0)
+            printf("%-18s  %-18s  %s\n", "FIRST", "LAST", "LENGTH");
+        printf("0x%016" PRIx64 "  0x%016" PRIx64 "  %s\n", address, address + length - 1, units_format_bytes(length, size));
+    }
+    if (ferror(stdout))
+        exit(cli_finish_output(difference->cli, CLI_FAILED)); /* the files may be large: nobody needs the rest */
+    difference->ranges++;
+    difference->bytes += length;
+}
+
+static enum cli_exit conclude(const struct difference *difference, uint64_t left, uint64_t right)
+{
+    const struct cli *cli = difference->cli;
+    char bytes[UNITS_TEXT_BYTES], a[UNITS_TEXT_BYTES], b[UNITS_TEXT_BYTES];
+    bool same = difference->ranges == 0 && left == right;
+    if (cli->json) {
+        json_t *sum = json_pack("{s:b, s:o, s:o, s:o, s:o}", "same", same, "ranges", output_json_number(difference->ranges), "bytes",
+                                output_json_number(difference->bytes), "left_bytes", output_json_number(left), "right_bytes", output_json_number(right));
+        enum cli_exit code = cli_json_done(cli, output_json_line(sum, stdout));
+        return same || code != CLI_DONE ? code : CLI_COMPARE_FAILED;
+    }
+    if (difference->ranges > 0)
+        printf("%" PRIu64 " range%s, %s differ\n", difference->ranges, difference->ranges == 1 ? "" : "s", units_format_bytes(difference->bytes, bytes));
+    else
+        printf("no byte differs\n");
+    if (left != right)
+        printf("the arrays have %s and %s: only what both have was compared\n", units_format_bytes(left, a), units_format_bytes(right, b));
+    return same ? CLI_DONE : CLI_COMPARE_FAILED;
+}
+
+static enum cli_exit compare(const struct cli *cli, struct snapshot_reader *left, struct snapshot_reader *right)
+{
+    struct difference difference = {.cli = cli};
+    struct err err;
+    if (snapshot_diff(left, right, take_range, &difference, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    return conclude(&difference, snapshot_reader_grid_bytes(left), snapshot_reader_grid_bytes(right));
+}
+
+static enum cli_exit run_diff(const struct cli *cli, const void *opaque)
+{
+    const struct diff_settings *settings = opaque;
+    struct snapshot_reader *left = NULL, *right = NULL;
+    struct snapshot_argument a, b;
+    enum cli_exit code = snapshot_argument_open_reader(cli, settings->left, NULL, &a, &left);
+    if (code != CLI_DONE)
+        return code;
+    code = snapshot_argument_open_reader(cli, settings->right, NULL, &b, &right);
+    if (code == CLI_DONE) {
+        code = compare(cli, left, right);
+        snapshot_reader_close(right);
+        snapshot_argument_close(&b);
+    }
+    snapshot_reader_close(left);
+    snapshot_argument_close(&a);
+    return code;
+}
+
+const struct command command_snapshot_diff = {
+    .name = "snapshot diff",
+    .summary = "list the addresses at which two snapshots differ",
+    .description = "Compare the data of two snapshot files byte by byte, and print the ranges that\n"
+                   "differ and their total size. With --json, each range is printed as a line of its\n"
+                   "own, followed by the total. Exits 0 if they are equal, 3 if they differ (also in\n"
+                   "size), 1 if a file cannot be read. Files need no grid and no configuration;\n"
+                   "names that 'snapshot list' shows are fetched from a node that has them.",
+    .examples = "  mcomp snapshot diff yesterday.mcsnap today.mcsnap\n"
+                "  mcomp --json snapshot diff yesterday.mcsnap today.mcsnap | jq .length",
+    .operands = ARG_TABLE(diff_operands),
+    .settings_bytes = sizeof(struct diff_settings),
+    .run = run_diff,
+    .without_grid = true,
+};

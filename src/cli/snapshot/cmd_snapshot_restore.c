@@ -1,0 +1,273 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp snapshot restore: a snapshot file into the grid that runs. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/units.h"
+#include "cli/commands.h"
+#include "cli/interrupt.h"
+#include "cli/output/output.h"
+#include "cli/output/progress.h"
+#include "cli/snapshot/restore_part.h"
+#include "cli/snapshot/snapshot.h"
+#include "cli/snapshot/snapshot_argument.h"
+#include "restore/restore.h"
+
+struct restore_settings {
+    const char *file;
+    struct arg_place at;
+    uint64_t length; /* 0: it is left out */
+    bool yes;
+};
+
+static const struct arg_spec options[] = {
+    {.name = "yes", .letter = 'y', .kind = ARG_FLAG, .offset = offsetof(struct restore_settings, yes),
+     .help = "do not ask for confirmation; required when there is\n"
+             "no terminal"},
+};
+
+static const struct arg_spec operands[] = {
+    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct restore_settings, file), .help = NAMED_HELP},
+    {.name = "ADDR", .kind = ARG_PLACE, .optional = true, .offset = offsetof(struct restore_settings, at),
+     .help = "only this part: an address, or NAME or NAME+OFFSET of\na region"},
+    {.name = "LEN", .kind = ARG_BYTES, .optional = true, .offset = offsetof(struct restore_settings, length),
+     .help = "number of bytes; a region needs none"},
+};
+
+/* ---- before anything is changed ---- */
+
+static void take_progress(void *arg, uint64_t done, uint64_t bytes)
+{
+    struct progress *progress = arg;
+    progress->total = bytes;
+    progress_update(progress, done, clock_mono_ns());
+}
+
+static void take_problem(void *arg UNUSED, const struct snapshot_problem *problem)
+{
+    (void)problem; /* the first of them is in the error */
+}
+
+static enum mcomp_status verify(const struct cli *cli, const char *path, uint64_t *elapsed_ns, struct err *err)
+{
+    struct progress progress;
+    uint64_t chunks, begin_ns = clock_mono_ns();
+    progress_begin(&progress, "verify", PROGRESS_UNKNOWN, cli->err_terminal, begin_ns);
+    enum mcomp_status status = snapshot_verify(path, take_problem, take_progress, &progress, &chunks, err);
+    progress_end(&progress);
+    *elapsed_ns = clock_mono_ns() - begin_ns;
+    if (status == MCOMP_OK)
+        return status;
+    struct err why = *err;
+    return err_set(err, status, "%s; nothing was changed ('mcomp snapshot verify' lists all problems)", why.text);
+}
+
+/** Ask on the terminal. */
+static bool is_agreed(const struct restore_plan *plan)
+{
+    const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(plan->reader);
+    char size[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES];
+    fprintf(stderr, "This replaces all %s of grid %s with the snapshot of grid %s taken at %s.\nAre you sure? [y/N] ",
+            units_format_bytes(mcomp_size(plan->grid), size), mcomp_name(plan->grid), OUTPUT_ESCAPED(header->grid),
+            snapshot_format_time(header->cut_utc_ns, when));
+    fflush(stderr);
+    return cli_is_agreed();
+}
+
+/* ---- while it runs ---- */
+
+struct watcher {
+    struct interrupt *interrupt; /* borrowed */
+    struct progress progress;
+};
+
+static bool is_interrupted(void *arg)
+{
+    struct watcher *watcher = arg;
+    return interrupt_take(watcher->interrupt);
+}
+
+static void show_progress(void *arg, uint64_t done)
+{
+    struct watcher *watcher = arg;
+    progress_update(&watcher->progress, done, clock_mono_ns());
+}
+
+static void run_watched(const struct cli *cli, struct restore_plan *plan, struct interrupt *interrupt, enum restore_standing standing, uint64_t id,
+                        struct restore_result *result)
+{
+    struct watcher watcher = {.interrupt = interrupt};
+    plan->stop_fd = interrupt->fd;
+    plan->stopped = is_interrupted;
+    plan->progress = show_progress;
+    plan->arg = &watcher;
+    progress_begin(&watcher.progress, "restore", mcomp_size(plan->grid), cli->err_terminal && standing == RESTORE_ANEW, clock_mono_ns());
+    restore_run(plan, standing, id, result);
+    progress_end(&watcher.progress);
+}
+
+/* ---- the outcome ---- */
+
+static enum cli_exit report_failure(const struct cli *cli, const struct restore_plan *plan, const struct restore_result *result)
+{
+    struct mcomp_error error = result->error;
+    char *end = error.text + strlen(error.text);
+    size_t room = sizeof error.text - (size_t)(end - error.text);
+    if (result->effect == RESTORE_UNTOUCHED)
+        snprintf(end, room, "; nothing was changed");
+    else if (result->serving > 0)
+        snprintf(end, room, "; %" PRIu32 " of %" PRIu32 " nodes serve the snapshot, the others refuse requests: run the same command again to finish",
+                 result->serving, mcomp_nodes(plan->grid));
+    else
+        snprintf(end, room, "; the nodes refuse requests until a restore completes: run the same command again");
+    enum cli_exit code = cli_fail(cli, &error, false);
+    return error.status == MCOMP_CANCELLED ? CLI_INTERRUPTED : code;
+}
+
+static json_t *result_json(const struct restore_plan *plan, const char *path, enum restore_standing standing, const struct restore_result *result,
+                           uint64_t verify_ns)
+{
+    const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(plan->reader);
+    uint64_t bytes = standing == RESTORE_FINISH ? 0 : mcomp_size(plan->grid);
+    const struct {
+        const char *key;
+        uint64_t value;
+    } numbers[] = {
+        {"cut_utc_ns", header->cut_utc_ns},
+        {"bytes", bytes},
+        {"stored_bytes", result->stored_bytes},
+        {"zeroed_bytes", result->zeroed_bytes},
+        {"duration_ns", result->elapsed_ns},
+        {"bytes_per_s", (uint64_t)((double)bytes * 1e9 / (double)(result->elapsed_ns ? result->elapsed_ns : 1))},
+        {"verify_ns", verify_ns},
+    };
+    json_t *object = json_pack("{s:o, s:o, s:b, s:o, s:o}", "file", output_json_text(path), "grid", output_json_text(mcomp_name(plan->grid)),
+                               "finished_earlier_run", standing == RESTORE_FINISH, "round", json_integer(header->round), "nodes",
+                               json_integer(mcomp_nodes(plan->grid)));
+    for (size_t i = 0; object && i < sizeof numbers / sizeof *numbers; i++)
+        json_object_set_new(object, numbers[i].key, output_json_number(numbers[i].value));
+    return object;
+}
+
+static enum cli_exit report(const struct cli *cli, const struct restore_plan *plan, const char *path, enum restore_standing standing,
+                            const struct restore_result *result, uint64_t verify_ns)
+{
+    char size[UNITS_TEXT_BYTES], took[UNITS_TEXT_BYTES], rate[UNITS_TEXT_BYTES], zeroed[UNITS_TEXT_BYTES];
+    if (result->effect != RESTORE_DONE)
+        return report_failure(cli, plan, result);
+    if (result->regions_problem[0])
+        cli_message(cli, "%s", result->regions_problem);
+    if (cli->json)
+        return cli_json_done(cli, output_json(result_json(plan, path, standing, result, verify_ns)));
+    if (standing == RESTORE_FINISH) {
+        printf("finished an earlier restore of %s: the grid serves its data\n", path);
+        return CLI_DONE;
+    }
+    double seconds = (double)(result->elapsed_ns ? result->elapsed_ns : 1) / 1e9;
+    printf("restored %s to %" PRIu32 " node%s in %s (%s/s), %s of it zeros\n", units_format_bytes(mcomp_size(plan->grid), size), mcomp_nodes(plan->grid),
+           mcomp_nodes(plan->grid) == 1 ? "" : "s", units_format_duration(result->elapsed_ns, took),
+           units_format_bytes((uint64_t)((double)mcomp_size(plan->grid) / seconds), rate), units_format_bytes(result->zeroed_bytes, zeroed));
+    return CLI_DONE;
+}
+
+/* ---- the command ---- */
+
+static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, const struct snapshot_argument *argument, bool yes)
+{
+    enum restore_standing standing;
+    struct interrupt interrupt;
+    struct restore_result result;
+    struct mcomp_error error;
+    struct err err;
+    uint64_t id, verify_ns = 0;
+    if (restore_look(plan, &standing, &id, &error) != MCOMP_OK) {
+        strncat(error.text, "; nothing was changed", sizeof error.text - strlen(error.text) - 1);
+        return cli_fail(cli, &error, false);
+    }
+    if (!yes && !is_agreed(plan))
+        return cli_quit(cli, CLI_FAILED, "nothing was changed");
+    if (standing == RESTORE_ANEW && verify(cli, argument->path, &verify_ns, &err) != MCOMP_OK)
+        return snapshot_argument_fail(cli, argument, &err);
+    if (interrupt_open(&interrupt, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    run_watched(cli, plan, &interrupt, standing, id, &result);
+    interrupt_close(&interrupt);
+    return report(cli, plan, argument->name, standing, &result, verify_ns);
+}
+
+#define WHOLE UINT64_MAX /* as the address: none was given */
+static const struct restore_settings defaults = {.at = {.address = WHOLE}};
+
+static enum cli_exit run_whole(const struct cli *cli, const struct restore_settings *settings, struct mcomp *grid)
+{
+    struct restore_plan plan = {.grid = grid, .timeout_ms = cli_timeout_ms(cli)};
+    struct snapshot_argument argument;
+    struct err err;
+    enum cli_exit code = snapshot_argument_open(cli, settings->file, &argument);
+    if (code != CLI_DONE)
+        return code;
+    if (snapshot_reader_open_fitting(&plan.reader, argument.path, mcomp_size(grid), &err) == MCOMP_OK)
+        code = restore(cli, &plan, &argument, settings->yes);
+    else
+        code = snapshot_argument_fail(cli, &argument, &err);
+    snapshot_reader_close(plan.reader);
+    snapshot_argument_close(&argument);
+    return code;
+}
+
+static enum cli_exit run_part(const struct cli *cli, const struct restore_settings *settings, struct mcomp *grid)
+{
+    const struct snapshot_part wanted = {.at = settings->at, .length = settings->length ? settings->length : ARG_ALL, .whole_structure = true};
+    struct snapshot_argument argument;
+    struct snapshot_reader *reader;
+    enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &wanted, &argument, &reader);
+    if (code != CLI_DONE)
+        return code;
+    const struct restore_part part = {grid, reader, argument.name, wanted.at, wanted.length, settings->yes};
+    code = restore_part(cli, &part);
+    snapshot_reader_close(reader);
+    snapshot_argument_close(&argument);
+    return code;
+}
+
+static enum cli_exit run(const struct cli *cli, const void *opaque)
+{
+    const struct restore_settings *settings = opaque;
+    struct mcomp *grid;
+    if (!settings->yes && !(isatty(STDIN_FILENO) && cli->err_terminal))
+        return cli_quit(cli, CLI_USAGE, "this replaces data in the grid, and there is no terminal: confirm with --yes");
+    if (!settings->at.region && settings->at.address != WHOLE && settings->length == 0)
+        return cli_quit(cli, CLI_USAGE, "LEN is missing: write how many bytes from ADDR on go back");
+    if (cli_open(cli, 0, &grid) != MCOMP_OK)
+        return CLI_FAILED;
+    enum cli_exit code = !settings->at.region && settings->at.address == WHOLE ? run_whole(cli, settings, grid) : run_part(cli, settings, grid);
+    mcomp_close(grid);
+    return code;
+}
+
+const struct command command_snapshot_restore = {
+    .name = "snapshot restore",
+    .summary = "replace data in the grid with that of a snapshot",
+    .description = "Verify FILE, then replace all data in the running grid with it; the rest of a\n"
+                   "larger grid is filled with zeros. A name that 'snapshot list' shows is first\n"
+                   "fetched from a node that has it. The snapshot may come from a grid with a\n"
+                   "different segment_size and number of nodes, as long as its data fits.\n"
+                   "All nodes must be up. While the restore is in progress, they answer all other\n"
+                   "requests with UNAVAILABLE, and no snapshots are taken. If it is interrupted,\n"
+                   "they keep doing so until the same command is run again.\n"
+                   "With ADDR, only that range or region goes back, and the grid serves meanwhile:\n"
+                   "up to max_message bytes at one instant, more in pieces. The region dict/NAME is\n"
+                   "dictionary NAME, whose entries come back one by one. Only that part is fetched.\n"
+                   "Asks for confirmation on a terminal; in scripts, use --yes.",
+    .examples = "  mcomp snapshot restore newest\n"
+                "  mcomp snapshot restore --yes newest 0x1000 64KiB\n"
+                "  mcomp --json snapshot restore --yes yesterday.mcsnap | jq .bytes_per_s",
+    .options = ARG_TABLE(options),
+    .operands = ARG_TABLE(operands),
+    .defaults = &defaults,
+    .settings_bytes = sizeof defaults,
+    .run = run,
+};

@@ -1,0 +1,495 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/snapshot/restore_dict.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/le.h"
+#include "cli/output/output.h"
+#include "cli/place.h"
+#include "cli/snapshot/restore_io.h"
+#include "cli/snapshot/serve/structures.h"
+#include "cli/snapshot/snapshot.h"
+#include "cli/structures/entry_sender.h"
+#include "client/regions/replace.h"
+#include "core/regions/format.h"
+#include "core/structures/dict_clock.h"
+
+#define DICT_BYTES_MIN (UINT64_C(1) << 20) /* that mcomp_dict_open() accepts */
+
+/** An entry, as far as it has to be told from others. */
+struct item {
+    uint64_t key;   /* hash */
+    uint64_t value; /* hash; for a limiter, the milliseconds until its whole limit is available again */
+    bool is_limit;
+};
+
+struct items {
+    struct item *item; /* owned; sorted by key, once all are there */
+    size_t count, room;
+    bool is_short; /* of memory */
+};
+
+/** A region of the dictionary, as the snapshot has it. */
+struct old_region {
+    struct mcomp_region_info info;
+    struct dict dict;
+    struct dict_clock clock;
+};
+
+struct dict_restore {
+    const struct cli *cli;
+    const struct restore_part *part;
+    const char *name;
+    struct old_region *old_regions; /* owned */
+    uint32_t old_count;
+    const struct old_region *at;    /* the one that is read now */
+    struct live_region live;        /* the first region of the dictionary that has the name now */
+    bool was_dropped;               /* since the snapshot; a program may have created another one of the same name */
+    struct mcomp_dict *dict;        /* the one that has the name now, or NULL */
+    struct mcomp_dict *staging;     /* the one that is about to get the name, or NULL */
+    struct entry_sender *sender;
+    struct items old, present;        /* `old` leaves out the entries of limiters */
+    uint64_t stores, removes;         /* to be done */
+    uint64_t old_limits, live_limits; /* entries of limiters */
+    uint64_t discarded;               /* newer entries that were dropped together with their dictionary */
+    struct mcomp_error limit_error;   /* of the first entry of a limiter that could not be stored; its status is 0 until then */
+    uint64_t number;                  /* of the last change that was sent */
+    struct arena arena;               /* for the long value of one entry */
+    struct err err;                   /* a value of the snapshot cannot be read */
+};
+
+/* ---- lists of entries ---- */
+
+static void add_item(struct items *items, struct item item)
+{
+    if (items->count == items->room) {
+        size_t room = items->room ? 2 * items->room : 1024;
+        struct item *larger = realloc(items->item, room * sizeof *larger);
+        items->is_short |= !larger;
+        if (!larger)
+            return;
+        items->item = larger;
+        items->room = room;
+    }
+    items->item[items->count++] = item;
+}
+
+static int by_key(const void *left, const void *right)
+{
+    const struct item *a = left, *b = right;
+    return a->key < b->key ? -1 : a->key > b->key;
+}
+
+static void sort_items(struct items *items)
+{
+    if (items->count > 1)
+        qsort(items->item, items->count, sizeof *items->item, by_key);
+}
+
+static const struct item *find_item(const struct items *items, uint64_t key)
+{
+    const struct item wanted = {.key = key};
+    return items->count ? bsearch(&wanted, items->item, items->count, sizeof wanted, by_key) : NULL;
+}
+
+static uint64_t value_hash(const struct dict_restore *restore, const struct mcomp_value *value, bool has_end)
+{
+    uint64_t kind = (uint64_t)value->type << 1 | has_end;
+    const void *data = value->type == MCOMP_VALUE_INTEGER ? (const void *)&value->integer : value->type == MCOMP_VALUE_REAL ? &value->real : value->data;
+    bool is_number = value->type == MCOMP_VALUE_INTEGER || value->type == MCOMP_VALUE_REAL;
+    return dict_hash(&restore->old_regions->dict, data, is_number ? DICT_NUMBER_BYTES : value->bytes) ^ kind;
+}
+
+/* ---- limiters ----
+ * Their entries cannot be put. They are reproduced by requests that use up the same share of the limit. */
+
+static void use_up(struct dict_restore *restore, struct mcomp_dict *dict, const struct mcomp_dict_entry *entry, bool strict, struct mcomp_limit limit)
+{
+    struct mcomp_error error;
+    enum mcomp_status status = (strict ? mcomp_dict_allow_strict : mcomp_dict_allow)(dict, entry->key, entry->key_bytes, limit, NULL,
+                                                                                     cli_timeout_ms(restore->cli), &error);
+    if (status != MCOMP_OK && status != MCOMP_FAILED_PRECONDITION && !restore->limit_error.status) /* the key may hold an ordinary value by now */
+        restore->limit_error = error;
+}
+
+/** Makes a token bucket full again in entry->left_ms, unless its present state, which may be NULL, takes longer. */
+static void restore_bucket(struct dict_restore *restore, struct mcomp_dict *dict, const struct mcomp_dict_entry *entry, const struct item *present)
+{
+    uint64_t used_ms = present && present->is_limit ? present->value : 0;
+    if (entry->left_ms <= used_ms)
+        return;
+    uint64_t share_ms = entry->left_ms - used_ms, shares = entry->left_ms / share_ms + 1; /* a period that has room for both */
+    if (shares <= UINT32_MAX)
+        use_up(restore, dict, entry, false, (struct mcomp_limit){.count = 1, .most = (uint32_t)shares, .period_ms = shares * share_ms});
+}
+
+/** Adds the calls in a sliding window (core/structures/limiter.h) to the key's present state. They count as made now, so they leave the window late, never early. */
+static void restore_window(struct dict_restore *restore, const struct mcomp_dict_entry *entry, const struct dict_value *state, const struct item *present)
+{
+    const uint8_t *end = state->data + state->bytes;
+    uint64_t calls = 0, period_ms = (le64_get(state->data) - le64_get(end - DICT_WINDOW_RECORD_BYTES)) / 1000u;
+    for (const uint8_t *record = state->data + DICT_NUMBER_BYTES; record + DICT_WINDOW_RECORD_BYTES <= end; record += DICT_WINDOW_RECORD_BYTES)
+        calls += le32_get(record + sizeof(uint64_t));
+    const struct mcomp_limit limit = {.count = (uint32_t)calls, .most = UINT32_MAX, .period_ms = present ? period_ms : entry->left_ms};
+    use_up(restore, restore->dict, entry, true, limit);
+}
+
+static void restore_limit(struct dict_restore *restore, const struct mcomp_dict_entry *entry, const struct dict_value *state, const struct item *present)
+{
+    if (state->bytes >= DICT_NUMBER_BYTES + DICT_WINDOW_RECORD_BYTES)
+        restore_window(restore, entry, state, present);
+    else
+        restore_bucket(restore, restore->dict, entry, present);
+}
+
+/* ---- the dictionary of then ---- */
+
+/** Returns the current time by the clock that the region had in the snapshot. */
+static uint64_t region_now_ms(const struct old_region *region)
+{
+    const struct system_time now = system_time_now();
+    return dict_clock_read(&region->clock, &now) / 1000u;
+}
+
+/** As clients know it. The value is there until the next call. False: restore->err says why. */
+static bool take_entry(struct dict_restore *restore, const struct dict_entry *old, uint64_t now_ms, struct mcomp_dict_entry *entry)
+{
+    const struct past past = {.read = past_read_snapshot, .source = restore->part->reader, .arena = &restore->arena, .err = &restore->err};
+    struct dict_value value;
+    arena_reset(&restore->arena);
+    if (restore->err.code != MCOMP_OK || !past_value(&past, restore->at->info.address, &restore->at->dict, old, &value))
+        return false;
+    *entry = (struct mcomp_dict_entry){.key = old->key, .key_bytes = old->key_bytes, .left_ms = old->end_ms > now_ms ? old->end_ms - now_ms : 0};
+    entry->value.type = (enum mcomp_value_type)value.type; /* their numbers are the same */
+    if (value.type == DICT_INTEGER) {
+        memcpy(&entry->value.integer, value.data, DICT_NUMBER_BYTES);
+    } else if (value.type == DICT_REAL) {
+        memcpy(&entry->value.real, value.data, DICT_NUMBER_BYTES);
+    } else {
+        entry->value.data = value.data;
+        entry->value.bytes = value.bytes;
+    }
+    return true;
+}
+
+/** Call visit for each entry of a region that would still be there. */
+static enum cli_exit each_of_region(const struct cli *cli, struct dict_restore *restore, uint8_t *block, dict_visit *visit)
+{
+    const struct dict *dict = &restore->at->dict;
+    enum cli_exit code = CLI_DONE;
+    struct err err;
+    for (uint32_t i = 0; i < dict->used && code == CLI_DONE; i++) {
+        uint64_t address = restore->at->info.address + dict_block_at(dict, i);
+        if (snapshot_reader_read(restore->part->reader, address, DICT_BLOCK_BYTES, block, &err) != MCOMP_OK)
+            code = cli_fail_err(cli, &err);
+        else if (dict_each(dict, block, region_now_ms(restore->at), visit, restore) != DICT_DONE)
+            code = cli_quit(cli, CLI_FAILED, "dictionary %s is damaged in the snapshot, at 0x%" PRIx64 ": take an earlier time", restore->name, address);
+        else if (restore->err.code != MCOMP_OK)
+            code = cli_fail_err(cli, &restore->err);
+    }
+    return code;
+}
+
+/** The same for all its regions. */
+static enum cli_exit each_old(const struct cli *cli, struct dict_restore *restore, dict_visit *visit)
+{
+    uint8_t *block = malloc(DICT_BLOCK_BYTES);
+    enum cli_exit code = block ? CLI_DONE : cli_quit(cli, CLI_FAILED, "out of memory");
+    for (uint32_t i = 0; i < restore->old_count && code == CLI_DONE; i++) {
+        restore->at = &restore->old_regions[i];
+        code = each_of_region(cli, restore, block, visit);
+    }
+    free(block);
+    return code;
+}
+
+static bool needs_store(const struct dict_restore *restore, const struct item *present, const struct mcomp_dict_entry *entry, const struct dict_entry *old)
+{
+    return !present || (!present->is_limit && present->value != value_hash(restore, &entry->value, old->end_ms != 0));
+}
+
+static void note_old(void *arg, uint64_t hash, const struct dict_entry *old)
+{
+    struct dict_restore *restore = arg;
+    struct mcomp_dict_entry entry;
+    if (!take_entry(restore, old, 0, &entry))
+        return;
+    const struct item *present = find_item(&restore->present, hash);
+    if (old->value.type == DICT_LIMIT) {
+        restore->old_limits++;
+        return;
+    }
+    add_item(&restore->old, (struct item){.key = hash});
+    restore->stores += needs_store(restore, present, &entry, old);
+}
+
+static void send_old(void *arg, uint64_t hash, const struct dict_entry *old)
+{
+    struct dict_restore *restore = arg;
+    struct mcomp_dict_entry entry;
+    if (!take_entry(restore, old, region_now_ms(restore->at), &entry))
+        return;
+    const struct item *present = find_item(&restore->present, hash);
+    if (old->end_ms != 0 && entry.left_ms == 0) /* it has expired since it was listed */
+        return;
+    if (old->value.type == DICT_LIMIT && restore->was_dropped)
+        restore_limit(restore, &entry, &old->value, present);
+    else if (old->value.type != DICT_LIMIT && needs_store(restore, present, &entry, old))
+        restore->old.is_short |= !entry_sender_put(restore->sender, &entry, ++restore->number);
+}
+
+/* ---- the dictionary of now ---- */
+
+static int note_present(void *arg, const struct mcomp_dict_entry *entry)
+{
+    struct dict_restore *restore = arg;
+    bool is_limit = entry->value.type == MCOMP_VALUE_LIMIT;
+    uint64_t value = is_limit ? entry->left_ms : value_hash(restore, &entry->value, entry->left_ms != 0);
+    add_item(&restore->present, (struct item){dict_hash(&restore->old_regions->dict, entry->key, entry->key_bytes), value, is_limit});
+    restore->live_limits += is_limit;
+    return restore->present.is_short;
+}
+
+static int remove_new(void *arg, const struct mcomp_dict_entry *entry)
+{
+    struct dict_restore *restore = arg;
+    const struct mcomp_dict_entry removal = {.key = entry->key, .key_bytes = entry->key_bytes};
+    if (entry->value.type != MCOMP_VALUE_LIMIT && !find_item(&restore->old, dict_hash(&restore->old_regions->dict, entry->key, entry->key_bytes)))
+        restore->old.is_short |= !entry_sender_put(restore->sender, &removal, ++restore->number);
+    return restore->old.is_short;
+}
+
+static enum cli_exit scan(const struct cli *cli, struct dict_restore *restore, mcomp_dict_visitor visitor)
+{
+    struct mcomp_error error;
+    return mcomp_dict_scan(restore->dict, false, visitor, restore, cli_timeout_ms(cli), &error) == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+}
+
+/** Opens the dictionary that has the name now, if there is one. */
+static enum cli_exit open_present(const struct cli *cli, struct dict_restore *restore)
+{
+    struct mcomp_error error;
+    mcomp_dict_close(restore->dict);
+    restore->dict = NULL;
+    enum cli_exit code = restore_find_live(cli, restore->part->grid, restore->old_regions->info.name, &restore->live);
+    if (code != CLI_DONE || restore->live.head_status == MCOMP_NOT_FOUND)
+        return code;
+    const struct mcomp_dict_options options = {.cache = restore->live.dict.cache, .must_exist = 1};
+    enum mcomp_status status = mcomp_dict_open(restore->part->grid, restore->name, &options, &restore->dict, cli_timeout_ms(cli), &error);
+    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+}
+
+/* ---- a dictionary that was dropped ---- */
+
+/** Returns the kind, size and number of nodes that the dictionary had. */
+static struct mcomp_dict_options old_options(const struct dict_restore *restore)
+{
+    uint32_t nodes = mcomp_nodes(restore->part->grid);
+    struct mcomp_dict_options options = {.cache = restore->old_regions->dict.cache, .nodes = restore->old_count < nodes ? restore->old_count : nodes};
+    for (uint32_t i = 0; i < restore->old_count; i++)
+        options.bytes += restore->old_regions[i].info.bytes;
+    options.bytes = options.bytes > DICT_BYTES_MIN ? options.bytes : DICT_BYTES_MIN;
+    return options;
+}
+
+/** Returns true if there is no dictionary of this name, or if a program has created one of another kind, or a smaller one. A smaller one with strict limiters
+ *  is kept, because their state cannot be copied exactly. */
+static bool needs_new_dict(const struct dict_restore *restore)
+{
+    const struct mcomp_dict_options old = old_options(restore);
+    const struct live_region *live = &restore->live;
+    if (!restore->dict || !restore->was_dropped)
+        return !restore->dict;
+    bool is_smaller = live->dict.parts < old.nodes || live->info.bytes * live->dict.parts < restore->old_regions->info.bytes * restore->old_count;
+    return live->dict.cache != old.cache || (is_smaller && !live->dict.has_windows);
+}
+
+static int copy_limit(void *arg, const struct mcomp_dict_entry *entry)
+{
+    struct dict_restore *restore = arg;
+    if (entry->value.type == MCOMP_VALUE_LIMIT)
+        restore_bucket(restore, restore->staging, entry, NULL);
+    return 0;
+}
+
+/** Gives the name to restore->staging, which is called `staging`, and drops the dictionary that had it. */
+static enum cli_exit switch_to_staging(const struct cli *cli, struct dict_restore *restore, const char *staging)
+{
+    struct mcomp *grid = restore->part->grid;
+    char retired[MCOMP_REGION_NAME_BYTES];
+    struct mcomp_error error;
+    int has_retired;
+    restore_temporary_name(retired, REGION_DICT_PREFIX, "replaced", restore->old_regions->dict.id);
+    enum cli_exit code = restore->dict ? scan(cli, restore, copy_limit) : CLI_DONE;
+    if (code == CLI_DONE && region_replace(grid, restore->old_regions->info.name, staging, retired, &has_retired, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        code = cli_fail(cli, &error, false);
+    if (code != CLI_DONE) {
+        (void)!mcomp_region_drop(grid, staging, cli_timeout_ms(cli), &error);
+        return code;
+    }
+    if (has_retired && mcomp_region_drop(grid, retired, cli_timeout_ms(cli), &error) != MCOMP_OK) {
+        cli_message(cli, "running programs may still use region %s: drop it, and run the same command again", retired);
+        return cli_fail(cli, &error, false);
+    }
+    size_t limits = 0;
+    for (size_t i = 0; i < restore->present.count; i++)
+        if (restore->present.item[i].is_limit)
+            restore->present.item[limits++] = restore->present.item[i];
+    restore->present.count = limits;
+    restore->discarded = restore->removes;
+    return open_present(cli, restore);
+}
+
+/** Creates an empty dictionary like the dropped one. It gets its name last, because a running program creates a default one whenever the name is unused. */
+static enum cli_exit create_again(const struct cli *cli, struct dict_restore *restore)
+{
+    const struct mcomp_dict_options options = old_options(restore);
+    char staging[MCOMP_REGION_NAME_BYTES];
+    struct mcomp_error error, ignored;
+    restore_temporary_name(staging, REGION_DICT_PREFIX, "restoring", restore->old_regions->dict.id);
+    if (mcomp_dict_open(restore->part->grid, staging + strlen(REGION_DICT_PREFIX), &options, &restore->staging, cli_timeout_ms(cli), &error) == MCOMP_OK)
+        return switch_to_staging(cli, restore, staging);
+    (void)!mcomp_region_drop(restore->part->grid, staging, cli_timeout_ms(cli), &ignored); /* some of its parts may exist */
+    if (error.status != MCOMP_RESOURCE_EXHAUSTED || !restore->dict)
+        return cli_fail(cli, &error, false);
+    if (restore->live.dict.cache != options.cache) {
+        cli_message(cli, "nothing was changed: to make space, stop the programs that use %s, and run 'mcomp region drop %s'", restore->name,
+                    restore->live.info.name);
+        return cli_fail(cli, &error, false);
+    }
+    cli_message(cli, "warning: the grid has no space for a dictionary of the earlier size, so the entries go into the one that has the name now");
+    return CLI_DONE;
+}
+
+/* ---- in order ---- */
+
+/** Find out what is to be done. */
+static enum cli_exit compare(const struct cli *cli, struct dict_restore *restore)
+{
+    enum cli_exit code = restore->dict ? scan(cli, restore, note_present) : CLI_DONE;
+    sort_items(&restore->present);
+    if (code == CLI_DONE)
+        code = each_old(cli, restore, note_old);
+    sort_items(&restore->old);
+    for (size_t i = 0; i < restore->present.count; i++)
+        restore->removes += !restore->present.item[i].is_limit && !find_item(&restore->old, restore->present.item[i].key);
+    if (code == CLI_DONE && (restore->old.is_short || restore->present.is_short))
+        code = cli_quit(cli, CLI_FAILED, "out of memory");
+    return code;
+}
+
+/** First what is new goes, which makes room. */
+static enum cli_exit change(const struct cli *cli, struct dict_restore *restore)
+{
+    struct mcomp_error error;
+    if (entry_sender_open(&restore->sender, cli, restore->part->grid, restore->dict, MCOMP_PUT_ALWAYS, &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    enum cli_exit code = scan(cli, restore, remove_new);
+    entry_sender_finish(restore->sender);
+    if (code == CLI_DONE)
+        code = each_old(cli, restore, send_old);
+    entry_sender_finish(restore->sender);
+    const struct entry_sent *sent = entry_sender_result(restore->sender);
+    if (code == CLI_DONE && (sent->failed || restore->limit_error.status)) {
+        const struct mcomp_error *cause = sent->failed ? &sent->error : &restore->limit_error;
+        error = *cause;
+        snprintf(error.text, sizeof error.text, "%.300s; the other entries are back: %srun the same command again", cause->text,
+                 cause->status == MCOMP_RESOURCE_EXHAUSTED ? "drop a region to make space, and " : "");
+        return cli_fail(cli, &error, false);
+    }
+    return code == CLI_DONE && restore->old.is_short ? cli_quit(cli, CLI_FAILED, "out of memory") : code;
+}
+
+static enum cli_exit report(const struct cli *cli, const struct dict_restore *restore)
+{
+    const struct entry_sent *sent = entry_sender_result(restore->sender);
+    uint64_t cut_utc_ns = snapshot_reader_header(restore->part->reader)->cut_utc_ns;
+    char when[SNAPSHOT_TIME_BYTES];
+    uint64_t entries = restore->old.count + restore->old_limits, removed = sent->removed + restore->discarded;
+    if (restore->was_dropped && restore->old_limits)
+        cli_message(cli, "%" PRIu64 " entries of limiters were restored", restore->old_limits);
+    else if (restore->live_limits)
+        cli_message(cli, "%" PRIu64 " entries of limiters were left as they are", restore->live_limits);
+    if (cli->json)
+        return cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o, s:o, s:o, s:o}", "file", output_json_text(restore->part->name), "cut_utc_ns",
+                                                        output_json_number(cut_utc_ns), "dictionary", output_json_text(restore->name), "entries",
+                                                        output_json_number(entries), "stored", output_json_number(sent->stored), "removed",
+                                                        output_json_number(removed))));
+    printf("dictionary %s is as of %s: %" PRIu64 " entries, of which %" PRIu64 " were stored again; %" PRIu64 " newer ones were removed\n", restore->name,
+           snapshot_format_time(cut_utc_ns, when), entries, sent->stored, removed);
+    return CLI_DONE;
+}
+
+static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
+{
+    char when[SNAPSHOT_TIME_BYTES];
+    enum cli_exit code = open_present(cli, restore);
+    restore->was_dropped = !restore->dict || restore->live.dict.id != restore->old_regions->dict.id;
+    if (code == CLI_DONE)
+        code = compare(cli, restore);
+    if (code == CLI_DONE && !restore->part->yes) {
+        if (restore->dict && needs_new_dict(restore))
+            fprintf(stderr, "%s was dropped and created again. It gets back its earlier kind and size.\n", restore->name);
+        fprintf(stderr, "This stores %" PRIu64 " entries of dictionary %s as they were at %s, and removes %" PRIu64 " newer ones.\nAre you sure? [y/N] ",
+                restore->stores, restore->name, snapshot_format_time(snapshot_reader_header(restore->part->reader)->cut_utc_ns, when), restore->removes);
+        if (!cli_is_agreed())
+            return cli_quit(cli, CLI_FAILED, "nothing was changed");
+    }
+    if (code == CLI_DONE && needs_new_dict(restore))
+        code = create_again(cli, restore);
+    if (code == CLI_DONE)
+        code = change(cli, restore);
+    return code == CLI_DONE ? report(cli, restore) : code;
+}
+
+/** Find all its regions in the snapshot. Errors: as dict_read_head(); those of the snapshot. */
+static enum mcomp_status find_old(struct dict_restore *restore, const struct mcomp_region_info *first, struct err *err)
+{
+    struct mcomp_region_info region = *first;
+    char name[MCOMP_REGION_NAME_BYTES];
+    uint32_t parts = 1;
+    for (uint32_t i = 0; i < parts; i++) {
+        uint8_t head[DICT_CLOCK_END];
+        struct dict dict;
+        enum mcomp_status status = region_name_part(first->name, i, name, err);
+        if (status == MCOMP_OK && i > 0)
+            status = place_find_old_region(restore->part->reader, name, &region, err);
+        if (status == MCOMP_OK)
+            status = snapshot_reader_read(restore->part->reader, region.address, sizeof head, head, err);
+        if (status == MCOMP_OK)
+            status = dict_read_head(head, region.bytes, &dict, err);
+        if (status == MCOMP_NOT_FOUND && i > 0) /* it was just being created */
+            continue;
+        if (status != MCOMP_OK)
+            return status;
+        parts = i ? parts : dict.parts;
+        restore->old_regions = restore->old_regions ? restore->old_regions : calloc(parts, sizeof *restore->old_regions);
+        if (!restore->old_regions)
+            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+        struct old_region *old = &restore->old_regions[restore->old_count++];
+        *old = (struct old_region){.info = region, .dict = dict};
+        memcpy(&old->clock, head + DICT_CLOCK_AT, sizeof old->clock);
+    }
+    return MCOMP_OK;
+}
+
+enum cli_exit restore_dict(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *region)
+{
+    struct dict_restore restore = {.cli = cli, .part = part, .name = region->name + sizeof REGION_DICT_PREFIX - 1};
+    struct err err;
+    if (strchr(part->at.region, '+') || part->length != ARG_ALL)
+        return cli_quit(cli, CLI_USAGE, "a dictionary goes back as a whole: leave out the offset and the length");
+    arena_init(&restore.arena);
+    enum cli_exit code = find_old(&restore, region, &err) == MCOMP_OK ? run(cli, &restore) : cli_fail_err(cli, &err);
+    arena_close(&restore.arena);
+    entry_sender_close(restore.sender);
+    mcomp_dict_close(restore.dict);
+    mcomp_dict_close(restore.staging);
+    free(restore.old_regions);
+    free(restore.old.item);
+    free(restore.present.item);
+    return code;
+}

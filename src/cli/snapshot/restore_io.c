@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/snapshot/restore_io.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "cli/data/transfer.h"
+#include "mcomp_txn.h"
+
+enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const char *name, struct live_region *live)
+{
+    uint8_t head[DICT_HEAD_BYTES] = {0};
+    struct mcomp_region *region = NULL;
+    struct mcomp_error error;
+    struct err ignored;
+    *live = (struct live_region){.head_status = MCOMP_NOT_FOUND};
+    enum mcomp_status status = mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error);
+    if (status == MCOMP_OK) {
+        live->info = *mcomp_region_info(region);
+        status = mcomp_region_read(region, 0, head, live->info.bytes < sizeof head ? live->info.bytes : sizeof head, cli_timeout_ms(cli), &error);
+    }
+    mcomp_region_close(region);
+    if (status != MCOMP_OK)
+        return status == MCOMP_NOT_FOUND ? CLI_DONE : cli_fail(cli, &error, false);
+    live->exists = true;
+    live->head_status = dict_read_head(head, UINT64_MAX / 2, &live->dict, &ignored); /* the region may have grown since it was looked up */
+    return CLI_DONE;
+}
+
+void restore_temporary_name(char name[MCOMP_REGION_NAME_BYTES], const char *prefix, const char *purpose, uint64_t id)
+{
+    snprintf(name, MCOMP_REGION_NAME_BYTES, "%s%s-%016" PRIx64, prefix, purpose, id);
+}
+
+enum cli_exit restore_verify_range(const struct cli *cli, const struct restore_part *part, uint64_t address, uint64_t length)
+{
+    struct err err;
+    if (snapshot_reader_check(part->reader, address, length, &err) == MCOMP_OK)
+        return CLI_DONE;
+    err_append(&err, "; nothing was changed");
+    return cli_fail_err(cli, &err);
+}
+
+/** What the transfer has yet to read. */
+struct rest {
+    struct snapshot_reader *reader;
+    uint64_t address, left;
+};
+
+static enum mcomp_status give_bytes(void *self, uint8_t *bytes, size_t *length, struct err *err)
+{
+    struct rest *rest = self;
+    *length = rest->left < *length ? (size_t)rest->left : *length;
+    enum mcomp_status status = *length ? snapshot_reader_read(rest->reader, rest->address, *length, bytes, err) : MCOMP_OK;
+    rest->address += *length;
+    rest->left -= *length;
+    return status;
+}
+
+static enum cli_exit write_pieces(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to, uint64_t length)
+{
+    struct interrupt interrupt;
+    struct err err;
+    struct rest rest = {part->reader, from, length};
+    struct transfer_result result;
+    if (interrupt_open(&interrupt, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    const struct transfer_plan plan = {.direction = TRANSFER_TO_GRID, .address = to, .length = length, .room = length, .title = "restore",
+                                       .piece = transfer_piece_bulk(part->grid), .interrupt = &interrupt, .move = give_bytes, .self = &rest};
+    enum cli_exit code = transfer_run(cli, part->grid, &plan, &result) != MCOMP_OK ? CLI_FAILED
+                         : result.end == TRANSFER_DONE                            ? CLI_DONE
+                                                                                  : transfer_fail(cli, &plan, &result);
+    interrupt_close(&interrupt);
+    return code;
+}
+
+static enum cli_exit write_at_once(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to, uint64_t length)
+{
+    uint8_t *bytes = malloc(length);
+    struct mcomp_error error;
+    struct err err;
+    enum cli_exit code = CLI_DONE;
+    if (!bytes)
+        return cli_quit(cli, CLI_FAILED, "out of memory: %" PRIu64 " bytes are needed", length);
+    if (snapshot_reader_read(part->reader, from, length, bytes, &err) != MCOMP_OK)
+        code = cli_fail_err(cli, &err);
+    else if (mcomp_write_atomic(part->grid, to, bytes, length, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        code = cli_fail(cli, &error, true);
+    free(bytes);
+    return code;
+}
+
+bool restore_is_atomic(const struct restore_part *part, uint64_t length)
+{
+    return length <= transfer_piece_atomic(part->grid);
+}
+
+enum cli_exit restore_copy(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to, uint64_t length)
+{
+    return length == 0 ? CLI_DONE : (restore_is_atomic(part, length) ? write_at_once : write_pieces)(cli, part, from, to, length);
+}

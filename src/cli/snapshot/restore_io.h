@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** What the restores of regions, dictionaries, queues and logs share. Functions that return enum cli_exit print their errors. */
+#ifndef CLI_SNAPSHOT_RESTORE_IO_H
+#define CLI_SNAPSHOT_RESTORE_IO_H
+
+#include "cli/snapshot/restore_part.h"
+#include "core/structures/dict.h"
+#include "mcomp_region.h"
+
+/** A region of the running grid. */
+struct live_region {
+    bool exists;
+    struct mcomp_region_info info;
+    enum mcomp_status head_status; /* of dict_read_head(): OK if `dict` is valid, NOT_FOUND if the region is absent or has no structure yet */
+    struct dict dict;
+};
+
+/** Looks up a region by name, and reads the header of its dictionary, queue or log. A missing region is no error. */
+MUST_CHECK enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const char *name, struct live_region *live);
+
+/** Copies bytes from the snapshot's address `from` to the grid's address `to`: atomically if restore_is_atomic(), otherwise in pieces. */
+MUST_CHECK enum cli_exit restore_copy(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to, uint64_t length);
+bool restore_is_atomic(const struct restore_part *part, uint64_t length);
+
+/** Fails if the snapshot is damaged within the range. */
+MUST_CHECK enum cli_exit restore_verify_range(const struct cli *cli, const struct restore_part *part, uint64_t address, uint64_t length);
+
+/** Sets `name` to that of a temporary region, such as "dict/restoring-00c0ffee00c0ffee". `id` is that of the structure that is restored, so that a command
+ *  that is run again finds what an interrupted one has left. */
+void restore_temporary_name(char name[MCOMP_REGION_NAME_BYTES], const char *prefix, const char *purpose, uint64_t id);
+
+#endif

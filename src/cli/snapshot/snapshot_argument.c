@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/snapshot/snapshot_argument.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/text.h"
+#include "cli/snapshot/file_fetch.h"
+#include "cli/snapshot/snapshot.h"
+
+#define TAIL_BYTES (sizeof "-00000100-20260203T101112Z" SNAPSHOT_SUFFIX - 1) /* what stands behind the grid in each name */
+
+/** Is this how a snapshot of some grid is called? */
+static bool is_name(const char *text)
+{
+    char grid[GRID_NAME_BYTES_MAX + 1];
+    size_t bytes = strlen(text);
+    if (bytes <= TAIL_BYTES || bytes - TAIL_BYTES > GRID_NAME_BYTES_MAX || strchr(text, '/'))
+        return false;
+    snprintf(grid, sizeof grid, "%.*s", (int)(bytes - TAIL_BYTES), text);
+    return snapshot_is_name(text, grid);
+}
+
+static enum mcomp_status fetch(const struct cli *cli, const struct config *config, const char *text, const struct snapshot_part *part,
+                               struct snapshot_argument *argument, struct err *err)
+{
+    char quoted[TEXT_QUOTE_BYTES];
+    struct fetched_file file;
+    if (text[0] != '@' && strcmp(text, FILE_FETCH_NEWEST) != 0 && !snapshot_is_name(text, config->grid))
+        return err_set(err, MCOMP_NOT_FOUND, "%s is not the name of a snapshot of grid %s: 'mcomp snapshot list' shows them", text_quote(text, quoted),
+                       config->grid);
+    enum mcomp_status status = file_fetch(cli, config, text, part, &file, err);
+    if (status != MCOMP_OK)
+        return status;
+    argument->fd = file.fd;
+    argument->ranges = file.ranges;
+    snprintf(argument->path, sizeof argument->path, "/proc/self/fd/%d", argument->fd);
+    snprintf(argument->name, sizeof argument->name, "%s", file.name);
+    return MCOMP_OK;
+}
+
+static enum cli_exit open_remote(const struct cli *cli, const char *text, const struct snapshot_part *part, struct snapshot_argument *argument)
+{
+    struct config config;
+    struct err err;
+    *argument = (struct snapshot_argument){.fd = -1};
+    if (cli->connect)
+        return cli_refuse_connect(cli);
+    if (config_load_client(&config, cli->config_path, &err) != MCOMP_OK) {
+        (void)err_wrap(&err, MCOMP_NOT_FOUND, "the grid cannot be asked for %s", text);
+        return cli_fail_err(cli, &err);
+    }
+    enum mcomp_status status = fetch(cli, &config, text, part, argument, &err);
+    config_free(&config);
+    return status == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
+}
+
+static enum cli_exit open_any(const struct cli *cli, const char *text, const struct snapshot_part *part, struct snapshot_argument *argument)
+{
+    if (access(text, F_OK) != 0 && (text[0] == '@' || strcmp(text, FILE_FETCH_NEWEST) == 0 || is_name(text)))
+        return open_remote(cli, text, part, argument);
+    *argument = (struct snapshot_argument){.fd = -1};
+    (void)snprintf(argument->name, sizeof argument->name, "%s", text);
+    if (snprintf(argument->path, sizeof argument->path, "%s", text) < (int)sizeof argument->path)
+        return CLI_DONE;
+    return cli_quit(cli, CLI_FAILED, "the path of the file is too long: give one of less than %d bytes", PATH_MAX);
+}
+
+enum cli_exit snapshot_argument_open(const struct cli *cli, const char *text, struct snapshot_argument *argument)
+{
+    return open_any(cli, text, NULL, argument);
+}
+
+enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *text, struct snapshot_argument *argument)
+{
+    return open_remote(cli, text, NULL, argument);
+}
+
+enum cli_exit snapshot_argument_open_reader(const struct cli *cli, const char *text, const struct snapshot_part *part, struct snapshot_argument *argument,
+                                            struct snapshot_reader **reader)
+{
+    struct err err;
+    enum cli_exit code = open_any(cli, text, part, argument);
+    if (code != CLI_DONE)
+        return code;
+    if (snapshot_reader_open(reader, argument->path, &err) != MCOMP_OK) {
+        code = snapshot_argument_fail(cli, argument, &err);
+        snapshot_argument_close(argument);
+    } else if (argument->fd >= 0) {
+        snapshot_reader_restrict(*reader, &argument->ranges);
+    }
+    return code;
+}
+
+enum cli_exit snapshot_argument_fail(const struct cli *cli, const struct snapshot_argument *argument, const struct err *err)
+{
+    const char *at = argument->fd >= 0 ? strstr(err->text, argument->path) : NULL;
+    if (!at)
+        return cli_fail_err(cli, err);
+    struct err told = *err;
+    told.text[at - err->text] = 0;
+    err_append(&told, argument->name);
+    err_append(&told, at + strlen(argument->path));
+    return cli_fail_err(cli, &told);
+}
+
+void snapshot_argument_close(struct snapshot_argument *argument)
+{
+    if (argument->fd >= 0)
+        close(argument->fd);
+    argument->fd = -1;
+}

@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/snapshot/snapshot_part.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "core/regions/directory.h"
+
+#define DIRECTORY_BYTES ((uint64_t)REGION_PLACES_MAX * REGION_ENTRY_BYTES + REGION_PAGE_BYTES) /* of a directory that mcomp has created */
+
+struct lookup {
+    struct snapshot_reader *excerpt;
+    const struct snapshot_ranges *fetched;
+    struct snapshot_ranges needed;
+};
+
+/** Adds `length` bytes at `offset` of [base, base + size), as far as they are within it. */
+static void add_within(struct snapshot_ranges *ranges, uint64_t base, uint64_t size, uint64_t offset, uint64_t length)
+{
+    if (offset < size && (length == ARG_ALL || length <= size - offset))
+        snapshot_ranges_add(ranges, base + offset, base + (length == ARG_ALL ? size : offset + length));
+}
+
+void snapshot_part_start(const struct snapshot_part *part, uint64_t grid_bytes, struct snapshot_ranges *ranges)
+{
+    ranges->count = 0;
+    if (!part->at.region)
+        add_within(ranges, 0, grid_bytes, part->at.address, part->length);
+    if (ranges->count == 0)
+        snapshot_ranges_add(ranges, grid_bytes > DIRECTORY_BYTES ? grid_bytes - DIRECTORY_BYTES : 0, grid_bytes);
+}
+
+static enum mcomp_status read_directory(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
+{
+    struct lookup *lookup = self;
+    snapshot_ranges_add(&lookup->needed, address, address + length);
+    if (!snapshot_ranges_contain(lookup->fetched, address, address + length))
+        return err_set(err, MCOMP_OUT_OF_RANGE, "the directory of regions is not fetched yet");
+    return snapshot_reader_read(lookup->excerpt, address, length, bytes, err);
+}
+
+static void add_regions(const struct snapshot_part *part, const struct region_directory *directory, struct snapshot_ranges *needed)
+{
+    char name[MCOMP_REGION_NAME_BYTES], whole[MCOMP_REGION_NAME_BYTES];
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(part->at.region, "+"), part->at.region);
+    for (size_t i = 0; i < directory->count; i++) {
+        const struct mcomp_region_info *info = &directory->entries[i].info;
+        if (directory->entries[i].state != REGION_IN_USE)
+            continue;
+        if (strcmp(info->name, name) == 0)
+            add_within(needed, info->address, info->bytes, part->at.address, part->length);
+        else if (part->whole_structure && region_part_of(info, whole) && strcmp(whole, name) == 0)
+            add_within(needed, info->address, info->bytes, 0, ARG_ALL);
+    }
+}
+
+bool snapshot_part_extend(const struct snapshot_part *part, struct snapshot_reader *excerpt, struct snapshot_ranges *ranges)
+{
+    struct lookup lookup = {.excerpt = excerpt, .fetched = ranges};
+    const struct region_source source = {.grid_bytes = snapshot_reader_grid_bytes(excerpt), .segment_bytes = snapshot_reader_header(excerpt)->segment_size,
+                                         .atomic_bytes = UINT64_MAX, .read = read_directory, .self = &lookup};
+    struct region_directory directory;
+    struct err ignored;
+    if (part->at.region && region_directory_read(&directory, &source, &ignored) == MCOMP_OK) {
+        add_regions(part, &directory, &lookup.needed);
+        region_directory_free(&directory);
+    }
+    bool is_missing = !snapshot_ranges_contain_all(ranges, &lookup.needed);
+    for (size_t i = 0; is_missing && i < lookup.needed.count; i++)
+        snapshot_ranges_add(ranges, lookup.needed.start[i], lookup.needed.end[i]);
+    return is_missing;
+}

@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp dict create: for caches, and for dictionaries on several nodes. The others need no command. */
+#include <string.h>
+
+#include "base/units.h"
+#include "cli/commands.h"
+#include "cli/structures/dictionary.h"
+
+struct create_settings {
+    const char *name, *nodes;
+    uint64_t bytes;
+    bool cache;
+};
+
+static const struct arg_spec options[] = {
+    {.name = "nodes", .kind = ARG_TEXT, .value = "N|all", .offset = offsetof(struct create_settings, nodes),
+     .help = "keep it on so many nodes, for more room and speed;\ndefault 1"},
+    {.name = "cache", .kind = ARG_FLAG, .offset = offsetof(struct create_settings, cache), .help = "when it is full, drop entries that are seldom read"},
+};
+static const struct arg_spec operands[] = {
+    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct create_settings, name), .help = "name of the dictionary"},
+    {.name = "SIZE", .kind = ARG_BYTES, .optional = true, .offset = offsetof(struct create_settings, bytes),
+     .help = "of all its nodes together; default: a sixteenth of\ntheir free memory, up to 256 MiB on each"},
+};
+static const struct create_settings defaults = {.nodes = "1"};
+
+static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct create_settings *settings = opaque;
+    struct mcomp_dict_options wanted = {.cache = settings->cache, .bytes = settings->bytes, .nodes = MCOMP_ALL_NODES};
+    struct mcomp_dict *dict = NULL;
+    struct mcomp_error error;
+    struct err err;
+    uint64_t nodes;
+    if (strcmp(settings->nodes, "all") != 0) {
+        if (units_parse_integer(settings->nodes, &nodes, &err) != MCOMP_OK || nodes == 0 || nodes >= MCOMP_ALL_NODES)
+            return cli_quit(cli, CLI_USAGE, "--nodes %s: write a number from 1 on, or all", settings->nodes);
+        wanted.nodes = (uint32_t)nodes;
+    }
+    if (mcomp_dict_open(grid, settings->name, &wanted, &dict, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    enum cli_exit code = dictionary_print_state(cli, dict);
+    mcomp_dict_close(dict);
+    return code;
+}
+
+const struct command command_dict_create = {
+    .name = "dict create",
+    .summary = "make a cache, or a dictionary on several nodes",
+    .description = "Make dictionary NAME and show how full it is. If there is one, it stays as it\n"
+                   "is. Programs that open it find out by themselves on how many nodes it is. On one\n"
+                   "node, 'mcomp dict put' makes a dictionary, too.",
+    .examples = "  mcomp dict create sessions --nodes all\n"
+                "  mcomp dict create pages 1MiB --cache",
+    .options = ARG_TABLE(options),
+    .operands = ARG_TABLE(operands),
+    .defaults = &defaults,
+    .settings_bytes = sizeof defaults,
+    .run_on_grid = run,
+    .sessions = 1,
+};

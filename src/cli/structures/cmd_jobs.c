@@ -1,0 +1,299 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp jobs: queues of jobs. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cli/commands.h"
+#include "cli/output/output.h"
+#include "cli/structures/value.h"
+#include "client/structures/wait.h"
+#include "mcomp_jobs.h"
+
+/* ---- what all have in common ---- */
+
+struct settings {
+    const char *name, *text;
+    uint64_t delay_ns, wait_ns, number;
+    unsigned type;
+};
+
+#define NAME_OPERAND {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct settings, name), .help = "name of the queue"}
+
+static const struct arg_spec name_operands[] = {NAME_OPERAND};
+
+static enum cli_exit fail_to_open(const struct cli *cli, const char *name, const struct mcomp_error *error)
+{
+    if (error->status == MCOMP_NOT_FOUND)
+        return cli_quit(cli, CLI_FAILED, "there is no queue %s: 'mcomp jobs put' makes it", name);
+    return cli_fail(cli, error, false);
+}
+
+/** Open a queue; make: there may be none yet. Owns: on DONE, the caller closes *jobs. */
+static enum cli_exit open_queue(const struct cli *cli, struct mcomp *grid, const char *name, bool make, struct mcomp_jobs **jobs)
+{
+    const struct mcomp_jobs_options options = {.must_exist = !make};
+    struct mcomp_error error;
+    enum mcomp_status status = mcomp_jobs_open(grid, name, &options, jobs, cli_timeout_ms(cli), &error);
+    return status == MCOMP_OK ? CLI_DONE : fail_to_open(cli, name, &error);
+}
+
+static uint64_t milliseconds(uint64_t ns)
+{
+    return ns / 1000000u + (ns % 1000000u > 0);
+}
+
+/* ---- put ---- */
+
+static const struct arg_spec put_options[] = {
+    {.name = "delay", .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct settings, delay_ns),
+     .help = "workers get it only after this time: 90s, 12h"},
+    {.name = "type", .kind = ARG_CHOICE, .value = VALUE_CHOICES, .offset = offsetof(struct settings, type), .help = "what programs get: default text"},
+};
+static const struct arg_spec put_operands[] = {
+    NAME_OPERAND, {.name = "VALUE", .kind = ARG_TEXT, .offset = offsetof(struct settings, text), .help = "what the worker gets, up to 1 MiB"},
+};
+
+static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct settings *settings = opaque;
+    struct mcomp_jobs *jobs = NULL;
+    struct mcomp_value value;
+    struct mcomp_error error;
+    uint64_t number = 0;
+    if (!value_parse(settings->text, settings->type, &value))
+        return cli_quit(cli, CLI_USAGE, "'%s' is not of the type that --type says", settings->text);
+    enum cli_exit code = open_queue(cli, grid, settings->name, true, &jobs);
+    if (code == CLI_DONE && mcomp_jobs_put(jobs, value, milliseconds(settings->delay_ns), &number, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        code = cli_fail(cli, &error, true);
+    if (code == CLI_DONE && cli->json)
+        code = cli_json_done(cli, output_json(json_pack("{s:o}", "number", output_json_number(number))));
+    else if (code == CLI_DONE)
+        printf("%" PRIu64 "\n", number);
+    mcomp_jobs_close(jobs);
+    return code;
+}
+
+const struct command command_jobs_put = {
+    .name = "jobs put",
+    .summary = "add a job to a queue",
+    .description = "Add a job to queue NAME, and print its number. If there is no such queue, it is\n"
+                   "made.",
+    .examples = "  mcomp jobs put mails '{\"to\": \"ana\"}' --type json --delay 10s",
+    .options = ARG_TABLE(put_options),
+    .operands = ARG_TABLE(put_operands),
+    .settings_bytes = sizeof(struct settings),
+    .run_on_grid = run_put,
+    .sessions = 1,
+};
+
+/* ---- take ---- */
+
+static const struct arg_spec take_options[] = {
+    {.name = "wait", .letter = 'w', .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct settings, wait_ns),
+     .help = "if there is no job, wait for one, at most this long:\n90s, 12h; default: do not wait"},
+};
+
+/** Prints the job, and then removes it, for which it waits until until_ns if the node is down. A job that cannot be printed is given back. */
+static enum cli_exit finish_job(const struct cli *cli, struct mcomp *grid, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t until_ns)
+{
+    struct mcomp_error error;
+    enum cli_exit code = value_print(cli, &job->value);
+    if (code != CLI_DONE || fflush(stdout) != 0 || ferror(stdout)) { /* before cli_finish_output(), which may end the process */
+        int reason = errno;
+        if (mcomp_jobs_retry(jobs, job, 0, 1, cli_timeout_ms(cli), &error) != MCOMP_OK)
+            cli_message(cli, "job %" PRIu64 " is free when its lease ends: %s", job->number, error.text);
+        errno = reason;
+        return cli_finish_output(cli, code);
+    }
+    enum mcomp_status status = mcomp_jobs_done(jobs, job, dict_add_wait(grid, cli_timeout_ms(cli), dict_wait_left_ms(until_ns)), &error);
+    if (status == MCOMP_NOT_FOUND)
+        return cli_quit(cli, CLI_FAILED, "job %" PRIu64 " was given to another worker meanwhile", job->number);
+    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, true);
+}
+
+/** With --wait, it also waits for the queue to exist. It does not create one, because the program that puts jobs chooses the settings. */
+static enum cli_exit run_take(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct settings *settings = opaque;
+    const struct mcomp_jobs_options options = {.must_exist = 1};
+    const uint64_t wait_ms = milliseconds(settings->wait_ns), until_ns = dict_wait_end_ns(wait_ms < MCOMP_NO_TIMEOUT ? (uint32_t)wait_ms : MCOMP_NO_TIMEOUT);
+    struct mcomp_jobs *jobs = NULL;
+    struct mcomp_job job = {0};
+    struct mcomp_error error;
+    enum mcomp_status status;
+    do {
+        status = jobs ? MCOMP_OK : mcomp_jobs_open(grid, settings->name, &options, &jobs, cli_timeout_ms(cli), &error);
+        if (status == MCOMP_OK)
+            status = mcomp_jobs_take(jobs, dict_wait_left_ms(until_ns), 0, &job, cli_timeout_ms(cli), &error);
+    } while ((status == MCOMP_NOT_FOUND || dict_is_outage(status)) && dict_pause_for_retry(until_ns));
+    enum cli_exit code;
+    if (!jobs)
+        code = fail_to_open(cli, settings->name, &error);
+    else if (status == MCOMP_NOT_FOUND)
+        code = cli_quit(cli, CLI_FAILED, "%s has no job that can be taken now", settings->name);
+    else
+        code = status == MCOMP_OK ? finish_job(cli, grid, jobs, &job, until_ns) : cli_fail(cli, &error, true);
+    mcomp_value_free(&job.value);
+    mcomp_jobs_close(jobs);
+    return code;
+}
+
+const struct command command_jobs_take = {
+    .name = "jobs take",
+    .summary = "take the next job out of a queue, and print it",
+    .description = "Print the next job of queue NAME, and remove it. Exits with 1 if there is none,\n"
+                   "or none within the time of --wait.",
+    .examples = "  mcomp jobs take mails --wait 1h",
+    .options = ARG_TABLE(take_options),
+    .operands = ARG_TABLE(name_operands),
+    .settings_bytes = sizeof(struct settings),
+    .run_on_grid = run_take,
+    .sessions = 1,
+};
+
+/* ---- list ---- */
+
+struct listing {
+    const struct cli *cli;
+    enum cli_exit code;
+};
+
+static int print_job(void *arg, const struct mcomp_job *job)
+{
+    static const char *const states[] = {
+        [MCOMP_JOB_WAITING] = "waiting", [MCOMP_JOB_DELAYED] = "delayed", [MCOMP_JOB_TAKEN] = "taken", [MCOMP_JOB_FAILED] = "failed"};
+    struct listing *listing = arg;
+    size_t bytes;
+    char *text = value_text(&job->value, &bytes);
+    bool printed = text;
+    if (text && listing->cli->json) {
+        printed = output_json_line(json_pack("{s:o, s:s, s:i, s:o, s:s, s:o}", "number", output_json_number(job->number), "state", states[job->state],
+                                             "attempts", (int)job->attempts, "due_ms", output_json_number(job->due_ms), "type", value_type_name(&job->value),
+                                             "value", output_json_bytes(text, bytes)), stdout);
+    } else if (text) {
+        printf("%" PRIu64 "\t%s\t%" PRIu32 "\t", job->number, states[job->state], job->attempts);
+        value_put_escaped(text, bytes);
+        putchar('\n');
+    }
+    free(text);
+    if (!printed)
+        listing->code = cli_quit(listing->cli, CLI_FAILED, "out of memory, or the output is closed");
+    return !printed;
+}
+
+static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    struct listing listing = {.cli = cli};
+    struct mcomp_jobs *jobs = NULL;
+    struct mcomp_error error;
+    listing.code = open_queue(cli, grid, ((const struct settings *)opaque)->name, false, &jobs);
+    if (listing.code == CLI_DONE && mcomp_jobs_scan(jobs, 0, print_job, &listing, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        listing.code = cli_fail(cli, &error, false);
+    mcomp_jobs_close(jobs);
+    return listing.code;
+}
+
+const struct command command_jobs_list = {
+    .name = "jobs list",
+    .summary = "print all jobs of a queue",
+    .description = "Print each job of queue NAME on a line: its number, waiting, delayed, taken or\n"
+                   "failed, how often it was taken, and its value, with control characters as \\x0a.\n"
+                   "The order means nothing. With --json, each line is a document.",
+    .examples = "  mcomp jobs list mails",
+    .operands = ARG_TABLE(name_operands),
+    .settings_bytes = sizeof(struct settings),
+    .run_on_grid = run_list,
+    .sessions = 1,
+};
+
+/* ---- retry ---- */
+
+struct retrying {
+    const struct cli *cli;
+    struct mcomp_jobs *jobs;
+    uint64_t number, count; /* number: 0: all */
+    enum cli_exit code;
+};
+
+static int retry_job(void *arg, const struct mcomp_job *job)
+{
+    struct retrying *retrying = arg;
+    struct mcomp_error error;
+    if (retrying->number && retrying->number != job->number)
+        return 0;
+    enum mcomp_status status = mcomp_jobs_retry(retrying->jobs, job, 0, 0, cli_timeout_ms(retrying->cli), &error);
+    retrying->count += status == MCOMP_OK;
+    if (status != MCOMP_OK && status != MCOMP_NOT_FOUND) /* NOT_FOUND: another program did it */
+        retrying->code = cli_fail(retrying->cli, &error, true);
+    return retrying->code != CLI_DONE;
+}
+
+static enum cli_exit run_retry(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct settings *settings = opaque;
+    struct retrying retrying = {.cli = cli, .number = settings->number};
+    struct mcomp_error error;
+    retrying.code = open_queue(cli, grid, settings->name, false, &retrying.jobs);
+    if (retrying.code == CLI_DONE && mcomp_jobs_scan(retrying.jobs, 1, retry_job, &retrying, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        retrying.code = cli_fail(cli, &error, false);
+    mcomp_jobs_close(retrying.jobs);
+    if (retrying.code != CLI_DONE)
+        return retrying.code;
+    if (retrying.number && retrying.count == 0)
+        return cli_quit(cli, CLI_FAILED, "%s has no failed job %" PRIu64, settings->name, retrying.number);
+    if (cli->json)
+        return cli_json_done(cli, output_json(json_pack("{s:o}", "retried", output_json_number(retrying.count))));
+    printf("%" PRIu64 " to be tried again\n", retrying.count);
+    return CLI_DONE;
+}
+
+static const struct arg_spec retry_operands[] = {
+    NAME_OPERAND, {.name = "NUMBER", .kind = ARG_COUNT, .min = 1, .max = INT64_MAX, .optional = true,
+                   .offset = offsetof(struct settings, number), .help = "only this job"},
+};
+
+const struct command command_jobs_retry = {
+    .name = "jobs retry",
+    .summary = "let failed jobs of a queue begin anew",
+    .description = "Let the failed jobs of queue NAME be taken again, or only job NUMBER.",
+    .examples = "  mcomp jobs retry mails",
+    .operands = ARG_TABLE(retry_operands),
+    .settings_bytes = sizeof(struct settings),
+    .run_on_grid = run_retry,
+    .sessions = 1,
+};
+
+/* ---- status ---- */
+
+static enum cli_exit run_status(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    struct mcomp_jobs *jobs = NULL;
+    struct mcomp_jobs_counts counts;
+    struct mcomp_error error;
+    enum cli_exit code = open_queue(cli, grid, ((const struct settings *)opaque)->name, false, &jobs);
+    if (code == CLI_DONE && mcomp_jobs_count(jobs, &counts, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        code = cli_fail(cli, &error, false);
+    if (code == CLI_DONE && cli->json)
+        code = cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o, s:o}", "waiting", output_json_number(counts.waiting), "delayed",
+                                                        output_json_number(counts.delayed), "taken", output_json_number(counts.taken), "failed",
+                                                        output_json_number(counts.failed))));
+    else if (code == CLI_DONE)
+        printf("%" PRIu64 " waiting, %" PRIu64 " delayed, %" PRIu64 " taken, %" PRIu64 " failed\n", counts.waiting, counts.delayed, counts.taken,
+               counts.failed);
+    mcomp_jobs_close(jobs);
+    return code;
+}
+
+const struct command command_jobs_status = {
+    .name = "jobs status",
+    .summary = "count the jobs of a queue",
+    .description = "Show how many jobs of queue NAME wait, are delayed or taken, or have failed.",
+    .examples = "  mcomp jobs status mails",
+    .operands = ARG_TABLE(name_operands),
+    .settings_bytes = sizeof(struct settings),
+    .run_on_grid = run_status,
+    .sessions = 1,
+};

@@ -1,0 +1,519 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Reading entries from text files. */
+#include <errno.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/text.h"
+#include "cli/structures/entry_file.h"
+#include "cli/structures/entry_json.h"
+#include "cli/structures/value.h"
+
+#define ENTRY_BYTES_MAX ((size_t)16 << 20) /* in the file */
+#define END_OF_FILE (-1)
+
+static bool ends_with(const char *text, const char *end)
+{
+    size_t bytes = strlen(text), end_bytes = strlen(end);
+    return bytes > end_bytes && strcasecmp(text + bytes - end_bytes, end) == 0;
+}
+
+enum entry_format entry_format_of(unsigned format, const char *path)
+{
+    if (format != ENTRY_BY_NAME)
+        return (enum entry_format)format;
+    return ends_with(path, ".csv") ? ENTRY_CSV : ends_with(path, ".tsv") || ends_with(path, ".tab") ? ENTRY_TSV : ENTRY_JSON;
+}
+
+/* ---- bytes ---- */
+
+/** Read what there is behind the bytes that are left. False: the file has ended, or cannot be read. */
+static bool fill(struct entry_reader *reader)
+{
+    struct pollfd polled = {.fd = reader->fd, .events = POLLIN};
+    ssize_t got;
+    if (reader->idle && poll(&polled, 1, 0) == 0)
+        reader->idle(reader->idle_arg);
+    memmove(reader->buffer, reader->buffer + reader->at, reader->end - reader->at);
+    reader->end -= reader->at;
+    reader->at = 0;
+    do
+        got = read(reader->fd, reader->buffer + reader->end, ENTRY_READ_BYTES - reader->end);
+    while (got < 0 && errno == EINTR);
+    reader->sys_errno = got < 0 ? errno : 0;
+    reader->end += got > 0 ? (size_t)got : 0;
+    reader->buffer[reader->end] = 0;
+    reader->taken += got > 0 ? (uint64_t)got : 0;
+    return got > 0;
+}
+
+static inline int next_byte(struct entry_reader *reader)
+{
+    return reader->at < reader->end || fill(reader) ? reader->buffer[reader->at++] : END_OF_FILE;
+}
+
+/** The byte that next_byte() will return. */
+static int peek_byte(struct entry_reader *reader)
+{
+    return reader->at < reader->end || fill(reader) ? reader->buffer[reader->at] : END_OF_FILE;
+}
+
+/** Append to the text of the entry, with a NUL behind it. */
+static enum mcomp_status keep(struct entry_reader *reader, const void *bytes, size_t count, struct err *err)
+{
+    if (reader->bytes + count > ENTRY_BYTES_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is longer than 16 MiB: is a line end or a closing quote missing?");
+    if (reader->bytes + count >= reader->room) {
+        size_t room = 2 * (reader->bytes + count) + 256;
+        char *text = realloc(reader->text, room);
+        if (!text)
+            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+        reader->text = text;
+        reader->room = room;
+    }
+    memcpy(reader->text + reader->bytes, bytes, count);
+    reader->bytes += count;
+    reader->text[reader->bytes] = 0;
+    return MCOMP_OK;
+}
+
+static enum mcomp_status judge_read(const struct entry_reader *reader, struct err *err)
+{
+    return reader->sys_errno ? err_sys(err, reader->sys_errno, "cannot read the file") : MCOMP_OK;
+}
+
+/* ---- tables ---- */
+
+#define FIELDS_MAX 3u /* one more than an entry has */
+
+/** Fields of an entry. */
+struct fields {
+    size_t begin[FIELDS_MAX + 1]; /* in the text; each ends with a NUL before the next */
+    size_t count;                 /* there may be more than have a begin */
+    bool other_separator;         /* a semicolon or a tab stands in a field without quotes */
+};
+
+static enum mcomp_status read_quoted(struct entry_reader *reader, int *behind, struct err *err)
+{
+    enum mcomp_status status = MCOMP_OK;
+    uint64_t line = reader->lines + 1;
+    for (;;) {
+        int byte = next_byte(reader);
+        if (byte == END_OF_FILE)
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "the quote in line %" PRIu64 " is never closed: add the closing one, and double quotes within a field",
+                           line);
+        if (byte == '"' && (*behind = next_byte(reader)) != '"')
+            return MCOMP_OK;
+        reader->lines += byte == '\n';
+        const char kept = (char)byte;
+        status = keep(reader, &kept, 1, err);
+        if (status != MCOMP_OK)
+            return status;
+    }
+}
+
+/** Removes the apostrophe that protects the field at `begin`, the last of the text, from being read as a formula. */
+static void remove_apostrophe(struct entry_reader *reader, size_t begin, bool quoted)
+{
+    char *field = reader->text + begin;
+    if (reader->verbatim || *field != '\'' || !entry_needs_apostrophe(field, reader->bytes - begin))
+        return;
+    memmove(field, field + 1, reader->bytes - begin);
+    reader->bytes--;
+    reader->doubtful += !quoted;
+}
+
+/** One field, and the byte that ends it: the separator, '\n' for any kind of line end, or END_OF_FILE. */
+static enum mcomp_status read_field(struct entry_reader *reader, struct fields *fields, int *end, struct err *err)
+{
+    enum mcomp_status status = keep(reader, "", 0, err);
+    size_t begin = reader->bytes;
+    int byte = next_byte(reader);
+    bool quoted = byte == '"';
+    if (quoted && status == MCOMP_OK)
+        status = read_quoted(reader, &byte, err);
+    for (; status == MCOMP_OK && byte != reader->separator && byte != '\n' && byte != '\r' && byte != END_OF_FILE; byte = next_byte(reader)) {
+        const char kept = (char)byte;
+        if (quoted)
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "there is text behind the closing quote of a field: double each quote within a field");
+        fields->other_separator |= byte == ';' || byte == '\t';
+        status = keep(reader, &kept, 1, err);
+    }
+    if (status == MCOMP_OK)
+        remove_apostrophe(reader, begin, quoted);
+    if (byte == '\r' && peek_byte(reader) == '\n')
+        reader->at++;
+    *end = byte == '\r' ? '\n' : byte;
+    return status;
+}
+
+/** Spreadsheets write the empty rows and columns around a table as separators. Leave these out, and lines of blanks. */
+static void drop_empty_fields(struct entry_reader *reader, struct fields *fields)
+{
+    if (reader->bytes == fields->count || (fields->count == 1 && strspn(reader->text, " \t") == reader->bytes - 1))
+        fields->count = 0;
+    else if (fields->count > 2 && reader->bytes - fields->begin[2] == fields->count - 2)
+        fields->count = 2;
+}
+
+/** All fields of the next line that is not empty; count 0: there is none. */
+static enum mcomp_status read_fields(struct entry_reader *reader, struct fields *fields, struct err *err)
+{
+    int end;
+    do {
+        *fields = (struct fields){0};
+        reader->bytes = 0;
+        reader->line = reader->lines + 1;
+        do {
+            size_t place = fields->count < FIELDS_MAX ? fields->count : FIELDS_MAX;
+            fields->begin[place] = reader->bytes;
+            enum mcomp_status status = read_field(reader, fields, &end, err);
+            if (status == MCOMP_OK)
+                status = keep(reader, "", 1, err);
+            if (status != MCOMP_OK)
+                return status;
+            fields->count++;
+        } while (end == reader->separator);
+        fields->begin[fields->count < FIELDS_MAX ? fields->count : FIELDS_MAX] = reader->bytes;
+        reader->lines += end == '\n';
+        drop_empty_fields(reader, fields);
+    } while (fields->count == 0 && end == '\n');
+    return judge_read(reader, err);
+}
+
+/** The next line, which must have two columns; count 0: there is none. */
+static enum mcomp_status read_columns(struct entry_reader *reader, struct fields *fields, struct err *err)
+{
+    enum mcomp_status status = read_fields(reader, fields, err);
+    if (status != MCOMP_OK)
+        return status;
+    if (fields->count == 1)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no value behind the key: if the columns have another separator, say so with --format");
+    if (reader->separator_guessed && fields->other_separator) /* as in "apple;0,3", which has two columns either way */
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it has a comma, and also a semicolon or a tab: say which of them separates the columns, with "
+                                                    "--format csv, csv-semicolon or tsv");
+    if (fields->count > 2)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there are %zu columns: select two, a key and a value, and put a field with a separator into quotes",
+                       fields->count);
+    reader->separator_guessed = false;
+    return MCOMP_OK;
+}
+
+/** A first line such as "sep=;" tells spreadsheets the separator, and is no entry. */
+static void take_separator_line(struct entry_reader *reader)
+{
+    static const char name[] = "sep=";
+    const size_t bytes = sizeof name - 1;
+    while (reader->end - reader->at < bytes + 2 && !strpbrk((const char *)reader->buffer + reader->at, "\r\n") && fill(reader)) {
+    }
+    const char *text = (const char *)reader->buffer + reader->at;
+    if (strncmp(text, name, bytes) != 0 || strspn(text + bytes, ",;\t") != 1 || strspn(text + bytes + 1, "\r\n") == 0)
+        return;
+    reader->separator = (uint8_t)text[bytes];
+    reader->separator_guessed = false;
+    reader->at += bytes + 1; /* an empty line is left */
+}
+
+/** Chooses the separator of a .csv file if its first line has semicolons or tabs outside of quotes, but no comma. Spreadsheets save such files where
+ *  numbers have a decimal comma. */
+static void detect_separator(struct entry_reader *reader)
+{
+    bool quoted = false, comma = false, semicolon = false, tab = false;
+    for (size_t i = 0; reader->at + i < reader->end || (i < ENTRY_READ_BYTES && fill(reader)); i++) {
+        int byte = reader->buffer[reader->at + i];
+        quoted ^= byte == '"';
+        if (!quoted && (byte == '\r' || byte == '\n') && (comma || semicolon || tab))
+            break;
+        comma |= !quoted && byte == ',';
+        semicolon |= !quoted && byte == ';';
+        tab |= !quoted && byte == '\t';
+    }
+    if (comma || semicolon == tab)
+        return;
+    reader->separator = semicolon ? ';' : '\t';
+    reader->separator_guessed = false;
+}
+
+static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
+{
+    struct fields fields;
+    char quoted[TEXT_QUOTE_BYTES];
+    enum mcomp_status status = read_columns(reader, &fields, err);
+    *more = status == MCOMP_OK && fields.count > 0;
+    if (!*more)
+        return status;
+    if (text_utf8_prefix(reader->text, reader->bytes) < reader->bytes)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is not in UTF-8: save the file as UTF-8, or convert it, as with 'iconv -f WINDOWS-1252 -t UTF-8'");
+    const char *value = reader->text + fields.begin[1];
+    *entry = (struct mcomp_dict_entry){.key = reader->text, .key_bytes = fields.begin[1] - 1};
+    if (!value_parse_bytes(value, fields.begin[2] - fields.begin[1] - 1, reader->type, &entry->value))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the value %s is not of the type that --type says", text_quote(value, quoted));
+    return MCOMP_OK;
+}
+
+/* ---- JSON lines ---- */
+
+static enum mcomp_status read_line(struct entry_reader *reader, struct err *err)
+{
+    reader->bytes = 0;
+    reader->line = reader->lines + 1;
+    while (reader->at < reader->end || fill(reader)) {
+        const uint8_t *from = reader->buffer + reader->at, *end = memchr(from, '\n', reader->end - reader->at);
+        size_t count = end ? (size_t)(end - from) : reader->end - reader->at;
+        enum mcomp_status status = keep(reader, from, count, err);
+        reader->at += count + (end != NULL);
+        if (status != MCOMP_OK)
+            return status;
+        if (end) {
+            reader->lines++;
+            return MCOMP_OK;
+        }
+    }
+    return judge_read(reader, err);
+}
+
+static enum mcomp_status read_json(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
+{
+    enum mcomp_status status;
+    size_t blank;
+    do {
+        uint64_t lines = reader->lines;
+        status = read_line(reader, err);
+        blank = reader->bytes ? strspn(reader->text, " \t\r") : 0;
+        *more = status == MCOMP_OK && blank < reader->bytes;
+        if (status != MCOMP_OK || (!*more && reader->lines == lines)) /* that was the end */
+            return status;
+    } while (!*more);
+    if (reader->text[blank] == '[')
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it begins a list: write each entry on a line of its own, as with jq -c '.[]'");
+    if (reader->text[blank] == '{' && blank + 1 + strspn(reader->text + blank + 1, " \t\r") == reader->bytes)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "an entry goes on over several lines: write each on one line, as with jq -c");
+    if (reader->text[blank] != '{')
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it does not begin with {\"key\": ...: if the file is a table, say so with --format csv or tsv");
+    return entry_json_decode(reader, entry, err);
+}
+
+/* ---- one JSON object: {"ana": 1, "bob": 2} ---- */
+
+#define BLANKS " \t\r\n"
+
+/** The first object of a file, as far as it was read. */
+struct first_object {
+    const char *behind; /* its closing brace; NULL: it goes on */
+    unsigned names;
+    bool begins_as_entry, has_other_name, has_key, has_value, has_lines;
+};
+
+static bool is_named(const char *name, const char *wanted)
+{
+    return strncmp(name, wanted, strlen(wanted)) == 0 && name[strlen(wanted)] == '"';
+}
+
+/** name: behind its first quote. */
+static void note_name(struct first_object *object, const char *name)
+{
+    bool is_key = is_named(name, "key") || is_named(name, "key_base64"), is_value = is_named(name, "value") || is_named(name, "base64");
+    bool of_entry = is_key || is_value || is_named(name, "type") || is_named(name, "left_ms") || is_named(name, "left_ms_str");
+    object->begins_as_entry |= object->names++ == 0 && of_entry;
+    object->has_other_name |= !of_entry;
+    object->has_key |= is_key;
+    object->has_value |= is_value;
+}
+
+/** at: its opening brace. */
+static struct first_object look_at_object(const char *at)
+{
+    struct first_object object = {0};
+    unsigned depth = 0;
+    for (bool in_text = false, name_follows = false; *at && !object.behind; at++) {
+        if (in_text) {
+            in_text = *at != '"';
+            at += *at == '\\' && at[1];
+            continue;
+        }
+        in_text = *at == '"';
+        if (in_text && name_follows)
+            note_name(&object, at + 1);
+        depth += *at == '{' || *at == '[';
+        depth -= *at == '}' || *at == ']';
+        name_follows = depth == 1 && (*at == '{' || *at == ',' || (name_follows && !in_text));
+        object.has_lines |= *at == '\n';
+        object.behind = depth == 0 ? at + 1 : NULL;
+    }
+    return object;
+}
+
+/** Is the file one object, with the keys of the dictionary? Else each line is an object with a "key". *known false: more of the file may change the answer. */
+static bool is_one_object(const struct entry_reader *reader, bool *known)
+{
+    const char *text = (const char *)reader->buffer + reader->at, *begin = text + strspn(text, BLANKS);
+    *known = *begin && *begin != '{';
+    if (*begin != '{')
+        return false;
+    const struct first_object object = look_at_object(begin);
+    const char *next = object.behind ? object.behind + strspn(object.behind, BLANKS) : "";
+    bool may_have_key = object.has_key || (!object.behind && !object.has_other_name); /* it may come behind a long value */
+    bool is_entry = object.begins_as_entry && (object.has_lines ? object.has_key && object.has_value : may_have_key);
+    *known = (is_entry && object.behind) || *next;
+    return !is_entry && *next != '{'; /* if a second object follows, these are entries whose members have wrong names */
+}
+
+/** The first byte that is not blank. */
+static int next_token(struct entry_reader *reader)
+{
+    int byte;
+    do {
+        byte = next_byte(reader);
+        reader->lines += byte == '\n';
+    } while (byte == ' ' || byte == '\t' || byte == '\r' || byte == '\n');
+    return byte;
+}
+
+static enum mcomp_status fail_incomplete(const struct entry_reader *reader, struct err *err)
+{
+    enum mcomp_status status = judge_read(reader, err);
+    return status == MCOMP_OK ? err_set(err, MCOMP_INVALID_ARGUMENT, "a closing quote or brace is missing: is the file complete?") : status;
+}
+
+/** Keep a text with its quotes, behind the first one. */
+static enum mcomp_status keep_string(struct entry_reader *reader, struct err *err)
+{
+    enum mcomp_status status = keep(reader, "\"", 1, err);
+    for (bool escaped = false, ended = false; status == MCOMP_OK && !ended;) {
+        int byte = next_byte(reader);
+        const char kept = (char)byte;
+        if (byte == END_OF_FILE)
+            return fail_incomplete(reader, err);
+        ended = byte == '"' && !escaped;
+        escaped = byte == '\\' && !escaped;
+        status = keep(reader, &kept, 1, err);
+    }
+    return status;
+}
+
+/** Keep a value, with blanks only where they part two words. *end: what follows it, a comma or the brace of the object. */
+static enum mcomp_status keep_value(struct entry_reader *reader, int *end, struct err *err)
+{
+    enum mcomp_status status = MCOMP_OK;
+    for (unsigned depth = 0; status == MCOMP_OK;) {
+        bool parted = peek_byte(reader) > 0 && strchr(BLANKS, peek_byte(reader));
+        int byte = next_token(reader);
+        const char kept = (char)byte;
+        if (byte == END_OF_FILE)
+            return fail_incomplete(reader, err);
+        if (parted && !strchr("{[,:", reader->text[reader->bytes - 1]) && !strchr("}],:", byte))
+            status = keep(reader, " ", 1, err);
+        if (depth == 0 && (byte == ',' || byte == '}')) {
+            *end = byte;
+            return MCOMP_OK;
+        }
+        depth += byte == '{' || byte == '[';
+        depth -= depth > 0 && (byte == '}' || byte == ']');
+        if (status == MCOMP_OK)
+            status = byte == '"' ? keep_string(reader, err) : keep(reader, &kept, 1, err);
+    }
+    return status;
+}
+
+#define BEFORE_KEY "{\"key\":"
+
+/** Keep what follows the name of a member. */
+static enum mcomp_status keep_rest(struct entry_reader *reader, struct err *err)
+{
+    int end = 0;
+    if (next_token(reader) != ':')
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no colon behind the key");
+    enum mcomp_status status = keep(reader, ",\"value\":", 9, err);
+    if (status == MCOMP_OK)
+        status = keep_value(reader, &end, err);
+    reader->object = end == '}' ? OBJECT_ENDED : OBJECT_GOES_ON;
+    return status == MCOMP_OK ? keep(reader, "}", 1, err) : status;
+}
+
+/** Decode a member as the line that it would be in the other format, behind the first quote of its name. Errors name the key: all may be on one line. */
+static enum mcomp_status take_member(struct entry_reader *reader, struct mcomp_dict_entry *entry, struct err *err)
+{
+    char quoted[TEXT_QUOTE_BYTES];
+    enum mcomp_status status = keep(reader, BEFORE_KEY, strlen(BEFORE_KEY), err);
+    if (status == MCOMP_OK)
+        status = keep_string(reader, err);
+    if (status != MCOMP_OK)
+        return status;
+    size_t key_end = reader->bytes - 1;
+    status = keep_rest(reader, err);
+    if (status == MCOMP_OK)
+        status = entry_json_decode(reader, entry, err);
+    if (status == MCOMP_OK)
+        return status;
+    reader->text[key_end] = 0;
+    return err_wrap(err, status, "key %s", text_quote(reader->text + strlen(BEFORE_KEY) + 1, quoted));
+}
+
+static enum mcomp_status read_member(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
+{
+    bool first = reader->object == OBJECT_BEGINS;
+    int byte = next_token(reader);
+    if (first) /* that was its brace */
+        byte = next_token(reader);
+    if (first && byte == '}') {
+        reader->object = OBJECT_ENDED;
+        byte = next_token(reader);
+    }
+    reader->bytes = 0;
+    reader->line = reader->lines + 1;
+    *more = reader->object != OBJECT_ENDED;
+    if (!*more && byte == END_OF_FILE)
+        return judge_read(reader, err);
+    if (!*more)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is text behind the end of the object: remove it");
+    if (byte == END_OF_FILE)
+        return fail_incomplete(reader, err);
+    if (byte != '"')
+        return err_set(err, MCOMP_INVALID_ARGUMENT, byte == '}' ? "there is a comma before the closing brace: remove it"
+                                                                : "there is no key in quotes, as in {\"ana\": 1, \"bob\": 2}");
+    return take_member(reader, entry, err);
+}
+
+/* ---- all ---- */
+
+enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_form *form, struct err *err)
+{
+    struct fields names;
+    *reader = (struct entry_reader){.fd = fd, .format = form->format, .type = form->type, .verbatim = form->verbatim};
+    while (reader->end < 3 && fill(reader)) {
+    }
+    if (reader->end >= 2 && (memcmp(reader->buffer, "\xff\xfe", 2) == 0 || memcmp(reader->buffer, "\xfe\xff", 2) == 0))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the file is in UTF-16: save it as UTF-8, or convert it with 'iconv -f UTF-16 -t UTF-8'");
+    if (reader->end >= 3 && memcmp(reader->buffer, "\xef\xbb\xbf", 3) == 0)
+        reader->at = 3;
+    if (form->format == ENTRY_JSON) {
+        bool known, one_object = is_one_object(reader, &known);
+        while (!known && reader->end - reader->at < ENTRY_READ_BYTES && fill(reader))
+            one_object = is_one_object(reader, &known);
+        reader->object = one_object ? OBJECT_BEGINS : OBJECT_NONE;
+        return judge_read(reader, err);
+    }
+    reader->separator = form->format == ENTRY_TSV ? '\t' : form->format == ENTRY_CSV ? ',' : ';';
+    reader->separator_guessed = form->by_name && form->format == ENTRY_CSV;
+    take_separator_line(reader);
+    if (reader->separator_guessed)
+        detect_separator(reader);
+    return form->header ? read_columns(reader, &names, err) : judge_read(reader, err);
+}
+
+enum mcomp_status entry_read(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
+{
+    if (reader->object)
+        return read_member(reader, entry, more, err);
+    return reader->format == ENTRY_JSON ? read_json(reader, entry, more, err) : read_row(reader, entry, more, err);
+}
+
+void entry_reader_close(struct entry_reader *reader)
+{
+    json_decref(reader->json);
+    free(reader->value);
+    free(reader->text);
+}

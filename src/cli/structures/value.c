@@ -1,0 +1,127 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/structures/value.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/json_check.h"
+#include "cli/output/output.h"
+
+const char *value_real_text(double real, char text[VALUE_REAL_BYTES])
+{
+    for (int digits = 15; digits <= 17; digits++) {
+        snprintf(text, VALUE_REAL_BYTES, "%.*g", digits, real);
+        if (strtod(text, NULL) == real) /* also false for NaN, whose text never differs */
+            break;
+    }
+    return text;
+}
+
+char *value_text(const struct mcomp_value *value, size_t *bytes)
+{
+    char *text = NULL, real[VALUE_REAL_BYTES];
+    int length = -1;
+    switch (value->type) {
+    case MCOMP_VALUE_INTEGER:
+        length = asprintf(&text, "%" PRId64, value->integer);
+        break;
+    case MCOMP_VALUE_REAL:
+        length = asprintf(&text, "%s", value_real_text(value->real, real));
+        break;
+    case MCOMP_VALUE_LIMIT:
+        length = asprintf(&text, "limited until %" PRId64 " ms since 1970", value->integer / 1000);
+        break;
+    default:
+        length = (int)value->bytes;
+        text = malloc(value->bytes + 1);
+        if (!text)
+            break;
+        if (length > 0)
+            memcpy(text, value->data, value->bytes);
+        text[length] = 0;
+    }
+    *bytes = length < 0 ? 0 : (size_t)length;
+    return length < 0 ? NULL : text;
+}
+
+const char *value_type_name(const struct mcomp_value *value)
+{
+    static const char *const names[] = {"unknown", "data", "text", "integer", "real", "json", "limit"};
+    return (unsigned)value->type < sizeof names / sizeof *names ? names[value->type] : names[0];
+}
+
+/** The value as a text, and its type. NULL: memory is short. */
+static json_t *value_json(const struct mcomp_value *value)
+{
+    size_t bytes;
+    char *text = value_text(value, &bytes);
+    json_t *json = text ? json_pack("{s:s, s:o}", "type", value_type_name(value), "value", output_json_bytes(text, bytes)) : NULL;
+    free(text);
+    return json;
+}
+
+enum cli_exit value_print(const struct cli *cli, const struct mcomp_value *value)
+{
+    size_t bytes;
+    if (cli->json)
+        return cli_json_done(cli, output_json(value_json(value)));
+    char *text = value_text(value, &bytes);
+    if (!text)
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+    bool printed = cli->out_terminal ? output_put_escaped(stdout, text, bytes, OUTPUT_LINES) : fwrite(text, 1, bytes, stdout) == bytes;
+    printed = printed && putchar('\n') != EOF;
+    free(text);
+    return printed ? CLI_DONE : CLI_FAILED;
+}
+
+bool value_parse_integer(const char *text, int64_t *value)
+{
+    char *end;
+    errno = 0;
+    *value = strtoll(text, &end, 10);
+    return *text && !*end && errno == 0;
+}
+
+bool value_parse_real(const char *text, double *value)
+{
+    char *end;
+    errno = 0;
+    *value = strtod(text, &end);
+    return *text && !*end && !(errno == ERANGE && isinf(*value));
+}
+
+bool value_parse(const char *text, unsigned type, struct mcomp_value *value)
+{
+    size_t offset;
+    switch (type) {
+    case VALUE_INTEGER:
+        *value = mcomp_integer(0);
+        return value_parse_integer(text, &value->integer);
+    case VALUE_REAL:
+        *value = mcomp_real(0);
+        return value_parse_real(text, &value->real);
+    case VALUE_JSON:
+        *value = mcomp_json(text);
+        return !json_check(text, value->bytes, &offset);
+    default:
+        *value = mcomp_text(text);
+        return true;
+    }
+}
+
+bool value_parse_bytes(const char *text, size_t bytes, unsigned type, struct mcomp_value *value)
+{
+    if (type != VALUE_TEXT)
+        return strlen(text) == bytes && value_parse(text, type, value);
+    *value = mcomp_bytes(MCOMP_VALUE_TEXT, text, bytes);
+    return true;
+}
+
+void value_put_escaped(const char *data, size_t bytes)
+{
+    (void)output_put_escaped(stdout, data, bytes, OUTPUT_COLUMN);
+}

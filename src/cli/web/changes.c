@@ -1,0 +1,262 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/web/changes.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cli/web/regions.h"
+#include "storage/snapshot/file.h"
+
+/* ---- counting ---- */
+
+static void note_page(struct changes *changes, uint64_t page)
+{
+    uint64_t number = page / 64;
+    if (changes->windows == 0 || changes->window[changes->windows - 1].number != number) {
+        if (changes->windows == changes->room) {
+            size_t room = changes->room ? 2 * changes->room : 1024;
+            struct change_window *larger = realloc(changes->window, room * sizeof *larger);
+            changes->is_short |= !larger;
+            if (!larger)
+                return;
+            changes->window = larger;
+            changes->room = room;
+        }
+        changes->window[changes->windows++] = (struct change_window){.number = number};
+    }
+    changes->window[changes->windows - 1].pages |= UINT64_C(1) << page % 64;
+}
+
+/** Ranges come by address, and regions do not overlap. */
+static void count_in_regions(struct changed_regions *regions, uint64_t from, uint64_t to)
+{
+    while (regions->at < regions->count && regions->region[regions->at].to <= from)
+        regions->at++;
+    for (size_t i = regions->at; i < regions->count && regions->region[i].from < to; i++) {
+        struct changed_region *region = &regions->region[i];
+        uint64_t first = from > region->from ? from : region->from, end = to < region->to ? to : region->to;
+        uint64_t page = first / CHANGES_PAGE_BYTES, behind = (end - 1) / CHANGES_PAGE_BYTES + 1;
+        page = page > region->next_page ? page : region->next_page;
+        region->bytes += end - first;
+        region->pages += behind > page ? behind - page : 0;
+        region->next_page = behind;
+    }
+}
+
+/** For snapshot_diff(). */
+static void take_range(void *arg, uint64_t address, uint64_t length)
+{
+    struct changes *changes = arg;
+    changes->bytes += length;
+    for (uint64_t page = address / CHANGES_PAGE_BYTES; page <= (address + length - 1) / CHANGES_PAGE_BYTES; page++)
+        note_page(changes, page);
+    count_in_regions(&changes->before, address, address + length);
+    count_in_regions(&changes->after, address, address + length);
+}
+
+/* ---- making ---- */
+
+static enum mcomp_status list_regions(struct mcomp *grid, struct changed_regions *regions, struct err *err)
+{
+    struct mcomp_region_info *info;
+    size_t count;
+    enum mcomp_status code = regions_get(grid, &info, &count, err);
+    if (code != MCOMP_OK)
+        return code;
+    regions->region = calloc(count + 1, sizeof *regions->region);
+    regions->count = regions->region ? count : 0;
+    for (size_t i = 0; i < regions->count; i++) {
+        struct changed_region *region = &regions->region[i];
+        region->from = info[i].address;
+        region->to = info[i].address + info[i].bytes;
+        snprintf(region->name, sizeof region->name, "%s", info[i].name);
+    }
+    free(info);
+    return regions->region ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+}
+
+static enum mcomp_status compare(const struct moment *from, const struct moment *to, struct changes *changes, struct err *err)
+{
+    struct snapshot_reader *left = NULL, *right = NULL;
+    enum mcomp_status code = list_regions(from->grid, &changes->before, err);
+    if (code == MCOMP_OK)
+        code = list_regions(to->grid, &changes->after, err);
+    if (code == MCOMP_OK)
+        code = snapshot_reader_open(&left, from->path, err);
+    if (code == MCOMP_OK)
+        code = snapshot_reader_open(&right, to->path, err);
+    if (code == MCOMP_OK)
+        code = snapshot_diff(left, right, take_range, changes, err);
+    snapshot_reader_close(left);
+    snapshot_reader_close(right);
+    return code == MCOMP_OK && changes->is_short ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory") : code;
+}
+
+static void end(void *thing)
+{
+    struct changes *changes = thing;
+    free(changes->window);
+    free(changes->before.region);
+    free(changes->after.region);
+    free(changes);
+}
+
+/** For the shelf. key: both names, with a slash between them. */
+static enum mcomp_status make(void *arg, const char *key, void **thing, struct err *err)
+{
+    struct moments *moments = arg;
+    struct moment *from, *to;
+    char name[MOMENT_NAME_BYTES];
+    struct changes *changes = calloc(1, sizeof *changes);
+    if (!changes)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(key, "/"), key);
+    enum mcomp_status code = moments_enter(moments, name, &from, err);
+    if (code == MCOMP_OK) {
+        code = moments_enter(moments, strchr(key, '/') + 1, &to, err);
+        if (code == MCOMP_OK) {
+            code = compare(from, to, changes, err);
+            moments_leave(moments, to);
+        }
+        moments_leave(moments, from);
+    }
+    if (code == MCOMP_OK)
+        *thing = changes;
+    else
+        end(changes);
+    return code;
+}
+
+void comparisons_open(struct comparisons *comparisons, struct moments *moments)
+{
+    comparisons->moments = moments;
+    shelf_open(&comparisons->shelf, &(struct shelf_calls){.make = make, .end = end, .arg = moments});
+}
+
+void comparisons_close(struct comparisons *comparisons)
+{
+    shelf_close(&comparisons->shelf);
+}
+
+enum mcomp_status comparisons_enter(struct comparisons *comparisons, const char *from, const char *to, const struct changes **changes, struct err *err)
+{
+    char key[SHELF_KEY_BYTES];
+    void *thing = NULL;
+    *changes = NULL;
+    if (moment_check_name(from, err) != MCOMP_OK || moment_check_name(to, err) != MCOMP_OK)
+        return MCOMP_INVALID_ARGUMENT;
+    snprintf(key, sizeof key, "%s/%s", from, to);
+    enum mcomp_status code = shelf_enter(&comparisons->shelf, key, &thing, err);
+    *changes = thing;
+    return code;
+}
+
+void comparisons_leave(struct comparisons *comparisons, const struct changes *changes)
+{
+    shelf_leave(&comparisons->shelf, changes);
+}
+
+/* ---- telling ---- */
+
+/** The first window from this number on. */
+static size_t find_window(const struct changes *changes, uint64_t number, size_t low)
+{
+    size_t high = changes->windows;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (changes->window[middle].number < number)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+uint64_t changes_pages(const struct changes *changes, uint64_t from, uint64_t to, size_t *hint)
+{
+    uint64_t first = from / CHANGES_PAGE_BYTES, end = to / CHANGES_PAGE_BYTES, pages = 0;
+    *hint = find_window(changes, first / 64, *hint);
+    for (size_t i = *hint; i < changes->windows && changes->window[i].number * 64 < end; i++) {
+        uint64_t base = changes->window[i].number * 64, mask = changes->window[i].pages;
+        if (base < first)
+            mask &= UINT64_MAX << (first - base);
+        if (base + 64 > end)
+            mask &= UINT64_MAX >> (base + 64 - end);
+        pages += (uint64_t)__builtin_popcountll(mask);
+    }
+    return pages;
+}
+
+uint64_t changes_next(const struct changes *changes, uint64_t from, size_t *hint)
+{
+    uint64_t first = from / CHANGES_PAGE_BYTES;
+    *hint = find_window(changes, first / 64, *hint);
+    for (size_t i = *hint; i < changes->windows; i++) {
+        uint64_t base = changes->window[i].number * 64, mask = changes->window[i].pages & (base < first ? UINT64_MAX << (first - base) : UINT64_MAX);
+        if (mask)
+            return (base + (uint64_t)__builtin_ctzll(mask)) * CHANGES_PAGE_BYTES;
+    }
+    return UINT64_MAX;
+}
+
+struct named {
+    const struct changed_region *region; /* borrowed */
+};
+
+static int by_name(const void *left, const void *right)
+{
+    const struct named *a = left, *b = right;
+    return strcmp(a->region->name, b->region->name);
+}
+
+/** The regions by name. The caller frees it; NULL: out of memory. */
+static struct named *sort_by_name(const struct changed_regions *regions)
+{
+    struct named *sorted = calloc(regions->count + 1, sizeof *sorted);
+    for (size_t i = 0; sorted && i < regions->count; i++)
+        sorted[i].region = &regions->region[i];
+    if (sorted)
+        qsort(sorted, regions->count, sizeof *sorted, by_name);
+    return sorted;
+}
+
+/** NULL: there is none. */
+static const struct changed_region *find_name(const struct named *sorted, size_t count, const struct changed_region *region)
+{
+    const struct named wanted = {region}, *found = sorted ? bsearch(&wanted, sorted, count, sizeof *sorted, by_name) : NULL;
+    return found ? found->region : NULL;
+}
+
+static json_t *region_json(const struct changed_region *region, const char *state, const struct changed_region *usual)
+{
+    char address[24], length[24];
+    snprintf(address, sizeof address, "%" PRIu64, region->from);
+    snprintf(length, sizeof length, "%" PRIu64, region->to - region->from);
+    uint64_t pages = (region->to - 1) / CHANGES_PAGE_BYTES - region->from / CHANGES_PAGE_BYTES + 1;
+    return json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:I}", "name", region->name, "address_str", address, "length_str", length, "state", state, "bytes",
+                     (json_int_t)region->bytes, "pages", (json_int_t)region->pages, "all_pages", (json_int_t)pages, "usual_pages",
+                     usual ? (json_int_t)usual->pages : (json_int_t)-1);
+}
+
+json_t *changes_json(const struct changes *changes, const struct changes *usual)
+{
+    struct named *before = sort_by_name(&changes->before), *after = sort_by_name(&changes->after), *earlier = usual ? sort_by_name(&usual->after) : NULL;
+    json_t *list = json_array();
+    uint64_t named = 0;
+    for (size_t i = 0; i < changes->after.count; i++) {
+        const struct changed_region *region = &changes->after.region[i];
+        const char *state = find_name(before, changes->before.count, region) ? "there" : "new";
+        named += region->bytes;
+        if (region->bytes || state[0] == 'n')
+            json_array_append_new(list, region_json(region, state, earlier ? find_name(earlier, usual->after.count, region) : NULL));
+    }
+    for (size_t i = 0; i < changes->before.count; i++)
+        if (!find_name(after, changes->after.count, &changes->before.region[i]))
+            json_array_append_new(list, region_json(&changes->before.region[i], "gone", NULL));
+    free(before);
+    free(after);
+    free(earlier);
+    return json_pack("{s:o, s:I, s:b}", "regions", list, "unnamed_bytes", (json_int_t)(changes->bytes - named), "has_usual", usual != NULL);
+}

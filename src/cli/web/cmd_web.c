@@ -1,0 +1,168 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp web: the grid in a browser. */
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <jansson.h>
+
+#include "cli/commands.h"
+#include "cli/data/local_file.h"
+#include "cli/interrupt.h"
+#include "cli/output/out.h"
+#include "cli/output/output.h"
+#include "cli/snapshot/ask_all_nodes.h"
+#include "cli/snapshot/snapshot.h"
+#include "cli/web/web.h"
+
+#define PROGRAM "/proc/self/exe"
+#define PEM_BYTES_MAX 65536u
+#define LIST_TIMEOUT_NS UINT64_C(5000000000)
+#define SESSIONS 32u
+
+struct web_settings {
+    const char *listen, *url, *certificate, *key;
+    bool write;
+};
+
+static const struct web_settings web_defaults = {.listen = "127.0.0.1:7180"};
+
+static const struct arg_spec web_option_list[] = {
+    {.name = "listen", .letter = 'l', .kind = ARG_TEXT, .value = "HOST:PORT", .offset = offsetof(struct web_settings, listen),
+     .help = "address of the page; default 127.0.0.1:7180"},
+    {.name = "url", .kind = ARG_TEXT, .value = "URL", .offset = offsetof(struct web_settings, url),
+     .help = "address at which a reverse proxy offers the page"},
+    {.name = "cert", .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct web_settings, certificate),
+     .help = "certificate for https, in PEM. Addresses that other\nmachines can reach need one"},
+    {.name = "key", .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct web_settings, key), .help = "the certificate's private key"},
+    {.name = "write", .letter = 'w', .kind = ARG_FLAG, .offset = offsetof(struct web_settings, write),
+     .help = "let the page change something: try jobs again, take\nand restore snapshots"},
+};
+
+/** The whole of a small file. Owns: on OK the caller frees *text. */
+static enum mcomp_status read_pem(const char *path, char **text, struct err *err)
+{
+    int fd;
+    uint64_t length;
+    enum mcomp_status code = input_file_open(path, &fd, &length, err);
+    if (code != MCOMP_OK)
+        return code;
+    *text = calloc(1, PEM_BYTES_MAX + 1);
+    ssize_t n = *text ? read(fd, *text, PEM_BYTES_MAX) : -1;
+    input_file_close(fd);
+    if (n > 0)
+        return MCOMP_OK;
+    free(*text);
+    *text = NULL;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: this is no PEM file", path);
+}
+
+/** Implements web_find_journal_start for a struct config. */
+static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns, struct err *err)
+{
+    const struct config *config = arg;
+    Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
+    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);
+    struct asked_node *asked = calloc(config->nodes, sizeof *asked);
+    enum mcomp_status code = MCOMP_OK;
+    if (!asked)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    ask_node(asked, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, LIST_TIMEOUT_NS);
+    uint64_t latest_ns = 0;
+    bool all_have_one = true;
+    for (uint32_t i = 0; code == MCOMP_OK && i < config->nodes; i++) {
+        uint64_t own_ns = asked[i].response ? asked[i].response->list->past_since_ns : 0;
+        if (!asked[i].response)
+            code = err_set(err, asked[i].err.code, "%s", asked[i].err.text);
+        all_have_one &= own_ns != 0;
+        latest_ns = own_ns > latest_ns ? own_ns : latest_ns;
+    }
+    *start_ns = all_have_one ? latest_ns : 0;
+    asked_node_close(asked, config->nodes);
+    free(asked);
+    return code;
+}
+
+/** Tell the address, and wait for a signal, or until no program reads standard output any more. */
+static enum cli_exit serve_until_stopped(const struct cli *cli, const struct web *web, struct interrupt *interrupt)
+{
+    struct pollfd fds[] = {{.fd = interrupt->fd, .events = POLLIN}, {.fd = STDOUT_FILENO, .events = 0}};
+    enum cli_exit code = CLI_DONE;
+    if (cli->json)
+        code = cli_json_done(cli, output_json_line(json_pack("{s:s, s:s}", "event", "ready", "address", web_address(web)), stdout));
+    else
+        printf("%s\npress Ctrl-C to stop\n", web_address(web));
+    code = cli_finish_output(cli, code);
+    while (code == CLI_DONE && !interrupt_take(interrupt) && !(fds[1].revents & OUT_GONE))
+        (void)poll(fds, 2, -1);
+    return code;
+}
+
+static enum cli_exit serve(const struct cli *cli, struct mcomp *grid, struct web_options *options)
+{
+    struct config config;
+    struct interrupt interrupt;
+    struct web *web;
+    struct err err;
+    char program[4096];
+    ssize_t n = readlink(PROGRAM, program, sizeof program - 1);
+    if (n < 0 || snapshot_configure(cli, &config) != MCOMP_OK)
+        return CLI_FAILED;
+    program[n] = '\0';
+    options->grid = grid;
+    options->grid_name = config.grid;
+    options->program = program;
+    options->find_journal_start = find_journal_start;
+    options->journal_arg = &config;
+    enum cli_exit code = CLI_DONE;
+    if (interrupt_open(&interrupt, &err) != MCOMP_OK) {
+        code = cli_fail_err(cli, &err);
+    } else {
+        code = web_open(&web, options, &err) == MCOMP_OK ? serve_until_stopped(cli, web, &interrupt) : cli_fail_err(cli, &err);
+        web_close(web);
+        interrupt_close(&interrupt);
+    }
+    config_free(&config);
+    return code;
+}
+
+static enum cli_exit run_web(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct web_settings *settings = opaque;
+    struct web_options options = {.write = settings->write, .url = settings->url};
+    struct err err;
+    char *certificate = NULL, *key = NULL;
+    if (endpoint_parse_listen(&options.listen, settings->listen, &err) != MCOMP_OK)
+        return cli_quit(cli, CLI_USAGE, "--listen: %s", err.text);
+    if (!settings->certificate != !settings->key)
+        return cli_quit(cli, CLI_USAGE, "--cert and --key belong together: give both");
+    if (settings->certificate && (read_pem(settings->certificate, &certificate, &err) != MCOMP_OK || read_pem(settings->key, &key, &err) != MCOMP_OK)) {
+        free(certificate);
+        return cli_fail_err(cli, &err);
+    }
+    options.certificate = certificate;
+    options.key = key;
+    options.where[0] = cli->connect ? "--connect" : "--config";
+    options.where[1] = cli->connect ? cli->connect : cli->config_path ? cli->config_path : config_default_path();
+    enum cli_exit code = serve(cli, grid, &options);
+    free(certificate);
+    free(key);
+    return code;
+}
+
+const struct command command_web = {
+    .name = "web",
+    .summary = "show the grid in a browser",
+    .description = "Serve a page that shows the grid's memory live, with its regions, dictionaries,\n"
+                   "queues, nodes and clients. Prints the address to open; without the token in it,\n"
+                   "the page shows nothing.",
+    .examples = "  mcomp web\n"
+                "  mcomp web --write --listen 127.0.0.1:8000",
+    .options = ARG_TABLE(web_option_list),
+    .defaults = &web_defaults,
+    .settings_bytes = sizeof(struct web_settings),
+    .run_on_grid = run_web,
+    .sessions = SESSIONS,
+};

@@ -1,0 +1,123 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/web/history.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/text.h"
+
+#define POINTS_MAX 360u
+#define NS_PER_MS 1000000u
+
+void history_open(struct history *history)
+{
+    pthread_mutex_init(&history->lock, NULL);
+}
+
+void history_close(struct history *history)
+{
+    pthread_mutex_destroy(&history->lock);
+}
+
+static uint32_t slot_number(uint64_t now_ns)
+{
+    return (uint32_t)(now_ns / 1000000000u / HISTORY_SLOT_S);
+}
+
+static void add_event_locked(struct history *history, const char *text, bool is_outage, uint64_t now_ns)
+{
+    struct history_event *event = &history->event[history->events++ % HISTORY_EVENTS];
+    *event = (struct history_event){.from_ns = now_ns, .to_ns = now_ns, .is_outage = is_outage};
+    text_show(event->text, sizeof event->text, text, strlen(text));
+}
+
+void history_add_event(struct history *history, const char *text)
+{
+    pthread_mutex_lock(&history->lock);
+    add_event_locked(history, text, false, clock_mono_ns());
+    pthread_mutex_unlock(&history->lock);
+}
+
+/** Returns the nodes' operations per second, or NaN if the user may not see them. Describes the nodes that are not up in `outage`, which is empty if there are
+ *  none. */
+static double summarize_nodes(const json_t *nodes, char outage[HISTORY_TEXT_BYTES])
+{
+    size_t down = 0, last = 0;
+    double operations = 0;
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_t *node = json_array_get(nodes, i);
+        const char *state = json_string_value(json_object_get(node, "state"));
+        operations += json_number_value(json_object_get(node, "operations_per_s")) + json_number_value(json_object_get(node, "transactions_per_s"));
+        if (json_is_true(json_object_get(node, "partial")))
+            operations = NAN;
+        if (!state || strcmp(state, "up") != 0) {
+            down++;
+            last = i;
+        }
+    }
+    outage[0] = '\0';
+    if (down == 1)
+        snprintf(outage, HISTORY_TEXT_BYTES, "node %zu down", last);
+    else if (down)
+        snprintf(outage, HISTORY_TEXT_BYTES, "%zu of %zu nodes down", down, json_array_size(nodes));
+    return operations;
+}
+
+bool history_add_sample(struct history *history, const json_t *sample)
+{
+    char text[HISTORY_TEXT_BYTES];
+    double operations = summarize_nodes(json_object_get(sample, "nodes"), text);
+    pthread_mutex_lock(&history->lock);
+    uint64_t now_ns = clock_mono_ns();
+    struct history_slot *slot = &history->slot[slot_number(now_ns) % HISTORY_SLOTS];
+    if (slot->number != slot_number(now_ns))
+        *slot = (struct history_slot){.number = slot_number(now_ns)};
+    slot->samples++;
+    slot->operations += (float)operations;
+
+    bool is_open = history->outage && history->events - history->outage < HISTORY_EVENTS;
+    struct history_event *outage = is_open ? &history->event[(history->outage - 1) % HISTORY_EVENTS] : NULL;
+    bool has_changed = strcmp(text, outage ? outage->text : "") != 0;
+    if (outage)
+        outage->to_ns = now_ns;
+    if (has_changed && text[0])
+        add_event_locked(history, text, true, now_ns);
+    if (has_changed)
+        history->outage = text[0] ? history->events : 0;
+    pthread_mutex_unlock(&history->lock);
+    return has_changed;
+}
+
+/** Returns the mean of `count` slots that end `skip` slots before slot `newest`, or null if they have no samples. */
+static json_t *mean_locked(const struct history *history, uint32_t newest, uint32_t skip, uint32_t count)
+{
+    double sum = 0, samples = 0;
+    for (uint32_t age = skip; age < skip + count && age <= newest; age++) {
+        const struct history_slot *slot = &history->slot[(newest - age) % HISTORY_SLOTS];
+        if (slot->number == newest - age) {
+            sum += slot->operations;
+            samples += slot->samples;
+        }
+    }
+    return samples > 0 && !isnan(sum) ? json_real(sum / samples) : json_null();
+}
+
+json_t *history_json(struct history *history, uint32_t seconds)
+{
+    uint32_t slots = (seconds < HISTORY_SECONDS ? seconds : HISTORY_SECONDS) / HISTORY_SLOT_S, step = slots / (POINTS_MAX + 1) + 1;
+    json_t *activity = json_array(), *events = json_array();
+    pthread_mutex_lock(&history->lock);
+    uint64_t now_ns = clock_mono_ns();
+    for (uint32_t skip = 0; skip < slots; skip += step)
+        json_array_append_new(activity, mean_locked(history, slot_number(now_ns), skip, step));
+    for (uint64_t n = history->events; n > 0 && history->events - n < HISTORY_EVENTS; n--) {
+        const struct history_event *event = &history->event[(n - 1) % HISTORY_EVENTS];
+        json_array_append_new(events, json_pack("{s:s, s:b, s:I, s:I}", "text", event->text, "outage", event->is_outage, "from_age_ms",
+                                                (json_int_t)((now_ns - event->from_ns) / NS_PER_MS), "to_age_ms",
+                                                (json_int_t)((now_ns - event->to_ns) / NS_PER_MS)));
+    }
+    pthread_mutex_unlock(&history->lock);
+    return json_pack("{s:I, s:o, s:o}", "step_ms", (json_int_t)step * HISTORY_SLOT_S * 1000, "activity", activity, "events", events);
+}

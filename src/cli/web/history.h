@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The grid's activity and events since `mcomp web` started, for the timeline. Times are monotonic; pages get them as ages. */
+#ifndef CLI_WEB_HISTORY_H
+#define CLI_WEB_HISTORY_H
+
+#include <pthread.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include <jansson.h>
+
+#define HISTORY_SLOT_S 5u
+#define HISTORY_SECONDS (7u * 86400u)
+#define HISTORY_SLOTS (HISTORY_SECONDS / HISTORY_SLOT_S)
+#define HISTORY_EVENTS 256u
+#define HISTORY_TEXT_BYTES 96u
+
+struct history_slot {
+    uint32_t number; /* monotonic seconds / HISTORY_SLOT_S; identifies the lap of the ring */
+    uint32_t samples;
+    float operations; /* sum of the samples' operations per second */
+};
+
+struct history_event {
+    uint64_t from_ns, to_ns; /* equal for an event without duration */
+    bool is_outage;
+    char text[HISTORY_TEXT_BYTES];
+};
+
+/** Any thread. */
+struct history {
+    pthread_mutex_t lock;
+    struct history_slot slot[HISTORY_SLOTS];
+    struct history_event event[HISTORY_EVENTS]; /* a ring */
+    uint64_t events;                            /* recorded so far */
+    uint64_t outage;                            /* number of the current outage's event, counted from 1, or 0 if all nodes are up */
+};
+
+/** Initializes a history whose memory is zeroed. */
+void history_open(struct history *history);
+void history_close(struct history *history);
+
+/** Records one document of `mcomp --json top`. Returns true if the state of the nodes has changed. */
+bool history_add_sample(struct history *history, const json_t *sample);
+
+/** Records an event without duration. */
+void history_add_event(struct history *history, const char *text);
+
+/** Returns the last `seconds` as {"step_ms": N, "activity": [operations per second or null, newest first], "events": [{"text": TEXT, "outage": B,
+ *  "from_age_ms": N, "to_age_ms": N}, newest first]}. The caller owns the reference. */
+json_t *history_json(struct history *history, uint32_t seconds);
+
+#endif

@@ -1,0 +1,272 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/web/rows.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/units.h"
+#include "cli/web/values.h"
+#include "mcomp_jobs.h"
+#include "mcomp_log.h"
+
+#define ROWS_MAX 100u
+#define TIMEOUT_MS 5000u
+#define KEY_BYTES_MAX 4096u
+#define SCAN_BYTES_MAX (16u << 20) /* of jobs that have not failed, for one page */
+#define JOB_OVERHEAD_BYTES 32u
+#define RANK_SHIFT 60 /* a job's sort key has the rank of its state above its number */
+
+/** A page that is being collected. */
+struct page {
+    const struct rows_query *query;
+    json_t *json, *rows; /* json owns rows */
+    uint64_t cursor;     /* 0 for the first page */
+    size_t value_limit;
+    struct mcomp_error error;
+};
+
+static json_t *number_text(uint64_t number)
+{
+    return json_sprintf("%" PRIu64, number);
+}
+
+static bool parse_number(const char *text, uint64_t *number)
+{
+    struct err ignored;
+    return text[0] != '-' && units_parse_integer(text, number, &ignored) == MCOMP_OK;
+}
+
+static enum mcomp_status reject(struct page *page, const char *text)
+{
+    snprintf(page->error.text, sizeof page->error.text, "%s", text);
+    return MCOMP_INVALID_ARGUMENT;
+}
+
+/* ---- dictionaries: the cursor counts the entries of earlier pages ---- */
+
+struct dict_scan {
+    struct page *page;
+    uint64_t seen;
+};
+
+static void add_dict_row(struct page *page, const struct mcomp_dict_entry *entry)
+{
+    json_array_append_new(page->rows, json_pack("{s:o, s:o, s:o, s:I}", "id", values_hex(entry->key, entry->key_bytes), "key",
+                                                values_text(entry->key, entry->key_bytes, page->value_limit), "value",
+                                                values_format(&entry->value, page->value_limit), "left_ms", (json_int_t)entry->left_ms));
+}
+
+static int visit_dict_entry(void *arg, const struct mcomp_dict_entry *entry)
+{
+    struct dict_scan *scan = arg;
+    if (scan->seen++ < scan->page->cursor)
+        return 0;
+    if (json_array_size(scan->page->rows) == ROWS_MAX) {
+        json_object_set_new(scan->page->json, "next", number_text(scan->seen - 1));
+        return 1;
+    }
+    add_dict_row(scan->page, entry);
+    return 0;
+}
+
+static enum mcomp_status get_dict_entry(struct page *page, struct mcomp_dict *dict)
+{
+    const char *hex = page->query->id;
+    uint8_t key[KEY_BYTES_MAX];
+    struct mcomp_dict_entry entry = {.key = key, .key_bytes = strlen(hex) / 2};
+    if (entry.key_bytes > sizeof key || hex[strspn(hex, "0123456789abcdef")] || strlen(hex) % 2)
+        return reject(page, "id: use a key of valid length, in hexadecimal");
+    for (size_t i = 0; i < entry.key_bytes; i++)
+        key[i] = (uint8_t)strtoul((const char[]){hex[2 * i], hex[2 * i + 1], '\0'}, NULL, 16);
+    enum mcomp_status code = mcomp_dict_get(dict, key, entry.key_bytes, &entry.value, TIMEOUT_MS, &page->error);
+    if (code == MCOMP_OK)
+        add_dict_row(page, &entry);
+    mcomp_value_free(&entry.value);
+    return code == MCOMP_NOT_FOUND ? MCOMP_OK : code;
+}
+
+static enum mcomp_status list_dict(struct page *page)
+{
+    struct mcomp_dict *dict = NULL;
+    enum mcomp_status code = values_open_dict(page->query->grid, page->query->name, &dict, TIMEOUT_MS, &page->error);
+    if (code == MCOMP_OK && page->query->id)
+        code = get_dict_entry(page, dict);
+    else if (code == MCOMP_OK)
+        code = mcomp_dict_scan(dict, 0, visit_dict_entry, &(struct dict_scan){.page = page}, TIMEOUT_MS, &page->error);
+    mcomp_dict_close(dict);
+    return code;
+}
+
+/* ---- job queues: the cursor is the sort key of the previous page's last job ---- */
+
+enum { RANK_FAILED, RANK_TAKEN, RANK_WAITING, RANK_DELAYED, RANKS };
+static const char *const rank_names[RANKS] = {"failed", "taken", "waiting", "delayed"};
+
+/** Jobs come in no order, so a scan keeps those with the lowest sort keys. */
+struct job_scan {
+    struct page *page;
+    uint64_t key[ROWS_MAX + 1]; /* of the rows; one more than a page shows that there is a next page */
+    unsigned rank;              /* of the requested state, or RANKS for all */
+    uint64_t number;            /* of the requested job, or 0 for all */
+    bool only_failed;
+    uint64_t scanned, scanned_bytes;
+};
+
+static void insert_job(struct job_scan *scan, const struct mcomp_job *job, unsigned rank)
+{
+    json_t *rows = scan->page->rows;
+    uint64_t key = (uint64_t)rank << RANK_SHIFT | job->number;
+    size_t count = json_array_size(rows), at = count;
+    while (at > 0 && scan->key[at - 1] > key)
+        at--;
+    if (key <= scan->page->cursor || at > ROWS_MAX)
+        return;
+    if (count > ROWS_MAX)
+        json_array_remove(rows, --count);
+    if (json_array_insert_new(rows, at, json_pack("{s:o, s:s, s:I, s:o}", "id", number_text(job->number), "state", rank_names[rank], "attempts",
+                                                  (json_int_t)job->attempts, "value", values_format(&job->value, scan->page->value_limit))) != 0)
+        return;
+    memmove(scan->key + at + 1, scan->key + at, (count - at) * sizeof *scan->key);
+    scan->key[at] = key;
+}
+
+static int visit_job(void *arg, const struct mcomp_job *job)
+{
+    struct job_scan *scan = arg;
+    unsigned rank = job->state == MCOMP_JOB_FAILED ? RANK_FAILED : job->state == MCOMP_JOB_TAKEN ? RANK_TAKEN :
+                    job->state == MCOMP_JOB_WAITING ? RANK_WAITING : RANK_DELAYED;
+    if (scan->number) {
+        if (job->number == scan->number)
+            insert_job(scan, job, rank);
+        return job->number == scan->number;
+    }
+    if (scan->only_failed != (rank == RANK_FAILED))
+        return 0;
+    if (!scan->only_failed && scan->scanned_bytes > SCAN_BYTES_MAX) {
+        json_object_set_new(scan->page->json, "scanned", json_integer((json_int_t)scan->scanned));
+        return 1;
+    }
+    scan->scanned += !scan->only_failed;
+    scan->scanned_bytes += scan->only_failed ? 0 : job->value.bytes + JOB_OVERHEAD_BYTES;
+    if (scan->rank == RANKS || scan->rank == rank)
+        insert_job(scan, job, rank);
+    return 0;
+}
+
+/** Scans the failed jobs, which the node selects, and then the others if the page still has space. */
+static enum mcomp_status scan_jobs(struct job_scan *scan, struct mcomp_jobs *jobs)
+{
+    struct page *page = scan->page;
+    struct mcomp_jobs_counts counts;
+    enum mcomp_status code = mcomp_jobs_count(jobs, &counts, TIMEOUT_MS, &page->error);
+    if (code != MCOMP_OK)
+        return code;
+    json_object_set_new(page->json, "counts", json_pack("{s:I, s:I, s:I, s:I}", "failed", (json_int_t)counts.failed, "taken", (json_int_t)counts.taken,
+                                                        "waiting", (json_int_t)counts.waiting, "delayed", (json_int_t)counts.delayed));
+    scan->only_failed = true;
+    if ((scan->rank == RANKS || scan->rank == RANK_FAILED) && page->cursor >> RANK_SHIFT == RANK_FAILED)
+        code = mcomp_jobs_scan(jobs, 1, visit_job, scan, TIMEOUT_MS, &page->error);
+    scan->only_failed = false;
+    if (code == MCOMP_OK && scan->rank != RANK_FAILED && json_array_size(page->rows) <= (scan->number ? 0 : ROWS_MAX))
+        code = mcomp_jobs_scan(jobs, 0, visit_job, scan, TIMEOUT_MS, &page->error);
+    if (json_array_remove(page->rows, ROWS_MAX) == 0)
+        json_object_set_new(page->json, "next", number_text(scan->key[ROWS_MAX - 1]));
+    return code;
+}
+
+static enum mcomp_status list_jobs(struct page *page)
+{
+    const struct rows_query *query = page->query;
+    struct job_scan scan = {.page = page};
+    struct mcomp_jobs *jobs = NULL;
+    while (scan.rank < RANKS && !(query->state && strcmp(query->state, rank_names[scan.rank]) == 0))
+        scan.rank++;
+    if (query->state && scan.rank == RANKS)
+        return reject(page, "state: use failed, taken, waiting or delayed");
+    if (query->id && (!parse_number(query->id, &scan.number) || scan.number == 0))
+        return reject(page, "id: use the number of a job");
+    enum mcomp_status code = mcomp_jobs_open(query->grid, query->name, &(struct mcomp_jobs_options){.must_exist = 1}, &jobs, TIMEOUT_MS, &page->error);
+    if (code == MCOMP_OK)
+        code = scan_jobs(&scan, jobs);
+    mcomp_jobs_close(jobs);
+    return code;
+}
+
+/* ---- event logs: the cursor is the number of the page's newest entry ---- */
+
+struct log_scan {
+    struct page *page;
+    uint64_t newest;
+};
+
+static int visit_log_entry(void *arg, const struct mcomp_log_entry *entry)
+{
+    struct log_scan *scan = arg;
+    if (entry->number <= scan->newest)
+        json_array_insert_new(scan->page->rows, 0, json_pack("{s:o, s:I, s:o}", "id", number_text(entry->number), "time_ms", (json_int_t)entry->time_ms,
+                                                             "value", values_format(&entry->value, scan->page->value_limit)));
+    return entry->number >= scan->newest;
+}
+
+static enum mcomp_status scan_log(struct page *page, struct mcomp_log *log, uint64_t newest, uint64_t count)
+{
+    struct mcomp_log_state state;
+    enum mcomp_status code = mcomp_log_status(log, &state, TIMEOUT_MS, &page->error);
+    if (code != MCOMP_OK)
+        return code;
+    json_object_set_new(page->json, "first", number_text(state.first));
+    json_object_set_new(page->json, "last", number_text(state.last));
+    if (newest == 0 || (newest > state.last && !page->query->id))
+        newest = state.last;
+    if (newest < state.first || newest > state.last)
+        return MCOMP_OK;
+    uint64_t after = newest - state.first < count ? state.first - 1 : newest - count;
+    if (after >= state.first)
+        json_object_set_new(page->json, "next", number_text(after));
+    return mcomp_log_read(log, after, 0, visit_log_entry, &(struct log_scan){page, newest}, TIMEOUT_MS, &page->error);
+}
+
+static enum mcomp_status list_log(struct page *page)
+{
+    const struct rows_query *query = page->query;
+    struct mcomp_log *log = NULL;
+    uint64_t newest = page->cursor;
+    if (query->id && (!parse_number(query->id, &newest) || newest == 0))
+        return reject(page, "id: use the number of an entry");
+    enum mcomp_status code = mcomp_log_open(query->grid, query->name, &(struct mcomp_log_options){.must_exist = 1}, &log, TIMEOUT_MS, &page->error);
+    if (code == MCOMP_OK)
+        code = scan_log(page, log, newest, query->id ? 1 : ROWS_MAX);
+    mcomp_log_close(log);
+    return code;
+}
+
+/* ---- all kinds ---- */
+
+static enum mcomp_status list_rows(struct page *page)
+{
+    const struct rows_query *query = page->query;
+    const char *kind = query->kind ? query->kind : "";
+    if (!query->name)
+        return reject(page, "name is missing, or is no text");
+    if (query->cursor && !parse_number(query->cursor, &page->cursor))
+        return reject(page, "cursor: use \"next\" of the previous page");
+    if (strcmp(kind, "dict") == 0)
+        return list_dict(page);
+    if (strcmp(kind, "jobs") == 0)
+        return list_jobs(page);
+    return strcmp(kind, "log") == 0 ? list_log(page) : reject(page, "kind: use dict, jobs or log");
+}
+
+struct answer rows_get(void *arg)
+{
+    const struct rows_query *query = arg;
+    struct page page = {.query = query, .json = json_pack("{s:[], s:n}", "rows", "next"), .value_limit = query->id ? SIZE_MAX : VALUES_PREVIEW_BYTES};
+    page.rows = json_object_get(page.json, "rows");
+    enum mcomp_status code = list_rows(&page);
+    if (code == MCOMP_OK)
+        return answer_from_json(200, page.json);
+    json_decref(page.json);
+    return answer_from_error(code == MCOMP_INVALID_ARGUMENT ? 400 : 502, page.error.text);
+}

@@ -1,0 +1,626 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/web/web.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <netinet/in.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/random.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <jansson.h>
+#include <microhttpd.h>
+
+#include "base/text.h"
+#include "base/units.h"
+#include "cli/web/access.h"
+#include "cli/web/files.h"
+#include "cli/web/lists.h"
+#include "cli/web/locks.h"
+#include "cli/web/memory.h"
+#include "cli/web/past_view.h"
+#include "cli/web/regions.h"
+#include "cli/web/rows.h"
+#include "cli/web/watcher.h"
+
+#define CONNECTIONS_MAX 128u /* a page has up to six */
+#define LISTEN_WAITING 64
+#define IDLE_S 120u
+#define TOKEN_BYTES 16u
+#define TOKEN_HEADER "X-Mcomp-Token"
+#define WATCH_MS 15000u /* how long a page waits for the next second */
+#define ROWS_FRESH_MS 1000u
+#define JOURNAL_FRESH_MS 5000u
+#define JSON "application/json"
+#define FILES "/files/" /* before a ticket */
+
+/* Nothing but the page's own files, and no other site may show it in a frame. */
+#define POLICY                                                                                                                                       \
+    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; "          \
+    "frame-ancestors 'none'; require-trusted-types-for 'script'"
+
+struct web {
+    struct web_options options;
+    struct command_words top;
+    struct public_url url;
+    struct history history;
+    struct watcher watcher;
+    struct tiles tiles;
+    struct answers answers;
+    struct moments moments;
+    struct comparisons comparisons;
+    struct tickets tickets;
+    struct MHD_Daemon *daemon;
+    int fd; /* listens */
+    bool has_moments, has_watcher;
+    bool is_loopback, is_everywhere;
+    char token[2 * TOKEN_BYTES + 1];
+    char address[2 * ACCESS_URL_BYTES + 64];
+};
+
+/* ---- answers ---- */
+
+/** Adds the header X-Mcomp-Warning. Its value is a JSON string, which keeps it on one line and in ASCII. */
+static void add_warning(struct MHD_Response *response, const char *warning)
+{
+    char line[ERR_TEXT_BYTES];
+    text_show(line, sizeof line, warning, strcspn(warning, "\n"));
+    json_t *json = json_string(line);
+    char *value = json_dumps(json, JSON_ENCODE_ANY | JSON_ENSURE_ASCII);
+    if (value)
+        (void)MHD_add_response_header(response, "X-Mcomp-Warning", value);
+    free(value);
+    json_decref(json);
+}
+
+static enum MHD_Result send_answer(struct MHD_Connection *connection, const struct answer *answer, const char *type, enum MHD_ResponseMemoryMode mode)
+{
+    struct MHD_Response *response = answer->text ? MHD_create_response_from_buffer(answer->bytes, answer->text, mode) : NULL;
+    if (!response) {
+        if (mode == MHD_RESPMEM_MUST_FREE)
+            free(answer->text);
+        return MHD_NO;
+    }
+    (void)MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, type);
+    (void)MHD_add_response_header(response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+    (void)MHD_add_response_header(response, "Content-Security-Policy", POLICY);
+    (void)MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");
+    (void)MHD_add_response_header(response, "Referrer-Policy", "no-referrer");
+    (void)MHD_add_response_header(response, "Cross-Origin-Resource-Policy", "same-origin");
+    if (answer->is_cut)
+        (void)MHD_add_response_header(response, "X-Mcomp-Cut", "1");
+    if (answer->warning[0])
+        add_warning(response, answer->warning);
+    enum MHD_Result result = MHD_queue_response(connection, answer->code, response);
+    MHD_destroy_response(response);
+    return result;
+}
+
+/** Sends a JSON answer, and frees its text. */
+static enum MHD_Result send_json(struct MHD_Connection *connection, struct answer answer)
+{
+    return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+}
+
+/** {"error": TEXT}. */
+static enum MHD_Result refuse(struct MHD_Connection *connection, unsigned code, const char *text)
+{
+    return send_json(connection, answer_from_error(code, text));
+}
+
+/** How a failure is told. */
+static enum MHD_Result refuse_err(struct MHD_Connection *connection, const struct err *err)
+{
+    return refuse(connection, err->code == MCOMP_INVALID_ARGUMENT ? MHD_HTTP_BAD_REQUEST : MHD_HTTP_SERVICE_UNAVAILABLE, err->text);
+}
+
+/* ---- which requests are answered ---- */
+
+static const char *header(struct MHD_Connection *connection, const char *name)
+{
+    return MHD_lookup_connection_value(connection, MHD_HEADER_KIND, name);
+}
+
+/** Takes as long whatever the token is. */
+static bool is_our_token(const struct web *web, const char *token)
+{
+    unsigned differs = !token || strlen(token) != 2 * TOKEN_BYTES;
+    for (size_t i = 0; !differs && i < 2 * TOKEN_BYTES; i++)
+        differs |= (unsigned)(token[i] != web->token[i]) << 1;
+    return !differs;
+}
+
+static bool is_same_origin(const struct web *web, struct MHD_Connection *connection)
+{
+    const struct origin_headers headers = {.fetch_site = header(connection, "Sec-Fetch-Site"), .origin = header(connection, MHD_HTTP_HEADER_ORIGIN),
+                                           .host = header(connection, MHD_HTTP_HEADER_HOST), .forwarded_host = header(connection, "X-Forwarded-Host"),
+                                           .page_host = header(connection, "X-Mcomp-Host")};
+    return access_is_same_origin(&web->url, &headers);
+}
+
+/** Removes the path of --url from a request's path, unless the proxy has done so. */
+static const char *strip_prefix(const struct web *web, const char *path)
+{
+    size_t bytes = strlen(web->url.path);
+    return strncmp(path, web->url.path, bytes) == 0 && path[bytes] == '/' ? path + bytes : path;
+}
+
+/* ---- questions ---- */
+
+/** An argument of the address. NULL: it is absent, or no text. */
+static const char *argument(struct MHD_Connection *connection, const char *name)
+{
+    const char *text = NULL;
+    size_t bytes = 0;
+    if (MHD_lookup_connection_value_n(connection, MHD_GET_ARGUMENT_KIND, name, strlen(name), &text, &bytes) != MHD_YES || !text || strlen(text) != bytes)
+        return NULL;
+    return text;
+}
+
+static enum MHD_Result tell_grid(const struct web *web, struct MHD_Connection *connection)
+{
+    char size[32];
+    snprintf(size, sizeof size, "%llu", (unsigned long long)mcomp_segment_size(web->options.grid));
+    json_t *json = json_pack("{s:s, s:i, s:s, s:b, s:s}", "grid", web->options.grid_name, "nodes", (int)mcomp_nodes(web->options.grid), "segment_size", size,
+                             "write", web->options.write, "version", MCOMP_VERSION);
+    return send_json(connection, answer_from_json(MHD_HTTP_OK, json));
+}
+
+static enum MHD_Result tell_seconds(struct web *web, struct MHD_Connection *connection)
+{
+    const char *from = argument(connection, "from");
+    shelf_tidy(&web->moments.shelf, MOMENTS_IDLE_NS);
+    struct answer answer = {.code = MHD_HTTP_OK, .text = watcher_tell(&web->watcher, from ? strtoull(from, NULL, 10) : 0, WATCH_MS)};
+    answer.bytes = answer.text ? strlen(answer.text) : 0;
+    return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+}
+
+/** The moment that the page shows, or NULL for now. */
+static enum mcomp_status enter_moment(struct web *web, struct MHD_Connection *connection, struct moment **moment, struct err *err)
+{
+    const char *at = argument(connection, "at");
+    *moment = NULL;
+    return at ? moments_enter(&web->moments, at, moment, err) : MCOMP_OK;
+}
+
+static enum MHD_Result tell_list(struct web *web, struct MHD_Connection *connection, const struct list *list)
+{
+    struct list_source source = {&web->answers, web->options.program, web->options.where};
+    const char *value[2] = {0};
+    char text[64];
+    struct moment *moment = NULL;
+    struct err err;
+    for (unsigned i = 0; i < 2 && list->operand[i]; i++) {
+        value[i] = argument(connection, list->operand[i]);
+        if (!value[i]) {
+            snprintf(text, sizeof text, "%s is missing, or is no text", list->operand[i]);
+            return refuse(connection, MHD_HTTP_BAD_REQUEST, text);
+        }
+        if (strcmp(list->operand[i], "at") == 0 && moment_check_name(value[i], &err) != MCOMP_OK)
+            return refuse(connection, MHD_HTTP_BAD_REQUEST, err.text);
+    }
+    bool restores = list->operand[0] && strcmp(list->operand[0], "at") == 0;
+    if ((restores || !list->changes) && enter_moment(web, connection, &moment, &err) != MCOMP_OK)
+        return refuse_err(connection, &err);
+    const char *const there[] = {"--config", moment ? moment->config : NULL};
+    if (restores)
+        value[0] = moment->path; /* what the page has shown, even if the nodes have dropped it by now */
+    else if (moment)
+        source.where = there;
+    struct answer answer = list_get(&source, list, value);
+    if (restores && answer.code == MHD_HTTP_OK) {
+        char event[HISTORY_TEXT_BYTES];
+        snprintf(event, sizeof event, "%s restored", value[1] ? value[1] : "grid");
+        history_add_event(&web->history, event);
+    }
+    if (moment)
+        moments_leave(&web->moments, moment);
+    return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+}
+
+static enum MHD_Result tell_rows(struct web *web, struct MHD_Connection *connection)
+{
+    struct moment *moment;
+    struct err err;
+    char key[ANSWER_KEY_BYTES + 1]; /* answers_get() does not cache a key that fills this */
+    if (enter_moment(web, connection, &moment, &err) != MCOMP_OK)
+        return refuse_err(connection, &err);
+    struct rows_query query = {.grid = moment ? moment->grid : web->options.grid, .kind = argument(connection, "kind"), .name = argument(connection, "name"),
+                               .cursor = argument(connection, "cursor"), .state = argument(connection, "state"), .id = argument(connection, "id")};
+    const char *const parts[] = {"rows", moment ? moment->config : NULL, query.kind, query.name, query.cursor, query.state};
+    size_t used = 0;
+    for (size_t i = 0; i < sizeof parts / sizeof *parts && used < sizeof key; i++)
+        used += (size_t)snprintf(key + used, sizeof key - used, "%d %s ", parts[i] ? (int)strlen(parts[i]) : -1, parts[i] ? parts[i] : "");
+    struct answer answer = query.id ? rows_get(&query) : answers_get(&web->answers, key, ROWS_FRESH_MS, rows_get, &query);
+    if (moment)
+        moments_leave(&web->moments, moment);
+    return send_json(connection, answer);
+}
+
+/** Sends {"time_ms": N}: the time of the data that a moment shows. */
+static enum MHD_Result tell_moment(struct web *web, struct MHD_Connection *connection)
+{
+    struct moment *moment;
+    struct err err;
+    if (enter_moment(web, connection, &moment, &err) != MCOMP_OK)
+        return refuse_err(connection, &err);
+    if (!moment)
+        return refuse(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is no text");
+    json_t *json = json_pack("{s:I}", "time_ms", (json_int_t)moment->time_ms);
+    moments_leave(&web->moments, moment);
+    return send_json(connection, answer_from_json(MHD_HTTP_OK, json));
+}
+
+/** For answers_get(): returns {"start_ms": N}, the oldest time that the journals can show, or 0. */
+static struct answer get_journal_start(void *arg)
+{
+    const struct web_options *options = arg;
+    uint64_t start_ns;
+    struct err err;
+    if (options->find_journal_start(options->journal_arg, &start_ns, &err) != MCOMP_OK)
+        return answer_from_error(MHD_HTTP_BAD_GATEWAY, err.text);
+    return answer_from_json(MHD_HTTP_OK, json_pack("{s:I}", "start_ms", (json_int_t)((start_ns + 999999) / 1000000)));
+}
+
+static enum MHD_Result tell_history(struct web *web, struct MHD_Connection *connection)
+{
+    const char *text = argument(connection, "seconds");
+    uint64_t seconds;
+    struct err err;
+    if (!text || units_parse_integer(text, &seconds, &err) != MCOMP_OK || seconds > UINT32_MAX)
+        return refuse(connection, MHD_HTTP_BAD_REQUEST, "seconds: use the length of the timeline");
+    return send_json(connection, answer_from_json(MHD_HTTP_OK, history_json(&web->history, (uint32_t)seconds)));
+}
+
+static enum mcomp_status get_bytes(struct web *web, struct MHD_Connection *connection, struct answer *answer, struct err *err)
+{
+    struct moment *moment;
+    enum mcomp_status code = enter_moment(web, connection, &moment, err);
+    if (code != MCOMP_OK)
+        return code;
+    code = memory_bytes(moment ? moment->grid : web->options.grid, argument(connection, "pages"), answer, err);
+    if (moment)
+        moments_leave(&web->moments, moment);
+    return code;
+}
+
+static enum mcomp_status get_map(struct web *web, struct MHD_Connection *connection, struct answer *answer, struct err *err)
+{
+    const char *from = argument(connection, "from"), *to = argument(connection, "to");
+    struct memory_squares asked = {.cell = argument(connection, "cell"), .tiles = argument(connection, "tiles"), .by = argument(connection, "by"),
+                                   .since = argument(connection, "since"), .after = argument(connection, "after")};
+    enum mcomp_status code = from && to ? comparisons_enter(&web->comparisons, from, to, &asked.changes, err) : MCOMP_OK;
+    if (code == MCOMP_OK)
+        code = memory_map(&web->tiles, &asked, answer, err);
+    if (asked.changes)
+        comparisons_leave(&web->comparisons, asked.changes);
+    return code;
+}
+
+static enum MHD_Result tell_memory(struct web *web, struct MHD_Connection *connection, bool is_map)
+{
+    struct answer answer;
+    struct err err;
+    enum mcomp_status code = is_map ? get_map(web, connection, &answer, &err) : get_bytes(web, connection, &answer, &err);
+    return code == MCOMP_OK ? send_answer(connection, &answer, "application/octet-stream", MHD_RESPMEM_MUST_FREE) : refuse_err(connection, &err);
+}
+
+/** For struct past_question. */
+static const char *find_argument(void *arg, const char *name)
+{
+    return argument(arg, name);
+}
+
+static enum MHD_Result tell_past(struct web *web, struct MHD_Connection *connection, const char *path)
+{
+    struct answer answer;
+    struct err err;
+    enum mcomp_status code = past_get(&web->comparisons, path, &(struct past_question){find_argument, connection}, &answer, &err);
+    return code == MCOMP_OK ? send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE) : refuse_err(connection, &err);
+}
+
+static enum MHD_Result tell_locks(struct web *web, struct MHD_Connection *connection)
+{
+    struct answer answer = locks_get(&web->answers, web->options.grid);
+    return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+}
+
+static enum MHD_Result tell_written(const struct web *web, struct MHD_Connection *connection)
+{
+    const char *since = argument(connection, "since");
+    struct answer answer;
+    struct err err;
+    char *end;
+    unsigned long round = since ? strtoul(since, &end, 10) : 0;
+    if (!since || *end || round == 0 || round > UINT32_MAX)
+        return refuse(connection, MHD_HTTP_BAD_REQUEST, "since: use the number of a snapshot");
+    enum mcomp_status code = regions_written(web->options.grid, (uint32_t)round, &answer, &err);
+    return code == MCOMP_OK ? send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE) : refuse_err(connection, &err);
+}
+
+/* ---- files ---- */
+
+/** Get the file of a moment ready, and say where it can be fetched from. */
+static enum MHD_Result tell_ticket(struct web *web, struct MHD_Connection *connection)
+{
+    struct moment *moment = NULL;
+    struct err err;
+    char ticket[TICKET_BYTES];
+    if (!argument(connection, "at"))
+        return refuse(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is no text");
+    if (enter_moment(web, connection, &moment, &err) != MCOMP_OK)
+        return refuse_err(connection, &err);
+    moments_leave(&web->moments, moment);
+    tickets_make(&web->tickets, argument(connection, "at"), ticket);
+    json_t *json = json_pack("{s:s+}", "path", FILES, ticket);
+    return send_json(connection, answer_from_json(MHD_HTTP_OK, json));
+}
+
+/** The file stays open, and so readable, when the moment ends. */
+static enum MHD_Result send_file(struct MHD_Connection *connection, const struct moment *moment)
+{
+    char disposition[MOMENT_NAME_BYTES + 32];
+    struct stat st;
+    int fd = open(moment->path, O_RDONLY | O_CLOEXEC);
+    struct MHD_Response *response = fd >= 0 && fstat(fd, &st) == 0 ? MHD_create_response_from_fd64((uint64_t)st.st_size, fd) : NULL;
+    if (!response) {
+        if (fd >= 0)
+            close(fd);
+        return refuse(connection, MHD_HTTP_SERVICE_UNAVAILABLE, "the file of this snapshot cannot be read: try again");
+    }
+    snprintf(disposition, sizeof disposition, "attachment; filename=\"%s\"", moment->file);
+    for (char *c = strchr(disposition, '"') + 1; c[0] && c[1]; c++)
+        if (*c < ' ' || *c == '"' || *c == '\\' || *c == 0x7f)
+            *c = '_';
+    (void)MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, "application/octet-stream");
+    (void)MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_DISPOSITION, disposition);
+    (void)MHD_add_response_header(response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+    (void)MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");
+    enum MHD_Result result = MHD_queue_response(connection, MHD_HTTP_OK, response);
+    MHD_destroy_response(response);
+    return result;
+}
+
+static enum MHD_Result tell_file(struct web *web, struct MHD_Connection *connection, const char *ticket)
+{
+    char name[MOMENT_NAME_BYTES];
+    struct moment *moment;
+    struct err err;
+    if (!tickets_take(&web->tickets, ticket, name))
+        return refuse(connection, MHD_HTTP_NOT_FOUND, "this address was good once, and for a minute: download the snapshot from the page again");
+    if (moments_enter(&web->moments, name, &moment, &err) != MCOMP_OK)
+        return refuse_err(connection, &err);
+    enum MHD_Result result = send_file(connection, moment);
+    moments_leave(&web->moments, moment);
+    return result;
+}
+
+static enum MHD_Result answer_question(struct web *web, struct MHD_Connection *connection, const char *path, bool is_post)
+{
+    const struct list *list = list_find(path);
+    if (list && list->changes && !web->options.write)
+        return refuse(connection, MHD_HTTP_FORBIDDEN, "this page is read-only: 'mcomp web --write' lets it change something");
+    if (is_post != (list && list->changes))
+        return refuse(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET to read, and POST to change something");
+    if (list)
+        return tell_list(web, connection, list);
+    if (strcmp(path, "/api/grid") == 0)
+        return tell_grid(web, connection);
+    if (strcmp(path, "/api/seconds") == 0)
+        return tell_seconds(web, connection);
+    if (strcmp(path, "/api/map") == 0 || strcmp(path, "/api/bytes") == 0)
+        return tell_memory(web, connection, strcmp(path, "/api/map") == 0);
+    if (strcmp(path, "/api/rows") == 0)
+        return tell_rows(web, connection);
+    if (strcmp(path, "/api/moment") == 0)
+        return tell_moment(web, connection);
+    if (strcmp(path, "/api/journal") == 0)
+        return send_json(connection, answers_get(&web->answers, "journal", JOURNAL_FRESH_MS, get_journal_start, &web->options));
+    if (strcmp(path, "/api/history") == 0)
+        return tell_history(web, connection);
+    if (strcmp(path, "/api/locks") == 0)
+        return tell_locks(web, connection);
+    if (strcmp(path, "/api/written") == 0)
+        return tell_written(web, connection);
+    if (strcmp(path, "/api/ticket") == 0)
+        return tell_ticket(web, connection);
+    if (past_has(path))
+        return tell_past(web, connection, path);
+    return refuse(connection, MHD_HTTP_NOT_FOUND, "there is no such list");
+}
+
+static enum MHD_Result handle(void *arg, struct MHD_Connection *connection, const char *path, const char *method, const char *version UNUSED,
+                              const char *upload UNUSED, size_t *upload_bytes, void **state)
+{
+    static int seen;
+    struct web *web = arg;
+    if (!*state) { /* the header is there; the answer comes behind the body, which means nothing */
+        *state = &seen;
+        return MHD_YES;
+    }
+    if (*upload_bytes) {
+        *upload_bytes = 0;
+        return MHD_YES;
+    }
+    path = strip_prefix(web, path);
+    bool is_post = strcmp(method, MHD_HTTP_METHOD_POST) == 0, is_get = strcmp(method, MHD_HTTP_METHOD_GET) == 0 || strcmp(method, MHD_HTTP_METHOD_HEAD) == 0;
+    if (!web->is_everywhere && !access_allows_host(&web->url, web->options.listen.host, header(connection, MHD_HTTP_HEADER_HOST)))
+        return refuse(connection, MHD_HTTP_FORBIDDEN,
+                      "unknown host name: use the address that mcomp web has printed, or start it with --url and the address that the browser shows");
+    if (!is_post && !is_get)
+        return refuse(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET or POST");
+    if (is_get && strncmp(path, FILES, sizeof FILES - 1) == 0)
+        return tell_file(web, connection, path + sizeof FILES - 1);
+    if (strncmp(path, "/api/", 5) != 0) {
+        const struct web_file *file = is_get ? web_file_find(path) : NULL;
+        if (!file)
+            return refuse(connection, MHD_HTTP_NOT_FOUND, "there is no such file");
+        const struct answer answer = {.code = MHD_HTTP_OK, .text = (char *)(uintptr_t)file->text, .bytes = (size_t)(file->end - file->text)};
+        return send_answer(connection, &answer, file->type, MHD_RESPMEM_PERSISTENT);
+    }
+    if (!is_our_token(web, header(connection, TOKEN_HEADER)))
+        return refuse(connection, MHD_HTTP_UNAUTHORIZED, "open the address that mcomp web has printed, including the token after #");
+    if (is_post && !is_same_origin(web, connection))
+        return refuse(connection, MHD_HTTP_FORBIDDEN, "only the page itself may change something");
+    return answer_question(web, connection, path, is_post);
+}
+
+/* ---- life ---- */
+
+static bool is_loopback(const struct sockaddr *address)
+{
+    if (address->sa_family == AF_INET)
+        return ntohl(((const struct sockaddr_in *)(const void *)address)->sin_addr.s_addr) >> 24 == 127;
+    return address->sa_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&((const struct sockaddr_in6 *)(const void *)address)->sin6_addr);
+}
+
+static bool is_any(const struct sockaddr *address)
+{
+    if (address->sa_family == AF_INET)
+        return ((const struct sockaddr_in *)(const void *)address)->sin_addr.s_addr == INADDR_ANY;
+    return address->sa_family == AF_INET6 && IN6_IS_ADDR_UNSPECIFIED(&((const struct sockaddr_in6 *)(const void *)address)->sin6_addr);
+}
+
+/** A socket that listens there. */
+static enum mcomp_status listen_at(struct web *web, int *fd, struct err *err)
+{
+    const struct config_endpoint *at = &web->options.listen;
+    struct sockaddr_storage address;
+    struct sockaddr *any = (struct sockaddr *)&address;
+    socklen_t bytes;
+    size_t count;
+    int on = 1;
+    enum mcomp_status code = config_resolve(at, true, &address, &bytes, 1, &count, err);
+    if (code != MCOMP_OK)
+        return code;
+    web->is_loopback = is_loopback(any);
+    web->is_everywhere = is_any(any);
+    if (!web->is_loopback && !web->options.certificate)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s can be reached from other machines, and that needs TLS: give a certificate with --cert and --key, or listen at 127.0.0.1 and use "
+                       "'ssh -L %u:127.0.0.1:%u' from there", at->text, at->port, at->port);
+    *fd = socket(address.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (*fd >= 0 && setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 && bind(*fd, any, bytes) == 0 && listen(*fd, LISTEN_WAITING) == 0)
+        return MCOMP_OK;
+    code = err_sys(err, errno, "cannot listen at %s", at->text);
+    return code;
+}
+
+static enum mcomp_status start_daemon(struct web *web, struct err *err)
+{
+    const struct web_options *options = &web->options;
+    unsigned flags = MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_THREAD_PER_CONNECTION | MHD_USE_ITC | (options->certificate ? MHD_USE_TLS : 0u);
+    const struct MHD_OptionItem tls[] = {{MHD_OPTION_HTTPS_MEM_CERT, 0, (char *)(uintptr_t)options->certificate},
+                                         {MHD_OPTION_HTTPS_MEM_KEY, 0, (char *)(uintptr_t)options->key},
+                                         {MHD_OPTION_END, 0, NULL}}, none[] = {{MHD_OPTION_END, 0, NULL}};
+    errno = 0;
+    web->daemon = MHD_start_daemon(flags, 0, NULL, NULL, handle, web, MHD_OPTION_LISTEN_SOCKET, web->fd, MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX,
+                                   MHD_OPTION_CONNECTION_TIMEOUT, IDLE_S, MHD_OPTION_ARRAY, options->certificate ? tls : none, MHD_OPTION_END);
+    if (web->daemon)
+        return MCOMP_OK;
+    if (options->certificate && !errno)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the certificate and its key cannot be used: both must be PEM files, and belong together");
+    return err_sys(err, errno ? errno : ENOMEM, "cannot start to serve pages");
+}
+
+static void make_token(struct web *web)
+{
+    uint8_t random[TOKEN_BYTES];
+    MC_ASSERT(getrandom(random, sizeof random, 0) == (ssize_t)sizeof random); /* so short a request never fails once the machine has started */
+    for (size_t i = 0; i < TOKEN_BYTES; i++)
+        snprintf(web->token + 2 * i, 3, "%02x", random[i]);
+}
+
+static void make_address(struct web *web)
+{
+    const struct web_options *options = &web->options;
+    const char *host = web->is_everywhere ? "localhost" : options->listen.host;
+    bool is_v6 = strchr(host, ':') != NULL;
+    if (options->url)
+        snprintf(web->address, sizeof web->address, "%s%s/#token=%s", web->url.origin, web->url.path, web->token);
+    else
+        snprintf(web->address, sizeof web->address, "%s://%s%s%s:%u/#token=%s", options->certificate ? "https" : "http", is_v6 ? "[" : "", host,
+                 is_v6 ? "]" : "", options->listen.port, web->token);
+}
+
+/** Listen, and begin all that answers. What was begun is ended by release(). */
+static enum mcomp_status begin(struct web *web, struct err *err)
+{
+    const struct web_options *options = &web->options;
+    if (!tiles_open(&web->tiles, options->grid))
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    enum mcomp_status code = options->url ? access_parse_url(&web->url, options->url, err) : MCOMP_OK;
+    if (code == MCOMP_OK)
+        code = listen_at(web, &web->fd, err);
+    if (code == MCOMP_OK)
+        code = moments_open(&web->moments, options->program, web->options.where, err);
+    web->has_moments = code == MCOMP_OK;
+    if (web->has_moments)
+        comparisons_open(&web->comparisons, &web->moments);
+    if (code == MCOMP_OK)
+        code = watcher_open(&web->watcher, &web->top, &web->history, &web->answers, err);
+    web->has_watcher = code == MCOMP_OK;
+    return code == MCOMP_OK ? start_daemon(web, err) : code;
+}
+
+static void release(struct web *web)
+{
+    if (web->has_watcher)
+        watcher_end_waits(&web->watcher);
+    if (web->daemon)
+        MHD_stop_daemon(web->daemon); /* it closes the socket */
+    else if (web->fd >= 0)
+        close(web->fd);
+    if (web->has_watcher)
+        watcher_close(&web->watcher);
+    if (web->has_moments) {
+        comparisons_close(&web->comparisons);
+        moments_close(&web->moments);
+    }
+    pthread_mutex_destroy(&web->tickets.lock);
+    tiles_close(&web->tiles);
+    answers_close(&web->answers);
+    history_close(&web->history);
+    free(web);
+}
+
+enum mcomp_status web_open(struct web **out, const struct web_options *options, struct err *err)
+{
+    struct web *web = calloc(1, sizeof *web);
+    *out = NULL;
+    if (!web)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    web->options = *options;
+    web->fd = -1;
+    make_token(web);
+    answers_open(&web->answers);
+    history_open(&web->history);
+    pthread_mutex_init(&web->tickets.lock, NULL);
+    const char *const top[] = {options->program, "--json", options->where[0], options->where[1], "top"};
+    for (size_t i = 0; i < sizeof top / sizeof *top; i++)
+        command_add(&web->top, top[i]);
+    enum mcomp_status code = begin(web, err);
+    if (code != MCOMP_OK) {
+        release(web);
+        return code;
+    }
+    make_address(web);
+    *out = web;
+    return MCOMP_OK;
+}
+
+const char *web_address(const struct web *web)
+{
+    return web->address;
+}
+
+void web_close(struct web *web)
+{
+    if (web)
+        release(web);
+}

@@ -1,0 +1,416 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Connections begin and end here. To begin: resolve, connect, send Hello; each address of a name in turn, then pause and start again. */
+#include "client/conn/connect.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <sys/epoll.h>
+
+#include "client/conn/send.h"
+#include "client/direct/direct_read.h"
+#include "client/regions/region_io.h"
+
+#define BACKOFF_FIRST_NS 10000000u   /* 10 ms: a restarted server is there again soon */
+#define BACKOFF_LAST_NS 1000000000u  /* 1 s: thousands of clients of a dead node must not be a load */
+#define TAKEOVER_PAUSE_NS 100000000u /* but as long as the node's other process may be taking over, which it does within seconds */
+#define TAKEOVER_ATTEMPTS 64u
+#define HEAD_START_NS 100000000u     /* of the first address before the other process is tried, too */
+#define SCOUT_ATTEMPT_NS 500000000u  /* a scout's patience grows by so much with each attempt: one that is lost on the way must not cost seconds */
+
+/* ---- pauses ---- */
+
+uint64_t conn_backoff_ns(struct conn *conn, uint32_t failures)
+{
+    uint64_t full = BACKOFF_LAST_NS;
+    if (failures <= 7)
+        full = (uint64_t)BACKOFF_FIRST_NS << (failures > 0 ? failures - 1 : 0);
+    full = full < BACKOFF_LAST_NS ? full : BACKOFF_LAST_NS;
+    return full / 2 + queue_random(conn->queue) % (full / 2);
+}
+
+static uint64_t pause_ns(struct conn *conn)
+{
+    uint64_t pause = conn_backoff_ns(conn, conn->connecting.attempts);
+    if (conn->queue->grid->places && conn->connecting.attempts <= TAKEOVER_ATTEMPTS && pause > TAKEOVER_PAUSE_NS)
+        pause = TAKEOVER_PAUSE_NS / 2 + queue_random(conn->queue) % (TAKEOVER_PAUSE_NS / 2);
+    return pause;
+}
+
+/** Set retry_ns: at once after a connection that was useful, else after a pause. */
+static void plan_retry(struct conn *conn)
+{
+    conn->connecting.route.count = conn->connecting.route.at = 0; /* the name may lead elsewhere by then */
+    bool was_good = conn->answered;
+    conn->answered = false;
+    if (was_good) {
+        conn->connecting.attempts = 0;
+        conn->connecting.retry_ns = 0;
+    } else {
+        conn->connecting.retry_ns = conn->queue->now_ns + pause_ns(conn);
+    }
+}
+
+/* ---- attempts ---- */
+
+static uint64_t attempt_ns(const struct conn *conn)
+{
+    uint64_t most = (uint64_t)conn->queue->grid->connect_timeout_ms * 1000000u;
+    return conn->main ? earlier(most, (uint64_t)conn->connecting.attempts * SCOUT_ATTEMPT_NS) : most;
+}
+
+/** Begin to connect to the current address. false: it failed at once, and last_error says why. */
+static bool try_address(struct conn *conn)
+{
+    const struct route *route = &conn->connecting.route;
+    const char *step;
+    conn->connecting.process = (uint8_t)route_process(route);
+    enum socket_progress progress = socket_connect(&conn->socket, (const struct sockaddr *)&route->address[route->at], route->bytes[route->at], &step);
+    if (progress == SOCKET_FAILED)
+        goto failed;
+    step = "epoll_ctl";
+    if (!conn_watch(conn, EPOLLOUT))
+        goto failed;
+    conn->state = CONN_CONNECTING;
+    conn_set_timer(conn, conn->queue->now_ns + attempt_ns(conn));
+    if (conn->queue->grid->places && !conn->main)
+        conn_look_at(conn, conn->queue->now_ns + HEAD_START_NS);
+    if (progress == SOCKET_CONNECTED && !conn->queue->grid->security) /* a handshake may end in a refusal, which calls back: that is for runs */
+        conn_connected(conn);
+    return true;
+failed:
+    err_sys(&conn->connecting.last_error, errno, "%s", step);
+    conn_disconnect(conn);
+    return false;
+}
+
+/** Try the addresses from the current one on; when all have failed, plan the next attempt. */
+static void try_addresses(struct conn *conn)
+{
+    for (; conn->connecting.route.at < conn->connecting.route.count; conn->connecting.route.at++) {
+        if (try_address(conn))
+            return;
+    }
+    if (!conn->main)
+        route_lost(conn->queue->grid, conn->node, conn->connecting.reached);
+    plan_retry(conn);
+    if (!TAILQ_EMPTY(&conn->line) || conn->main)
+        conn_set_timer(conn, conn->connecting.retry_ns);
+}
+
+void conn_start(struct conn *conn, bool anew)
+{
+    MC_ASSERT(conn->state == CONN_DOWN);
+    struct connecting *own = &conn->connecting;
+    own->attempts = anew ? 1 : own->attempts + 1;
+    own->reached = false;
+    (void)route_find(conn->queue->grid, conn->node, conn->main ? !conn->main->connecting.process : -1, &own->route, &own->last_error);
+    conn->queue->now_ns = clock_mono_ns(); /* a name service may have taken longer than an attempt has */
+    try_addresses(conn);
+}
+
+void conn_want(struct conn *conn)
+{
+    if (conn->queue->now_ns < conn->connecting.retry_ns) {
+        conn_set_timer(conn, conn->connecting.retry_ns);
+        return;
+    }
+    TRACE(conn->queue, "node %u: connecting", (unsigned)conn->node);
+    conn_start(conn, false);
+}
+
+void conn_attempt_failed(struct conn *conn, const struct err *why)
+{
+    struct err copy = *why;
+    bool moving = conn->connecting.moving;
+    conn_disconnect(conn);
+    conn->connecting.last_error = copy;
+    conn->connecting.route.at += !moving; /* it was good over TCP */
+    try_addresses(conn);
+}
+
+/** The handshake has failed. If one of the two sides does not accept the other's certificate, another attempt would not help. */
+static void refuse_handshake(struct conn *conn, const struct err *why)
+{
+    if (why->code == MCOMP_UNAUTHENTICATED && conn->connecting.route.at + 1 >= conn->connecting.route.count)
+        conn_refused(conn, why);
+    else
+        conn_attempt_failed(conn, why);
+}
+
+const char *conn_address(const struct conn *conn)
+{
+    return route_text(conn->queue->grid, conn->node, (enum process)conn->connecting.process);
+}
+
+void conn_explain_delay(const struct piece *piece, uint32_t timeout_ms, struct err *why)
+{
+    const struct conn *conn = piece->conn;
+    if (piece->state != PIECE_WAITING) {
+        err_set(why, MCOMP_DEADLINE_EXCEEDED, "no answer within %" PRIu32 " ms", timeout_ms);
+    } else if (conn->state != CONN_READY) {
+        const struct err *last = &conn->connecting.last_error;
+        bool tried = last->code != MCOMP_OK;
+        err_set(why, MCOMP_UNAVAILABLE, "cannot be reached within %" PRIu32 " ms; attempts: %" PRIu32 ", last error: %s", timeout_ms,
+                conn->connecting.attempts, tried ? last->text : "still waiting for an answer");
+        why->sys_errno = tried ? last->sys_errno : 0;
+    } else if (conn->refusals > 0) {
+        err_set(why, conn->refusal.code, "%s (retried for %" PRIu32 " ms)", conn->refusal.text, timeout_ms);
+    } else {
+        err_set(why, MCOMP_DEADLINE_EXCEEDED, "accepted no requests for %" PRIu32 " ms", timeout_ms);
+    }
+}
+
+static void greet(struct conn *conn)
+{
+    conn->state = CONN_HELLO;
+    const struct mcomp *grid = conn->queue->grid;
+    if (grid->asks_processes) {
+        conn->max_message = conn->max_response = grid->config.server.max_message;
+        conn_ready(conn);
+        return;
+    }
+    hello_send(conn, 0);
+}
+
+void conn_shake_hands(struct conn *conn)
+{
+    struct err why;
+    enum channel_step step = channel_handshake(&conn->socket, &why);
+    if (step == CHANNEL_REFUSED || step == CHANNEL_FAILED) {
+        refuse_handshake(conn, &why);
+        return;
+    }
+    conn->blocked = step == CHANNEL_WANTS_WRITE;
+    if (!conn_watch(conn, conn->blocked ? EPOLLIN | EPOLLOUT : EPOLLIN)) {
+        err_sys(&why, errno, "epoll_ctl");
+        conn_attempt_failed(conn, &why);
+        return;
+    }
+    if (step != CHANNEL_READY)
+        return;
+    greet(conn);
+}
+
+/** Certificates may have been renewed since the last connection. If the new files are of no use, the old ones still are. */
+static void begin_tls(struct conn *conn)
+{
+    struct context *context = conn->queue->grid->security;
+    struct err why;
+    (void)!context_refresh(context, &why);
+    if (context_check_dates(context, &why) != MCOMP_OK) {
+        conn_refused(conn, &why);
+        return;
+    }
+    if (!channel_connect(&conn->socket, context, conn->queue->grid->discovery ? CHANNEL_ANY_NODE : conn->node)) {
+        err_set(&why, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a handshake");
+        conn_attempt_failed(conn, &why);
+        return;
+    }
+    conn->state = CONN_SHAKING;
+    conn_shake_hands(conn);
+}
+
+void conn_connected(struct conn *conn)
+{
+    struct err why;
+    int error = socket_connect_error(&conn->socket);
+    if (error == 0 && !conn_watch(conn, EPOLLIN))
+        error = errno;
+    if (error != 0) {
+        err_sys(&why, error, "connect");
+        conn_attempt_failed(conn, &why);
+        return;
+    }
+    if (conn->queue->grid->security) {
+        begin_tls(conn);
+        return;
+    }
+    greet(conn);
+}
+
+void conn_ready(struct conn *conn)
+{
+    conn->state = CONN_READY;
+    conn->touched_ns = conn->queue->now_ns;
+    conn->timer_ns = NEVER;
+    conn_end_probe(conn);
+    if (conn->main)
+        conn_set_timer(conn, 0); /* failover_probe_turn() */
+    conn_mark_dirty(conn);
+}
+
+/** What the node offers with its answer to Hello. */
+static void take_offers(struct conn *conn, const Mcomp__V1__HelloResult *result)
+{
+    struct mcomp *grid = conn->queue->grid;
+    route_found(grid, conn->node, (enum process)conn->connecting.process);
+    local_offer(grid, conn->node, result->segment_id, result->local_reads);
+    atomic_store(&grid->region_epochs[conn->node], result->region_epoch ? result->region_epoch : REGION_EPOCH_NONE);
+    atomic_store_explicit(&grid->by_unix[conn->node], conn->connecting.moving, memory_order_relaxed);
+    bool offered = result->unix_socket && grid->unix_sockets && !conn->connecting.moving && result->client_port == socket_port(&conn->socket);
+    conn->connecting.unix_offer = offered ? result->unix_socket : 0;
+    conn->connecting.unix_key = result->unix_key;
+    conn->connecting.unix_tried = conn->connecting.moving ? 0 : conn->connecting.unix_tried;
+    conn->near = conn->connecting.moving;
+    conn->connecting.moving = false;
+}
+
+bool conn_greeted(struct conn *conn, const struct wire_response *response)
+{
+    switch (hello_judge(conn, response)) {
+    case HELLO_ACCEPTED:
+        if (!conn->queue->grid->discovery)
+            take_offers(conn, response->full->hello);
+        conn_ready(conn);
+        return true;
+    case HELLO_REFUSED:
+        conn_refused(conn, &conn->fault);
+        return false;
+    case HELLO_NOT_NOW:
+        conn->connecting.reached = true;
+        return false;
+    default:
+        return false;
+    }
+}
+
+/* ---- to the node's Unix socket ---- */
+
+void conn_move(struct conn *conn)
+{
+    struct channel near;
+    uint64_t number = conn->connecting.unix_offer;
+    conn->connecting.unix_offer = 0;
+    if (number == 0 || number == conn->connecting.unix_tried || !socket_connect_unix(&near, number))
+        return;
+    if (!socket_is_silent(&conn->socket)) { /* the node may have ended, and another process may have taken the name of its socket */
+        channel_close(&near);
+        return;
+    }
+    conn->connecting.unix_tried = number;
+    conn_watch(conn, 0);
+    channel_close(&conn->socket);
+    conn->socket = near;
+    conn->state = CONN_HELLO;
+    conn->connecting.moving = true;
+    bool watched = conn_watch(conn, EPOLLIN);
+    conn_set_timer(conn, conn->queue->now_ns + (watched ? (uint64_t)conn->queue->grid->connect_timeout_ms * 1000000u : 0));
+    hello_send(conn, conn->connecting.unix_key);
+}
+
+/* ---- to the node's other process ---- */
+
+void conn_take_over(struct conn *conn, struct conn *from)
+{
+    conn_watch(from, 0);
+    conn->socket = from->socket;
+    from->socket = channel_plain(-1);
+    conn->connecting = from->connecting;
+    conn->connecting.attempts = 0;
+    if (!conn_watch(conn, EPOLLIN)) {
+        struct err why;
+        err_sys(&why, errno, "epoll_ctl");
+        conn_attempt_failed(conn, &why);
+        return;
+    }
+    conn->max_message = from->max_message;
+    conn->max_response = from->max_response;
+    conn_ready(conn);
+    conn_move(conn);
+}
+
+/* ---- ends ---- */
+
+/** The node may have executed it, and may do so again: that changes nothing, or the user has allowed it. */
+static bool may_repeat(const struct conn *conn, const struct piece *piece)
+{
+    bool writes = piece_is(piece, WIRE_OP_WRITE) || piece->kind == WIRE_OP_MULTI;
+    return (operations[piece->kind].may_repeat && !piece->changes) || (writes && conn->queue->grid->retry_writes);
+}
+
+/** One piece that was in flight on a lost connection. unbegun: the node cannot have executed it. */
+static void sort_out(struct conn *conn, struct piece *piece, bool unbegun, const struct err *why, bool faulty)
+{
+    conn->under_way--;
+    conn->under_way_bytes -= piece->length;
+    if (piece->state == PIECE_GHOST)
+        piece_free(&conn->queue->slots, piece);
+    else if (piece->op->role->lost)
+        piece->op->role->lost(piece, unbegun, why);
+    else if (unbegun || (!faulty && may_repeat(conn, piece)))
+        conn_prepend(conn, piece);
+    else
+        piece->op->role->failed(piece, MCOMP_MAYBE, why);
+}
+
+void conn_lost(struct conn *conn, const struct err *why, bool faulty)
+{
+    struct mcomp_queue *queue = conn->queue;
+    if (conn->state != CONN_READY) {
+        conn_attempt_failed(conn, why);
+        return;
+    }
+    TRACE(queue, "node %u: connection lost", (unsigned)conn->node);
+    struct err copy = *why; /* it may be one of conn's, which the next attempt overwrites */
+    const struct piece *partly = conn_partly_sent(conn); /* no node executes half a frame */
+    bool farewell = conn->farewell;
+    conn_disconnect(conn);
+    conn->connecting.last_error = copy;
+    plan_retry(conn);
+    conn_mark_dirty(conn);
+    if (queue->alarm)
+        op_set_deadline(queue->alarm, 0);
+    /* From the back, so that what is prepended is in its old order. Callbacks may submit more; that is not under way yet. */
+    for (uint32_t i = queue->slots.chunks.count * SLOTS_CHUNK; i-- > 0 && conn->under_way > 0;) {
+        struct piece *piece = slots_at(&queue->slots, i);
+        if (piece->state >= PIECE_SENT && piece->conn == conn)
+            sort_out(conn, piece, piece == partly || farewell, &copy, faulty);
+    }
+    MC_ASSERT(conn->under_way == 0 && conn->under_way_bytes == 0);
+}
+
+void conn_leave_if_refused(struct conn *conn)
+{
+    uint32_t refusals = conn->refusals;
+    if (conn->state != CONN_READY || refusals == 0 || conn->refusal.code != MCOMP_UNAVAILABLE || conn->under_way > 0)
+        return;
+    conn_lost(conn, &conn->refusal, false); /* nothing is under way: nothing calls back */
+    conn->refusals = refusals; /* if the same process refuses again, the next pause is longer */
+}
+
+void conn_refused(struct conn *conn, const struct err *why)
+{
+    if (conn->connecting.moving) { /* only at its Unix socket */
+        conn_attempt_failed(conn, why);
+        return;
+    }
+    if (conn->connecting.route.kept) { /* the address may have come to another node since */
+        route_lost(conn->queue->grid, conn->node, false);
+        conn_attempt_failed(conn, why);
+        return;
+    }
+    struct err copy = *why;
+    MC_ASSERT(conn->under_way == 0);
+    conn_disconnect(conn);
+    conn->connecting.last_error = copy;
+    plan_retry(conn);
+    struct piece *piece;
+    uint32_t left = 0; /* not what the callbacks add */
+    TAILQ_FOREACH(piece, &conn->line, line)
+        left++;
+    for (; left > 0 && (piece = TAILQ_FIRST(&conn->line)); left--) {
+        TAILQ_REMOVE(&conn->line, piece, line);
+        piece->op->role->failed(piece, MCOMP_NOT_DONE, &copy);
+    }
+}
+
+void conn_pause(struct conn *conn, const struct err *why)
+{
+    uint64_t now = conn->queue->now_ns;
+    conn->refusal = *why;
+    if (conn->refusals == 0 || conn->resume_ns <= now) {
+        conn->refusals++;
+        conn->resume_ns = now + conn_backoff_ns(conn, conn->refusals);
+        conn_set_timer(conn, conn->resume_ns);
+    }
+}

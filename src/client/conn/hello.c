@@ -1,0 +1,103 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Hello, the first request on a connection. */
+#include "client/conn/connect.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/text.h"
+#include "client/conn/send.h"
+
+#define PROTOCOL_VERSION 1u
+
+void hello_send(struct conn *conn, uint64_t unix_key)
+{
+    const struct mcomp *grid = conn->queue->grid;
+    Mcomp__V1__Hello hello = MCOMP__V1__HELLO__INIT;
+    Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
+    hello.protocol_version = PROTOCOL_VERSION;
+    hello.grid = (char *)grid->config.grid; /* not changed */
+    hello.segment_size = grid->config.segment_size;
+    hello.nodes = grid->config.nodes;
+    hello.node_plus_one = conn->node + 1;
+    if (grid->discovery) { /* nodes refuse wrong values, but not missing ones */
+        hello.grid = (char *)"";
+        hello.segment_size = hello.nodes = hello.node_plus_one = 0;
+    }
+    hello.client = (char *)grid->client_name;
+    hello.program = (char *)grid->program;
+    hello.library = (char *)GRID_LIBRARY;
+    hello.process_id = (uint64_t)getpid();
+    hello.takes_farewell = true;
+    hello.unix_key = unix_key;
+    hello.end_use = (Mcomp__V1__EndUse)grid->end_use;
+    request.id = ID_HELLO;
+    request.timeout_ms = grid->connect_timeout_ms;
+    request.op_case = MCOMP__V1__REQUEST__OP_HELLO;
+    request.hello = &hello;
+    conn_send_first(conn, &request);
+}
+
+/** The node has the same configuration as this client. */
+static enum mcomp_status check(const struct conn *conn, const Mcomp__V1__HelloResult *result, struct err *err)
+{
+    const struct config *config = &conn->queue->grid->config;
+    if (result->protocol_version != PROTOCOL_VERSION)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the node uses protocol version %" PRIu32 ", this client uses %u", result->protocol_version,
+                       PROTOCOL_VERSION);
+    if (strcmp(result->grid, config->grid) != 0) {
+        char quoted[TEXT_QUOTE_BYTES];
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the node's grid is %s, this client's is \"%s\"", text_quote(result->grid, quoted), config->grid);
+    }
+    if (result->segment_size != config->segment_size)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the node's segment_size is %" PRIu64 ", this client's is %" PRIu64, result->segment_size,
+                       config->segment_size);
+    if (result->nodes != config->nodes)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the node's mcomp.cfg has %" PRIu32 " nodes, this client's has %" PRIu32, result->nodes, config->nodes);
+    if (result->node != conn->node)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "this address belongs to node %" PRIu32 ", not to node %" PRIu32, result->node, conn->node);
+    if (result->max_message < MESSAGE_BYTES_MIN)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the node's max_message is %" PRIu64 ", less than the minimum of %u", result->max_message,
+                       MESSAGE_BYTES_MIN);
+    return MCOMP_OK;
+}
+
+/** With the option same_memory: the node has the memory that it had when this handle first reached it. */
+static enum mcomp_status check_memory(const struct conn *conn, const Mcomp__V1__HelloResult *result, struct err *err)
+{
+    _Atomic uint64_t *ids = conn->queue->grid->segment_ids;
+    uint64_t known = 0;
+    if (!ids || atomic_compare_exchange_strong(&ids[conn->node], &known, result->segment_id) || known == result->segment_id)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "it has lost its memory since we first reached it, and all that was written there");
+}
+
+enum hello_verdict hello_judge(struct conn *conn, const struct wire_response *response)
+{
+    const struct mcomp *grid = conn->queue->grid;
+    struct err *why = &conn->fault;
+    if (response->id != ID_HELLO || (response->status == MCOMP_OK && response->result != WIRE_OP_HELLO)) {
+        (void)conn_fault(conn, "the first response does not match Hello");
+        return HELLO_INVALID;
+    }
+    if (response->status != MCOMP_OK)
+        conn_explain(response, why);
+    if (grid->discovery && grid->learn(conn, response, why) != MCOMP_OK)
+        return HELLO_REFUSED;
+    if (response->status == MCOMP_RESOURCE_EXHAUSTED || response->status == MCOMP_UNAVAILABLE)
+        return HELLO_NOT_NOW;
+    if (response->status != MCOMP_OK)
+        return HELLO_REFUSED;
+    const Mcomp__V1__HelloResult *result = response->full->hello;
+    conn->max_message = conn->max_response = result->max_message;
+    if (grid->discovery)
+        return HELLO_ACCEPTED;
+    if (check(conn, result, why) != MCOMP_OK) {
+        err_wrap(why, why->code, "configurations differ");
+        return HELLO_REFUSED;
+    }
+    if (result->max_message > grid->config.server.max_message)
+        conn->max_message = grid->config.server.max_message;
+    return check_memory(conn, result, why) == MCOMP_OK ? HELLO_ACCEPTED : HELLO_REFUSED;
+}

@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/direct/direct_dict.h"
+
+#include <string.h>
+
+#include "base/le.h"
+#include "core/structures/dict.h"
+
+#define TRIES 20u /* beside writers; all of them in vain take a tenth of the time of a request */
+
+enum outcome { LOCAL_DONE, LOCAL_AGAIN, LOCAL_ASK };
+
+/** The value may change while it is copied. */
+static enum outcome take(const struct dict_entry *found, struct local_entry *entry)
+{
+    const struct dict_value *value = &found->value;
+    if (found->end_ms || value->type >= DICT_LIMIT || value->bytes > sizeof entry->bytes) /* only the server knows its time, and long values */
+        return LOCAL_ASK;
+    memcpy(entry->bytes, value->data, value->bytes);
+    entry->value = (struct wire_value){.type = (enum wire_value_type)value->type, .data = entry->bytes, .bytes = value->bytes};
+    if (value->type == DICT_INTEGER)
+        memcpy(&entry->value.integer, entry->bytes, sizeof entry->value.integer);
+    if (value->type == DICT_REAL)
+        memcpy(&entry->value.real, entry->bytes, sizeof entry->value.real);
+    if (value->type == DICT_INTEGER || value->type == DICT_REAL)
+        entry->value.bytes = 0;
+    return LOCAL_DONE;
+}
+
+/** As the server does it (server/structures/dictionary.c), but only where each look is at one stripe. */
+static enum outcome try_once(const struct reader *reader, uint64_t offset, const struct wire_part *part, const void *key, uint32_t key_bytes,
+                             struct local_entry *entry)
+{
+    struct reader_glance glance;
+    struct dict_entry found;
+    struct dict dict;
+    struct err err;
+    uint8_t head[DICT_HEAD_BYTES];
+    if (!reader_begin(reader, &glance))
+        return LOCAL_ASK;
+    const uint8_t *bytes = reader_look(reader, &glance, offset, sizeof head);
+    if (!bytes)
+        return LOCAL_AGAIN;
+    memcpy(head, bytes, sizeof head);
+    if (!reader_stood_still(reader, &glance))
+        return LOCAL_AGAIN;
+    if (dict_read_head(head, part->length, &dict, &err) != MCOMP_OK || dict.id != part->id || dict.cache || dict.attempts || dict.is_log)
+        return LOCAL_ASK; /* the server notes which entries of a cache are read */
+    uint64_t hash = dict_hash(&dict, key, key_bytes);
+    uint32_t slot = dict_slot(&dict, hash);
+    bytes = reader_look(reader, &glance, offset + dict_slot_at(slot), sizeof(uint32_t));
+    uint32_t block = bytes ? dict_block_of(&dict, slot, le32_get(bytes)) : UINT32_MAX;
+    atomic_signal_fence(memory_order_seq_cst); /* the word is loaded once: it may change */
+    bytes = block < dict.used ? reader_look(reader, &glance, offset + dict_block_at(&dict, block), DICT_BLOCK_BYTES) : NULL;
+    if (!bytes)
+        return LOCAL_AGAIN;
+    enum dict_says says = dict_get(bytes, hash, key, key_bytes, 0, &found);
+    enum outcome outcome = says == DICT_DONE ? take(&found, entry) : says == DICT_REFUSED ? LOCAL_DONE : LOCAL_ASK;
+    entry->found = says == DICT_DONE;
+    return reader_stood_still(reader, &glance) ? outcome : LOCAL_AGAIN;
+}
+
+bool dict_local_get(const struct mcomp *grid, const struct wire_part *part, const void *key, size_t key_bytes, struct local_entry *entry)
+{
+    if (!grid->local || part->length < DICT_HEAD_BYTES || part->address >= grid->bytes || key_bytes - 1 >= DICT_KEY_BYTES_MAX)
+        return false;
+    struct reader *reader = atomic_load_explicit(&grid->reader[split_node(&grid->segment, part->address)], memory_order_acquire);
+    uint64_t offset = part->address - reader->first;
+    if (reader == &reader_none || offset >= grid->segment.bytes || part->length > grid->segment.bytes - offset)
+        return false;
+    enum outcome outcome = try_once(reader, offset, part, key, (uint32_t)key_bytes, entry);
+    for (uint32_t i = 1; outcome == LOCAL_AGAIN && i < TRIES && reader_follow(reader); i++)
+        outcome = try_once(reader, offset, part, key, (uint32_t)key_bytes, entry);
+    return outcome == LOCAL_DONE;
+}

@@ -1,0 +1,228 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/direct/reader.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <linux/futex.h>
+#include <stdio.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/crc32c.h"
+
+#define NAME_BYTES (GRID_NAME_BYTES_MAX + 32u)
+#define SERVER_LOCK_BYTE 0 /* OBJECT_LOCK_SERVER of storage/segment/object.h */
+
+static const struct layout_header no_header; /* nobody ever allows anything */
+struct reader reader_none = {.header = &no_header, .allowed = READER_NEVER};
+
+/* ---- mapping ---- */
+
+/* A section that lies inside the object; NULL: there is none. */
+static const struct layout_section *find_section(const struct layout_fixed *fixed, enum layout_kind kind, uint64_t object_bytes)
+{
+    for (uint32_t i = 0; i < fixed->section_count && i < LAYOUT_FIXED_SECTIONS_MAX; i++) {
+        const struct layout_section *section = &fixed->section[i];
+        if (section->kind == (uint32_t)kind && section->offset <= object_bytes && section->bytes <= object_bytes - section->offset)
+            return section;
+    }
+    return NULL;
+}
+
+static bool is_understood(const struct layout_header *header)
+{
+    return header->fixed.magic == LAYOUT_MAGIC && header->fixed.version == LAYOUT_VERSION && atomic_load(&header->ready) == LAYOUT_READY &&
+           atomic_load(&header->reading.needs) == 0;
+}
+
+/* By which servers tell their clients whether it is the memory that these know. */
+static bool has_id(const struct layout_header *header, uint64_t id)
+{
+    uint64_t original = atomic_load(&header->copy.bytes_id);
+    return id == (original ? original : header->fixed.id);
+}
+
+static bool map_segment(struct reader *reader, int fd, uint64_t id)
+{
+    struct layout_header header;
+    struct stat st;
+    if (fstat(fd, &st) != 0 || pread(fd, &header, sizeof header, 0) != (ssize_t)sizeof header)
+        return false;
+    const struct layout_fixed *fixed = &header.fixed;
+    uint64_t object_bytes = (uint64_t)st.st_size;
+    if (!is_understood(&header) || !has_id(&header, id) || fixed->checksum != crc32c(0, fixed, offsetof(struct layout_fixed, checksum)))
+        return false;
+    const struct layout_section *stripes = find_section(fixed, LAYOUT_STRIPES, object_bytes), *data = find_section(fixed, LAYOUT_DATA, object_bytes);
+    if (!stripes || !data || fixed->size == 0 || data->bytes < fixed->size || stripes->bytes / sizeof(struct stripe) < (fixed->size - 1) / STRIPE_BYTES + 1)
+        return false;
+    uint64_t stripes_end = stripes->offset + stripes->bytes, data_end = data->offset + data->bytes;
+    size_t bytes = (size_t)(stripes_end > data_end ? stripes_end : data_end); /* what lies behind may be cut off by the next server */
+    uint8_t *map = mmap(NULL, bytes, PROT_READ, MAP_SHARED, fd, 0);
+    if (map == MAP_FAILED)
+        return false;
+    (void)madvise(map, bytes, MADV_DONTDUMP); /* nobody wants the grid in the core dump of a program that uses it */
+    reader->first = fixed->node * fixed->size;
+    reader->short_places = fixed->size - READER_SHORT_BYTES + 1; /* a segment has at least a page */
+    reader->map = map;
+    reader->map_bytes = bytes;
+    reader->header = (const void *)map;
+    reader->stripes = (const void *)(map + stripes->offset);
+    reader->bytes = map + data->offset;
+    return true;
+}
+
+static bool may_trust(int fd, bool any_owner)
+{
+    struct stat st;
+    return any_owner || (fstat(fd, &st) == 0 && (st.st_uid == 0 || st.st_uid == geteuid()));
+}
+
+/* A copy of the object, on a machine that it was moved from or saved to, looks the same but for the lock. */
+static bool has_server(int fd)
+{
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = SERVER_LOCK_BYTE, .l_len = 1};
+    return fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+}
+
+static int open_object(const char *grid, uint32_t node)
+{
+    char name[NAME_BYTES];
+    snprintf(name, sizeof name, "/mcomp.%s.%" PRIu32, grid, node);
+    return shm_open(name, O_RDONLY, 0); /* closes on exec */
+}
+
+bool reader_open(struct reader *reader, const char *grid, uint32_t node, uint64_t id, bool any_owner)
+{
+    *reader = (struct reader){.allowed = READER_NEVER};
+    int fd = open_object(grid, node);
+    if (fd < 0)
+        return false;
+    bool mapped = may_trust(fd, any_owner) && has_server(fd) && map_segment(reader, fd, id);
+    close(fd);
+    return mapped;
+}
+
+bool reader_is_deleted(const char *grid, uint32_t node, uint64_t id)
+{
+    struct layout_header header;
+    int fd = open_object(grid, node);
+    if (fd < 0)
+        return errno == ENOENT;
+    bool other = pread(fd, &header, sizeof header, 0) != (ssize_t)sizeof header || !has_id(&header, id);
+    close(fd);
+    return other;
+}
+
+void reader_close(struct reader *reader)
+{
+    if (reader->map)
+        munmap(reader->map, reader->map_bytes);
+    reader->map = NULL;
+}
+
+void reader_release(struct reader *reader)
+{
+    atomic_store(&reader->allowed, READER_NEVER);
+    /* Zeros take the place of all at once. Who has begun to read finds 0 in `allowed` behind what he has copied, which was odd before. */
+    (void)mmap(reader->map, reader->map_bytes, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_FIXED, -1, 0);
+}
+
+/* ---- whose bytes they are ---- */
+
+uint64_t reader_allowed(const struct reader *reader)
+{
+    return is_understood(reader->header) ? atomic_load(&reader->header->reading.allowed) | 1u : 0;
+}
+
+static bool is_alive(uint32_t server)
+{
+    return server != 0 && !(server & FUTEX_OWNER_DIED);
+}
+
+bool reader_accept(struct reader *reader, uint64_t allowed)
+{
+    uint64_t attaches = atomic_load(&reader->header->attach_count); /* first: the next server changes `allowed` before these */
+    uint32_t server = atomic_load(&reader->header->reading.server);
+    if (allowed == 0 || !is_alive(server) || reader_allowed(reader) != allowed)
+        return false;
+    atomic_store(&reader->attaches, attaches);
+    atomic_store(&reader->server, server);
+    atomic_store(&reader->allowed, allowed);
+    return true;
+}
+
+bool reader_follow(struct reader *reader)
+{
+    uint64_t allowed = reader_allowed(reader), before = atomic_load(&reader->allowed);
+    if (allowed == 0 || before == READER_NEVER || atomic_load(&reader->header->attach_count) != atomic_load(&reader->attaches) ||
+        atomic_load(&reader->header->reading.server) != atomic_load(&reader->server))
+        return false;
+    (void)atomic_compare_exchange_strong(&reader->allowed, &before, allowed);
+    return atomic_load(&reader->header->reading.allowed) == allowed;
+}
+
+/* ---- long reads ---- */
+
+/* No sequence number ever becomes less, so if the sum of some is the same, each of them is. */
+static uint64_t add_sequences(const struct stripe *first, const struct stripe *last, uint64_t *marks)
+{
+    uint64_t sum = 0;
+    for (const struct stripe *stripe = first; stripe <= last; stripe++) {
+        uint64_t sequence = atomic_load_explicit(&stripe->sequence, memory_order_acquire);
+        *marks |= sequence;
+        sum += sequence;
+    }
+    return sum;
+}
+
+enum reader_outcome reader_read_long(const struct reader *reader, uint64_t offset, uint64_t length, void *buf)
+{
+    const struct stripe *first = &reader->stripes[offset >> STRIPE_SHIFT], *last = &reader->stripes[(offset + length - 1) >> STRIPE_SHIFT];
+    if (!reader_may_touch(reader))
+        return READER_CHANGED;
+    uint64_t allowed = atomic_load(&reader->allowed), marks = 0;
+    uint64_t before = add_sequences(first, last, &marks);
+    if (marks & LAYOUT_SEQUENCE_LOCKED)
+        return READER_LOCKED;
+    if (marks & LAYOUT_SEQUENCE_STORING)
+        return READER_BUSY;
+    copy_out(buf, reader->bytes + offset, length);
+    copy_fence_after_loads();
+    if (atomic_load_explicit(&reader->header->reading.allowed, memory_order_relaxed) != allowed)
+        return READER_CHANGED;
+    return add_sequences(first, last, &marks) == before ? READER_DONE : READER_BUSY;
+}
+
+/* ---- several places ---- */
+
+bool reader_begin(const struct reader *reader, struct reader_glance *glance)
+{
+    glance->count = 0;
+    if (COPY_ATOMICALLY || !reader_may_touch(reader))
+        return false;
+    glance->allowed = atomic_load(&reader->allowed);
+    return true;
+}
+
+const uint8_t *reader_look(const struct reader *reader, struct reader_glance *glance, uint64_t offset, uint64_t length)
+{
+    const struct stripe *stripe = &reader->stripes[offset >> STRIPE_SHIFT];
+    uint64_t sequence = atomic_load_explicit(&stripe->sequence, memory_order_acquire);
+    if (glance->count == READER_GLANCES || offset % STRIPE_BYTES + length > STRIPE_BYTES ||
+        (sequence & (LAYOUT_SEQUENCE_STORING | LAYOUT_SEQUENCE_LOCKED)) != 0)
+        return NULL;
+    glance->stripe[glance->count] = stripe;
+    glance->sequence[glance->count++] = sequence;
+    return reader->bytes + offset;
+}
+
+bool reader_stood_still(const struct reader *reader, const struct reader_glance *glance)
+{
+    copy_fence_after_loads();
+    bool same = atomic_load_explicit(&reader->header->reading.allowed, memory_order_relaxed) == glance->allowed;
+    for (uint32_t i = 0; i < glance->count; i++)
+        same &= atomic_load_explicit(&glance->stripe[i]->sequence, memory_order_relaxed) == glance->sequence[i];
+    return same;
+}

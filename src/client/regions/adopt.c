@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** A grid that was loaded with the bytes of a grid of another shape. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/regions/directory_access.h"
+#include "core/regions/move.h"
+
+#define PIECE_BYTES ((uint64_t)1 << 20) /* copied at a time */
+
+static enum mcomp_status read_grid(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
+{
+    const struct region_call *call = self;
+    enum mcomp_status status = mcomp_read(call->grid, address, bytes, length, call->timeout_ms, call->error);
+    return status == MCOMP_OK ? status : err_set(err, status, "%s", call->error->text);
+}
+
+static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint64_t *at, struct err *err)
+{
+    const struct region_call *call = self;
+    enum mcomp_status status = region_find_used(call, from, to, at);
+    return status == MCOMP_OK ? status : err_set(err, status, "%s", call->error->text);
+}
+
+/** Copy a region that is moved, which may overlap its old place, and clear what it leaves. */
+static enum mcomp_status shift(const struct region_call *call, const struct region_shift *shift, uint8_t *room, uint64_t piece)
+{
+    enum mcomp_status status = MCOMP_OK;
+    bool down = shift->to < shift->from;
+    for (uint64_t done = 0; status == MCOMP_OK && done < shift->bytes; done += piece) {
+        uint64_t length = shift->bytes - done < piece ? shift->bytes - done : piece, at = down ? done : shift->bytes - done - length;
+        status = mcomp_read(call->grid, shift->from + at, room, length, call->timeout_ms, call->error);
+        if (status == MCOMP_OK)
+            status = mcomp_write(call->grid, shift->to + at, room, length, call->timeout_ms, call->error);
+    }
+    uint64_t from = shift->from, end = from + shift->bytes; /* without what it has now */
+    from = down && from < shift->to + shift->bytes ? shift->to + shift->bytes : from;
+    end = !down && end > shift->to ? shift->to : end;
+    memset(room, 0, piece);
+    for (; status == MCOMP_OK && from < end; from += piece)
+        status = mcomp_write(call->grid, from, room, end - from < piece ? end - from : piece, call->timeout_ms, call->error);
+    return status;
+}
+
+static enum mcomp_status shift_all(const struct region_call *call, const struct region_move *move)
+{
+    uint64_t most = mcomp_max_message(call->grid), piece = most < PIECE_BYTES ? most : PIECE_BYTES;
+    uint8_t *room = move->shift_count ? malloc(piece) : NULL;
+    enum mcomp_status status = MCOMP_OK;
+    struct err err;
+    if (move->shift_count && !room) {
+        (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+        return region_fail(call, &err);
+    }
+    for (size_t i = 0; i < move->shift_count && status == MCOMP_OK; i++)
+        status = shift(call, &move->shifts[i], room, piece);
+    free(room);
+    return status;
+}
+
+/** Nothing but the old directory may be where the new one is to be. */
+static enum mcomp_status check_place(const struct region_call *call, const struct region_move *move)
+{
+    struct err err;
+    uint64_t used = move->end, from = move->begin > move->old_end ? move->begin : move->old_end;
+    enum mcomp_status status = region_find_used(call, from, move->end, &used);
+    if (status != MCOMP_OK || used == move->end)
+        return status;
+    (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "the byte at 0x%llx, where the directory of regions belongs, is not zero", (unsigned long long)used);
+    return region_fail(call, &err);
+}
+
+/** The header last: without it there is no directory. Then the old one goes. */
+static enum mcomp_status store(const struct region_call *call, const struct region_move *move)
+{
+    static const uint8_t zeros[REGION_PAGE_BYTES];
+    uint64_t header = region_header_address(move->end), old_end = move->begin < move->old_end ? move->begin : move->old_end;
+    enum mcomp_status status = shift_all(call, move);
+    if (status == MCOMP_OK)
+        status = mcomp_write(call->grid, move->begin, move->bytes, header - move->begin, call->timeout_ms, call->error);
+    if (status == MCOMP_OK)
+        status = mcomp_write(call->grid, header, move->bytes + (header - move->begin), REGION_PAGE_BYTES, call->timeout_ms, call->error);
+    for (uint64_t at = old_end; status == MCOMP_OK && at > move->old_begin; at -= REGION_PAGE_BYTES)
+        status = mcomp_write(call->grid, at - REGION_PAGE_BYTES, zeros, REGION_PAGE_BYTES, call->timeout_ms, call->error);
+    return status;
+}
+
+enum mcomp_status region_adopt(const struct region_call *call, uint64_t bytes)
+{
+    struct region_directory own;
+    struct region_move move;
+    struct err err;
+    uint64_t grid_bytes = mcomp_size(call->grid), segment_bytes = mcomp_segment_size(call->grid);
+    struct region_source old = {.grid_bytes = bytes, .segment_bytes = bytes, .atomic_bytes = mcomp_max_message(call->grid), .read = read_grid,
+                                .find_used = find_used, .self = (void *)call};
+    if (bytes < REGION_PAGE_BYTES || bytes % REGION_PAGE_BYTES || bytes > grid_bytes)
+        return MCOMP_OK;
+    enum mcomp_status status = region_move_plan(&move, &old, grid_bytes, segment_bytes, &err);
+    if (status == MCOMP_NOT_FOUND)
+        return MCOMP_OK;
+    if (status != MCOMP_OK)
+        return region_fail(call, &err);
+    if (move.end && bytes < grid_bytes)
+        status = region_load(call, &own);
+    else if (move.end) /* the directory that was loaded is where one belongs */
+        status = MCOMP_NOT_FOUND;
+    if (status == MCOMP_OK && move.end) /* the grid has regions of its own: what was loaded is just data */
+        region_directory_free(&own);
+    else if (status == MCOMP_NOT_FOUND)
+        status = check_place(call, &move) == MCOMP_OK ? store(call, &move) : call->error->status;
+    region_move_free(&move);
+    return status;
+}

@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/regions/directory_access.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/units.h"
+#include "mcomp_txn.h"
+
+enum mcomp_status region_fail(const struct region_call *call, const struct err *err)
+{
+    struct mcomp_error *error = call->error;
+    error->status = err->code;
+    error->sys_errno = err->sys_errno;
+    error->node = MCOMP_NO_NODE;
+    error->span_count = 0;
+    snprintf(error->text, sizeof error->text, "%s", err->text);
+    return err->code;
+}
+
+/* ---- reading ---- */
+
+/** The source's. What the library said stays in call->error. */
+static enum mcomp_status read_grid(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
+{
+    const struct region_call *call = self;
+    enum mcomp_status status = mcomp_read(call->grid, address, bytes, length, call->timeout_ms, call->error);
+    if (status == MCOMP_OK)
+        return status;
+    if (status == MCOMP_PERMISSION_DENIED)
+        return err_set(err, status, "you may not read the directory of regions, which has the names: %s", call->error->text);
+    return err_set(err, status, "%s", call->error->text);
+}
+
+enum mcomp_status region_load(const struct region_call *call, struct region_directory *directory)
+{
+    struct region_call own = *call;
+    struct region_source source = {
+        .grid_bytes = mcomp_size(call->grid),
+        .segment_bytes = mcomp_segment_size(call->grid),
+        .atomic_bytes = mcomp_max_message(call->grid),
+        .read = read_grid,
+        .self = &own,
+    };
+    struct err err;
+    call->error->status = MCOMP_OK;
+    enum mcomp_status status = region_directory_read(directory, &source, &err);
+    if (status == MCOMP_OK)
+        return status;
+    struct mcomp_error *error = call->error;
+    if (error->status != status) /* the bytes are there, but say something else than expected */
+        return region_fail(call, &err);
+    snprintf(error->text, sizeof error->text, "%s", err.text);
+    return status;
+}
+
+/* ---- changing ---- */
+
+/** The entries as they are stored. Owns: the caller frees it. NULL: no memory. */
+static uint8_t *encode_entries(const struct region_entry *const *entries, size_t count)
+{
+    uint8_t *bytes = calloc(count + 1, REGION_ENTRY_BYTES);
+    for (size_t i = 0; bytes && i < count; i++)
+        if (entries[i]->state != REGION_FREE)
+            region_entry_encode(entries[i], bytes + i * REGION_ENTRY_BYTES);
+    return bytes;
+}
+
+/** Write a header and entries, provided that the header is as expected. */
+static enum mcomp_status commit(const struct region_call *call, const uint8_t expected[REGION_HEADER_BYTES], const uint8_t header[REGION_HEADER_BYTES],
+                                const struct region_entry *const *entries, size_t count, bool *raced)
+{
+    struct mcomp_txn *txn;
+    struct mcomp_txn_result result = {0};
+    struct mcomp_error *error = call->error;
+    uint64_t header_address = region_header_address(mcomp_size(call->grid));
+    uint8_t *bytes = encode_entries(entries, count); /* the transaction borrows them */
+    struct err err;
+    if (!bytes) {
+        (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+        return region_fail(call, &err);
+    }
+    enum mcomp_status status = mcomp_txn_begin(call->grid, &txn, error);
+    if (status != MCOMP_OK) {
+        free(bytes);
+        return status;
+    }
+    status = mcomp_txn_compare(txn, header_address, expected, REGION_HEADER_BYTES, error);
+    if (status == MCOMP_OK)
+        status = mcomp_txn_write(txn, header_address, header, REGION_HEADER_BYTES, error);
+    for (size_t i = 0; i < count && status == MCOMP_OK; i++)
+        status = mcomp_txn_write(txn, region_entry_address(mcomp_size(call->grid), entries[i]->place), bytes + i * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES,
+                                 error);
+    if (status == MCOMP_OK)
+        status = mcomp_txn_commit(txn, call->timeout_ms, &result, error);
+    mcomp_txn_end(txn);
+    free(bytes);
+    *raced = result.outcome == MCOMP_TXN_COMPARE_FAILED;
+    return *raced ? MCOMP_OK : status;
+}
+
+enum mcomp_status region_store_all(const struct region_call *call, const struct region_directory *directory, const struct region_entry *const *entries,
+                                   size_t count, bool *raced)
+{
+    uint8_t before[REGION_HEADER_BYTES], after[REGION_HEADER_BYTES];
+    struct region_header header = directory->header;
+    region_header_encode(&header, before);
+    header.generation++;
+    for (size_t i = 0; i < count; i++) {
+        const struct region_entry *entry = entries[i];
+        header.used = entry->place < header.used ? header.used : entry->place + 1;
+        header.next_id = entry->info.id < header.next_id ? header.next_id : entry->info.id + 1;
+    }
+    region_header_encode(&header, after);
+    return commit(call, before, after, entries, count, raced);
+}
+
+enum mcomp_status region_store(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry, bool *raced)
+{
+    return region_store_all(call, directory, &entry, 1, raced);
+}
+
+static enum mcomp_status refuse_place(const struct region_call *call, uint64_t begin, uint64_t used)
+{
+    char size[UNITS_TEXT_BYTES];
+    struct err err;
+    (void)err_set(&err, MCOMP_FAILED_PRECONDITION,
+                  "the directory of regions needs the last %s of the grid, from 0x%" PRIx64 " on, and the byte at 0x%" PRIx64
+                  " there is not zero: move what is in use, and overwrite it with zeros",
+                  units_format_bytes(mcomp_size(call->grid) - begin, size), begin, used);
+    return region_fail(call, &err);
+}
+
+/** Make a directory. Somebody else may do so at the same time; who is first does not matter. */
+static enum mcomp_status make(const struct region_call *call)
+{
+    uint64_t segment_bytes = mcomp_segment_size(call->grid), grid_bytes = mcomp_size(call->grid), used;
+    struct region_directory directory = {.grid_bytes = grid_bytes, .segment_bytes = segment_bytes,
+                                         .header = {.places = region_places_for(segment_bytes), .generation = 1, .next_id = 1}};
+    uint8_t zeros[REGION_HEADER_BYTES] = {0}, header[REGION_HEADER_BYTES];
+    bool raced;
+    struct err err;
+    if (directory.header.places == 0) {
+        (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "the grid has no room for a directory of regions: its nodes need a segment_size of 8 KiB or more");
+        return region_fail(call, &err);
+    }
+    uint64_t begin = region_directory_begin(&directory);
+    enum mcomp_status status = region_find_used(call, begin, grid_bytes, &used);
+    if (status != MCOMP_OK)
+        return status;
+    if (used < grid_bytes) {
+        struct region_directory theirs;
+        status = region_load(call, &theirs);
+        if (status == MCOMP_OK)
+            region_directory_free(&theirs);
+        return status == MCOMP_NOT_FOUND ? refuse_place(call, begin, used) : status;
+    }
+    region_header_encode(&directory.header, header);
+    return commit(call, zeros, header, NULL, 0, &raced);
+}
+
+enum mcomp_status region_load_or_make(const struct region_call *call, struct region_directory *directory)
+{
+    enum mcomp_status status = region_load(call, directory);
+    if (status != MCOMP_NOT_FOUND)
+        return status;
+    status = make(call);
+    return status == MCOMP_OK ? region_load(call, directory) : status;
+}

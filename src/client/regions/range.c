@@ -1,0 +1,111 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Bytes that are used without a name, and the regions that may be there. */
+#include "client/regions/range.h"
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/regions/handle.h"
+
+struct region_range {
+    pthread_mutex_t lock;
+    bool has_known;
+    struct region_directory known; /* owned; as it was first read. Its regions may stay */
+};
+
+enum mcomp_status region_open_range(struct mcomp *grid, uint64_t address, uint64_t bytes, struct mcomp_region **region, struct mcomp_error *error)
+{
+    struct region_call call = {.grid = grid, .error = error};
+    struct region_entry entry = {.info = {.address = address, .bytes = bytes}};
+    struct region_range *range = calloc(1, sizeof *range);
+    if (!range) {
+        struct err err;
+        (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+        return region_fail(&call, &err);
+    }
+    enum mcomp_status status = region_hand_out(&call, &entry, region);
+    if (status != MCOMP_OK) {
+        free(range);
+        return status;
+    }
+    pthread_mutex_init(&range->lock, NULL);
+    (*region)->range = range;
+    return MCOMP_OK;
+}
+
+void region_range_free(struct region_range *range)
+{
+    if (!range)
+        return;
+    region_directory_free(&range->known);
+    pthread_mutex_destroy(&range->lock);
+    free(range);
+}
+
+static bool meets(const struct mcomp_region_info *region, const struct mcomp_region_info *range)
+{
+    return region->address < range->address + range->bytes && range->address < region->address + region->bytes;
+}
+
+/** No region has the directory's bytes, which the range may have. */
+static bool is_name_of(const struct region_directory *directory, const struct mcomp_region_info *region, const struct mcomp_region_info *range)
+{
+    uint64_t end = range->address + range->bytes, limit = region_directory_begin(directory);
+    return region->in_place && region->address <= range->address && (end < limit ? end : limit) <= region->address + region->bytes;
+}
+
+static bool is_known(const struct region_directory *known, const struct mcomp_region_info *region, const struct mcomp_region_info *range)
+{
+    for (size_t i = 0; i < known->count; i++) {
+        const struct mcomp_region_info *other = &known->entries[i].info;
+        if (known->entries[i].state == REGION_IN_USE && region_is_same(other, region) && meets(other, range))
+            return true;
+    }
+    return false;
+}
+
+/** The first region that must not have bytes of the range; NULL: there is none. */
+static const struct mcomp_region_info *find_stranger(const struct region_directory *known, const struct region_directory *now,
+                                                     const struct mcomp_region_info *range)
+{
+    for (size_t i = 0; i < now->count; i++) {
+        const struct mcomp_region_info *region = &now->entries[i].info;
+        if (now->entries[i].state == REGION_IN_USE && meets(region, range) && !is_name_of(now, region, range) && !is_known(known, region, range))
+            return region;
+    }
+    return NULL;
+}
+
+/** The directory may be read later. Other errors stay: there is none, it was overwritten, or this user may not read it. */
+static bool is_passing(enum mcomp_status status)
+{
+    return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_CANCELLED;
+}
+
+enum mcomp_status region_range_look(struct region_range *range, const struct region_call *call, const struct mcomp_region_info *info)
+{
+    struct region_directory now = {0};
+    struct err err;
+    enum mcomp_status status = region_load(call, &now);
+    pthread_mutex_lock(&range->lock);
+    if (is_passing(status)) {
+        status = range->has_known ? status : MCOMP_OK;
+    } else if (!range->has_known) {
+        range->known = now;
+        range->has_known = true;
+        now = (struct region_directory){0};
+        status = MCOMP_OK;
+    } else {
+        const struct mcomp_region_info *stranger = find_stranger(&range->known, &now, info);
+        status = MCOMP_OK;
+        if (stranger) {
+            (void)err_set(&err, MCOMP_NOT_FOUND, "region %s has some of these bytes now: it was created there, or a snapshot was restored", stranger->name);
+            status = region_fail(call, &err);
+        }
+    }
+    pthread_mutex_unlock(&range->lock);
+    region_directory_free(&now);
+    return status;
+}

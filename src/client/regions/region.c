@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Regions that were opened. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "client/regions/epochs.h"
+#include "client/regions/handle.h"
+
+/** For transactions. */
+static void know_nodes(struct mcomp_region *region)
+{
+    uint64_t segment = mcomp_segment_size(region->grid);
+    region->items = (struct region_items){.region = region, .address = mcomp_region_address, .confirm = region_confirm_node, .epochs = region->epochs,
+                                          .first = (uint32_t)(region->info.address / segment),
+                                          .last = (uint32_t)((region->info.address + region->info.bytes - 1) / segment)};
+}
+
+enum mcomp_status region_hand_out(const struct region_call *call, const struct region_entry *entry, struct mcomp_region **region)
+{
+    struct err err;
+    if (!region)
+        return MCOMP_OK;
+    *region = calloc(1, sizeof **region + mcomp_nodes(call->grid) * sizeof *(*region)->epochs);
+    if (!*region) {
+        (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+        return region_fail(call, &err);
+    }
+    (*region)->grid = call->grid;
+    (*region)->info = entry->info;
+    (*region)->bytes = entry->info.bytes;
+    (*region)->place = entry->place;
+    region_entry_encode(entry, (*region)->entry);
+    know_nodes(*region);
+    return MCOMP_OK;
+}
+
+enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name, struct mcomp_region **region, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct mcomp_error own;
+    struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &own};
+    struct region_directory directory;
+    const struct region_entry *entry;
+    struct err err;
+    enum mcomp_status status = region_check_name(name, &err);
+    if (status != MCOMP_OK)
+        return region_fail(&call, &err);
+    status = region_load(&call, &directory);
+    if (status != MCOMP_OK)
+        return status;
+    status = region_look_up(&directory, name, &entry, &err);
+    status = status == MCOMP_OK ? region_hand_out(&call, entry, region) : region_fail(&call, &err);
+    region_directory_free(&directory);
+    return status;
+}
+
+void mcomp_region_close(struct mcomp_region *region)
+{
+    if (region)
+        region_range_free(region->range);
+    free(region);
+}
+
+const struct mcomp_region_info *mcomp_region_info(const struct mcomp_region *region)
+{
+    return &region->info;
+}
+
+enum mcomp_status mcomp_region_list(struct mcomp *grid, struct mcomp_region_info *list, size_t capacity, size_t *total, uint32_t timeout_ms,
+                                    struct mcomp_error *error)
+{
+    struct mcomp_error own;
+    struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &own};
+    struct region_directory directory;
+    *total = 0;
+    enum mcomp_status status = region_load(&call, &directory);
+    if (status != MCOMP_OK)
+        return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
+    for (size_t i = 0; i < directory.count; i++) {
+        if (directory.entries[i].state != REGION_IN_USE)
+            continue;
+        if (*total < capacity)
+            list[*total] = directory.entries[i].info;
+        (*total)++;
+    }
+    region_directory_free(&directory);
+    return MCOMP_OK;
+}
+
+enum mcomp_status mcomp_region_refresh(struct mcomp_region *region, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct mcomp_error own;
+    struct region_call call = {.grid = region->grid, .timeout_ms = timeout_ms, .error = error ? error : &own};
+    struct region_directory directory;
+    enum mcomp_status status = region_load(&call, &directory);
+    if (status != MCOMP_OK)
+        return status;
+    const struct region_entry *entry = region_find(&directory, region->info.name);
+    bool there = entry && entry->info.id == region->info.id && entry->info.created_ns == region->info.created_ns;
+    if (there) {
+        region->info = entry->info;
+        region->bytes = entry->info.bytes;
+        know_nodes(region);
+    }
+    region_directory_free(&directory);
+    if (there)
+        return MCOMP_OK;
+    struct err err;
+    (void)err_set(&err, MCOMP_NOT_FOUND, "region %s was dropped%s", region->info.name, entry ? "; there is another of that name: open it" : "");
+    return region_fail(&call, &err);
+}
+
+enum mcomp_status mcomp_region_address(const struct mcomp_region *region, uint64_t offset, uint64_t length, uint64_t *address, struct mcomp_error *error)
+{
+    const struct mcomp_region_info *info = &region->info;
+    uint64_t bytes = atomic_load_explicit(&region->bytes, memory_order_relaxed);
+    if (offset <= bytes && length <= bytes - offset) {
+        *address = info->address + offset;
+        return MCOMP_OK;
+    }
+    struct mcomp_error own;
+    struct region_call call = {.error = error ? error : &own};
+    struct err err;
+    (void)err_set(&err, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes from byte %" PRIu64 " on do not lie in region %s, which has %" PRIu64 " bytes", length, offset,
+                  info->name, bytes);
+    return region_fail(&call, &err);
+}

@@ -1,0 +1,316 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Calls on keys, blocking and on queues, and visits of all entries. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/json_check.h"
+#include "base/text.h"
+#include "client/regions/directory_access.h"
+#include "client/regions/region_io.h"
+#include "client/structures/open.h"
+
+#define KEY_BYTES_MAX 1024u
+#define VALUE_BYTES_MAX (1u << 20)
+#define BESIDE_BYTES 4096u /* of a message, what a node needs beside the value */
+
+/* ---- values ---- */
+
+struct wire_value dict_wire_value(const struct mcomp_value *value)
+{
+    bool has_bytes = value->type == MCOMP_VALUE_DATA || value->type == MCOMP_VALUE_TEXT || value->type == MCOMP_VALUE_JSON;
+    return (struct wire_value){(enum wire_value_type)value->type, has_bytes ? value->data : NULL, has_bytes ? value->bytes : 0, value->integer, value->real};
+}
+
+static enum mcomp_status check_size_and_type(const struct mcomp *grid, const struct wire_value *value, struct err *err)
+{
+    if (value->bytes > VALUE_BYTES_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has %zu bytes: use up to %u, and store longer ones in parts, or in a region", value->bytes,
+                       VALUE_BYTES_MAX);
+    if (value->bytes + BESIDE_BYTES > mcomp_max_message(grid))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has %zu bytes, for which server.max_message = %" PRIu64 " is too small: use 2MiB or more",
+                       value->bytes, mcomp_max_message(grid));
+    if (value->type < WIRE_VALUE_DATA || value->type > WIRE_VALUE_JSON)
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the value has no type that can be stored: make it with mcomp_text() or mcomp_integer(), for example");
+    return MCOMP_OK;
+}
+
+static enum mcomp_status check_syntax(const struct wire_value *value, struct err *err)
+{
+    const char *text = (const char *)value->data;
+    size_t offset = value->type == WIRE_VALUE_TEXT ? text_utf8_prefix(text, value->bytes) : value->bytes;
+    if (offset < value->bytes)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the text is not valid UTF-8 at byte %zu: convert it, or store it as bytes", offset);
+    const char *problem = value->type == WIRE_VALUE_JSON ? json_check(text, value->bytes, &offset) : NULL;
+    if (problem)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the value is not valid JSON at byte %zu (%s): correct it, or store it as text", offset, problem);
+    return MCOMP_OK;
+}
+
+enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err)
+{
+    enum mcomp_status status = check_size_and_type(dict->grid, value, err);
+    return status == MCOMP_OK && !dict->allows_malformed ? check_syntax(value, err) : status;
+}
+
+void dict_allow_malformed(struct mcomp_dict *dict)
+{
+    dict->allows_malformed = true;
+}
+
+/* ---- steps ---- */
+
+static struct wire_step step_of(enum wire_step_kind kind, const void *key, size_t key_bytes)
+{
+    return (struct wire_step){.kind = kind, .key = key, .key_bytes = key_bytes};
+}
+
+static struct wire_step put_of(const void *key, size_t key_bytes, const struct mcomp_value *value, uint64_t expire_ms, enum mcomp_put_condition condition,
+                               const struct mcomp_value *before)
+{
+    struct wire_step step = step_of(WIRE_STEP_PUT, key, key_bytes);
+    step.value = dict_wire_value(value);
+    step.expire_ms = expire_ms;
+    step.if_absent = condition == MCOMP_PUT_IF_ABSENT;
+    step.if_present = condition == MCOMP_PUT_IF_PRESENT;
+    step.want_before = before;
+    return step;
+}
+
+static struct wire_step add_of(const void *key, size_t key_bytes, const struct mcomp_value *delta, uint64_t expire_ms)
+{
+    struct wire_step step = step_of(WIRE_STEP_ADD, key, key_bytes);
+    step.value = dict_wire_value(delta);
+    step.expire_ms = expire_ms;
+    return step;
+}
+
+static struct wire_step remove_of(const void *key, size_t key_bytes, const struct mcomp_value *before)
+{
+    struct wire_step step = step_of(WIRE_STEP_REMOVE, key, key_bytes);
+    step.want_before = before;
+    return step;
+}
+
+static struct wire_step renew_of(const void *key, size_t key_bytes, uint64_t expire_ms)
+{
+    struct wire_step step = step_of(WIRE_STEP_RENEW, key, key_bytes);
+    step.expire_ms = expire_ms;
+    return step;
+}
+
+static struct wire_step allow_of(enum wire_step_kind kind, const void *key, size_t key_bytes, const struct mcomp_limit *limit)
+{
+    struct wire_step step = step_of(kind, key, key_bytes);
+    step.count = limit->count;
+    step.limit = limit->most;
+    step.period_ms = limit->period_ms;
+    return step;
+}
+
+static enum mcomp_status check(const struct mcomp_dict *dict, const struct wire_step *step, struct mcomp_error *error)
+{
+    struct mcomp_error own;
+    const struct region_call call = {.error = error ? error : &own};
+    const struct wire_value *value = &step->value;
+    struct err err;
+    bool number = value->type == WIRE_VALUE_INTEGER || value->type == WIRE_VALUE_REAL;
+    if (step->key_bytes == 0 || step->key_bytes > KEY_BYTES_MAX)
+        (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the key has %zu bytes: use 1 to %u", step->key_bytes, KEY_BYTES_MAX);
+    else if (step->kind == WIRE_STEP_ADD && !number)
+        (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "what is added is no number: use mcomp_integer() or mcomp_real()");
+    else if (step->kind != WIRE_STEP_PUT || dict_check_value(dict, value, &err) == MCOMP_OK)
+        return MCOMP_OK;
+    return region_fail(&call, &err);
+}
+
+/** Execute it wherever the dictionary is by now. */
+static enum mcomp_status do_now(struct mcomp_dict *dict, struct wire_step step, struct dict_wish wish, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    enum mcomp_status status = check(dict, &step, error);
+    if (status != MCOMP_OK)
+        return status;
+    uint64_t end_ns = region_io_end_ns(dict->grid, timeout_ms);
+    for (;;) {
+        status = dict_now(dict->grid, &dict->home, &step, &wish, region_io_left_ms(end_ns), error);
+        if (status != MCOMP_ABORTED || !dict_has_moved(dict, &step.part))
+            return status;
+        status = mcomp_dict_refresh(dict, region_io_left_ms(end_ns), error);
+        if (status != MCOMP_OK)
+            return status;
+    }
+}
+
+static enum mcomp_status do_later(struct mcomp_queue *queue, struct mcomp_dict *dict, struct wire_step step, struct dict_wish wish, uint32_t timeout_ms,
+                                  mcomp_callback callback, void *arg, struct mcomp_error *error)
+{
+    enum mcomp_status status = check(dict, &step, error);
+    return status == MCOMP_OK ? dict_later(queue, &dict->home, &step, &wish, timeout_ms, callback, arg, error) : status;
+}
+
+/* ---- calls that return when done ---- */
+
+#define FOUND(place) ((struct dict_wish){.value = (place), .must_find = true})
+#define ANY(place) ((struct dict_wish){.value = (place)})
+
+enum mcomp_status mcomp_dict_get(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *value, uint32_t timeout_ms,
+                                 struct mcomp_error *error)
+{
+    return do_now(dict, step_of(WIRE_STEP_GET, key, key_bytes), FOUND(value), timeout_ms, error);
+}
+
+enum mcomp_status mcomp_dict_put(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value, uint64_t expire_ms,
+                                 enum mcomp_put_condition condition, struct mcomp_value *before, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return do_now(dict, put_of(key, key_bytes, &value, expire_ms, condition, before), ANY(before), timeout_ms, error);
+}
+
+enum mcomp_status mcomp_dict_remove(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *before, uint32_t timeout_ms,
+                                    struct mcomp_error *error)
+{
+    return do_now(dict, remove_of(key, key_bytes, before), FOUND(before), timeout_ms, error);
+}
+
+enum mcomp_status mcomp_dict_add(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta, uint64_t expire_ms,
+                                 struct mcomp_value *sum, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return do_now(dict, add_of(key, key_bytes, &delta, expire_ms), ANY(sum), timeout_ms, error);
+}
+
+enum mcomp_status mcomp_dict_renew(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t expire_ms, struct mcomp_value *value,
+                                   uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return do_now(dict, renew_of(key, key_bytes, expire_ms), FOUND(value), timeout_ms, error);
+}
+
+enum mcomp_status mcomp_dict_allow(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit, struct mcomp_allowance *allowance,
+                                   uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct mcomp_allowance own;
+    return do_now(dict, allow_of(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_wish){.allowance = allowance ? allowance : &own}, timeout_ms, error);
+}
+
+enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
+                                          struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct mcomp_allowance own;
+    return do_now(dict, allow_of(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_wish){.allowance = allowance ? allowance : &own}, timeout_ms,
+                  error);
+}
+
+/* ---- the same on a queue ---- */
+
+enum mcomp_status mcomp_queue_dict_get(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *value,
+                                       uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+{
+    return do_later(queue, dict, step_of(WIRE_STEP_GET, key, key_bytes), FOUND(value), timeout_ms, callback, arg, error);
+}
+
+enum mcomp_status mcomp_queue_dict_put(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value,
+                                       uint64_t expire_ms, enum mcomp_put_condition condition, struct mcomp_value *before, uint32_t timeout_ms,
+                                       mcomp_callback callback, void *arg, struct mcomp_error *error)
+{
+    return do_later(queue, dict, put_of(key, key_bytes, &value, expire_ms, condition, before), ANY(before), timeout_ms, callback, arg, error);
+}
+
+enum mcomp_status mcomp_queue_dict_remove(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *before,
+                                          uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+{
+    return do_later(queue, dict, remove_of(key, key_bytes, before), FOUND(before), timeout_ms, callback, arg, error);
+}
+
+enum mcomp_status mcomp_queue_dict_add(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta,
+                                       uint64_t expire_ms, struct mcomp_value *sum, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                       struct mcomp_error *error)
+{
+    return do_later(queue, dict, add_of(key, key_bytes, &delta, expire_ms), ANY(sum), timeout_ms, callback, arg, error);
+}
+
+enum mcomp_status mcomp_queue_dict_renew(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t expire_ms,
+                                         struct mcomp_value *value, uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
+{
+    return do_later(queue, dict, renew_of(key, key_bytes, expire_ms), FOUND(value), timeout_ms, callback, arg, error);
+}
+
+enum mcomp_status mcomp_queue_dict_allow(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
+                                         struct mcomp_allowance *allowance, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                         struct mcomp_error *error)
+{
+    return do_later(queue, dict, allow_of(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_wish){.allowance = allowance}, timeout_ms, callback, arg,
+                    error);
+}
+
+enum mcomp_status mcomp_queue_dict_allow_strict(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
+                                                struct mcomp_allowance *allowance, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                                struct mcomp_error *error)
+{
+    return do_later(queue, dict, allow_of(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_wish){.allowance = allowance}, timeout_ms, callback,
+                    arg, error);
+}
+
+/* ---- as a part of a transaction ---- */
+
+static enum mcomp_status add_to(struct mcomp_txn *txn, struct mcomp_dict *dict, struct wire_step step, struct mcomp_value *sum, struct mcomp_error *error)
+{
+    enum mcomp_status status = check(dict, &step, error);
+    return status == MCOMP_OK ? dict_add_to(txn, &dict->home, &step, &ANY(sum), error) : status;
+}
+
+enum mcomp_status mcomp_txn_dict_put(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value,
+                                     uint64_t expire_ms, enum mcomp_put_condition condition, struct mcomp_error *error)
+{
+    return add_to(txn, dict, put_of(key, key_bytes, &value, expire_ms, condition, NULL), NULL, error);
+}
+
+enum mcomp_status mcomp_txn_dict_add(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta,
+                                     uint64_t expire_ms, struct mcomp_value *sum, struct mcomp_error *error)
+{
+    return add_to(txn, dict, add_of(key, key_bytes, &delta, expire_ms), sum, error);
+}
+
+enum mcomp_status mcomp_txn_dict_remove(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_error *error)
+{
+    return add_to(txn, dict, remove_of(key, key_bytes, NULL), NULL, error);
+}
+
+/* ---- all entries ---- */
+
+/** One page, wherever the dictionary is by now. *page NULL: it has no such part any more. */
+static enum mcomp_status read_page(struct mcomp_dict *dict, uint32_t number, uint64_t from, bool only_keys, struct dict_page **page, uint32_t timeout_ms,
+                                   struct mcomp_error *error)
+{
+    uint64_t end_ns = region_io_end_ns(dict->grid, timeout_ms);
+    struct dict_opening opening = {0};
+    for (;;) {
+        const struct wire_part part = dict_home_part(&dict->home, number);
+        *page = NULL;
+        if (part.length == 0)
+            return MCOMP_OK;
+        enum mcomp_status status = dict_read_page(dict->grid, &part, from, only_keys, page, region_io_left_ms(end_ns), error);
+        if (status == MCOMP_NOT_FOUND)
+            status = dict_find(dict, &opening, region_io_left_ms(end_ns), error);
+        if (status != MCOMP_OK || *page)
+            return status;
+    }
+}
+
+enum mcomp_status mcomp_dict_scan(struct mcomp_dict *dict, int only_keys, mcomp_dict_visitor visitor, void *arg, uint32_t timeout_ms,
+                                  struct mcomp_error *error)
+{
+    uint64_t from = 0;
+    uint32_t number = 0;
+    for (;;) {
+        struct dict_page *page;
+        bool stop = false;
+        enum mcomp_status status = read_page(dict, number, from, only_keys, &page, timeout_ms, error);
+        if (status != MCOMP_OK || !page)
+            return status;
+        from = page->next;
+        number += from == 0; /* the next part */
+        for (size_t i = 0; i < page->count && !stop; i++)
+            stop = visitor(arg, &page->entries[i]) != 0;
+        free(page);
+        if (stop)
+            return MCOMP_OK;
+    }
+}

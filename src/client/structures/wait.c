@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/structures/wait.h"
+
+#include <poll.h>
+
+#include "base/clock.h"
+#include "client/regions/region_io.h"
+
+#define NS_PER_MS UINT64_C(1000000)
+#define REQUEST_WAIT_MS 20000u /* longest time that a node waits in one request */
+#define RETRY_PAUSE_MS 200u
+#define OUTCOME_MS 250u /* exceeds the last part of a timeout, in which a call only finds out what became of its step (txn_run.c) */
+
+uint64_t dict_wait_end_ns(uint32_t wait_ms)
+{
+    return wait_ms == MCOMP_NO_TIMEOUT ? UINT64_MAX : wait_ms > 0 ? clock_mono_ns() + wait_ms * NS_PER_MS : 0;
+}
+
+uint32_t dict_wait_left_ms(uint64_t until_ns)
+{
+    if (until_ns == 0 || until_ns == UINT64_MAX)
+        return until_ns ? MCOMP_NO_TIMEOUT : 0;
+    uint64_t now_ns = clock_mono_ns();
+    return until_ns > now_ns ? (uint32_t)((until_ns - now_ns - 1) / NS_PER_MS + 1) : 0;
+}
+
+uint32_t dict_next_wait_ms(uint64_t until_ns)
+{
+    uint32_t left_ms = dict_wait_left_ms(until_ns);
+    return left_ms < REQUEST_WAIT_MS ? left_ms : REQUEST_WAIT_MS;
+}
+
+uint32_t dict_add_wait(const struct mcomp *grid, uint32_t timeout_ms, uint32_t wait_ms)
+{
+    if (wait_ms == 0)
+        return timeout_ms;
+    uint64_t all_ms = (uint64_t)region_io_left_ms(region_io_end_ns(grid, timeout_ms)) + wait_ms + OUTCOME_MS;
+    return all_ms < MCOMP_NO_TIMEOUT ? (uint32_t)all_ms : MCOMP_NO_TIMEOUT;
+}
+
+bool dict_pause_for_retry(uint64_t until_ns)
+{
+    uint32_t left_ms = dict_wait_left_ms(until_ns);
+    if (left_ms == 0)
+        return false;
+    (void)poll(NULL, 0, (int)(left_ms < RETRY_PAUSE_MS ? left_ms : RETRY_PAUSE_MS));
+    return true;
+}

@@ -1,0 +1,238 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/txn/sessions.h"
+
+#include <stdlib.h>
+
+#include "client/conn/connect.h"
+#include "client/conn/send.h"
+#include "client/op.h"
+
+static void forget(struct session *session)
+{
+    struct session **at = &session->conn->sessions.first;
+    while (*at != session)
+        at = &(*at)->next;
+    *at = session->next;
+    free(session);
+}
+
+static void link_lanes(struct session *session)
+{
+    session->free_lanes = NULL;
+    for (uint8_t i = LANES; i-- > 0;) {
+        struct lane *lane = &session->lanes[i];
+        *lane = (struct lane){.session = session, .next_free = session->free_lanes, .number = i};
+        session->free_lanes = lane;
+    }
+}
+
+/* ---- opening ---- */
+
+static const struct role role_session;
+
+/** Ask for the session, under its name. false: no memory. */
+static bool ask(struct session *session)
+{
+    struct mcomp_queue *queue = session->conn->queue;
+    struct op *op = op_internal(queue, &role_session);
+    if (!op)
+        return false;
+    struct piece *piece = piece_new(op, session->conn, WIRE_OP_OPEN_SESSION);
+    if (!piece) {
+        op_end_internal(op);
+        return false;
+    }
+    op->session = session;
+    session->op = op;
+    session->state = SESSION_OPENING;
+    conn_append(session->conn, piece);
+    return true;
+}
+
+static void open_another(struct conn *conn)
+{
+    struct session *session = calloc(1, sizeof *session);
+    if (!session)
+        return;
+    queue_choose_name(conn->queue, session->client);
+    session->conn = conn;
+    session->next = conn->sessions.first;
+    conn->sessions.first = session;
+    if (!ask(session))
+        forget(session);
+}
+
+/** Whether the node may have forgotten it. */
+static bool is_doubtful(const struct session *session)
+{
+    const struct conn *conn = session->conn;
+    uint64_t idle_ns = conn->queue->now_ns - session->contact_ns;
+    if (conn->queue->now_ns < session->contact_ns)
+        return false;
+    return idle_ns > COLLECTOR_REOPEN_NS || (idle_ns > SESSION_LOST_NS && (session->epoch != conn->epoch || conn->state != CONN_READY));
+}
+
+/** One with a free lane, if there is one; else *opening tells whether there soon will be. Doubtful ones that nothing is under way in are asked for anew. */
+static struct session *find_open(struct conn *conn, bool *opening)
+{
+    *opening = false;
+    for (struct session *session = conn->sessions.first; session; session = session->next) {
+        bool usable = session->state == SESSION_OPEN && session->free_lanes;
+        if (usable && !is_doubtful(session))
+            return session;
+        if (usable && session->busy == 0)
+            (void)ask(session);
+        if (session->state == SESSION_OPENING)
+            *opening = true;
+    }
+    return NULL;
+}
+
+bool lane_is_free(struct conn *conn)
+{
+    bool opening;
+    conn->sessions.next = find_open(conn, &opening);
+    if (!conn->sessions.next && !opening && conn->queue->now_ns >= conn->sessions.retry_ns)
+        open_another(conn);
+    return conn->sessions.next;
+}
+
+const struct piece *sessions_piece(const struct conn *conn)
+{
+    for (const struct session *session = conn->sessions.first; session; session = session->next) {
+        if (session->state == SESSION_OPENING)
+            return TAILQ_FIRST(&session->op->pieces);
+    }
+    return NULL;
+}
+
+void sessions_unwanted(struct conn *conn)
+{
+    for (struct session *session = conn->sessions.first, *next; session; session = next) {
+        next = session->next;
+        if (session->state != SESSION_OPENING || TAILQ_FIRST(&session->op->pieces)->state != PIECE_WAITING)
+            continue;
+        op_end_internal(session->op);
+        forget(session);
+    }
+}
+
+uint8_t *session_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
+{
+    Mcomp__V1__OpenSession open = MCOMP__V1__OPEN_SESSION__INIT;
+    Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
+    open.client = (ProtobufCBinaryData){QUEUE_NAME_BYTES, piece->op->session->client};
+    request.op_case = MCOMP__V1__REQUEST__OP_OPEN_SESSION;
+    request.open_session = &open;
+    return piece_put_request(out, piece, timeout_ms, &request);
+}
+
+bool session_take(struct piece *piece, const struct wire_response *response)
+{
+    const Mcomp__V1__OpenSessionResult *result = response->full->open_session;
+    struct session *session = piece->op->session;
+    if (result->generation == 0 || result->lanes < LANES)
+        return false;
+    if (session->generation != result->generation || session->number != result->session)
+        link_lanes(session); /* their sequences begin anew */
+    session->generation = result->generation;
+    session->number = result->session;
+    return true;
+}
+
+static void done(struct piece *piece)
+{
+    struct session *session = piece->op->session;
+    struct conn *conn = session->conn;
+    piece_drop(piece);
+    op_end_internal(session->op);
+    session->op = NULL;
+    session->state = SESSION_OPEN;
+    conn->sessions.error.code = MCOMP_OK;
+    conn->sessions.failures = 0;
+    session->contact_ns = conn->queue->now_ns;
+    session->epoch = conn->epoch;
+    conn->queue->on_session(conn, true);
+}
+
+static void failed(struct piece *piece, enum mcomp_outcome outcome, const struct err *why)
+{
+    struct session *session = piece->op->session;
+    struct conn *conn = session->conn;
+    (void)outcome; /* nobody minds a session too many */
+    conn->sessions.error = *why;
+    conn->sessions.failures++;
+    conn->sessions.retry_ns = conn->queue->now_ns + conn_backoff_ns(conn, conn->sessions.failures);
+    piece_drop(piece);
+    op_end_internal(session->op);
+    forget(session);
+    conn->queue->on_session(conn, false);
+}
+
+/** That a node has no session left need not stop what needs none. */
+static bool may_wait(const struct piece *piece UNUSED)
+{
+    return false;
+}
+
+static const struct role role_session = {.done = done, .failed = failed, .may_wait = may_wait};
+
+/* ---- lanes ---- */
+
+struct lane *lane_take(struct conn *conn)
+{
+    struct session *session = conn->sessions.next;
+    MC_ASSERT(session && session->free_lanes);
+    struct lane *lane = session->free_lanes;
+    session->free_lanes = lane->next_free;
+    session->busy++;
+    lane->sequence++;
+    return lane;
+}
+
+void lane_give(struct lane *lane, bool finished)
+{
+    struct session *session = lane->session;
+    MC_ASSERT(session->busy > 0);
+    session->busy--;
+    if (!finished)
+        session->state = SESSION_DEAD;
+    if (session->state == SESSION_OPEN) {
+        lane->next_free = session->free_lanes;
+        session->free_lanes = lane;
+    } else if (session->busy == 0) {
+        forget(session);
+    }
+}
+
+void lane_contact(struct lane *lane)
+{
+    struct session *session = lane->session;
+    session->contact_ns = session->conn->queue->now_ns;
+    session->epoch = session->conn->epoch;
+}
+
+/* ---- the end ---- */
+
+static void send_close(struct conn *conn, const struct session *session)
+{
+    Mcomp__V1__CloseSession close = MCOMP__V1__CLOSE_SESSION__INIT;
+    Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
+    close.session = session->number;
+    close.generation = session->generation;
+    request.op_case = MCOMP__V1__REQUEST__OP_CLOSE_SESSION;
+    request.close_session = &close;
+    conn_send_last(conn, &request);
+}
+
+void sessions_close(struct conn *conn)
+{
+    while (conn->sessions.first) {
+        struct session *session = conn->sessions.first;
+        if (session->state == SESSION_OPEN && session->busy == 0)
+            send_close(conn, session);
+        if (session->state == SESSION_OPENING)
+            op_end_internal(session->op);
+        forget(session);
+    }
+}

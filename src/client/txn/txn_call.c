@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Calls about transactions: synchronous, asynchronous, and those that are made of others. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/le.h"
+#include "client/call.h"
+#include "client/regions/region_io.h"
+#include "client/submit.h"
+#include "client/txn/txn_steps.h"
+
+static enum mcomp_status commit(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct submission wanted = {.kind = WIRE_OP_EXECUTE, .txn = txn};
+    enum mcomp_status status = txn->steps ? txn_steps_place(txn, error) : MCOMP_OK;
+    if (status != MCOMP_OK)
+        return status;
+    return txn->region ? region_io_commit(txn, timeout_ms, error) : call_now(txn->grid, &wanted, timeout_ms, NULL, error);
+}
+
+/** Dictionaries and queues that are elsewhere by now are found again, and full ones grow, if they can. */
+static enum mcomp_status commit_steps(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    uint64_t end_ns = region_io_end_ns(txn->grid, timeout_ms);
+    struct mcomp_error own;
+    error = error ? error : &own;
+    for (;;) {
+        enum mcomp_status status = commit(txn, region_io_left_ms(end_ns), error);
+        if (status == MCOMP_OK && txn->steps->memory_short)
+            return error_set(error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE, "it was committed, but there is no memory for a result");
+        bool is_gone = status == MCOMP_NOT_FOUND && error->node == MCOMP_NO_NODE; /* the transaction's own region */
+        if (status == MCOMP_OK || is_gone || !txn_steps_are_stale(txn, status))
+            return status;
+        status = MCOMP_OK;
+        for (uint32_t i = 0; i < txn->steps->count && status == MCOMP_OK; i++)
+            status = txn->steps->step[i].home->follow(txn->steps->step[i].home, region_io_left_ms(end_ns), error);
+        if (status != MCOMP_OK)
+            return status;
+    }
+}
+
+enum mcomp_status mcomp_txn_commit(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_txn_result *result, struct mcomp_error *error)
+{
+    MC_ASSERT(!txn->under_way);
+    txn->result = (struct mcomp_txn_result){0};
+    enum mcomp_status status = txn->steps ? commit_steps(txn, timeout_ms, error) : commit(txn, timeout_ms, error);
+    if (txn->result.outcome == 0) /* it was not begun */
+        txn->result.outcome = MCOMP_TXN_NOT_DONE;
+    if (result)
+        *result = txn->result;
+    return status;
+}
+
+enum mcomp_status mcomp_queue_txn(struct mcomp_queue *queue, struct mcomp_txn *txn, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                  struct mcomp_error *error)
+{
+    struct submission wanted = {.kind = WIRE_OP_EXECUTE, .txn = txn};
+    MC_ASSERT(!txn->under_way && txn->grid == queue->grid);
+    enum mcomp_status status = txn->steps ? txn_steps_place(txn, error) : MCOMP_OK;
+    return status != MCOMP_OK ? status : submit_later(queue, &wanted, timeout_ms, callback, arg, error);
+}
+
+/* ---- in one call ---- */
+
+static enum mcomp_status commit_and_clear(struct mcomp_txn *txn, enum mcomp_status added, struct mcomp_txn_result *result, uint32_t timeout_ms,
+                                          struct mcomp_error *error)
+{
+    enum mcomp_status status = added == MCOMP_OK ? mcomp_txn_commit(txn, timeout_ms, result, error) : added;
+    txn_clear(txn);
+    return status;
+}
+
+enum mcomp_status mcomp_read_atomic(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms,
+                                    struct mcomp_error *error)
+{
+    struct mcomp_txn txn;
+    txn_init(&txn, grid);
+    return commit_and_clear(&txn, mcomp_txn_read(&txn, address, buffer, length, error), NULL, timeout_ms, error);
+}
+
+enum mcomp_status mcomp_write_atomic(struct mcomp *grid, uint64_t address, const void *data, size_t length, uint32_t timeout_ms,
+                                     struct mcomp_error *error)
+{
+    struct mcomp_txn txn;
+    txn_init(&txn, grid);
+    return commit_and_clear(&txn, mcomp_txn_write(&txn, address, data, length, error), NULL, timeout_ms, error);
+}
+
+/** A word's values as they stand in the grid. */
+struct word {
+    uint8_t expected[ATOMIC_WORD_BYTES], desired[ATOMIC_WORD_BYTES];
+};
+
+static enum mcomp_status add_word(struct mcomp_txn *txn, const struct mcomp_mcas_word *from, struct word *word, struct mcomp_error *error)
+{
+    const struct split_size *size = &txn->grid->segment;
+    le64_put(word->expected, from->expected);
+    le64_put(word->desired, from->desired);
+    enum mcomp_status status = mcomp_txn_compare(txn, from->address, word->expected, ATOMIC_WORD_BYTES, error);
+    if (status == MCOMP_OK && split_on_node(size, from->address, ATOMIC_WORD_BYTES) != ATOMIC_WORD_BYTES)
+        status = error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "the word at 0x%" PRIx64 " spans two nodes; it must be on a single node",
+                           from->address);
+    return status == MCOMP_OK ? mcomp_txn_write(txn, from->address, word->desired, ATOMIC_WORD_BYTES, error) : status;
+}
+
+enum mcomp_status mcomp_mcas(struct mcomp *grid, const struct mcomp_mcas_word *words, size_t count, bool *swapped, uint32_t timeout_ms,
+                             struct mcomp_error *error)
+{
+    struct mcomp_txn txn;
+    struct mcomp_txn_result result = {.outcome = MCOMP_TXN_NOT_DONE};
+    txn_init(&txn, grid);
+    struct word *made = calloc(count + 1, sizeof *made);
+    enum mcomp_status status = made ? MCOMP_OK : error_memory(error);
+    for (size_t i = 0; i < count && status == MCOMP_OK; i++)
+        status = add_word(&txn, &words[i], &made[i], error);
+    status = commit_and_clear(&txn, status, &result, timeout_ms, error);
+    free(made);
+    *swapped = status == MCOMP_OK;
+    return result.outcome == MCOMP_TXN_COMPARE_FAILED ? MCOMP_OK : status;
+}

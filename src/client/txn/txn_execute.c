@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** A transaction on one node: one request and its answer, like a read. What else may happen to it is what attempts are for. */
+#include "client/txn/txn_internal.h"
+
+bool execute_start(struct run *run)
+{
+    const struct txn_share *share = &run->txn->shares[0];
+    struct op *op = run->op;
+    struct conn *conn = op->queue->conns[share->node];
+    struct piece *piece = piece_new(op, conn, WIRE_OP_EXECUTE);
+    if (!piece)
+        return false;
+    piece->length = share->bytes;
+    run->lane = lane_take(conn);
+    run->state = RUN_EXECUTES;
+    op_set_deadline(op, run_vote_end_ns(run));
+    conn_append(conn, piece);
+    return true;
+}
+
+/** There is no memory to find out what became of it. The node holds nothing for a transaction that it executes, so nobody else needs to know.
+ *  ended: the request is neither waiting nor under way any more. */
+static void give_up(struct run *run, bool ended)
+{
+    struct piece *piece = TAILQ_FIRST(&run->op->pieces);
+    bool sent = piece->state != PIECE_WAITING;
+    run_say(run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory%s", sent ? " while determining the outcome of the transaction" : "");
+    if (ended)
+        piece_drop(piece);
+    else
+        op_withdraw_piece(piece);
+    lane_give(run->lane, !sent);
+    run->refused = true;
+    run->may_retry = false;
+    run->outcome = sent ? COORDINATOR_UNKNOWN : COORDINATOR_ABORTED;
+    run->reason = LANE_REASON_NONE;
+    run_concluded(run);
+}
+
+bool execute_become_attempt(struct run *run, bool ended)
+{
+    if (attempt_adopt(run, TAILQ_FIRST(&run->op->pieces)))
+        return true;
+    give_up(run, ended);
+    return false;
+}
+
+static void memory_short(struct op *op)
+{
+    run_say(op->run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory while sending");
+    op->run->refused = true;
+    op_set_deadline(op, 0);
+}
+
+static void done(struct piece *piece)
+{
+    struct run *run = piece->op->run;
+    bool committed = run->answer.says == TXN_COMMITTED;
+    if (!committed && run->answer.says != TXN_ABORTED) {
+        const struct txn_answer answer = run->answer;
+        if (execute_become_attempt(run, true)) {
+            run->attempt->mine[0].answer = answer;
+            attempt_done(piece);
+        }
+        return;
+    }
+    struct conn *conn = piece->conn;
+    run->outcome = committed ? COORDINATOR_COMMITTED : COORDINATOR_ABORTED;
+    run->reason = (uint8_t)run->answer.reason;
+    run->may_retry = run->answer.reason != LANE_COMPARE;
+    run->blamed = conn->node;
+    piece_drop(piece);
+    lane_give(run->lane, true);
+    transact_lane_free(conn);
+    run_concluded(run);
+}
+
+static void failed(struct piece *piece, enum mcomp_outcome outcome, const struct err *why)
+{
+    if (execute_become_attempt(piece->op->run, true))
+        attempt_failed(piece, outcome, why);
+}
+
+static void lost(struct piece *piece, bool unbegun, const struct err *why)
+{
+    if (execute_become_attempt(piece->op->run, true))
+        attempt_lost(piece, unbegun, why);
+}
+
+const struct role role_run = {.done = done, .failed = failed, .lost = lost, .memory_short = memory_short, .on_time = run_on_time};

@@ -1,0 +1,179 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/txn/txn_queueing.h"
+
+#include <stdlib.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include "client/engine.h"
+#include "client/txn/txn.h"
+#include "client/txn/txn_steps.h"
+
+#define LINE_SHIFT 6u
+#define LINES_MAX 64u /* of one item; a longer one counts as touching all */
+
+/* ---- lines ---- */
+
+static void add_item(struct turn_lines *lines, const struct txn_item *item)
+{
+    uint64_t first = item->address >> LINE_SHIFT, last = (item->address + item->length - 1) >> LINE_SHIFT;
+    if (last - first >= LINES_MAX) {
+        for (uint32_t i = 0; i < TURN_WORDS; i++)
+            lines->bits[i] = UINT64_MAX;
+        return;
+    }
+    for (uint64_t line = first; line <= last; line++) {
+        uint64_t place = line * UINT64_C(0x9e3779b97f4a7c15) >> 54;
+        lines->bits[place / 64] |= UINT64_C(1) << place % 64;
+    }
+}
+_Static_assert(TURN_WORDS * 64 == 1u << 10, "the upper 10 bits of a product choose one");
+
+/** A step has a line of its region that depends on its key. So those on the same key take turns. */
+static void add_steps(struct turn_lines *all, struct turn_lines *changed, const struct txn_steps *steps, const struct txn_share *share)
+{
+    for (uint32_t i = 0; steps && i < steps->count; i++) {
+        const struct txn_step *step = &steps->step[i];
+        const struct txn_item line = {.address = step->part.address + step->hash % step->part.length, .length = 1};
+        if (step->node != share->node)
+            continue;
+        add_item(all, &line);
+        add_item(changed, &line);
+    }
+}
+
+static void add_share(struct turn_lines *all, struct turn_lines *changed, const struct mcomp_txn *txn, const struct txn_share *share)
+{
+    const struct txn_item *items = share->more ? share->more : share->few;
+    add_steps(all, changed, txn->steps, share);
+    for (uint32_t i = 0; i < share->item_count; i++) {
+        if (items[i].length == 0 || txn_is_mark(&items[i]))
+            continue;
+        add_item(all, &items[i]);
+        if (txn_item_changes(&items[i]))
+            add_item(changed, &items[i]);
+    }
+}
+
+static bool meet(const struct turn_lines *a, const struct turn_lines *b)
+{
+    uint64_t both = 0;
+    for (uint32_t i = 0; i < TURN_WORDS; i++)
+        both |= a->bits[i] & b->bits[i];
+    return both != 0;
+}
+
+static void join(struct turn_lines *to, const struct turn_lines *from)
+{
+    for (uint32_t i = 0; i < TURN_WORDS; i++)
+        to->bits[i] |= from->bits[i];
+}
+
+static void keep_common(struct turn_lines *lines, const struct turn_lines *with)
+{
+    for (uint32_t i = 0; i < TURN_WORDS; i++)
+        lines->bits[i] &= with->bits[i];
+}
+
+void txn_queueing_note(struct txn_queueing *turns, const struct mcomp_txn *txn, uint32_t node, uint64_t now_ns)
+{
+    struct turn_lines all = {0}, changed = {0};
+    for (uint32_t i = 0; i < txn->share_count; i++) {
+        if (txn->shares[i].node == node)
+            add_share(&all, &changed, txn, &txn->shares[i]);
+    }
+    LOCK_GUARD(&turns->lock);
+    if (!txn_queueing_are_taken(turns, now_ns))
+        turns->hot = (struct turn_lines){0};
+    join(&turns->hot, &all);
+    atomic_store_explicit(&turns->until_ns, now_ns + TURNS_HOT_NS, memory_order_relaxed);
+}
+
+/* ---- waking a queue ---- */
+
+/** Have wake_fd. false: there is none to be had. */
+static bool can_be_woken(struct mcomp_queue *queue)
+{
+    if (queue->wake_fd >= 0)
+        return true;
+    int fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    struct epoll_event event = {.events = EPOLLIN, .data.ptr = queue};
+    if (fd >= 0 && queue->epoll_fd >= 0 && epoll_ctl(queue->epoll_fd, EPOLL_CTL_ADD, fd, &event) != 0) {
+        close(fd);
+        return false;
+    }
+    queue->wake_fd = fd;
+    return fd >= 0;
+}
+
+/** Have it look whose turn has come. Any thread. */
+static void wake(const struct mcomp_queue *queue)
+{
+    const uint64_t one = 1;
+    (void)!write(queue->wake_fd, &one, sizeof one); /* full: it is awake */
+}
+
+/* ---- turns ---- */
+
+/** Wake those whose turn has come: who touches nothing that anybody before changes, and changes nothing that anybody before touches. */
+static void look(struct txn_queueing *turns, const struct mcomp_queue *queue)
+{
+    struct turn_lines all = {0}, changed = {0};
+    for (struct turn *turn = turns->first; turn; turn = turn->next) {
+        if (!atomic_load_explicit(&turn->has_come, memory_order_relaxed) && !meet(&turn->all, &changed) && !meet(&turn->changed, &all)) {
+            atomic_store_explicit(&turn->has_come, true, memory_order_release);
+            if (turn->queue == queue)
+                op_set_deadline(turn->op, 0);
+            else
+                wake(turn->queue);
+        }
+        join(&all, &turn->all);
+        join(&changed, &turn->changed);
+    }
+}
+
+struct turn *turn_take(struct txn_queueing *turns, const struct mcomp_txn *txn, struct op *op)
+{
+    struct turn *turn = calloc(1, sizeof *turn);
+    if (!turn || !can_be_woken(op->queue)) {
+        free(turn);
+        return NULL;
+    }
+    turn->queue = op->queue;
+    turn->op = op;
+    for (uint32_t i = 0; i < txn->share_count; i++)
+        add_share(&turn->all, &turn->changed, txn, &txn->shares[i]);
+    pthread_mutex_lock(&turns->lock);
+    keep_common(&turn->all, &turns->hot);
+    keep_common(&turn->changed, &turns->hot);
+    bool needed = meet(&turn->all, &turn->all);
+    if (needed) {
+        turn->prev = turns->last;
+        *(turns->last ? &turns->last->next : &turns->first) = turn;
+        turns->last = turn;
+        look(turns, op->queue);
+    }
+    pthread_mutex_unlock(&turns->lock);
+    if (needed)
+        return turn;
+    free(turn);
+    return NULL;
+}
+
+void turn_seize(struct txn_queueing *turns, struct turn *turn)
+{
+    LOCK_GUARD(&turns->lock);
+    atomic_store_explicit(&turn->has_come, true, memory_order_relaxed);
+}
+
+void turn_end(struct txn_queueing *turns, struct turn *turn, struct mcomp_queue *queue)
+{
+    pthread_mutex_lock(&turns->lock);
+    *(turn->prev ? &turn->prev->next : &turns->first) = turn->next;
+    *(turn->next ? &turn->next->prev : &turns->last) = turn->prev;
+    atomic_fetch_add_explicit(&turns->ended, 1, memory_order_relaxed);
+    look(turns, queue);
+    pthread_mutex_unlock(&turns->lock);
+    free(turn);
+}

@@ -1,0 +1,597 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Runs: a transaction as its caller sees it, from the call over all attempts to the one outcome. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/le.h"
+#include "client/trace.h"
+#include "client/txn/txn_internal.h"
+#include "client/txn/txn_steps.h"
+
+#define VOTE_MARGIN_NS 200000000u /* before the deadline, at most: time to find out what became of an EXECUTE that waits for a lock */
+
+/* ---- memory ---- */
+
+static struct run *take_run(struct mcomp_queue *queue)
+{
+    struct run *run = queue->free_runs;
+    if (run)
+        queue->free_runs = run->next_free;
+    else
+        run = malloc(sizeof *run);
+    return run;
+}
+
+static void give_run(struct run *run)
+{
+    struct mcomp_queue *queue = run->op->queue;
+    run->txn->under_way = false;
+    run->next_free = queue->free_runs;
+    queue->free_runs = run;
+}
+
+void transact_close(struct mcomp_queue *queue)
+{
+    attempts_close(queue);
+    for (uint32_t i = 0; i < queue->used_count; i++)
+        sessions_close(queue->conns[queue->used_nodes[i]]);
+    for (struct run *run = queue->free_runs, *next; run; run = next) {
+        next = run->next_free;
+        free(run);
+    }
+    for (struct attempt *attempt = queue->free_attempts, *next; attempt; attempt = next) {
+        next = attempt->next_free;
+        free(attempt);
+    }
+}
+
+/* ---- waiting for lanes ---- */
+
+static bool uses(const struct run *run, uint32_t node)
+{
+    for (uint32_t i = 0; i < run->txn->share_count; i++) {
+        if (run->txn->shares[i].node == node)
+            return true;
+    }
+    return false;
+}
+
+/** All nodes have a free lane for it. Otherwise sessions are being opened, at all nodes at once. */
+static inline bool has_lanes(struct mcomp_queue *queue, const struct run *run)
+{
+    bool all = true;
+    for (uint32_t i = 0; i < run->txn->share_count; i++) {
+        struct conn *conn = conn_get(queue, run->txn->shares[i].node);
+        all = conn && lane_is_free(conn) && all;
+    }
+    return all;
+}
+
+/** After has_lanes(): when to try again of ourselves, because at some node no session is being opened; NEVER: a session will come; 0: memory is
+ *  too short to open one. */
+static uint64_t retry_ns(const struct mcomp_queue *queue, const struct run *run)
+{
+    uint64_t at_ns = NEVER;
+    for (uint32_t i = 0; i < run->txn->share_count; i++) {
+        struct conn *conn = queue->conns[run->txn->shares[i].node];
+        if (conn && (sessions_piece(conn) || lane_is_free(conn)))
+            continue;
+        at_ns = earlier(at_ns, conn ? sessions_retry_ns(conn) : 0);
+    }
+    return at_ns;
+}
+
+uint64_t run_vote_end_ns(const struct run *run)
+{
+    uint64_t now_ns = run->op->queue->now_ns;
+    if (run->txn->share_count > 1)
+        return now_ns + COORDINATOR_VOTE_NS;
+    if (run->deadline_ns == NEVER)
+        return NEVER;
+    uint64_t left_ns = run->deadline_ns > now_ns ? run->deadline_ns - now_ns : 0;
+    return run->deadline_ns - (left_ns / 4 < VOTE_MARGIN_NS ? left_ns / 4 : VOTE_MARGIN_NS);
+}
+
+void run_explain(struct run *run, uint32_t node, const struct err *why)
+{
+    run->why = *why;
+    run->why_node = node;
+    run->explained = true;
+}
+
+/** Fails the run with the error that run_say() has set. Nothing may be in flight. */
+static void fail_soon(struct run *run)
+{
+    run->refused = true;
+    run->state = RUN_PAUSES;
+    run->pause_ns = 0;
+    op_set_deadline(run->op, 0); /* the next run of the queue ends it */
+}
+
+static void memory_short(struct run *run)
+{
+    run_say(run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    fail_soon(run);
+}
+
+/** Fails the run and returns false if it exceeds the max_message of a node, which may be less than ours. That node would close the connection at each
+ *  attempt. */
+static bool fits_nodes(struct run *run)
+{
+    const struct mcomp_txn *txn = run->txn;
+    for (const struct txn_share *share = txn->shares; share < txn->shares + txn->share_count; share++) {
+        const struct conn *conn = run->op->queue->conns[share->node];
+        uint64_t bytes = share->bytes + (txn->steps ? share->step_bytes : 0);
+        if (bytes <= conn->max_response || conn->state != CONN_READY)
+            continue;
+        run_say(run, share->node, MCOMP_INVALID_ARGUMENT,
+                "the request has %" PRIu64 " bytes, and the node's server.max_message is %" PRIu64 ": send less at a time, or raise that setting",
+                bytes, conn->max_response);
+        fail_soon(run);
+        return false;
+    }
+    return true;
+}
+
+/** A node has just refused a session, and will not be asked for one yet. */
+static void explain_pause(struct run *run)
+{
+    for (uint32_t i = 0; i < run->txn->share_count; i++) {
+        const struct conn *conn = run->op->queue->conns[run->txn->shares[i].node];
+        if (sessions_retry_ns(conn) > 0 && sessions_error(conn)->code != MCOMP_OK)
+            run_explain(run, conn->node, sessions_error(conn));
+    }
+}
+
+void transact_look_for_turns(struct mcomp_queue *queue)
+{
+    struct op *op;
+    for (size_t i = 0; (op = op_at(queue, i)); i++) {
+        if (op->used && op->role == &role_run && op->run->state == RUN_QUEUES && atomic_load_explicit(&op->run->turn->has_come, memory_order_acquire))
+            op_set_deadline(op, 0);
+    }
+}
+
+/** False: it waits until those of the handle that touch the same words are through. */
+static bool may_go(struct run *run)
+{
+    struct mcomp_queue *queue = run->op->queue;
+    struct txn_queueing *turns = &queue->grid->turns;
+    if (!run->turn && txn_queueing_are_taken(turns, queue->now_ns) && run->txn->attempts == 0)
+        run->turn = turn_take(turns, run->txn, run->op);
+    if (!run->turn || atomic_load_explicit(&run->turn->has_come, memory_order_acquire))
+        return true;
+    uint64_t ended = atomic_load_explicit(&turns->ended, memory_order_relaxed);
+    if (run->state != RUN_QUEUES || ended != run->turns_ended) {
+        run->turns_ended = ended;
+        run->pause_ns = queue->now_ns + TURNS_STANDSTILL_NS;
+    } else if (queue->now_ns >= run->pause_ns) {
+        turn_seize(turns, run->turn);
+        return true;
+    }
+    run->state = RUN_QUEUES;
+    run->reason = LANE_BUSY; /* should its time be over first */
+    TRACE(queue, "transaction: waits for earlier ones on the same bytes");
+    op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
+    return false;
+}
+
+static void try(struct run *run)
+{
+    struct mcomp_queue *queue = run->op->queue;
+    if (run->txn->share_count > 1 && !may_go(run))
+        return;
+    if (!has_lanes(queue, run)) {
+        run->pause_ns = retry_ns(queue, run);
+        if (run->pause_ns == 0) {
+            memory_short(run);
+            return;
+        }
+        run->state = run->pause_ns == NEVER ? RUN_WAITS : RUN_PAUSES;
+        TRACE(queue, "transaction: waits for a session");
+        if (run->state == RUN_WAITS)
+            TAILQ_INSERT_TAIL(&queue->waiting, run, waiting);
+        else
+            explain_pause(run);
+        op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
+        return;
+    }
+    if (!fits_nodes(run))
+        return;
+    run->op->deadline_ns = NEVER; /* an attempt keeps it */
+    run->attempts++;
+    txn_forget(run->txn);
+    if (!(run->txn->share_count == 1 ? execute_start(run) : attempt_start(run)))
+        memory_short(run);
+}
+
+/** Try a run that waits, unless it still does so with reason: a session is coming. Else nobody would ever wake it. Returns whether it has begun. */
+static bool try_waiting(struct mcomp_queue *queue, struct run *run)
+{
+    bool has_all = has_lanes(queue, run);
+    if (!has_all && retry_ns(queue, run) == NEVER)
+        return false;
+    TAILQ_REMOVE(&queue->waiting, run, waiting);
+    try(run);
+    return has_all;
+}
+
+static void lanes_came(struct mcomp_queue *queue)
+{
+    for (struct run *run = TAILQ_FIRST(&queue->waiting), *next; run; run = next) {
+        next = TAILQ_NEXT(run, waiting);
+        (void)try_waiting(queue, run);
+    }
+}
+
+void transact_lane_free(struct conn *conn)
+{
+    struct mcomp_queue *queue = conn->queue;
+    for (struct run *run = TAILQ_FIRST(&queue->waiting), *next; run; run = next) {
+        next = TAILQ_NEXT(run, waiting);
+        if (uses(run, conn->node) && try_waiting(queue, run))
+            return;
+    }
+}
+
+static void pause_run(struct run *run)
+{
+    struct mcomp_queue *queue = run->op->queue;
+    run->state = RUN_PAUSES;
+    TRACE(queue, "transaction: pauses");
+    run->pause_ns = queue->now_ns + coordinator_pause_ns(run->attempts ? run->attempts : 1, queue_random(queue));
+    op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
+}
+
+static void finish(struct run *run, enum mcomp_txn_outcome outcome);
+
+static void no_session(struct mcomp_queue *queue, struct conn *conn)
+{
+    const struct err *why = sessions_error(conn);
+    bool for_good = why->code != MCOMP_RESOURCE_EXHAUSTED && why->code != MCOMP_UNAVAILABLE;
+    for (struct run *run = TAILQ_FIRST(&queue->waiting), *next; run; run = next) {
+        next = TAILQ_NEXT(run, waiting);
+        if (!uses(run, conn->node))
+            continue;
+        TAILQ_REMOVE(&queue->waiting, run, waiting);
+        run_explain(run, conn->node, why);
+        if (for_good) {
+            finish(run, MCOMP_TXN_NOT_DONE); /* calls back, which may submit more, at the end of the list */
+            continue;
+        }
+        run->state = RUN_PAUSES;
+        run->pause_ns = sessions_retry_ns(conn);
+        op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
+    }
+}
+
+static void on_session(struct conn *conn, bool opened)
+{
+    if (opened)
+        lanes_came(conn->queue);
+    else
+        no_session(conn->queue, conn);
+}
+
+void transact_open(struct mcomp_queue *queue)
+{
+    TAILQ_INIT(&queue->waiting);
+    queue->on_session = on_session;
+}
+
+/* ---- beginning ---- */
+
+void run_refuse(const struct submission *wanted, struct mcomp_error *error)
+{
+    txn_spans(wanted->txn, MCOMP_NOT_DONE, error);
+}
+
+static struct run *new_run(struct op *op, const struct submission *wanted)
+{
+    struct run *run = take_run(op->queue);
+    if (!run)
+        return NULL;
+    op->run = run;
+    run->op = op;
+    run->deadline_ns = wanted->deadline_ns;
+    run->attempts = 0;
+    run->refused = run->explained = false;
+    run->state = RUN_PAUSES;
+    run->turn = NULL;
+    run->reason = LANE_REASON_NONE; /* its time may be over before the first attempt */
+    run->blamed = MCOMP_NO_NODE;
+    return run;
+}
+
+static void begin(struct run *run, struct mcomp_txn *txn)
+{
+    struct mcomp_queue *queue = run->op->queue;
+    run->txn = txn;
+    txn->under_way = true;
+    if (!queue->running)
+        queue->now_ns = clock_mono_ns();
+    if (txn->share_count > 0) {
+        try(run);
+        return;
+    }
+    txn_forget(txn);
+    run->pause_ns = 0;
+    op_set_deadline(run->op, 0); /* nothing to do: the next run of the queue says so */
+}
+
+bool run_plan(struct op *op, const struct submission *wanted)
+{
+    struct run *run = new_run(op, wanted);
+    if (run)
+        begin(run, wanted->txn);
+    return run;
+}
+
+/** A word's transaction, without any memory but the run's. */
+static struct mcomp_txn *own_txn(struct run *run)
+{
+    struct mcomp_txn *txn = &run->own;
+    txn_init(txn, run->op->queue->grid);
+    txn->verdicts = &run->own_verdict;
+    txn->befores = &run->own_before;
+    txn->verdict_capacity = txn->before_capacity = 1;
+    return txn;
+}
+
+bool run_plan_add(struct op *op, const struct submission *wanted)
+{
+    struct run *run = new_run(op, wanted);
+    if (!run)
+        return false;
+    struct mcomp_txn *txn = own_txn(run);
+    enum mcomp_status status = mcomp_txn_add(txn, wanted->address, wanted->operand, &op->value, NULL);
+    MC_ASSERT(status == MCOMP_OK); /* it was checked, and there is room */
+    begin(run, txn);
+    return true;
+}
+
+bool run_plan_swap(struct op *op, const struct submission *wanted)
+{
+    struct run *run = new_run(op, wanted);
+    if (!run)
+        return false;
+    struct mcomp_txn *txn = own_txn(run);
+    le64_put(run->own_words[0], wanted->operand);
+    le64_put(run->own_words[1], wanted->desired);
+    op->value = wanted->operand; /* what is found when it swaps */
+    enum mcomp_status status = mcomp_txn_compare(txn, wanted->address, run->own_words[0], ATOMIC_WORD_BYTES, NULL);
+    if (status == MCOMP_OK)
+        status = mcomp_txn_write(txn, wanted->address, run->own_words[1], ATOMIC_WORD_BYTES, NULL);
+    MC_ASSERT(status == MCOMP_OK);
+    begin(run, txn);
+    return true;
+}
+
+/* ---- the end ---- */
+
+/** Nothing may be used of the run after this. */
+static void finish(struct run *run, enum mcomp_txn_outcome outcome)
+{
+    struct op *op = run->op;
+    struct mcomp_txn *txn = run->txn;
+    if (run->turn)
+        turn_end(&op->queue->grid->turns, run->turn, op->queue);
+    txn->result.outcome = outcome;
+    txn->result.attempts = run->attempts;
+    if (outcome != MCOMP_TXN_COMMITTED) {
+        MC_ASSERT(run->explained);
+        op_blame(op, run->why_node == MCOMP_NO_NODE ? NULL : op->queue->conns[run->why_node], &run->why);
+    }
+    struct mcomp_error *error = op->status == MCOMP_OK ? NULL : op_error(op);
+    if (error)
+        txn_spans(txn, outcome == MCOMP_TXN_UNKNOWN ? MCOMP_MAYBE : MCOMP_NOT_DONE, error);
+    give_run(run);
+    op_finish(op, error);
+}
+
+/** The caller waits for bytes, or for a value before an add, of this share. */
+static bool has_answer(const struct mcomp_txn *txn, struct txn_share *share)
+{
+    const struct txn_item *items = share_items(share);
+    bool wanted = txn->step;
+    for (uint32_t i = 0; i < share->item_count && !wanted; i++)
+        wanted = txn_is_mark(&items[i]) || items[i].kind == TXN_ITEM_READ || (items[i].kind == TXN_ITEM_ADD && txn->befores[items[i].number]);
+    return wanted;
+}
+
+/** It is committed, and a node that the caller wants an answer of had forgotten it before it could be asked. */
+static void find_lost_answer(struct run *run, const struct attempt *attempt)
+{
+    for (uint32_t i = 0; i < attempt->count; i++) {
+        if (attempt->part[i].answered || !has_answer(run->txn, &run->txn->shares[i]))
+            continue;
+        run_say(run, attempt->part[i].who.node, MCOMP_UNAVAILABLE, "the transaction was committed, but the data it read there is no longer available");
+        run->outcome = COORDINATOR_UNKNOWN;
+        return;
+    }
+}
+
+void run_detach(struct run *run, struct attempt *attempt)
+{
+    const struct coordinator *coordinator = &attempt->coordinator;
+    run->outcome = (uint8_t)coordinator->outcome;
+    run->reason = (uint8_t)coordinator->reason;
+    run->blamed = attempt->part[coordinator->part_aborted].who.node;
+    run->may_retry = coordinator_may_retry(coordinator);
+    for (uint32_t i = 0; i < attempt->count && run->outcome == COORDINATOR_UNKNOWN; i++) {
+        struct attempt_part *mine = &attempt->mine[i];
+        struct piece *piece = mine->other ? mine->other : mine->vote;
+        if (attempt->part[i].state != PART_ASKED || !piece)
+            continue;
+        struct err why;
+        conn_explain_delay(piece, run->op->timeout_ms, &why);
+        run_explain(run, mine->conn->node, &why);
+        break;
+    }
+    if (run->outcome == COORDINATOR_COMMITTED)
+        find_lost_answer(run, attempt);
+    run->attempt = NULL;
+    if (run->outcome != COORDINATOR_ABORTED) { /* the nodes have not done with it yet */
+        attempt->turn = run->turn;
+        run->turn = NULL;
+    }
+    attempt_detach(attempt);
+}
+
+/** A swap that found another value says which, as long as the node tells it. */
+static bool take_found(struct run *run)
+{
+    if (run->txn != &run->own)
+        return true;
+    if (!run->own.judged || !run->own_verdict.known)
+        return false;
+    run->op->value = le64_get(run->own_verdict.found);
+    return true;
+}
+
+static void compare_failed(struct run *run)
+{
+    if (run->txn == &run->own) {
+        finish(run, MCOMP_TXN_COMMITTED); /* to who asked for a swap, that is a success */
+        return;
+    }
+    if (run->txn->step) { /* dict_request.c says why */
+        run_say(run, MCOMP_NO_NODE, MCOMP_ABORTED, "a condition of the step does not hold; nothing was changed");
+        finish(run, MCOMP_TXN_COMPARE_FAILED);
+        return;
+    }
+    if (run->txn->steps && run->txn->steps->refusal) {
+        run_say(run, MCOMP_NO_NODE, MCOMP_ABORTED, "change %" PRIu32 " of a dictionary or queue was refused: %s; nothing was changed",
+                run->txn->steps->refused, run->txn->steps->why);
+        finish(run, MCOMP_TXN_COMPARE_FAILED);
+        return;
+    }
+    txn_judge(run->txn);
+    uint32_t first = 0;
+    while (run->txn->judged && run->txn->verdicts[first].result != MCOMP_TXN_DIFFERED)
+        first++;
+    if (run->txn->judged)
+        run_say(run, MCOMP_NO_NODE, MCOMP_ABORTED, "compare %" PRIu32 " found other bytes; nothing was changed", first);
+    else
+        run_say(run, run->blamed, MCOMP_ABORTED, "a compare found other bytes, but the node did not say which; nothing was changed");
+    finish(run, MCOMP_TXN_COMPARE_FAILED);
+}
+
+/** Nothing was done, and there will be no other attempt. */
+static void give_up(struct run *run)
+{
+    bool conflict = run->reason == LANE_BUSY || run->reason == LANE_FROZEN || run->reason == LANE_FORCED;
+    if (run->refused) {
+        finish(run, MCOMP_TXN_NOT_DONE);
+    } else if (conflict) {
+        run_say(run, MCOMP_NO_NODE, MCOMP_ABORTED, "conflicts with other transactions or a snapshot; attempts: %" PRIu32, run->attempts);
+        finish(run, MCOMP_TXN_CONFLICT);
+    } else {
+        if (run->reason == LANE_MEMORY)
+            run_say(run, run->blamed, MCOMP_RESOURCE_EXHAUSTED, "no room for the transaction; attempts: %" PRIu32, run->attempts);
+        else if (!run->explained)
+            run_say(run, run->blamed, MCOMP_UNAVAILABLE, "the session was lost, or requests failed; attempts: %" PRIu32, run->attempts);
+        finish(run, MCOMP_TXN_NOT_DONE);
+    }
+}
+
+void run_concluded(struct run *run)
+{
+    const struct mcomp_txn *txn = run->txn;
+    uint64_t now_ns = run->op->queue->now_ns;
+    if (run->outcome == COORDINATOR_COMMITTED) {
+        finish(run, MCOMP_TXN_COMMITTED);
+        return;
+    }
+    if (run->outcome == COORDINATOR_UNKNOWN) {
+        if (!run->explained)
+            run_say(run, MCOMP_NO_NODE, MCOMP_DEADLINE_EXCEEDED, "the outcome is still unknown after %" PRIu32 " ms", run->op->timeout_ms);
+        else if (run->why.code == MCOMP_NOT_FOUND || run->why.code == MCOMP_ABORTED) /* of a repetition; callers take these to mean that nothing was done */
+            run_say(run, run->why_node, MCOMP_UNAVAILABLE, "it may have been done: the answer was lost, and regions of the node have changed since");
+        finish(run, MCOMP_TXN_UNKNOWN);
+        return;
+    }
+    if (run->reason == LANE_COMPARE && take_found(run)) {
+        compare_failed(run);
+        return;
+    }
+    bool again = run->may_retry || run->reason == LANE_COMPARE;
+    bool bounded = txn->attempts > 0 && run->attempts >= txn->attempts;
+    if (run->refused || !again || bounded || now_ns >= run->deadline_ns) {
+        give_up(run);
+        return;
+    }
+    if (run->reason == LANE_BUSY && txn->share_count > 1)
+        txn_queueing_note(&run->op->queue->grid->turns, txn, run->blamed, now_ns);
+    pause_run(run);
+}
+
+/** Why it still waits for a lane. */
+static void explain_waiting(struct run *run)
+{
+    struct mcomp_queue *queue = run->op->queue;
+    for (uint32_t i = 0; i < run->txn->share_count; i++) {
+        struct conn *conn = queue->conns[run->txn->shares[i].node];
+        const struct piece *piece = conn ? sessions_piece(conn) : NULL;
+        if (!piece)
+            continue;
+        struct err why;
+        conn_explain_delay(piece, run->op->timeout_ms, &why);
+        run_explain(run, conn->node, &why);
+        return;
+    }
+    if (!run->explained)
+        run_say(run, MCOMP_NO_NODE, MCOMP_DEADLINE_EXCEEDED, "timed out after %" PRIu32 " ms waiting for a session", run->op->timeout_ms);
+}
+
+static void cancel(struct run *run)
+{
+    if (run->state == RUN_EXECUTES && !execute_become_attempt(run, false))
+        return;
+    struct attempt *attempt = run->state == RUN_TRIES ? run->attempt : NULL;
+    bool unsent = !attempt || attempt_is_unsent(attempt);
+    if (run->state == RUN_WAITS)
+        TAILQ_REMOVE(&run->op->queue->waiting, run, waiting);
+    if (attempt)
+        run_detach(run, attempt);
+    run_say(run, MCOMP_NO_NODE, MCOMP_CANCELLED, "cancelled before the transaction was complete");
+    finish(run, unsent ? MCOMP_TXN_NOT_DONE : MCOMP_TXN_UNKNOWN);
+}
+
+/** The session that was asked for its sake is not wanted any more, if nobody else waits for it. */
+static void stop_waiting(struct run *run)
+{
+    struct mcomp_queue *queue = run->op->queue;
+    TAILQ_REMOVE(&queue->waiting, run, waiting);
+    for (uint32_t i = 0; i < run->txn->share_count; i++) {
+        struct conn *conn = queue->conns[run->txn->shares[i].node];
+        bool wanted = false;
+        const struct run *other;
+        TAILQ_FOREACH(other, &queue->waiting, waiting)
+            wanted = wanted || (conn && uses(other, conn->node));
+        if (conn && !wanted)
+            sessions_unwanted(conn);
+    }
+}
+
+void run_on_time(struct op *op, bool cancelled)
+{
+    struct run *run = op->run;
+    uint64_t now_ns = op->queue->now_ns;
+    if (cancelled) {
+        cancel(run);
+    } else if (run->state == RUN_EXECUTES) {
+        if (execute_become_attempt(run, false))
+            attempt_on_time(run->attempt->op, false);
+    } else if (run->state == RUN_WAITS) {
+        explain_waiting(run);
+        stop_waiting(run);
+        finish(run, run->why.code == MCOMP_ABORTED ? MCOMP_TXN_CONFLICT : MCOMP_TXN_NOT_DONE);
+    } else if (run->txn->share_count == 0) {
+        finish(run, MCOMP_TXN_COMMITTED);
+    } else if (run->refused || now_ns >= run->deadline_ns) {
+        give_up(run);
+    } else {
+        try(run);
+    }
+}

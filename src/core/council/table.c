@@ -1,0 +1,212 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/council/table.h"
+
+#include <stdlib.h>
+
+#include "base/le.h"
+
+#define ENTRY_FORMAT 1u
+#define TABLE_FORMAT 1u
+#define TABLE_HEAD_BYTES 24u
+#define ROW_BYTES 48u
+
+/* Bits of a row's last number. */
+#define ROW_SIDE 1u
+#define ROW_HAS_BACKUP 2u
+#define ROW_HAD_BACKUP 4u
+
+bool table_open(struct council_table *table, uint32_t nodes)
+{
+    *table = (struct council_table){.nodes = nodes, .row = calloc(nodes, sizeof *table->row)};
+    return table->row != NULL;
+}
+
+void table_close(struct council_table *table)
+{
+    free(table->row);
+    *table = (struct council_table){0};
+}
+
+/* ---- entries ---- */
+
+static enum council_side other(enum council_side side)
+{
+    return side == COUNCIL_HOME ? COUNCIL_SECOND : COUNCIL_HOME;
+}
+
+static bool is_kind(uint64_t kind)
+{
+    return kind >= COUNCIL_OUT && kind <= COUNCIL_FOUND;
+}
+
+static bool makes_sense(const struct council_entry *entry)
+{
+    return is_kind(entry->kind) && (entry->side == COUNCIL_HOME || entry->side == COUNCIL_SECOND) && entry->reign != 0 &&
+           (entry->start != 0) == (entry->kind == COUNCIL_START);
+}
+
+static void begin_reign(struct council_row *row, enum council_side side, uint64_t reign)
+{
+    row->side = side;
+    row->reign = reign;
+}
+
+/** One of two copies is given up: the other one keeps the node. */
+static void remove_copy(struct council_row *row, const struct council_entry *entry)
+{
+    row->has_backup = false;
+    if (row->side == entry->side)
+        begin_reign(row, other(entry->side), entry->reign);
+}
+
+/** False: void. */
+static bool change(struct council_row *row, const struct council_entry *entry)
+{
+    if (entry->seen != row->entry)
+        return false;
+    bool is_primary = row->side == entry->side;
+    switch (entry->kind) {
+    case COUNCIL_OUT:
+        if (!row->has_backup)
+            return false;
+        remove_copy(row, entry);
+        return true;
+    case COUNCIL_START: /* always counts, even if nothing else changes: what others have requested before is void then */
+        if (entry->start == row->start[entry->side])
+            return false;
+        row->start[entry->side] = entry->start;
+        if (row->has_backup)
+            remove_copy(row, entry);
+        else if (is_primary)
+            begin_reign(row, entry->side, entry->reign);
+        return true;
+    case COUNCIL_BACKUP:
+        if (!is_primary || row->has_backup || row->reign == 0)
+            return false;
+        row->has_backup = row->had_backup = true;
+        return true;
+    case COUNCIL_SWITCH:
+        if (!is_primary || !row->has_backup)
+            return false;
+        begin_reign(row, other(entry->side), entry->reign);
+        return true;
+    case COUNCIL_FOUND:
+        if (row->reign != 0)
+            return false;
+        row->had_backup = true;
+        begin_reign(row, entry->side, entry->reign);
+        return true;
+    case COUNCIL_NOTHING: break;
+    }
+    return false;
+}
+
+bool table_apply(struct council_table *table, const struct council_entry *entry)
+{
+    uint64_t number = ++table->last;
+    if (!makes_sense(entry) || entry->node >= table->nodes)
+        return false;
+    struct council_row *row = &table->row[entry->node];
+    row->last = number;
+    if (!change(row, entry))
+        return false;
+    row->entry = number;
+    return true;
+}
+
+bool table_takes(const struct council_table *table, const struct council_entry *entry)
+{
+    if (!makes_sense(entry) || entry->node >= table->nodes)
+        return false;
+    struct council_row row = table->row[entry->node];
+    return change(&row, entry);
+}
+
+/* ---- as bytes ---- */
+
+void council_entry_put(uint8_t bytes[COUNCIL_ENTRY_BYTES], const struct council_entry *entry)
+{
+    le64_put(bytes, ENTRY_FORMAT | (uint64_t)entry->kind << 32 | (uint64_t)entry->side << 40);
+    le64_put(bytes + 8, entry->node);
+    le64_put(bytes + 16, entry->seen);
+    le64_put(bytes + 24, entry->start);
+    le64_put(bytes + 32, entry->reign);
+}
+
+bool council_entry_get(struct council_entry *entry, const uint8_t *bytes, size_t count)
+{
+    if (count != COUNCIL_ENTRY_BYTES)
+        return false;
+    uint64_t head = le64_get(bytes), kind = head >> 32 & 0xff, side = head >> 40;
+    uint64_t node = le64_get(bytes + 8);
+    if ((uint32_t)head != ENTRY_FORMAT || !is_kind(kind) || side > COUNCIL_SECOND || node > UINT32_MAX)
+        return false;
+    struct council_entry read = {
+        .kind = (enum council_kind)kind,
+        .node = (uint32_t)node,
+        .side = (enum council_side)side,
+        .seen = le64_get(bytes + 16),
+        .start = le64_get(bytes + 24),
+        .reign = le64_get(bytes + 32),
+    };
+    if (!makes_sense(&read))
+        return false;
+    *entry = read;
+    return true;
+}
+
+size_t table_bytes(const struct council_table *table)
+{
+    return TABLE_HEAD_BYTES + (size_t)table->nodes * ROW_BYTES;
+}
+
+void table_put(const struct council_table *table, uint8_t *bytes)
+{
+    le64_put(bytes, TABLE_FORMAT);
+    le64_put(bytes + 8, table->nodes);
+    le64_put(bytes + 16, table->last);
+    bytes += TABLE_HEAD_BYTES;
+    for (uint32_t node = 0; node < table->nodes; node++, bytes += ROW_BYTES) {
+        const struct council_row *row = &table->row[node];
+        le64_put(bytes, row->entry);
+        le64_put(bytes + 8, row->last);
+        le64_put(bytes + 16, row->reign);
+        le64_put(bytes + 24, row->start[COUNCIL_HOME]);
+        le64_put(bytes + 32, row->start[COUNCIL_SECOND]);
+        le64_put(bytes + 40, (row->side == COUNCIL_SECOND ? ROW_SIDE : 0u) | (row->has_backup ? ROW_HAS_BACKUP : 0u) | (row->had_backup ? ROW_HAD_BACKUP : 0u));
+    }
+}
+
+/** False: no list of entries makes such a row. */
+static bool get_row(struct council_row *row, const uint8_t *bytes, uint64_t last)
+{
+    uint64_t bits = le64_get(bytes + 40);
+    *row = (struct council_row){
+        .entry = le64_get(bytes),
+        .last = le64_get(bytes + 8),
+        .reign = le64_get(bytes + 16),
+        .start = {le64_get(bytes + 24), le64_get(bytes + 32)},
+        .side = bits & ROW_SIDE ? COUNCIL_SECOND : COUNCIL_HOME,
+        .has_backup = bits & ROW_HAS_BACKUP,
+        .had_backup = bits & ROW_HAD_BACKUP,
+    };
+    bool is_new = row->side == COUNCIL_HOME && !row->had_backup; /* until home has started, no more can be said about it */
+    return bits <= (ROW_SIDE | ROW_HAS_BACKUP | ROW_HAD_BACKUP) && row->entry <= row->last && row->last <= last && (row->had_backup || !row->has_backup) &&
+           (row->reign != 0 || is_new) && (row->entry != 0 || (row->reign == 0 && row->start[0] == 0 && row->start[1] == 0));
+}
+
+bool table_get(struct council_table *table, const uint8_t *bytes, size_t count)
+{
+    if (count != table_bytes(table) || le64_get(bytes) != TABLE_FORMAT || le64_get(bytes + 8) != table->nodes)
+        return false;
+    uint64_t last = le64_get(bytes + 16);
+    const uint8_t *rows = bytes + TABLE_HEAD_BYTES;
+    struct council_row row;
+    for (uint32_t node = 0; node < table->nodes; node++)
+        if (!get_row(&row, rows + (size_t)node * ROW_BYTES, last))
+            return false;
+    for (uint32_t node = 0; node < table->nodes; node++)
+        (void)get_row(&table->row[node], rows + (size_t)node * ROW_BYTES, last);
+    table->last = last;
+    return true;
+}

@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** How long an owner counts as there, and what becomes of its locks when it is gone: they are released, and the next in line gets them. */
+#include <string.h>
+
+#include "base/le.h"
+#include "core/locks/internal.h"
+
+static struct bucket *owner_bucket(const struct owners *owners, const struct owners_id *id)
+{
+    uint64_t hash = mix(le64_get(id->bytes) ^ owners->options.seed);
+    return &owners->owner_bucket[mix(hash ^ le64_get(id->bytes + 8) ^ id->user) >> (64 - BUCKETS_SHIFT)];
+}
+
+struct owner *owner_find(const struct owners *owners, const struct owners_id *id)
+{
+    for (struct link *link = LIST_FIRST(owner_bucket(owners, id)); link; link = LIST_NEXT(link, chain)) {
+        struct owner *owner = (struct owner *)link;
+        if (owner->id.user == id->user && memcmp(owner->id.bytes, id->bytes, OWNERS_ID_BYTES) == 0)
+            return owner;
+    }
+    return NULL;
+}
+
+/** When it counts as gone, unless it is heard of before that. */
+static uint64_t owner_end_ns(const struct owner *owner)
+{
+    uint64_t silent_ns = owner->heard_ns + ns_of(owner->lease_ms);
+    return !owner->contact && owner->away_ns < silent_ns ? owner->away_ns : silent_ns;
+}
+
+/** The owner's requests come from there; NULL: its connection has ended. What waited on another one is answered. */
+static void owner_connect(struct owners *owners, struct owner *owner, struct owners_contact *contact, enum owners_says says)
+{
+    if (owner->contact) {
+        LIST_REMOVE(owner, there);
+        for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, of_owner))
+            ticket_answer(owners, ticket, says);
+    }
+    owner->contact = contact;
+    if (!contact)
+        return;
+    owner->connection = contact->number;
+    LIST_INSERT_HEAD(&contact->owners, owner, there);
+}
+
+void owner_check_rights(struct owners *owners, struct owner *owner, uint64_t now_ns)
+{
+    const struct owners_calls *calls = &owners->options.calls;
+    for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets), *next; ticket && calls->may_hold; ticket = next) {
+        next = LIST_NEXT(ticket, of_owner);
+        bool allowed = calls->may_hold(calls->arg, owner->contact, ticket->address);
+        if (ticket->state == TICKET_WAITS && !allowed)
+            ticket_drop(owners, ticket, now_ns);
+        else if (ticket->state == TICKET_HOLDS && allowed)
+            timers_stop(&owners->timers, &ticket->timer);
+        else if (ticket->state == TICKET_HOLDS && !ticket->timer.place)
+            timers_set(&owners->timers, &ticket->timer, now_ns + ns_of(owner->lease_ms));
+    }
+}
+
+bool owner_hear(struct owners *owners, struct owner *owner, struct owners_contact *contact, uint32_t lease_ms, uint64_t now_ns)
+{
+    if (contact->number < owner->connection)
+        return false;
+    if (owner->contact != contact) {
+        owner_connect(owners, owner, contact, OWNERS_GONE);
+        owner_check_rights(owners, owner, now_ns); /* they may have changed while it had no connection */
+    }
+    owner->heard_ns = now_ns;
+    owner->lease_ms = lease_ms ? lease_ms : owner->lease_ms;
+    if (!owner->timer.place || owner_end_ns(owner) < owner->timer.due_ns) /* else it is put off when it is due */
+        timers_set(&owners->timers, &owner->timer, owner_end_ns(owner));
+    return true;
+}
+
+struct owner *owner_make(struct owners *owners, const struct owners_id *id)
+{
+    struct owner *owner = owners_alloc(owners, sizeof *owner);
+    if (!owner)
+        return NULL;
+    *owner = (struct owner){.id = *id, .lease_ms = OWNERS_LEASE_MS, .timer.kind = TIMER_OWNER};
+    LIST_INSERT_HEAD(owner_bucket(owners, id), &owner->link, chain);
+    owners->counts.owners++;
+    return owner;
+}
+
+void owner_end(struct owners *owners, struct owner *owner, enum owners_says says, uint64_t now_ns)
+{
+    for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, of_owner))
+        ticket_answer(owners, ticket, says);
+    owner_connect(owners, owner, NULL, OWNERS_GONE);
+    for (struct owners_ticket *ticket; (ticket = LIST_FIRST(&owner->tickets));) {
+        bool loses = says == OWNERS_LATER && ticket->state == TICKET_HOLDS;
+        owners->counts.freed += loses;
+        if (loses && owners->grace.place && ticket->shared)
+            ticket->lock->unclaimed++; /* only their number is known, as of those of an earlier server: one that comes back takes a place that is kept */
+        ticket_drop(owners, ticket, now_ns);
+    }
+    timers_stop(&owners->timers, &owner->timer);
+    LIST_REMOVE(&owner->link, chain);
+    owners_free(owners, owner, sizeof *owner);
+    owners->counts.owners--;
+}
+
+void owner_leave(struct owners *owners, struct owner *owner, uint64_t now_ns)
+{
+    owner_connect(owners, owner, NULL, OWNERS_LATER); /* the client may still read it, and then asks again on another one */
+    owner->away_ns = now_ns + OWNERS_AWAY_NS;
+    timers_set(&owners->timers, &owner->timer, owner_end_ns(owner));
+}
+
+void owner_due(struct owners *owners, struct owner *owner, uint64_t now_ns)
+{
+    uint64_t end_ns = owner_end_ns(owner);
+    end_ns = end_ns > owners->pardon_ns ? end_ns : owners->pardon_ns;
+    if (end_ns > now_ns)
+        timers_set(&owners->timers, &owner->timer, end_ns);
+    else
+        owner_end(owners, owner, OWNERS_LATER, now_ns);
+}

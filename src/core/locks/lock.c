@@ -1,0 +1,355 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** One lock: its word, its holders, the requests that wait for it, and those that watch it. */
+#include "core/locks/internal.h"
+
+#define SHARED_MAX (OWNERS_ALONE - 1)
+#define TRIES 8u                   /* in a row at a word that others keep writing to */
+#define RUNS 32u                   /* while a queue is sorted: enough for all that there can be */
+#define NUMBERS (1u << 10)         /* that are reserved at a time: so few that numbers do not run ahead of the clock with each restart */
+#define RETRY_NS UINT64_C(1000000) /* half of the first pause between two tries; each is twice as long as the one before, */
+#define RETRY_SHIFT_MAX 4u         /* up to so many times */
+
+static uint64_t word_of(uint64_t number, uint64_t holders)
+{
+    return number << OWNERS_HOLDERS_BITS | holders;
+}
+
+static uint64_t number_of(uint64_t word)
+{
+    return word >> OWNERS_HOLDERS_BITS;
+}
+
+static uint32_t busy(const struct owners_lock *lock)
+{
+    return lock->holders.count + lock->unclaimed;
+}
+
+/* ---- finding ---- */
+
+struct owners_lock *lock_get(struct owners *owners, uint64_t address)
+{
+    struct bucket *bucket = &owners->lock_bucket[mix(address ^ owners->options.seed) >> (64 - BUCKETS_SHIFT)];
+    for (struct link *link = LIST_FIRST(bucket); link; link = LIST_NEXT(link, chain))
+        if (((struct owners_lock *)link)->address == address)
+            return (struct owners_lock *)link;
+    struct owners_lock *lock = owners_alloc(owners, sizeof *lock);
+    if (!lock)
+        return NULL;
+    lock->address = address;
+    lock->timer.kind = TIMER_LOCK;
+    LIST_INSERT_HEAD(bucket, &lock->link, chain);
+    return lock;
+}
+
+void lock_settle(struct owners *owners, struct owners_lock *lock)
+{
+    if (lock->holders.count || lock->queue.count || !LIST_EMPTY(&lock->observers) || lock->timer.place || (lock->was_held && owners->pause.place))
+        return; /* what is unclaimed can be read from the word again */
+    LIST_REMOVE(&lock->link, chain);
+    owners_free(owners, lock, sizeof *lock);
+}
+
+/* ---- lists ---- */
+
+static void append(struct ticket_list *list, struct owners_ticket *ticket)
+{
+    ticket->newer = NULL;
+    ticket->older = list->newest;
+    *(list->newest ? &list->newest->newer : &list->oldest) = ticket;
+    list->newest = ticket;
+    list->count++;
+}
+
+static void take_out(struct ticket_list *list, struct owners_ticket *ticket)
+{
+    *(ticket->older ? &ticket->older->newer : &list->oldest) = ticket->newer;
+    *(ticket->newer ? &ticket->newer->older : &list->newest) = ticket->older;
+    list->count--;
+}
+
+/** Two queues as one, linked by `newer` only. Of the same time, a comes first. */
+static struct owners_ticket *merge(struct owners_ticket *a, struct owners_ticket *b)
+{
+    struct owners_ticket *first = NULL, **end = &first;
+    while (a && b) {
+        struct owners_ticket **next = b->asked_ns < a->asked_ns ? &b : &a;
+        *end = *next;
+        end = &(*next)->newer;
+        *next = *end;
+    }
+    *end = a ? a : b;
+    return first;
+}
+
+/** The oldest first. Requests for a lock may come back in any order after a restart, and there may be 100,000. */
+static void sort(struct ticket_list *list)
+{
+    struct owners_ticket *run[RUNS] = {NULL}, *all = NULL; /* run[i]: 2^i tickets in order, or none */
+    for (struct owners_ticket *ticket = list->oldest, *next; ticket; ticket = next) {
+        uint32_t i = 0;
+        next = ticket->newer;
+        ticket->newer = NULL;
+        for (; run[i]; run[i++] = NULL)
+            ticket = merge(run[i], ticket);
+        run[i] = ticket;
+    }
+    for (uint32_t i = 0; i < RUNS; i++)
+        all = merge(run[i], all);
+    *list = (struct ticket_list){0};
+    for (struct owners_ticket *ticket = all, *next; ticket; ticket = next) {
+        next = ticket->newer;
+        append(list, ticket);
+    }
+}
+
+void lock_enqueue(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket)
+{
+    lock->unsorted |= lock->queue.newest && ticket->asked_ns < lock->queue.newest->asked_ns;
+    ticket->lock = lock;
+    ticket->state = TICKET_WAITS;
+    append(&lock->queue, ticket);
+    owners->counts.waiting++;
+}
+
+void lock_hold(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t now_ns)
+{
+    lock->version = ++owners->version;
+    ticket->lock = lock;
+    ticket->state = TICKET_HOLDS;
+    ticket->since_ns = now_ns;
+    append(&lock->holders, ticket);
+    owners->counts.held++;
+}
+
+void lock_leave(struct owners *owners, struct owners_ticket *ticket)
+{
+    struct owners_lock *lock = ticket->lock;
+    ticket->lock = NULL;
+    timers_stop(&owners->timers, &ticket->timer);
+    if (ticket->state == TICKET_WAITS) {
+        take_out(&lock->queue, ticket);
+        owners->counts.waiting--;
+        return;
+    }
+    take_out(&lock->holders, ticket);
+    owners->counts.held--;
+    lock->owes = true;
+    lock->version = ++owners->version;
+}
+
+/* ---- the word ---- */
+
+/** Something else may be there now: the holders' fences have fallen with the word, and what waits was not meant for this. */
+static void lose_all(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
+{
+    while (lock->holders.count) {
+        struct owners_ticket *ticket = lock->holders.oldest;
+        lock_leave(owners, ticket);
+        ticket->state = TICKET_LOST;
+        owners->untold++;
+    }
+    while (lock->queue.count) {
+        struct owners_ticket *ticket = lock->queue.oldest;
+        lock_leave(owners, ticket);
+        ticket->state = TICKET_REPLACED;
+        if (!ticket->request)
+            continue; /* the client is told when it comes back */
+        ticket_answer(owners, ticket, OWNERS_REPLACED);
+        timers_set(&owners->timers, &ticket->timer, now_ns); /* it is freed then, and not while callers may have it */
+    }
+    lock->unclaimed = 0;
+    lock->alone = lock->owes = lock->was_held = lock->unsorted = false;
+}
+
+/** This is what the word is. */
+static void see_word(struct owners *owners, struct owners_lock *lock, uint64_t found, uint64_t now_ns)
+{
+    uint64_t low = found & OWNERS_ALONE;
+    if (lock->known) {
+        lose_all(owners, lock, now_ns);
+    } else if (owners->grace.place && low) {
+        lock->alone = low == OWNERS_ALONE;
+        lock->unclaimed = lock->alone ? 1 : (uint32_t)low;
+        lock->was_held = owners->pause.place != 0;
+    }
+    lock->known = true;
+    lock->value = found;
+}
+
+bool lock_learn(struct owners *owners, struct owners_lock *lock)
+{
+    uint64_t found;
+    if (lock->known)
+        return true;
+    if (!owners->options.calls.read(owners->options.calls.arg, lock->address, &found))
+        return false;
+    see_word(owners, lock, found, 0);
+    return true;
+}
+
+void lock_look(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
+{
+    uint64_t found;
+    if (!lock->known || !owners->options.calls.read(owners->options.calls.arg, lock->address, &found) || found == lock->value)
+        return;
+    see_word(owners, lock, found, now_ns);
+    lock_advance(owners, lock, now_ns);
+}
+
+/** before: the number in the word. */
+static uint64_t next_number(struct owners *owners, uint64_t before)
+{
+    if (owners->number == owners->last_number) {
+        owners->number = owners->options.calls.reserve(owners->options.calls.arg, owners->number + 1, NUMBERS) - 1;
+        owners->last_number = owners->number + NUMBERS;
+    }
+    uint64_t number = ++owners->number & NUMBER_MASK;
+    return before >= number && before < NUMBER_MASK ? before + 1 : number; /* others have written to the word */
+}
+
+/** How many of the waiting requests can have the lock? One for the lock alone is not passed by others. Holders that only an earlier server knew are not joined
+ *  before one of them has come back: the word may be that of a snapshot, with a number that was given before. */
+static uint32_t next_in_line(const struct owners_lock *lock)
+{
+    const struct owners_ticket *ticket = lock->queue.oldest;
+    uint32_t count = 0, room = (uint32_t)SHARED_MAX - busy(lock);
+    if (!ticket || (busy(lock) && (lock->alone || !ticket->shared || !lock->holders.count)))
+        return 0;
+    if (!ticket->shared)
+        return 1;
+    for (; ticket && ticket->shared && count < room; ticket = ticket->newer)
+        count++;
+    return count;
+}
+
+bool lock_is_next(const struct owners_lock *lock)
+{
+    return next_in_line(lock) == lock->queue.count;
+}
+
+/** And how many get it now? */
+static uint32_t grantable(const struct owners *owners, struct owners_lock *lock)
+{
+    if (owners->ended || (owners->pause.place && (owners->pauses_all || lock->was_held)))
+        return 0;
+    if (lock->unsorted)
+        sort(&lock->queue);
+    lock->unsorted = false;
+    return next_in_line(lock);
+}
+
+static void grant(struct owners *owners, struct owners_lock *lock, uint32_t count, uint64_t now_ns)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        struct owners_ticket *ticket = lock->queue.oldest;
+        lock_leave(owners, ticket);
+        lock_hold(owners, lock, ticket, now_ns);
+        ticket_answer(owners, ticket, OWNERS_DONE);
+    }
+}
+
+/** One try. true: the word is what it should be. */
+static bool advance(struct owners *owners, struct owners_lock *lock, bool *refused, uint64_t now_ns)
+{
+    uint32_t given = grantable(owners, lock), total = busy(lock) + given;
+    if (!given && !lock->owes)
+        return true; /* whatever stands there */
+    bool fresh = given && !busy(lock), alone = total && (fresh ? !lock->queue.oldest->shared : lock->alone);
+    uint64_t number = fresh ? next_number(owners, number_of(lock->value)) : number_of(lock->value);
+    uint64_t wanted = word_of(number, alone ? OWNERS_ALONE : total), found = lock->value;
+    if (!lock->known || wanted != lock->value) {
+        *refused = !owners->options.calls.swap(owners->options.calls.arg, lock->address, &found, wanted);
+        if (*refused)
+            return false;
+    }
+    if (found != lock->value) {
+        see_word(owners, lock, found, now_ns);
+        return false;
+    }
+    lock->known = true;
+    lock->owes = false;
+    lock->value = wanted;
+    lock->alone = alone;
+    grant(owners, lock, given, now_ns);
+    return true;
+}
+
+void lock_advance(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
+{
+    uint64_t version = lock->told;
+    bool done = false, refused = false;
+    for (uint32_t i = 0; i < TRIES && !done && !refused; i++)
+        done = advance(owners, lock, &refused, now_ns);
+    lock->told = lock_version(lock);
+    for (struct observer *observer = lock->told == version ? NULL : LIST_FIRST(&lock->observers), *next; observer; observer = next) {
+        next = LIST_NEXT(observer, of_lock);
+        observer_look(owners, observer, now_ns);
+    }
+    if (done) {
+        lock->refusals = 0;
+        timers_stop(&owners->timers, &lock->timer);
+        return;
+    }
+    uint32_t shift = lock->refusals < RETRY_SHIFT_MAX ? lock->refusals : RETRY_SHIFT_MAX;
+    timers_set(&owners->timers, &lock->timer, now_ns + (lock->refusals++ ? RETRY_NS << shift : 0)); /* the first time only another writer may be there */
+}
+
+bool lock_join(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t now_ns)
+{
+    uint64_t before = lock->value, found = before, total = busy(lock) + (lock->unclaimed == 0);
+    uint64_t wanted = word_of(number_of(before), ticket->shared ? total : OWNERS_ALONE);
+    if (wanted != before && (!owners->options.calls.swap(owners->options.calls.arg, lock->address, &found, wanted) || found != before))
+        return false;
+    lock->value = wanted;
+    lock->unclaimed -= lock->unclaimed > 0;
+    lock->alone = !ticket->shared;
+    lock_hold(owners, lock, ticket, now_ns);
+    lock_advance(owners, lock, now_ns);
+    return true;
+}
+
+void lock_forget(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
+{
+    lose_all(owners, lock, now_ns);
+    timers_stop(&owners->timers, &lock->timer);
+    lock->known = false;
+    lock->value = 0;
+    lock_advance(owners, lock, now_ns);
+    lock_settle(owners, lock);
+}
+
+/* ---- watching ---- */
+
+uint64_t lock_version(const struct owners_lock *lock)
+{
+    return lock->holders.count ? lock->version : 1 + lock->unclaimed; /* the same if the lock is forgotten meanwhile */
+}
+
+void observer_end(struct owners *owners, struct observer *observer, enum owners_says says)
+{
+    struct owners_lock *lock = observer->lock;
+    timers_stop(&owners->timers, &observer->timer);
+    LIST_REMOVE(observer, of_lock);
+    LIST_REMOVE(observer, there);
+    owners->options.calls.seen(owners->options.calls.arg, observer->request, says, lock);
+    owners_free(owners, observer, sizeof *observer);
+}
+
+void observer_look(struct owners *owners, struct observer *observer, uint64_t now_ns)
+{
+    const struct owners_lock *lock = observer->lock;
+    bool news = lock_version(lock) != observer->seen;
+    uint64_t from_ns = lock->holders.count > OWNERS_CROWD ? observer->from_ns : 0;
+    if (now_ns >= observer->until_ns || (news && now_ns >= from_ns))
+        observer_end(owners, observer, OWNERS_DONE);
+    else
+        timers_set(&owners->timers, &observer->timer, news && from_ns < observer->until_ns ? from_ns : observer->until_ns);
+}
+
+void owners_look(const struct owners_lock *lock, struct owners_view *view, struct owners_holder *holders)
+{
+    *view = (struct owners_view){.version = lock_version(lock), .value = lock->value, .total = lock->holders.count, .waiting = lock->queue.count,
+                                 .unclaimed = lock->unclaimed};
+    for (const struct owners_ticket *ticket = lock->holders.oldest; ticket && view->count < OWNERS_TOLD_MAX; ticket = ticket->newer, view->count++)
+        holders[view->count] = (struct owners_holder){.name = ticket->name, .id = ticket_holder(ticket), .since_ns = ticket->since_ns, .user = ticket->user};
+}

@@ -1,0 +1,136 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/regions/directory.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/suggest.h"
+#include "base/text.h"
+
+static int by_address(const void *a, const void *b)
+{
+    uint64_t left = ((const struct region_entry *)a)->info.address, right = ((const struct region_entry *)b)->info.address;
+    return left < right ? -1 : left > right;
+}
+
+static enum mcomp_status read_header(const struct region_source *source, struct region_header *header, struct err *err)
+{
+    uint8_t bytes[REGION_HEADER_BYTES];
+    enum mcomp_status status = source->read(source->self, region_header_address(source->grid_bytes), bytes, sizeof bytes, err);
+    return status == MCOMP_OK ? region_header_decode(bytes, source->segment_bytes, header, err) : status;
+}
+
+/** The entries of all places that were ever used into bytes, the last place first; each of them whole. */
+static enum mcomp_status read_entries(const struct region_source *source, uint32_t used, uint8_t *bytes, struct err *err)
+{
+    uint64_t from = region_header_address(source->grid_bytes) - (uint64_t)used * REGION_ENTRY_BYTES, length = (uint64_t)used * REGION_ENTRY_BYTES;
+    uint64_t piece = source->atomic_bytes / REGION_ENTRY_BYTES * REGION_ENTRY_BYTES;
+    enum mcomp_status status = MCOMP_OK;
+    for (uint64_t at = 0; status == MCOMP_OK && at < length; at += piece)
+        status = source->read(source->self, from + at, bytes + at, length - at < piece ? length - at : piece, err);
+    return status;
+}
+
+static enum mcomp_status decode_entries(struct region_directory *directory, const uint8_t *bytes, struct err *err)
+{
+    uint32_t used = directory->header.used;
+    directory->count = 0;
+    for (uint32_t place = 0; place < used; place++) {
+        struct region_entry *entry = &directory->entries[directory->count];
+        entry->place = place;
+        enum mcomp_status status = region_entry_decode(bytes + (used - 1 - place) * REGION_ENTRY_BYTES, region_directory_begin(directory), entry, err);
+        if (status != MCOMP_OK)
+            return status;
+        directory->count += entry->state != REGION_FREE;
+    }
+    qsort(directory->entries, directory->count, sizeof *directory->entries, by_address);
+    return MCOMP_OK;
+}
+
+enum mcomp_status region_directory_read(struct region_directory *directory, const struct region_source *source, struct err *err)
+{
+    *directory = (struct region_directory){.grid_bytes = source->grid_bytes, .segment_bytes = source->segment_bytes};
+    struct region_header *header = &directory->header, after;
+    enum mcomp_status status = read_header(source, header, err);
+    if (status != MCOMP_OK)
+        return status;
+    size_t room = header->places;
+    uint8_t *bytes = malloc(room * REGION_ENTRY_BYTES);
+    directory->entries = calloc(room + 1, sizeof *directory->entries);
+    if (!bytes || !directory->entries)
+        status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the directory of regions");
+    /* Whoever changes it changes the generation in the same instant: if that is the same before and behind, nothing changed in between. */
+    while (status == MCOMP_OK) {
+        status = read_entries(source, header->used, bytes, err);
+        if (status == MCOMP_OK)
+            status = read_header(source, &after, err);
+        if (status != MCOMP_OK || after.generation == header->generation)
+            break;
+        if (after.places != room)
+            status = err_set(err, MCOMP_ABORTED, "the directory of regions was recreated while it was being read: try again");
+        *header = after;
+    }
+    if (status == MCOMP_OK)
+        status = decode_entries(directory, bytes, err);
+    free(bytes);
+    if (status != MCOMP_OK)
+        region_directory_free(directory);
+    return status;
+}
+
+void region_directory_free(struct region_directory *directory)
+{
+    free(directory->entries);
+    directory->entries = NULL;
+    directory->count = 0;
+}
+
+uint64_t region_directory_begin(const struct region_directory *directory)
+{
+    uint64_t begin = region_header_address(directory->grid_bytes) - (uint64_t)directory->header.places * REGION_ENTRY_BYTES;
+    return begin / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
+}
+
+const struct region_entry *region_find(const struct region_directory *directory, const char *name)
+{
+    for (size_t i = 0; i < directory->count; i++) {
+        const struct region_entry *entry = &directory->entries[i];
+        if (entry->state == REGION_IN_USE && strcmp(entry->info.name, name) == 0)
+            return entry;
+    }
+    return NULL;
+}
+
+enum mcomp_status region_look_up(const struct region_directory *directory, const char *name, const struct region_entry **entry, struct err *err)
+{
+    char quoted[TEXT_QUOTE_BYTES];
+    struct suggestion best = {0};
+    *entry = region_find(directory, name);
+    if (*entry)
+        return MCOMP_OK;
+    size_t named = 0;
+    for (size_t i = 0; i < directory->count; i++) {
+        if (directory->entries[i].state == REGION_IN_USE) {
+            suggest_consider(&best, name, directory->entries[i].info.name);
+            named++;
+        }
+    }
+    if (best.word)
+        return err_set(err, MCOMP_NOT_FOUND, "there is no region %s: did you mean %s?", text_quote(name, quoted), best.word);
+    return err_set(err, MCOMP_NOT_FOUND, "there is no region %s: %s", text_quote(name, quoted),
+                   named ? "'mcomp region list' shows those there are" : "the grid has none");
+}
+
+uint32_t region_free_place(const struct region_directory *directory)
+{
+    uint32_t places = directory->header.places;
+    for (uint32_t place = 0; place < places; place++) {
+        bool taken = false;
+        for (size_t i = 0; i < directory->count && !taken; i++)
+            taken = directory->entries[i].place == place;
+        if (!taken)
+            return place;
+    }
+    return places;
+}

@@ -1,0 +1,276 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/regions/format.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/le.h"
+#include "base/limits.h"
+#include "base/text.h"
+
+#define VERSION 1u
+#define ITEM_BYTES_MAX UINT64_C(0x7fffffff) /* numpy's */
+
+static const char magic[8] = "mcompdir";
+
+enum header_at { VERSION_AT = 8, PLACES_AT = 12, GENERATION_AT = 16, NEXT_ID_AT = 24, USED_AT = 32 };
+enum entry_at {
+    ID_AT = 0,
+    STATE_AT = 8,
+    FLAGS_AT = 12,
+    ADDRESS_AT = 16,
+    BYTES_AT = 24,
+    ALIGNMENT_AT = 32,
+    CREATED_AT = 40,
+    TYPE_AT = 48,
+    DIMENSIONS_AT = 72,
+    NAME_AT = 80,
+    SHAPE_AT = 144
+};
+enum entry_flag { IN_PLACE = 1, ONE_NODE = 2 };
+
+#define NAME_BYTES (MCOMP_REGION_NAME_BYTES - 1)
+#define TYPE_BYTES (MCOMP_REGION_TYPE_BYTES - 1)
+
+static void le32_put(uint8_t *to, uint32_t value)
+{
+    memcpy(to, &value, sizeof value);
+}
+
+/* ---- the header ---- */
+
+uint64_t region_header_address(uint64_t grid_bytes)
+{
+    return grid_bytes - REGION_PAGE_BYTES;
+}
+
+uint64_t region_entry_address(uint64_t grid_bytes, uint32_t place)
+{
+    return region_header_address(grid_bytes) - (place + UINT64_C(1)) * REGION_ENTRY_BYTES;
+}
+
+uint32_t region_places_for(uint64_t segment_bytes)
+{
+    uint64_t bytes = directory_bytes_for(segment_bytes);
+    return bytes ? (uint32_t)(bytes - REGION_PAGE_BYTES) / REGION_ENTRY_BYTES : 0;
+}
+
+enum mcomp_status region_header_decode(const uint8_t bytes[REGION_HEADER_BYTES], uint64_t segment_bytes, struct region_header *header, struct err *err)
+{
+    if (memcmp(bytes, magic, sizeof magic) != 0)
+        return err_set(err, MCOMP_NOT_FOUND, "the grid has no regions yet");
+    uint32_t version = le32_get(bytes + VERSION_AT);
+    if (version != VERSION)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the grid's directory of regions has format %" PRIu32 ", and this program knows only format %u: update it", version, VERSION);
+    *header = (struct region_header){
+        .places = le32_get(bytes + PLACES_AT),
+        .used = le32_get(bytes + USED_AT),
+        .generation = le64_get(bytes + GENERATION_AT),
+        .next_id = le64_get(bytes + NEXT_ID_AT),
+    };
+    if (header->places == 0 || header->used > header->places || header->next_id == 0 ||
+        (uint64_t)header->places * REGION_ENTRY_BYTES + REGION_PAGE_BYTES > segment_bytes)
+        return err_set(err, MCOMP_DATA_LOSS, "the directory of regions is damaged: a program wrote over its header, the last 4096 bytes of the grid");
+    return MCOMP_OK;
+}
+
+void region_header_encode(const struct region_header *header, uint8_t bytes[REGION_HEADER_BYTES])
+{
+    memset(bytes, 0, REGION_HEADER_BYTES);
+    memcpy(bytes, magic, sizeof magic);
+    le32_put(bytes + VERSION_AT, VERSION);
+    le32_put(bytes + PLACES_AT, header->places);
+    le64_put(bytes + GENERATION_AT, header->generation);
+    le64_put(bytes + NEXT_ID_AT, header->next_id);
+    le32_put(bytes + USED_AT, header->used);
+}
+
+/* ---- entries ---- */
+
+/** A text that fills its field or ends with a NUL, with nothing but NULs behind it. */
+static bool take_text(char *text, const uint8_t *field, size_t field_bytes)
+{
+    memcpy(text, field, field_bytes);
+    text[field_bytes] = 0;
+    for (size_t i = strlen(text); i < field_bytes; i++) {
+        if (field[i] != 0)
+            return false;
+    }
+    return true;
+}
+
+static bool is_array_whole(const struct mcomp_region_info *info)
+{
+    uint64_t bytes;
+    struct err ignored;
+    if (info->type[0] == 0)
+        return info->dimensions == 0;
+    return info->dimensions <= MCOMP_REGION_DIMENSIONS_MAX &&
+           region_array_bytes(info->type, info->shape, info->dimensions, &bytes, &ignored) == MCOMP_OK && bytes == info->bytes;
+}
+
+enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], uint64_t limit, struct region_entry *entry, struct err *err)
+{
+    struct mcomp_region_info *info = &entry->info;
+    struct err ignored;
+    uint32_t state = le32_get(bytes + STATE_AT), flags = le32_get(bytes + FLAGS_AT);
+    *entry = (struct region_entry){.place = entry->place};
+    *info = (struct mcomp_region_info){
+        .id = le64_get(bytes + ID_AT),
+        .address = le64_get(bytes + ADDRESS_AT),
+        .bytes = le64_get(bytes + BYTES_AT),
+        .alignment = le64_get(bytes + ALIGNMENT_AT),
+        .created_ns = le64_get(bytes + CREATED_AT),
+        .dimensions = le32_get(bytes + DIMENSIONS_AT),
+        .in_place = (flags & IN_PLACE) != 0,
+        .one_node = (flags & ONE_NODE) != 0,
+    };
+    if (info->id == 0 && state == REGION_FREE)
+        return MCOMP_OK;
+    for (uint32_t i = 0; i < MCOMP_REGION_DIMENSIONS_MAX; i++)
+        info->shape[i] = le64_get(bytes + SHAPE_AT + i * sizeof(uint64_t));
+    entry->state = (enum region_state)state;
+    bool whole = take_text(info->name, bytes + NAME_AT, NAME_BYTES) && take_text(info->type, bytes + TYPE_AT, TYPE_BYTES);
+    if (whole && info->id != 0 && (state == REGION_IN_USE || state == REGION_DROPPED) && info->bytes > 0 && info->address < limit &&
+        info->bytes <= limit - info->address && region_check_name(info->name, &ignored) == MCOMP_OK && is_array_whole(info))
+        return MCOMP_OK;
+    return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu32 " of the directory of regions is damaged: a program wrote over it", entry->place);
+}
+
+void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_ENTRY_BYTES])
+{
+    const struct mcomp_region_info *info = &entry->info;
+    memset(bytes, 0, REGION_ENTRY_BYTES);
+    le64_put(bytes + ID_AT, info->id);
+    le32_put(bytes + STATE_AT, entry->state);
+    le32_put(bytes + FLAGS_AT, (info->in_place ? IN_PLACE : 0u) | (info->one_node ? ONE_NODE : 0u));
+    le64_put(bytes + ADDRESS_AT, info->address);
+    le64_put(bytes + BYTES_AT, info->bytes);
+    le64_put(bytes + ALIGNMENT_AT, info->alignment);
+    le64_put(bytes + CREATED_AT, info->created_ns);
+    le32_put(bytes + DIMENSIONS_AT, info->dimensions);
+    memcpy(bytes + TYPE_AT, info->type, strnlen(info->type, TYPE_BYTES));
+    memcpy(bytes + NAME_AT, info->name, strnlen(info->name, NAME_BYTES));
+    for (uint32_t i = 0; i < info->dimensions; i++)
+        le64_put(bytes + SHAPE_AT + i * sizeof(uint64_t), info->shape[i]);
+}
+
+/* ---- names and types ---- */
+
+static bool is_letter(char c)
+{
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
+}
+
+static bool is_digit(char c)
+{
+    return c >= '0' && c <= '9';
+}
+
+enum mcomp_status region_check_name(const char *name, struct err *err)
+{
+    char quoted[TEXT_QUOTE_BYTES];
+    size_t length = 0;
+    while (length <= NAME_BYTES && name[length] && (is_letter(name[length]) || is_digit(name[length]) || strchr("._-/", name[length])))
+        length++;
+    if (name[length] == 0 && length <= NAME_BYTES && is_letter(name[0]))
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "%s is not a name for a region: use 1 to %u letters, digits and characters of '._-/', beginning with a letter", text_quote(name, quoted),
+                   NAME_BYTES);
+}
+
+#define PART_PREFIX "dict-"
+
+uint32_t region_later_part(const char *name, char whole[MCOMP_REGION_NAME_BYTES])
+{
+    const char *at = name + sizeof PART_PREFIX - 1;
+    uint32_t part = 0;
+    if (strncmp(name, PART_PREFIX, sizeof PART_PREFIX - 1) != 0 || *at == '0')
+        return 0;
+    for (; is_digit(*at) && part < REGION_DICT_PARTS_MAX; at++)
+        part = part * 10 + (uint32_t)(*at - '0');
+    if (*at != '/' || at[1] == 0 || part >= REGION_DICT_PARTS_MAX)
+        return 0;
+    if (whole)
+        (void)snprintf(whole, MCOMP_REGION_NAME_BYTES, "%s%s", REGION_DICT_PREFIX, at + 1);
+    return part;
+}
+
+uint32_t region_part_of(const struct mcomp_region_info *info, char whole[MCOMP_REGION_NAME_BYTES])
+{
+    bool is_for_part = info->one_node && !info->in_place && !info->type[0] && info->alignment >= REGION_PART_ALIGNMENT;
+    return is_for_part ? region_later_part(info->name, whole) : 0;
+}
+
+enum mcomp_status region_name_part(const char *whole, uint32_t part, char name[MCOMP_REGION_NAME_BYTES], struct err *err)
+{
+    const char *own = whole + sizeof REGION_DICT_PREFIX - 1;
+    int length = part == 0 ? snprintf(name, MCOMP_REGION_NAME_BYTES, "%s", whole) :
+                             snprintf(name, MCOMP_REGION_NAME_BYTES, "%s%" PRIu32 "/%s", PART_PREFIX, part, own);
+    if (length < (int)MCOMP_REGION_NAME_BYTES)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "the name %s is too long for a dictionary on several nodes: use up to %zu characters", own,
+                   MCOMP_REGION_NAME_BYTES - sizeof PART_PREFIX - sizeof "255/" + 1);
+}
+
+/** The number at *at, which is moved behind it. 0: there is none, it begins with 0, or is too large. */
+static uint64_t take_number(const char **at)
+{
+    uint64_t number = 0;
+    if (**at == '0')
+        return 0;
+    for (; is_digit(**at); (*at)++) {
+        number = number * 10 + (uint64_t)(**at - '0');
+        if (number > ITEM_BYTES_MAX)
+            return 0;
+    }
+    return number;
+}
+
+/** The unit of a time, "[ns]" or "[25s]"; nothing is one, too. */
+static bool is_unit(const char *text)
+{
+    size_t length = strlen(text);
+    if (length == 0)
+        return true;
+    if (length < 3 || text[0] != '[' || text[length - 1] != ']')
+        return false;
+    for (size_t i = 1; i < length - 1; i++) {
+        if (!is_letter(text[i]) && !is_digit(text[i]))
+            return false;
+    }
+    return true;
+}
+
+uint64_t region_type_bytes(const char *type)
+{
+    if (strnlen(type, TYPE_BYTES + 1) > TYPE_BYTES || !type[0] || !strchr("<>|", type[0]) || !type[1] || !strchr("biufcmMSUV", type[1]))
+        return 0;
+    const char *behind = type + 2;
+    uint64_t bytes = take_number(&behind);
+    bool is_time = type[1] == 'm' || type[1] == 'M';
+    if (is_time ? !is_unit(behind) : *behind != 0)
+        return 0;
+    return type[1] == 'U' ? bytes * 4 : bytes; /* characters */
+}
+
+enum mcomp_status region_array_bytes(const char *type, const uint64_t *shape, uint32_t dimensions, uint64_t *bytes, struct err *err)
+{
+    char quoted[TEXT_QUOTE_BYTES];
+    *bytes = region_type_bytes(type);
+    if (*bytes == 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not the type of an array's elements: write it as numpy does, such as f8, uint8 or '>i4'",
+                       text_quote(type, quoted));
+    if (dimensions > MCOMP_REGION_DIMENSIONS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu32 " dimensions: an array in a region has at most %u", dimensions, MCOMP_REGION_DIMENSIONS_MAX);
+    for (uint32_t i = 0; i < dimensions; i++) {
+        if (shape[i] == 0)
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "dimension %" PRIu32 " of the array is 0: an empty array needs no region", i);
+        if (__builtin_mul_overflow(*bytes, shape[i], bytes))
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "the array is too large: it has more than 2^64 bytes");
+    }
+    return MCOMP_OK;
+}

@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The names that numpy has for types besides its exact notation. */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/regions/format.h"
+
+/** Numbers, with their names on 64-bit Linux. */
+static const struct {
+    const char *code, *names;
+} numbers[] = {
+    {"b1", " ? bool "},
+    {"i1", " b byte int8 "},
+    {"u1", " B ubyte uint8 "},
+    {"i2", " h short int16 "},
+    {"u2", " H ushort uint16 "},
+    {"i4", " i intc int32 "},
+    {"u4", " I uintc uint32 "},
+    {"i8", " l q p int long longlong intp int64 "},
+    {"u8", " L Q P uint ulong ulonglong uintp uint64 "},
+    {"f2", " e half float16 "},
+    {"f4", " f single float32 "},
+    {"f8", " d double float float64 "},
+    {"f16", " g longdouble float128 "},
+    {"c8", " F csingle complex64 "},
+    {"c16", " D cdouble complex complex128 "},
+    {"c32", " G clongdouble complex256 "},
+};
+
+/** "float64" or "f8" → "f8"; NULL: it is no number of numpy's. */
+static const char *find_number(const char *name)
+{
+    char word[MCOMP_REGION_TYPE_BYTES + 2];
+    snprintf(word, sizeof word, " %s ", name);
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++)
+        if (strcmp(numbers[i].code, name) == 0 || (!strchr(name, ' ') && strstr(numbers[i].names, word)))
+            return numbers[i].code;
+    return NULL;
+}
+
+bool region_type_find(const char *name, char type[MCOMP_REGION_TYPE_BYTES])
+{
+    static const struct {
+        const char *name, *code;
+    } times[] = {{"datetime64", "M8"}, {"timedelta64", "m8"}, {"M8", "M8"}, {"m8", "m8"}};
+    if (region_type_bytes(name) != 0) {
+        snprintf(type, MCOMP_REGION_TYPE_BYTES, "%s", name);
+        return true;
+    }
+    const char order = *name && strchr("<>=|", *name) ? *name++ : '=', *code = find_number(name), *unit = "";
+    for (size_t i = 0; i < sizeof times / sizeof *times && !code; i++) {
+        if (strncmp(name, times[i].name, strlen(times[i].name)) == 0) {
+            code = times[i].code;
+            unit = name + strlen(times[i].name);
+        }
+    }
+    if (!code && *name && strchr("SUV", *name))
+        code = name;
+    if (!code)
+        return false;
+    bool is_of_bytes = strcmp(code + 1, "1") == 0 || *code == 'S' || *code == 'V';
+    int n = snprintf(type, MCOMP_REGION_TYPE_BYTES, "%c%s%s", is_of_bytes && *code != 'U' ? '|' : order == '>' ? '>' : '<', code, unit);
+    return n > 0 && n < (int)MCOMP_REGION_TYPE_BYTES && region_type_bytes(type) != 0;
+}

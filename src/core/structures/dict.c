@@ -1,0 +1,548 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/structures/dict.h"
+
+#include "base/le.h"
+#include "core/structures/dict_block.h"
+#include "core/structures/dict_long.h"
+#include "core/structures/event_log.h"
+#include "core/structures/limiter.h"
+#include "core/structures/siphash.h"
+
+#define US_PER_MS 1000u
+#define CACHE_LINE_BYTES 64u
+#define FETCHED_LINES 3u /* of an entry: most have no more */
+#define GOLDEN_TURN 0x9e3779b9u /* 2^32 divided by the golden ratio: its multiples are spread evenly, however many there are */
+
+/* ---- the region ---- */
+
+#define MAGIC "mcompdic"
+#define QUEUE_MAGIC "mcompjob"
+#define LOG_MAGIC "mcomplog"
+#define FORMAT 1u
+#define OPTION_CACHE 1u
+#define SLOTS_MIN 8192u           /* their words fill less than a block together with the head */
+#define SLOTS_FOR_BLOCK 64u
+#define INITIAL_BLOCKS 16u        /* a small dictionary in a large region touches few pages */
+#define BLOCKS_MIN 2u
+#define LATER_TEXT "this was written by a later version of mcomp: update this node"
+#define DAMAGED_TEXT "the head is damaged: a program wrote over it"
+#define LONGER_TEXT "the region is longer by now: look its name up, and open it again"
+
+struct region_head {
+    char magic[8];
+    uint32_t format;
+    uint32_t needs;         /* bits for what a node must know beside the format: DICT_NEEDS_… */
+    uint64_t id;
+    uint32_t unused_part;   /* 0 */
+    uint32_t parts;         /* as in struct dict; of a queue or a log: 1 */
+    uint32_t options;       /* OPTION_…; of a queue: how often a job may be taken */
+    uint32_t slots;
+    uint32_t initial, used; /* as in struct dict. Of a log: current, used */
+    uint64_t first;
+    uint64_t unused;
+};
+_Static_assert(sizeof(struct region_head) == DICT_HEAD_BYTES && offsetof(struct region_head, used) == DICT_USED_AT &&
+                   offsetof(struct region_head, needs) == DICT_NEEDS_AT && offsetof(struct region_head, id) == DICT_ID_AT &&
+                   offsetof(struct region_head, initial) == EVENTS_RING_AT, "format");
+
+static uint32_t blocks_in(uint64_t bytes, uint64_t first)
+{
+    uint64_t blocks = bytes > first ? (bytes - first) / DICT_BLOCK_BYTES : 0;
+    return blocks < UINT32_MAX ? (uint32_t)blocks : UINT32_MAX;
+}
+
+/* Where the first block begins if something else ends here. */
+static uint64_t first_block(uint64_t place, uint64_t end)
+{
+    return end + (DICT_BLOCK_BYTES - (place + end) % DICT_BLOCK_BYTES) % DICT_BLOCK_BYTES;
+}
+
+static bool make_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, struct region_head *made)
+{
+    uint64_t slots = SLOTS_MIN;
+    while (slots < bytes / DICT_BLOCK_BYTES * SLOTS_FOR_BLOCK && slots < UINT32_C(1) << 31)
+        slots *= 2;
+    const struct dict dict = {.slots = (uint32_t)slots, .attempts = memcmp(made->magic, QUEUE_MAGIC, sizeof made->magic) == 0};
+    uint64_t first = first_block(place, dict_table_end(&dict));
+    uint32_t blocks = blocks_in(bytes, first), least = dict.attempts ? 1 : INITIAL_BLOCKS; /* a step on a queue looks at all blocks */
+    uint32_t initial = slots / DICT_MOVED_SLOTS_MAX > least ? (uint32_t)(slots / DICT_MOVED_SLOTS_MAX) : least;
+    bool is_cache = !dict.attempts && made->options & OPTION_CACHE;
+    made->format = FORMAT;
+    made->parts = made->parts ? made->parts : 1;
+    made->slots = (uint32_t)slots;
+    made->initial = made->used = is_cache || initial > blocks ? blocks : initial;
+    made->first = first;
+    memcpy(head, made, sizeof *made);
+    return blocks >= BLOCKS_MIN;
+}
+
+bool dict_make_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, uint64_t id, const struct dict_options *options)
+{
+    struct region_head made = {.magic = MAGIC, .id = id, .parts = options->parts, .options = options->cache ? OPTION_CACHE : 0};
+    return make_head(head, bytes, place, &made);
+}
+
+bool dict_make_queue_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, uint64_t id, uint32_t attempts)
+{
+    struct region_head made = {.magic = QUEUE_MAGIC, .id = id, .options = attempts};
+    return make_head(head, bytes, place, &made);
+}
+
+bool dict_make_log_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, uint64_t id)
+{
+    const struct region_head made = {.magic = LOG_MAGIC, .format = FORMAT, .id = id, .parts = 1, .used = 1, .first = first_block(place, DICT_HEAD_BYTES)};
+    memcpy(head, &made, sizeof made);
+    return blocks_in(bytes, made.first) >= BLOCKS_MIN;
+}
+
+/* The same errors as of dict_read_head(). */
+static enum mcomp_status read_log_head(const struct region_head *found, uint64_t bytes, struct dict *dict, struct err *err)
+{
+    if (found->format != FORMAT || found->needs || found->unused_part || found->parts != 1 || found->options)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, LATER_TEXT);
+    *dict = (struct dict){.id = found->id, .first = found->first, .used = found->used, .blocks = blocks_in(bytes, found->first), .is_log = true,
+                          .current = found->initial};
+    if (found->first < DICT_HEAD_BYTES || dict->current >= dict->used)
+        return err_set(err, MCOMP_DATA_LOSS, DAMAGED_TEXT);
+    return dict->used <= dict->blocks ? MCOMP_OK : err_set(err, MCOMP_NOT_FOUND, LONGER_TEXT);
+}
+
+enum mcomp_status dict_read_head(const uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, struct dict *dict, struct err *err)
+{
+    static const uint8_t zeros[DICT_HEAD_BYTES];
+    struct region_head found;
+    memcpy(&found, head, sizeof found);
+    if (memcmp(head, zeros, sizeof zeros) == 0)
+        return err_set(err, MCOMP_NOT_FOUND, "nothing is there yet: open it first");
+    bool is_queue = memcmp(found.magic, QUEUE_MAGIC, sizeof found.magic) == 0;
+    if (memcmp(found.magic, LOG_MAGIC, sizeof found.magic) == 0)
+        return read_log_head(&found, bytes, dict, err);
+    if (!is_queue && memcmp(found.magic, MAGIC, sizeof found.magic) != 0)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the region holds something else than a dictionary, a queue of jobs or a log: choose another name");
+    if (found.format != FORMAT || found.needs & ~(DICT_NEEDS_PIECES | DICT_NEEDS_WINDOWS) || found.unused_part ||
+        found.parts > (is_queue ? 1 : DICT_PARTS_MAX) || (!is_queue && found.options & ~OPTION_CACHE))
+        return err_set(err, MCOMP_FAILED_PRECONDITION, LATER_TEXT);
+    *dict = (struct dict){.id = found.id, .first = found.first, .slots = found.slots, .initial = found.initial, .used = found.used,
+                          .blocks = blocks_in(bytes, found.first), .cache = !is_queue && found.options & OPTION_CACHE,
+                          .parts = found.parts, .has_pieces = found.needs & DICT_NEEDS_PIECES, .has_windows = found.needs & DICT_NEEDS_WINDOWS,
+                          .attempts = is_queue ? found.options : 0};
+    if (is_queue && dict->blocks > dict->slots)
+        dict->blocks = dict->slots;
+    bool is_power = found.slots && (found.slots & (found.slots - 1)) == 0;
+    if (!is_power || found.parts == 0 || found.first < dict_table_end(dict) || found.initial == 0 || found.initial > found.slots ||
+        found.initial > found.used || (is_queue && found.options == 0))
+        return err_set(err, MCOMP_DATA_LOSS, DAMAGED_TEXT);
+    if (found.used > dict->blocks)
+        return err_set(err, MCOMP_NOT_FOUND, LONGER_TEXT);
+    return MCOMP_OK;
+}
+
+void dict_set_used(uint8_t head[DICT_HEAD_BYTES], uint32_t block)
+{
+    uint32_t used = le32_get(head + DICT_USED_AT);
+    used = block < used ? used : block + 1;
+    memcpy(head + DICT_USED_AT, &used, sizeof used);
+}
+
+uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes)
+{
+    return siphash_1_3(dict->id, 0, key, bytes);
+}
+
+uint64_t dict_piece_hash(const struct dict *dict, const struct dict_piece *piece)
+{
+    uint32_t turn = (uint32_t)(piece->id >> 32) + piece->number * GOLDEN_TURN;
+    return (uint64_t)turn * dict->slots >> 32 << 32 | (uint32_t)(piece->id + piece->number);
+}
+
+/* ---- entries ---- */
+
+/* Where a key is in its block, or would be. */
+struct found {
+    uint32_t at;             /* unit; 0: it is not there */
+    uint32_t link;           /* byte of the block that names the entry; without one, its chain */
+    struct entry_head entry;
+    bool live;               /* it is there, and has not expired */
+};
+
+/* False: the block is damaged. */
+static ALWAYS_INLINE bool find(const uint8_t *block, const struct block_head *head, uint64_t hash, const void *key, uint32_t key_bytes, bool is_piece,
+                               uint64_t now_ms, struct found *found)
+{
+    *found = (struct found){.link = chain_at(hash)};
+    uint32_t link = found->link, left = head->entries;
+    for (uint32_t at; (at = unit_get(block, link)) != 0; link = at * UNIT) {
+        struct entry_head entry;
+        if (left-- == 0 || !entry_get(block, head, at, &entry))
+            return false;
+        if (entry.key_bytes != key_bytes || memcmp(entry_key(block, at), key, key_bytes) != 0 || entry_is_piece(&entry) != is_piece)
+            continue;
+        *found = (struct found){.at = at, .link = link, .entry = entry, .live = !entry_has_expired(&entry, now_ms)};
+        return true;
+    }
+    return true;
+}
+_Static_assert(offsetof(struct entry_head, next) == 0, "an entry is the link to the next");
+
+static void show(const uint8_t *block, uint32_t at, const struct entry_head *head, struct dict_entry *entry)
+{
+    const uint8_t *key = entry_key(block, at);
+    *entry = (struct dict_entry){.key = key, .key_bytes = head->key_bytes, .version = head->version, .end_ms = entry_end_ms(head)};
+    entry->value = (struct dict_value){entry_type(head), head->value_bytes, key + head->key_bytes};
+}
+
+enum dict_says dict_get(const uint8_t *block, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms, struct dict_entry *entry)
+{
+    struct block_head head;
+    struct found found;
+    if (!block_head_get(block, &head) || !find(block, &head, hash, key, key_bytes, false, now_ms, &found))
+        return DICT_DAMAGED;
+    if (!found.live)
+        return DICT_REFUSED;
+    show(block, found.at, &found.entry, entry);
+    return DICT_DONE;
+}
+
+enum dict_says dict_get_piece(const uint8_t *block, uint64_t hash, const struct dict_piece *piece, struct dict_value *value)
+{
+    struct block_head head;
+    struct found found;
+    struct dict_entry entry;
+    if (!block_head_get(block, &head) || !find(block, &head, hash, piece, sizeof *piece, true, 0, &found))
+        return DICT_DAMAGED;
+    if (!found.at)
+        return DICT_REFUSED;
+    show(block, found.at, &found.entry, &entry);
+    *value = entry.value;
+    return DICT_DONE;
+}
+
+void dict_fetch_chain(const uint8_t *block, uint64_t hash)
+{
+    __builtin_prefetch(block + chain_at(hash));
+}
+
+void dict_fetch_entry(const uint8_t *block, uint64_t hash)
+{
+    const uint8_t *entry = block + unit_get(block, chain_at(hash)) * UNIT;
+    for (uint32_t line = 0; line < FETCHED_LINES; line++) /* the last may lie behind the block, which does no harm */
+        __builtin_prefetch(entry + line * CACHE_LINE_BYTES);
+}
+
+enum dict_says dict_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_visit *visit, void *arg)
+{
+    struct block_head head;
+    if (!block_head_get(block, &head))
+        return DICT_DAMAGED;
+    uint32_t left = head.entries;
+    for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
+        struct entry_head entry;
+        for (uint32_t at = unit_get(block, chain_at(chain)); at != 0; at = entry.next) {
+            if (left-- == 0 || !entry_get(block, &head, at, &entry))
+                return DICT_DAMAGED;
+            if (entry_is_piece(&entry) || entry_has_expired(&entry, now_ms))
+                continue;
+            struct dict_entry shown;
+            show(block, at, &entry, &shown);
+            visit(arg, dict_hash(dict, shown.key, shown.key_bytes), &shown);
+        }
+    }
+    return left == 0 ? DICT_DONE : DICT_DAMAGED;
+}
+
+bool dict_count(const uint8_t bytes[DICT_BLOCK_HEAD_BYTES], struct dict_counts *counts)
+{
+    struct block_head head;
+    if (!block_head_get(bytes, &head))
+        return false;
+    *counts = (struct dict_counts){head.entries - head.pieces, (uint32_t)(head.end - UNITS_BEGIN - head.dead) * UNIT, head.end * UNIT, head.dropped};
+    return true;
+}
+
+/** Returns the space that the pieces of a long value take in their blocks. */
+static uint64_t bytes_of_pieces(uint32_t value_bytes)
+{
+    uint32_t full = value_bytes / DICT_PIECE_BYTES, remainder = value_bytes % DICT_PIECE_BYTES, key_bytes = sizeof(struct dict_piece);
+    return ((uint64_t)full * units_for(key_bytes + DICT_PIECE_BYTES) + (remainder ? units_for(key_bytes + remainder) : 0)) * UNIT;
+}
+
+bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expired *expired)
+{
+    struct block_head head;
+    if (!block_head_get(block, &head))
+        return false;
+    uint32_t left = head.entries;
+    for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
+        struct entry_head entry;
+        for (uint32_t at = unit_get(block, chain_at(chain)); at != 0; at = entry.next) {
+            if (left-- == 0 || !entry_get(block, &head, at, &entry))
+                return false;
+            if (entry_is_piece(&entry) || !entry_has_expired(&entry, now_ms))
+                continue;
+            expired->entries++;
+            expired->bytes += entry.units * UNIT + (entry_is_long(&entry) ? bytes_of_pieces(entry_long(block, at, &entry).bytes) : 0);
+        }
+    }
+    return left == 0;
+}
+
+/* ---- steps ---- */
+
+/* A step that is being worked out. */
+struct work {
+    const uint8_t *block;
+    const struct dict_step *step;
+    struct block_head head;
+    struct found found;
+    uint64_t now_us;
+    struct dict_change *change;
+    struct dict_answer *answer;
+};
+
+static void store(struct dict_change *change, uint32_t at, uint32_t bytes, const void *data)
+{
+    change->store[change->store_count++] = (struct dict_store){at, bytes, data};
+}
+
+static enum dict_says refuse(struct work *work, enum dict_refusal refusal)
+{
+    work->change->refusal = refusal;
+    return DICT_REFUSED;
+}
+
+static uint64_t end_after(const struct work *work, uint64_t ms)
+{
+    return ms ? work->now_us / US_PER_MS + ms : 0;
+}
+
+/* The answer has the entry that was found. */
+static void answer_entry(struct work *work, uint64_t end_ms)
+{
+    struct dict_answer *answer = work->answer;
+    struct dict_entry entry;
+    if (!work->found.live)
+        return;
+    show(work->block, work->found.at, &work->found.entry, &entry);
+    answer->has_value = true;
+    answer->value = entry.value;
+    answer->value_version = entry.version;
+    answer->value_left_ms = end_ms ? end_ms - work->now_us / US_PER_MS : 0;
+}
+
+/* A version that the key never had. */
+static uint64_t next_version(const struct work *work)
+{
+    uint64_t last = work->found.at ? work->found.entry.version : 0;
+    last = work->head.removed > last ? work->head.removed : last;
+    return work->now_us > last ? work->now_us : last + 1;
+}
+
+/* The entry gets this value: where it is, if it has room there, else as a new one. */
+static enum dict_says set(struct work *work, const struct dict_value *value, uint64_t end_ms)
+{
+    const struct dict_step *step = work->step;
+    struct dict_change *change = work->change;
+    struct found *found = &work->found;
+    if (value->bytes > DICT_STORED_BYTES_MAX)
+        return DICT_NO_ROOM;
+    uint32_t bytes = step->key_bytes + value->bytes, units = units_for(bytes), at = found->at;
+    struct entry_head entry = {.next = found->entry.next, .units = found->entry.units, .key_bytes = (uint16_t)step->key_bytes,
+                               .value_bytes = (uint16_t)value->bytes, .end = end_ms | (uint64_t)value->type << ENTRY_TYPE_SHIFT, .version = next_version(work)};
+    entry.end |= step->is_piece ? ENTRY_PIECE : 0;
+    if (!at || entry.units < units) {
+        if (work->head.end + units > UNITS_END)
+            return DICT_NO_ROOM;
+        entry.next = at ? entry.next : unit_get(work->block, found->link); /* a new key becomes the first of its chain */
+        entry.units = (uint16_t)units;
+        work->head.dead = (uint16_t)(work->head.dead + found->entry.units);
+        work->head.entries = (uint16_t)(work->head.entries + !at);
+        work->head.pieces = (uint16_t)(work->head.pieces + (!at && step->is_piece));
+        change->link = work->head.end;
+        at = work->head.end;
+        work->head.end = (uint16_t)(work->head.end + units);
+        memcpy(change->block_head, &work->head, sizeof work->head);
+        store(change, 0, sizeof work->head, change->block_head);
+        store(change, found->link, sizeof change->link, &change->link);
+    }
+    memcpy(change->entry, &entry, sizeof entry);
+    memcpy(change->entry + sizeof entry, step->key, step->key_bytes);
+    if (value->bytes > 0) /* else data may be NULL */
+        memcpy(change->entry + sizeof entry + step->key_bytes, value->data, value->bytes);
+    store(change, at * UNIT, (uint32_t)sizeof entry + bytes, change->entry);
+    work->answer->version = entry.version;
+    return DICT_DONE;
+}
+
+/* Conditions of PUT, REMOVE and CHECK. 0: they hold. */
+static enum dict_refusal look_at_conditions(const struct work *work)
+{
+    const struct dict_step *step = work->step;
+    bool live = work->found.live;
+    if (live && step->if_absent)
+        return DICT_PRESENT;
+    if (!live && (step->if_present || step->if_version))
+        return DICT_ABSENT;
+    return step->if_version && work->found.entry.version != step->if_version ? DICT_VERSION : (enum dict_refusal)0;
+}
+
+static enum dict_says do_remove(struct work *work)
+{
+    struct dict_change *change = work->change;
+    const struct found *found = &work->found;
+    if (!found->at)
+        return DICT_DONE;
+    work->head.removed = found->entry.version > work->head.removed ? found->entry.version : work->head.removed;
+    work->head.dead = (uint16_t)(work->head.dead + found->entry.units);
+    work->head.entries--;
+    work->head.pieces = (uint16_t)(work->head.pieces - entry_is_piece(&found->entry));
+    change->link = found->entry.next;
+    memcpy(change->block_head, &work->head, sizeof work->head);
+    store(change, 0, sizeof work->head, change->block_head);
+    store(change, found->link, sizeof change->link, &change->link);
+    return DICT_DONE;
+}
+
+static enum dict_says do_add(struct work *work)
+{
+    const struct dict_value *delta = &work->step->value;
+    struct dict_entry entry = {.value = *delta, .end_ms = end_after(work, work->step->expire_ms)};
+    uint64_t sum = le64_get(delta->data);
+    if (work->found.live) {
+        show(work->block, work->found.at, &work->found.entry, &entry);
+        if (entry.value.type != delta->type)
+            return refuse(work, DICT_TYPE);
+        int64_t total;
+        double real, more;
+        if (delta->type == DICT_REAL) {
+            memcpy(&real, entry.value.data, sizeof real);
+            memcpy(&more, delta->data, sizeof more);
+            real += more;
+            memcpy(&sum, &real, sizeof sum);
+        } else if (__builtin_add_overflow((int64_t)le64_get(entry.value.data), (int64_t)sum, &total)) {
+            return refuse(work, DICT_RANGE);
+        } else {
+            sum = (uint64_t)total;
+        }
+    }
+    le64_put(work->change->sum, sum);
+    work->answer->has_value = true;
+    work->answer->value = (struct dict_value){delta->type, sizeof sum, work->change->sum};
+    return set(work, &work->answer->value, entry.end_ms);
+}
+
+static __attribute__((noinline)) enum dict_says do_allow(struct work *work)
+{
+    struct dict_entry entry;
+    struct limiter_state state;
+    if (work->found.live) {
+        show(work->block, work->found.at, &work->found.entry, &entry);
+        if (entry.value.type != DICT_LIMIT)
+            return refuse(work, DICT_TYPE);
+    }
+    limiter_allow(work->step, work->found.live ? &entry.value : NULL, work->now_us, &state, work->answer);
+    if (!work->answer->allowed)
+        return DICT_DONE;
+    return set(work, &(struct dict_value){DICT_LIMIT, state.bytes, state.data}, le64_get(state.data) / US_PER_MS + 1);
+}
+
+static enum dict_says do_renew(struct work *work)
+{
+    struct dict_change *change = work->change;
+    struct entry_head entry = work->found.entry;
+    uint64_t end_ms = end_after(work, work->step->expire_ms);
+    if (!work->found.live)
+        return DICT_DONE;
+    answer_entry(work, end_ms);
+    entry.end = end_ms | entry.end >> ENTRY_TYPE_SHIFT << ENTRY_TYPE_SHIFT;
+    memcpy(change->entry, &entry, sizeof entry);
+    store(change, work->found.at * UNIT, sizeof entry, change->entry);
+    return DICT_DONE;
+}
+
+static enum dict_says do_step(struct work *work)
+{
+    const struct dict_step *step = work->step;
+    enum dict_refusal refusal = look_at_conditions(work);
+    if (refusal)
+        return refuse(work, refusal);
+    if (step->want_before)
+        answer_entry(work, entry_end_ms(&work->found.entry));
+    switch (step->kind) {
+    case DICT_PUT:
+        return set(work, &step->value, end_after(work, step->expire_ms));
+    case DICT_REMOVE:
+        return do_remove(work);
+    case DICT_ADD:
+        return do_add(work);
+    case DICT_ALLOW:
+    case DICT_ALLOW_STRICT:
+        return do_allow(work);
+    case DICT_RENEW:
+        return do_renew(work);
+    case DICT_CHECK:
+    case DICT_APPEND: /* of other structures */
+        break;
+    }
+    return DICT_DONE;
+}
+
+enum dict_says dict_do(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change, struct dict_answer *answer)
+{
+    struct work work = {.block = block, .step = step, .now_us = now_us, .change = change, .answer = answer};
+    change->store_count = 0;
+    change->refusal = 0;
+    *answer = (struct dict_answer){0};
+    if (!block_head_get(block, &work.head) || !find(block, &work.head, step->hash, step->key, step->key_bytes, step->is_piece, now_us / US_PER_MS, &work.found))
+        return DICT_DAMAGED;
+    answer->found = work.found.live;
+    enum dict_says says = do_step(&work);
+    bool was_long = work.found.at && entry_is_long(&work.found.entry);
+    if (__builtin_expect(was_long, 0) && step->kind != DICT_RENEW && step->kind != DICT_CHECK && change->store_count > 0)
+        answer->gone = entry_long(block, work.found.at, &work.found.entry);
+    if (says == DICT_DONE && !block_head_is_sane(&work.head)) /* then it was wrong before: entries need more room than there is */
+        return DICT_DAMAGED;
+    return says;
+}
+
+/* ---- the entry of a long value ---- */
+
+/* As find(), by the value that it names. */
+static bool find_owner(const uint8_t *block, const struct block_head *head, const struct dict_piece *piece, struct found *found)
+{
+    *found = (struct found){.link = chain_at(piece->owner)};
+    uint32_t link = found->link, left = head->entries;
+    for (uint32_t at; (at = unit_get(block, link)) != 0; link = at * UNIT) {
+        struct entry_head entry;
+        if (left-- == 0 || !entry_get(block, head, at, &entry))
+            return false;
+        if (!entry_is_long(&entry) || entry_long(block, at, &entry).id != piece->id)
+            continue;
+        *found = (struct found){.at = at, .link = link, .entry = entry};
+        return true;
+    }
+    return true;
+}
+
+enum dict_says dict_find_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t *end_ms)
+{
+    struct block_head head;
+    struct found found;
+    if (!block_head_get(block, &head) || !find_owner(block, &head, piece, &found))
+        return DICT_DAMAGED;
+    *end_ms = entry_end_ms(&found.entry);
+    return found.at ? DICT_DONE : DICT_REFUSED;
+}
+
+enum dict_says dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms, struct dict_change *change)
+{
+    struct work work = {.block = block, .change = change};
+    change->store_count = 0;
+    change->refusal = 0;
+    if (!block_head_get(block, &work.head) || !find_owner(block, &work.head, piece, &work.found))
+        return DICT_DAMAGED;
+    if (!work.found.at)
+        return DICT_REFUSED;
+    work.head.dropped += !entry_has_expired(&work.found.entry, now_ms);
+    enum dict_says says = do_remove(&work);
+    return block_head_is_sane(&work.head) ? says : DICT_DAMAGED;
+}

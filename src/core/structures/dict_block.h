@@ -1,0 +1,148 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** How entries lie in a block of a dictionary. Private to structures/.
+ *
+ *      0      struct block_head
+ *      64     the first entry of each of 1,024 chains, 2 bytes each. The low ten bits of the hash of a key are its chain
+ *      2,112  entries: struct entry_head, key, value; at multiples of 16 bytes
+ *
+ *  Places of entries are counted in units of 16 bytes; 0: none. */
+#ifndef CORE_STRUCTURES_DICT_BLOCK_H
+#define CORE_STRUCTURES_DICT_BLOCK_H
+
+#include <stdatomic.h>
+#include <string.h>
+
+#include "core/structures/dict.h"
+
+#define UNIT 16u
+#define CHAINS 1024u
+#define CHAINS_AT 64u
+#define UNITS_BEGIN ((CHAINS_AT + 2 * CHAINS) / UNIT)
+#define UNITS_END (DICT_BLOCK_BYTES / UNIT)
+
+struct block_head {
+    uint64_t removed;   /* highest version of what was removed here, or moved away */
+    uint16_t end;       /* unit behind the last entry; 0: there never was one */
+    uint16_t dead;      /* units before it that no entry needs any more */
+    uint16_t entries;   /* with pieces */
+    uint16_t pieces;
+    uint64_t dropped;   /* entries that the cache dropped before their end */
+};
+_Static_assert(sizeof(struct block_head) == DICT_BLOCK_HEAD_BYTES && DICT_BLOCK_HEAD_BYTES <= CHAINS_AT, "format");
+
+struct entry_head {
+    uint16_t next;      /* entry of the chain */
+    uint16_t units;     /* its room */
+    uint16_t key_bytes, value_bytes;
+    uint64_t end;       /* ms by the region's clock, 0: none; with the type above ENTRY_TYPE_SHIFT, and ENTRY_PIECE */
+    uint64_t version;
+};
+_Static_assert(sizeof(struct entry_head) == DICT_ENTRY_HEAD_BYTES, "format");
+_Static_assert((UNITS_END - UNITS_BEGIN) / 2 == DICT_BLOCK_ENTRIES_MAX, "an entry has two units or more");
+#define ENTRY_TYPE_SHIFT 48
+#define ENTRY_LONG ((uint64_t)DICT_LONG << ENTRY_TYPE_SHIFT)
+#define ENTRY_PIECE (UINT64_C(0x200) << ENTRY_TYPE_SHIFT) /* the key is a struct dict_piece */
+
+/** Copy what dict_get() checks before it uses it. The compiler must not load it again from the block, whose bytes may change. */
+static inline void load_once(void *to, const uint8_t *from, size_t bytes)
+{
+    memcpy(to, from, bytes);
+    atomic_signal_fence(memory_order_seq_cst);
+}
+
+static inline uint32_t units_for(uint32_t key_and_value_bytes)
+{
+    return (DICT_ENTRY_HEAD_BYTES + key_and_value_bytes + UNIT - 1) / UNIT;
+}
+
+static inline uint32_t chain_at(uint64_t hash)
+{
+    return CHAINS_AT + 2 * (uint32_t)(hash % CHAINS);
+}
+
+static inline uint16_t unit_get(const uint8_t *block, uint32_t at)
+{
+    uint16_t unit;
+    load_once(&unit, block + at, sizeof unit);
+    return unit;
+}
+
+static inline bool block_head_is_sane(const struct block_head *head)
+{
+    return head->end >= UNITS_BEGIN && head->end <= UNITS_END && head->dead <= head->end - UNITS_BEGIN && head->entries <= DICT_BLOCK_ENTRIES_MAX &&
+           head->pieces <= head->entries;
+}
+
+/** False: it is damaged. */
+static inline bool block_head_get(const uint8_t *block, struct block_head *head)
+{
+    load_once(head, block, sizeof *head);
+    head->end = head->end ? head->end : UNITS_BEGIN;
+    return block_head_is_sane(head);
+}
+
+static inline enum dict_type entry_type(const struct entry_head *entry)
+{
+    return (enum dict_type)((entry->end & ~ENTRY_PIECE) >> ENTRY_TYPE_SHIFT);
+}
+
+static inline bool entry_is_long(const struct entry_head *entry)
+{
+    return entry->end & ENTRY_LONG;
+}
+
+static inline bool entry_is_piece(const struct entry_head *entry)
+{
+    return entry->end & ENTRY_PIECE;
+}
+
+/** Do type and lengths fit together? */
+static inline bool entry_has_form(const struct entry_head *entry)
+{
+    uint64_t type = entry->end >> ENTRY_TYPE_SHIFT;
+    bool is_number = type == DICT_INTEGER || type == DICT_REAL;
+    if (__builtin_expect(type < DICT_LIMIT, 1))
+        return type >= DICT_DATA && (!is_number || entry->value_bytes == DICT_NUMBER_BYTES);
+    if (type == DICT_LIMIT)
+        return entry->value_bytes % DICT_WINDOW_RECORD_BYTES == DICT_NUMBER_BYTES && entry->value_bytes / DICT_WINDOW_RECORD_BYTES <= DICT_WINDOW_RECORDS_MAX;
+    if (entry_is_piece(entry))
+        return entry_type(entry) == DICT_DATA && entry->key_bytes == sizeof(struct dict_piece) && entry->value_bytes > 0;
+    type ^= DICT_LONG;
+    return (type == DICT_DATA || type == DICT_TEXT || type == DICT_JSON) && entry->value_bytes >= sizeof(struct dict_long);
+}
+
+/** The entry at a unit. False: there can be none. */
+static inline bool entry_get(const uint8_t *block, const struct block_head *head, uint32_t at, struct entry_head *entry)
+{
+    if (at < UNITS_BEGIN || at + 2 > head->end)
+        return false;
+    load_once(entry, block + at * UNIT, sizeof *entry);
+    return at + entry->units <= head->end && entry->key_bytes >= 1 && entry->key_bytes <= DICT_KEY_BYTES_MAX && entry->value_bytes <= DICT_STORED_BYTES_MAX &&
+           units_for((uint32_t)entry->key_bytes + entry->value_bytes) <= entry->units && entry_has_form(entry);
+}
+
+static inline const uint8_t *entry_key(const uint8_t *block, uint32_t at)
+{
+    return block + at * UNIT + sizeof(struct entry_head);
+}
+
+static inline uint64_t entry_end_ms(const struct entry_head *entry)
+{
+    return entry->end & ((UINT64_C(1) << ENTRY_TYPE_SHIFT) - 1);
+}
+
+/** Which value an entry that is long names. */
+static inline struct dict_long entry_long(const uint8_t *block, uint32_t at, const struct entry_head *entry)
+{
+    struct dict_long named;
+    load_once(&named, entry_key(block, at) + entry->key_bytes + entry->value_bytes - sizeof named, sizeof named);
+    return named;
+}
+
+static inline bool entry_has_expired(const struct entry_head *entry, uint64_t now_ms)
+{
+    uint64_t end_ms = entry_end_ms(entry);
+    return end_ms && end_ms <= now_ms;
+}
+
+#endif

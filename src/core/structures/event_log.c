@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/structures/event_log.h"
+
+#include <stdatomic.h>
+#include <string.h>
+
+/* Before the value of an entry stand the time in ms, the type, and the length. */
+#define HEAD_BYTES 8u
+#define TYPE_SHIFT 16u
+#define TIME_SHIFT 19u
+#define NUMBER_MAX (UINT64_MAX >> 1) /* no log gets there */
+_Static_assert(EVENTS_VALUE_BYTES_MAX < 1u << TYPE_SHIFT && DICT_JSON < 1u << (TIME_SHIFT - TYPE_SHIFT), "format");
+_Static_assert(sizeof(struct events_block) + HEAD_BYTES + EVENTS_VALUE_BYTES_MAX <= DICT_BLOCK_BYTES, "each entry fits into a block");
+
+/* Copy what is checked before it is used. The compiler must not load it again from the block, whose bytes may change. */
+static void load_once(void *to, const uint8_t *from, size_t bytes)
+{
+    memcpy(to, from, bytes);
+    atomic_signal_fence(memory_order_seq_cst);
+}
+
+bool events_look(const uint8_t head[DICT_BLOCK_HEAD_BYTES], struct events_block *block)
+{
+    load_once(block, head, sizeof *block);
+    if (block->first == 0 && block->entries == 0 && block->end == 0)
+        *block = (struct events_block){.first = 1, .end = sizeof *block, .is_closed = block->is_closed};
+    return block->first >= 1 && block->first <= NUMBER_MAX && block->end >= sizeof *block && block->end <= DICT_BLOCK_BYTES &&
+           block->entries <= (block->end - sizeof *block) / HEAD_BYTES;
+}
+
+/* ---- appending ---- */
+
+enum dict_says events_append(const uint8_t *block, const struct dict_value *value, uint64_t now_ms, struct events_change *change)
+{
+    struct events_block *head = &change->block;
+    if (!events_look(block, head))
+        return DICT_DAMAGED;
+    if (head->is_closed)
+        return DICT_REFUSED;
+    if (HEAD_BYTES + value->bytes > DICT_BLOCK_BYTES - head->end)
+        return DICT_NO_ROOM;
+    change->entry = now_ms << TIME_SHIFT | (uint64_t)value->type << TYPE_SHIFT | value->bytes;
+    change->number = head->first + head->entries;
+    change->store[0] = (struct dict_store){0, sizeof *head, head};
+    change->store[1] = (struct dict_store){head->end, HEAD_BYTES, &change->entry};
+    change->store[2] = (struct dict_store){head->end + HEAD_BYTES, value->bytes, value->data};
+    head->entries++;
+    head->end += HEAD_BYTES + value->bytes;
+    return DICT_DONE;
+}
+
+struct events_ring events_next_block(const struct dict *dict)
+{
+    uint32_t next = dict->current + 1;
+    if (next < dict->used)
+        return (struct events_ring){next, dict->used};
+    return next < dict->blocks ? (struct events_ring){next, next + 1} : (struct events_ring){0, dict->used};
+}
+
+enum dict_says events_go_on(const uint8_t *full, struct events_block *closed, struct events_block *opened)
+{
+    if (!events_look(full, closed))
+        return DICT_DAMAGED;
+    if (closed->is_closed || closed->entries == 0)
+        return DICT_REFUSED;
+    closed->is_closed = 1;
+    *opened = (struct events_block){.first = closed->first + closed->entries, .end = sizeof *opened};
+    return DICT_DONE;
+}
+
+/* ---- reading ---- */
+
+uint64_t events_first_ms(const uint8_t block[EVENTS_TIME_BYTES])
+{
+    uint64_t entry;
+    memcpy(&entry, block + sizeof(struct events_block), sizeof entry);
+    return entry >> TIME_SHIFT;
+}
+_Static_assert(sizeof(struct events_block) + HEAD_BYTES == EVENTS_TIME_BYTES, "format");
+
+uint32_t events_find(const struct dict *dict, uint64_t number, dict_look *look, void *arg)
+{
+    uint32_t low = 0, high = dict->used; /* ages: 0 is the oldest. Those from `high` on begin behind the number */
+    while (high - low > 1) {
+        uint32_t middle = low + (high - low) / 2;
+        uint8_t head[DICT_BLOCK_HEAD_BYTES];
+        struct events_block block;
+        if (!look(arg, (uint32_t)(((uint64_t)dict->current + 1 + middle) % dict->used), head))
+            return DICT_NO_BLOCK;
+        if (events_look(head, &block) && block.first <= number)
+            low = middle;
+        else
+            high = middle;
+    }
+    return (uint32_t)(((uint64_t)dict->current + 1 + low) % dict->used);
+}
+
+/* The length of the entry at this byte. 0: there is none. */
+static uint32_t entry_bytes(const uint8_t *block, uint32_t at, uint32_t end)
+{
+    uint64_t entry;
+    if (end - at < HEAD_BYTES)
+        return 0;
+    load_once(&entry, block + at, sizeof entry);
+    uint32_t bytes = HEAD_BYTES + (uint32_t)(entry & ((1u << TYPE_SHIFT) - 1));
+    return bytes <= end - at ? bytes : 0;
+}
+
+bool events_select(const uint8_t *block, uint64_t number, uint32_t entries, uint32_t bytes, struct events_run *run)
+{
+    struct events_block head;
+    if (!events_look(block, &head))
+        return false;
+    uint32_t at = sizeof head, length;
+    uint64_t skipped = number > head.first ? number - head.first : 0;
+    skipped = skipped < head.entries ? skipped : head.entries;
+    for (uint64_t i = 0; i < skipped; i++, at += length)
+        if (!(length = entry_bytes(block, at, head.end)))
+            return false;
+    *run = (struct events_run){.number = head.first + skipped, .at = at, .end = at};
+    uint64_t left = head.entries - skipped;
+    for (left = left < entries ? left : entries; left > 0; left--, run->entries++, run->end += length) {
+        if (!(length = entry_bytes(block, run->end, head.end)))
+            return false;
+        if (run->entries > 0 && run->end + length - at > bytes)
+            break;
+    }
+    return true;
+}
+
+const uint8_t *events_take(const uint8_t *at, const uint8_t *end, struct event *event)
+{
+    uint64_t entry;
+    if ((size_t)(end - at) < HEAD_BYTES)
+        return NULL;
+    memcpy(&entry, at, sizeof entry);
+    uint32_t type = (uint32_t)(entry >> TYPE_SHIFT) & ((1u << (TIME_SHIFT - TYPE_SHIFT)) - 1);
+    uint32_t bytes = (uint32_t)(entry & ((1u << TYPE_SHIFT) - 1));
+    *event = (struct event){entry >> TIME_SHIFT, {(enum dict_type)type, bytes, at + HEAD_BYTES}};
+    bool is_number = type == DICT_INTEGER || type == DICT_REAL;
+    bool is_good = type >= DICT_DATA && type <= DICT_JSON && bytes <= (size_t)(end - at) - HEAD_BYTES && (!is_number || bytes == DICT_NUMBER_BYTES);
+    return is_good ? at + HEAD_BYTES + bytes : NULL;
+}

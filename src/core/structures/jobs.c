@@ -1,0 +1,312 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/structures/jobs.h"
+
+#include "base/le.h"
+#include "core/structures/dict_block.h"
+
+#define US_PER_MS 1000u
+
+/* The value of an entry begins with this. */
+struct job_head {
+    uint64_t due_us;
+    uint32_t attempts;
+    uint8_t phase, type; /* type: of the value behind it */
+    uint16_t unused;
+};
+_Static_assert(sizeof(struct job_head) == DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX, "format");
+_Static_assert(sizeof(struct jobs_head) == 16 && JOBS_HEAD_AT + sizeof(struct jobs_head) <= DICT_TABLE_AT, "format");
+
+/* What changes when a job is taken, kept or given back. It is in one piece. */
+struct job_front {
+    struct entry_head entry;
+    uint8_t key[JOBS_KEY_BYTES];
+    struct job_head head;
+};
+_Static_assert(sizeof(struct job_front) == sizeof(struct entry_head) + JOBS_KEY_BYTES + sizeof(struct job_head), "format");
+
+void jobs_key(uint64_t number, uint8_t key[JOBS_KEY_BYTES])
+{
+    le64_put(key, number);
+}
+
+bool jobs_of_entry(const struct dict_entry *entry, struct job *job)
+{
+    struct job_head head;
+    if (entry->key_bytes != JOBS_KEY_BYTES || (entry->value.type & ~DICT_LONG) != DICT_DATA || entry->value.bytes < sizeof head)
+        return false;
+    memcpy(&head, entry->value.data, sizeof head);
+    *job = (struct job){.number = le64_get(entry->key), .token = entry->version, .attempts = head.attempts, .phase = (enum job_phase)head.phase,
+                        .due_us = head.due_us};
+    job->value = (struct dict_value){(enum dict_type)(head.type | (entry->value.type & DICT_LONG)), entry->value.bytes - (uint32_t)sizeof head,
+                                     entry->value.data + sizeof head};
+    bool is_number = head.type == DICT_INTEGER || head.type == DICT_REAL;
+    return head.phase >= JOB_WAITING && head.phase <= JOB_FAILED && head.type >= DICT_DATA && head.type <= DICT_JSON &&
+           (!is_number || job->value.bytes == DICT_NUMBER_BYTES) && (!dict_is_long(&job->value) || job->value.bytes == sizeof(struct dict_long));
+}
+
+uint64_t jobs_due_us(const struct job *job, uint64_t started_us)
+{
+    uint64_t least_us = job->phase == JOB_TAKEN && job->token < started_us ? started_us + JOBS_GRACE_US : 0;
+    return job->due_us > least_us ? job->due_us : least_us;
+}
+
+/** The token changes in a predictable way, so that a client that has listed the job can retry it, whether or not the failure is stored meanwhile. */
+static void mark_failed(struct job *job)
+{
+    job->phase = JOB_FAILED;
+    job->due_us = 0;
+    job->token++;
+}
+
+void jobs_update_phase(struct job *job, const struct dict *dict, uint64_t now_us, uint64_t started_us)
+{
+    job->due_us = jobs_due_us(job, started_us);
+    if (job->phase == JOB_TAKEN && job->due_us <= now_us && job->attempts >= dict->attempts)
+        mark_failed(job);
+}
+
+/* ---- counts ---- */
+
+struct count_context {
+    const struct dict *dict;
+    uint64_t now_us, started_us;
+    struct job_counts *counts;
+    bool is_damaged;
+};
+
+static void count_job(void *arg, uint64_t hash UNUSED, const struct dict_entry *entry)
+{
+    struct count_context *context = arg;
+    struct job job;
+    if (!jobs_of_entry(entry, &job)) {
+        context->is_damaged = true;
+        return;
+    }
+    jobs_update_phase(&job, context->dict, context->now_us, context->started_us);
+    if (job.phase == JOB_FAILED)
+        context->counts->failed++;
+    else if (job.due_us <= context->now_us)
+        context->counts->waiting++;
+    else if (job.phase == JOB_TAKEN)
+        context->counts->taken++;
+    else
+        context->counts->delayed++;
+}
+
+bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us, struct job_counts *counts)
+{
+    struct count_context context = {.dict = dict, .now_us = now_us, .started_us = started_us, .counts = counts};
+    return dict_each(dict, block, 0, count_job, &context) == DICT_DONE && !context.is_damaged; /* 0: jobs never expire */
+}
+
+/* ---- the next job of a block ---- */
+
+struct next {
+    struct job job;    /* number 0: there is none */
+    uint64_t due_us;
+    uint64_t after_us; /* when the job after it can be taken; 0: there is none */
+};
+
+static uint64_t earlier(uint64_t a, uint64_t b)
+{
+    return a == 0 || (b != 0 && b < a) ? b : a;
+}
+
+static void compare(struct next *next, const struct job *job, uint64_t due_us)
+{
+    bool is_next = next->job.number == 0 || due_us < next->due_us || (due_us == next->due_us && job->number < next->job.number);
+    next->after_us = earlier(next->after_us, is_next ? next->due_us : due_us);
+    if (!is_next)
+        return;
+    next->job = *job;
+    next->due_us = due_us;
+}
+
+/* False: the block is damaged. */
+static bool find_next(const struct jobs_view *view, struct next *next)
+{
+    struct block_head head;
+    *next = (struct next){0};
+    if (!block_head_get(view->block, &head))
+        return false;
+    uint32_t left = head.entries;
+    for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
+        struct entry_head entry;
+        for (uint32_t at = unit_get(view->block, chain_at(chain)); at != 0; at = entry.next) {
+            struct job job;
+            if (left-- == 0 || !entry_get(view->block, &head, at, &entry))
+                return false;
+            const uint8_t *key = entry_key(view->block, at);
+            const struct dict_entry shown = {.key = key, .key_bytes = entry.key_bytes, .version = entry.version,
+                                             .value = {entry_type(&entry), entry.value_bytes, key + entry.key_bytes}};
+            if (entry_is_piece(&entry))
+                continue;
+            if (!jobs_of_entry(&shown, &job) || job.number == 0)
+                return false;
+            if (job.phase != JOB_FAILED)
+                compare(next, &job, jobs_due_us(&job, view->started_us));
+        }
+    }
+    return left == 0;
+}
+
+/* It can be taken, and no block has an earlier job. */
+static bool is_due(const struct jobs_view *view, const struct next *next)
+{
+    return next->job.number != 0 && next->due_us <= view->due_us && next->due_us <= jobs_now_us(&view->head, view->now_us);
+}
+
+/* ---- changes ---- */
+
+/* Store the front of a job anew. is_new: with another token. */
+static void update(const struct jobs_view *view, const struct job *job, bool is_new, struct jobs_change *change)
+{
+    struct job_front front;
+    struct dict_change *block = &change->block;
+    uint32_t at = (uint32_t)(job->value.data - view->block) - (uint32_t)sizeof front;
+    memcpy(&front, view->block + at, sizeof front);
+    front.entry.version = !is_new ? job->token : view->now_us > job->token ? view->now_us : job->token + 1;
+    front.head.due_us = job->due_us;
+    front.head.attempts = job->attempts;
+    front.head.phase = (uint8_t)job->phase;
+    memcpy(block->entry, &front, sizeof front);
+    block->store[block->store_count++] = (struct dict_store){at, sizeof front, block->entry};
+    change->job = *job;
+    change->job.token = front.entry.version;
+}
+
+static enum dict_says refuse(struct jobs_change *change, enum dict_refusal refusal)
+{
+    change->block.refusal = refusal;
+    return DICT_REFUSED;
+}
+
+/* From then on there is a job. All requests that wait for one learn of it. */
+static void announce(const struct jobs_view *view, uint64_t due_us, struct jobs_change *change)
+{
+    change->due_us = earlier(view->due_us, due_us);
+    change->has_head = true;
+}
+
+static enum dict_says put(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
+{
+    uint64_t now_us = jobs_now_us(&view->head, view->now_us);
+    uint8_t key[JOBS_KEY_BYTES];
+    struct job_head head = {.phase = JOB_WAITING, .type = (uint8_t)step->value.type};
+    struct dict_answer answer;
+    if (step->value.bytes > DICT_VALUE_BYTES_MAX)
+        return DICT_NO_ROOM;
+    now_us += now_us == view->head.time_us; /* later than the job before, so that they keep their order */
+    head.due_us = now_us + step->after_ms * US_PER_MS;
+    change->job.number = step->number ? step->number : view->head.last + 1;
+    change->head = (struct jobs_head){change->job.number > view->head.last ? change->job.number : view->head.last, now_us};
+    jobs_key(change->job.number, key);
+    memcpy(change->value, &head, sizeof head);
+    if (step->value.bytes > 0) /* else data may be NULL */
+        memcpy(change->value + sizeof head, step->value.data, step->value.bytes);
+    const struct dict_step entry = {.kind = DICT_PUT, .key = key, .key_bytes = sizeof key, .hash = dict_hash(view->dict, key, sizeof key), .if_absent = true,
+                                    .value = {(enum dict_type)(DICT_DATA | (step->value.type & DICT_LONG)), (uint32_t)sizeof head + step->value.bytes,
+                                              change->value}};
+    enum dict_says says = dict_do(view->block, &entry, view->now_us, &change->block, &answer);
+    announce(view, head.due_us, change);
+    return says == DICT_REFUSED ? DICT_DAMAGED : says; /* the number was never used */
+}
+
+static enum dict_says take(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
+{
+    struct next next;
+    uint64_t now_us = jobs_now_us(&view->head, view->now_us);
+    if (!find_next(view, &next))
+        return DICT_DAMAGED;
+    if (!is_due(view, &next) || next.job.attempts >= view->dict->attempts)
+        return DICT_TIDY;
+    next.job.phase = JOB_TAKEN;
+    next.job.attempts++;
+    next.job.due_us = now_us + step->after_ms * US_PER_MS;
+    update(view, &next.job, true, change);
+    change->due_us = earlier(next.after_us, next.job.due_us);
+    return DICT_DONE;
+}
+
+/* The worker gives the job back, or an operator lets a failed one begin anew. */
+static void retry(const struct jobs_view *view, const struct job_step *step, struct job *job, struct jobs_change *change)
+{
+    if (job->phase == JOB_FAILED)
+        job->attempts = 0;
+    else if (job->phase == JOB_TAKEN && step->unused && job->attempts > 0)
+        job->attempts--;
+    bool has_failed = job->attempts >= view->dict->attempts;
+    uint64_t now_us = jobs_now_us(&view->head, view->now_us);
+    job->phase = has_failed ? JOB_FAILED : JOB_WAITING;
+    job->due_us = has_failed ? 0 : now_us + step->after_ms * US_PER_MS;
+    change->head.time_us = now_us;
+    update(view, job, true, change);
+    if (!has_failed)
+        announce(view, job->due_us, change);
+}
+
+/* KEEP, DONE and RETRY. */
+static enum dict_says change_one(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
+{
+    uint8_t key[JOBS_KEY_BYTES];
+    struct dict_entry entry;
+    struct dict_answer answer;
+    struct job job;
+    jobs_key(step->number, key);
+    uint64_t hash = dict_hash(view->dict, key, sizeof key);
+    enum dict_says says = dict_get(view->block, hash, key, sizeof key, 0, &entry);
+    if (says == DICT_DAMAGED || (says == DICT_DONE && !jobs_of_entry(&entry, &job)))
+        return DICT_DAMAGED;
+    if (says == DICT_DONE && job.token != step->token) /* The worker's token stays valid until the failure is stored: it may still finish the job. */
+        jobs_update_phase(&job, view->dict, jobs_now_us(&view->head, view->now_us), view->started_us);
+    if (says != DICT_DONE || job.token != step->token || (step->kind == JOB_KEEP && job.phase != JOB_TAKEN))
+        return refuse(change, DICT_JOB_LOST);
+    if (step->kind == JOB_DONE) {
+        const struct dict_step removal = {.kind = DICT_REMOVE, .key = key, .key_bytes = sizeof key, .hash = hash};
+        says = dict_do(view->block, &removal, view->now_us, &change->block, &answer);
+        change->gone = answer.gone;
+        return says;
+    }
+    if (step->kind == JOB_RETRY) {
+        retry(view, step, &job, change);
+        return DICT_DONE;
+    }
+    job.due_us = jobs_now_us(&view->head, view->now_us) + step->after_ms * US_PER_MS;
+    update(view, &job, false, change);
+    change->due_us = earlier(view->due_us, job.due_us);
+    return DICT_DONE;
+}
+
+static void begin(const struct jobs_view *view, struct jobs_change *change)
+{
+    change->block.refusal = 0;
+    change->block.store_count = 0;
+    change->has_head = false;
+    change->head = view->head;
+    change->due_us = view->due_us;
+    change->job = (struct job){0};
+    change->gone = (struct dict_long){0};
+}
+
+enum dict_says jobs_do(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
+{
+    begin(view, change);
+    if (step->kind == JOB_PUT)
+        return put(view, step, change);
+    return step->kind == JOB_TAKE ? take(view, step, change) : change_one(view, step, change);
+}
+
+enum dict_says jobs_tidy(const struct jobs_view *view, struct jobs_change *change)
+{
+    struct next next;
+    begin(view, change);
+    if (!find_next(view, &next))
+        return DICT_DAMAGED;
+    change->due_us = next.due_us;
+    if (!is_due(view, &next) || next.job.attempts < view->dict->attempts)
+        return DICT_DONE;
+    mark_failed(&next.job);
+    update(view, &next.job, false, change);
+    change->due_us = next.after_us;
+    return DICT_DONE;
+}

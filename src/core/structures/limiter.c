@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/structures/limiter.h"
+
+#include <string.h>
+
+#include "base/le.h"
+
+#define US_PER_MS 1000u
+
+static uint64_t ms_rounded_up(uint64_t us)
+{
+    return (us + US_PER_MS - 1) / US_PER_MS;
+}
+
+/** Returns the time until the whole limit is available again. */
+static uint64_t time_until_free(const struct dict_value *state, uint64_t now_us)
+{
+    uint64_t free_us = state ? le64_get(state->data) : 0;
+    return free_us > now_us ? free_us - now_us : 0;
+}
+
+/* ---- token bucket ---- */
+
+/** Each count postpones the time at which the bucket is full again by its share of the period. That time may be at most one period ahead. */
+static void allow_by_bucket(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after,
+                            struct dict_answer *answer)
+{
+    uint64_t period_us = step->period_ms * US_PER_MS, ahead_us = time_until_free(before, now_us);
+    uint64_t share_us = (uint64_t)((unsigned __int128)period_us * step->count / step->limit);
+    answer->allowed = ahead_us <= period_us && share_us <= period_us - ahead_us;
+    if (answer->allowed)
+        ahead_us += share_us;
+    else
+        answer->retry_ms = ms_rounded_up(ahead_us + share_us - period_us);
+    if (ahead_us < period_us)
+        answer->left = (uint32_t)((unsigned __int128)(period_us - ahead_us) * step->limit / period_us);
+    le64_put(after->data, now_us + ahead_us);
+    after->bytes = DICT_NUMBER_BYTES;
+}
+
+/* ---- sliding window ---- */
+
+struct window {
+    uint64_t period_us;
+    uint64_t end_us; /* The current time, or that of the newest record if it is later: requests read the clock before they lock the block. */
+    uint64_t total;  /* Sum of the records' counts. */
+    uint32_t length;
+    struct window_record {
+        uint64_t time_us;
+        uint32_t count;
+    } record[DICT_WINDOW_RECORDS_MAX + 1];
+};
+
+/** Appends a record, unless it has left the window. */
+static void add_record(struct window *window, uint64_t time_us, uint32_t count)
+{
+    if (time_us > window->end_us || window->end_us - time_us > window->period_us)
+        return;
+    window->record[window->length++] = (struct window_record){time_us, count};
+    window->total += count;
+}
+
+/** A token bucket does not know when its tokens were taken. The missing ones become one record, which leaves the window when the bucket would be full. */
+static void load_bucket(struct window *window, const struct dict_value *state, uint32_t limit)
+{
+    uint64_t ahead_us = time_until_free(state, window->end_us);
+    ahead_us = ahead_us < window->period_us ? ahead_us : window->period_us;
+    uint32_t count = (uint32_t)(((unsigned __int128)ahead_us * limit + window->period_us - 1) / window->period_us);
+    if (count > 0)
+        add_record(window, window->end_us - (window->period_us - ahead_us < window->end_us ? window->period_us - ahead_us : window->end_us), count);
+}
+
+static void load_window(struct window *window, const struct dict_step *step, const struct dict_value *state, uint64_t now_us)
+{
+    window->period_us = step->period_ms * US_PER_MS;
+    window->end_us = now_us;
+    window->total = window->length = 0;
+    if (!state || state->bytes == DICT_NUMBER_BYTES) {
+        load_bucket(window, state, step->limit);
+        return;
+    }
+    const uint8_t *end = state->data + state->bytes;
+    uint64_t newest_us = le64_get(end - DICT_WINDOW_RECORD_BYTES);
+    window->end_us = newest_us > now_us ? newest_us : now_us;
+    for (const uint8_t *at = state->data + DICT_NUMBER_BYTES; at < end; at += DICT_WINDOW_RECORD_BYTES)
+        add_record(window, le64_get(at), le32_get(at + sizeof(uint64_t)));
+}
+
+/** Removes one record by adding its count to the next one. That count then leaves the window late, by less than one slot, and never early. The window overlaps
+ *  fewer slots than it has records, so two neighbors share a slot. */
+static void merge_two_records(struct window *window)
+{
+    uint64_t slot_us = window->period_us / (DICT_WINDOW_RECORDS_MAX - 1) + 1;
+    struct window_record *record = window->record;
+    uint32_t i = window->length - 2;
+    while (i > 0 && record[i].time_us / slot_us != record[i + 1].time_us / slot_us)
+        i--;
+    record[i + 1].count += record[i].count;
+    window->length--;
+    memmove(&record[i], &record[i + 1], (window->length - i) * sizeof *record);
+}
+
+static void store_window(const struct window *window, struct limiter_state *state)
+{
+    uint8_t *at = state->data + DICT_NUMBER_BYTES;
+    le64_put(state->data, window->end_us + window->period_us);
+    for (uint32_t i = 0; i < window->length; i++, at += DICT_WINDOW_RECORD_BYTES) {
+        le64_put(at, window->record[i].time_us);
+        memcpy(at + sizeof(uint64_t), &window->record[i].count, sizeof window->record[i].count);
+    }
+    state->bytes = (uint32_t)(at - state->data);
+}
+
+/** Returns the first time at which the counts in the window add up to at most `total`. Now they add up to more. */
+static uint64_t time_of_total(const struct window *window, uint64_t total)
+{
+    const struct window_record *record = window->record;
+    for (uint64_t remaining = window->total - record->count; remaining > total; remaining -= record->count)
+        record++;
+    return record->time_us + window->period_us + 1;
+}
+
+static void allow_by_window(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after,
+                            struct dict_answer *answer)
+{
+    struct window window;
+    load_window(&window, step, before, now_us);
+    answer->allowed = window.total + step->count <= step->limit;
+    if (answer->allowed) {
+        add_record(&window, window.end_us, step->count);
+        if (window.length > DICT_WINDOW_RECORDS_MAX)
+            merge_two_records(&window);
+        store_window(&window, after);
+    } else {
+        answer->retry_ms = ms_rounded_up(time_of_total(&window, step->limit - step->count) - now_us);
+    }
+    answer->left = window.total < step->limit ? (uint32_t)(step->limit - window.total) : 0;
+}
+
+void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after, struct dict_answer *answer)
+{
+    (step->kind == DICT_ALLOW_STRICT ? allow_by_window : allow_by_bucket)(step, before, now_us, after, answer);
+}

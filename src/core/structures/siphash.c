@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/structures/siphash.h"
+
+#include "base/le.h"
+
+static inline uint64_t rotate(uint64_t word, unsigned bits)
+{
+    return word << bits | word >> (64 - bits);
+}
+
+static inline void mix(uint64_t v[4])
+{
+    v[0] += v[1];
+    v[2] += v[3];
+    v[1] = rotate(v[1], 13) ^ v[0];
+    v[3] = rotate(v[3], 16) ^ v[2];
+    v[0] = rotate(v[0], 32);
+    v[2] += v[1];
+    v[0] += v[3];
+    v[1] = rotate(v[1], 17) ^ v[2];
+    v[3] = rotate(v[3], 21) ^ v[0];
+    v[2] = rotate(v[2], 32);
+}
+
+static inline void take(uint64_t v[4], uint64_t word)
+{
+    v[3] ^= word;
+    mix(v);
+    v[0] ^= word;
+}
+
+uint64_t siphash_1_3(uint64_t key_low, uint64_t key_high, const void *data, size_t bytes)
+{
+    uint64_t v[4] = {key_low ^ UINT64_C(0x736f6d6570736575), key_high ^ UINT64_C(0x646f72616e646f6d), key_low ^ UINT64_C(0x6c7967656e657261),
+                     key_high ^ UINT64_C(0x7465646279746573)};
+    const uint8_t *at = data, *words_end = at + bytes / 8 * 8;
+    for (; at < words_end; at += 8)
+        take(v, le64_get(at));
+    uint64_t last = (uint64_t)bytes << 56;
+    for (size_t i = 0; i < bytes % 8; i++)
+        last |= (uint64_t)at[i] << 8 * i;
+    take(v, last);
+    v[2] ^= 0xff;
+    mix(v);
+    mix(v);
+    mix(v);
+    return v[0] ^ v[1] ^ v[2] ^ v[3];
+}

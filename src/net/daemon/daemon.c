@@ -1,0 +1,356 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "net/daemon/daemon.h"
+
+#include <errno.h>
+#include <getopt.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/signals.h"
+#include "base/units.h"
+#include "config/endpoint.h"
+#include "net/tls/files.h"
+
+/* ---- options ---- */
+
+static const struct daemon_option common[] = {
+    {"config", "=FILE", 'c', "configuration; default $MCOMP_CONFIG, ./mcomp.cfg, /etc/mcomp/mcomp.cfg"},
+    {"node", "=I", 'n', "this node's number; default $MCOMP_NODE, else the node whose address is this machine's"},
+    {"listen", "=HOST:PORT", 'a', "listen here instead of at the node's address; 0.0.0.0 or [::] for all interfaces"},
+    {"log", "=FILE", 'l', "append log lines to FILE instead of writing them to standard error"},
+    {"log-level", "=LEVEL", 'v', "debug, info (default), warn or error"},
+};
+static const struct daemon_option last[] = {
+    {"help", "", 'h', "print this help and exit"},
+    {"version", "", 'V', "print the version and exit"},
+};
+
+#define COMMON (sizeof common / sizeof *common)
+#define LAST (sizeof last / sizeof *last)
+#define OWN_MAX 8u
+
+static void print_options(const struct daemon_option *options, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        char label[64];
+        if (!options[i].help)
+            continue;
+        snprintf(label, sizeof label, "--%s%s", options[i].name, options[i].value);
+        printf("  %-18s %s\n", label, options[i].help);
+    }
+}
+
+static void print_help(const struct daemon_program *program)
+{
+    printf("Usage: %s [--config FILE] [--node I] [OPTION]...\n%s\n\n", program->name, program->about);
+    print_options(common, COMMON);
+    print_options(program->options, program->option_count);
+    print_options(last, LAST);
+    printf("\n%s\n", program->notes);
+}
+
+int daemon_usage_error(const struct daemon_program *program, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    fprintf(stderr, "%s: ", program->name);
+    vfprintf(stderr, format, args);
+    fprintf(stderr, "; see %s --help\n", program->name);
+    va_end(args);
+    return DAEMON_EXIT_USAGE;
+}
+
+static int take(const struct daemon_program *program, struct daemon_options *options, char letter, const char *value)
+{
+    uint64_t number;
+    struct err err;
+    switch (letter) {
+    case 'c':
+        options->config_path = value;
+        return DAEMON_GO_ON;
+    case 'n':
+        if (value[0] == '-' || units_parse_integer(value, &number, &err) != MCOMP_OK || number >= GRID_NODES_MAX)
+            return daemon_usage_error(program, "--node=%s: expected the number of a node, 0 to 255", value);
+        options->has_node = true;
+        options->node = (uint32_t)number;
+        return DAEMON_GO_ON;
+    case 'a':
+        if (endpoint_parse_listen(&options->listen, value, &err) != MCOMP_OK)
+            return daemon_usage_error(program, "--listen: %s", err.text);
+        return DAEMON_GO_ON;
+    case 'l':
+        options->log_path = value;
+        return DAEMON_GO_ON;
+    case 'v':
+        if (!log_level_parse(value, &options->log_level))
+            return daemon_usage_error(program, "--log-level=%s: expected debug, info, warn or error", value);
+        return DAEMON_GO_ON;
+    case 'h':
+        print_help(program);
+        return DAEMON_EXIT_OK;
+    case 'V':
+        printf("%s %s\n", program->name, MCOMP_VERSION);
+        return DAEMON_EXIT_OK;
+    case '?':
+        return daemon_usage_error(program, "unknown option, or an option without its value");
+    default:
+        return program->take(program->arg, letter, value);
+    }
+}
+
+static size_t add_long(struct option *out, const struct daemon_option *options, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        out[i] = (struct option){.name = options[i].name, .has_arg = options[i].value[0] ? required_argument : no_argument, .val = options[i].letter};
+    return count;
+}
+
+int daemon_parse(const struct daemon_program *program, int argc, char **argv, struct daemon_options *options)
+{
+    MC_ASSERT(program->option_count <= OWN_MAX);
+    struct option long_options[COMMON + OWN_MAX + LAST + 1] = {0};
+    size_t count = add_long(long_options, common, COMMON);
+    count += add_long(long_options + count, program->options, program->option_count);
+    add_long(long_options + count, last, LAST);
+    *options = (struct daemon_options){.log_level = LOG_INFO};
+    bool seen[256] = {false};
+    int letter;
+    while ((letter = getopt_long(argc, argv, "c:n:hV", long_options, NULL)) != -1) {
+        if (letter != '?' && seen[(unsigned char)letter])
+            return daemon_usage_error(program, "option given twice: %s", argv[optind - 1]);
+        seen[(unsigned char)letter] = true;
+        int code = take(program, options, (char)letter, optarg);
+        if (code != DAEMON_GO_ON)
+            return code;
+    }
+    if (optind < argc)
+        return daemon_usage_error(program, "unexpected argument \"%s\"", argv[optind]);
+    return DAEMON_GO_ON;
+}
+
+/* ---- configuration and log ---- */
+
+static enum mcomp_status load(const struct daemon_options *options, struct config *config, uint32_t *node, struct err *err)
+{
+    enum mcomp_status code = config_load(config, options->config_path, stderr, err);
+    if (code != MCOMP_OK)
+        return code;
+    if (options->has_node) {
+        *node = options->node;
+        if (*node >= config->nodes)
+            code = err_set(err, MCOMP_INVALID_ARGUMENT, "--node %u: %s defines nodes 0 to %u", *node, config->path, config->nodes - 1);
+    } else {
+        code = config_self(config, node, err);
+    }
+    if (code != MCOMP_OK)
+        config_free(config);
+    return code;
+}
+
+/** libev has no other way to say that it cannot go on, and would end the process without a word to the log. */
+static void no_loop(const char *what)
+{
+    struct err err;
+    err_sys(&err, errno, "%s", what);
+    log_err(LOG_ERROR, "main", "loop", "", &err);
+    _exit(DAEMON_EXIT_FAILED);
+}
+
+enum mcomp_status daemon_configure(const struct daemon_program *program, const struct daemon_options *options, struct config *config, uint32_t *node)
+{
+    struct err err;
+    ev_set_syserr_cb(no_loop);
+    enum mcomp_status code = log_open(program->name, options->log_level, options->log_path, &err);
+    if (code == MCOMP_OK)
+        code = load(options, config, node, &err);
+    if (code == MCOMP_OK) {
+        char role[64];
+        snprintf(role, sizeof role, "%s-%u", program->name, *node);
+        code = log_open(role, options->log_level, options->log_path, &err);
+        if (code != MCOMP_OK)
+            config_free(config);
+    }
+    if (code != MCOMP_OK) {
+        log_err(LOG_ERROR, "main", "start", "", &err);
+        return code;
+    }
+    char advice[ERR_TEXT_BYTES];
+    for (size_t i = 0; config_advice(config, i, advice); i++)
+        log_line(LOG_WARN, "main", "config", "", "%s", advice);
+    return code;
+}
+
+/* ---- certificates ---- */
+
+/** Whoever reads the key can pass for this node. It may be a group's, as in containers. */
+static void look_at_key(const char *op)
+{
+    struct stat info;
+    struct context_files files;
+    context_files(context_own(), &files);
+    if (stat(files.key, &info) == 0 && info.st_mode & S_IROTH)
+        log_line(LOG_WARN, "secure", op, "", "every user of this machine can read %s, and so pass for this node: run 'chmod o= %s'", files.key, files.key);
+}
+
+/** The server goes on with a certificate that nobody accepts: the clock may be put right, or new files come with the next SIGHUP. */
+static void log_certificate(const char *op)
+{
+    struct identity self;
+    struct err err;
+    char text[IDENTITY_TEXT_BYTES], end[CLOCK_TEXT_BYTES];
+    look_at_key(op);
+    context_self(context_own(), &self);
+    if (context_check_dates(context_own(), &err) != MCOMP_OK)
+        log_err(LOG_ERROR, "secure", op, "", &err);
+    else
+        log_line(LOG_INFO, "secure", op, "", "every connection has TLS; the certificate of %s expires at %s", identity_text(&self, text),
+                 clock_format_utc((uint64_t)self.not_after_s * 1000000000u, end));
+}
+
+/** The client library in this process, whose context is its own, finds the certificate as that of any program does. Later calls, when there are other threads,
+ *  only replace what is there: the C library moves nothing then, and never frees what somebody may read. */
+static enum mcomp_status tell_client(struct err *err)
+{
+    struct context_files files;
+    context_files(context_own(), &files);
+    const char *const told[][2] = {{"MCOMP_CA", files.ca}, {"MCOMP_CERT", files.cert}, {"MCOMP_KEY", files.key}};
+    for (size_t i = 0; i < sizeof told / sizeof *told; i++) {
+        const char *before = getenv(told[i][0]);
+        if ((!before || strcmp(before, told[i][1]) != 0) && setenv(told[i][0], told[i][1], 1) != 0)
+            return err_sys(err, errno, "configure the client library for %s", told[i][1]);
+    }
+    return MCOMP_OK;
+}
+
+/** Of the whole process, like its context. */
+static struct {
+    const struct config *config; /* borrowed: as the process began */
+    uint32_t node;
+} secured;
+
+enum mcomp_status daemon_secure(const struct config *config, uint32_t node)
+{
+    struct context *context;
+    struct err err;
+    enum mcomp_status code = files_open_node(&context, config, node, &err);
+    if (code != MCOMP_OK) {
+        log_err(LOG_ERROR, "secure", "start", "", &err);
+        return code;
+    }
+    context_set_own(context);
+    secured.config = config;
+    secured.node = node;
+    if (!context)
+        return MCOMP_OK;
+    log_certificate("start");
+    code = tell_client(&err);
+    if (code != MCOMP_OK)
+        log_err(LOG_ERROR, "secure", "start", "", &err);
+    return code;
+}
+
+/** Those that mcomp.cfg names now; as before if it has errors, of which rights_reload() tells. */
+static enum mcomp_status find_files(struct context_files *files, struct err *err)
+{
+    struct config config;
+    enum mcomp_status code = MCOMP_OK;
+    context_files(context_own(), files);
+    if (config_load(&config, secured.config->path, NULL, NULL) != MCOMP_OK)
+        return code;
+    if (config.security.on && strcmp(config.grid, secured.config->grid) == 0)
+        code = files_of_node(files, &config, secured.node, err);
+    config_free(&config);
+    return code;
+}
+
+static void reload_certificate(void)
+{
+    struct context_files files;
+    struct err err;
+    if (!context_own())
+        return;
+    if (find_files(&files, &err) == MCOMP_OK && context_move(context_own(), &files, &err) == MCOMP_OK && tell_client(&err) == MCOMP_OK) {
+        log_certificate("reload");
+        return;
+    }
+    err_append(&err, ". The certificate that was read before stays in use");
+    log_err(LOG_ERROR, "secure", "reload", "", &err);
+}
+
+const struct config_endpoint *daemon_listen_at(const struct daemon_options *options, const struct config_endpoint *own)
+{
+    return options->listen.host[0] ? &options->listen : own;
+}
+
+void daemon_need_descriptors(uint32_t wanted, const char *remedy)
+{
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) < 0 || limit.rlim_cur >= wanted)
+        return;
+    limit.rlim_cur = wanted < limit.rlim_max ? wanted : limit.rlim_max;
+    (void)setrlimit(RLIMIT_NOFILE, &limit);
+    if (limit.rlim_cur < wanted) {
+        char keys[64];
+        snprintf(keys, sizeof keys, "limit=%" PRIu64 " wanted=%" PRIu32, (uint64_t)limit.rlim_cur, wanted);
+        log_line(LOG_WARN, "main", "start", keys, "%s", remedy);
+    }
+}
+
+/* ---- signals ---- */
+
+void daemon_block_signals(void)
+{
+    signals_block(NULL);
+}
+
+static void stop_cb(struct ev_loop *loop UNUSED, ev_signal *watcher, int events UNUSED)
+{
+    struct daemon_signals *signals = watcher->data;
+    log_line(LOG_INFO, "main", "stop", "", "received %s: finishing requests in progress", watcher->signum == SIGINT ? "SIGINT" : "SIGTERM");
+    signals->stop(signals->arg);
+}
+
+static void reopen_cb(struct ev_loop *loop UNUSED, ev_signal *watcher, int events UNUSED)
+{
+    struct daemon_signals *signals = watcher->data;
+    struct err err;
+    if (log_reopen(&err) != MCOMP_OK)
+        log_err(LOG_ERROR, "main", "reopen", "", &err);
+    reload_certificate();
+    if (signals->reopen)
+        signals->reopen(signals->arg);
+    log_line(LOG_INFO, "main", "reopen", "", "received SIGHUP: reopening the logs");
+}
+
+static void take_signal(struct daemon_signals *signals, struct ev_loop *loop, ev_signal *watcher, void (*cb)(struct ev_loop *, ev_signal *, int),
+                        int number)
+{
+    ev_signal_init(watcher, cb, number);
+    watcher->data = signals;
+    ev_signal_start(loop, watcher);
+}
+
+static void look_cb(struct ev_loop *loop UNUSED, ev_timer *watcher UNUSED, int events UNUSED)
+{
+}
+
+void daemon_signals_start(struct daemon_signals *signals, struct ev_loop *loop)
+{
+    /* A signal that a run-time library defers (ThreadSanitizer's does) is seen at the next return to it: at the latest after this. */
+    ev_timer_init(&signals->look, look_cb, 1., 1.);
+    ev_timer_start(loop, &signals->look);
+    take_signal(signals, loop, &signals->term, stop_cb, SIGTERM);
+    take_signal(signals, loop, &signals->interrupt, stop_cb, SIGINT);
+    take_signal(signals, loop, &signals->hangup, reopen_cb, SIGHUP);
+    sigset_t none;
+    sigemptyset(&none);
+    pthread_sigmask(SIG_SETMASK, &none, NULL);
+}

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "net/daemon/oplog_line.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/file_permissions.h"
+
+size_t oplog_line_format(const struct oplog_line *line, char text[OPLOG_LINE_BYTES])
+{
+    time_t seconds = (time_t)(line->utc_ns / 1000000000u);
+    struct tm tm;
+    gmtime_r(&seconds, &tm);
+    int n = snprintf(text, OPLOG_LINE_BYTES, "%04d-%02d-%02dT%02d:%02d:%02d.%06uZ client=%s op=%s addr=0x%" PRIx64 " len=%" PRIu64 " status=%s",
+                     tm.tm_year + 1900, tm.tm_mon + 1, tm.tm_mday, tm.tm_hour, tm.tm_min, tm.tm_sec, (unsigned)(line->utc_ns % 1000000000u / 1000u),
+                     line->client, line->op, line->address, line->length, status_name(line->status));
+    if (line->file)
+        n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, " file=%s", line->file);
+    if (line->who[0]) {
+        int from = n;
+        n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, " who=%s", line->who);
+        char *space = strrchr(text + from, ' ');
+        if (space > text + from)
+            *space = '/'; /* values have no spaces */
+    }
+    n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, "\n");
+    MC_ASSERT(n > 0 && (unsigned)n < OPLOG_LINE_BYTES);
+    return (size_t)n;
+}
+
+int oplog_line_open(const char *path, int flags)
+{
+    return open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | flags, 0600);
+}
+
+enum mcomp_status oplog_line_append(const char *path, const struct oplog_line *line, struct err *err)
+{
+    char text[OPLOG_LINE_BYTES];
+    size_t bytes = oplog_line_format(line, text);
+    int fd = oplog_line_open(path, O_NONBLOCK);
+    if (fd < 0)
+        return err_path(err, errno, path, "cannot open operation log %s", path);
+    errno = ENOSPC; /* of a write that stores a part */
+    bool ok = write(fd, text, bytes) == (ssize_t)bytes; /* at once, so that lines of several processes do not mix */
+    int reason = errno;
+    close(fd);
+    return ok ? MCOMP_OK : err_sys(err, reason, "write %s", path);
+}

@@ -1,0 +1,347 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "net/daemon/rights.h"
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/log.h"
+#include "net/tls/tag.h"
+
+#define RANGES_BYTES 200u /* of a list in an error message; a longer one is not repeated there */
+
+_Atomic uint32_t rights_version = 1;
+
+static struct {
+    pthread_mutex_t lock;        /* guards the rest */
+    const struct config *config; /* as last read without errors */
+    const struct config *started; /* borrowed: as the process began */
+    struct config read;          /* owned: all zero until the file was read again */
+    struct stat file;            /* as it was before it was last read */
+} rules = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+void rights_start(const struct config *config)
+{
+    rules.config = rules.started = config;
+    (void)stat(config->path, &rules.file);
+}
+
+/* ---- making ---- */
+
+static bool copy_ranges(struct config_ranges *to, const struct config_ranges *from)
+{
+    *to = (struct config_ranges){0};
+    if (from->count == 0)
+        return true;
+    to->item = malloc(from->count * sizeof *to->item);
+    if (!to->item)
+        return false;
+    memcpy(to->item, from->item, from->count * sizeof *to->item);
+    to->count = from->count;
+    return true;
+}
+
+static bool has_all(const struct config_ranges *ranges, uint64_t grid_bytes)
+{
+    return ranges->count == 1 && ranges->item[0].from == 0 && ranges->item[0].to == grid_bytes;
+}
+
+static const char *file_name(void)
+{
+    const char *path = rules.config->path, *slash = strrchr(path, '/');
+    return slash ? slash + 1 : path;
+}
+
+/** The section of a user, whose certificate must be the one that it names, if it names one. The lock is held. */
+static const struct config_user *find_user(const struct identity *who, struct err *err)
+{
+    const struct config_user *user = config_user_find(rules.config, who->name);
+    if (!user) {
+        err_set(err, MCOMP_UNAUTHENTICATED, "user \"%s\" has no rights: add  user \"%s\" { read = \"all\" }  or the like to %s, and send the servers SIGHUP",
+                who->name, who->name, file_name());
+        return NULL;
+    }
+    if (user->serial[0] && strcmp(user->serial, who->serial) != 0) {
+        err_set(err, MCOMP_UNAUTHENTICATED, "user \"%s\" comes with the certificate %s, and %s:%" PRIu32 " lets in only %s: use that one, or correct serial",
+                who->name, who->serial, file_name(), user->line, user->serial);
+        return NULL;
+    }
+    return user;
+}
+
+/** The lock is held. */
+static bool take_user(struct rights *rights, const struct config_user *user)
+{
+    uint64_t grid_bytes = config_grid_bytes(rules.config);
+    bool reads_all = has_all(&user->read, grid_bytes), writes_all = has_all(&user->write, grid_bytes);
+    rights->may = (user->monitor || reads_all ? MAY_MONITOR : 0u) | (user->snapshots ? MAY_SNAPSHOT : 0u) |
+                  (user->snapshots && reads_all ? MAY_FETCH : 0u) | (user->snapshots && writes_all ? MAY_RESTORE : 0u);
+    return copy_ranges(&rights->read, &user->read) && copy_ranges(&rights->write, &user->write);
+}
+
+/** Nodes restore each other's memory, but have no business with single bytes. */
+static bool take_role(struct rights *rights)
+{
+    struct config_range all = {0, config_grid_bytes(rules.config)};
+    const struct config_ranges whole = {&all, 1};
+    rights->may = MAY_MONITOR | MAY_SNAPSHOT | MAY_FETCH | MAY_RESTORE;
+    if (rights->who.role == IDENTITY_ADMIN)
+        return copy_ranges(&rights->read, &whole) && copy_ranges(&rights->write, &whole);
+    rights->may |= MAY_BE_NODE;
+    return true;
+}
+
+enum mcomp_status rights_make(struct rights **out, const struct identity *who, struct err *err)
+{
+    const struct config_user *user = NULL;
+    struct rights *rights = calloc(1, sizeof *rights);
+    enum mcomp_status code = rights ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
+    pthread_mutex_lock(&rules.lock);
+    if (rights)
+        code = identity_check_revoked(who, rules.config->security.revoked, err);
+    if (code == MCOMP_OK && who->role == IDENTITY_USER && !(user = find_user(who, err)))
+        code = MCOMP_UNAUTHENTICATED;
+    if (code == MCOMP_OK) {
+        rights->who = *who;
+        rights->owner = identity_tag(who);
+        rights->version = atomic_load_explicit(&rights_version, memory_order_relaxed);
+        if (!(user ? take_user(rights, user) : take_role(rights)))
+            code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
+    }
+    pthread_mutex_unlock(&rules.lock);
+    if (code == MCOMP_OK)
+        *out = rights;
+    else
+        rights_free(rights);
+    return code;
+}
+
+void rights_free(struct rights *rights)
+{
+    if (!rights)
+        return;
+    free(rights->read.item);
+    free(rights->write.item);
+    free(rights);
+}
+
+bool rights_admit(void *unused UNUSED, const struct identity *who, struct err *err)
+{
+    struct rights *rights;
+    if (rights_make(&rights, who, err) != MCOMP_OK)
+        return false;
+    rights_free(rights);
+    return true;
+}
+
+bool rights_admit_monitor(void *unused UNUSED, const struct identity *who, struct err *err)
+{
+    struct rights *rights;
+    if (rights_make(&rights, who, err) != MCOMP_OK)
+        return false;
+    bool may = rights_check_may(rights, MAY_MONITOR, "see metrics", err) == MCOMP_OK;
+    rights_free(rights);
+    return may;
+}
+
+/* ---- reading the file again ---- */
+
+/** Of a process that began without TLS. */
+static void look_for_section(void)
+{
+    struct config config;
+    if (!rules.started || config_load(&config, rules.started->path, NULL, NULL) != MCOMP_OK)
+        return;
+    if (config.security.on)
+        log_line(LOG_WARN, "rights", "reload", "", "%s has a section security now: restart this process to switch TLS on", config.path);
+    config_free(&config);
+}
+
+/** What cannot change while the process runs. The lock is held. */
+static enum mcomp_status check_grid(const struct config *config, struct err *err)
+{
+    const struct config *started = rules.started;
+    if (strcmp(config->grid, started->grid) != 0 || config->segment_size != started->segment_size || config->nodes != started->nodes)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s: it describes another grid than the one that is served", config->path);
+    if (!config->security.on)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s: the section security is gone: restart the server to serve everybody without TLS", config->path);
+    return MCOMP_OK;
+}
+
+/** Note what the file is like, and return whether it was different. */
+static bool see_file(void)
+{
+    struct stat now = {0};
+    (void)stat(rules.started->path, &now);
+    pthread_mutex_lock(&rules.lock);
+    const struct stat *seen = &rules.file;
+    bool same = now.st_ino == seen->st_ino && now.st_dev == seen->st_dev && now.st_size == seen->st_size &&
+                now.st_mtim.tv_sec == seen->st_mtim.tv_sec && now.st_mtim.tv_nsec == seen->st_mtim.tv_nsec;
+    rules.file = now;
+    pthread_mutex_unlock(&rules.lock);
+    return !same;
+}
+
+void rights_follow(void)
+{
+    if (rules.started && rules.started->security.on && see_file())
+        (void)rights_reload();
+}
+
+bool rights_reload(void)
+{
+    struct config config;
+    struct err err;
+    if (!rules.started || !rules.started->security.on) {
+        look_for_section();
+        return false;
+    }
+    (void)see_file();
+    enum mcomp_status code = config_load(&config, rules.started->path, NULL, &err);
+    pthread_mutex_lock(&rules.lock);
+    if (code == MCOMP_OK)
+        code = check_grid(&config, &err);
+    if (code == MCOMP_OK) {
+        config_free(&rules.read);
+        rules.read = config;
+        rules.config = &rules.read;
+        atomic_fetch_add(&rights_version, 1);
+    }
+    pthread_mutex_unlock(&rules.lock);
+    if (code == MCOMP_OK) {
+        log_line(LOG_INFO, "rights", "reload", "", "%zu users have rights", config.users);
+        return true;
+    }
+    config_free(&config);
+    err_append(&err, ". All rights stay as they were");
+    log_err(LOG_ERROR, "rights", "reload", "", &err);
+    return false;
+}
+
+uint32_t rights_config_hash(const struct config *config)
+{
+    pthread_mutex_lock(&rules.lock);
+    bool same = rules.config && rules.config->hash_start == config->hash_start; /* but for rights, which count at once */
+    uint32_t hash = same ? rules.config->hash : config->hash;
+    pthread_mutex_unlock(&rules.lock);
+    return hash;
+}
+
+/* ---- checking ---- */
+
+/** The first part of [from, to) that is missing. false: none is. */
+static bool find_missing(const struct config_ranges *ranges, uint64_t *from, uint64_t *to)
+{
+    size_t low = 0, high = ranges->count; /* the first range that ends behind from */
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (ranges->item[middle].to <= *from)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    if (low < ranges->count && ranges->item[low].from <= *from)
+        *from = ranges->item[low++].to;
+    if (*from >= *to)
+        return false;
+    if (low < ranges->count && ranges->item[low].from < *to)
+        *to = ranges->item[low].from;
+    return true;
+}
+
+static bool includes(const struct config_ranges *ranges, const struct config_ranges *others)
+{
+    for (size_t i = 0; i < others->count; i++) {
+        uint64_t from = others->item[i].from, to = others->item[i].to;
+        if (find_missing(ranges, &from, &to))
+            return false;
+    }
+    return true;
+}
+
+bool rights_include(const struct rights *rights, const struct rights *others)
+{
+    return !(others->may & ~rights->may) && includes(&rights->read, &others->read) && includes(&rights->write, &others->write);
+}
+
+/** "0..64MiB, 4096..8192": what the setting says, and what it lacks. To use names of regions and locks takes the whole directory, though each request needs
+ *  only
+ *  a part of it. The lock is held. */
+static void put_wanted(const struct config_ranges *ranges, uint64_t from, uint64_t to, char out[RANGES_BYTES])
+{
+    uint64_t end = config_grid_bytes(rules.config), directory = end - directory_bytes_for(rules.config->segment_size);
+    if (from >= directory) {
+        from = directory;
+        to = end;
+    }
+    char text[RANGES_BYTES - 64] = "";
+    FILE *file = ranges->count ? fmemopen(text, sizeof text, "w") : NULL;
+    if (file) {
+        config_ranges_print(ranges, 0, file);
+        bool whole = fflush(file) == 0 && ftell(file) < (long)sizeof text - 1;
+        fclose(file);
+        if (!whole)
+            snprintf(text, sizeof text, "...");
+    }
+    snprintf(out, RANGES_BYTES, "%s%s0x%" PRIx64 "..0x%" PRIx64, text, *text ? ", " : "", from, to);
+}
+
+/** Where to put the missing setting: "mcomp.cfg:12", and its line. */
+static void PRINTF_LIKE(3, 4) add_remedy(const struct rights *rights, struct err *err, const char *format, ...)
+{
+    char setting[RANGES_BYTES + 32], text[ERR_TEXT_BYTES];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(setting, sizeof setting, format, args);
+    va_end(args);
+    pthread_mutex_lock(&rules.lock);
+    const struct config_user *user = config_user_find(rules.config, rights->who.name);
+    snprintf(text, sizeof text, ": it takes  %s  in the section  user \"%s\"  (%.64s:%" PRIu32 ")", setting, rights->who.name, file_name(),
+             user ? user->line : 0);
+    pthread_mutex_unlock(&rules.lock);
+    err_append(err, text);
+}
+
+enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err)
+{
+    const struct config_ranges *ranges = write ? &rights->write : &rights->read;
+    char who[IDENTITY_TEXT_BYTES], wanted[RANGES_BYTES];
+    if (from >= to || !find_missing(ranges, &from, &to))
+        return MCOMP_OK;
+    err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s 0x%" PRIx64 "..0x%" PRIx64, identity_text(&rights->who, who), write ? "write" : "read", from, to);
+    if (rights->who.role == IDENTITY_USER) {
+        pthread_mutex_lock(&rules.lock);
+        put_wanted(ranges, from, to, wanted);
+        pthread_mutex_unlock(&rules.lock);
+        add_remedy(rights, err, "%s = \"%s\"", write ? "write" : "read", wanted);
+    } else {
+        err_append(err, ": use the certificate of a user or administrator");
+    }
+    return MCOMP_PERMISSION_DENIED;
+}
+
+/** What gives it; where one of several is enough, the first. */
+static const char *setting_of(enum rights_may may)
+{
+    if (may & MAY_SNAPSHOT)
+        return "snapshots = true";
+    if (may & MAY_MONITOR)
+        return "monitor = true";
+    return may & MAY_FETCH ? "snapshots = true  read = \"all\"" : "snapshots = true  write = \"all\"";
+}
+
+enum mcomp_status rights_check_may(const struct rights *rights, enum rights_may may, const char *doing, struct err *err)
+{
+    char who[IDENTITY_TEXT_BYTES];
+    if (rights->may & may)
+        return MCOMP_OK;
+    err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s", identity_text(&rights->who, who), doing);
+    if (may == MAY_BE_NODE)
+        err_append(err, ": only nodes do that");
+    else
+        add_remedy(rights, err, "%s", setting_of(may));
+    return MCOMP_PERMISSION_DENIED;
+}

@@ -1,0 +1,329 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "net/tls/context.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/file_permissions.h"
+#include "net/tls/internal.h"
+
+#define CHAIN_BYTES_MAX 32768 /* of certificates that a stranger may send */
+#define CHAIN_DEPTH_MAX 5     /* authorities between a certificate and ours */
+#define FILES 3u
+/* All of TLS 1.3, the fastest first where the processor knows AES. */
+#define SUITES "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
+
+/** Which file it was, at which time. */
+struct stamp {
+    dev_t device;
+    ino_t inode;
+    off_t bytes;
+    struct timespec changed;
+};
+
+struct context {
+    char grid[GRID_NAME_BYTES_MAX + 1];
+    _Atomic uint32_t version;   /* counts how often the files were read */
+    pthread_mutex_t lock;       /* guards the rest */
+    struct context_files files;
+    SSL_CTX *tls;               /* owned; sessions hold it, too */
+    struct identity self;
+    struct stamp stamp[FILES];
+};
+
+/* ---- files ---- */
+
+static const char *file_of(const struct context_files *files, size_t i)
+{
+    return i == 0 ? files->ca : i == 1 ? files->cert : files->key;
+}
+
+static void take_stamps(const struct context_files *files, struct stamp stamp[FILES])
+{
+    struct stat info;
+    memset(stamp, 0, FILES * sizeof *stamp); /* compared as bytes */
+    for (size_t i = 0; i < FILES; i++) {
+        if (stat(file_of(files, i), &info) != 0)
+            continue;
+        stamp[i].device = info.st_dev;
+        stamp[i].inode = info.st_ino;
+        stamp[i].bytes = info.st_size;
+        stamp[i].changed = info.st_mtim;
+    }
+}
+
+/** What OpenSSL says of a missing file is of no use to anybody. */
+static enum mcomp_status check_readable(const struct context_files *files, struct err *err)
+{
+    static const char *const what[] = {"the authority's certificate", "the certificate", "the certificate's key"};
+    for (size_t i = 0; i < FILES; i++) {
+        int fd = open(file_of(files, i), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+        if (fd < 0) {
+            int error = errno;
+            if (error != ENOENT)
+                return err_path(err, error, file_of(files, i), "cannot read %s, %s", what[i], file_of(files, i));
+            err_sys(err, error, "cannot read %s, %s", what[i], file_of(files, i));
+            err_append(err, i == 0 ? ". Copy it from where 'mcomp cert init' made it, or run that first"
+                                   : ". Make it with 'mcomp cert user NAME', and put its two files there, or name them in MCOMP_CERT and MCOMP_KEY. "
+                                     "For a node, run 'mcomp cert node I'");
+            return MCOMP_NOT_FOUND;
+        }
+        close(fd);
+    }
+    return MCOMP_OK;
+}
+
+/** Nobody is there to type it. */
+static int no_passphrase(char *out UNUSED, int room UNUSED, int writing UNUSED, void *arg UNUSED)
+{
+    return -1;
+}
+
+static enum mcomp_status refuse_file(const char *path, const char *what, struct err *err)
+{
+    unsigned long reason = ERR_peek_last_error();
+    ERR_clear_error();
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: %s (%s)", path, what, reason ? ERR_reason_error_string(reason) : "no reason given");
+}
+
+static enum mcomp_status load_key(SSL_CTX *tls, const char *path, struct err *err)
+{
+    /* OpenSSL compares a key of the certificate's type with it at once. One of another type it keeps, and the check then finds no certificate for it. */
+    bool is_key = SSL_CTX_use_PrivateKey_file(tls, path, SSL_FILETYPE_PEM) == 1;
+    if (is_key && SSL_CTX_check_private_key(tls) == 1)
+        return MCOMP_OK;
+    if (is_key || ERR_GET_LIB(ERR_peek_last_error()) == ERR_LIB_X509)
+        return refuse_file(path, "this key belongs to another certificate: copy the two files that were made together", err);
+    return refuse_file(path, "no private key in PEM form without a passphrase", err);
+}
+
+static enum mcomp_status load(SSL_CTX *tls, const struct context_files *files, struct err *err)
+{
+    enum mcomp_status code = check_readable(files, err);
+    if (code != MCOMP_OK)
+        return code;
+    ERR_clear_error();
+    SSL_CTX_set_default_passwd_cb(tls, no_passphrase);
+    if (SSL_CTX_load_verify_file(tls, files->ca) != 1)
+        return refuse_file(files->ca, "no certificate of an authority in PEM form", err);
+    if (SSL_CTX_use_certificate_chain_file(tls, files->cert) != 1)
+        return refuse_file(files->cert, "no certificate in PEM form: name the .crt file, or make one with 'mcomp cert'", err);
+    return load_key(tls, files->key, err);
+}
+
+static void set_options(SSL_CTX *tls, enum config_records records)
+{
+    SSL_CTX_set_options(tls, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION | SSL_OP_CIPHER_SERVER_PREFERENCE |
+                             SSL_OP_IGNORE_UNEXPECTED_EOF); /* frames have lengths, so that nobody can cut one unseen */
+    SSL_CTX_set_session_cache_mode(tls, SSL_SESS_CACHE_OFF);
+    if (records == CONFIG_RECORDS_MCOMP) /* without the keys, OpenSSL handles the records itself */
+        SSL_CTX_set_keylog_callback(tls, channel_take_keys);
+    SSL_CTX_set_default_read_buffer_len(tls, SESSION_READ_BYTES);
+    SSL_CTX_set_max_cert_list(tls, CHAIN_BYTES_MAX);
+    SSL_CTX_set_verify_depth(tls, CHAIN_DEPTH_MAX);
+    X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(tls), X509_V_FLAG_PARTIAL_CHAIN); /* ca.crt may hold an authority below another */
+}
+
+/* ---- revoked certificates ---- */
+
+static pthread_once_t revoked_once = PTHREAD_ONCE_INIT;
+static int revoked_index;
+
+static void free_revoked(void *parent UNUSED, void *text, CRYPTO_EX_DATA *data UNUSED, int index UNUSED, long unused UNUSED, void *unused_too UNUSED)
+{
+    free(text);
+}
+
+static void make_index(void)
+{
+    revoked_index = SSL_CTX_get_ex_new_index(0, NULL, NULL, NULL, free_revoked);
+}
+
+/** They belong to the SSL_CTX, which sessions keep for as long as they need it. */
+static bool set_revoked(SSL_CTX *tls, const char *revoked)
+{
+    (void)pthread_once(&revoked_once, make_index);
+    char *text = strdup(revoked);
+    if (text && SSL_CTX_set_ex_data(tls, revoked_index, text) == 1)
+        return true;
+    free(text);
+    return false;
+}
+
+enum mcomp_status context_check_revoked(const SSL *session, const struct identity *who, struct err *err)
+{
+    const char *revoked = SSL_CTX_get_ex_data(SSL_get_SSL_CTX(session), revoked_index);
+    return revoked ? identity_check_revoked(who, revoked, err) : MCOMP_OK;
+}
+
+/** A new SSL_CTX in *out. */
+static enum mcomp_status make(const struct context_files *files, const char *grid, SSL_CTX **out, struct identity *self, struct err *err)
+{
+    SSL_CTX *tls = SSL_CTX_new(TLS_method());
+    if (!tls || SSL_CTX_set_min_proto_version(tls, TLS1_3_VERSION) != 1 || SSL_CTX_set_num_tickets(tls, 0) != 1 ||
+        SSL_CTX_set_ciphersuites(tls, SUITES) != 1) {
+        SSL_CTX_free(tls);
+        ERR_clear_error();
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "OpenSSL cannot begin: out of memory, or its own configuration allows no TLS 1.3");
+    }
+    set_options(tls, files->records);
+    enum mcomp_status code = load(tls, files, err);
+    if (code == MCOMP_OK && certificate_identity(self, SSL_CTX_get0_certificate(tls), err) != MCOMP_OK)
+        code = err_wrap(err, MCOMP_INVALID_ARGUMENT, "%s", files->cert);
+    else if (code == MCOMP_OK && strcmp(self->grid, grid) != 0)
+        code = err_set(err, MCOMP_INVALID_ARGUMENT, "%s is for grid \"%s\", and this is grid \"%s\": make one with 'mcomp cert' for this grid",
+                       files->cert, self->grid, grid);
+    if (code == MCOMP_OK && !set_revoked(tls, files->revoked))
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for certificates");
+    if (code == MCOMP_OK)
+        *out = tls;
+    else
+        SSL_CTX_free(tls);
+    return code;
+}
+
+/* ---- life ---- */
+
+enum mcomp_status context_open(struct context **out, const struct context_files *files, const char *grid, struct err *err)
+{
+    struct context *context = calloc(1, sizeof *context);
+    if (!context)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for certificates");
+    memcpy(context->grid, grid, strnlen(grid, GRID_NAME_BYTES_MAX));
+    pthread_mutex_init(&context->lock, NULL);
+    enum mcomp_status code = context_move(context, files, err);
+    if (code == MCOMP_OK)
+        *out = context;
+    else
+        context_close(context);
+    return code;
+}
+
+/** A node stays who it is. */
+static enum mcomp_status check_same_node(const struct identity *before, const struct identity *now, const char *cert, struct err *err)
+{
+    char text[IDENTITY_TEXT_BYTES];
+    if (before->role != IDENTITY_NODE || (now->role == IDENTITY_NODE && now->node == before->node))
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is the certificate of %s, not of node %" PRIu32 ": make one with 'mcomp cert node %" PRIu32 "'", cert,
+                   identity_text(now, text), before->node, before->node);
+}
+
+enum mcomp_status context_move(struct context *context, const struct context_files *files, struct err *err)
+{
+    SSL_CTX *tls = NULL;
+    struct identity self, before;
+    struct stamp stamp[FILES];
+    take_stamps(files, stamp); /* before they are read: a change in between is found the next time */
+    enum mcomp_status code = make(files, context->grid, &tls, &self, err);
+    if (code != MCOMP_OK)
+        return code;
+    context_self(context, &before);
+    code = check_same_node(&before, &self, files->cert, err);
+    if (code != MCOMP_OK) {
+        SSL_CTX_free(tls);
+        return code;
+    }
+    pthread_mutex_lock(&context->lock);
+    SSL_CTX *old = context->tls;
+    context->tls = tls;
+    context->self = self;
+    context->files = *files;
+    memcpy(context->stamp, stamp, sizeof stamp);
+    atomic_fetch_add(&context->version, 1);
+    pthread_mutex_unlock(&context->lock);
+    SSL_CTX_free(old);
+    return MCOMP_OK;
+}
+
+enum mcomp_status context_refresh(struct context *context, struct err *err)
+{
+    struct context_files files;
+    struct stamp stamp[FILES];
+    context_files(context, &files);
+    take_stamps(&files, stamp);
+    pthread_mutex_lock(&context->lock);
+    bool same = memcmp(context->stamp, stamp, sizeof stamp) == 0;
+    pthread_mutex_unlock(&context->lock);
+    return same ? MCOMP_OK : context_move(context, &files, err);
+}
+
+void context_close(struct context *context)
+{
+    if (!context)
+        return;
+    SSL_CTX_free(context->tls);
+    pthread_mutex_destroy(&context->lock);
+    free(context);
+}
+
+/* ---- use ---- */
+
+static struct context *own;
+
+void context_set_own(struct context *context)
+{
+    own = context;
+}
+
+struct context *context_own(void)
+{
+    return own;
+}
+
+void context_files(struct context *context, struct context_files *files)
+{
+    pthread_mutex_lock(&context->lock);
+    *files = context->files;
+    pthread_mutex_unlock(&context->lock);
+}
+
+void context_self(struct context *context, struct identity *self)
+{
+    pthread_mutex_lock(&context->lock);
+    *self = context->self;
+    pthread_mutex_unlock(&context->lock);
+}
+
+enum mcomp_status context_recheck_peer(struct context *context, const struct identity *peer, uint32_t *version, struct err *err)
+{
+    if (atomic_load_explicit(&context->version, memory_order_relaxed) == *version)
+        return MCOMP_OK;
+    pthread_mutex_lock(&context->lock);
+    *version = atomic_load(&context->version);
+    enum mcomp_status code = identity_check_revoked(peer, context->files.revoked, err);
+    pthread_mutex_unlock(&context->lock);
+    return code;
+}
+
+enum mcomp_status context_check_dates(struct context *context, struct err *err)
+{
+    struct certificate_judge judge = {.node = CERTIFICATE_ANYBODY};
+    struct context_files files;
+    context_files(context, &files);
+    pthread_mutex_lock(&context->lock);
+    SSL_CTX *tls = context->tls;
+    SSL_CTX_up_ref(tls);
+    pthread_mutex_unlock(&context->lock);
+    enum mcomp_status code = certificate_check_dates(&judge, SSL_CTX_get0_certificate(tls), err);
+    SSL_CTX_free(tls);
+    return code == MCOMP_OK ? code : err_wrap(err, code, "%s", files.cert);
+}
+
+SSL *context_session(struct context *context, struct identity *self)
+{
+    pthread_mutex_lock(&context->lock);
+    SSL *session = SSL_new(context->tls);
+    *self = context->self;
+    pthread_mutex_unlock(&context->lock);
+    return session;
+}

@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "net/tls/identity.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/text.h"
+
+#define SCHEME "mcomp://"
+#define SCHEME_BYTES (sizeof SCHEME - 1)
+#define RIGHT "must be mcomp://GRID/node/NUMBER, mcomp://GRID/admin/NAME or mcomp://GRID/user/NAME"
+
+_Static_assert(IDENTITY_NAME_BYTES_MAX == GRID_NAME_BYTES_MAX, "names of grids and of people follow one rule");
+
+/** A piece of the URI. */
+struct span {
+    const char *at;
+    size_t bytes;
+};
+
+static bool is_name(struct span span)
+{
+    if (span.bytes == 0 || span.bytes > IDENTITY_NAME_BYTES_MAX || span.at[0] == '.')
+        return false;
+    for (size_t i = 0; i < span.bytes; i++) {
+        char c = span.at[i];
+        bool fits = (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '.' || c == '_' || c == '-';
+        if (!fits)
+            return false;
+    }
+    return true;
+}
+
+/** The number of a node in its one way of writing it: no sign, no leading zeros. */
+static bool take_node(uint32_t *node, struct span span)
+{
+    uint32_t value = 0;
+    if (span.bytes == 0 || span.bytes > 3 || (span.bytes > 1 && span.at[0] == '0'))
+        return false;
+    for (size_t i = 0; i < span.bytes; i++) {
+        if (span.at[i] < '0' || span.at[i] > '9')
+            return false;
+        value = 10 * value + (uint32_t)(span.at[i] - '0');
+    }
+    *node = value;
+    return value < GRID_NODES_MAX;
+}
+
+/** What stands before the next slash, which *rest then begins behind. false: there is no slash. */
+static bool take_part(struct span *part, struct span *rest)
+{
+    const char *slash = rest->bytes ? memchr(rest->at, '/', rest->bytes) : NULL;
+    if (!slash)
+        return false;
+    *part = (struct span){rest->at, (size_t)(slash - rest->at)};
+    rest->at = slash + 1;
+    rest->bytes -= part->bytes + 1;
+    return true;
+}
+
+static bool is_word(struct span span, const char *word)
+{
+    return span.bytes == strlen(word) && memcmp(span.at, word, span.bytes) == 0;
+}
+
+static bool parse(struct identity *identity, struct span rest)
+{
+    struct span grid, role;
+    if (!take_part(&grid, &rest) || !take_part(&role, &rest) || !is_name(grid))
+        return false;
+    memcpy(identity->grid, grid.at, grid.bytes);
+    if (is_word(role, "node")) {
+        identity->role = IDENTITY_NODE;
+        return take_node(&identity->node, rest);
+    }
+    identity->role = is_word(role, "admin") ? IDENTITY_ADMIN : IDENTITY_USER;
+    if ((identity->role == IDENTITY_USER && !is_word(role, "user")) || !is_name(rest))
+        return false;
+    memcpy(identity->name, rest.at, rest.bytes);
+    return true;
+}
+
+bool identity_is_ours(const char *uri, size_t bytes)
+{
+    return bytes >= SCHEME_BYTES && memcmp(uri, SCHEME, SCHEME_BYTES) == 0;
+}
+
+enum mcomp_status identity_parse(struct identity *identity, const char *uri, size_t bytes, struct err *err)
+{
+    char shown[TEXT_QUOTE_BYTES];
+    *identity = (struct identity){0};
+    if (identity_is_ours(uri, bytes) && parse(identity, (struct span){uri + SCHEME_BYTES, bytes - SCHEME_BYTES}))
+        return MCOMP_OK;
+    *identity = (struct identity){0};
+    text_escape(shown, sizeof shown, uri, bytes);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" " RIGHT, shown);
+}
+
+const char *identity_text(const struct identity *identity, char text[IDENTITY_TEXT_BYTES])
+{
+    switch (identity->role) {
+    case IDENTITY_NODE: snprintf(text, IDENTITY_TEXT_BYTES, "node %" PRIu32, identity->node); break;
+    case IDENTITY_ADMIN: snprintf(text, IDENTITY_TEXT_BYTES, "admin %s", identity->name); break;
+    case IDENTITY_USER: snprintf(text, IDENTITY_TEXT_BYTES, "user %s", identity->name); break;
+    case IDENTITY_NONE: text[0] = '\0'; break;
+    }
+    return text;
+}
+
+enum mcomp_status identity_check_revoked(const struct identity *identity, const char *revoked, struct err *err)
+{
+    size_t bytes = strlen(identity->serial);
+    char text[IDENTITY_TEXT_BYTES];
+    for (const char *at = revoked; *at; at = strchr(at, ' ') + 1)
+        if (strncmp(at, identity->serial, bytes) == 0 && at[bytes] == ' ')
+            return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate %s of %s was revoked (security.revoked in mcomp.cfg): make a new one with 'mcomp cert'",
+                           identity->serial, identity_text(identity, text));
+    return MCOMP_OK;
+}

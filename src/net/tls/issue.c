@@ -1,0 +1,354 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "net/tls/issue.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/rand.h>
+#include <openssl/x509v3.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/file_permissions.h"
+#include "net/tls/internal.h"
+
+#define SERIAL_BYTES 16u      /* chosen at random, so that no list has to be kept */
+#define DAY_S 86400
+#define EARLIER_S (-DAY_S)    /* valid since yesterday: clocks differ */
+
+struct issuer {
+    X509 *cert;    /* owned */
+    EVP_PKEY *key; /* owned */
+};
+
+static enum mcomp_status failed(const char *doing, struct err *err)
+{
+    unsigned long reason = ERR_peek_last_error();
+    ERR_clear_error();
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "OpenSSL cannot %s: %s", doing, reason ? ERR_reason_error_string(reason) : "out of memory");
+}
+
+/* ---- PEM ---- */
+
+void issue_pem_free(struct issue_pem *pem)
+{
+    if (pem->text)
+        OPENSSL_cleanse(pem->text, pem->bytes);
+    free(pem->text);
+    *pem = (struct issue_pem){0};
+}
+
+/** One of cert and key. false: out of memory. */
+static bool put_pem(X509 *cert, EVP_PKEY *key, struct issue_pem *pem)
+{
+    BIO *out = BIO_new(BIO_s_secmem());
+    char *text = NULL;
+    bool done = out && (cert ? PEM_write_bio_X509(out, cert) : PEM_write_bio_PKCS8PrivateKey(out, key, NULL, NULL, 0, NULL, NULL));
+    long bytes = done ? BIO_get_mem_data(out, &text) : 0;
+    pem->text = bytes > 0 ? malloc((size_t)bytes + 1) : NULL;
+    if (pem->text) {
+        memcpy(pem->text, text, (size_t)bytes);
+        pem->text[bytes] = 0;
+        pem->bytes = (size_t)bytes;
+    }
+    BIO_free(out);
+    return pem->text != NULL;
+}
+
+enum mcomp_status certificate_open_file(const char *path, BIO **out, struct err *err)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return err_path(err, errno, path, "cannot read %s", path);
+    *out = BIO_new_fd(fd, BIO_CLOSE);
+    if (*out)
+        return MCOMP_OK;
+    close(fd);
+    return failed("read a file", err);
+}
+
+enum mcomp_status certificate_read(const char *path, X509 **out, STACK_OF(X509) **others, struct err *err)
+{
+    BIO *in;
+    enum mcomp_status code = certificate_open_file(path, &in, err);
+    if (code != MCOMP_OK)
+        return code;
+    *out = PEM_read_bio_X509(in, NULL, NULL, NULL);
+    STACK_OF(X509) *rest = others ? sk_X509_new_null() : NULL;
+    for (X509 *cert; rest && (cert = PEM_read_bio_X509(in, NULL, NULL, NULL));) {
+        if (!sk_X509_push(rest, cert))
+            X509_free(cert);
+    }
+    if (others)
+        *others = rest;
+    BIO_free(in);
+    ERR_clear_error();
+    return *out ? MCOMP_OK : err_set(err, MCOMP_INVALID_ARGUMENT, "%s has no certificate in PEM form", path);
+}
+
+/* ---- making ---- */
+
+static bool set_serial(X509 *cert)
+{
+    uint8_t bytes[SERIAL_BYTES];
+    if (RAND_bytes(bytes, sizeof bytes) != 1)
+        return false;
+    bytes[0] = (uint8_t)((bytes[0] & 0x7f) | 0x40); /* positive, and always of the same length */
+    BIGNUM *number = BN_bin2bn(bytes, sizeof bytes, NULL);
+    bool done = number && BN_to_ASN1_INTEGER(number, X509_get_serialNumber(cert));
+    BN_free(number);
+    return done;
+}
+
+/** authority: which it must not outlive; NULL: none. */
+static bool set_dates(X509 *cert, uint32_t days, const X509 *authority)
+{
+    time_t now = time(NULL);
+    const ASN1_TIME *last = authority ? X509_get0_notAfter(authority) : NULL;
+    if (!ASN1_TIME_adj(X509_getm_notBefore(cert), now, 0, EARLIER_S) || !ASN1_TIME_adj(X509_getm_notAfter(cert), now, (int)days, 0))
+        return false;
+    return !last || ASN1_TIME_compare(X509_get0_notAfter(cert), last) <= 0 || X509_set1_notAfter(cert, last);
+}
+
+static bool set_name(X509_NAME *name, const char *grid, const char *common)
+{
+    return X509_NAME_add_entry_by_txt(name, "O", MBSTRING_UTF8, (const unsigned char *)grid, -1, -1, 0) == 1 &&
+           X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_UTF8, (const unsigned char *)common, -1, -1, 0) == 1;
+}
+
+static bool add(X509 *cert, X509 *issuer, int kind, const char *value)
+{
+    X509V3_CTX context;
+    X509V3_set_ctx(&context, issuer, cert, NULL, NULL, 0);
+    X509_EXTENSION *extension = X509V3_EXT_conf_nid(NULL, &context, kind, value);
+    bool done = extension && X509_add_ext(cert, extension, -1) == 1;
+    X509_EXTENSION_free(extension);
+    return done;
+}
+
+static bool sign(X509 *cert, EVP_PKEY *key)
+{
+    int digest = NID_undef;
+    bool none = EVP_PKEY_get_default_digest_nid(key, &digest) == 2 && digest == NID_undef; /* Ed25519 has one of its own */
+    return X509_sign(cert, key, none ? NULL : EVP_sha256()) > 0;
+}
+
+/** Everything but names, extensions and signature. */
+static X509 *begin(EVP_PKEY *key, uint32_t days, const X509 *authority)
+{
+    X509 *cert = X509_new();
+    if (cert && X509_set_version(cert, X509_VERSION_3) == 1 && set_serial(cert) && set_dates(cert, days, authority) && X509_set_pubkey(cert, key) == 1)
+        return cert;
+    X509_free(cert);
+    return NULL;
+}
+
+/** Takes cert, which may be NULL. */
+static enum mcomp_status finish(X509 *cert, EVP_PKEY *key, bool done, struct issue_pem *cert_pem, struct issue_pem *key_pem, struct err *err)
+{
+    *cert_pem = *key_pem = (struct issue_pem){0};
+    done = done && put_pem(cert, NULL, cert_pem) && put_pem(NULL, key, key_pem);
+    X509_free(cert);
+    EVP_PKEY_free(key);
+    if (done)
+        return MCOMP_OK;
+    issue_pem_free(cert_pem);
+    issue_pem_free(key_pem);
+    return failed("make a certificate", err);
+}
+
+enum mcomp_status issue_authority(const char *grid, uint32_t days, struct issue_pem *cert_pem, struct issue_pem *key_pem, struct err *err)
+{
+    EVP_PKEY *key = EVP_EC_gen("P-256");
+    X509 *cert = key ? begin(key, days, NULL) : NULL;
+    bool done = cert && set_name(X509_get_subject_name(cert), grid, "mcomp authority") && X509_set_issuer_name(cert, X509_get_subject_name(cert)) == 1 &&
+                add(cert, cert, NID_basic_constraints, "critical,CA:TRUE") && add(cert, cert, NID_key_usage, "critical,keyCertSign,cRLSign") &&
+                add(cert, cert, NID_subject_key_identifier, "hash") && sign(cert, key);
+    return finish(cert, key, done, cert_pem, key_pem, err);
+}
+
+static bool add_name(GENERAL_NAMES *names, int kind, const char *text, size_t bytes)
+{
+    char copy[ISSUE_NAMES_BYTES];
+    if (bytes == 0 || bytes >= sizeof copy)
+        return false;
+    memcpy(copy, text, bytes);
+    copy[bytes] = 0;
+    ASN1_OCTET_STRING *address = kind == GEN_DNS ? a2i_IPADDRESS(copy) : NULL;
+    ASN1_IA5STRING *word = address ? NULL : ASN1_IA5STRING_new();
+    GENERAL_NAME *name = GENERAL_NAME_new();
+    ERR_clear_error(); /* of what is no address */
+    if (!name || (!address && (!word || !ASN1_STRING_set(word, copy, (int)bytes))) || !sk_GENERAL_NAME_push(names, name)) {
+        ASN1_OCTET_STRING_free(address);
+        ASN1_IA5STRING_free(word);
+        GENERAL_NAME_free(name);
+        return false;
+    }
+    GENERAL_NAME_set0_value(name, address ? GEN_IPADD : kind, address ? (void *)address : (void *)word);
+    return true;
+}
+
+/** Who it is for, and what other tools look for. */
+static bool add_names(X509 *cert, const struct issue_wish *wish)
+{
+    const struct identity *who = &wish->identity;
+    char text[GRID_NAME_BYTES_MAX + IDENTITY_NAME_BYTES_MAX + 32], role[IDENTITY_TEXT_BYTES];
+    identity_text(who, role);
+    *strchr(role, ' ') = '/';
+    GENERAL_NAMES *names = sk_GENERAL_NAME_new_null();
+    int n = snprintf(text, sizeof text, "mcomp://%s/%s", who->grid, role);
+    bool done = names && add_name(names, GEN_URI, text, (size_t)n);
+    if (done && who->role == IDENTITY_NODE) {
+        n = snprintf(text, sizeof text, "%s.mcomp", who->grid);
+        done = add_name(names, GEN_DNS, text, (size_t)n);
+    }
+    for (const char *host = wish->hosts; done && host && *host; host += *host == ',') {
+        size_t bytes = strcspn(host, ",");
+        done = add_name(names, GEN_DNS, host, bytes);
+        host += bytes;
+    }
+    done = done && X509_add1_ext_i2d(cert, NID_subject_alt_name, names, 0, X509V3_ADD_DEFAULT) == 1;
+    GENERAL_NAMES_free(names);
+    return done;
+}
+
+static enum mcomp_status check_hosts(const char *hosts, struct err *err)
+{
+    static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_:*";
+    for (const char *host = hosts; host;) {
+        size_t bytes = strspn(host, allowed);
+        if (bytes == 0 || bytes > 253 || (host[bytes] && host[bytes] != ','))
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%.80s\" is no list of host names or addresses: write them separated by commas only, such as "
+                           "node0.example,10.0.0.1", hosts);
+        host = host[bytes] ? host + bytes + 1 : NULL;
+    }
+    return MCOMP_OK;
+}
+
+/** What ends with its authority must not have ended before it begins. */
+static enum mcomp_status check_authority(const struct issuer *issuer, struct err *err)
+{
+    if (X509_cmp_current_time(X509_get0_notAfter(issuer->cert)) >= 0)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "the authority's certificate has expired: run 'mcomp cert renew ca', and copy its new certificate "
+                   "to all machines");
+}
+
+enum mcomp_status issue_new(const struct issuer *issuer, const struct issue_wish *wish, struct issue_pem *cert_pem, struct issue_pem *key_pem,
+                            struct err *err)
+{
+    enum mcomp_status code = check_hosts(wish->hosts, err);
+    if (code == MCOMP_OK)
+        code = check_authority(issuer, err);
+    if (code != MCOMP_OK)
+        return code;
+    char common[IDENTITY_TEXT_BYTES];
+    bool node = wish->identity.role == IDENTITY_NODE;
+    EVP_PKEY *key = EVP_EC_gen("P-256");
+    X509 *cert = key ? begin(key, wish->days, issuer->cert) : NULL;
+    bool done = cert && set_name(X509_get_subject_name(cert), wish->identity.grid, node ? identity_text(&wish->identity, common) : wish->identity.name) &&
+                X509_set_issuer_name(cert, X509_get_subject_name(issuer->cert)) == 1 && add(cert, issuer->cert, NID_basic_constraints, "critical,CA:FALSE") &&
+                add(cert, issuer->cert, NID_key_usage, "critical,digitalSignature") &&
+                add(cert, issuer->cert, NID_ext_key_usage, node ? "serverAuth,clientAuth" : "clientAuth") &&
+                add(cert, issuer->cert, NID_subject_key_identifier, "hash") && add(cert, issuer->cert, NID_authority_key_identifier, "keyid") &&
+                add_names(cert, wish) && sign(cert, issuer->key);
+    return finish(cert, key, done, cert_pem, key_pem, err);
+}
+
+/* ---- an authority ---- */
+
+/** The certificate in the file that belongs to the key: old ones may stand beside it. */
+static enum mcomp_status find_cert(struct issuer *issuer, const char *cert_path, const char *key_path, struct err *err)
+{
+    BIO *in;
+    enum mcomp_status code = certificate_open_file(cert_path, &in, err);
+    if (code != MCOMP_OK)
+        return code;
+    bool any = false;
+    for (X509 *cert; !issuer->cert && (cert = PEM_read_bio_X509(in, NULL, NULL, NULL)); X509_free(cert)) {
+        any = true;
+        if (X509_check_private_key(cert, issuer->key) == 1 && X509_up_ref(cert))
+            issuer->cert = cert;
+    }
+    BIO_free(in);
+    ERR_clear_error();
+    if (!issuer->cert)
+        return any ? err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not the key of %s: copy the two files that were made together", key_path, cert_path)
+                   : err_set(err, MCOMP_INVALID_ARGUMENT, "%s has no certificate in PEM form", cert_path);
+    if (X509_check_ca(issuer->cert) == 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is no authority's certificate: 'mcomp cert init' makes one", cert_path);
+    return MCOMP_OK;
+}
+
+enum mcomp_status issuer_open(struct issuer **out, const char *cert_path, const char *key_path, struct err *err)
+{
+    BIO *in;
+    enum mcomp_status code = certificate_open_file(key_path, &in, err);
+    if (code != MCOMP_OK)
+        return code;
+    struct issuer *issuer = calloc(1, sizeof *issuer);
+    if (issuer)
+        issuer->key = PEM_read_bio_PrivateKey(in, NULL, NULL, NULL);
+    BIO_free(in);
+    if (!issuer) {
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    } else if (!issuer->key) {
+        ERR_clear_error();
+        code = err_set(err, MCOMP_INVALID_ARGUMENT, "%s has no private key in PEM form, or one with another passphrase", key_path);
+    } else {
+        code = find_cert(issuer, cert_path, key_path, err);
+    }
+    if (code == MCOMP_OK)
+        *out = issuer;
+    else
+        issuer_close(issuer);
+    return code;
+}
+
+void issuer_close(struct issuer *issuer)
+{
+    if (!issuer)
+        return;
+    X509_free(issuer->cert);
+    EVP_PKEY_free(issuer->key);
+    free(issuer);
+}
+
+/* ---- what exists ---- */
+
+static bool drop_extension(X509 *cert, int kind)
+{
+    int at = X509_get_ext_by_NID(cert, kind, -1);
+    if (at >= 0)
+        X509_EXTENSION_free(X509_delete_ext(cert, at));
+    return at >= 0;
+}
+
+enum mcomp_status issue_again(const struct issuer *issuer, const char *old_path, uint32_t days, struct issue_pem *cert_pem, struct err *err)
+{
+    X509 *cert = NULL;
+    *cert_pem = (struct issue_pem){0};
+    enum mcomp_status code = certificate_read(old_path, &cert, NULL, err);
+    if (code != MCOMP_OK)
+        return code;
+    bool own = X509_cmp(cert, issuer->cert) == 0;
+    if (X509_verify(cert, issuer->key) != 1) {
+        ERR_clear_error();
+        X509_free(cert);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s was not issued by this authority: make a new certificate instead", old_path);
+    }
+    code = own ? MCOMP_OK : check_authority(issuer, err);
+    if (code != MCOMP_OK) {
+        X509_free(cert);
+        return code;
+    }
+    bool done = set_serial(cert) && set_dates(cert, days, own ? NULL : issuer->cert) &&
+                (!drop_extension(cert, NID_authority_key_identifier) || own || add(cert, issuer->cert, NID_authority_key_identifier, "keyid")) &&
+                sign(cert, issuer->key) && put_pem(cert, NULL, cert_pem);
+    X509_free(cert);
+    return done ? MCOMP_OK : failed("make a certificate", err);
+}

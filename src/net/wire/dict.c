@@ -1,0 +1,259 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Codec of messages about dictionaries, for clients. A get or put costs a round trip like a plain read, so its messages are written and read like those. */
+#include "net/wire/dict.h"
+
+#include <string.h>
+
+#include "base/le.h"
+#include "net/wire/txn_fields.h"
+
+#define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
+#define FIXED64_BYTES 8u
+#define STEP_HEAD_MOST 160u /* bytes of a step but for its key and its data */
+
+/* ---- writing ---- */
+
+static uint8_t *fixed_put(uint8_t *out, uint8_t tag, uint64_t value)
+{
+    *out = tag;
+    le64_put(out + 1, value);
+    return out + 1 + FIXED64_BYTES;
+}
+
+static uint64_t real_bits(double real)
+{
+    uint64_t bits;
+    memcpy(&bits, &real, sizeof bits);
+    return bits;
+}
+
+static uint64_t zigzag(int64_t value)
+{
+    return ((uint64_t)value << 1) ^ (value < 0 ? UINT64_MAX : 0);
+}
+
+static uint8_t *bytes_put(uint8_t *out, uint8_t tag, const uint8_t *data, size_t bytes)
+{
+    out = length_put(out, tag, bytes);
+    if (bytes > 0)
+        memcpy(out, data, bytes);
+    return out + bytes;
+}
+
+/** A number as a field of a oneof, which is written also if it is 0. */
+static uint8_t *number_put(uint8_t *out, unsigned integer_field, const struct wire_value *value)
+{
+    if (value->type == WIRE_VALUE_REAL)
+        return fixed_put(out, TAG_FIXED64(integer_field + 1), real_bits(value->real));
+    *out = WIRE_TAG_VARINT(integer_field);
+    return varint_put(out + 1, zigzag(value->integer));
+}
+
+static uint8_t *value_put(uint8_t *out, const struct wire_value *value)
+{
+    size_t width = varint_size(value->bytes);
+    uint8_t *begin = out + width;
+    if (value->type == WIRE_VALUE_INTEGER || value->type == WIRE_VALUE_REAL)
+        return length_fill(out, begin, number_put(begin, WIRE_VALUE_INTEGER, value), 0);
+    return length_fill(out, begin, bytes_put(begin, (uint8_t)WIRE_TAG_BYTES(value->type), value->data, value->bytes), 0);
+}
+
+static uint8_t *part_put(uint8_t *out, const struct wire_part *part)
+{
+    uint8_t *begin = out + 1 + SHORT_BYTES;
+    uint8_t *end = field_put(field_put(begin, TAG_VARINT_1, part->address), TAG_VARINT_2, part->length);
+    *out = TAG_BYTES_1;
+    return length_fill(out + 1, begin, fixed_put(end, TAG_FIXED64(3), part->id), 0);
+}
+
+size_t wire_step_bytes_most(const struct wire_step *step)
+{
+    return STEP_HEAD_MOST + step->key_bytes + step->value.bytes;
+}
+
+uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
+{
+    out = part_put(out, &step->part);
+    *out++ = (uint8_t)WIRE_TAG_BYTES(step->kind);
+    uint8_t *begin = out + varint_size(step->key_bytes + step->value.bytes);
+    if (step->kind == WIRE_STEP_APPEND) {
+        *begin = TAG_BYTES_1;
+        return length_fill(out, begin, value_put(begin + 1, &step->value), 0);
+    }
+    uint8_t *end = bytes_put(begin, TAG_BYTES_1, step->key, step->key_bytes);
+    switch (step->kind) {
+    case WIRE_STEP_PUT:
+        *end = TAG_BYTES_2;
+        end = field_put(value_put(end + 1, &step->value), TAG_VARINT_3, step->expire_ms);
+        end = field_put(end, TAG_VARINT_4, step->if_absent);
+        end = field_put(end, WIRE_TAG_VARINT(5), step->if_present);
+        end = field_put(end, WIRE_TAG_VARINT(7), step->want_before);
+        break;
+    case WIRE_STEP_REMOVE:
+        end = field_put(end, TAG_VARINT_3, step->want_before);
+        break;
+    case WIRE_STEP_ADD:
+        end = field_put(number_put(end, 2, &step->value), TAG_VARINT_4, step->expire_ms);
+        break;
+    case WIRE_STEP_ALLOW:
+    case WIRE_STEP_ALLOW_STRICT:
+        end = field_put(field_put(end, TAG_VARINT_2, step->count), TAG_VARINT_3, step->limit);
+        end = field_put(end, TAG_VARINT_4, step->period_ms);
+        break;
+    default:
+        end = field_put(end, TAG_VARINT_2, step->expire_ms);
+    }
+    return length_fill(out, begin, end, 0);
+}
+
+uint8_t *wire_dict_get_put(uint8_t *out, const struct wire_part *part, const uint8_t *key, size_t key_bytes)
+{
+    return bytes_put(part_put(out, part), TAG_BYTES_2, key, key_bytes);
+}
+
+uint8_t *wire_put_dict_get(uint8_t *out, uint64_t id, uint32_t timeout_ms, const uint8_t *get, size_t bytes)
+{
+    uint8_t *frame = out + varint_size(bytes);
+    uint8_t *end = field_put(field_put(frame, TAG_ID, id), TAG_TIMEOUT, timeout_ms);
+    *end = TAG_DICT_GET_LOW;
+    return length_fill(out, frame, bytes_put(end + 1, TAG_DICT_GET_HIGH, get, bytes), 0);
+}
+
+/* ---- reading: fields in any order, of which later versions may have more ---- */
+
+struct field {
+    uint64_t number;
+    uint64_t value;             /* of a varint, or of 8 bytes */
+    struct field_cursor inner; /* of a length-delimited field */
+};
+
+/** The next field. false: there is none, and in->at is the end, or it is malformed, and in->at is not. */
+static ALWAYS_INLINE bool next_field(struct field_cursor *in, struct field *field)
+{
+    uint64_t tag = 0;
+    struct field_cursor after = *in;
+    if (in->at == in->end || !cursor_varint(&after, &tag))
+        return false;
+    size_t fixed = (tag & 7) == 1 ? FIXED64_BYTES : 4;
+    *field = (struct field){.number = tag >> 3};
+    switch (tag & 7) {
+    case 0:
+        if (!cursor_varint(&after, &field->value))
+            return false;
+        break;
+    case 2:
+        if (!cursor_bytes(&after, &field->inner))
+            return false;
+        break;
+    case 1:
+    case 5:
+        if ((size_t)(after.end - after.at) < fixed)
+            return false;
+        field->value = fixed == FIXED64_BYTES ? le64_get(after.at) : le32_get(after.at);
+        after.at += fixed;
+        break;
+    default:
+        return false;
+    }
+    *in = after;
+    return true;
+}
+
+static bool take_value(struct field_cursor in, struct wire_value *value)
+{
+    struct field field;
+    *value = (struct wire_value){0};
+    while (next_field(&in, &field)) {
+        if (field.number < WIRE_VALUE_DATA || field.number > WIRE_VALUE_LIMITED_UNTIL)
+            continue;
+        *value = (struct wire_value){
+            .type = (enum wire_value_type)field.number, .data = field.inner.at, .bytes = (size_t)(field.inner.end - field.inner.at)};
+        if (value->type == WIRE_VALUE_INTEGER)
+            value->integer = (int64_t)((field.value >> 1) ^ (field.value & 1 ? UINT64_MAX : 0));
+        else if (value->type == WIRE_VALUE_REAL)
+            memcpy(&value->real, &field.value, sizeof value->real);
+        else
+            value->integer = (int64_t)field.value;
+    }
+    return in.at == in.end;
+}
+
+static bool take_entry(struct field_cursor in, struct wire_dict_answer *answer)
+{
+    struct field field;
+    bool good = true;
+    while (good && next_field(&in, &field))
+        good = field.number != 2 || take_value(field.inner, &answer->value);
+    return good && in.at == in.end;
+}
+
+static bool take_allowance(struct field_cursor in, struct wire_dict_answer *answer)
+{
+    struct field field;
+    while (next_field(&in, &field)) {
+        if (field.number == 1)
+            answer->allowed = field.value != 0;
+        else if (field.number == 2)
+            answer->left = (uint32_t)field.value;
+        else if (field.number == 3)
+            answer->retry_after_ms = field.value;
+    }
+    return in.at == in.end;
+}
+
+bool wire_dict_get_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *answer)
+{
+    struct field_cursor in = {message, message + bytes};
+    struct field field;
+    bool good = true;
+    *answer = (struct wire_dict_answer){0};
+    while (good && next_field(&in, &field)) {
+        if (field.number != 1)
+            continue;
+        answer->found = true;
+        good = take_entry(field.inner, answer);
+    }
+    return good && in.at == in.end;
+}
+
+bool wire_step_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *answer)
+{
+    struct field_cursor in = {message, message + bytes};
+    struct field field;
+    bool good = true;
+    *answer = (struct wire_dict_answer){0};
+    while (good && next_field(&in, &field)) {
+        if (field.number == 1)
+            answer->found = field.value != 0;
+        else if (field.number == 3)
+            good = take_entry(field.inner, answer);
+        else if (field.number == 4)
+            good = take_value(field.inner, &answer->value);
+        else if (field.number == 5)
+            good = take_allowance(field.inner, answer);
+        else if (field.number == 6)
+            answer->number = field.value;
+    }
+    return good && in.at == in.end;
+}
+
+bool wire_step_result_find(const uint8_t **message, size_t *bytes)
+{
+    struct field_cursor in = {*message, *message + *bytes}, found;
+    if (*bytes == 0 || !cursor_bytes(&in, &found))
+        return false;
+    *message = found.at;
+    *bytes = (size_t)(found.end - found.at);
+    return true;
+}
+
+bool dict_find_raw(const uint8_t *body, size_t bytes, unsigned number, struct wire_blob *found)
+{
+    struct field_cursor in = {body, body + bytes};
+    struct field field;
+    *found = (struct wire_blob){0};
+    while (next_field(&in, &field))
+        if (field.number == number && field.inner.at)
+            *found = (struct wire_blob){(uint64_t)(field.inner.end - field.inner.at), field.inner.at};
+    return found->data;
+}

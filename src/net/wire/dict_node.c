@@ -1,0 +1,282 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The messages about dictionaries that nodes get most often, as encoders write them, and their results. Decoded, they are the same messages that generated
+ *  code would have made, which took a third of a node's time for a put. */
+#include <string.h>
+
+#include "base/le.h"
+#include "net/wire/dict.h"
+#include "net/wire/txn_fields.h"
+
+#define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
+#define FIXED64_BYTES 8u
+
+/* ---- requests ---- */
+
+static bool take_fixed64(struct field_cursor *in, uint8_t tag, uint64_t *value)
+{
+    if (!cursor_is_at(in, tag))
+        return true;
+    if (in->end - in->at < (ptrdiff_t)(1 + FIXED64_BYTES))
+        return false;
+    *value = le64_get(in->at + 1);
+    in->at += 1 + FIXED64_BYTES;
+    return true;
+}
+
+static bool take_blob(struct field_cursor *in, uint8_t tag, ProtobufCBinaryData *value)
+{
+    struct field_cursor bytes = {0};
+    if (!take_bytes(in, tag, &bytes))
+        return false;
+    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at}; /* of the frame: it is only read */
+    return true;
+}
+
+static bool take_flag(struct field_cursor *in, uint8_t tag, protobuf_c_boolean *value)
+{
+    uint64_t found = 0;
+    if (!take_varint(in, tag, &found))
+        return false;
+    *value = found != 0;
+    return true;
+}
+
+static int64_t unzigzag(uint64_t value)
+{
+    return (int64_t)((value >> 1) ^ (value & 1 ? UINT64_MAX : 0));
+}
+
+/** The field `part`, which has to be there. */
+static bool take_part(struct field_cursor *in, Mcomp__V1__Part *part)
+{
+    struct field_cursor inner = {0};
+    *part = (Mcomp__V1__Part)MCOMP__V1__PART__INIT;
+    return take_bytes(in, TAG_BYTES_1, &inner) && inner.at && take_varint(&inner, TAG_VARINT_1, &part->address) &&
+           take_varint(&inner, TAG_VARINT_2, &part->length) && take_fixed64(&inner, TAG_FIXED64(3), &part->id) && inner.at == inner.end;
+}
+
+static bool decode_value(Mcomp__V1__Value *value, struct field_cursor in)
+{
+    uint64_t number = 0;
+    mcomp__v1__value__init(value);
+    if (in.at == in.end)
+        return false;
+    uint8_t tag = *in.at;
+    value->value_case = (Mcomp__V1__Value__ValueCase)(tag >> 3);
+    switch (tag) {
+    case TAG_BYTES_1:
+    case TAG_BYTES_2:
+    case TAG_BYTES_5:
+        return take_blob(&in, tag, &value->data) && in.at == in.end; /* all three are in the same place */
+    case TAG_VARINT_3:
+        if (!take_varint(&in, tag, &number))
+            return false;
+        value->integer = unzigzag(number);
+        return in.at == in.end;
+    case TAG_FIXED64(4):
+        if (!take_fixed64(&in, tag, &number))
+            return false;
+        memcpy(&value->real, &number, sizeof value->real);
+        return in.at == in.end;
+    default:
+        return false;
+    }
+}
+
+static bool decode_put(Mcomp__V1__DictPut *put, Mcomp__V1__Value *value, struct field_cursor in)
+{
+    struct field_cursor inner = {0};
+    *put = (Mcomp__V1__DictPut)MCOMP__V1__DICT_PUT__INIT;
+    put->value = value;
+    if (!take_blob(&in, TAG_BYTES_1, &put->key) || !take_bytes(&in, TAG_BYTES_2, &inner) || !decode_value(value, inner) ||
+        !take_varint(&in, TAG_VARINT_3, &put->expire_ms))
+        return false;
+    if (cursor_is_at(&in, TAG_VARINT_4) || cursor_is_at(&in, WIRE_TAG_VARINT(5))) {
+        put->only_case = (Mcomp__V1__DictPut__OnlyCase)(*in.at >> 3);
+        if (!take_flag(&in, *in.at, &put->if_absent)) /* the same place as if_present */
+            return false;
+    }
+    return take_flag(&in, WIRE_TAG_VARINT(7), &put->want_before) && in.at == in.end;
+}
+
+static bool decode_add(Mcomp__V1__DictAdd *add, struct field_cursor in)
+{
+    uint64_t number = 0;
+    *add = (Mcomp__V1__DictAdd)MCOMP__V1__DICT_ADD__INIT;
+    if (!take_blob(&in, TAG_BYTES_1, &add->key) || !cursor_is_at(&in, TAG_VARINT_2) || !take_varint(&in, TAG_VARINT_2, &number))
+        return false;
+    add->delta_case = MCOMP__V1__DICT_ADD__DELTA_INTEGER;
+    add->integer = unzigzag(number);
+    return take_varint(&in, TAG_VARINT_4, &add->expire_ms) && in.at == in.end;
+}
+
+/** All messages of an Execute with one step. */
+struct step_request {
+    Mcomp__V1__Request request;
+    Mcomp__V1__Execute execute;
+    Mcomp__V1__TransactionId id;
+    Mcomp__V1__Items items;
+    Mcomp__V1__Step step, *steps;
+    Mcomp__V1__Part part;
+    Mcomp__V1__Value value;
+    union {
+        Mcomp__V1__DictPut put;
+        Mcomp__V1__DictAdd add;
+    };
+};
+
+static bool decode_id(Mcomp__V1__TransactionId *id, struct field_cursor in)
+{
+    uint64_t session = 0, number = 0;
+    *id = (Mcomp__V1__TransactionId)MCOMP__V1__TRANSACTION_ID__INIT;
+    bool good = take_varint(&in, TAG_VARINT_1, &session) && take_varint(&in, TAG_VARINT_2, &number) && take_fixed64(&in, TAG_FIXED64(3), &id->generation) &&
+                take_varint(&in, TAG_VARINT_4, &id->sequence) && in.at == in.end && session <= UINT32_MAX && number <= UINT32_MAX;
+    id->session = (uint32_t)session;
+    id->lane = (uint32_t)number;
+    return good;
+}
+
+static bool decode_step(struct step_request *all, struct field_cursor in)
+{
+    struct field_cursor inner = {0};
+    all->step = (Mcomp__V1__Step)MCOMP__V1__STEP__INIT;
+    all->step.part = &all->part;
+    if (!take_part(&in, &all->part) || in.at == in.end)
+        return false;
+    uint8_t tag = *in.at;
+    if (!take_bytes(&in, tag, &inner) || in.at != in.end)
+        return false;
+    all->step.step_case = (Mcomp__V1__Step__StepCase)(tag >> 3);
+    all->step.dict_put = &all->put; /* the same place as dict_add */
+    return tag == TAG_BYTES_2 ? decode_put(&all->put, &all->value, inner) : tag == TAG_BYTES_4 && decode_add(&all->add, inner);
+}
+
+static Mcomp__V1__Request *decode_steps(struct field_cursor in, struct arena *arena)
+{
+    struct step_request *all = arena_alloc(arena, sizeof *all);
+    struct field_cursor id = {0}, items = {0}, step = {0};
+    if (!all || !take_bytes(&in, TAG_BYTES_1, &id) || !id.at || !take_bytes(&in, TAG_BYTES_2, &items) || in.at != in.end ||
+        !take_bytes(&items, TAG_BYTES_5, &step) || !step.at || items.at != items.end)
+        return NULL;
+    all->request = (Mcomp__V1__Request)MCOMP__V1__REQUEST__INIT;
+    all->execute = (Mcomp__V1__Execute)MCOMP__V1__EXECUTE__INIT;
+    all->items = (Mcomp__V1__Items)MCOMP__V1__ITEMS__INIT;
+    all->request.op_case = MCOMP__V1__REQUEST__OP_EXECUTE_STEPS;
+    all->request.execute_steps = &all->execute;
+    all->execute.id = &all->id;
+    all->execute.items = &all->items;
+    all->items.n_steps = 1;
+    all->items.steps = &all->steps;
+    all->steps = &all->step;
+    return decode_id(&all->id, id) && decode_step(all, step) ? &all->request : NULL;
+}
+
+static Mcomp__V1__Request *decode_get(struct field_cursor in, struct arena *arena)
+{
+    struct get_request {
+        Mcomp__V1__Request request;
+        Mcomp__V1__DictGet get;
+        Mcomp__V1__Part part;
+    } *all = arena_alloc(arena, sizeof *all);
+    if (!all)
+        return NULL;
+    all->request = (Mcomp__V1__Request)MCOMP__V1__REQUEST__INIT;
+    all->get = (Mcomp__V1__DictGet)MCOMP__V1__DICT_GET__INIT;
+    all->request.op_case = MCOMP__V1__REQUEST__OP_DICT_GET;
+    all->request.dict_get = &all->get;
+    all->get.part = &all->part;
+    return take_part(&in, &all->part) && take_blob(&in, TAG_BYTES_2, &all->get.key) && in.at == in.end ? &all->request : NULL;
+}
+
+bool dict_decode(struct wire_request *request, uint8_t low, struct field_cursor in, struct arena *arena)
+{
+    Mcomp__V1__Request *full = low == TAG_DICT_GET_LOW ? decode_get(in, arena) : decode_steps(in, arena);
+    if (!full)
+        return false;
+    const Mcomp__V1__Part *part = low == TAG_DICT_GET_LOW ? full->dict_get->part : full->execute_steps->items->steps[0]->part;
+    full->id = request->id;
+    full->timeout_ms = request->timeout_ms;
+    full->region_epoch = request->region_epoch;
+    request->op = low == TAG_DICT_GET_LOW ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS;
+    request->address = part->address;
+    request->length = part->length;
+    request->full = full;
+    return true;
+}
+
+/* ---- results ---- */
+
+static uint8_t *put_ok(uint8_t *out, uint64_t id)
+{
+    return field_put(field_put(out, TAG_ID, id), TAG_STATUS, STATUS_OK_ON_WIRE);
+}
+
+uint8_t *wire_put_step_result(uint8_t *out, uint64_t id, int outcome, const uint8_t *step, size_t bytes)
+{
+    size_t width = varint_size(bytes);
+    uint8_t *frame = out + width, *end = put_ok(frame, id);
+    *end++ = TAG_TXN_RESULT_LOW;
+    *end++ = TAG_TXN_HIGH;
+    uint8_t *length = end, *result = end + width;
+    end = length_put(field_put(result, TAG_VARINT_1, (uint64_t)outcome), TAG_BYTES_7, bytes);
+    if (bytes > 0)
+        memcpy(end, step, bytes);
+    return length_fill(out, frame, length_fill(length, result, end + bytes, 0), 0);
+}
+
+static uint8_t *put_value(uint8_t *out, const Mcomp__V1__Value *value)
+{
+    uint64_t bits;
+    switch (value->value_case) {
+    case MCOMP__V1__VALUE__VALUE_INTEGER:
+        *out = TAG_VARINT_3;
+        return varint_put(out + 1, ((uint64_t)value->integer << 1) ^ (value->integer < 0 ? UINT64_MAX : 0));
+    case MCOMP__V1__VALUE__VALUE_REAL:
+        memcpy(&bits, &value->real, sizeof bits);
+        *out = TAG_FIXED64(4);
+        le64_put(out + 1, bits);
+        return out + 1 + FIXED64_BYTES;
+    case MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL:
+        *out = WIRE_TAG_VARINT(6);
+        return varint_put(out + 1, value->limited_until);
+    default: /* a union of bytes */
+        out = length_put(out, (uint8_t)WIRE_TAG_BYTES((unsigned)value->value_case), value->data.len);
+        if (value->data.len > 0)
+            memcpy(out, value->data.data, value->data.len);
+        return out + value->data.len;
+    }
+}
+
+uint8_t *wire_put_step_answer(uint8_t *out, const Mcomp__V1__StepResult *result)
+{
+    uint8_t *begin = out + 1, *end = field_put(field_put(begin, TAG_VARINT_1, (uint64_t)result->found), TAG_VARINT_2, result->version);
+    end = field_put(end, WIRE_TAG_VARINT(6), result->number);
+    if (result->sum) {
+        *end++ = TAG_BYTES_4;
+        uint8_t *sum = end + 1;
+        end = length_fill(end, sum, put_value(sum, result->sum), 0);
+    }
+    return length_fill(out, begin, end, 0);
+}
+
+uint8_t *wire_put_dict_get_result(uint8_t *out, uint64_t id, const Mcomp__V1__DictEntry *entry)
+{
+    bool has_bytes = entry && entry->value->value_case != MCOMP__V1__VALUE__VALUE_INTEGER && entry->value->value_case != MCOMP__V1__VALUE__VALUE_REAL &&
+                     entry->value->value_case != MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL;
+    size_t width = varint_size(has_bytes ? entry->value->data.len : 0);
+    uint8_t *frame = out + width, *end = put_ok(frame, id);
+    *end++ = TAG_DICT_GET_LOW;
+    *end++ = TAG_DICT_GET_HIGH;
+    uint8_t *result_length = end, *result = end + width;
+    end = result;
+    if (entry) {
+        *end++ = TAG_BYTES_1;
+        uint8_t *entry_length = end, *fields = end + width;
+        *fields = TAG_BYTES_2;
+        uint8_t *value = fields + 1 + width;
+        end = length_fill(fields + 1, value, put_value(value, entry->value), 0);
+        end = field_put(field_put(end, TAG_VARINT_3, entry->version), TAG_VARINT_4, entry->left_ms);
+        end = length_fill(entry_length, fields, end, 0);
+    }
+    return length_fill(out, frame, length_fill(result_length, result, end, 0), 0);
+}

@@ -1,0 +1,254 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "net/wire/key.h"
+
+#include <string.h>
+
+#include "base/le.h"
+#include "net/wire/plain.h"
+#include "net/wire/txn_fields.h"
+
+#define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
+#define FIXED64_BYTES 8u
+#define COMMITTED MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED
+
+/* ---- requests. NULL stands for another form ---- */
+
+/** The bytes of a length-delimited field, whose length stands at `at` and takes one or two bytes. *inner: where they end, which is not behind `end`. */
+static ALWAYS_INLINE const uint8_t *enter(const uint8_t *at, const uint8_t *end, const uint8_t **inner)
+{
+    uint64_t length = *at++;
+    if (length >= 0x80) {
+        length = (length & 0x7f) | (uint64_t)*at << 7;
+        if (*at++ >= 0x80)
+            return NULL;
+    }
+    if (at > end || length > (uint64_t)(end - at))
+        return NULL;
+    *inner = at + length;
+    return at;
+}
+
+/** The same for a field that ends where its message does. */
+static ALWAYS_INLINE const uint8_t *enter_last(const uint8_t *at, const uint8_t *end)
+{
+    const uint8_t *inner = NULL;
+    at = enter(at, end, &inner);
+    return inner == end ? at : NULL;
+}
+
+/** A number that may be left out. */
+static ALWAYS_INLINE const uint8_t *take_number(const uint8_t *at, const uint8_t *end, uint8_t tag, uint64_t *value)
+{
+    return at < end && *at == tag ? word_varint(at + 1, value) : at;
+}
+
+/** The field `part`, and behind it. */
+static ALWAYS_INLINE const uint8_t *take_part(const uint8_t *at, const uint8_t *end, struct wire_part *part)
+{
+    const uint8_t *inner;
+    *part = (struct wire_part){0};
+    if (*at != TAG_BYTES_1 || !(at = enter(at + 1, end, &inner)) || !(at = take_number(at, inner, TAG_VARINT_1, &part->address)) ||
+        !(at = take_number(at, inner, TAG_VARINT_2, &part->length)) || *at != TAG_FIXED64(3) || at + 1 + FIXED64_BYTES != inner)
+        return NULL;
+    part->id = le64_get(at + 1);
+    return inner;
+}
+
+static ALWAYS_INLINE const uint8_t *take_lane(const uint8_t *at, const uint8_t *end, struct lane_id *lane)
+{
+    const uint8_t *inner;
+    uint64_t session = 0, number = 0;
+    lane->sequence = 0;
+    if (*at != TAG_BYTES_1 || !(at = enter(at + 1, end, &inner)) || !(at = take_number(at, inner, TAG_VARINT_1, &session)) ||
+        !(at = take_number(at, inner, TAG_VARINT_2, &number)) || *at != TAG_FIXED64(3))
+        return NULL;
+    lane->generation = le64_get(at + 1);
+    at = take_number(at + 1 + FIXED64_BYTES, inner, TAG_VARINT_4, &lane->sequence);
+    lane->session = (uint32_t)session;
+    lane->lane = (uint32_t)number;
+    return at == inner && session <= UINT32_MAX && number <= UINT32_MAX ? at : NULL;
+}
+
+static ALWAYS_INLINE const uint8_t *take_key(const uint8_t *at, const uint8_t *end, uint8_t tag, struct wire_key *key)
+{
+    const uint8_t *inner;
+    if (*at != tag || !(at = enter(at + 1, end, &inner)))
+        return NULL;
+    key->key = at;
+    key->key_bytes = (uint32_t)(inner - at);
+    return inner;
+}
+
+static ALWAYS_INLINE const uint8_t *take_integer(const uint8_t *at, struct wire_key *key)
+{
+    uint64_t number;
+    at = word_varint(at, &number);
+    key->number = (number >> 1) ^ (number & 1 ? UINT64_MAX : 0);
+    key->value_type = WIRE_VALUE_INTEGER;
+    key->value = (const uint8_t *)&key->number;
+    key->value_bytes = sizeof key->number;
+    return at;
+}
+
+/** Message Value in a field with this tag, and behind it. */
+static ALWAYS_INLINE const uint8_t *take_value(const uint8_t *at, const uint8_t *end, uint8_t field, struct wire_key *key)
+{
+    const uint8_t *inner;
+    if (*at != field || !(at = enter(at + 1, end, &inner)) || at == inner)
+        return NULL;
+    uint8_t tag = *at++;
+    key->value_type = (enum wire_value_type)(tag >> 3);
+    switch (tag) {
+    case TAG_BYTES_1:
+    case TAG_BYTES_2:
+    case TAG_BYTES_5:
+        if (!(at = enter_last(at, inner)))
+            return NULL;
+        key->value = at;
+        key->value_bytes = (uint32_t)(inner - at);
+        return inner;
+    case TAG_VARINT_3:
+        return take_integer(at, key) == inner ? inner : NULL;
+    case TAG_FIXED64(4):
+        key->number = le64_get(at);
+        key->value = (const uint8_t *)&key->number;
+        key->value_bytes = sizeof key->number;
+        return at + sizeof key->number == inner ? inner : NULL;
+    default:
+        return NULL;
+    }
+}
+
+static ALWAYS_INLINE bool take_step(const uint8_t *at, const uint8_t *end, struct wire_key *key)
+{
+    if (!(at = take_lane(at, end, &key->lane)) || *at != TAG_BYTES_2 || !(at = enter_last(at + 1, end)) || *at != TAG_BYTES_5 ||
+        !(at = enter_last(at + 1, end)) || !(at = take_part(at, end, &key->part)))
+        return false;
+    uint8_t tag = *at;
+    key->expire_ms = 0;
+    if (tag == WIRE_TAG_BYTES(WIRE_STEP_APPEND)) {
+        key->kind = WIRE_STEP_APPEND;
+        key->key_bytes = 0;
+        return (at = enter_last(at + 1, end)) && take_value(at, end, TAG_BYTES_1, key) == end;
+    }
+    if ((tag != WIRE_TAG_BYTES(WIRE_STEP_PUT) && tag != WIRE_TAG_BYTES(WIRE_STEP_ADD)) || !(at = enter_last(at + 1, end)) ||
+        !(at = take_key(at, end, TAG_BYTES_1, key)))
+        return false;
+    if (tag == WIRE_TAG_BYTES(WIRE_STEP_PUT)) {
+        key->kind = WIRE_STEP_PUT;
+        at = take_value(at, end, TAG_BYTES_2, key);
+        return at && take_number(at, end, TAG_VARINT_3, &key->expire_ms) == end;
+    }
+    key->kind = WIRE_STEP_ADD;
+    at = *at == TAG_VARINT_2 ? take_integer(at + 1, key) : NULL;
+    return at && take_number(at, end, TAG_VARINT_4, &key->expire_ms) == end;
+}
+
+bool wire_key_take(const uint8_t *body, const uint8_t *end, struct wire_key *key)
+{
+    const uint8_t *at = *body == TAG_ID ? skip_varint(body + 1) : NULL;
+    if (!at || at >= end)
+        return false;
+    key->id_bytes = (uint32_t)(at - body);
+    if (*at == TAG_TIMEOUT && !(at = skip_varint(at + 1)))
+        return false;
+    uint8_t low = at[0], high = at[1];
+    if (!(at = enter_last(at + 2, end)))
+        return false;
+    if (low == TAG_EXECUTE_STEPS_LOW && high == TAG_EXECUTE_STEPS_HIGH)
+        return take_step(at, end, key);
+    key->kind = WIRE_STEP_GET;
+    return low == TAG_DICT_GET_LOW && high == TAG_DICT_GET_HIGH && (at = take_part(at, end, &key->part)) && take_key(at, end, TAG_BYTES_2, key) == end;
+}
+
+/* ---- answers ---- */
+
+/** The fields `id` and `status`. */
+static ALWAYS_INLINE uint8_t *begin_answer(uint8_t *out, const uint8_t *id, uint32_t id_bytes)
+{
+    memcpy(out, id, 16);
+    out += id_bytes;
+    *out++ = TAG_STATUS;
+    *out++ = STATUS_OK_ON_WIRE;
+    return out;
+}
+
+/** Bytes of a message inside another, with its length and a tag. */
+static ALWAYS_INLINE uint32_t field_of(uint32_t bytes)
+{
+    return 1 + (uint32_t)varint_size(bytes) + bytes;
+}
+
+static inline uint64_t zigzag(const uint8_t *number)
+{
+    uint64_t value = le64_get(number);
+    return value << 1 ^ (value >> 63 ? UINT64_MAX : 0);
+}
+
+static inline uint32_t value_size(const struct wire_found *found)
+{
+    return found->type == WIRE_VALUE_INTEGER ? 1 + (uint32_t)varint_size(zigzag(found->data))
+           : found->type == WIRE_VALUE_REAL  ? 1 + FIXED64_BYTES
+                                             : field_of(found->bytes);
+}
+
+static inline uint8_t *value_put(uint8_t *out, enum wire_value_type type, uint32_t bytes, const uint8_t *data)
+{
+    if (type == WIRE_VALUE_INTEGER) {
+        *out = TAG_VARINT_3;
+        return varint_put(out + 1, zigzag(data));
+    }
+    if (type == WIRE_VALUE_REAL) {
+        *out = TAG_FIXED64(4);
+        memcpy(out + 1, data, FIXED64_BYTES);
+        return out + 1 + FIXED64_BYTES;
+    }
+    out = length_put(out, (uint8_t)WIRE_TAG_BYTES((unsigned)type), bytes);
+    memcpy(out, data, bytes);
+    return out + bytes;
+}
+
+uint8_t *wire_put_key_found(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_found *found)
+{
+    uint32_t value = found ? value_size(found) : 0;
+    uint32_t entry = found ? field_of(value) + (uint32_t)(field_size(found->version) + field_size(found->left_ms)) : 0;
+    uint32_t result = found ? field_of(entry) : 0;
+    out = begin_answer(varint_put(out, id_bytes + 3 + field_of(result)), id, id_bytes);
+    *out = TAG_DICT_GET_LOW;
+    out = length_put(out + 1, TAG_DICT_GET_HIGH, result);
+    if (!found)
+        return out;
+    out = length_put(length_put(out, TAG_BYTES_1, entry), TAG_BYTES_2, value);
+    out = value_put(out, found->type, found->bytes, found->data);
+    return field_put(field_put(out, TAG_VARINT_3, found->version), TAG_VARINT_4, found->left_ms);
+}
+
+void wire_put_key_record(uint8_t record[WIRE_KEY_RECORD_BYTES], bool found, uint64_t version, enum wire_value_type type, const uint8_t *sum)
+{
+    memset(record, 0, WIRE_KEY_RECORD_BYTES);
+    uint8_t *end = field_put(field_put(record + 1, TAG_VARINT_1, found), TAG_VARINT_2, version);
+    if (sum) {
+        uint8_t *value = end + 2;
+        *end = TAG_BYTES_4;
+        end = value_put(value, type, FIXED64_BYTES, sum);
+        value[-1] = (uint8_t)(end - value);
+    }
+    *record = (uint8_t)(end - record - 1);
+}
+
+void wire_put_append_record(uint8_t record[WIRE_KEY_RECORD_BYTES], uint64_t number)
+{
+    memset(record, 0, WIRE_KEY_RECORD_BYTES);
+    *record = (uint8_t)(field_put(record + 1, WIRE_TAG_VARINT(6), number) - record - 1);
+}
+
+uint8_t *wire_put_key_done(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const uint8_t record[WIRE_KEY_RECORD_BYTES])
+{
+    uint8_t bytes = *record, *end = begin_answer(out + 1, id, id_bytes);
+    const uint8_t head[] = {TAG_TXN_RESULT_LOW, TAG_TXN_HIGH, (uint8_t)(bytes + 4), TAG_VARINT_1, COMMITTED, TAG_BYTES_7};
+    memcpy(end, head, sizeof head);
+    memcpy(end + sizeof head, record, WIRE_KEY_RECORD_BYTES);
+    end += sizeof head + 1 + bytes;
+    *out = (uint8_t)(end - out - 1);
+    return end;
+}

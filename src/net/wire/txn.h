@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Messages about minitransactions, in flat arrays: Execute, Prepare, Decide, Resolve, and their common result. */
+#ifndef NET_WIRE_TXN_H
+#define NET_WIRE_TXN_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/txn_id.h"
+#include "base/txn_item.h"
+
+/** What one of the four requests says. Decoded: all of it lives in the frame and the arena. To be encoded: all is borrowed for the call. */
+struct wire_txn {
+    struct lane_id id;
+    bool has_id; /* EXECUTE may lack it; what else lacks it is all zero */
+    bool commit; /* DECIDE */
+    uint32_t wait_ms; /* EXECUTE */
+    uint64_t region_epoch; /* EXECUTE, PREPARE: of the request. Only to be encoded: decoded, it is in struct wire_request */
+    bool has_steps;   /* EXECUTE, PREPARE: the items include steps, which belong to execute_steps and prepare_steps */
+    bool want_answer; /* DECIDE, RESOLVE */
+    uint64_t owner;   /* the same, from a node: in whose name it asks; 0: nobody's */
+    uint32_t more_count; /* DECIDE */
+    struct lane_id *more;
+    uint32_t participant_count; /* PREPARE */
+    uint32_t item_count;        /* EXECUTE, PREPARE */
+    struct txn_item *items;    /* of each kind in their order; kinds may be mixed */
+    struct lane_participant *participants;
+    /* Decoded, and of use only once the ranges have been checked, since sums are modulo 2^64: */
+    uint32_t of_kind[TXN_ITEM_KINDS];
+    uint64_t length[TXN_ITEM_KINDS]; /* bytes of all items of a kind */
+};
+
+/** Bytes of all items. */
+static inline uint64_t wire_txn_payload(const struct wire_txn *txn)
+{
+    return txn->length[TXN_ITEM_COMPARE] + txn->length[TXN_ITEM_READ] + txn->length[TXN_ITEM_WRITE] + txn->length[TXN_ITEM_ADD];
+}
+
+/** Of the answer: bytes of the reads, and the words that the adds found. */
+static inline uint64_t wire_txn_answer_bytes(const struct wire_txn *txn)
+{
+    return txn->length[TXN_ITEM_READ] + txn->length[TXN_ITEM_ADD];
+}
+
+/** Bytes without an address. */
+struct wire_blob {
+    uint64_t bytes;
+    const uint8_t *data; /* borrowed */
+};
+
+/** The result of the four. Decoded numbers may be such as this version does not know. */
+struct wire_txn_result {
+    int outcome; /* Mcomp__V1__TransactionResult__Outcome */
+    int reason;  /* Mcomp__V1__TransactionResult__Reason */
+    uint32_t failed_count, found_count;
+    uint32_t *failed;        /* numbers of compares */
+    struct wire_blob *found; /* as many as failed when well-formed, which is not checked */
+    struct wire_blob answer;
+    struct wire_blob more;   /* outcomes, a byte for each; to be encoded: only without an answer */
+    struct wire_blob step;   /* only decoded: the StepResult of execute_steps; data is NULL: there is none */
+    int refusal;             /* only decoded: Mcomp__V1__Refusal */
+    uint32_t refused_step;   /* the same */
+    const void *full;        /* only decoded: Mcomp__V1__TransactionResult, if it has several steps or an unusual shape; else NULL */
+};
+
+#endif

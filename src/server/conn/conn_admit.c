@@ -1,0 +1,104 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** What is special about a connection before its Hello, above max_connections, and while the server stops. */
+
+#include "copies.pb-c.h"
+#include "server/conn/conn.h"
+#include "server/conn/io_thread.h"
+
+#define REFUSAL_PAUSE_NS 2000000u /* requests that come sooner after each other were in flight together */
+
+const char *conn_stopping_text(const struct conn *conn)
+{
+    return conn->displaced ? "the node has reached max_connections, and this user has the most: another user needs this connection" : NODE_STOPPING_TEXT;
+}
+
+/** Does another server begin a connection to the council with this? */
+static bool is_for_council(const struct request *request)
+{
+    Mcomp__Copies__V1__Request *found = mcomp__copies__v1__request__unpack(NULL, (size_t)(request->end - request->body), request->body);
+    bool is = found && (found->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK || found->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN);
+    mcomp__copies__v1__request__free_unpacked(found, NULL);
+    return is;
+}
+
+static bool close_with(struct conn *conn, const struct request *request, enum mcomp_status status, const char *text)
+{
+    conn_answer_error(conn, &request->message, status, text);
+    conn->state = CONN_CLOSING;
+    return false;
+}
+
+/** The first request on a Unix socket must be a Hello with the key that the node sends over TCP. */
+static bool prove(struct conn *conn, const struct request *request)
+{
+    const struct wire_request *message = &request->message;
+    conn->unproven = !request->is_valid || message->op != WIRE_OP_HELLO || message->full->hello->unix_key != conn->io->server->node.unix_key;
+    if (conn->unproven)
+        return close_with(conn, request, MCOMP_UNAUTHENTICATED,
+                          "the first request on a Unix socket must be Hello with the unix_key that the node sends over TCP");
+    return true;
+}
+
+static bool admit_first(struct conn *conn, const struct request *request)
+{
+    const struct server *server = conn->io->server;
+    struct err err;
+    if (!request->is_valid && channel_is_tls(request->body, (size_t)(request->end - request->body))) {
+        conn_log(conn, MCOMP_UNAUTHENTICATED, "hello", CHANNEL_NO_TLS_TEXT);
+        return close_with(conn, request, MCOMP_UNAUTHENTICATED, CHANNEL_NO_TLS_TEXT);
+    }
+    if (request->is_valid && server->council && op_check(&server->node, &conn->caller, &request->message, &err) != MCOMP_OK && is_for_council(request)) {
+        conn->state = CONN_LEAVING;
+        return false;
+    }
+    return true;
+}
+
+bool conn_admit(struct conn *conn, const struct request *request)
+{
+    if (conn->unproven && !prove(conn, request))
+        return false;
+    if (conn->excess && !is_for_council(request)) /* a client's: it counts as all others */
+        conn->excess = !tenants_make_room(&conn->io->server->tenants, conn->caller.tenant);
+    if (conn->excess && !is_for_council(request)) {
+        atomic_fetch_add(&conn->io->server->refused, 1);
+        return close_with(conn, request, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);
+    }
+    if (conn->refusing && request->is_valid && !(server_operations[request->message.op].is & OP_ALWAYS)) {
+        conn->refusals += conn->received_ns > conn->refused_ns + REFUSAL_PAUSE_NS;
+        conn->refused_ns = conn->received_ns;
+        conn_answer_error(conn, &request->message, MCOMP_UNAVAILABLE, conn_stopping_text(conn));
+        return false;
+    }
+    return conn->caller.greeted || admit_first(conn, request);
+}
+
+/* ---- rights ---- */
+
+void conn_set_rights(struct conn *conn, struct rights *rights)
+{
+    conn->rights = rights;
+    conn->caller.rights = rights;
+    conn->caller.owner = rights ? rights->owner : 0;
+    conn->caller.may_monitor = !rights || rights->may & MAY_MONITOR;
+    conn->caller.is_node = rights && rights->may & MAY_BE_NODE;
+}
+
+bool conn_refresh_rights(struct conn *conn)
+{
+    struct rights *rights;
+    struct err err;
+    if (!rights_are_old(conn->rights))
+        return true;
+    if (rights_make(&rights, &conn->rights->who, &err) != MCOMP_OK) {
+        conn_log(conn, err.code, "close", err.text);
+        atomic_fetch_add(&conn->revocations, 1);
+        conn->broken = true;
+        return false;
+    }
+    if (!rights_include(rights, conn->rights))
+        atomic_fetch_add(&conn->revocations, 1); /* what waits was allowed by the old ones: the client is to ask again */
+    rights_free(conn->rights);
+    conn_set_rights(conn, rights);
+    return true;
+}

@@ -1,0 +1,449 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Input of a connection: receive, cut into frames, execute, keep what must wait. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "base/clock.h"
+#include "net/wire/plain.h"
+#include "server/conn/conn.h"
+#include "server/conn/io_thread.h"
+#include "server/conn/throttle.h"
+#include "server/conn/time_slices.h"
+#include "server/structures/dict_fast_path.h"
+#include "storage/segment/changes/journaled.h"
+
+#define LARGE_FRAME_BYTES (IO_IN_BYTES / 2) /* larger frames are received into a buffer of their own */
+#define HESITATION_NS 100000000u           /* a client that sends nothing for so long in the middle of a frame makes room for others, if they need it */
+#define REST_BYTES_MAX 16384u               /* the rest of a longer request takes longer to come */
+#define AHEAD DICT_FAST_PATH_MAX            /* requests decoded before the first of them is executed */
+
+/** Before Hello, clients have no reason to send much. */
+static uint64_t frame_limit(const struct conn *conn)
+{
+    return FRAME_OVERHEAD_BYTES + (conn->caller.greeted ? conn->io->server->node.max_message : 0);
+}
+
+bool conn_may_execute(const struct conn *conn)
+{
+    return conn->state == CONN_OPEN && !conn->broken && !conn->held && !conn_has_unsent(conn) && conn->in_flight < IN_FLIGHT_MAX;
+}
+
+/* ---- pending input ---- */
+
+static void set_pending_used(struct conn *conn, size_t used)
+{
+    buffers_count(&conn->io->server->buffers.in, conn->pending_used, used);
+    buffers_count(&conn->caller.tenant->buffered, conn->pending_used, used);
+    conn->pending_used = used;
+}
+
+void conn_drop_pending(struct conn *conn)
+{
+    throttle_set_large(conn, false);
+    if (!conn->pending_capacity)
+        return;
+    set_pending_used(conn, 0);
+    free(conn->pending); /* NULL: a job has taken it over, and accounts for it */
+    conn->pending = NULL;
+    conn->pending_capacity = 0;
+}
+
+/** Half a frame is there, which begins like this. If a vote is asked for by it, others may ask meanwhile what became of the transaction. */
+static void look_for_vote(struct conn *conn, const uint8_t *body, size_t there)
+{
+    struct wire_beginning beginning;
+    if (!conn->vote.generation && wire_request_peek(body, there, &beginning) && beginning.vote.generation &&
+        conn_may_announce(conn, &beginning.vote))
+        conn_expect_vote(conn, &beginning.vote);
+}
+
+/** Keep the unexecuted rest of a receive. A large frame gets a buffer of its whole size at once: memory that was not written yet costs nothing. */
+static void keep_pending(struct conn *conn, const uint8_t *bytes, size_t count)
+{
+    MC_ASSERT(conn->pending == NULL);
+    if (count == 0 || conn->broken || (conn->state != CONN_OPEN && conn->state != CONN_LEAVING))
+        return;
+    size_t header, capacity = count;
+    uint64_t body;
+    bool part = wire_frame_peek(bytes, count, frame_limit(conn), &header, &body) == WIRE_FRAME_PART;
+    bool large = part && header && header + body > LARGE_FRAME_BYTES && count >= header + WIRE_BEGINNING_BYTES;
+    if (part && header)
+        look_for_vote(conn, bytes + header, count - header);
+    if (large)
+        capacity = header + body;
+    conn->pending = malloc(capacity + WIRE_SHORT_REQUEST_BYTES);
+    if (!conn->pending) {
+        conn->broken = true;
+        conn_log(conn, MCOMP_RESOURCE_EXHAUSTED, "receive", "out of memory for a request; closing");
+        return;
+    }
+    conn->pending_capacity = capacity;
+    memcpy(conn->pending, bytes, count);
+    set_pending_used(conn, count);
+    if (large)
+        throttle_set_large(conn, true);
+}
+
+/* ---- executing ---- */
+
+/** Requests that were decoded before the first of them is executed. */
+struct window {
+    struct request request[AHEAD];
+    struct wire_key key[AHEAD]; /* of those that have one */
+};
+
+/** decode_frame() for what is no short read or write. Out of line, so that these do not pay for it. */
+static __attribute__((noinline)) const uint8_t *decode_other(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit, struct window *window,
+                                                             struct request *request)
+{
+    struct wire_key *key = &window->key[request - window->request];
+    size_t header;
+    uint64_t body;
+    if (wire_frame_peek(bytes, count, limit, &header, &body) != WIRE_FRAME_WHOLE)
+        return NULL;
+    request->body = bytes + header;
+    request->end = request->body + body;
+    request->has_key = wire_key_take(request->body, request->end, key);
+    if (request->has_key) {
+        request->message.op = key->kind == WIRE_STEP_GET ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS;
+        return request->end;
+    }
+    request->is_valid = wire_request_decode(&request->message, request->body, body, &conn->io->arena);
+    if (request->is_valid)
+        execute_prefetch(&conn->io->server->node, &request->message);
+    return request->end;
+}
+
+/** Decode the frame at the beginning of these bytes, and let the processor fetch what it will touch. Returns its end; NULL: there is no whole one. */
+static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit, struct window *window,
+                                                 struct request *request)
+{
+    request->id_bytes = *bytes < count ? wire_take_short_request(bytes, &request->message) : 0;
+    request->is_valid = true;
+    request->has_key = false;
+    if (!request->id_bytes)
+        return decode_other(conn, bytes, count, limit, window, request);
+    request->body = bytes + 1;
+    request->end = request->body + *bytes;
+    execute_prefetch(&conn->io->server->node, &request->message);
+    return request->end;
+}
+
+/** Decode up to `room` frames of [bytes + at, bytes + count). Returns how many. */
+static unsigned look_ahead(struct conn *conn, const uint8_t *bytes, size_t count, size_t at, struct window *window, unsigned room)
+{
+    const uint8_t *next = bytes + at, *end = bytes + count;
+    uint64_t limit = frame_limit(conn);
+    struct request *request = window->request;
+    unsigned found = 0;
+    for (; found < room && next < end && (next = decode_frame(conn, next, (size_t)(end - next), limit, window, request)); found++)
+        request++;
+    return found;
+}
+
+/** If there is no frame at the beginning of these bytes, say so, and close: nothing after them can be understood. */
+static void refuse_frame_at(struct conn *conn, const uint8_t *bytes, size_t count)
+{
+    size_t header;
+    uint64_t announced, limit = frame_limit(conn);
+    const struct wire_request none = {.op = WIRE_OP_NONE};
+    char text[REPLY_TEXT_BYTES];
+    if (wire_frame_peek(bytes, count, limit, &header, &announced) != WIRE_FRAME_BAD)
+        return;
+    if (announced)
+        snprintf(text, sizeof text, "a frame of %" PRIu64 " bytes exceeds the limit of %" PRIu64 "%s; closing", announced, limit,
+                 conn->caller.greeted ? "" : " before Hello");
+    else
+        snprintf(text, sizeof text, "the length of a frame is not a 64-bit varint; closing");
+    conn_answer_error(conn, &none, MCOMP_INVALID_ARGUMENT, text);
+    conn_log(conn, MCOMP_INVALID_ARGUMENT, "decode", text);
+    stat_add(&conn->io->stats.connections_broken, 1);
+    conn->state = CONN_CLOSING;
+}
+
+/** Execute short requests, and put their answers behind the others. Returns how many. */
+static ALWAYS_INLINE unsigned run_plain(struct conn *conn, const struct request *requests, unsigned count)
+{
+    struct io_thread *io = conn->io;
+    struct reply reply; /* no more of it is used */
+    reply.caller = &conn->caller;
+    reply.at = io->out + io->out_used;
+    reply.limit = io->out + IO_OUT_BYTES;
+    unsigned done = execute_short(&io->with, requests, count, &reply);
+    io->out_used = (size_t)(reply.at - io->out);
+    return done;
+}
+
+/** The same where the node has a journal. While that fails, requests are left to execute(), which may refuse them. Reads wait only for what they have seen,
+ *  and not for what others write elsewhere. Out of line, so that others do not pay for it. */
+static __attribute__((noinline)) unsigned run_journaled(struct conn *conn, const struct request *requests, unsigned count)
+{
+    const struct node *node = conn->io->with.node;
+    size_t before = conn->io->out_used;
+    uint64_t position = 0;
+    unsigned reads = 0;
+    if (journal_writer_refuses(node->journal))
+        return 0;
+    while (reads < count && requests[reads].message.op == WIRE_OP_READ)
+        reads++;
+    unsigned done = run_plain(conn, requests, count);
+    for (unsigned i = 0; i < done && position != UINT64_MAX; i++) {
+        const struct wire_request *message = &requests[i].message;
+        uint64_t seen = i < reads ? segment_journal_seen(node->segment, message->address - node->base, message->length) : UINT64_MAX;
+        position = seen > position ? seen : position;
+    }
+    conn_note_position(conn, conn->io->out_used - before, position);
+    return done;
+}
+
+/** The short reads and writes at the front of these requests. */
+static unsigned run_short(struct conn *conn, const struct request *requests, unsigned count)
+{
+    if (!is_plain(conn->io->with.node, requests) || conn->unusual || (conn->rights && rights_are_old(conn->rights)))
+        return 0;
+    if (__builtin_expect(conn->io->with.node->journal != NULL, 0))
+        return run_journaled(conn, requests, count);
+    return run_plain(conn, requests, count);
+}
+
+/** The gets, puts and adds of dictionaries at the front of these requests, as far as they take the short way. */
+static unsigned run_keys(struct conn *conn, const struct request *requests, const struct wire_key *keys, unsigned count)
+{
+    struct io_thread *io = conn->io;
+    struct reply reply; /* no more of it is used */
+    if (conn->unusual || (conn->rights && rights_are_old(conn->rights)) || turns_are_over(io))
+        return 0;
+    reply.caller = &conn->caller;
+    reply.at = io->out + io->out_used;
+    reply.limit = io->out + IO_OUT_BYTES;
+    unsigned done = dict_fast_path_execute(&io->with, requests, keys, count, &reply);
+    turns_count(io, (uint64_t)done * TURN_REQUEST_BYTES);
+    io->out_used = (size_t)(reply.at - io->out);
+    conn->has_sessions |= done > 0;
+    return done;
+}
+
+/** Any request. It needs all that the message says. False: it must come again. */
+static bool run_any(struct conn *conn, struct request *request)
+{
+    if (request->id_bytes || request->has_key)
+        request->is_valid = wire_request_decode(&request->message, request->body, (size_t)(request->end - request->body), &conn->io->arena);
+    return conn_execute(conn, request, NULL);
+}
+
+/** Execute frames of [bytes, bytes+count) until they end or must wait. Returns how many bytes are done with. Some requests are decoded before the first
+ *  of them is executed, so that their memory is on its way to the cache meanwhile: at random addresses that takes longer than all else. */
+static size_t consume_batch(struct conn *conn, const uint8_t *bytes, size_t count)
+{
+    struct window window;
+    size_t done = 0;
+    while (done < count && conn_may_execute(conn)) {
+        /* Hello changes how the next frame is judged. */
+        unsigned found = look_ahead(conn, bytes, count, done, &window, conn->caller.greeted ? AHEAD : 1);
+        if (found == 0) {
+            refuse_frame_at(conn, bytes + done, count - done);
+            break;
+        }
+        struct request *request = window.request, *end = request + found;
+        bool keys_stop = false; /* the short way has ended before a request: it would again */
+        do {
+            unsigned executed = run_short(conn, request, (unsigned)(end - request));
+            if (!executed && request->has_key && !keys_stop) {
+                executed = run_keys(conn, request, window.key + (request - window.request), (unsigned)(end - request));
+                keys_stop = !executed;
+            }
+            if (!executed && !run_any(conn, request))
+                return done;
+            request += executed ? executed : 1;
+            done = (size_t)(request[-1].end - bytes);
+        } while (request < end && conn_may_execute(conn));
+    }
+    return done;
+}
+
+/** All that was answered in this batch has waited since it came. The send has looked at the clock already, if the socket took anything. */
+static void count_latency(struct conn *conn)
+{
+    if (!conn->io->stats.batch_operations)
+        return;
+    waiting_changed(&conn->io->server->waiting);
+    uint64_t now_ns = conn->active_ns > conn->received_ns ? conn->active_ns : clock_mono_ns();
+    stats_batch(&conn->io->stats, now_ns - conn->received_ns);
+}
+
+/** Send the answers to a batch that ended after `done` of `count` bytes. The flush may make room that the batch had run out of: then there is no event to wait
+ *  for, and the next batch follows at once: true. */
+static bool answer_batch(struct conn *conn, size_t done, size_t count)
+{
+    conn_flush(conn);
+    count_latency(conn);
+    return done > 0 && done < count && conn_may_execute(conn);
+}
+
+/** Execute and answer as much as is there and may be done now. Returns how many bytes are done with. */
+static size_t consume(struct conn *conn, const uint8_t *bytes, size_t count)
+{
+    size_t at = 0, done;
+    do {
+        done = consume_batch(conn, bytes + at, count - at);
+        at += done;
+    } while (answer_batch(conn, done, done + count - at));
+    return at;
+}
+
+/** A large frame is complete: execute it; a job takes its buffer over instead of copying it. */
+static void consume_large(struct conn *conn)
+{
+    size_t header;
+    uint64_t body;
+    enum wire_frame kind = wire_frame_peek(conn->pending, conn->pending_used, frame_limit(conn), &header, &body);
+    MC_ASSERT(kind == WIRE_FRAME_WHOLE && header + body == conn->pending_used);
+    if (!conn_may_execute(conn))
+        return;
+    struct request request = {.body = conn->pending + header, .end = conn->pending + header + body};
+    request.is_valid = wire_request_decode(&request.message, request.body, body, &conn->io->arena);
+    bool done = conn_execute(conn, &request, &conn->pending);
+    conn_flush(conn);
+    count_latency(conn);
+    if (done)
+        conn_drop_pending(conn);
+}
+
+static bool large_complete(const struct conn *conn)
+{
+    return conn->large && conn->pending_used == conn->pending_capacity;
+}
+
+/** Receive up to `room` bytes at `to`. Returns bytes; 0 when there are none now, or the connection ended (state tells). */
+static size_t receive_some(struct conn *conn, uint8_t *to, size_t room)
+{
+    ssize_t n = channel_recv(&conn->channel, to, room);
+    if (n > 0) {
+        conn->active_ns = conn->received_ns = clock_mono_ns();
+        stat_add(&conn->io->stats.bytes_in, (uint64_t)n);
+        return (size_t)n;
+    }
+    if (n == 0)
+        conn->state = CONN_CLOSING; /* the client sends no more; it may still read its answers */
+    else if (errno != EAGAIN && errno != EWOULDBLOCK)
+        conn->broken = true;
+    return 0;
+}
+
+static void receive_large(struct conn *conn)
+{
+    const struct io_thread *io = conn->io;
+    bool is_full = buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered);
+    if (is_full && TAILQ_FIRST(&io->large) != conn) { /* the oldest goes on, so that it comes to an end */
+        throttle_park(conn, false);
+        return;
+    }
+    size_t left = conn->pending_capacity - conn->pending_used;
+    size_t n = receive_some(conn, conn->pending + conn->pending_used, left < TURN_BYTES ? left : TURN_BYTES);
+    set_pending_used(conn, conn->pending_used + n);
+    if (large_complete(conn))
+        consume_large(conn);
+}
+
+bool conn_make_room(struct conn *conn)
+{
+    size_t header;
+    uint64_t body, received_ns = conn->received_ns;
+    struct wire_beginning beginning;
+    if (!conn->pending || !conn_may_execute(conn) || !buffers_are_short(&conn->io->server->buffers) || clock_mono_ns() < received_ns + HESITATION_NS)
+        return false;
+    conn_receive(conn); /* this thread may have been too busy to look */
+    bool silent = conn->received_ns == received_ns && conn->pending && conn_may_execute(conn);
+    if (silent && wire_frame_peek(conn->pending, conn->pending_used, frame_limit(conn), &header, &body) == WIRE_FRAME_PART && header &&
+        wire_request_peek(conn->pending + header, conn->pending_used - header, &beginning)) {
+        conn->discard_left = header + body - conn->pending_used;
+        conn->discard_id = beginning.id;
+        conn_drop_pending(conn);
+        conn_expect_vote(conn, NULL);
+    }
+    return true;
+}
+
+/** True: that was all, of a frame that was given up. */
+static bool receive_unusual(struct conn *conn)
+{
+    struct io_thread *io = conn->io;
+    const struct wire_request request = {.op = WIRE_OP_NONE, .id = conn->discard_id};
+    conn->refusing |= conn->stopping && !conn->pending;
+    if (conn->discard_left == 0)
+        return false;
+    conn->discard_left -= receive_some(conn, io->in, conn->discard_left < IO_IN_BYTES ? conn->discard_left : IO_IN_BYTES);
+    if (conn->discard_left == 0) {
+        conn_answer_error(conn, &request, MCOMP_RESOURCE_EXHAUSTED,
+                          "the rest of the request did not arrive while the node's buffers were full, so it was dropped; send it again");
+        conn_flush(conn);
+    }
+    return true;
+}
+
+/** Of what a client sends at once, the last request often comes a moment after the others: a segment of the kernel holds 64 KiB. Were these answered first, it
+ *  would go on as a batch of its own for good, and each batch costs several system calls. So look for it once. part: its first `count` bytes, with room for
+ *  `room` more behind them. Returns how many came. */
+static size_t receive_rest(struct conn *conn, uint8_t *part, size_t count, size_t room)
+{
+    size_t header;
+    uint64_t body, received_ns = conn->received_ns;
+    if (!conn_may_execute(conn) || wire_frame_peek(part, count, frame_limit(conn), &header, &body) != WIRE_FRAME_PART || body > REST_BYTES_MAX ||
+        header + body > count + room || room == 0)
+        return 0;
+    size_t n = receive_some(conn, part + count, room);
+    conn->received_ns = received_ns; /* the others have waited since */
+    return n;
+}
+
+void conn_receive(struct conn *conn)
+{
+    struct io_thread *io = conn->io;
+    if (conn->unusual && receive_unusual(conn))
+        return;
+    if (conn->large && !large_complete(conn)) {
+        receive_large(conn);
+        return;
+    }
+    size_t used = conn->pending_used;
+    MC_ASSERT(used < IO_IN_BYTES);
+    if (used)
+        memcpy(io->in, conn->pending, used);
+    size_t n = receive_some(conn, io->in + used, IO_IN_BYTES - used);
+    if (n == 0)
+        return;
+    conn_drop_pending(conn);
+    n += used;
+    size_t done = consume_batch(conn, io->in, n);
+    size_t more = done > 0 && done < n ? receive_rest(conn, io->in + done, n - done, IO_IN_BYTES - n) : 0;
+    n += more;
+    if (more > 0)
+        done += consume_batch(conn, io->in + done, n - done);
+    if (answer_batch(conn, done, n))
+        done += consume(conn, io->in + done, n - done);
+    keep_pending(conn, io->in + done, n - done);
+}
+
+void conn_resume(struct conn *conn)
+{
+    if (!conn->pending || !conn_may_execute(conn))
+        return;
+    if (conn->large) {
+        if (large_complete(conn))
+            consume_large(conn);
+        return;
+    }
+    size_t count = conn->pending_used;
+    size_t done = consume(conn, conn->pending, count);
+    if (done == 0)
+        return;
+    uint8_t *old = conn->pending;
+    conn->pending = NULL;
+    conn_drop_pending(conn);
+    keep_pending(conn, old + done, count - done);
+    free(old);
+}

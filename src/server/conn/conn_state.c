@@ -1,0 +1,545 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** States of a connection: it is opened, waits for what comes next, and is closed. */
+#include "server/conn/conn.h"
+
+#include <errno.h>
+#include <linux/sockios.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/keep_alive.h"
+#include "base/unix_socket.h"
+#include "server/conn/io_thread.h"
+#include "server/conn/throttle.h"
+#include "server/conn/time_slices.h"
+#include "server/council/member.h"
+#include "server/journal/writer.h"
+#include "server/request/lock_service.h"
+#include "server/request/watch.h"
+#include "server/txn/txn_cleanup.h"
+
+#define LINGER_NS 2000000000u   /* for the client to read the last replies */
+#define CLOSING_NS 10000000000u /* a closing connection whose client takes nothing for so long is cut off */
+#define TRIM_NS 1000000000u     /* a connection that is silent for so long needs no buffers for TLS */
+#define QUIET_NS 50000000u      /* a client that has sent nothing for so long is idle */
+/* A client that is refused again and again pauses longer each time: libraries for some 10 ms after the first time, and twice as long after each. The server
+ * closes during one of the longer pauses, and not at its end, when the client is about to send. */
+#define REFUSALS 5u
+#define REFUSED_NS 20000000u
+#define REFUSED_ONCE_NS 250000000u /* a client that sends nothing for so long after fewer refusals has given up */
+#define UNSAVED_NS 2000000000u     /* replies that wait so long for a broken disk would keep back all that the node says to this client */
+#define UNFINISHED_NS 500000000u   /* in the middle of a frame */
+#define SILENT_S 900               /* a machine that acknowledges nothing for so long is gone. Its client may only stand still for a while */
+
+/* ---- events ---- */
+
+static void take_input(struct conn *conn)
+{
+    if (conn->state != CONN_LINGER) {
+        conn_receive(conn);
+        return;
+    }
+    ssize_t n = recv(conn->channel.fd, conn->io->in, IO_IN_BYTES, MSG_DONTWAIT); /* discard what the client still sends after the last replies */
+    if (n == 0 || (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR))
+        conn->broken = true; /* nothing is left to lose: close */
+}
+
+static void reader_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSED)
+{
+    struct conn *conn = watcher->data;
+    if (__builtin_expect(conn->awaiting.waits, 0)) { /* until it may be answered; then conn_settle() starts it again */
+        ev_io_stop(loop, watcher);
+        return;
+    }
+    if (turns_wait(conn->io, conn))
+        conn->has_input = true;
+    else
+        take_input(conn);
+    conn_settle(conn);
+}
+
+static void writer_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UNUSED)
+{
+    struct conn *conn = watcher->data;
+    if (!turns_wait(conn->io, conn)) {
+        conn_flush(conn);
+        conn_resume(conn);
+    }
+    conn_settle(conn);
+}
+
+void conn_take_its_turn(struct conn *conn)
+{
+    bool has_input = conn->has_input;
+    conn->held &= (uint8_t)~HELD_QUEUED;
+    conn->has_input = false;
+    if (conn->state != CONN_DEAD) {
+        conn_flush(conn);
+        conn_resume(conn);
+        if (has_input && (conn_may_execute(conn) || conn->state == CONN_LINGER))
+            take_input(conn);
+    }
+    conn_settle(conn);
+}
+
+/* ---- opening ---- */
+
+/** TLS may have decrypted more than was read. The socket does not report these bytes. */
+static void come_back(struct conn *conn)
+{
+    if (__builtin_expect(channel_has_more(&conn->channel), 0) && ev_is_active(&conn->reader))
+        ev_feed_event(conn->io->loop, &conn->reader, EV_READ);
+}
+
+/** Above their share, buffers of TLS are given back as soon as what came is done. */
+static void count_tls(struct conn *conn)
+{
+    struct buffers *buffers = &conn->io->server->buffers;
+    size_t now = channel_buffers(&conn->channel);
+    if (__builtin_expect(now == 0 && conn->tls_bytes == 0, 1))
+        return;
+    if (buffers_get(&buffers->tls) + now - conn->tls_bytes > buffers_tls_share(buffers)) {
+        channel_trim(&conn->channel);
+        now = channel_buffers(&conn->channel);
+    }
+    if (now != conn->tls_bytes)
+        buffers_count(&buffers->tls, conn->tls_bytes, now);
+    conn->tls_bytes = now;
+}
+
+/** The tenant has one connection less. One that ends by itself makes as much room as one that is displaced. */
+static void give_back(struct io_thread *io, struct tenant *tenant, bool displaced)
+{
+    struct tenant_part *part = &tenant->part[io->index];
+    if (!displaced && atomic_load(&part->surplus) > 0) { /* only this thread lowers it */
+        atomic_fetch_sub(&part->surplus, 1);
+        displaced = true;
+    }
+    atomic_fetch_sub(displaced ? &io->server->tenants.leaving : &part->connections, 1);
+    atomic_fetch_sub(&io->server->tenants.connections, 1);
+}
+
+void conn_open(struct io_thread *io, struct conn *conn)
+{
+    const struct identity *who = channel_peer(&conn->channel);
+    struct rights *rights = NULL;
+    int fd = conn->channel.fd, on = 1;
+    if (who && rights_make(&rights, who, NULL) != MCOMP_OK) { /* the client lost them since the handshake */
+        channel_close(&conn->channel);
+        give_back(io, conn->caller.tenant, false);
+        tenants_leave(&io->server->tenants, conn->caller.tenant);
+        atomic_fetch_add(&io->server->refused, 1);
+        free(conn);
+        return;
+    }
+    conn->io = io;
+    conn_set_rights(conn, rights);
+    conn->active_ns = conn->received_ns = clock_mono_ns();
+    conn->stopping = io->draining;
+    conn->caller.conn = conn;
+    conn->caller.claim = &conn->claim;
+    oplog_client_set(&conn->caller.client, fd);
+    conn->unproven = conn->caller.client.family == AF_UNIX;
+    if (conn->unproven)
+        unix_widen(fd);
+    conn->excess = io->server->council && !conn->unproven && tenants_are_full(&io->server->tenants, conn->caller.tenant, 1);
+    conn_note_unusual(conn);
+    if (conn->rights) {
+        conn->caller.client.who = connected_users_number(&conn->rights->who);
+        if (io->server->node.oplog)
+            oplog_event(io->server->node.oplog, OPLOG_LOG_IN, &conn->caller.client, MCOMP_OK);
+    }
+    connected_users_enter(&conn->user, &conn->caller.client);
+    conn->caller.connection = conn->user.connection;
+    conn->caller.traffic = &conn->user.traffic;
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on); /* this and the next cannot fail on a TCP socket; on any other they do not matter */
+    (void)keep_alive(fd, SILENT_S);
+    TAILQ_INSERT_HEAD(&io->conns, conn, link);
+    ev_io_init(&conn->reader, reader_cb, fd, EV_READ);
+    ev_io_init(&conn->writer, writer_cb, fd, EV_WRITE);
+    conn->reader.data = conn->writer.data = conn;
+    ev_io_start(io->loop, &conn->reader);
+    count_tls(conn);
+    come_back(conn);
+}
+
+/* ---- requests that are back ---- */
+
+void conn_take_back(struct conn *conn, struct kept *kept)
+{
+    if (kept->waits) {
+        conn_wait(conn, kept);
+        return;
+    }
+    if (kept->vote.generation)
+        txn_sessions_expect(conn->io->server->node.sessions, &kept->vote, false);
+    if (!kept->is_counted && conn->state != CONN_DEAD)
+        conn_count(conn, &kept->request.message, kept->status, 0);
+    connected_users_count(&conn->user, &kept->traffic);
+    if (!kept->reply) {
+        conn->broken = true; /* an answer is missing: the client must not wait for it */
+    } else if (conn->state != CONN_DEAD && !conn->broken) {
+        conn_note_position(conn, kept->reply_bytes, kept->position);
+        conn_note_reply(conn, kept->request.message.op);
+        conn_append(conn, kept->reply, kept->reply_bytes);
+        kept->reply = NULL;
+    }
+    request_free(kept);
+}
+
+/* ---- output that waits for the second copy ---- */
+
+void conn_go_on(struct conn *conn)
+{
+    const struct feed *feed = conn->io->server->node.feed;
+    if (!feed_has_confirmed(feed, &conn->awaiting.ticket)) {
+        if (feed_is_over(feed))
+            conn_cut(conn);
+        return;
+    }
+    conn_flush(conn);
+    conn_resume(conn);
+    conn_settle(conn);
+}
+
+bool conn_answer_at_once(struct conn *conn)
+{
+    bool usual = conn->state == CONN_OPEN && !conn->broken && !conn->stopping && !conn->pending && conn->kept == 0 && !conn->channel.tls &&
+                 conn->out_end - conn->out_at == conn->awaiting.asked; /* only the thread itself may ask anew */
+    if (!usual || !feed_has_confirmed(conn->io->server->node.feed, &conn->awaiting.ticket))
+        return false;
+    conn_flush(conn);
+    if (conn->broken) { /* to close it may take long: conn_go_on() will */
+        conn_begin_awaiting(conn);
+        return false;
+    }
+    bool done = !conn_has_unsent(conn) && ev_is_active(&conn->reader);
+    conn_settle(conn);
+    return done;
+}
+
+/* ---- settling and closing ---- */
+
+static void free_dead(struct conn *conn)
+{
+    struct io_thread *io = conn->io;
+    MC_ASSERT(conn->state == CONN_DEAD && conn->kept == 0 && !(conn->held & HELD_QUEUED));
+    if (conn->has_sessions)
+        txn_cleanup_lost(io->server->cleanup, conn->caller.connection);
+    TAILQ_REMOVE(&io->conns, conn, link);
+    rights_free(conn->rights);
+    tenants_leave(&io->server->tenants, conn->caller.tenant);
+    free(conn);
+    if (io->draining && TAILQ_EMPTY(&io->conns))
+        ev_break(io->loop, EVBREAK_ALL);
+}
+
+/** Close the socket and give all memory back; what remains waits for its jobs. */
+static void bury(struct conn *conn)
+{
+    struct io_thread *io = conn->io;
+    ev_io_stop(io->loop, &conn->reader);
+    ev_io_stop(io->loop, &conn->writer);
+    channel_close(&conn->channel);
+    count_tls(conn);
+    connected_users_leave(&conn->user);
+    conn->state = CONN_DEAD;
+    restore_gate_unclaim(io->server->node.gate, &conn->claim);
+    if (conn->has_sessions)
+        txn_cleanup_lost(io->server->cleanup, conn->caller.connection);
+    conn->has_sessions &= conn->kept > 0; /* what these do counts as contact once more */
+    throttle_unpark(conn);
+    conn_drop_pending(conn);
+    conn_expect_vote(conn, NULL);
+    conn_drop_out(conn);
+    watch_drop(conn);
+    lock_service_lost(conn);
+    waiting_end(&io->server->waiting, conn, &conn->caller.tenant->waiting);
+    give_back(io, conn->caller.tenant, conn->displaced);
+}
+
+/** Pass it to the council. The first frame is complete. */
+static void give_away(struct conn *conn)
+{
+    struct channel channel = conn->channel;
+    ev_io_stop(conn->io->loop, &conn->reader);
+    conn->channel = channel_plain(-1);
+    council_member_take(conn->io->server->council, &channel, conn->pending, conn->pending_used);
+    bury(conn);
+}
+
+/** A stopping server need not wait for a client whose machine has acknowledged all that was sent. What went into a Unix socket is there already. */
+static bool may_leave(const struct conn *conn)
+{
+    int unacknowledged;
+    bool near = conn->caller.client.family == AF_UNIX;
+    return conn->io->draining && (near || (ioctl(conn->channel.fd, SIOCOUTQ, &unacknowledged) == 0 && unacknowledged == 0));
+}
+
+static void begin_linger(struct conn *conn)
+{
+    conn->state = CONN_LINGER;
+    conn->active_ns = clock_mono_ns();
+    conn->channel.more = false; /* what comes is thrown away as it is */
+    if (may_leave(conn) || channel_finish(&conn->channel) < 0)
+        conn->broken = true;
+}
+
+static uint64_t silence_wanted_ns(const struct conn *conn)
+{
+    if (conn->pending || conn->discard_left)
+        return UNFINISHED_NS;
+    return conn->refusals == 0 ? QUIET_NS : conn->refusals < REFUSALS ? REFUSED_ONCE_NS : REFUSED_NS;
+}
+
+/** A stopping server closes only when the client has no request on the way: the outcome of one that reaches a closed socket would be unknown. A client that
+ *  supports farewells learns the outcome from that. */
+static bool may_part(struct conn *conn)
+{
+    if (conn->takes_farewell)
+        return true;
+    if (!conn_may_execute(conn) || (conn->kept > 0 && !conn->displaced)) /* what a displaced one waits for may never come */
+        return false;
+    uint64_t received_ns = conn->received_ns;
+    if (clock_mono_ns() < received_ns + silence_wanted_ns(conn))
+        return false;
+    conn_receive(conn); /* it may have come just now */
+    return conn->received_ns == received_ns && conn->state == CONN_OPEN && !conn->broken;
+}
+
+static void say_farewell(struct conn *conn)
+{
+    const struct wire_request none = {.op = WIRE_OP_NONE};
+    if (conn->has_parted || !conn->stopping || !(conn->takes_farewell || conn->displaced))
+        return;
+    conn->has_parted = true;
+    uint8_t *out = conn_reserve(conn, REPLY_SMALL_BYTES);
+    if (!out)
+        return;
+    enum mcomp_status status = conn->takes_farewell ? MCOMP_UNAVAILABLE : MCOMP_RESOURCE_EXHAUSTED;
+    conn_commit(conn, reply_put_error(&conn->io->server->node, out, &none, status, conn_stopping_text(conn)));
+    conn_flush(conn);
+}
+
+/** libev makes no system call for a watcher that is in the wanted state already, but nearly all are, and need no call of it either. */
+static void watch(struct conn *conn, ev_io *watcher, bool wanted)
+{
+    if (wanted == (bool)ev_is_active(watcher))
+        return;
+    if (wanted)
+        ev_io_start(conn->io->loop, watcher);
+    else
+        ev_io_stop(conn->io->loop, watcher);
+}
+
+void conn_settle(struct conn *conn)
+{
+    arena_reset(&conn->io->arena);
+    conn->io->out_used = 0; /* whatever a broken connection left there */
+    if (conn->stopping && conn->state == CONN_OPEN && !conn->broken && may_part(conn))
+        conn->state = CONN_CLOSING;
+    if (conn->state == CONN_CLOSING && !conn->broken) {
+        conn_drop_pending(conn);
+        throttle_unpark(conn);
+        watch_end(conn);
+        lock_service_lost(conn);
+        waiting_end(&conn->io->server->waiting, conn, &conn->caller.tenant->waiting);
+        if (conn->kept == 0 && !conn_has_unsent(conn))
+            say_farewell(conn);
+        if (conn->kept == 0 && !conn_has_unsent(conn) && !conn->broken)
+            begin_linger(conn);
+    }
+    if (conn->broken && conn->state != CONN_DEAD)
+        bury(conn);
+    if (conn->state >= CONN_DEAD) {
+        if (conn->state == CONN_LEAVING)
+            give_away(conn);
+        if (conn->kept == 0 && !(conn->held & HELD_QUEUED))
+            free_dead(conn);
+        return;
+    }
+    bool reads = conn_may_execute(conn) || conn->state == CONN_LINGER;
+    if (reads || !conn->awaiting.waits) /* else as a rule nothing comes before the answer has left */
+        watch(conn, &conn->reader, reads);
+    watch(conn, &conn->writer, conn_has_unsent(conn) && !conn->awaiting.waits && !(conn->held & HELD_QUEUED));
+    count_tls(conn);
+    come_back(conn);
+}
+
+void conn_renew_rights(struct conn *conn)
+{
+    if (!conn->rights || conn->state == CONN_DEAD)
+        return;
+    if (conn_refresh_rights(conn)) { /* the client asks again, and then the new rights count */
+        watch_end(conn);
+        lock_service_renew_rights(conn);
+        waiting_revoke(&conn->io->server->waiting, conn, &conn->caller.tenant->waiting, atomic_load(&conn->revocations));
+    }
+    conn_settle(conn);
+}
+
+void conn_end_if_asked(struct conn *conn)
+{
+    if (!atomic_load_explicit(&conn->user.must_end, memory_order_relaxed) || conn->state == CONN_DEAD)
+        return;
+    conn_log(conn, MCOMP_CANCELLED, "close", "an administrator ended the connection");
+    conn_cut(conn);
+}
+
+void conn_cut(struct conn *conn)
+{
+    conn->broken = true;
+    conn_settle(conn);
+}
+
+/* ---- time ---- */
+
+void conn_take_turn(struct conn *conn)
+{
+    if (!throttle_lets_go_on(conn))
+        return;
+    struct io_thread *io = conn->io;
+    io->turn = conn;
+    throttle_unpark(conn);
+    conn_resume(conn);
+    conn_settle(conn);
+    io->turn = NULL;
+}
+
+/** Why the connection must end now; NULL if it need not. */
+static const char *overdue(const struct conn *conn, uint64_t now_ns)
+{
+    const struct server *server = conn->io->server;
+    uint64_t silent_ns = now_ns > conn->active_ns ? now_ns - conn->active_ns : 0;
+    if (conn->state == CONN_LINGER)
+        return silent_ns > LINGER_NS || may_leave(conn) ? "" : NULL;
+    if (conn->state == CONN_CLOSING)
+        return conn->kept == 0 && silent_ns > CLOSING_NS ? "the client did not read its last responses" : NULL;
+    if (silent_ns > TRIM_NS && channel_has_part(&conn->channel) && conn_may_execute(conn) &&
+        buffers_get(&server->buffers.tls) > 2 * buffers_tls_share(&server->buffers))
+        return "the client sent half a record of TLS, then nothing, and the node needs its memory";
+    if (silent_ns > UNSAVED_NS && conn->awaiting.waits && !conn->contact.number && journal_writer_refuses(server->node.journal))
+        return "the node cannot write its journal: what became of the client's last requests is unknown";
+    uint64_t stall_ns = server->config.server.stall_timeout_ns;
+    if (stall_ns && silent_ns > stall_ns) {
+        if ((conn->pending || conn->discard_left || channel_has_part(&conn->channel)) && conn_may_execute(conn))
+            return "the client sent half a frame, then nothing for stall_timeout";
+        if (conn_has_unsent(conn) && buffers_are_short(&server->buffers))
+            return "the client does not read its responses, and the node needs their memory";
+    }
+    return NULL;
+}
+
+/** The connection is of no use, or its end tells the client that it has lost locks. */
+static bool is_idle(const struct conn *conn, uint64_t now_ns)
+{
+    uint64_t idle_ns = conn->io->server->config.server.idle_timeout_ns;
+    if (conn->state != CONN_OPEN || conn->kept > 0 || conn->watches || conn->held || now_ns < conn->active_ns + QUIET_NS)
+        return false;
+    enum owners_need need = conn->contact.number ? lock_service_needs(conn) : OWNERS_NEED_NOTHING;
+    return need == OWNERS_NEED_END || (idle_ns && now_ns - conn->active_ns > idle_ns && need == OWNERS_NEED_NOTHING);
+}
+
+/** The client may not be to blame for its silence: a thread that was stopped, or long busy, has not looked. true: there was something. */
+static bool look_again(struct conn *conn)
+{
+    uint64_t active_ns = conn->active_ns;
+    if (!conn_may_execute(conn))
+        return false;
+    conn_receive(conn);
+    return conn->active_ns != active_ns || conn->state != CONN_OPEN || conn->broken;
+}
+
+/** The certificate has ended since the handshake: let the client come back with a new one. One that never pauses has a minute. */
+static void see_end(struct conn *conn)
+{
+    int64_t over_s = (int64_t)ev_now(conn->io->loop) - conn->rights->who.not_after_s;
+    if (over_s <= 0 || conn->state != CONN_OPEN)
+        return;
+    if (over_s > RIGHTS_ENDED_S) {
+        conn_log(conn, MCOMP_UNAUTHENTICATED, "close", "the client's certificate has expired");
+        conn->broken = true;
+    } else if (conn->kept == 0 && !conn->pending && !conn->watches && clock_mono_ns() > conn->active_ns + QUIET_NS) {
+        conn->state = CONN_CLOSING;
+    }
+}
+
+void conn_tick(struct conn *conn)
+{
+    uint64_t now_ns = clock_mono_ns();
+    if (conn->state == CONN_DEAD)
+        return;
+    stat_set(&conn->user.requests, conn->kept + conn->watch_count);
+    traffic_measure(&conn->user.meter, &conn->user.traffic, now_ns);
+    if (conn->rights)
+        see_end(conn);
+    if (conn->channel.tls && now_ns > conn->active_ns + TRIM_NS)
+        channel_trim(&conn->channel);
+    const char *why = overdue(conn, now_ns);
+    bool idle = is_idle(conn, now_ns);
+    if ((why || idle) && look_again(conn)) {
+        conn_settle(conn);
+        return;
+    }
+    if (why) {
+        if (*why) {
+            conn_log(conn, MCOMP_DEADLINE_EXCEEDED, "close", why);
+            stat_add(&conn->io->stats.connections_broken, 1);
+        }
+        conn_cut(conn);
+        return;
+    }
+    if (idle)
+        conn->state = CONN_CLOSING;
+    conn_resume(conn);
+    conn_settle(conn);
+}
+
+void conn_drain(struct conn *conn)
+{
+    if (conn->state == CONN_OPEN) {
+        conn_resume(conn);
+        if (conn_may_execute(conn) && !conn->large)
+            conn_receive(conn);
+        watch_end(conn);
+        conn->stopping = true;
+        conn_note_unusual(conn);
+    }
+    conn_settle(conn);
+}
+
+/** Those that wait for something, or hold locks, stay before all others. */
+static bool is_idler(const struct conn *conn, const struct conn *other)
+{
+    bool in_use = conn->kept > 0 || conn->watches || conn->contact.number, other_in_use = other->kept > 0 || other->watches || other->contact.number;
+    return in_use == other_in_use ? conn->active_ns < other->active_ns : other_in_use;
+}
+
+/** A connection whose tenant has to close one, of that tenant the idlest; NULL: there is none. */
+static struct conn *find_surplus(const struct io_thread *io)
+{
+    struct conn *conn, *found = NULL;
+    TAILQ_FOREACH(conn, &io->conns, link) {
+        if (conn->state == CONN_DEAD || conn->displaced || atomic_load(&conn->caller.tenant->part[io->index].surplus) == 0)
+            continue;
+        if (!found || (conn->caller.tenant == found->caller.tenant && is_idler(conn, found)))
+            found = conn;
+    }
+    return found;
+}
+
+void conn_displace_surplus(struct io_thread *io)
+{
+    for (struct conn *conn; (conn = find_surplus(io)) != NULL;) {
+        atomic_fetch_sub(&conn->caller.tenant->part[io->index].surplus, 1);
+        conn->displaced = true;
+        conn_log(conn, MCOMP_RESOURCE_EXHAUSTED, "close", "max_connections is reached, and this user has the most: another one gets this connection");
+        conn_drain(conn);
+    }
+}

@@ -1,0 +1,261 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Output of a connection: batches, direct sends, what the socket did not take. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/uio.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "server/conn/conn.h"
+#include "server/conn/io_thread.h"
+#include "server/conn/time_slices.h"
+
+#define OUT_KEEP_BYTES 4096u /* a drained buffer larger than this is given back */
+
+/** After each change of what is not sent yet. */
+static void count_unsent(struct conn *conn)
+{
+    size_t now = conn->out_end - conn->out_at + channel_unsent(&conn->channel);
+    if (now == conn->unsent)
+        return;
+    buffers_count(&conn->io->server->buffers.out, conn->unsent, now);
+    buffers_count(&conn->caller.tenant->buffered, conn->unsent, now);
+    conn->unsent = now;
+}
+
+/* ---- what the second process must have first ---- */
+
+static void stop_awaiting(struct conn *conn)
+{
+    if (!conn->awaiting.waits)
+        return;
+    conn->awaiting.waits = false;
+    LIST_REMOVE(conn, awaiting.link);
+    spin_for_backup_end(conn->io);
+}
+
+void conn_begin_awaiting(struct conn *conn)
+{
+    if (!conn->awaiting.waits)
+        LIST_INSERT_HEAD(&conn->io->awaiting, conn, awaiting.link);
+    conn->awaiting.waits = true;
+}
+
+void conn_note_position(struct conn *conn, size_t bytes, uint64_t position)
+{
+    struct awaiting *awaiting = &conn->awaiting;
+    if (position == UINT64_MAX)
+        return;
+    awaiting->known += bytes;
+    awaiting->position = position > awaiting->position ? position : awaiting->position;
+}
+
+/** May all output leave, which is so many bytes? What is said before Hello promises nothing. */
+static bool may_leave(struct conn *conn, size_t bytes)
+{
+    struct awaiting *awaiting = &conn->awaiting;
+    struct feed *feed = conn->io->server->node.feed;
+    if (!conn->caller.greeted || bytes <= awaiting->confirmed)
+        return true;
+    if (!awaiting->waits || bytes != awaiting->asked) { /* more was said since */
+        uint64_t position = bytes - awaiting->confirmed == awaiting->known ? awaiting->position : feed_position(feed);
+        awaiting->ticket = (awaiting->binds ? feed_ask_all : feed_ask)(feed, position, spin_for_backup_begin(conn->io));
+        awaiting->asked = bytes;
+    }
+    conn_begin_awaiting(conn);
+    if (!feed_has_confirmed(feed, &awaiting->ticket))
+        return false;
+    awaiting->confirmed = bytes;
+    awaiting->known = 0;
+    awaiting->position = 0;
+    awaiting->binds = false;
+    stop_awaiting(conn);
+    return true;
+}
+
+void conn_drop_out(struct conn *conn)
+{
+    stop_awaiting(conn);
+    free(conn->out);
+    conn->out = NULL;
+    conn->out_at = conn->out_end = conn->out_capacity = 0;
+    count_unsent(conn);
+}
+
+/** Make room for `bytes` behind out_end. */
+static bool grow_out(struct conn *conn, size_t bytes)
+{
+    if (conn->out_capacity - conn->out_end >= bytes)
+        return true;
+    if (conn->out_at) {
+        memmove(conn->out, conn->out + conn->out_at, conn->out_end - conn->out_at);
+        conn->out_end -= conn->out_at;
+        conn->out_at = 0;
+    }
+    if (conn->out_capacity - conn->out_end >= bytes)
+        return true;
+    size_t capacity = conn->out_end + bytes;
+    if (conn->out_capacity && capacity < conn->out_capacity * 2)
+        capacity = conn->out_capacity * 2;
+    uint8_t *larger = realloc(conn->out, capacity);
+    if (!larger) {
+        conn->broken = true;
+        conn_log(conn, MCOMP_RESOURCE_EXHAUSTED, "send", "out of memory for responses; closing");
+        return false;
+    }
+    conn->out = larger;
+    conn->out_capacity = capacity;
+    return true;
+}
+
+static void keep_unsent(struct conn *conn, const void *bytes, size_t count)
+{
+    if (count == 0 || conn->broken || !grow_out(conn, count))
+        return;
+    memcpy(conn->out + conn->out_end, bytes, count);
+    turns_count(conn->io, count);
+    conn->out_end += count;
+    count_unsent(conn);
+}
+
+uint8_t *conn_reserve(struct conn *conn, size_t bytes)
+{
+    struct io_thread *io = conn->io;
+    MC_ASSERT(bytes <= IO_OUT_BYTES);
+    if (!conn_has_unsent(conn) && IO_OUT_BYTES - io->out_used < bytes)
+        conn_flush(conn);
+    if (!conn_has_unsent(conn))
+        return io->out + io->out_used;
+    return grow_out(conn, bytes) ? conn->out + conn->out_end : NULL;
+}
+
+void conn_commit(struct conn *conn, const uint8_t *end)
+{
+    struct io_thread *io = conn->io;
+    if (!conn_has_unsent(conn)) {
+        io->out_used = (size_t)(end - io->out);
+        return;
+    }
+    conn->out_end = (size_t)(end - conn->out);
+    count_unsent(conn);
+}
+
+static size_t iovec_bytes(const struct iovec *parts, size_t count)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < count; i++)
+        bytes += parts[i].iov_len;
+    return bytes;
+}
+
+/** Bytes that the socket took; 0 when it takes none now or is broken. */
+static size_t send_some(struct conn *conn, struct iovec *parts, size_t count)
+{
+    bool awaits = conn->io->server->node.feed != NULL;
+    if (__builtin_expect(awaits, 0) && !may_leave(conn, iovec_bytes(parts, count)))
+        return 0;
+    ssize_t n = channel_send(&conn->channel, parts, count);
+    if (conn->channel.tls)
+        count_unsent(conn);
+    if (n < 0) {
+        if (errno != EAGAIN && errno != EWOULDBLOCK)
+            conn->broken = true;
+        return 0;
+    }
+    if (n > 0) {
+        conn->active_ns = clock_mono_ns();
+        stat_add(&conn->io->stats.bytes_out, (uint64_t)n);
+    }
+    if (__builtin_expect(awaits, 0) && conn->awaiting.confirmed >= (size_t)n)
+        conn->awaiting.confirmed -= (size_t)n;
+    return (size_t)n;
+}
+
+static void send_kept(struct conn *conn)
+{
+    struct iovec part = {conn->out + conn->out_at, conn->out_end - conn->out_at};
+    conn->out_at += send_some(conn, &part, 1);
+    count_unsent(conn);
+    if (conn_has_unsent(conn))
+        return;
+    conn->out_at = conn->out_end = 0;
+    if (conn->out_capacity > OUT_KEEP_BYTES)
+        conn_drop_out(conn);
+}
+
+void conn_flush(struct conn *conn)
+{
+    struct io_thread *io = conn->io;
+    if (conn->broken) {
+        io->out_used = 0;
+        return;
+    }
+    if (conn_has_unsent(conn)) {
+        MC_ASSERT(io->out_used == 0);
+        send_kept(conn);
+        return;
+    }
+    if (io->out_used == 0)
+        return;
+    struct iovec part = {io->out, io->out_used};
+    size_t sent = send_some(conn, &part, 1);
+    size_t left = io->out_used - sent;
+    io->out_used = 0;
+    keep_unsent(conn, io->out + sent, left);
+}
+
+void conn_send_direct(struct conn *conn, const void *data, size_t bytes)
+{
+    struct io_thread *io = conn->io;
+    MC_ASSERT(!conn_has_unsent(conn));
+    struct iovec parts[2] = {{io->out, io->out_used}, {(void *)data, bytes}};
+    size_t sent = conn->broken ? 0 : send_some(conn, parts, 2);
+    io->out_used = 0;
+    for (size_t i = 0; i < 2; i++) {
+        size_t skip = sent < parts[i].iov_len ? sent : parts[i].iov_len;
+        sent -= skip;
+        keep_unsent(conn, (const uint8_t *)parts[i].iov_base + skip, parts[i].iov_len - skip);
+    }
+}
+
+void conn_append(struct conn *conn, uint8_t *bytes, size_t count)
+{
+    if (conn->out_end == conn->out_at) { /* take the buffer over */
+        free(conn->out);
+        conn->out = bytes;
+        conn->out_at = 0;
+        conn->out_end = conn->out_capacity = count;
+        count_unsent(conn);
+        return;
+    }
+    keep_unsent(conn, bytes, count);
+    free(bytes);
+}
+
+/* ---- replies ---- */
+
+void conn_count(struct conn *conn, const struct wire_request *request, enum mcomp_status status, uint64_t payload_bytes)
+{
+    const struct reply reply = {.caller = &conn->caller, .status = status};
+    execute_count(&conn->io->with, request, &reply, payload_bytes);
+}
+
+void conn_answer_error(struct conn *conn, const struct wire_request *request, enum mcomp_status status, const char *text)
+{
+    uint8_t *out = conn_reserve(conn, REPLY_SMALL_BYTES);
+    if (out)
+        conn_commit(conn, reply_put_error(&conn->io->server->node, out, request, status, text));
+    conn_count(conn, request, status, 0);
+}
+
+void conn_log(struct conn *conn, enum mcomp_status code, const char *op, const char *what)
+{
+    if (!log_limit_take(&conn->io->log_limit, "conn"))
+        return;
+    char client[OPLOG_CLIENT_TEXT_BYTES], keys[OPLOG_CLIENT_TEXT_BYTES + 64];
+    snprintf(keys, sizeof keys, "client=%s code=%s", oplog_client_text(&conn->caller.client, client), status_name(code));
+    log_line(LOG_WARN, "conn", op, keys, "%s", what);
+}

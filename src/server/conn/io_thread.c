@@ -1,0 +1,344 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/conn/io_thread.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "net/wire/plain.h"
+#include "server/conn/conn.h"
+#include "server/conn/time_slices.h"
+#include "server/request/watch.h"
+#include "server/structures/structure_clock.h"
+
+#define DRAIN_NS 5000000000u /* a stopping server waits this long for clients to take their answers */
+#define DRAIN_TICK_S 0.02    /* and looks so often whether they have */
+#define TICK_S 1.
+#define BEAT_S 0.1            /* from one look at how late the thread runs to the next */
+#define HURRY_S 0.05         /* between two looks for room */
+
+/* ---- called by other threads ---- */
+
+void io_thread_adopt(struct io_thread *io, struct conn *conn)
+{
+    LOCK_GUARD(&io->inbox_lock);
+    TAILQ_INSERT_TAIL(&io->arrivals, conn, link);
+    ev_async_send(io->loop, &io->wake);
+}
+
+/** To wake the thread takes longer than to send: if it sleeps, and a single connection waits, that is answered here. False: the thread has to look. */
+static bool answer_at_once(struct io_thread *io)
+{
+    if (pthread_mutex_trylock(&io->awake) != 0)
+        return false;
+    struct conn *first = LIST_FIRST(&io->awaiting);
+    bool done = !first || (!LIST_NEXT(first, awaiting.link) && !io->draining && conn_answer_at_once(first));
+    pthread_mutex_unlock(&io->awake);
+    return done;
+}
+
+void io_thread_confirmed(struct io_thread *io)
+{
+    if (!atomic_load(&io->spin_for_backup.on) && !answer_at_once(io))
+        ev_async_send(io->loop, &io->wake);
+}
+
+void io_thread_drain(struct io_thread *io)
+{
+    atomic_store(&io->stop, true);
+    ev_async_send(io->loop, &io->wake);
+}
+
+/* ---- the loop's own ---- */
+
+/** Call visit for each connection; it may free the one it is given. */
+static void each_conn(struct io_thread *io, void (*visit)(struct conn *conn))
+{
+    for (struct conn *conn = TAILQ_FIRST(&io->conns), *next; conn; conn = next) {
+        next = TAILQ_NEXT(conn, link);
+        visit(conn);
+    }
+}
+
+/** Replies to neighbouring requests of one connection leave in one send. */
+static void take_back(struct task *task)
+{
+    while (task) {
+        struct task *next = task->next;
+        struct conn *conn = ((struct kept *)task)->conn;
+        bool more = next && ((struct kept *)next)->conn == conn;
+        conn_take_back(conn, (struct kept *)task);
+        if (!more) {
+            if (conn->state != CONN_DEAD && !turns_wait(conn->io, conn)) {
+                conn_flush(conn);
+                conn_resume(conn);
+            }
+            conn_settle(conn);
+        }
+        task = next;
+    }
+}
+
+/** Give the room that there is to those that wait for it, in their order, each once. */
+static void visit_parked(struct io_thread *io)
+{
+    uint32_t left = io->parked_count;
+    for (struct conn *conn = TAILQ_FIRST(&io->parked), *next; conn && left > 0; conn = next, left--) {
+        next = TAILQ_NEXT(conn, parked_link);
+        conn_take_turn(conn);
+    }
+    MC_ASSERT(io->parked_requests == 0 || io->in_flight > 0);
+}
+
+static void go_on(struct io_thread *io)
+{
+    for (struct conn *conn = LIST_FIRST(&io->awaiting), *next; conn; conn = next) {
+        next = LIST_NEXT(conn, awaiting.link);
+        conn_go_on(conn);
+    }
+}
+
+static void make_room(struct conn *conn)
+{
+    if (conn_make_room(conn))
+        conn_settle(conn);
+}
+
+static void hurry_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
+{
+    struct io_thread *io = watcher->data;
+    if (buffers_are_short(&io->server->buffers))
+        each_conn(io, make_room);
+    visit_parked(io);
+    if (TAILQ_EMPTY(&io->parked))
+        ev_timer_stop(loop, watcher); /* a connection that is parked starts it again */
+}
+
+static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
+{
+    struct io_thread *io = watcher->data;
+    bool stop = atomic_load(&io->stop); /* before it takes the arrivals: no more of them come after that */
+    pthread_mutex_lock(&io->inbox_lock);
+    struct conn *arrival = TAILQ_FIRST(&io->arrivals);
+    TAILQ_INIT(&io->arrivals);
+    struct task *back = io->back_first;
+    io->back_first = NULL;
+    pthread_mutex_unlock(&io->inbox_lock);
+
+    for (struct conn *next; arrival; arrival = next) {
+        next = TAILQ_NEXT(arrival, link);
+        conn_open(io, arrival);
+    }
+    if (atomic_exchange(&io->has_surplus, false))
+        conn_displace_surplus(io);
+    take_back(back);
+    if (back) {
+        waiting_changed(&io->server->waiting);
+        visit_parked(io);
+    }
+    go_on(io);
+    if (io->rights_version != atomic_load(&rights_version)) {
+        io->rights_version = atomic_load(&rights_version);
+        each_conn(io, conn_renew_rights);
+    }
+    if (io->endings != atomic_load(&connected_users_endings)) {
+        io->endings = atomic_load(&connected_users_endings);
+        each_conn(io, conn_end_if_asked);
+    }
+    if (stop && !io->draining) {
+        io->draining = true;
+        io->drain_end_ns = clock_mono_ns() + DRAIN_NS;
+        io->tick.repeat = DRAIN_TICK_S;
+        ev_timer_again(loop, &io->tick);
+        each_conn(io, atomic_load(&io->server->is_deposed) ? conn_cut : conn_drain);
+    }
+    if (io->draining && TAILQ_EMPTY(&io->conns))
+        ev_break(loop, EVBREAK_ALL);
+}
+
+static void beat_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
+{
+    struct io_thread *io = watcher->data;
+    delay_note(&io->delay, &io->beat_due_ns, clock_mono_ns(), (uint64_t)(BEAT_S * 1e9));
+    ev_timer_again(loop, watcher); /* from now on, and not from when it was due */
+}
+
+/** While there are requests, the thread is awake anyway. */
+static void measure_delay(struct io_thread *io, uint64_t now_ns)
+{
+    uint64_t bytes = stat_get(&io->stats.bytes_in);
+    bool has_requests = bytes != io->seen_bytes;
+    io->seen_bytes = bytes;
+    if (!io->draining)
+        delay_note(&io->delay, &io->tick_due_ns, now_ns, (uint64_t)(TICK_S * 1e9));
+    if (has_requests == !!ev_is_active(&io->beat))
+        return;
+    io->beat_due_ns = 0;
+    if (has_requests)
+        ev_timer_again(io->loop, &io->beat);
+    else
+        ev_timer_stop(io->loop, &io->beat);
+}
+
+static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
+{
+    struct io_thread *io = watcher->data;
+    uint64_t now_ns = clock_mono_ns();
+    atomic_store_explicit(&io->ticked_ns, now_ns, memory_order_relaxed);
+    measure_delay(io, now_ns);
+    (void)log_limit_tick(&io->log_limit, "conn");
+    segment_set_time(io->server->node.segment, (time_t)ev_now(loop));
+    if (io->server->journal.writer)
+        journal_writer_look(io->server->journal.writer);
+    if (io->index == 0 && !io->draining)
+        structure_clock_sync_all(&io->with);
+    each_conn(io, conn_tick);
+    visit_parked(io);
+    if (io->draining && clock_mono_ns() > io->drain_end_ns)
+        each_conn(io, conn_cut);
+}
+
+/** The loop's calls around its sleep. */
+static void sleep_cb(struct ev_loop *loop)
+{
+    struct io_thread *io = ev_userdata(loop);
+    pthread_mutex_unlock(&io->awake);
+}
+
+static void awake_cb(struct ev_loop *loop)
+{
+    struct io_thread *io = ev_userdata(loop);
+    pthread_mutex_lock(&io->awake);
+}
+
+static void *io_thread_main(void *arg)
+{
+    struct io_thread *io = arg;
+    (void)pthread_setname_np(pthread_self(), "io");
+    LOCK_GUARD(&io->awake);
+    ev_run(io->loop, 0);
+    return NULL;
+}
+
+static void watch_cb(struct ev_loop *loop UNUSED, ev_timer *timer, int events UNUSED)
+{
+    struct io_thread *io = timer->data;
+    struct restore_gate *gate = io->server->node.gate;
+    char text[RESTORING_TEXT_BYTES];
+    uint32_t ticket = restore_gate_enter(gate, io->index);
+    const char *closed = ticket ? NULL : restore_gate_text(gate, text);
+    uint64_t now_ns = clock_mono_ns();
+    io->watch_looks++;
+    turns_begin(io);
+    /* The next look goes on: those that were answered rest. */
+    for (struct conn *conn = TAILQ_FIRST(&io->conns), *next; conn && !turns_are_over(io); conn = next) {
+        next = TAILQ_NEXT(conn, link);
+        if (!conn->watches || conn_has_unsent(conn))
+            continue;
+        watch_look(conn, now_ns, closed);
+        conn_settle(conn);
+    }
+    if (ticket)
+        restore_gate_leave(gate, io->index, ticket);
+}
+
+/* ---- life ---- */
+
+/* Some processors (AMD Zen 3) copy at a fifteenth of their speed to a place that is 1 to 31 bytes further in its page than where the bytes come from. Whole
+ * pages, which are read most, come from the beginning of one, and go behind the short header of an answer. So these buffers begin further on in a page than
+ * those of malloc(), and at a multiple of 32, as the kernel's do as a rule. */
+#define COPY_PAGE_BYTES 4096u
+#define BUFFER_AT 64u
+
+static uint8_t *make_buffer(size_t bytes)
+{
+    void *page;
+    return posix_memalign(&page, COPY_PAGE_BYTES, BUFFER_AT + bytes) == 0 ? (uint8_t *)page + BUFFER_AT : NULL;
+}
+
+static void free_buffer(uint8_t *buffer)
+{
+    if (buffer)
+        free(buffer - BUFFER_AT);
+}
+
+void io_thread_free(struct io_thread *io)
+{
+    if (!io)
+        return;
+    if (io->loop)
+        ev_loop_destroy(io->loop);
+    arena_close(&io->arena);
+    pthread_mutex_destroy(&io->inbox_lock);
+    pthread_mutex_destroy(&io->awake);
+    free_buffer(io->in);
+    free_buffer(io->out);
+    free(io);
+}
+
+enum mcomp_status io_thread_start(struct io_thread **out, struct server *server, uint32_t index, struct err *err)
+{
+    struct io_thread *io = aligned_alloc(_Alignof(struct io_thread), sizeof *io);
+    if (!io)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for I/O thread %u", index);
+    memset(io, 0, sizeof *io);
+    pthread_mutex_init(&io->inbox_lock, NULL);
+    pthread_mutex_init(&io->awake, NULL);
+    arena_init(&io->arena);
+    io->server = server;
+    io->with = (struct executor){.node = &server->node, .writer = index, .arena = &io->arena, .stats = &io->stats};
+    io->index = index;
+    atomic_init(&io->ticked_ns, clock_mono_ns());
+    io->loop = ev_loop_new(EVFLAG_AUTO);
+    io->in = make_buffer(IO_IN_BYTES + WIRE_SHORT_REQUEST_BYTES);
+    io->out = make_buffer(IO_OUT_BYTES);
+    if (!io->loop || !io->in || !io->out) {
+        io_thread_free(io);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop of I/O thread %u", index);
+    }
+    if (server->node.feed) {
+        ev_set_userdata(io->loop, io);
+        ev_set_loop_release_cb(io->loop, sleep_cb, awake_cb);
+        spin_for_backup_open(io, go_on);
+    }
+    TAILQ_INIT(&io->arrivals);
+    TAILQ_INIT(&io->conns);
+    TAILQ_INIT(&io->large);
+    TAILQ_INIT(&io->parked);
+    turns_open(io, conn_take_its_turn);
+    ev_async_init(&io->wake, wake_cb);
+    ev_timer_init(&io->tick, tick_cb, TICK_S, TICK_S);
+    ev_timer_init(&io->beat, beat_cb, 0., BEAT_S);
+    ev_timer_init(&io->hurry, hurry_cb, 0., HURRY_S);
+    ev_timer_init(&io->watch_timer, watch_cb, 0., WATCH_PERIOD_S);
+    io->wake.data = io->tick.data = io->beat.data = io->hurry.data = io->watch_timer.data = io;
+    ev_async_start(io->loop, &io->wake);
+    ev_timer_start(io->loop, &io->tick);
+    int rc = pthread_create(&io->thread, NULL, io_thread_main, io);
+    if (rc != 0) {
+        io_thread_free(io);
+        return err_thread(err, rc, "start I/O thread %u", index);
+    }
+    *out = io;
+    return MCOMP_OK;
+}
+
+void io_thread_displace(struct io_thread *io)
+{
+    atomic_store(&io->has_surplus, true);
+    ev_async_send(io->loop, &io->wake);
+}
+
+void io_thread_wake(struct io_thread *io)
+{
+    ev_async_send(io->loop, &io->wake);
+}
+
+void io_thread_join(struct io_thread *io)
+{
+    if (!io)
+        return;
+    pthread_join(io->thread, NULL);
+    MC_ASSERT(TAILQ_EMPTY(&io->conns) && io->kept == 0);
+}

@@ -1,0 +1,130 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/conn/tenants.h"
+
+#include <arpa/inet.h>
+#include <netinet/in.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/crc32c.h"
+#include "net/tls/channel.h"
+#include "server/monitor/oplog.h"
+
+#define IPV6_NETWORK_BYTES 8u /* one machine has all addresses of a network of 64 bits */
+
+void tenants_close(struct tenants *tenants)
+{
+    for (uint32_t i = 0; i < TENANT_BUCKETS; i++)
+        MC_ASSERT(LIST_EMPTY(&tenants->bucket[i]));
+}
+
+/** The machine at the other end. A Unix socket leads to this one. */
+static void address_text(int fd, char text[TENANT_TEXT_BYTES])
+{
+    struct oplog_client client;
+    struct in6_addr from;
+    oplog_client_set(&client, fd);
+    memcpy(&from, client.address, sizeof from);
+    bool is_mapped = client.family == AF_INET6 && IN6_IS_ADDR_V4MAPPED(&from);
+    if (client.family == AF_INET6 && !is_mapped && !IN6_IS_ADDR_LOOPBACK(&from))
+        memset(from.s6_addr + IPV6_NETWORK_BYTES, 0, sizeof from - IPV6_NETWORK_BYTES);
+    if (client.family == 0)
+        snprintf(text, TENANT_TEXT_BYTES, "an unknown address"); /* the client has gone */
+    else if (client.family == AF_UNIX)
+        snprintf(text, TENANT_TEXT_BYTES, "127.0.0.1");
+    else if (is_mapped)
+        (void)inet_ntop(AF_INET, from.s6_addr + sizeof from - sizeof(struct in_addr), text, TENANT_TEXT_BYTES);
+    else
+        (void)inet_ntop(client.family, &from, text, TENANT_TEXT_BYTES);
+}
+
+static struct tenant *find_or_make(struct tenants *tenants, const char *text)
+{
+    uint32_t hash = crc32c(0, text, strlen(text));
+    struct tenant_bucket *bucket = &tenants->bucket[hash % TENANT_BUCKETS];
+    struct tenant *tenant;
+    LIST_FOREACH(tenant, bucket, link)
+        if (strcmp(tenant->text, text) == 0)
+            return tenant;
+    tenant = calloc(1, sizeof *tenant + tenants->io_threads * sizeof tenant->part[0]);
+    if (!tenant)
+        return NULL;
+    snprintf(tenant->text, sizeof tenant->text, "%s", text);
+    tenant->number = UINT64_C(1) << 32 | hash;
+    LIST_INSERT_HEAD(bucket, tenant, link);
+    return tenant;
+}
+
+struct tenant *tenants_enter(struct tenants *tenants, const struct channel *channel)
+{
+    const struct identity *who = channel_peer(channel);
+    char text[TENANT_TEXT_BYTES];
+    if (who)
+        identity_text(who, text);
+    else
+        address_text(channel->fd, text);
+    LOCK_GUARD(&tenants->lock);
+    struct tenant *tenant = find_or_make(tenants, text);
+    if (tenant && tenant->uses++ == 0) /* later, others read it without the lock */
+        tenant->has_reserve = who && (who->role == IDENTITY_ADMIN || who->role == IDENTITY_NODE);
+    return tenant;
+}
+
+void tenants_leave(struct tenants *tenants, struct tenant *tenant)
+{
+    LOCK_GUARD(&tenants->lock);
+    if (--tenant->uses == 0) {
+        LIST_REMOVE(tenant, link);
+        free(tenant);
+    }
+}
+
+static uint32_t count_connections(const struct tenants *tenants, const struct tenant *tenant)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < tenants->io_threads; i++)
+        count += atomic_load(&tenant->part[i].connections);
+    return count;
+}
+
+bool tenants_are_full(const struct tenants *tenants, const struct tenant *tenant, uint32_t own)
+{
+    uint32_t room = tenants->max_connections + (tenant->has_reserve ? TENANTS_RESERVED : 0);
+    return atomic_load(&tenants->connections) >= room + own + atomic_load(&tenants->leaving);
+}
+
+/** The tenant with most connections; tenants->lock is held. NULL: there are none. */
+static struct tenant *find_richest(const struct tenants *tenants, uint32_t *most)
+{
+    struct tenant *richest = NULL;
+    *most = 0;
+    for (uint32_t i = 0; i < TENANT_BUCKETS; i++) {
+        struct tenant *tenant;
+        LIST_FOREACH(tenant, &tenants->bucket[i], link) {
+            uint32_t count = count_connections(tenants, tenant);
+            if (count > *most) {
+                *most = count;
+                richest = tenant;
+            }
+        }
+    }
+    return richest;
+}
+
+bool tenants_make_room(struct tenants *tenants, const struct tenant *newcomer)
+{
+    uint32_t most, from = 0;
+    LOCK_GUARD(&tenants->lock);
+    struct tenant *richest = atomic_load(&tenants->leaving) < TENANTS_LEAVING_MAX ? find_richest(tenants, &most) : NULL;
+    if (!richest || !tenant_gives_way(most, count_connections(tenants, newcomer)))
+        return false;
+    for (uint32_t i = 1; i < tenants->io_threads; i++)
+        if (atomic_load(&richest->part[i].connections) > atomic_load(&richest->part[from].connections))
+            from = i;
+    atomic_fetch_add(&tenants->leaving, 1);
+    atomic_fetch_sub(&richest->part[from].connections, 1);
+    atomic_fetch_add(&richest->part[from].surplus, 1);
+    tenants->displace(tenants->arg, from);
+    return true;
+}

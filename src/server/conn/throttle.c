@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/conn/throttle.h"
+
+#include "server/conn/conn.h"
+#include "server/conn/io_thread.h"
+
+#define IO_IN_FLIGHT_MAX 1024u /* requests of one I/O thread and one tenant. Others may have half as many, a quarter, … besides */
+
+static struct tenant_part *part_of(const struct conn *conn)
+{
+    return &conn->caller.tenant->part[conn->io->index];
+}
+
+/* ---- parked connections ---- */
+
+void throttle_park(struct conn *conn, bool request)
+{
+    struct io_thread *io = conn->io;
+    MC_ASSERT(!(conn->held & HELD_PARKED));
+    conn->held |= HELD_PARKED;
+    conn->parked_request = request;
+    io->parked_requests += request;
+    part_of(conn)->parked_requests += request;
+    TAILQ_INSERT_TAIL(&io->parked, conn, parked_link);
+    io->parked_count++;
+    throttle_hurry(io);
+}
+
+void throttle_unpark(struct conn *conn)
+{
+    struct io_thread *io = conn->io;
+    if (!(conn->held & HELD_PARKED))
+        return;
+    conn->held &= (uint8_t)~HELD_PARKED;
+    TAILQ_REMOVE(&io->parked, conn, parked_link);
+    io->parked_count--;
+    io->parked_requests -= conn->parked_request;
+    part_of(conn)->parked_requests -= conn->parked_request;
+    conn->parked_request = false;
+}
+
+bool throttle_lets_go_on(const struct conn *conn)
+{
+    const struct io_thread *io = conn->io;
+    return !buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered) || TAILQ_FIRST(&io->large) == conn || io->in_flight == 0;
+}
+
+bool throttle_admits(const struct conn *conn)
+{
+    const struct io_thread *io = conn->io;
+    const struct tenant_part *part = part_of(conn);
+    if (part->parked_requests > 0 && io->turn != conn)
+        return false;
+    return io->in_flight == 0 || (io->in_flight + part->in_flight < 2 * IO_IN_FLIGHT_MAX &&
+                                  !buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered));
+}
+
+void throttle_hurry(struct io_thread *io)
+{
+    if (!ev_is_active(&io->hurry))
+        ev_timer_again(io->loop, &io->hurry);
+}
+
+/* ---- large frames ---- */
+
+void throttle_set_large(struct conn *conn, bool large)
+{
+    if (large && !conn->large)
+        TAILQ_INSERT_TAIL(&conn->io->large, conn, large_link);
+    else if (!large && conn->large)
+        TAILQ_REMOVE(&conn->io->large, conn, large_link);
+    conn->large = large;
+}

@@ -1,0 +1,203 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/council/internal.h"
+
+#include <stdio.h>
+
+#include "base/clock.h"
+#include "copies.pb-c.h"
+#include "net/wire/wire.h"
+
+#define TICK_S 0.05
+#define SILENCE_NS UINT64_C(250000000)  /* the leader holds answers back for 100 ms; after this, others are asked, too */
+#define PAUSE_NS UINT64_C(100000000)    /* from one question to the next of a voter that does not lead */
+#define CALM_NS UINT64_C(5000000000)    /* the same while another one leads: connections are there when they are needed */
+#define PATIENCE_NS UINT64_C(1000000000) /* a voter that is silent for so long while a leader is wanted: its machine may have forgotten the connection */
+
+typedef Mcomp__Copies__V1__AskResult Result;
+
+/* ---- asking ---- */
+
+static struct outgoing *make_ask(struct council_poll *poll, uint64_t id, bool greets)
+{
+    const struct config *config = poll->config;
+    struct council_ask what = {0};
+    Mcomp__Copies__V1__Request request = MCOMP__COPIES__V1__REQUEST__INIT;
+    Mcomp__Copies__V1__Ask ask = MCOMP__COPIES__V1__ASK__INIT;
+    Mcomp__Copies__V1__Sender sender = MCOMP__COPIES__V1__SENDER__INIT;
+    poll->fill(poll->arg, &what);
+    sender.grid = (char *)config->grid;
+    sender.node = poll->node;
+    sender.second = poll->side == COUNCIL_SECOND;
+    sender.nodes = config->nodes;
+    sender.segment_size = config->segment_size;
+    ask.sender = greets ? &sender : NULL;
+    ask.seen = what.seen;
+    ask.wish = what.wish;
+    ask.start = what.start;
+    ask.has_copy = what.has_copy;
+    ask.generation = what.generation;
+    ask.word = poll->word;
+    request.id = id;
+    request.op_case = MCOMP__COPIES__V1__REQUEST__OP_ASK;
+    request.ask = &ask;
+    return outgoing_message(&request.base);
+}
+
+/** The dialler's call: this question is answered at once. */
+static struct outgoing *greet(void *arg, uint32_t node UNUSED)
+{
+    return make_ask(arg, 0, true);
+}
+
+/** Connects first if needed. Without memory: at the next tick. */
+static void ask(struct council_poll *poll, uint32_t voter)
+{
+    struct outgoing *out = make_ask(poll, poll->last_id + 1, false);
+    if (!out)
+        return;
+    poll->voter[voter].id = ++poll->last_id;
+    poll->voter[voter].asked_ns = clock_mono_ns();
+    dialler_send(&poll->dialler, voter, out);
+}
+
+/** Has it answered the last question, and is that so long ago? */
+static bool may_ask(const struct council_poll *poll, uint32_t voter, uint64_t pause_ns)
+{
+    bool is_self = voter == poll->node && poll->side == COUNCIL_HOME;
+    return !is_self && poll->voter[voter].id == 0 && clock_mono_ns() >= poll->voter[voter].asked_ns + pause_ns;
+}
+
+/** Drop a connection over which no answer comes, but no slow handshake, which would begin anew all the time. */
+static void drop_if_silent(struct council_poll *poll, uint32_t voter)
+{
+    struct err err;
+    if (dialler_state(&poll->dialler, voter) != DIAL_OPEN || poll->voter[voter].id == 0 || clock_mono_ns() < poll->voter[voter].asked_ns + PATIENCE_NS)
+        return;
+    err_set(&err, MCOMP_UNAVAILABLE, "it does not answer");
+    dialler_drop(&poll->dialler, voter, &err);
+}
+
+static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+{
+    struct council_poll *poll = watcher->data;
+    uint32_t leader = poll->leader;
+    if (leader != UINT32_MAX && poll->voter[leader].id != 0 && clock_mono_ns() >= poll->voter[leader].asked_ns + SILENCE_NS) {
+        snprintf(poll->waits, sizeof poll->waits, "node %u, which leads it, does not answer", leader);
+        poll->leader = UINT32_MAX;
+    }
+    for (uint32_t i = 0; i < poll->voters; i++) {
+        if (poll->leader == UINT32_MAX)
+            drop_if_silent(poll, i);
+        if (may_ask(poll, i, i == poll->leader ? 0 : poll->leader == UINT32_MAX ? PAUSE_NS : CALM_NS))
+            ask(poll, i);
+    }
+}
+
+void council_poll_hurry(struct council_poll *poll)
+{
+    if (!poll->rests && poll->leader != UINT32_MAX)
+        ask(poll, poll->leader);
+}
+
+void council_poll_rest(struct council_poll *poll, bool rests)
+{
+    if (rests == poll->rests)
+        return;
+    poll->rests = rests;
+    poll->leader = UINT32_MAX;
+    if (rests)
+        ev_timer_stop(poll->loop, &poll->tick);
+    else
+        ev_timer_again(poll->loop, &poll->tick);
+}
+
+void council_poll_name(struct council_poll *poll, uint32_t leader)
+{
+    if (leader < poll->voters && leader != poll->leader && !poll->rests && may_ask(poll, leader, PAUSE_NS))
+        ask(poll, leader);
+}
+
+/* ---- hearing ---- */
+
+/** From whoever leads. */
+static void take_row(struct council_poll *poll, uint32_t voter, const Result *result)
+{
+    const Mcomp__Copies__V1__Row *from = result->row;
+    const struct council_row row = {.entry = from->entry, .reign = from->reign, .side = from->second ? COUNCIL_SECOND : COUNCIL_HOME,
+                                    .has_backup = from->has_backup, .had_backup = from->had_backup, .start = {from->home_start, from->second_start}};
+    poll->leader = voter;
+    poll->word = result->word;
+    poll->waits[0] = '\0';
+    poll->row(poll->arg, &row);
+    if (poll->voter[voter].id == 0 && !poll->rests)
+        ask(poll, voter);
+}
+
+/** From another one. */
+static void take_name(struct council_poll *poll, uint32_t voter, const Result *result)
+{
+    if (poll->leader == voter)
+        poll->leader = UINT32_MAX;
+    if (poll->leader != UINT32_MAX)
+        return;
+    if (result->leader > 0)
+        council_poll_name(poll, result->leader - 1);
+    else
+        snprintf(poll->waits, sizeof poll->waits, "%s", result->waits);
+}
+
+static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
+{
+    struct council_poll *poll = arg;
+    struct err err;
+    Mcomp__Copies__V1__Response *response = mcomp__copies__v1__response__unpack(NULL, bytes, body);
+    bool greets = dialler_is_greeting(&poll->dialler, node);
+    const Result *result = response && response->result_case == MCOMP__COPIES__V1__RESPONSE__RESULT_ASK ? response->ask : NULL;
+    if (!result) {
+        err_set(&err, MCOMP_FAILED_PRECONDITION, "%s", response && response->message[0] ? response->message : "it sends an unexpected answer");
+        dialler_refuse(&poll->dialler, node, &err);
+    } else {
+        if (greets) { /* what waits for the connection was asked before this answer */
+            dialler_forget(&poll->dialler, node);
+            dialler_accept(&poll->dialler, node);
+        }
+        if (greets || response->id == poll->voter[node].id)
+            poll->voter[node].id = 0;
+        if (result->row)
+            take_row(poll, node, result);
+        else
+            take_name(poll, node, result);
+    }
+    mcomp__copies__v1__response__free_unpacked(response, NULL);
+}
+
+static void lost_cb(void *arg, uint32_t node, const struct err *err)
+{
+    struct council_poll *poll = arg;
+    poll->voter[node].id = 0;
+    if (poll->leader == node)
+        poll->leader = UINT32_MAX;
+    if (poll->leader == UINT32_MAX)
+        snprintf(poll->waits, sizeof poll->waits, "node %u cannot be reached at %s: %.200s", node, poll->config->node[node].address.text, err->text);
+}
+
+/* ---- life ---- */
+
+enum mcomp_status council_poll_open(struct council_poll *poll, struct err *err)
+{
+    const struct dialler_calls calls = {.greet = greet, .frame = frame_cb, .lost = lost_cb, .arg = poll};
+    poll->leader = UINT32_MAX;
+    poll->voters = consensus_voters(poll->config);
+    snprintf(poll->waits, sizeof poll->waits, "it has not answered yet");
+    ev_timer_init(&poll->tick, tick_cb, 0., TICK_S);
+    poll->tick.data = poll;
+    ev_timer_start(poll->loop, &poll->tick);
+    return dialler_open(&poll->dialler, poll->config, LOOKUP_HOME_PROCESSES, poll->loop, FRAME_OVERHEAD_BYTES, &calls, err);
+}
+
+void council_poll_close(struct council_poll *poll)
+{
+    if (poll->loop)
+        ev_timer_stop(poll->loop, &poll->tick);
+    dialler_close(&poll->dialler);
+}

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* In place of all others here where the library is missing. */
+#include "server/council/raft/consensus.h"
+
+bool consensus_is_built(void)
+{
+    return false;
+}
+
+enum mcomp_status consensus_open(struct consensus **consensus, const struct consensus_options *options UNUSED, struct err *err)
+{
+    *consensus = NULL;
+    return err_set(err, MCOMP_UNIMPLEMENTED, "this build of mcomp cannot keep two copies, because libraft 0.22.x was missing: run "
+                                             "scripts/install-deps and build it again");
+}
+
+bool consensus_request(struct consensus *consensus UNUSED, const void *bytes UNUSED, size_t count UNUSED)
+{
+    return false;
+}
+
+void consensus_take(struct consensus *consensus UNUSED, struct channel *channel, const uint8_t *join UNUSED, size_t count UNUSED)
+{
+    channel_close(channel);
+}
+
+bool consensus_is_formed(struct consensus *consensus UNUSED, char text[ERR_TEXT_BYTES])
+{
+    text[0] = '\0';
+    return false;
+}
+
+void consensus_close(struct consensus *consensus UNUSED)
+{
+}

@@ -1,0 +1,452 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/council/raft/consensus.h"
+
+#include <errno.h>
+#include <ev.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "server/council/raft/engine.h"
+#include "server/council/raft/transport.h"
+
+#define RETRY_NS UINT64_C(1000000000)      /* after a disk has failed */
+#define COMPLAINT_NS UINT64_C(60000000000) /* from one line about it to the next */
+#define FAREWELL_S 0.3                     /* for another voter to lead in our place */
+#define DISK_S 5                           /* for a disk to answer, when we want to close */
+
+/** What another thread has for ours. */
+struct parcel {
+    struct parcel *next;
+    struct channel channel; /* fd -1: it is a request */
+    size_t count;
+    uint8_t bytes[];
+};
+
+struct consensus {
+    struct consensus_options options;
+    char folder[CONFIG_PATH_BYTES]; /* options.folder: it is opened again after errors of the disk */
+    struct engine engine;
+    struct talk talk;
+    struct ev_loop *loop; /* owned */
+    ev_async wake;
+    ev_timer tick, engine_tick, farewell;
+    uint64_t retry_ns;    /* when to look at the disk again; 0: it works */
+    uint64_t complaint_ns;
+    bool complained;      /* that the disk fails */
+    uint32_t leader;      /* as `leader` was told last */
+    pthread_t thread;
+    _Atomic bool stopping, leads;
+    pthread_mutex_t lock; /* guards what follows */
+    struct parcel *first, *last;
+    bool formed;
+    char waits[ERR_TEXT_BYTES];
+};
+
+bool consensus_is_built(void)
+{
+    return true;
+}
+
+/* ---- what it waits for ---- */
+
+static void add_text(char text[ERR_TEXT_BYTES], const char *more)
+{
+    size_t used = strlen(text);
+    snprintf(text + used, ERR_TEXT_BYTES - used, "%s", more);
+}
+
+enum which { MISSING, FORGETFUL }; /* not there; there, but empty, and not as the voter that we know */
+
+static bool is_so(const struct consensus *consensus, uint32_t node, enum which which)
+{
+    const struct talk_peer *peer = &consensus->talk.peer[node];
+    if (which == MISSING || !peer->inbound)
+        return which == MISSING && !peer->inbound;
+    return peer->is_new && engine_voter(&consensus->engine, node) != peer->id;
+}
+
+/** Name the nodes whose voters are so. Returns how many. */
+static uint32_t name_voters(const struct consensus *consensus, enum which which, char text[ERR_TEXT_BYTES])
+{
+    uint32_t count = 0;
+    for (uint32_t node = 0; node < consensus->talk.voters; node++) {
+        char one[32];
+        if (node == consensus->options.self || !is_so(consensus, node, which))
+            continue;
+        snprintf(one, sizeof one, "%s%" PRIu32, count++ ? ", " : "", node);
+        add_text(text, one);
+    }
+    return count;
+}
+
+static bool is_formed(const struct consensus *consensus)
+{
+    return engine_voters(&consensus->engine) > consensus->talk.voters / 2;
+}
+
+/** "the server of node 2", "the servers of the nodes 0, 1": nodes as name_voters() names them. */
+static const char *servers_of(uint32_t count, const char *nodes, char text[ERR_TEXT_BYTES])
+{
+    snprintf(text, ERR_TEXT_BYTES, "%s %.100s", count == 1 ? "the server of node" : "the servers of the nodes", nodes);
+    return text;
+}
+
+/** Why a voter that has never been part of a council, or has forgotten it, has nobody who leads. */
+static void explain_new(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
+{
+    char nodes[ERR_TEXT_BYTES] = "", who[ERR_TEXT_BYTES];
+    uint32_t missing = name_voters(consensus, MISSING, nodes);
+    if (missing > 0)
+        snprintf(text, ERR_TEXT_BYTES, "a new council starts when all its members are running; missing: %.150s", servers_of(missing, nodes, who));
+    else if (name_voters(consensus, FORGETFUL, nodes) + 1 == consensus->talk.voters)
+        snprintf(text, ERR_TEXT_BYTES, "a council is about to begin");
+    else
+        snprintf(text, ERR_TEXT_BYTES, "%.300s was empty, and a majority of the others must let this voter in", consensus->options.folder);
+}
+
+static void explain(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
+{
+    const struct engine *engine = &consensus->engine;
+    char missing[ERR_TEXT_BYTES] = "", forgetful[ERR_TEXT_BYTES] = "", who[ERR_TEXT_BYTES];
+    if (!engine->runs) {
+        memcpy(text, engine->err.text, ERR_TEXT_BYTES);
+        return;
+    }
+    if (engine_is_new(engine)) {
+        explain_new(consensus, text);
+        return;
+    }
+    uint32_t gone = name_voters(consensus, MISSING, missing), lost = name_voters(consensus, FORGETFUL, forgetful);
+    if (gone + lost <= (consensus->talk.voters - 1) / 2)
+        snprintf(text, ERR_TEXT_BYTES, "the council is about to elect its leader");
+    else if (lost == 0)
+        snprintf(text, ERR_TEXT_BYTES, "the council has no majority; missing: %.150s", servers_of(gone, missing, who));
+    else
+        snprintf(text, ERR_TEXT_BYTES, "the council has no majority: %.150s %s%s%.100s", servers_of(lost, forgetful, who),
+                 lost == 1 ? "has lost its folder" : "have lost their folders", gone ? ", and these are missing: " : "", missing);
+}
+
+/** Tell everybody who leads, and what we wait for. */
+static void publish(struct consensus *consensus)
+{
+    uint32_t leader = is_formed(consensus) ? engine_leader(&consensus->engine) : UINT32_MAX;
+    char text[ERR_TEXT_BYTES] = "";
+    if (leader == UINT32_MAX)
+        explain(consensus, text);
+    pthread_mutex_lock(&consensus->lock);
+    consensus->formed = leader != UINT32_MAX;
+    if (!consensus->formed)
+        memcpy(consensus->waits, text, sizeof text);
+    pthread_mutex_unlock(&consensus->lock);
+    atomic_store_explicit(&consensus->leads, leader == consensus->options.self, memory_order_relaxed);
+    if (leader == consensus->leader)
+        return;
+    consensus->leader = leader;
+    consensus->options.leader(consensus->options.arg, leader);
+}
+
+/* ---- the beginning of a council, and the replacement of voters ---- */
+
+/** Node 0 begins a council of all voters, once all others are blank: then nobody has, or will get, the first entry of a node 0 that has lost its folder. */
+static void found(struct consensus *consensus)
+{
+    if (consensus->options.self != 0 || !engine_is_new(&consensus->engine))
+        return;
+    uint64_t ids[CONSENSUS_VOTERS_MAX] = {0};
+    for (uint32_t node = 1; node < consensus->talk.voters; node++) {
+        const struct talk_peer *peer = &consensus->talk.peer[node];
+        if (!peer->inbound || !peer->is_blank)
+            return;
+        ids[node] = peer->id;
+    }
+    log_line(LOG_INFO, "council", "begin", "", "a new council begins");
+    engine_found(&consensus->engine, ids, consensus->talk.voters);
+}
+
+/** A voter that is not the one that we know for its node has a new folder: the old one is gone, and its votes with it. One step at a time. */
+static void replace(struct consensus *consensus)
+{
+    struct engine *engine = &consensus->engine;
+    for (uint32_t node = 0; engine_leads(engine) && node < consensus->talk.voters; node++) {
+        const struct talk_peer *peer = &consensus->talk.peer[node];
+        uint64_t known = engine_voter(engine, node);
+        if (node == consensus->options.self || !peer->inbound || peer->id == known)
+            continue;
+        char keys[32];
+        snprintf(keys, sizeof keys, "node=%" PRIu32, node);
+        if (engine_replace(engine, node, known ? 0 : peer->id))
+            log_line(LOG_INFO, "council", "voters", keys, known ? "a voter has lost its folder: its old votes no longer count" : "a voter joins");
+        return;
+    }
+}
+
+/* ---- the thread ---- */
+
+static void rest(struct consensus *consensus)
+{
+    ev_now_update(consensus->loop);
+    consensus->engine_tick.repeat = (double)engine_rest_ms(&consensus->engine) / 1000.;
+    ev_timer_again(consensus->loop, &consensus->engine_tick);
+    publish(consensus);
+    if (consensus->stopping && !engine_rules(&consensus->engine))
+        ev_break(consensus->loop, EVBREAK_ALL);
+}
+
+static void engine_tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+{
+    struct consensus *consensus = watcher->data;
+    engine_tick(&consensus->engine);
+    rest(consensus);
+}
+
+static void complain(struct consensus *consensus, uint64_t now_ns)
+{
+    if (consensus->complaint_ns && now_ns < consensus->complaint_ns + COMPLAINT_NS)
+        return;
+    log_err(LOG_ERROR, "council", "write", "", &consensus->engine.err);
+    consensus->complaint_ns = now_ns;
+    consensus->complained = true;
+}
+
+/** Its disk has failed, or its memory was short: begin again from what the disk has. */
+static void recover(struct consensus *consensus)
+{
+    struct engine *engine = &consensus->engine;
+    uint64_t now_ns = clock_mono_ns();
+    struct err err;
+    if (engine->runs || now_ns < consensus->retry_ns)
+        return;
+    complain(consensus, now_ns);
+    bool again = consensus->retry_ns != 0;
+    consensus->retry_ns = now_ns + RETRY_NS;
+    if (!again || engine_open(engine, &err) != MCOMP_OK)
+        return;
+    engine_start(engine);
+    if (!engine->runs)
+        return;
+    consensus->retry_ns = 0;
+    if (consensus->complained)
+        log_line(LOG_INFO, "council", "write", "", "the council's folder %s can be used again", consensus->options.folder);
+    consensus->complained = false;
+    talk_again(&consensus->talk);
+}
+
+static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+{
+    struct consensus *consensus = watcher->data;
+    recover(consensus);
+    talk_tick(&consensus->talk);
+    found(consensus);
+    replace(consensus);
+    rest(consensus);
+}
+
+static void farewell_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int events UNUSED)
+{
+    ev_break(loop, EVBREAK_ALL);
+}
+
+/** Let another voter lead before we are gone: the others would need a second to notice, and to elect one. */
+static void say_farewell(struct consensus *consensus)
+{
+    for (uint32_t node = 0; node < consensus->talk.voters; node++)
+        if (consensus->talk.peer[node].inbound && engine_hand_over(&consensus->engine, node)) {
+            ev_timer_start(consensus->loop, &consensus->farewell);
+            return;
+        }
+    ev_break(consensus->loop, EVBREAK_ALL);
+}
+
+static void wake_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+{
+    struct consensus *consensus = watcher->data;
+    if (consensus->stopping) {
+        say_farewell(consensus);
+        return;
+    }
+    pthread_mutex_lock(&consensus->lock);
+    struct parcel *parcel = consensus->first;
+    consensus->first = consensus->last = NULL;
+    pthread_mutex_unlock(&consensus->lock);
+    for (struct parcel *next; parcel; parcel = next) {
+        next = parcel->next;
+        if (parcel->channel.fd >= 0)
+            talk_take(&consensus->talk, &parcel->channel, parcel->bytes, parcel->count);
+        else
+            engine_request(&consensus->engine, parcel->bytes, parcel->count);
+        free(parcel);
+    }
+    rest(consensus);
+}
+
+static void *consensus_main(void *arg)
+{
+    struct consensus *consensus = arg;
+    if (consensus->engine.store.id)
+        engine_start(&consensus->engine);
+    ev_run(consensus->loop, 0);
+    return NULL;
+}
+
+/* ---- calls of the talk and the engine ---- */
+
+static void introduce(void *arg, uint64_t *id, bool *is_new)
+{
+    struct consensus *consensus = arg;
+    *id = consensus->engine.store.id;
+    *is_new = engine_is_new(&consensus->engine);
+}
+
+static bool hear(void *arg, uint32_t node, uint64_t id, const uint8_t *body, size_t bytes)
+{
+    struct consensus *consensus = arg;
+    struct message_in in;
+    if (!message_take(&in, consensus->engine.store.id, body, bytes))
+        return false;
+    if (in.is_blank)
+        consensus->talk.peer[node].is_blank = true;
+    if (in.is_empty || !consensus->engine.runs) {
+        message_free(&in);
+        return true;
+    }
+    engine_hear(&consensus->engine, node, id, &in);
+    rest(consensus);
+    return true;
+}
+
+static void send_out(void *arg, uint32_t node, struct outgoing *out)
+{
+    struct consensus *consensus = arg;
+    talk_send(&consensus->talk, node, out);
+}
+
+/* ---- other threads ---- */
+
+static bool hand_over(struct consensus *consensus, const struct channel *channel, const void *bytes, size_t count)
+{
+    struct parcel *parcel = malloc(sizeof *parcel + count);
+    if (!parcel)
+        return false;
+    *parcel = (struct parcel){.channel = *channel, .count = count};
+    if (count)
+        memcpy(parcel->bytes, bytes, count);
+    pthread_mutex_lock(&consensus->lock);
+    *(consensus->last ? &consensus->last->next : &consensus->first) = parcel;
+    consensus->last = parcel;
+    pthread_mutex_unlock(&consensus->lock);
+    ev_async_send(consensus->loop, &consensus->wake);
+    return true;
+}
+
+bool consensus_request(struct consensus *consensus, const void *bytes, size_t count)
+{
+    const struct channel none = channel_plain(-1);
+    return count <= CONSENSUS_ENTRY_BYTES_MAX && atomic_load_explicit(&consensus->leads, memory_order_relaxed) && hand_over(consensus, &none, bytes, count);
+}
+
+void consensus_take(struct consensus *consensus, struct channel *channel, const uint8_t *join, size_t count)
+{
+    if (!hand_over(consensus, channel, join, count))
+        channel_close(channel);
+}
+
+bool consensus_is_formed(struct consensus *consensus, char text[ERR_TEXT_BYTES])
+{
+    pthread_mutex_lock(&consensus->lock);
+    bool formed = consensus->formed;
+    memcpy(text, consensus->waits, ERR_TEXT_BYTES);
+    pthread_mutex_unlock(&consensus->lock);
+    return formed;
+}
+
+/* ---- life ---- */
+
+/** Errors of a disk that may get well by itself do not keep a server from starting. */
+static bool may_pass(const struct err *err)
+{
+    return err->sys_errno == ENOSPC || err->sys_errno == EDQUOT || err->sys_errno == EIO;
+}
+
+static void release(struct consensus *consensus)
+{
+    talk_close(&consensus->talk);
+    engine_stop(&consensus->engine);
+    while (consensus->first) {
+        struct parcel *parcel = consensus->first;
+        consensus->first = parcel->next;
+        channel_close(&parcel->channel);
+        free(parcel);
+    }
+    if (consensus->loop)
+        ev_loop_destroy(consensus->loop);
+    pthread_mutex_destroy(&consensus->lock);
+    free(consensus);
+}
+
+static enum mcomp_status begin(struct consensus *consensus, struct err *err)
+{
+    struct talk *talk = &consensus->talk;
+    struct engine *engine = &consensus->engine;
+    *engine = (struct engine){.options = &consensus->options, .send = send_out, .arg = consensus, .store = {.folder_fd = -1, .fd = -1}};
+    *talk = (struct talk){.config = consensus->options.config, .self = consensus->options.self, .introduce = introduce, .hear = hear, .arg = consensus};
+    talk->loop = consensus->loop = ev_loop_new(EVFLAG_AUTO);
+    if (!consensus->loop)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the council's thread");
+    enum mcomp_status code = talk_open(talk, err);
+    if (code == MCOMP_OK)
+        code = engine_open(engine, err);
+    if (code != MCOMP_OK && !may_pass(err))
+        return code;
+    ev_async_init(&consensus->wake, wake_cb);
+    ev_timer_init(&consensus->tick, tick_cb, 0., TALK_TICK_MS / 1000.);
+    ev_timer_init(&consensus->engine_tick, engine_tick_cb, 0., 1.);
+    ev_timer_init(&consensus->farewell, farewell_cb, FAREWELL_S, 0.);
+    consensus->wake.data = consensus->tick.data = consensus->engine_tick.data = consensus;
+    ev_async_start(consensus->loop, &consensus->wake);
+    ev_timer_start(consensus->loop, &consensus->tick);
+    ev_timer_start(consensus->loop, &consensus->engine_tick);
+    int rc = pthread_create(&consensus->thread, NULL, consensus_main, consensus);
+    return rc == 0 ? MCOMP_OK : err_thread(err, rc, "start the council's thread");
+}
+
+enum mcomp_status consensus_open(struct consensus **out, const struct consensus_options *options, struct err *err)
+{
+    struct consensus *consensus = calloc(1, sizeof *consensus);
+    *out = NULL;
+    if (!consensus)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the council");
+    consensus->options = *options;
+    snprintf(consensus->folder, sizeof consensus->folder, "%s", options->folder);
+    consensus->options.folder = consensus->folder;
+    consensus->leader = UINT32_MAX;
+    pthread_mutex_init(&consensus->lock, NULL);
+    enum mcomp_status code = begin(consensus, err);
+    if (code != MCOMP_OK)
+        release(consensus);
+    else
+        *out = consensus;
+    return code;
+}
+
+void consensus_close(struct consensus *consensus)
+{
+    if (!consensus)
+        return;
+    atomic_store(&consensus->stopping, true);
+    ev_async_send(consensus->loop, &consensus->wake);
+    struct timespec until;
+    clock_gettime(CLOCK_REALTIME, &until);
+    until.tv_sec += DISK_S;
+    if (pthread_timedjoin_np(consensus->thread, NULL, &until) == 0) {
+        release(consensus);
+        return;
+    }
+    log_line(LOG_ERROR, "council", "close", "", "the disk with %s does not answer: closing without it", consensus->options.folder);
+    atomic_store(&consensus->engine.abandoned, true);
+}

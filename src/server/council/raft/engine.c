@@ -1,0 +1,545 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/council/raft/engine.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+
+#define HEARTBEAT_MS 100u
+#define ELECTION_MS 500u     /* up to twice as long, at random */
+#define INSTALL_MS 2000u     /* for a snapshot, which is short, to arrive */
+#define SNAPSHOT_ENTRIES 512u /* since the last one */
+#define REST_MIN_MS 10u
+#define REST_MAX_MS 1000u
+#define FIRST_TERM 1u
+#define NAME_BYTES 16u       /* of a voter, for the library: its node */
+
+static void handle(struct engine *engine, struct raft_event *event);
+
+/* ---- stopping ---- */
+
+void engine_stop(struct engine *engine)
+{
+    if (engine->runs)
+        raft_close(&engine->raft, NULL);
+    engine->runs = false;
+    store_close(&engine->store);
+}
+
+/** It cannot go on. What has been changed in memory only is forgotten, and nobody has been told of it. */
+static void fail(struct engine *engine, const struct err *err)
+{
+    engine->err = *err;
+    engine_stop(engine);
+}
+
+static void fail_library(struct engine *engine, int error)
+{
+    struct err err;
+    err_set(&err, error == RAFT_NOMEM ? MCOMP_RESOURCE_EXHAUSTED : MCOMP_INTERNAL, "the council's library: %s", raft_strerror(error));
+    fail(engine, &err);
+}
+
+/* ---- the disk ---- */
+
+static void leave_if_abandoned(const struct engine *engine)
+{
+    if (atomic_load(&engine->abandoned))
+        pthread_exit(NULL);
+}
+
+static enum mcomp_status sync_store(struct engine *engine, struct err *err)
+{
+    enum mcomp_status code = store_sync(&engine->store, err);
+    leave_if_abandoned(engine);
+    return code;
+}
+
+enum mcomp_status engine_open(struct engine *engine, struct err *err)
+{
+    const struct consensus_options *options = engine->options;
+    enum mcomp_status code = store_open(&engine->store, options->folder, options->config->grid, options->self, err);
+    leave_if_abandoned(engine);
+    if (code != MCOMP_OK)
+        engine->err = *err;
+    return code;
+}
+
+/* ---- what follows from an event ---- */
+
+/** Put on the disk what must be there before anybody is told. */
+static bool keep(struct engine *engine, const struct raft_update *update)
+{
+    struct store *store = &engine->store;
+    struct err err;
+    bool ok = true;
+    if (update->flags & (RAFT_UPDATE_CURRENT_TERM | RAFT_UPDATE_VOTED_FOR))
+        ok = store_set_vote(store, raft_current_term(&engine->raft), raft_voted_for(&engine->raft));
+    if (update->flags & RAFT_UPDATE_ENTRIES) {
+        const struct raft_entry *entry = update->entries.batch;
+        for (unsigned i = 0; ok && i < update->entries.n; i++)
+            ok = store_put(store, update->entries.index + i, entry[i].term, entry[i].type, entry[i].buf.base, entry[i].buf.len);
+        raft_free(entry[0].batch);
+    }
+    if (update->flags & RAFT_UPDATE_SNAPSHOT) {
+        const struct raft_snapshot_metadata *meta = &update->snapshot.metadata;
+        struct raft_buffer voters = {0};
+        ok = ok && raft_configuration_encode(&meta->configuration, &voters) == 0;
+        const struct store_snapshot snapshot = {.index = meta->index,
+                                                .term = meta->term,
+                                                .voters_index = meta->configuration_index,
+                                                .voters = {voters.base, voters.len},
+                                                .bytes = {update->snapshot.chunk.base, update->snapshot.chunk.len}};
+        ok = ok && store_put_snapshot(store, &snapshot);
+        raft_free(voters.base);
+        raft_free(update->snapshot.chunk.base);
+    }
+    if (!ok)
+        err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the council's list");
+    if (ok && sync_store(engine, &err) == MCOMP_OK)
+        return true;
+    if (update->flags & RAFT_UPDATE_SNAPSHOT)
+        raft_configuration_close((struct raft_configuration *)&update->snapshot.metadata.configuration);
+    fail(engine, &err);
+    return false;
+}
+
+static void speak(struct engine *engine, const struct raft_update *update)
+{
+    for (unsigned i = 0; i < update->messages.n; i++) {
+        const struct raft_message *message = &update->messages.batch[i];
+        struct outgoing *out = message_make(message, &engine->store);
+        if (out)
+            engine->send(engine->arg, (uint32_t)strtoul(message->server_address, NULL, 10), out);
+    }
+}
+
+/** An adopted change of who votes. */
+static void adopt_voters(struct engine *engine, uint64_t index, const struct store_bytes *voters)
+{
+    const struct raft_buffer encoded = {.base = voters->at, .len = voters->count};
+    struct raft_event event = {.type = RAFT_CONFIGURATION, .configuration.index = index};
+    int rc = raft_configuration_decode(&encoded, &event.configuration.conf);
+    if (rc != 0)
+        fail_library(engine, rc);
+    else
+        handle(engine, &event);
+}
+
+static void load(struct engine *engine)
+{
+    const struct consensus_options *options = engine->options;
+    const struct store_snapshot *snapshot = &engine->store.snapshot;
+    struct err err;
+    engine->applied = snapshot->index;
+    if (options->load(options->arg, snapshot->bytes.at, snapshot->bytes.count))
+        return;
+    err_set(&err, MCOMP_FAILED_PRECONDITION, "the council's table makes no sense to this version of mcomp: use the same one on all nodes");
+    fail(engine, &err);
+}
+
+/** Tell what has been adopted. */
+static void apply(struct engine *engine)
+{
+    const struct consensus_options *options = engine->options;
+    if (engine->runs && engine->store.snapshot.index > engine->applied)
+        load(engine);
+    while (engine->runs && engine->applied < raft_commit_index(&engine->raft)) {
+        const struct store_entry *entry = store_get(&engine->store, engine->applied + 1);
+        if (!entry)
+            break;
+        engine->applied++;
+        if (entry->type == RAFT_COMMAND)
+            options->entry(options->arg, entry->bytes.at, entry->bytes.count);
+        else if (entry->type == RAFT_CHANGE)
+            adopt_voters(engine, engine->applied, &entry->bytes);
+    }
+}
+
+/** A step of the library, and all that follows from it. Returns why the library refuses, or 0. */
+static int step(struct engine *engine, struct raft_event *event)
+{
+    struct raft_update update;
+    event->time = clock_mono_ns() / 1000000;
+    int rc = raft_step(&engine->raft, event, &update);
+    if (rc != 0)
+        return rc;
+    if (!keep(engine, &update))
+        return 0;
+    if (update.flags & RAFT_UPDATE_MESSAGES)
+        speak(engine, &update);
+    if (update.flags & RAFT_UPDATE_ENTRIES) {
+        struct raft_event kept = {.type = RAFT_PERSISTED_ENTRIES, .persisted_entries.index = update.entries.index + update.entries.n - 1};
+        handle(engine, &kept);
+    } else if (update.flags & RAFT_UPDATE_SNAPSHOT) {
+        struct raft_event kept = {.type = RAFT_PERSISTED_SNAPSHOT, .persisted_snapshot = {.metadata = update.snapshot.metadata, .last = true}};
+        handle(engine, &kept);
+    }
+    apply(engine);
+    return 0;
+}
+
+static void handle(struct engine *engine, struct raft_event *event)
+{
+    if (!engine->runs)
+        return;
+    int rc = step(engine, event);
+    if (rc != 0)
+        fail_library(engine, rc);
+}
+
+/* ---- leading ---- */
+
+static bool submit(struct engine *engine, enum raft_entry_type type, const void *bytes, size_t count)
+{
+    struct raft_entry entry = {.term = raft_current_term(&engine->raft), .type = type};
+    entry.buf = (struct raft_buffer){.base = raft_malloc(count + 1), .len = count};
+    entry.batch = entry.buf.base;
+    if (!entry.batch)
+        return false;
+    if (count)
+        memcpy(entry.batch, bytes, count);
+    struct raft_event event = {.type = RAFT_SUBMIT, .submit = {.entries = &entry, .n = 1}};
+    if (step(engine, &event) == 0)
+        return true;
+    raft_free(entry.batch);
+    return false;
+}
+
+/** A leader knows what its predecessors adopted once it has an entry of its own. */
+static void begin_to_lead(struct engine *engine)
+{
+    if (engine_rules(engine) &&
+        store_term_of(&engine->store, store_last(&engine->store)) != raft_current_term(&engine->raft))
+        (void)submit(engine, RAFT_BARRIER, NULL, 0); /* if there is no memory for it now, the next tick tries again */
+}
+
+bool engine_rules(const struct engine *engine)
+{
+    return engine->runs && engine->raft.state == RAFT_LEADER;
+}
+
+bool engine_leads(const struct engine *engine)
+{
+    return engine_rules(engine) && store_term_of(&engine->store, engine->applied) == raft_current_term(&engine->raft);
+}
+
+uint32_t engine_leader(const struct engine *engine)
+{
+    raft_id id = 0;
+    const char *name = NULL;
+    if (!engine->runs)
+        return UINT32_MAX;
+    if (engine_rules(engine))
+        return engine_leads(engine) ? engine->options->self : UINT32_MAX;
+    raft_leader((struct raft *)&engine->raft, &id, &name);
+    return id && name ? (uint32_t)strtoul(name, NULL, 10) : UINT32_MAX;
+}
+
+void engine_request(struct engine *engine, const void *bytes, size_t count)
+{
+    if (engine_leads(engine))
+        (void)submit(engine, RAFT_COMMAND, bytes, count);
+}
+
+/* ---- who votes ---- */
+
+uint64_t engine_voter(const struct engine *engine, uint32_t node)
+{
+    const struct raft_configuration *voters = &engine->raft.configuration;
+    for (unsigned i = 0; engine->runs && i < voters->n; i++)
+        if (strtoul(voters->servers[i].address, NULL, 10) == node)
+            return voters->servers[i].id;
+    return 0;
+}
+
+uint32_t engine_voters(const struct engine *engine)
+{
+    return engine->runs ? engine->raft.configuration.n : 0;
+}
+
+bool engine_hand_over(struct engine *engine, uint32_t node)
+{
+    uint64_t id = engine_voter(engine, node);
+    raft_index has = 0;
+    if (!engine_leads(engine) || id == 0 || raft_match_index(&engine->raft, id, &has) != 0 || has != store_last(&engine->store))
+        return false;
+    struct raft_event event = {.type = RAFT_TRANSFER, .transfer.server_id = id};
+    return step(engine, &event) == 0;
+}
+
+static int add_voter(struct raft_configuration *voters, uint32_t node, uint64_t id)
+{
+    char name[NAME_BYTES];
+    snprintf(name, sizeof name, "%u", node);
+    return raft_configuration_add(voters, id, name, RAFT_VOTER);
+}
+
+/** The voters without that of a node, and with this one. */
+static int make_voters(const struct raft_configuration *from, uint32_t node, uint64_t id, struct raft_buffer *encoded)
+{
+    struct raft_configuration to;
+    int rc = 0;
+    raft_configuration_init(&to);
+    for (unsigned i = 0; rc == 0 && i < from->n; i++)
+        if (strtoul(from->servers[i].address, NULL, 10) != node)
+            rc = raft_configuration_add(&to, from->servers[i].id, from->servers[i].address, RAFT_VOTER);
+    if (rc == 0 && id)
+        rc = add_voter(&to, node, id);
+    if (rc == 0)
+        rc = raft_configuration_encode(&to, encoded);
+    raft_configuration_close(&to);
+    return rc;
+}
+
+bool engine_replace(struct engine *engine, uint32_t node, uint64_t id)
+{
+    struct raft_buffer voters;
+    if (!engine_leads(engine) || engine->raft.configuration_uncommitted_index != 0 || node == engine->options->self)
+        return false;
+    if (make_voters(&engine->raft.configuration, node, id, &voters) != 0)
+        return false;
+    bool submitted = submit(engine, RAFT_CHANGE, voters.base, voters.len);
+    raft_free(voters.base);
+    return submitted;
+}
+
+/* ---- snapshots ---- */
+
+/** Have the entries so far replaced by what they have made. Without memory for it the list stays longer, and the next entry tries again. */
+static void shorten(struct engine *engine)
+{
+    const struct consensus_options *options = engine->options;
+    struct raft *raft = &engine->raft;
+    struct store_snapshot snapshot = {.index = engine->applied, .term = store_term_of(&engine->store, engine->applied)};
+    void *bytes = NULL;
+    struct raft_buffer voters;
+    if (!engine->runs || engine->applied < engine->store.snapshot.index + SNAPSHOT_ENTRIES || !options->save(options->arg, &bytes, &snapshot.bytes.count))
+        return;
+    snapshot.bytes.at = bytes;
+    snapshot.voters_index = raft->configuration_committed_index;
+    struct raft_event event = {.type = RAFT_SNAPSHOT, .snapshot.trailing = STORE_TRAILING};
+    struct raft_snapshot_metadata *meta = &event.snapshot.metadata;
+    *meta = (struct raft_snapshot_metadata){.index = snapshot.index, .term = snapshot.term, .configuration_index = snapshot.voters_index};
+    if (raft_configuration_encode(&raft->configuration_committed, &voters) == 0) {
+        snapshot.voters = (struct store_bytes){voters.base, voters.len};
+        int rc = raft_configuration_decode(&voters, &meta->configuration);
+        struct err err;
+        if (rc != 0)
+            fail_library(engine, rc);
+        else if (!store_put_snapshot(&engine->store, &snapshot))
+            fail_library(engine, RAFT_NOMEM);
+        else if (sync_store(engine, &err) != MCOMP_OK)
+            fail(engine, &err);
+        else
+            handle(engine, &event);
+        raft_free(voters.base);
+    }
+    free(bytes);
+}
+
+/* ---- events from outside ---- */
+
+static void settle(struct engine *engine)
+{
+    begin_to_lead(engine);
+    shorten(engine);
+}
+
+/** How many of a message's entries the library can take at once: it takes the first one for a change of voters that comes later (0.22.1). */
+static unsigned count_together(const struct raft_append_entries *append)
+{
+    unsigned count = append->n_entries ? 1 : 0;
+    while (count < append->n_entries && append->entries[count].type != RAFT_CHANGE)
+        count++;
+    return count;
+}
+
+/** Hear the entries of a message part by part, as if each came in one of its own. */
+static void hear_entries(struct engine *engine, const struct raft_message *message)
+{
+    const struct raft_append_entries *all = &message->append_entries;
+    struct raft_message part = *message;
+    struct raft_append_entries *append = &part.append_entries;
+    for (unsigned left = all->n_entries; engine->runs; left -= append->n_entries) {
+        append->entries = all->entries ? all->entries + (all->n_entries - left) : NULL;
+        append->n_entries = left;
+        append->n_entries = count_together(append);
+        void *batch = raft_malloc(1); /* the library frees it, or has us free it; the entries' bytes are not in it */
+        if (!batch) {
+            fail_library(engine, RAFT_NOMEM);
+            return;
+        }
+        for (unsigned i = 0; i < append->n_entries; i++)
+            append->entries[i].batch = batch;
+        if (append->n_entries == 0)
+            raft_free(batch);
+        const uint64_t last_term = append->n_entries ? append->entries[append->n_entries - 1].term : 0;
+        struct raft_event event = {.type = RAFT_RECEIVE, .receive.message = &part};
+        handle(engine, &event);
+        if (append->n_entries == left)
+            return;
+        append->prev_log_index += append->n_entries;
+        append->prev_log_term = last_term;
+    }
+}
+
+/** The library has nobody vote whose own list does not say that it is a voter. But a candidate may have a newer list, and asks nobody who is not in it. If the
+ *  others waited for us to have that list, too, while we waited for one of them to lead and send it, it would be for ever. */
+static void hear_candidate(struct engine *engine, struct raft_event *event)
+{
+    struct raft_configuration *voters = &engine->raft.configuration, own = *voters;
+    if (!engine->runs || engine_voter(engine, engine->options->self) == engine->store.id) {
+        handle(engine, event);
+        return;
+    }
+    raft_configuration_init(voters);
+    int rc = add_voter(voters, engine->options->self, engine->store.id);
+    if (rc == 0)
+        handle(engine, event);
+    if (engine->runs) {
+        raft_configuration_close(voters);
+        *voters = own;
+    } else {
+        raft_configuration_close(&own);
+    }
+}
+
+void engine_hear(struct engine *engine, uint32_t node, uint64_t id, struct message_in *in)
+{
+    char name[NAME_BYTES];
+    snprintf(name, sizeof name, "%u", node);
+    in->message.server_id = id;
+    in->message.server_address = name;
+    if (in->message.type == RAFT_REQUEST_VOTE)
+        in->message.request_vote.candidate_id = id;
+    struct raft_event event = {.type = RAFT_RECEIVE, .receive.message = &in->message};
+    if (in->message.type == RAFT_APPEND_ENTRIES)
+        hear_entries(engine, &in->message);
+    else if (in->message.type == RAFT_REQUEST_VOTE)
+        hear_candidate(engine, &event);
+    else
+        handle(engine, &event);
+    message_free(in);
+    settle(engine);
+}
+
+void engine_tick(struct engine *engine)
+{
+    struct raft_event event = {.type = RAFT_TIMEOUT};
+    handle(engine, &event);
+    settle(engine);
+}
+
+uint64_t engine_rest_ms(const struct engine *engine)
+{
+    uint64_t now = clock_mono_ns() / 1000000, at = engine->runs ? raft_timeout(&engine->raft) : now + REST_MAX_MS;
+    return at < now + REST_MIN_MS ? REST_MIN_MS : at > now + REST_MAX_MS ? REST_MAX_MS : at - now;
+}
+
+/* ---- beginning ---- */
+
+/** The library's first event: what the store has. */
+static int begin(struct engine *engine)
+{
+    const struct store *store = &engine->store;
+    struct raft_snapshot_metadata meta = {
+        .index = store->snapshot.index, .term = store->snapshot.term, .configuration_index = store->snapshot.voters_index};
+    const struct raft_buffer voters = {.base = store->snapshot.voters.at, .len = store->snapshot.voters.count};
+    struct raft_event event = {.type = RAFT_START};
+    event.start.term = store->term;
+    event.start.voted_for = store->vote;
+    event.start.start_index = store->first;
+    int rc = meta.index ? raft_configuration_decode(&voters, &meta.configuration) : 0;
+    if (rc != 0)
+        return rc;
+    if (meta.index)
+        event.start.metadata = &meta;
+    if (store->count) {
+        struct raft_entry *entries = raft_calloc(store->count, sizeof *entries);
+        void *batch = raft_malloc(1);
+        if (!entries || !batch)
+            return RAFT_NOMEM;
+        for (size_t i = 0; i < store->count; i++) {
+            const struct store_entry *entry = &store->entry[i];
+            entries[i] = (struct raft_entry){
+                .term = entry->term, .type = entry->type, .buf = {.base = entry->bytes.at, .len = entry->bytes.count}, .batch = batch};
+        }
+        event.start.entries = entries;
+        event.start.n_entries = (unsigned)store->count;
+        rc = step(engine, &event); /* frees both if it fails */
+        if (rc == 0) {
+            raft_free(batch);
+            raft_free(entries);
+        }
+        return rc;
+    }
+    return step(engine, &event);
+}
+
+void engine_start(struct engine *engine)
+{
+    char name[NAME_BYTES];
+    unsigned seed = 0;
+    snprintf(name, sizeof name, "%u", engine->options->self);
+    int rc = raft_init(&engine->raft, NULL, NULL, engine->store.id, name);
+    engine->runs = rc == 0;
+    if (rc == 0) {
+        if (getrandom(&seed, sizeof seed, GRND_NONBLOCK) != (ssize_t)sizeof seed)
+            seed = (unsigned)(engine->store.id ^ clock_mono_ns());
+        raft_seed(&engine->raft, seed);
+        raft_set_heartbeat_timeout(&engine->raft, HEARTBEAT_MS);
+        raft_set_election_timeout(&engine->raft, ELECTION_MS);
+        raft_set_install_snapshot_timeout(&engine->raft, INSTALL_MS);
+        raft_set_pre_vote(&engine->raft, true);
+        rc = begin(engine);
+    }
+    if (rc != 0)
+        fail_library(engine, rc);
+    else
+        settle(engine);
+}
+
+bool engine_is_new(const struct engine *engine)
+{
+    return engine->runs && store_last(&engine->store) == 0;
+}
+
+/** The first entry has the lowest term, whatever we have voted before: nobody who has more than that is led by somebody who has no more. */
+static bool write_first(struct engine *engine, const uint64_t *ids, uint32_t voters)
+{
+    struct store *store = &engine->store;
+    struct raft_configuration all;
+    struct raft_buffer encoded = {0};
+    int rc = 0;
+    raft_configuration_init(&all);
+    for (uint32_t node = 0; rc == 0 && node < voters; node++)
+        rc = add_voter(&all, node, node == engine->options->self ? store->id : ids[node]);
+    if (rc == 0)
+        rc = raft_configuration_encode(&all, &encoded);
+    raft_configuration_close(&all);
+    bool ok = rc == 0 && (store->term > 0 || store_set_vote(store, FIRST_TERM, 0)) &&
+              store_put(store, 1, FIRST_TERM, RAFT_CHANGE, encoded.base, encoded.len);
+    raft_free(encoded.base);
+    return ok;
+}
+
+void engine_found(struct engine *engine, const uint64_t *ids, uint32_t voters)
+{
+    struct err err;
+    MC_ASSERT(engine_is_new(engine));
+    if (!write_first(engine, ids, voters)) {
+        fail_library(engine, RAFT_NOMEM);
+    } else if (sync_store(engine, &err) != MCOMP_OK) {
+        fail(engine, &err);
+    } else {
+        raft_close(&engine->raft, NULL);
+        engine_start(engine);
+    }
+}

@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/council/raft/store.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/durable_file.h"
+#include "base/file_permissions.h"
+#include "server/council/raft/store_file.h"
+
+#define SLACK_BYTES (256u << 10) /* of a file that need not be written anew */
+
+static const struct store_bytes nothing;
+
+/* ---- looking ---- */
+
+uint64_t store_last(const struct store *store)
+{
+    return store->count ? store->first + store->count - 1 : store->snapshot.index;
+}
+
+const struct store_entry *store_get(const struct store *store, uint64_t index)
+{
+    return index >= store->first && index - store->first < store->count ? &store->entry[index - store->first] : NULL;
+}
+
+uint64_t store_term_of(const struct store *store, uint64_t index)
+{
+    const struct store_entry *entry = store_get(store, index);
+    return entry ? entry->term : index && index == store->snapshot.index ? store->snapshot.term : 0;
+}
+
+/* ---- changing ---- */
+
+static bool copy(struct store_bytes *to, const void *bytes, size_t count)
+{
+    *to = (struct store_bytes){.at = malloc(count + 1), .count = count};
+    if (to->at && count)
+        memcpy(to->at, bytes, count);
+    return to->at != NULL;
+}
+
+bool store_set_vote(struct store *store, uint64_t term, uint64_t vote)
+{
+    store->term = term;
+    store->vote = vote;
+    return store_file_put(store, STORE_VOTE, (uint64_t[3]){term, vote}, nothing, nothing);
+}
+
+/** Forget entries from this position on. */
+static void cut(struct store *store, size_t position)
+{
+    while (store->count > position)
+        free(store->entry[--store->count].bytes.at);
+}
+
+bool store_put(struct store *store, uint64_t index, uint64_t term, uint32_t type, const void *bytes, size_t count)
+{
+    if (store->count == 0)
+        store->first = index;
+    if (index < store->first || index > store->first + store->count)
+        return false; /* nobody who makes sense does that */
+    cut(store, (size_t)(index - store->first));
+    if (store->count == store->room) {
+        size_t room = store->room ? 2 * store->room : 64;
+        struct store_entry *larger = realloc(store->entry, room * sizeof *larger);
+        if (!larger)
+            return false;
+        store->entry = larger;
+        store->room = room;
+    }
+    struct store_entry *entry = &store->entry[store->count];
+    *entry = (struct store_entry){.term = term, .type = type};
+    if (!copy(&entry->bytes, bytes, count))
+        return false;
+    store->count++;
+    return store_file_put(store, STORE_ENTRY, (uint64_t[3]){index, term, type}, entry->bytes, nothing);
+}
+
+static void drop_snapshot(struct store *store)
+{
+    free(store->snapshot.voters.at);
+    free(store->snapshot.bytes.at);
+    store->snapshot = (struct store_snapshot){0};
+}
+
+bool store_put_snapshot(struct store *store, const struct store_snapshot *snapshot)
+{
+    struct store_snapshot mine = *snapshot;
+    if (!copy(&mine.voters, snapshot->voters.at, snapshot->voters.count))
+        return false;
+    if (!copy(&mine.bytes, snapshot->bytes.at, snapshot->bytes.count)) {
+        free(mine.voters.at);
+        return false;
+    }
+    if (store_term_of(store, mine.index) != mine.term)
+        cut(store, 0);
+    drop_snapshot(store);
+    store->snapshot = mine;
+    size_t old = 0;
+    while (old < store->count && store->first + old + STORE_TRAILING <= mine.index)
+        free(store->entry[old++].bytes.at);
+    store->count -= old;
+    store->first = store->count ? store->first + old : mine.index + 1;
+    if (store->count)
+        memmove(store->entry, store->entry + old, store->count * sizeof *store->entry);
+    return store_file_put(store, STORE_SNAPSHOT, (uint64_t[3]){mine.index, mine.term, mine.voters_index}, mine.voters, mine.bytes);
+}
+
+/* ---- the disk ---- */
+
+static enum mcomp_status write_anew(struct store *store, struct err *err)
+{
+    const struct store_snapshot *snapshot = &store->snapshot;
+    const struct store_bytes grid = {(uint8_t *)store->grid, strlen(store->grid)};
+    store->out.count = 0;
+    bool ok = store_file_put(store, STORE_BEGIN, (uint64_t[3]){1, store->id, store->node}, grid, nothing) &&
+              store_file_put(store, STORE_VOTE, (uint64_t[3]){store->term, store->vote}, nothing, nothing);
+    if (ok && snapshot->index)
+        ok = store_file_put(store, STORE_SNAPSHOT, (uint64_t[3]){snapshot->index, snapshot->term, snapshot->voters_index}, snapshot->voters, snapshot->bytes);
+    for (size_t i = 0; ok && i < store->count; i++) {
+        const struct store_entry *entry = &store->entry[i];
+        ok = store_file_put(store, STORE_ENTRY, (uint64_t[3]){store->first + i, entry->term, entry->type}, entry->bytes, nothing);
+    }
+    return ok ? store_file_replace(store, err) : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", store->folder);
+}
+
+enum mcomp_status store_sync(struct store *store, struct err *err)
+{
+    if (store->file_bytes > 2 * store->anew_bytes + SLACK_BYTES)
+        return write_anew(store, err);
+    return store->out.count ? store_file_append(store, err) : MCOMP_OK;
+}
+
+static enum mcomp_status open_folder(struct store *store, struct err *err)
+{
+    if (!durable_file_make_folder(store->folder))
+        return err_path(err, errno, store->folder, "cannot make the folder %s", store->folder);
+    store->folder_fd = open(store->folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (store->folder_fd < 0)
+        return err_path(err, errno, store->folder, "cannot open the folder %s", store->folder);
+    if (flock(store->folder_fd, LOCK_EX | LOCK_NB) == 0)
+        return MCOMP_OK;
+    return errno == EWOULDBLOCK ? err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in use by another server: stop that one first", store->folder)
+                                : err_sys(err, errno, "cannot lock the folder %s", store->folder);
+}
+
+enum mcomp_status store_open(struct store *store, const char *folder, const char *grid, uint32_t node, struct err *err)
+{
+    *store = (struct store){.node = node, .folder_fd = -1, .fd = -1, .watermark_fd = -1, .first = 1};
+    snprintf(store->folder, sizeof store->folder, "%s", folder);
+    snprintf(store->grid, sizeof store->grid, "%s", grid);
+    enum mcomp_status code = open_folder(store, err);
+    if (code == MCOMP_OK)
+        code = store_file_read(store, err);
+    if (code == MCOMP_NOT_FOUND) {
+        code = MCOMP_OK;
+        while (code == MCOMP_OK && store->id == 0)
+            if (getrandom(&store->id, sizeof store->id, 0) != (ssize_t)sizeof store->id)
+                code = err_sys(err, errno, "cannot get random numbers");
+    }
+    if (code == MCOMP_OK)
+        code = write_anew(store, err);
+    if (code != MCOMP_OK)
+        store_close(store);
+    return code;
+}
+
+void store_close(struct store *store)
+{
+    cut(store, 0);
+    free(store->entry);
+    drop_snapshot(store);
+    free(store->out.at);
+    if (store->fd >= 0)
+        close(store->fd);
+    if (store->watermark_fd >= 0)
+        close(store->watermark_fd);
+    if (store->folder_fd >= 0)
+        close(store->folder_fd);
+    *store = (struct store){.folder_fd = -1, .fd = -1, .watermark_fd = -1, .first = 1};
+}

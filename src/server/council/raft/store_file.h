@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The file of a store. Private to store*.c. */
+#ifndef SERVER_COUNCIL_RAFT_STORE_FILE_H
+#define SERVER_COUNCIL_RAFT_STORE_FILE_H
+
+#include "server/council/raft/store.h"
+
+enum store_item {
+    STORE_BEGIN = 1,    /* a: 1, the format. b: id. c: node. first: name of the grid */
+    STORE_VOTE = 2,     /* a: term. b: vote */
+    STORE_ENTRY = 3,    /* a: index. b: term. c: type. first: its bytes */
+    STORE_SNAPSHOT = 4  /* a: index. b: term. c: index of `voters`. first: voters. second: its bytes */
+};
+
+/** Put an item into the frame that is written next. False: out of memory. */
+MUST_CHECK bool store_file_put(struct store *store, enum store_item item, const uint64_t numbers[3], struct store_bytes first, struct store_bytes second);
+
+/** Read FOLDER/log into an empty store. Errors: NOT_FOUND there is none. */
+MUST_CHECK enum mcomp_status store_file_read(struct store *store, struct err *err);
+
+/** Write the frame, and wait for the disk. */
+MUST_CHECK enum mcomp_status store_file_append(struct store *store, struct err *err);
+
+/** The same as a file of its own, in place of the present one, if there is one. On failure that one stays. */
+MUST_CHECK enum mcomp_status store_file_replace(struct store *store, struct err *err);
+
+#endif

@@ -1,0 +1,202 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/council/internal.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "copies.pb-c.h"
+#include "net/link/stream.h"
+#include "net/wire/wire.h"
+
+typedef Mcomp__Copies__V1__Request Request;
+typedef Mcomp__Copies__V1__Response Response;
+
+/** A process that asks. */
+struct council_caller {
+    struct council_caller *next;
+    struct council_service *desk; /* borrowed */
+    struct stream stream;      /* closed: to be freed */
+    bool is_known;             /* it has said which process it is */
+    bool waits;                /* for an answer to this: */
+    uint64_t id;
+    struct council_ask ask;
+};
+
+/* ---- who asks ---- */
+
+static enum mcomp_status check_sender(const struct config *config, const struct identity *who, const Mcomp__Copies__V1__Sender *sender, struct err *err)
+{
+    if (!sender)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must say who asks");
+    if (strcmp(sender->grid, config->grid) != 0 || sender->nodes != config->nodes || sender->segment_size != config->segment_size ||
+        sender->node >= config->nodes)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "this is grid \"%s\", with %" PRIu32 " nodes of %" PRIu64 " bytes: give all processes the same mcomp.cfg", config->grid,
+                       config->nodes, config->segment_size);
+    if (who && (who->role != IDENTITY_NODE || who->node != sender->node))
+        return err_set(err, MCOMP_PERMISSION_DENIED, "only the processes of node %" PRIu32 " may ask for it: give this one the node's own certificate",
+                       sender->node);
+    return MCOMP_OK;
+}
+
+/* ---- answers ---- */
+
+static struct outgoing *make_answer(const struct council_service *desk, uint64_t id, const struct council_ask *ask)
+{
+    Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
+    Mcomp__Copies__V1__AskResult result = MCOMP__COPIES__V1__ASK_RESULT__INIT;
+    Mcomp__Copies__V1__Row row = MCOMP__COPIES__V1__ROW__INIT;
+    struct council_leader *leader = council_voter_leader(desk->voter);
+    char waits[ERR_TEXT_BYTES] = "";
+    if (leader) {
+        const struct council_row from = council_voter_row(desk->voter, ask->node);
+        row.entry = from.entry;
+        row.reign = from.reign;
+        row.second = from.side == COUNCIL_SECOND;
+        row.has_backup = from.has_backup;
+        row.had_backup = from.had_backup;
+        row.home_start = from.start[COUNCIL_HOME];
+        row.second_start = from.start[COUNCIL_SECOND];
+        result.row = &row;
+        result.word = council_leader_word(leader);
+    } else {
+        if (desk->voter && desk->leader == UINT32_MAX)
+            council_voter_explain(desk->voter, waits);
+        result.leader = desk->leader + 1;
+        result.waits = waits;
+    }
+    response.id = id;
+    response.status = wire_status_put(MCOMP_OK);
+    response.result_case = MCOMP__COPIES__V1__RESPONSE__RESULT_ASK;
+    response.ask = &result;
+    return outgoing_message(&response.base);
+}
+
+static void answer(struct council_caller *caller)
+{
+    struct outgoing *out = make_answer(caller->desk, caller->id, &caller->ask);
+    caller->waits = false;
+    if (out)
+        stream_send(&caller->stream, out);
+    else
+        stream_close(&caller->stream); /* it connects and asks again */
+}
+
+/** Is there something new for this process? */
+static bool is_due(const struct council_service *desk, const struct council_ask *ask)
+{
+    const struct council_leader *leader = council_voter_leader(desk->voter);
+    if (!leader)
+        return !desk->voter || desk->leader != UINT32_MAX;
+    return council_voter_row(desk->voter, ask->node).entry > ask->seen || council_leader_is_waiting_for(leader, ask->node, ask->side);
+}
+
+/** Say why nobody is answered here, as far as the socket takes it, and close. */
+static void refuse(struct council_caller *caller, uint64_t id, const struct err *err)
+{
+    Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
+    response.id = id;
+    response.status = wire_status_put(err->code);
+    response.message = (char *)err->text;
+    struct outgoing *out = outgoing_message(&response.base);
+    if (out)
+        (void)channel_send(&caller->stream.channel, out->part, 1);
+    free(out);
+    stream_close(&caller->stream);
+}
+
+/* ---- connections ---- */
+
+static void hear(struct council_caller *caller, uint64_t id, const Mcomp__Copies__V1__Ask *from)
+{
+    const struct council_service *desk = caller->desk;
+    struct council_ask *ask = &caller->ask;
+    if (caller->waits) /* it has something new to say, and does not wait either */
+        answer(caller);
+    *ask = (struct council_ask){.node = ask->node, .side = ask->side, .seen = from->seen, .start = from->start, .has_copy = from->has_copy,
+                                .generation = from->generation, .word = from->word};
+    ask->wish = from->wish <= COUNCIL_SWITCH ? (enum council_kind)from->wish : COUNCIL_NOTHING;
+    caller->id = id;
+    caller->waits = true;
+    bool has_time = council_voter_leader(desk->voter) ? council_voter_hear(desk->voter, ask) : desk->voter && desk->leader == UINT32_MAX;
+    if (!has_time || from->sender) /* else it is answered when something has changed */
+        answer(caller);
+}
+
+/** If this is its first message, it must say which process asks. */
+static enum mcomp_status admit(struct council_caller *caller, const Mcomp__Copies__V1__Sender *sender, struct err *err)
+{
+    if (caller->is_known)
+        return MCOMP_OK;
+    enum mcomp_status code = check_sender(caller->desk->config, channel_peer(&caller->stream.channel), sender, err);
+    if (code != MCOMP_OK)
+        return code;
+    caller->ask.node = sender->node;
+    caller->ask.side = sender->second ? COUNCIL_SECOND : COUNCIL_HOME;
+    for (struct council_caller *older = caller->desk->callers; older; older = older->next) /* of the same process, or of the one before it */
+        if (older->is_known && older->ask.node == caller->ask.node && older->ask.side == caller->ask.side)
+            stream_close(&older->stream);
+    caller->is_known = true;
+    return MCOMP_OK;
+}
+
+static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
+{
+    struct council_caller *caller = arg;
+    struct err err;
+    Request *request = mcomp__copies__v1__request__unpack(NULL, bytes, body);
+    enum mcomp_status code = request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK
+                                 ? admit(caller, request->ask->sender, &err)
+                                 : err_set(&err, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request to the council");
+    if (code == MCOMP_OK)
+        hear(caller, request->id, request->ask);
+    else
+        refuse(caller, request ? request->id : 0, &err);
+    mcomp__copies__v1__request__free_unpacked(request, NULL);
+}
+
+/** The stream is closed: the next review frees it. */
+static void ended_cb(void *arg UNUSED, const struct err *err UNUSED)
+{
+}
+
+void council_service_take(struct council_service *desk, struct channel *channel, const uint8_t *bytes, size_t count)
+{
+    static const struct stream_calls calls = {.frame = frame_cb, .ended = ended_cb};
+    struct council_caller *caller = calloc(1, sizeof *caller);
+    if (!caller || !stream_open(&caller->stream, &calls, caller, desk->loop, channel, FRAME_OVERHEAD_BYTES)) {
+        free(caller);
+        channel_close(channel); /* it connects and asks again */
+        return;
+    }
+    caller->desk = desk;
+    caller->next = desk->callers;
+    desk->callers = caller;
+    if (!stream_put_back(&caller->stream, bytes, count))
+        stream_close(&caller->stream);
+}
+
+void council_service_review(struct council_service *desk, bool all)
+{
+    for (struct council_caller **at = &desk->callers, *caller; (caller = *at) != NULL;) {
+        if (caller->waits && stream_is_open(&caller->stream) && (all || is_due(desk, &caller->ask)))
+            answer(caller);
+        if (stream_is_open(&caller->stream)) {
+            at = &caller->next;
+            continue;
+        }
+        *at = caller->next;
+        free(caller);
+    }
+}
+
+void council_service_close(struct council_service *desk)
+{
+    while (desk->callers) {
+        struct council_caller *caller = desk->callers;
+        desk->callers = caller->next;
+        stream_close(&caller->stream);
+        free(caller);
+    }
+}

@@ -1,0 +1,271 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/council/internal.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+#include "base/crc32c.h"
+#include "base/durable_file.h"
+#include "base/file_permissions.h"
+#include "base/le.h"
+#include "base/lock_guard.h"
+#include "base/log.h"
+
+#define SILENCE_NS UINT64_C(1000000000) /* of a process, before it is put out */
+#define EARLIER_TURNS 4u                /* in which nobody was heard, for a new leader: who is well has looked for it since the old one fell silent */
+#define CHECKSUM_BYTES 4u               /* behind the table in its file */
+#define PATH_BYTES (CONFIG_PATH_BYTES + GRID_NAME_BYTES_MAX + 32u)
+
+struct council_voter {
+    const struct config *config; /* borrowed */
+    uint32_t node;
+    void (*changed)(void *arg);
+    void *arg;
+    struct consensus *consensus; /* owned; NULL: this node is the council alone, and the table is in a file */
+    char file[GRID_NAME_BYTES_MAX + 16]; /* its name */
+    bool complained;             /* about the file */
+    struct council_leader *council_leader; /* owned; NULL: another one leads */
+    uint64_t judged;             /* `terms` when it began */
+
+    pthread_mutex_t lock;       /* guards: */
+    struct council_table table; /* owned */
+    uint32_t leader;            /* node; UINT32_MAX: nobody is known to lead */
+    uint64_t terms;             /* grows when that changes, or was the same again */
+};
+
+uint64_t council_voter_random(void)
+{
+    uint64_t number = 0;
+    while (number == 0 && getrandom(&number, sizeof number, 0) != (ssize_t)sizeof number)
+        MC_ASSERT(errno == EINTR);
+    return number;
+}
+
+/* ---- what consensus calls, on its own thread ---- */
+
+static void entry_cb(void *arg, const void *bytes, size_t count)
+{
+    struct council_voter *voter = arg;
+    struct council_entry entry;
+    if (!council_entry_get(&entry, bytes, count))
+        entry = (struct council_entry){0}; /* void, and counted: all voters count the same */
+    LOCK_GUARD(&voter->lock);
+    (void)table_apply(&voter->table, &entry);
+    voter->changed(voter->arg);
+}
+
+static bool save_cb(void *arg, void **bytes, size_t *count)
+{
+    struct council_voter *voter = arg;
+    LOCK_GUARD(&voter->lock);
+    *count = table_bytes(&voter->table);
+    *bytes = malloc(*count);
+    if (*bytes)
+        table_put(&voter->table, *bytes);
+    return *bytes != NULL;
+}
+
+static bool load_cb(void *arg, const void *bytes, size_t count)
+{
+    struct council_voter *voter = arg;
+    LOCK_GUARD(&voter->lock);
+    bool ok = table_get(&voter->table, bytes, count);
+    voter->changed(voter->arg);
+    return ok;
+}
+
+static void leader_cb(void *arg, uint32_t node)
+{
+    struct council_voter *voter = arg;
+    LOCK_GUARD(&voter->lock);
+    voter->leader = node;
+    voter->terms++;
+    voter->changed(voter->arg);
+}
+
+/* ---- a council of one ---- */
+
+static enum mcomp_status read_table(struct council_voter *voter, struct err *err)
+{
+    char path[PATH_BYTES];
+    size_t bytes = table_bytes(&voter->table);
+    snprintf(path, sizeof path, "%s/%s", voter->config->state, voter->file);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return errno == ENOENT || errno == ENOTDIR ? MCOMP_OK : err_path(err, errno, path, "cannot open %s", path);
+    uint8_t *content = malloc(bytes + CHECKSUM_BYTES + 1);
+    ssize_t there = content ? read(fd, content, bytes + CHECKSUM_BYTES + 1) : 0;
+    enum mcomp_status code = there < 0 ? err_sys(err, errno, "cannot read %s", path) : MCOMP_OK;
+    close(fd);
+    if (!content)
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", path);
+    else if (code == MCOMP_OK && ((size_t)there != bytes + CHECKSUM_BYTES || le32_get(content + bytes) != crc32c(0, content, bytes) ||
+                                  !table_get(&voter->table, content, bytes)))
+        code = err_set(err, MCOMP_DATA_LOSS,
+                       "%s is damaged, or of a grid with another number of nodes: it says which process of each node has the newest bytes. If the home "
+                       "processes have them, remove it", path);
+    free(content);
+    return code;
+}
+
+static bool write_table(struct council_voter *voter)
+{
+    size_t bytes = table_bytes(&voter->table);
+    uint8_t *content = malloc(bytes + CHECKSUM_BYTES);
+    struct err err;
+    if (!content)
+        return false;
+    table_put(&voter->table, content);
+    uint32_t checksum = crc32c(0, content, bytes);
+    memcpy(content + bytes, &checksum, sizeof checksum);
+    bool ok = durable_file_write(voter->config->state, voter->file, content, bytes + CHECKSUM_BYTES, &err) == MCOMP_OK;
+    if (!ok && !voter->complained)
+        log_err(LOG_ERROR, "copies", "council", "", &err);
+    voter->complained = !ok;
+    free(content);
+    return ok;
+}
+
+/** Adopt an entry. False: it cannot be stored, and nothing has changed. */
+static bool adopt(struct council_voter *voter, const struct council_entry *entry)
+{
+    LOCK_GUARD(&voter->lock);
+    struct council_row *row = &voter->table.row[entry->node], old_row = *row;
+    uint64_t old_last = voter->table.last;
+    (void)table_apply(&voter->table, entry);
+    if (write_table(voter)) {
+        voter->changed(voter->arg);
+        return true;
+    }
+    *row = old_row;
+    voter->table.last = old_last;
+    return false;
+}
+
+/* ---- who leads ---- */
+
+uint32_t council_voter_look(struct council_voter *voter)
+{
+    pthread_mutex_lock(&voter->lock);
+    uint32_t leader = voter->leader;
+    uint64_t terms = voter->terms;
+    pthread_mutex_unlock(&voter->lock);
+    if (voter->council_leader && (leader != voter->node || terms != voter->judged)) {
+        council_leader_end(voter->council_leader);
+        voter->council_leader = NULL;
+    }
+    if (!voter->council_leader && leader == voter->node) { /* without memory: at the next look */
+        voter->council_leader = council_leader_begin(voter->config->nodes, VOTER_TURN_NS, SILENCE_NS, council_voter_random());
+        voter->judged = terms;
+        for (uint32_t i = 0; voter->council_leader && i < EARLIER_TURNS && voter->consensus; i++)
+            council_leader_turn(voter->council_leader);
+    }
+    return leader;
+}
+
+struct council_leader *council_voter_leader(const struct council_voter *voter)
+{
+    return voter ? voter->council_leader : NULL;
+}
+
+struct council_row council_voter_row(struct council_voter *voter, uint32_t node)
+{
+    LOCK_GUARD(&voter->lock);
+    return voter->table.row[node];
+}
+
+void council_voter_explain(struct council_voter *voter, char text[ERR_TEXT_BYTES])
+{
+    if (!voter->consensus || consensus_is_formed(voter->consensus, text))
+        snprintf(text, ERR_TEXT_BYTES, "its members are choosing a leader");
+}
+
+void council_voter_take(struct council_voter *voter, struct channel *channel, const uint8_t *join, size_t count)
+{
+    if (voter->consensus)
+        consensus_take(voter->consensus, channel, join, count);
+    else
+        channel_close(channel);
+}
+
+/* ---- judging ---- */
+
+bool council_voter_hear(struct council_voter *voter, const struct council_ask *ask)
+{
+    LOCK_GUARD(&voter->lock);
+    return council_leader_hear(voter->council_leader, &voter->table, ask);
+}
+
+static bool next_entry(struct council_voter *voter, struct council_entry *entry)
+{
+    LOCK_GUARD(&voter->lock);
+    return council_leader_next(voter->council_leader, &voter->table, council_voter_random(), entry);
+}
+
+void council_voter_decide(struct council_voter *voter)
+{
+    struct council_entry entry;
+    while (next_entry(voter, &entry)) {
+        uint8_t bytes[COUNCIL_ENTRY_BYTES];
+        council_entry_put(bytes, &entry);
+        if (voter->consensus ? consensus_request(voter->consensus, bytes, sizeof bytes) : adopt(voter, &entry))
+            continue;
+        council_leader_forget(voter->council_leader, entry.node);
+        return; /* until the next turn */
+    }
+}
+
+/* ---- life ---- */
+
+static enum mcomp_status begin(struct council_voter *voter, struct err *err)
+{
+    const struct config *config = voter->config;
+    char folder[PATH_BYTES];
+    if (consensus_voters(config) == 1) {
+        voter->leader = voter->node;
+        snprintf(voter->file, sizeof voter->file, "%s.table", config->grid);
+        return read_table(voter, err);
+    }
+    snprintf(folder, sizeof folder, "%s/%s.%" PRIu32 ".council", config->state, config->grid, voter->node);
+    const struct consensus_options options = {.config = config, .self = voter->node, .folder = folder,
+                                              .entry = entry_cb, .save = save_cb, .load = load_cb, .leader = leader_cb, .arg = voter};
+    return consensus_open(&voter->consensus, &options, err);
+}
+
+enum mcomp_status council_voter_open(struct council_voter **out, const struct config *config, uint32_t node, void (*changed)(void *arg), void *arg,
+                                     struct err *err)
+{
+    struct council_voter *voter = malloc(sizeof *voter);
+    if (voter)
+        *voter = (struct council_voter){.config = config, .node = node, .changed = changed, .arg = arg, .leader = UINT32_MAX};
+    if (!voter || !table_open(&voter->table, config->nodes)) {
+        free(voter);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the council's table");
+    }
+    pthread_mutex_init(&voter->lock, NULL);
+    enum mcomp_status code = begin(voter, err);
+    if (code == MCOMP_OK)
+        *out = voter;
+    else
+        council_voter_close(voter);
+    return code;
+}
+
+void council_voter_close(struct council_voter *voter)
+{
+    if (!voter)
+        return;
+    if (voter->consensus)
+        consensus_close(voter->consensus);
+    council_leader_end(voter->council_leader);
+    table_close(&voter->table);
+    pthread_mutex_destroy(&voter->lock);
+    free(voter);
+}

@@ -1,0 +1,145 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/journal/base.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/changes/journaled.h"
+#include "storage/segment/segment.h"
+
+#define LEAD_BYTES (UINT64_C(64) << 20) /* of records that clients may be ahead */
+
+struct journal_base {
+    struct segment *segment; /* borrowed */
+    void (*recorded)(void *arg);
+    void *arg;
+    uint32_t stripes;
+    _Atomic uint32_t looked_at; /* of them */
+    _Atomic bool stopping;
+    pthread_t thread;
+    pthread_mutex_t lock;       /* guards what follows */
+    pthread_cond_t changed;
+    enum journal_job job;
+    bool done;
+    uint64_t end;
+};
+
+/** Clients make no more records than this thread, but for a lead: so it is known how long the journal gets until the base is complete. */
+static void share(struct segment *segment, uint64_t begin, uint64_t own, bool *held)
+{
+    uint64_t all = segment_changes_end(segment) - begin, others = all > own ? all - own : 0;
+    bool hold = others > own + (*held ? LEAD_BYTES / 2 : LEAD_BYTES);
+    if (hold != *held)
+        segment_changes_hold(segment, hold);
+    *held = hold;
+}
+
+static void record(struct journal_base *base, enum journal_job job)
+{
+    struct segment *segment = base->segment;
+    uint64_t begin = segment_changes_end(segment), own = 0, stripe_bytes = segment_size(segment) / base->stripes;
+    bool held = false;
+    for (uint32_t stripe = 0; stripe < base->stripes; stripe++) {
+        if (job == JOURNAL_JOB_BASE && atomic_load(&base->stopping))
+            break;
+        atomic_store_explicit(&base->looked_at, stripe, memory_order_relaxed);
+        if (!(job == JOURNAL_JOB_GAP ? segment_journal_fill(segment, stripe) : segment_journal_fill_base(segment, stripe)))
+            continue;
+        own += stripe_bytes;
+        share(segment, begin, own, &held);
+    }
+    if (held)
+        segment_changes_hold(segment, false);
+    segment_fill_sessions(segment);
+    segment_journal_fill_header(segment);
+}
+
+static void *base_main(void *arg)
+{
+    struct journal_base *base = arg;
+    (void)pthread_setname_np(pthread_self(), "base");
+    bool prefaulted = false;
+    pthread_mutex_lock(&base->lock);
+    for (;;) {
+        if (base->job != JOURNAL_JOB_NONE && !base->done) {
+            enum journal_job job = base->job;
+            pthread_mutex_unlock(&base->lock);
+            record(base, job);
+            pthread_mutex_lock(&base->lock);
+            base->done = job == JOURNAL_JOB_GAP || !atomic_load(&base->stopping);
+            base->end = segment_changes_end(base->segment);
+            pthread_mutex_unlock(&base->lock);
+            base->recorded(base->arg);
+            if (!prefaulted) /* not before clients are served */
+                segment_changes_prefault(base->segment);
+            prefaulted = true;
+            pthread_mutex_lock(&base->lock);
+        }
+        if (atomic_load(&base->stopping))
+            break;
+        if (base->job == JOURNAL_JOB_NONE || base->done)
+            pthread_cond_wait(&base->changed, &base->lock);
+    }
+    pthread_mutex_unlock(&base->lock);
+    return NULL;
+}
+
+void journal_base_begin(struct journal_base *base, enum journal_job job)
+{
+    pthread_mutex_lock(&base->lock);
+    base->job = job;
+    base->done = false;
+    atomic_store(&base->looked_at, 0);
+    pthread_cond_signal(&base->changed);
+    pthread_mutex_unlock(&base->lock);
+}
+
+bool journal_base_is_recorded(struct journal_base *base, uint64_t *end)
+{
+    pthread_mutex_lock(&base->lock);
+    bool done = base->done;
+    *end = base->end;
+    pthread_mutex_unlock(&base->lock);
+    return done;
+}
+
+uint32_t journal_base_percent(const struct journal_base *base)
+{
+    return (uint32_t)((uint64_t)atomic_load_explicit(&base->looked_at, memory_order_relaxed) * 100 / base->stripes);
+}
+
+enum mcomp_status journal_base_start(struct journal_base **out, struct segment *segment, void (*recorded)(void *arg), void *arg, struct err *err)
+{
+    struct journal_base *base = calloc(1, sizeof *base);
+    if (!base)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
+    base->segment = segment;
+    base->recorded = recorded;
+    base->arg = arg;
+    base->stripes = segment_stripes(segment);
+    pthread_mutex_init(&base->lock, NULL);
+    pthread_cond_init(&base->changed, NULL);
+    int rc = pthread_create(&base->thread, NULL, base_main, base);
+    if (rc != 0) {
+        free(base);
+        return err_thread(err, rc, "start the thread for the base of the journal");
+    }
+    *out = base;
+    return MCOMP_OK;
+}
+
+void journal_base_stop(struct journal_base *base)
+{
+    if (!base)
+        return;
+    pthread_mutex_lock(&base->lock);
+    atomic_store(&base->stopping, true);
+    pthread_cond_signal(&base->changed);
+    pthread_mutex_unlock(&base->lock);
+    pthread_join(base->thread, NULL);
+    pthread_cond_destroy(&base->changed);
+    pthread_mutex_destroy(&base->lock);
+    free(base);
+}

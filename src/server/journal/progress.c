@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/journal/progress.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "base/clock.h"
+
+#define INTERVAL_NS UINT64_C(1000000000)
+
+struct journal_progress {
+    const struct journal_writer *writer;
+    struct state_note *note;
+    pthread_t thread;
+    pthread_mutex_t lock; /* guards `stopping` */
+    pthread_cond_t changed;
+    bool stopping;
+};
+
+/** Waits for one interval. Returns false if the thread is to stop. */
+static bool wait_interval(struct journal_progress *progress)
+{
+    uint64_t until_ns = clock_mono_ns() + INTERVAL_NS;
+    LOCK_GUARD(&progress->lock);
+    while (!progress->stopping && clock_cond_wait(&progress->changed, &progress->lock, until_ns))
+        continue;
+    return !progress->stopping;
+}
+
+static void *progress_main(void *arg)
+{
+    struct journal_progress *progress = arg;
+    (void)pthread_setname_np(pthread_self(), "progress");
+    for (bool running = true; running;) {
+        running = wait_interval(progress);
+        state_note_set_journal_position(progress->note, journal_writer_noted_position(progress->writer));
+    }
+    return NULL;
+}
+
+static void free_progress(struct journal_progress *progress)
+{
+    pthread_cond_destroy(&progress->changed);
+    pthread_mutex_destroy(&progress->lock);
+    free(progress);
+}
+
+enum mcomp_status journal_progress_start(struct journal_progress **out, const struct journal_writer *writer, struct state_note *note, struct err *err)
+{
+    struct journal_progress *progress = malloc(sizeof *progress);
+    if (!progress)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
+    *progress = (struct journal_progress){.writer = writer, .note = note};
+    pthread_mutex_init(&progress->lock, NULL);
+    clock_cond_init(&progress->changed);
+    int rc = pthread_create(&progress->thread, NULL, progress_main, progress);
+    if (rc != 0) {
+        free_progress(progress);
+        return err_thread(err, rc, "start the thread that records the journal's progress");
+    }
+    *out = progress;
+    return MCOMP_OK;
+}
+
+void journal_progress_stop(struct journal_progress *progress)
+{
+    if (!progress)
+        return;
+    pthread_mutex_lock(&progress->lock);
+    progress->stopping = true;
+    pthread_cond_signal(&progress->changed);
+    pthread_mutex_unlock(&progress->lock);
+    pthread_join(progress->thread, NULL);
+    free_progress(progress);
+}

@@ -1,0 +1,676 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/journal/writer.h"
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <sched.h>
+#include <stdatomic.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/lock_guard.h"
+#include "base/log.h"
+#include "base/priority.h"
+#include "server/journal/base.h"
+#include "server/request/feed.h"
+#include "storage/journal/journal.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/changes/journaled.h"
+#include "storage/segment/segment.h"
+
+#define REST_NS UINT64_C(1000000000)   /* at most, between two looks whether there is something to write */
+#define HALF_NS UINT64_C(1000000)      /* the same while a record is not whole yet */
+#define TURNS 100u                     /* that others get first to make it whole */
+#define SILENT_NS UINT64_C(10000000000) /* a sync that takes so long counts as a failure, */
+#define SILENT_STOP_NS UINT64_C(3000000000) /* and so long while the server stops */
+#define LAX_NS UINT64_C(900000000)     /* lax: that replies may be ahead of the disk. Less than a second, since the clock for it is coarse */
+#define GATHER_NS UINT64_C(250000000)  /* lax: between two syncs, */
+#define GATHER_BYTES (UINT64_C(8) << 20) /* unless there are so many records, */
+#define GLANCE_NS UINT64_C(50000000)   /* which is looked at so often */
+#define UPKEEP_NS UINT64_C(1000000000) /* between checks of the file, and between updates of the durable position in its header */
+#define MARKS 8u /* that wait for a block */
+#define PARTS 8u  /* of the file: each has a base, */
+#define SPARSE 4u /* unless the parts are shorter than so many times the segment */
+#define WAYS 3u /* bases for which there is room when one begins: it, what clients write meanwhile, and one that was interrupted */
+
+struct journal_writer {
+    _Atomic bool refuses;     /* first: journal_writer_refuses() */
+    struct receiver receiver;
+    struct journal_writer_options options;
+    struct journal_base *base; /* owned */
+    pthread_t thread;
+    bool started;
+    /* The thread's own. */
+    enum journal_job job;      /* what is being recorded beside the changes */
+    struct journal_place begin; /* BASE: where it begins */
+    bool paused;               /* the node serves no clients, as during a restore */
+    uint64_t awaited;          /* of the first base: all that was sent without it is before this position; 0: not known yet */
+    uint64_t verified_ns, noted_ns; /* when the file was last checked, and when its header last got the durable position; monotonic */
+    /* Of all threads. */
+    _Atomic uint64_t noted_position; /* journal_noted_position() */
+    _Atomic bool sleeps, news, is_whole;
+    _Atomic bool hurried;      /* lax: something waits all the same */
+    _Atomic bool stopping, quits, given_up; /* the server stops; no thread changes the segment any more; nothing waits any more */
+    _Atomic uint64_t began_ns; /* of the write or sync under way; 0: none is */
+    _Atomic uint64_t syncs, sync_ns, slow_syncs, used;
+    pthread_mutex_t lock;      /* guards what follows, and the sleep */
+    pthread_cond_t work;       /* there is something to write */
+    pthread_cond_t changed;    /* it is whole, fails or has ended */
+    struct err problem;        /* MCOMP_OK: there is none */
+    bool ended;
+    struct journal_mark last_mark; /* that was noted, with those before it at which the data was the same */
+    struct journal_mark marks[MARKS]; /* that are not in the file yet, the oldest first */
+    uint32_t mark_count;
+    uint64_t newest_mark_ns;   /* no mark, in the file or not, has a later time */
+    struct timeline mark_timeline;
+    uint64_t marked_ns;        /* when a mark was last written, monotonic */
+    uint64_t marks_from;       /* marks before this position mean nothing: changes were recorded in another order */
+};
+
+/* ---- sleeping ---- */
+
+static void wake(struct journal_writer *writer)
+{
+    pthread_mutex_lock(&writer->lock);
+    pthread_cond_signal(&writer->work);
+    pthread_mutex_unlock(&writer->lock);
+}
+
+/** The thread says that it sleeps, and then looks for records. Whoever waits has made them, and then looks whether it sleeps. */
+static void hurry_cb(struct receiver *receiver, bool spins)
+{
+    struct journal_writer *writer = (void *)((char *)receiver - offsetof(struct journal_writer, receiver));
+    (void)spins;
+    if (writer->options.lax)
+        atomic_store(&writer->hurried, true);
+    if (atomic_load(&writer->sleeps) && segment_changes_end(writer->options.segment) != atomic_load(&receiver->taken))
+        wake(writer);
+}
+
+static void recorded_cb(void *arg)
+{
+    struct journal_writer *writer = arg;
+    atomic_store(&writer->news, true);
+    wake(writer);
+}
+
+static bool has_work(struct journal_writer *writer)
+{
+    uint64_t bytes = segment_changes_end(writer->options.segment) - atomic_load(&writer->receiver.taken);
+    bool gathers = writer->options.lax && writer->job == JOURNAL_JOB_NONE && !atomic_load(&writer->hurried);
+    return atomic_load(&writer->news) || atomic_load(&writer->quits) || bytes > (gathers ? GATHER_BYTES : 0);
+}
+
+/** At most so long. any: not if there is something to do. */
+static void rest(struct journal_writer *writer, uint64_t ns, bool any)
+{
+    uint64_t until_ns = clock_mono_ns() + ns;
+    const struct timespec until = {.tv_sec = (time_t)(until_ns / 1000000000u), .tv_nsec = (long)(until_ns % 1000000000u)};
+    pthread_mutex_lock(&writer->lock);
+    atomic_store(&writer->sleeps, any);
+    if (!any || !has_work(writer))
+        (void)pthread_cond_timedwait(&writer->work, &writer->lock, &until);
+    atomic_store(&writer->sleeps, false);
+    pthread_mutex_unlock(&writer->lock);
+}
+
+/** lax: nothing wakes the thread for a change. */
+static void gather(struct journal_writer *writer)
+{
+    uint64_t until_ns = clock_mono_ns() + GATHER_NS;
+    while (writer->job == JOURNAL_JOB_NONE && !has_work(writer) && clock_mono_ns() < until_ns)
+        rest(writer, GLANCE_NS, true);
+    atomic_store(&writer->hurried, false);
+}
+
+/* ---- marks ---- */
+
+static void queue_mark_locked(struct journal_writer *writer, uint64_t time_ns)
+{
+    struct journal_mark *last = &writer->last_mark, *newest = writer->mark_count ? &writer->marks[writer->mark_count - 1] : NULL;
+    uint64_t position = segment_changes_end(writer->options.segment);
+    bool same = last->first_ns && last->position == position && last->last_ns < time_ns;
+    *last = (struct journal_mark){same ? last->first_ns : time_ns, time_ns, position};
+    if (newest && newest->position == position) {
+        *newest = *last;
+    } else {
+        if (writer->mark_count == MARKS) /* the disk is late */
+            memmove(&writer->marks[0], &writer->marks[1], --writer->mark_count * sizeof writer->marks[0]);
+        writer->marks[writer->mark_count++] = *last;
+    }
+}
+
+bool journal_writer_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured)
+{
+    LOCK_GUARD(&writer->lock);
+    if (time_ns <= writer->newest_mark_ns)
+        return false;
+    (void)timeline_observe(&writer->mark_timeline, writer->newest_mark_ns, time_ns, shift_ns, measured);
+    writer->newest_mark_ns = time_ns;
+    queue_mark_locked(writer, time_ns);
+    return true;
+}
+
+void journal_writer_repeat_mark(struct journal_writer *writer, uint64_t time_ns)
+{
+    LOCK_GUARD(&writer->lock);
+    queue_mark_locked(writer, time_ns);
+}
+
+uint64_t journal_writer_newest_mark(struct journal_writer *writer, uint64_t *shift_ns)
+{
+    LOCK_GUARD(&writer->lock);
+    *shift_ns = writer->mark_timeline.span[0].shift_ns;
+    return writer->newest_mark_ns;
+}
+
+uint64_t journal_writer_mark_utc(struct journal_writer *writer, uint64_t time_ns)
+{
+    LOCK_GUARD(&writer->lock);
+    return timeline_to_utc(&writer->mark_timeline, time_ns);
+}
+
+/** Have the next block tell of marks up to its end. Returns whether there are any. */
+static bool put_marks(struct journal_writer *writer, uint64_t end)
+{
+    uint32_t put = 0, gone = 0;
+    pthread_mutex_lock(&writer->lock);
+    for (; gone < writer->mark_count && put < JOURNAL_MARKS && writer->marks[gone].position <= end; gone++) {
+        if (writer->marks[gone].position < writer->marks_from)
+            continue;
+        journal_add_mark(writer->options.journal, &writer->marks[gone]);
+        put++;
+    }
+    if (put)
+        journal_set_mark_timeline(writer->options.journal, &writer->mark_timeline);
+    writer->mark_count -= gone;
+    memmove(&writer->marks[0], &writer->marks[gone], writer->mark_count * sizeof writer->marks[0]);
+    writer->marked_ns = put ? clock_mono_ns() : writer->marked_ns;
+    pthread_mutex_unlock(&writer->lock);
+    return put > 0;
+}
+
+/** Nothing changes, and so no block was written that could tell of them. lax: after a power cut, the whole grid goes back to the newest that all have. */
+static bool marks_are_due(struct journal_writer *writer, uint64_t now_ns)
+{
+    uint64_t pause_ns = writer->options.lax ? 0 : JOURNAL_MARK_NS / 2;
+    pthread_mutex_lock(&writer->lock);
+    bool due = writer->mark_count && writer->job == JOURNAL_JOB_NONE && now_ns >= writer->marked_ns + pause_ns;
+    pthread_mutex_unlock(&writer->lock);
+    return due;
+}
+
+static void set_marks_from(struct journal_writer *writer, uint64_t position)
+{
+    pthread_mutex_lock(&writer->lock);
+    writer->marks_from = position;
+    writer->last_mark = (struct journal_mark){0};
+    pthread_mutex_unlock(&writer->lock);
+}
+
+/* ---- the disk ---- */
+
+static void fail(struct journal_writer *writer, const struct err *err)
+{
+    pthread_mutex_lock(&writer->lock);
+    bool is_new = writer->problem.code == MCOMP_OK;
+    writer->problem = *err;
+    atomic_store(&writer->refuses, true);
+    pthread_cond_broadcast(&writer->changed);
+    pthread_mutex_unlock(&writer->lock);
+    if (is_new)
+        log_line(LOG_ERROR, "journal", "write", "", "%s: changes are refused until the disk takes them", err->text);
+}
+
+static void succeed(struct journal_writer *writer)
+{
+    if (!atomic_load_explicit(&writer->refuses, memory_order_relaxed))
+        return;
+    pthread_mutex_lock(&writer->lock);
+    writer->problem = (struct err){.code = MCOMP_OK};
+    atomic_store(&writer->refuses, false);
+    pthread_mutex_unlock(&writer->lock);
+    log_line(LOG_INFO, "journal", "write", "", "the disk takes changes again");
+}
+
+static enum mcomp_status sync_file(struct journal_writer *writer, struct err *err)
+{
+    uint64_t begin_ns = atomic_load_explicit(&writer->began_ns, memory_order_relaxed);
+    enum mcomp_status code = journal_sync(writer->options.journal, err);
+    uint64_t took_ns = clock_mono_ns() - begin_ns;
+    atomic_fetch_add_explicit(&writer->syncs, 1, memory_order_relaxed);
+    atomic_fetch_add_explicit(&writer->sync_ns, took_ns, memory_order_relaxed);
+    atomic_fetch_add_explicit(&writer->slow_syncs, took_ns > JOURNAL_SLOW_NS, memory_order_relaxed);
+    return code;
+}
+
+/** Append all records that there are. *end: behind the last one. */
+static enum mcomp_status append(struct journal_writer *writer, uint64_t *end, struct err *err)
+{
+    struct segment *segment = writer->options.segment;
+    uint64_t until = segment_changes_end(segment), gap_end;
+    uint32_t flags = writer->job == JOURNAL_JOB_GAP ? JOURNAL_FILL : 0;
+    enum mcomp_status code = MCOMP_OK;
+    *end = atomic_load(&writer->receiver.taken);
+    while (code == MCOMP_OK && *end < until) {
+        const uint8_t *records;
+        size_t bytes = segment_changes_get(segment, *end, JOURNAL_BLOCK_BYTES, &records);
+        if (bytes == 0)
+            break;
+        (void)put_marks(writer, *end + bytes);
+        code = journal_append(writer->options.journal, flags, records, bytes, err);
+        *end += bytes;
+    }
+    if (code == MCOMP_OK && flags && journal_base_is_recorded(writer->base, &gap_end) && *end >= gap_end) {
+        code = journal_append(writer->options.journal, flags | JOURNAL_FULL, NULL, 0, err);
+        writer->job = code == MCOMP_OK ? JOURNAL_JOB_NONE : writer->job;
+        set_marks_from(writer, *end);
+    }
+    return code;
+}
+
+/** All that was said before this time is on the disk. */
+static void allow(struct journal_writer *writer, uint64_t time_ns)
+{
+    if (writer->options.lax)
+        atomic_store(&writer->receiver.lax_until_ns, time_ns + LAX_NS);
+}
+
+/** The journal has all that was ever said: with the same data, the node can continue as the same. If this cannot be noted, it will only seem to be another. */
+static void note_no_lag(struct journal_writer *writer)
+{
+    struct journal_facts facts = *journal_facts(writer->options.journal);
+    struct err err;
+    if (!facts.lags)
+        return;
+    facts.lags = false;
+    if (journal_note(writer->options.journal, &facts, &err) != MCOMP_OK)
+        log_err(LOG_WARN, "journal", "write", "", &err);
+}
+
+/** Returns whether there was something to write, and the disk has it. */
+static bool write_some(struct journal_writer *writer)
+{
+    struct err err;
+    enum journal_job job = writer->job;
+    uint64_t end, taken = atomic_load(&writer->receiver.taken), now_ns = clock_mono_ns(), all = segment_changes_end(writer->options.segment);
+    atomic_store(&writer->news, false);
+    bool marks = all == taken && marks_are_due(writer, now_ns);
+    if (all == taken && job != JOURNAL_JOB_GAP && !marks) {
+        allow(writer, now_ns);
+        return false;
+    }
+    atomic_store(&writer->began_ns, now_ns);
+    enum mcomp_status code = append(writer, &end, &err);
+    if (code == MCOMP_OK && marks && end == taken && put_marks(writer, end))
+        code = journal_append(writer->options.journal, 0, NULL, 0, &err);
+    bool any = end != taken || writer->job != job || marks;
+    if (code == MCOMP_OK && any)
+        code = sync_file(writer, &err);
+    atomic_store(&writer->began_ns, 0);
+    if (code != MCOMP_OK) {
+        writer->job = job;
+        fail(writer, &err);
+        return false;
+    }
+    if (!any)
+        return false;
+    segment_journal_set_last(writer->options.segment, journal_synced(writer->options.journal));
+    atomic_store(&writer->receiver.taken, end);
+    if (job == JOURNAL_JOB_GAP && writer->job != job && !writer->options.lax)
+        note_no_lag(writer);
+    if (writer->job != JOURNAL_JOB_GAP) { /* a replay does not end in a gap */
+        atomic_store(&writer->receiver.has, end);
+        if (end >= all)
+            allow(writer, now_ns);
+    }
+    succeed(writer);
+    feed_advance(writer->options.feed, &writer->receiver);
+    return true;
+}
+
+/* ---- upkeep of the file ---- */
+
+/** Returns false if the next server would not find this file. Writing to it would protect nothing, so that counts as a failure of the disk. */
+static bool verify_file(struct journal_writer *writer)
+{
+    struct err err;
+    uint64_t now_ns = clock_mono_ns();
+    if (now_ns < writer->verified_ns + UPKEEP_NS && !atomic_load(&writer->refuses))
+        return true;
+    writer->verified_ns = now_ns;
+    enum mcomp_status code = journal_verify_file(writer->options.journal, &err);
+    if (code == MCOMP_OK)
+        return true;
+    if (code == MCOMP_DATA_LOSS)
+        err_append(&err, ", so only the memory has the data. Stop the server, run 'mcompd --salvage-journal', and start it again");
+    fail(writer, &err);
+    return false;
+}
+
+/** Copies the durable position to the header, so that the loss of any block before it is recognised as damage. If changes are refused although no record
+ *  waits, this write also finds out whether the disk works again. A failure is left for the next block to report. */
+static void note_position(struct journal_writer *writer, bool at_once)
+{
+    struct journal *journal = writer->options.journal;
+    struct err err;
+    uint64_t now_ns = clock_mono_ns();
+    bool is_idle = writer->job != JOURNAL_JOB_GAP && segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.taken);
+    bool is_due = journal_durable_position(journal) > journal_noted_position(journal) && (at_once || now_ns >= writer->noted_ns + UPKEEP_NS);
+    if (atomic_load(&writer->refuses) ? is_idle : is_due) {
+        writer->noted_ns = now_ns;
+        atomic_store(&writer->began_ns, now_ns);
+        enum mcomp_status code = journal_note(journal, journal_facts(journal), &err);
+        atomic_store(&writer->began_ns, 0);
+        if (code != MCOMP_OK)
+            return;
+        succeed(writer);
+    }
+    atomic_store(&writer->noted_position, journal_noted_position(journal));
+}
+
+uint64_t journal_writer_noted_position(const struct journal_writer *writer)
+{
+    return atomic_load(&writer->noted_position);
+}
+
+/* ---- bases ---- */
+
+static uint64_t used(const struct journal *journal)
+{
+    return journal_bytes(journal) - journal_room(journal);
+}
+
+static void become_whole(struct journal_writer *writer)
+{
+    char keys[64];
+    snprintf(keys, sizeof keys, "bytes=%" PRIu64, used(writer->options.journal));
+    log_line(LOG_INFO, "journal", "base", keys, "the journal has all data of the node: a power cut costs nothing from now on");
+    pthread_mutex_lock(&writer->lock);
+    atomic_store(&writer->is_whole, true);
+    pthread_cond_broadcast(&writer->changed);
+    pthread_mutex_unlock(&writer->lock);
+}
+
+/** A base is being made. If all of it is on the disk, a replay can begin there. */
+static void end_base(struct journal_writer *writer)
+{
+    struct journal *journal = writer->options.journal;
+    struct journal_facts facts = *journal_facts(journal);
+    struct err err;
+    uint64_t end, taken = atomic_load(&writer->receiver.taken);
+    if (!journal_base_is_recorded(writer->base, &end) || taken < end)
+        return;
+    if (!atomic_load(&writer->is_whole)) { /* what was said without the journal is to be in it, too */
+        if (writer->awaited == 0)
+            writer->awaited = feed_await(writer->options.feed, &writer->receiver);
+        end = writer->awaited > end ? writer->awaited : end;
+    }
+    if (taken < end)
+        return;
+    facts.base = writer->begin;
+    facts.base_end = end;
+    uint64_t now_ns = journal_now(journal);
+    journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = end, .since_ns = now_ns, .served_ns = writer->paused ? 0 : now_ns});
+    if (journal_note(journal, &facts, &err) != MCOMP_OK) {
+        fail(writer, &err);
+        return;
+    }
+    succeed(writer);
+    writer->job = JOURNAL_JOB_NONE;
+    if (!atomic_load(&writer->is_whole))
+        become_whole(writer);
+}
+
+/** Beside the data there is what clients are ahead, and what they have recorded meanwhile. */
+static uint64_t room_for(uint32_t bases, uint64_t segment_size, uint64_t room)
+{
+    return bases * (segment_size + segment_size / 64) + 2 * room;
+}
+
+bool journal_writer_has_room(const struct journal *journal, uint64_t segment_size, uint64_t room)
+{
+    return journal_room(journal) >= room_for(WAYS - 1, segment_size, room);
+}
+
+/** So that a journal with more room than is needed always reaches far back: the past can be made only from a base that is still there. */
+static uint64_t bytes_between_bases(const struct journal *journal, uint64_t segment_size)
+{
+    uint64_t part = journal_bytes(journal) / PARTS, least = SPARSE * segment_size;
+    return part > least ? part : least;
+}
+
+/** Begin one in time: what lies before it is free only when it is complete. */
+static void look_for_room(struct journal_writer *writer)
+{
+    struct journal *journal = writer->options.journal;
+    uint64_t size = segment_size(writer->options.segment), needed = room_for(WAYS, size, writer->options.room);
+    bool has_room = journal_room(journal) >= needed && used(journal) < bytes_between_bases(journal, size);
+    atomic_store_explicit(&writer->used, used(journal), memory_order_relaxed);
+    if (writer->job == JOURNAL_JOB_BASE)
+        end_base(writer);
+    if (writer->job != JOURNAL_JOB_NONE || atomic_load(&writer->stopping) || (atomic_load(&writer->is_whole) && has_room))
+        return;
+    writer->begin = *journal_next(journal);
+    writer->job = JOURNAL_JOB_BASE;
+    journal_base_begin(writer->base, JOURNAL_JOB_BASE);
+}
+
+/* ---- the thread ---- */
+
+static void check_paused(struct journal_writer *writer)
+{
+    struct segment_restore ignored;
+    writer->paused = segment_restore_get(writer->options.segment, &ignored) != SEGMENT_RESTORE_NONE;
+    journal_set_paused(writer->options.journal, writer->paused);
+}
+
+/** If the disk fails, the next block reports that, and this is tried again. */
+static void note_times(struct journal_writer *writer)
+{
+    struct err ignored;
+    if (!atomic_load(&writer->refuses))
+        (void)!journal_note_times(writer->options.journal, &ignored);
+}
+
+/** A base that is under way is given up. */
+static bool is_over(struct journal_writer *writer)
+{
+    if (!atomic_load(&writer->quits))
+        return false;
+    return atomic_load(&writer->given_up) || atomic_load(&writer->refuses) ||
+           (writer->job != JOURNAL_JOB_GAP && segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.taken));
+}
+
+static void *writer_main(void *arg)
+{
+    struct journal_writer *writer = arg;
+    (void)pthread_setname_np(pthread_self(), "journal");
+    priority_prompt(); /* clients wait for it */
+    for (uint32_t turns = 0; !is_over(writer);) {
+        if (writer->options.lax)
+            gather(writer);
+        check_paused(writer);
+        bool has_file = verify_file(writer), wrote = has_file && write_some(writer);
+        if (has_file) {
+            note_position(writer, false);
+            note_times(writer);
+        }
+        if (!atomic_load(&writer->refuses))
+            look_for_room(writer);
+        if (atomic_load(&writer->refuses))
+            rest(writer, REST_NS, false);
+        else if (wrote)
+            turns = 0;
+        else if (segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.taken))
+            rest(writer, writer->options.lax || writer->job != JOURNAL_JOB_NONE ? HALF_NS : REST_NS, true);
+        else if (++turns < TURNS) /* a record is not whole yet */
+            sched_yield();
+        else
+            rest(writer, HALF_NS, false);
+    }
+    if (!atomic_load(&writer->given_up) && !atomic_load(&writer->refuses)) {
+        note_no_lag(writer);
+        note_position(writer, true);
+    }
+    pthread_mutex_lock(&writer->lock);
+    writer->ended = true;
+    pthread_cond_broadcast(&writer->changed);
+    pthread_mutex_unlock(&writer->lock);
+    return NULL;
+}
+
+/* ---- when the disk does not answer ---- */
+
+static void give_up(struct journal_writer *writer)
+{
+    if (atomic_exchange(&writer->given_up, true))
+        return;
+    log_line(LOG_ERROR, "journal", "stop", "", "the disk does not take the last changes: clients are not told whether they were made. The memory has them, "
+             "and the next server adds them to the journal");
+    feed_set_over(writer->options.feed);
+    feed_abandon(writer->options.feed, &writer->receiver);
+    feed_tell(writer->options.feed);
+}
+
+void journal_writer_look(struct journal_writer *writer)
+{
+    uint64_t began_ns = atomic_load(&writer->began_ns), now_ns = clock_mono_ns();
+    bool stopping = atomic_load(&writer->stopping);
+    uint64_t silent_ns = began_ns && now_ns > began_ns ? now_ns - began_ns : 0;
+    if (silent_ns > (stopping ? SILENT_STOP_NS : SILENT_NS) && !atomic_load(&writer->refuses)) {
+        struct err err;
+        err_set(&err, MCOMP_UNAVAILABLE, "the disk of the journal has not answered for %" PRIu64 " s", silent_ns / 1000000000u);
+        fail(writer, &err);
+    }
+    if (stopping && atomic_load(&writer->refuses))
+        give_up(writer);
+}
+
+void journal_writer_get_status(struct journal_writer *writer, struct journal_writer_status *status)
+{
+    pthread_mutex_lock(&writer->lock);
+    bool fails = writer->problem.code != MCOMP_OK;
+    memcpy(status->problem, writer->problem.text, sizeof status->problem);
+    status->unmarked_ns = clock_mono_ns() - writer->marked_ns;
+    pthread_mutex_unlock(&writer->lock);
+    status->state = fails ? JOURNAL_STATE_FAILS : atomic_load(&writer->is_whole) ? JOURNAL_STATE_WHOLE : JOURNAL_STATE_FIRST;
+    uint64_t lax_until_ns = atomic_load(&writer->receiver.lax_until_ns);
+    status->late = status->state == JOURNAL_STATE_WHOLE && lax_until_ns != 0 && clock_coarse_ns() >= lax_until_ns; /* the clock of replies */
+    status->percent = journal_base_percent(writer->base);
+    status->bytes = journal_bytes(writer->options.journal);
+    status->used = atomic_load(&writer->used);
+    status->syncs = atomic_load(&writer->syncs);
+    status->sync_ns = atomic_load(&writer->sync_ns);
+    status->slow_syncs = atomic_load(&writer->slow_syncs);
+}
+
+/* ---- life ---- */
+
+enum mcomp_status journal_writer_open(struct journal_writer **out, const struct journal_writer_options *options, struct err *err)
+{
+    struct journal_writer *writer = calloc(1, sizeof *writer);
+    if (!writer) {
+        journal_close(options->journal);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
+    }
+    writer->options = *options;
+    writer->receiver.hurry = hurry_cb;
+    writer->receiver.needs_all = true;
+    atomic_store(&writer->receiver.answered, UINT64_MAX);
+    atomic_store(&writer->receiver.lax_until_ns, options->lax); /* not yet: what the last server has said is not on the disk */
+    atomic_store(&writer->is_whole, !options->is_new);
+    writer->job = options->is_new ? JOURNAL_JOB_NONE : JOURNAL_JOB_GAP;
+    writer->marks_from = options->is_new ? 0 : UINT64_MAX;
+    writer->marked_ns = clock_mono_ns();
+    writer->newest_mark_ns = journal_get_mark_timeline(options->journal, &writer->mark_timeline);
+    pthread_mutex_init(&writer->lock, NULL);
+    clock_cond_init(&writer->work);
+    clock_cond_init(&writer->changed);
+    feed_add(options->feed, &writer->receiver);
+    uint64_t first = feed_begin(options->feed, &writer->receiver, true);
+    MC_ASSERT(first == journal_next(options->journal)->position);
+    if (!options->is_new)
+        (void)feed_await(options->feed, &writer->receiver);
+    *out = writer;
+    return MCOMP_OK;
+}
+
+enum mcomp_status journal_writer_start(struct journal_writer *writer, bool wait, struct err *err)
+{
+    enum mcomp_status code = journal_base_start(&writer->base, writer->options.segment, recorded_cb, writer, err);
+    if (code != MCOMP_OK)
+        return code;
+    if (writer->job != JOURNAL_JOB_NONE)
+        journal_base_begin(writer->base, writer->job);
+    int rc = pthread_create(&writer->thread, NULL, writer_main, writer);
+    if (rc != 0)
+        return err_thread(err, rc, "start the thread for the journal");
+    writer->started = true;
+    pthread_mutex_lock(&writer->lock);
+    while (wait && !atomic_load(&writer->is_whole) && writer->problem.code == MCOMP_OK)
+        pthread_cond_wait(&writer->changed, &writer->lock);
+    if (wait && writer->problem.code != MCOMP_OK) {
+        *err = writer->problem;
+        code = err->code;
+    }
+    pthread_mutex_unlock(&writer->lock);
+    return code;
+}
+
+void journal_writer_begin_stop(struct journal_writer *writer)
+{
+    if (writer)
+        atomic_store(&writer->stopping, true);
+}
+
+/** Returns whether the thread has ended. */
+static bool wait_for_end(struct journal_writer *writer)
+{
+    for (uint32_t i = 0; i < 2 * SILENT_NS / REST_NS; i++) {
+        uint64_t until_ns = clock_mono_ns() + REST_NS;
+        const struct timespec until = {.tv_sec = (time_t)(until_ns / 1000000000u), .tv_nsec = (long)(until_ns % 1000000000u)};
+        pthread_mutex_lock(&writer->lock);
+        if (!writer->ended)
+            (void)pthread_cond_timedwait(&writer->changed, &writer->lock, &until);
+        bool ended = writer->ended;
+        pthread_mutex_unlock(&writer->lock);
+        if (ended)
+            return true;
+        journal_writer_look(writer);
+    }
+    return false;
+}
+
+bool journal_writer_stop(struct journal_writer *writer)
+{
+    if (!writer)
+        return true;
+    atomic_store(&writer->stopping, true);
+    atomic_store(&writer->quits, true);
+    wake(writer);
+    if (writer->started && !wait_for_end(writer))
+        return false;
+    if (writer->started)
+        pthread_join(writer->thread, NULL);
+    writer->started = false;
+    feed_abandon(writer->options.feed, &writer->receiver); /* the other thread may wait for room */
+    journal_base_stop(writer->base);
+    writer->base = NULL;
+    return true;
+}
+
+void journal_writer_free(struct journal_writer *writer)
+{
+    if (!writer)
+        return;
+    MC_ASSERT(!writer->started && !writer->base);
+    journal_close(writer->options.journal);
+    pthread_cond_destroy(&writer->changed);
+    pthread_cond_destroy(&writer->work);
+    pthread_mutex_destroy(&writer->lock);
+    free(writer);
+}

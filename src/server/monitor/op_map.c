@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** MapQuery: which memory was written to, when and how often. */
+#include "server/request/execute.h"
+
+#include <inttypes.h>
+#include <time.h>
+
+#define MAP_CELLS_MAX 65536u
+#define CELL_REPLY_BYTES 25u /* varints: one of 64 bits, three of 32 */
+#define PAGE_LOOK_BYTES 16u  /* read in the segment for each page */
+
+static uint64_t cells_of(const Mcomp__V1__MapQuery *query)
+{
+    return (query->length - 1) / query->cell_bytes + 1;
+}
+
+enum mcomp_status check_map(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    const Mcomp__V1__MapQuery *query = request->full->map;
+    if ((query->address | query->length | query->cell_bytes) % PAGE_BYTES || query->length == 0 || query->cell_bytes == 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "address, length and cell_bytes must be multiples of %u, and the last two greater than 0",
+                       PAGE_BYTES);
+    if (cells_of(query) > MAP_CELLS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " cells; the maximum is %u: request larger cells or a shorter range", cells_of(query),
+                       MAP_CELLS_MAX);
+    return node_check_range(node, query->address, query->length, err);
+}
+
+uint64_t size_map(const struct wire_request *request)
+{
+    return request->length / PAGE_BYTES * PAGE_LOOK_BYTES;
+}
+
+uint64_t size_map_reply(const struct wire_request *request)
+{
+    return WIRE_HEADER_BYTES + cells_of(request->full->map) * CELL_REPLY_BYTES;
+}
+
+enum executed run_map(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const struct node *node = with->node;
+    const Mcomp__V1__MapQuery *query = request->full->map;
+    uint64_t cells = cells_of(query), left = query->length, offset = query->address - node->base;
+    uint64_t *writes = arena_alloc(with->arena, cells * sizeof *writes);
+    uint32_t *of_pages = arena_alloc(with->arena, cells * 3 * sizeof *of_pages);
+    if (!writes || !of_pages)
+        return reply_fail_memory(node, request, reply);
+    for (uint64_t i = 0; i < cells; i++) {
+        uint64_t bytes = left < query->cell_bytes ? left : query->cell_bytes;
+        struct segment_writes cell;
+        bool is_due = segment_may_be_written(node->segment, offset, bytes);
+        segment_get_writes(node->segment, offset, bytes, query->since_round, &cell);
+        cell.written += is_due && cell.written == 0; /* so that programs that look for unused memory read it, which waits for the decision */
+        writes[i] = cell.count;
+        of_pages[i] = cell.last_s;
+        of_pages[cells + i] = cell.written;
+        of_pages[2 * cells + i] = cell.changed;
+        offset += bytes;
+        left -= bytes;
+    }
+    Mcomp__V1__MapResult result = MCOMP__V1__MAP_RESULT__INIT;
+    result.n_writes = result.n_last_write_s = result.n_pages_written = result.n_pages_changed = cells;
+    result.writes = writes;
+    result.last_write_s = of_pages;
+    result.pages_written = of_pages + cells;
+    result.pages_changed = of_pages + 2 * cells;
+    result.now_s = (uint32_t)time(NULL);
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_MAP, &result);
+}

@@ -1,0 +1,148 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/monitor/snapshot_status.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "net/link/dialler.h"
+
+#define PATIENCE_S 3. /* Prometheus waits for 10 */
+#define FRAME_BYTES_MAX (64u << 10)
+
+typedef Mcomp__Snapshot__V1__Response Response;
+
+enum { ID_GREETING = 1, ID_STATUS, ID_NEWEST, IDS };
+
+struct snapshots {
+    const struct config *config; /* borrowed */
+    uint32_t node;
+    struct ev_loop *loop;        /* owned; runs only while somebody waits */
+    ev_timer patience;
+    struct dialler dialler;
+    Response *said[IDS];         /* owned; the last answer to each */
+    bool awaited[IDS];
+};
+
+static struct outgoing *make_query(const struct snapshots *snapshots, uint64_t id)
+{
+    Mcomp__Snapshot__V1__Request request = MCOMP__SNAPSHOT__V1__REQUEST__INIT;
+    Mcomp__Snapshot__V1__RoundQuery query = MCOMP__SNAPSHOT__V1__ROUND_QUERY__INIT;
+    query.newest = id == ID_NEWEST;
+    request.id = id;
+    request.grid = (char *)snapshots->config->grid;
+    request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY;
+    request.round_query = &query;
+    return outgoing_message(&request.base);
+}
+
+static void forget(struct snapshots *snapshots, int id)
+{
+    mcomp__snapshot__v1__response__free_unpacked(snapshots->said[id], NULL);
+    snapshots->said[id] = NULL;
+}
+
+/* ---- the dialler's calls ---- */
+
+static struct outgoing *greet(void *arg, uint32_t node UNUSED)
+{
+    return make_query(arg, ID_GREETING);
+}
+
+static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
+{
+    struct snapshots *snapshots = arg;
+    struct err err;
+    Response *response = mcomp__snapshot__v1__response__unpack(NULL, bytes, body);
+    bool sound = response && response->id >= ID_GREETING && response->id < IDS &&
+                 response->result_case == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS && response->round_status->node == node;
+    if (!sound) {
+        err_set(&err, MCOMP_UNAVAILABLE, "it is not the snapshot process of node %" PRIu32, node);
+        mcomp__snapshot__v1__response__free_unpacked(response, NULL);
+        dialler_refuse(&snapshots->dialler, node, &err);
+        return;
+    }
+    forget(snapshots, (int)response->id);
+    snapshots->said[response->id] = response;
+    snapshots->awaited[response->id] = false;
+    if (dialler_is_greeting(&snapshots->dialler, node))
+        dialler_accept(&snapshots->dialler, node);
+    if (!snapshots->awaited[ID_STATUS] && !snapshots->awaited[ID_NEWEST])
+        ev_break(snapshots->loop, EVBREAK_ALL);
+}
+
+static void lost_cb(void *arg, uint32_t node UNUSED, const struct err *err UNUSED)
+{
+    ev_break(((struct snapshots *)arg)->loop, EVBREAK_ALL);
+}
+
+static void patience_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int events UNUSED)
+{
+    ev_break(loop, EVBREAK_ALL);
+}
+
+/* ---- asking ---- */
+
+/** One way to ask, unless its last question is still without answer on the same connection. */
+static void ask(struct snapshots *snapshots, int id)
+{
+    struct outgoing *out = snapshots->awaited[id] ? NULL : make_query(snapshots, (uint64_t)id);
+    if (!out)
+        return;
+    snapshots->awaited[id] = true;
+    dialler_send(&snapshots->dialler, snapshots->node, out);
+}
+
+void snapshot_status_ask(struct snapshots *snapshots, const Mcomp__Snapshot__V1__RoundStatus **status, const Mcomp__Snapshot__V1__RoundStatus **newest)
+{
+    struct ev_loop *loop = snapshots->loop;
+    ev_run(loop, EVRUN_NOWAIT); /* a connection that ended since is noticed before it is used */
+    if (dialler_state(&snapshots->dialler, snapshots->node) == DIAL_CLOSED)
+        snapshots->awaited[ID_STATUS] = snapshots->awaited[ID_NEWEST] = false;
+    forget(snapshots, ID_STATUS);
+    ask(snapshots, ID_STATUS);
+    ask(snapshots, ID_NEWEST); /* has to wait for the disk */
+    ev_now_update(loop);
+    ev_timer_set(&snapshots->patience, PATIENCE_S, 0.);
+    ev_timer_start(loop, &snapshots->patience);
+    ev_run(loop, 0);
+    ev_timer_stop(loop, &snapshots->patience);
+    *status = snapshots->said[ID_STATUS] ? snapshots->said[ID_STATUS]->round_status : NULL;
+    *newest = snapshots->said[ID_NEWEST] ? snapshots->said[ID_NEWEST]->round_status : NULL;
+}
+
+/* ---- life ---- */
+
+enum mcomp_status snapshot_status_open(struct snapshots **out, const struct config *config, uint32_t node, struct err *err)
+{
+    *out = NULL;
+    if (!config->node[node].snapshot_address.host[0])
+        return MCOMP_OK;
+    struct snapshots *snapshots = calloc(1, sizeof *snapshots);
+    struct ev_loop *loop = snapshots ? ev_loop_new(EVFLAG_AUTO) : NULL;
+    if (!loop) {
+        free(snapshots);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for metrics of snapshots");
+    }
+    snapshots->config = config;
+    snapshots->node = node;
+    snapshots->loop = loop;
+    ev_init(&snapshots->patience, patience_cb);
+    const struct dialler_calls calls = {.greet = greet, .frame = frame_cb, .lost = lost_cb, .arg = snapshots};
+    enum mcomp_status code = dialler_open(&snapshots->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, FRAME_BYTES_MAX, &calls, err);
+    if (code == MCOMP_OK)
+        *out = snapshots;
+    else
+        snapshot_status_close(snapshots);
+    return code;
+}
+
+void snapshot_status_close(struct snapshots *snapshots)
+{
+    if (!snapshots)
+        return;
+    dialler_close(&snapshots->dialler);
+    for (int id = 0; id < IDS; id++)
+        forget(snapshots, id);
+    ev_loop_destroy(snapshots->loop);
+    free(snapshots);
+}

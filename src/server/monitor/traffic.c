@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/monitor/traffic.h"
+
+#define MARK_NS UINT64_C(5000000000) /* from one mark to the next */
+
+void traffic_count_plain(struct traffic *traffic, const struct wire_request *request, uint64_t bytes)
+{
+    switch (request->op) {
+    case WIRE_OP_READ:
+    case WIRE_OP_WATCH:
+    case WIRE_OP_DICT_GET:
+    case WIRE_OP_DICT_SCAN:
+    case WIRE_OP_JOB_SCAN:
+    case WIRE_OP_LOG_READ:
+        traffic_count(traffic, TRAFFIC_READS, 1, bytes);
+        break;
+    case WIRE_OP_WRITE:
+    case WIRE_OP_FETCH_ADD:
+    case WIRE_OP_COMPARE_AND_SWAP:
+    case WIRE_OP_RESTORE_DATA:
+    case WIRE_OP_EXECUTE_STEPS:
+    case WIRE_OP_PREPARE_STEPS:
+        traffic_count(traffic, TRAFFIC_WRITES, 1, bytes);
+        break;
+    default:
+        stat_add(&traffic->count[TRAFFIC_OTHERS], 1);
+    }
+}
+
+void traffic_add(struct traffic *into, const struct traffic *from)
+{
+    for (uint32_t i = 0; i < TRAFFIC_KINDS; i++)
+        stat_add(&into->count[i], stat_get(&from->count[i]));
+}
+
+void traffic_measure(struct traffic_meter *meter, const struct traffic *total, uint64_t now_ns)
+{
+    struct traffic_mark now = {.at_ns = now_ns};
+    for (uint32_t i = 0; i < TRAFFIC_KINDS; i++)
+        now.count[i] = stat_get(&total->count[i]);
+    if (meter->older.at_ns == 0)
+        meter->older = meter->newer = now;
+    uint64_t passed_ns = now_ns - meter->older.at_ns;
+    for (uint32_t i = 0; i < TRAFFIC_KINDS && passed_ns > 0; i++) {
+        double rate = (double)(now.count[i] - meter->older.count[i]) * 1e9 / (double)passed_ns;
+        stat_set(&meter->rate.count[i], (uint64_t)(rate + 0.5));
+    }
+    if (now_ns - meter->newer.at_ns >= MARK_NS) {
+        meter->older = meter->newer;
+        meter->newer = now;
+    }
+}

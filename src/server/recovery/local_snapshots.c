@@ -1,0 +1,84 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/recovery/local_snapshots.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static const char *name_of(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    return slash ? slash + 1 : path;
+}
+
+void saved_add_bad(struct saved_bad *bad, const char *path)
+{
+    snprintf(bad->name[bad->count++ % SAVED_BAD_MAX], SNAPSHOT_NAME_BYTES, "%s", name_of(path));
+}
+
+static bool is_bad(const struct saved_bad *bad, const char *name)
+{
+    for (size_t i = 0; i < bad->count && i < SAVED_BAD_MAX; i++)
+        if (strcmp(bad->name[i], name) == 0)
+            return true;
+    return false;
+}
+
+/** Take the file if it can be used, and is wanted; else saved->problem says why not. */
+static void take(const struct config *config, const struct snapshot_entry *entry, const struct note_back *back, struct saved *saved)
+{
+    struct snapshot_reader *reader;
+    struct err err;
+    snprintf(saved->path, sizeof saved->path, "%s/%s", config->snapshot.directory, entry->name);
+    if (snapshot_reader_open_fitting(&reader, saved->path, config_grid_bytes(config), &err) != MCOMP_OK) {
+        snprintf(saved->problem, sizeof saved->problem, "%s", err.text);
+        return;
+    }
+    saved->identity = snapshot_reader_identity(reader);
+    snapshot_reader_close(reader);
+    bool chosen = back->file && snapshot_identity_of_copies(saved->identity) == snapshot_identity_of_copies(back->file);
+    if (entry->round <= back->round && !chosen) {
+        snprintf(saved->problem, sizeof saved->problem, "%.150s shows what was replaced since by the restore of another snapshot", entry->name);
+        return;
+    }
+    saved->round = entry->round;
+    saved->cut_ns = entry->cut_utc_ns;
+}
+
+void saved_find(const struct config *config, const struct saved_bad *bad, const struct note_back *back, struct saved *saved)
+{
+    struct snapshot_entry *entries;
+    size_t count;
+    struct err err;
+    *saved = (struct saved){0};
+    if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &err) != MCOMP_OK) {
+        snprintf(saved->problem, sizeof saved->problem, "%s", err.text);
+        return;
+    }
+    for (size_t i = 0; i < count; i++) { /* the newest round comes first */
+        if (!entries[i].sound || entries[i].segment_size != config->segment_size || entries[i].nodes != config->nodes)
+            continue;
+        saved->history_ns = entries[i].cut_utc_ns;
+        saved->history_round = entries[i].round;
+    }
+    size_t damaged = 0;
+    while (damaged < count && !entries[damaged].sound)
+        damaged++;
+    if (count > 0 && damaged == count) { /* their shape is unknown, but they must not be mistaken for a grid that never had data */
+        saved->history_ns = entries[count - 1].cut_utc_ns;
+        saved->history_round = entries[count - 1].round;
+    }
+    for (size_t i = 0; i < count && !saved->round; i++) {
+        if (is_bad(bad, entries[i].name))
+            snprintf(saved->problem, sizeof saved->problem, "%s is damaged ('mcomp snapshot verify' tells where)", entries[i].name);
+        else if (!entries[i].sound)
+            snprintf(saved->problem, sizeof saved->problem, "%.150s: %.300s", entries[i].name, entries[i].problem);
+        else
+            take(config, &entries[i], back, saved);
+    }
+    if (!saved->round) {
+        saved->path[0] = 0;
+        saved->identity = 0;
+    }
+    free(entries);
+}

@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/recovery/lost_memory.h"
+
+#include <string.h>
+
+#include "base/text.h"
+#include "server/recovery/first_start.h"
+
+static bool snapshot_cb(void *arg, bool now)
+{
+    struct lost_memory *lost = arg;
+    return state_note_had_snapshot(&lost->note, now);
+}
+
+static struct note_back back_cb(void *arg)
+{
+    struct lost_memory *lost = arg;
+    return state_note_back(&lost->note);
+}
+
+static void learn_back_cb(void *arg, const struct note_back *back)
+{
+    struct lost_memory *lost = arg;
+    state_note_learn_back(&lost->note, back);
+}
+
+static enum mcomp_status come_back_cb(void *arg, struct err *err)
+{
+    struct lost_memory *lost = arg;
+    return journal_recovery_decide(&lost->journal, 0, err);
+}
+
+static uint64_t settle_cb(void *arg)
+{
+    return first_start_settle(arg);
+}
+
+enum mcomp_status lost_memory_open(struct lost_memory *lost, const struct config *config, uint32_t node, bool second, const struct config_endpoint *listen_at,
+                                   struct err *err)
+{
+    const struct recovery_options options = {.config = config,
+                                             .node = node,
+                                             .second = second,
+                                             .listen_at = listen_at,
+                                             .had_snapshot = snapshot_cb,
+                                             .back = back_cb,
+                                             .learn_back = learn_back_cb,
+                                             .come_back = come_back_cb,
+                                             .settle = settle_cb,
+                                             .arg = lost};
+    *lost = (struct lost_memory){.config = config, .node = node};
+    state_note_open(&lost->note, config, node | (second ? NOTE_SECOND : 0));
+    return recovery_start(&lost->recovery, &options, err);
+}
+
+void lost_memory_stop(struct lost_memory *lost)
+{
+    recovery_stop(lost->recovery);
+}
+
+void lost_memory_close(struct lost_memory *lost)
+{
+    recovery_free(lost->recovery);
+    lost->recovery = NULL;
+}
+
+static void tell_journal(const struct journal_recovery *back, Mcomp__V1__RecoverResult *result, struct lost_memory_texts *texts)
+{
+    result->has_journal = back->waits;
+    result->journal_ns = back->waits ? back->age_ns : 0;
+    result->n_mark = back->waits ? back->count : 0;
+    result->mark = texts->mark;
+    for (uint32_t i = 0; i < result->n_mark; i++) {
+        texts->marks[i] = (Mcomp__V1__JournalMark)MCOMP__V1__JOURNAL_MARK__INIT;
+        texts->marks[i].first_ns = back->marks[i].mark.first_ns;
+        texts->marks[i].last_ns = back->marks[i].mark.last_ns;
+        texts->marks[i].later_ns = back->marks[i].later_ns;
+        texts->mark[i] = &texts->marks[i];
+    }
+}
+
+enum mcomp_status lost_memory_answer(struct lost_memory *lost, const Mcomp__V1__Recover *question, Mcomp__V1__RecoverResult *result,
+                                     struct lost_memory_texts *texts, struct err *err)
+{
+    enum mcomp_status code = MCOMP_OK;
+    if (question->back_round)
+        state_note_learn_back(&lost->note, &(struct note_back){question->back_file, question->back_round});
+    if (question->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_MARK)
+        code = journal_recovery_decide(&lost->journal, question->saved_file, err);
+    else if (question->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL && !lost->journal.waits)
+        code = err_set(err, MCOMP_FAILED_PRECONDITION, "this node has no journal to come back from, or has come back");
+    else if (question->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED)
+        code = recovery_order(lost->recovery, (enum mcomp_recover_choice)question->choice, question->saved_file, err);
+    if (code != MCOMP_OK)
+        return code;
+    texts->found = (struct recovery_found){0};
+    if (question->look)
+        recovery_find(lost->recovery, &texts->found);
+    recovery_get_work(lost->recovery, &texts->work);
+    tell_journal(&lost->journal, result, texts);
+    const struct saved *saved = &texts->found.saved;
+    struct note_back back = state_note_back(&lost->note);
+    result->working = texts->work.working;
+    result->failure = texts->work.failure;
+    result->doing = texts->work.doing;
+    result->state_problem = (char *)state_note_problem(&lost->note, texts->state_problem);
+    result->saved_round = saved->round;
+    result->saved_cut_ns = saved->cut_ns;
+    result->saved_file = saved->identity;
+    text_show(texts->saved_problem, sizeof texts->saved_problem, saved->problem, strlen(saved->problem)); /* it names files and folders */
+    result->saved_problem = texts->saved_problem;
+    result->missing = texts->found.missing;
+    result->history_ns = saved->history_ns;
+    result->history_round = saved->history_round;
+    result->zeros_ns = lost->note.replaces_bytes ? state_note_zeros(&lost->note) : 0;
+    result->returned_ns = lost->returned_ns;
+    result->returned_moment_ns = lost->returned_moment_ns;
+    result->back_file = back.file;
+    result->back_round = (uint32_t)back.round;
+    return MCOMP_OK;
+}

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Recover: what the node knows of lost memory, and what it is told to do about it. */
+#include "server/request/execute.h"
+
+#include <string.h>
+
+#include "base/text.h"
+#include "server/monitor/oplog.h"
+#include "server/recovery/lost_memory.h"
+#include "storage/segment/changes/journaled.h"
+
+#define MARK_BYTES 40u /* of an encoded JournalMark */
+#define TEXTS_BYTES (sizeof(struct recovery_work) + sizeof(struct recovery_found) - sizeof(struct saved) + 3 * ERR_TEXT_BYTES + JOURNAL_MARKED * MARK_BYTES)
+
+uint64_t size_recover_reply(const struct wire_request *request UNUSED)
+{
+    return REPLY_SMALL_BYTES + TEXTS_BYTES;
+}
+
+enum executed run_recover(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const struct node *node = with->node;
+    Mcomp__V1__RecoverResult result = MCOMP__V1__RECOVER_RESULT__INIT;
+    Mcomp__V1__StatusResult status = MCOMP__V1__STATUS_RESULT__INIT;
+    struct lost_memory_texts texts;
+    char oplog[ERR_TEXT_BYTES], oplog_shown[ERR_TEXT_BYTES];
+    struct err err;
+    if (lost_memory_answer(node->lost, request->full->recover, &result, &texts, &err) != MCOMP_OK)
+        return reply_fail(node, request, reply, err.code, err.text);
+    restore_gate_fill_status(node->gate, &status);
+    result.lost_ns = status.lost_ns;
+    result.restore_state = status.restore_state;
+    result.restore_id = status.restore_id;
+    if (status.restore_state == MCOMP__V1__RESTORE_STATE__RESTORE_STATE_COMPLETE && status.restore_file == SEGMENT_RESTORE_JOURNAL) {
+        result.mark_round = status.restore_round;
+        result.journal_round = segment_max_round(node->segment);
+    }
+    result.restoring = restore_gate_is_alive(node->gate);
+    result.unchanged_since = request->full->recover->look ? segment_unchanged_since(node->segment) : 0;
+    oplog_problem(node->oplog, oplog);
+    text_show(oplog_shown, sizeof oplog_shown, oplog, strlen(oplog)); /* it names the file */
+    result.oplog_problem = oplog_shown;
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RECOVER, &result);
+}

@@ -1,0 +1,187 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/recovery/state_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/crc32c.h"
+#include "base/durable_file.h"
+#include "base/file_permissions.h"
+
+#define NOTE_BYTES_MAX 4096u /* later versions may say more */
+#define FIRST_LINE "mcomp memory 1\n"
+#define RESET "reset" /* the other file's name ends so */
+#define SHAPE_BYTES 80u
+#define LAST_LINE "crc32c "
+#define LAST_LINE_BYTES (sizeof LAST_LINE - 1 + 8 + 1)
+
+static const char *path_of(char path[NOTE_PATH_BYTES], const char *folder, const char *grid, uint32_t node, const char *what)
+{
+    int bytes = snprintf(path, NOTE_PATH_BYTES, "%s/%s.%" PRIu32 "%s.%s", folder, grid, node & ~NOTE_SECOND, node & NOTE_SECOND ? ".second" : "", what);
+    MC_ASSERT(bytes > 0 && (size_t)bytes < NOTE_PATH_BYTES);
+    return path;
+}
+
+const char *note_path(char path[NOTE_PATH_BYTES], const char *folder, const char *grid, uint32_t node)
+{
+    return path_of(path, folder, grid, node, "memory");
+}
+
+/* ---- reading ---- */
+
+#define SEGMENT "\nsegment "
+#define STARTED "\nstarted_with "
+#define BACK "\nback_to "
+#define SNAPSHOTS "\nsnapshots 1\n"
+#define ZEROS "\nzeros "
+#define JOURNAL "\njournal "
+#define LOCKS "\nlocks "
+#define JOURNAL_POSITION "\njournal_position "
+
+static void take_lines(struct note *note, const char *text)
+{
+    const char *at = strstr(text, SEGMENT);
+    note->segment_id = at ? strtoull(at + sizeof SEGMENT - 1, NULL, 16) : 0;
+    note->snapshots = strstr(text, SNAPSHOTS) != NULL;
+    at = strstr(text, ZEROS);
+    note->zeros_ns = at ? strtoull(at + sizeof ZEROS - 1, NULL, 16) : 0;
+    at = strstr(text, JOURNAL);
+    note->journal = at ? strtoull(at + sizeof JOURNAL - 1, NULL, 16) : 0;
+    at = strstr(text, LOCKS);
+    if (at) {
+        char *end;
+        note->lock_number = strtoull(at + sizeof LOCKS - 1, &end, 16);
+        note->lock_segment = strtoull(end, NULL, 16);
+    }
+    at = strstr(text, JOURNAL_POSITION);
+    note->journal_position = at ? strtoull(at + sizeof JOURNAL_POSITION - 1, NULL, 16) : 0;
+    at = strstr(text, BACK);
+    if (at) {
+        char *end;
+        note->back.file = strtoull(at + sizeof BACK - 1, &end, 16);
+        note->back.round = strtoull(end, NULL, 16);
+    }
+    at = strstr(text, STARTED);
+    for (size_t i = 0; i < NOTE_STARTS_MAX && at; i++) {
+        char *end;
+        note->start[i].file = strtoull(at + sizeof STARTED - 1, &end, 16);
+        note->start[i].path = strtoull(end, NULL, 16);
+        at = strstr(end, STARTED);
+    }
+}
+
+/** text: all of the file, with a NUL behind. */
+static bool take_note(struct note *note, const char *text, size_t bytes)
+{
+    char expected[LAST_LINE_BYTES + 1];
+    if (bytes < sizeof FIRST_LINE - 1 + LAST_LINE_BYTES || strlen(text) != bytes || strncmp(text, FIRST_LINE, sizeof FIRST_LINE - 1) != 0)
+        return false;
+    size_t body = bytes - LAST_LINE_BYTES;
+    snprintf(expected, sizeof expected, LAST_LINE "%08" PRIx32 "\n", crc32c(0, text, body));
+    if (strcmp(text + body, expected) != 0)
+        return false;
+    take_lines(note, text);
+    return true;
+}
+
+enum note_found note_read(const char *folder, const char *grid, uint32_t node, struct note *note, struct err *err)
+{
+    char path[NOTE_PATH_BYTES], text[NOTE_BYTES_MAX + 1];
+    struct stat st;
+    *note = (struct note){0};
+    note_path(path, folder, grid, node);
+    if (lstat(path, &st) != 0) {
+        if (errno == ENOENT || errno == ENOTDIR)
+            return NOTE_NONE;
+        err_path(err, errno, path, "cannot look for %s", path);
+        return NOTE_UNKNOWN;
+    }
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    ssize_t bytes = fd < 0 ? -1 : read(fd, text, NOTE_BYTES_MAX);
+    if (bytes < 0)
+        err_path(err, errno, path, "cannot read %s", path);
+    if (fd >= 0)
+        close(fd);
+    if (bytes < 0)
+        return NOTE_DAMAGED;
+    text[bytes] = 0;
+    if (take_note(note, text, (size_t)bytes))
+        return NOTE_WHOLE;
+    err_set(err, MCOMP_DATA_LOSS, "%s is damaged, or of a later version", path);
+    return NOTE_DAMAGED;
+}
+
+/* ---- writing ---- */
+
+enum mcomp_status note_write(const char *folder, const char *grid, uint32_t node, const struct note *note, struct err *err)
+{
+    char path[NOTE_PATH_BYTES], text[1024];
+    int body = snprintf(text, sizeof text, FIRST_LINE "segment %016" PRIx64 "%s", note->segment_id, note->snapshots ? SNAPSHOTS : "\n");
+    if (note->zeros_ns)
+        body += snprintf(text + body, sizeof text - (size_t)body, "zeros %016" PRIx64 "\n", note->zeros_ns);
+    if (note->journal)
+        body += snprintf(text + body, sizeof text - (size_t)body, "journal %016" PRIx64 "\n", note->journal);
+    if (note->lock_number)
+        body += snprintf(text + body, sizeof text - (size_t)body, "locks %016" PRIx64 " %016" PRIx64 "\n", note->lock_number, note->lock_segment);
+    if (note->journal_position)
+        body += snprintf(text + body, sizeof text - (size_t)body, "journal_position %016" PRIx64 "\n", note->journal_position);
+    if (note->back.round)
+        body += snprintf(text + body, sizeof text - (size_t)body, "back_to %016" PRIx64 " %016" PRIx64 "\n", note->back.file, note->back.round);
+    for (size_t i = 0; i < NOTE_STARTS_MAX && note->start[i].file; i++)
+        body += snprintf(text + body, sizeof text - (size_t)body, "started_with %016" PRIx64 " %016" PRIx64 "\n", note->start[i].file, note->start[i].path);
+    int end = snprintf(text + body, sizeof text - (size_t)body, LAST_LINE "%08" PRIx32 "\n", crc32c(0, text, (size_t)body));
+    note_path(path, folder, grid, node);
+    enum mcomp_status code = durable_file_write(folder, strrchr(path, '/') + 1, text, (size_t)body + (size_t)end, err);
+    if (code == MCOMP_OK)
+        (void)unlink(path_of(path, folder, grid, node, RESET)); /* beside a note it says nothing */
+    return code;
+}
+
+void note_preserve_damaged(const char *folder, const char *grid, uint32_t node)
+{
+    char path[NOTE_PATH_BYTES], second[NOTE_PATH_BYTES];
+    (void)unlink(path_of(second, folder, grid, node, "memory.damaged"));
+    (void)!link(note_path(path, folder, grid, node), second);
+}
+
+enum mcomp_status note_remove(const char *folder, const char *grid, uint32_t node, struct err *err)
+{
+    char path[NOTE_PATH_BYTES];
+    note_path(path, folder, grid, node);
+    if (unlink(path) == 0)
+        return durable_file_sync_folder(folder) ? MCOMP_OK : err_path(err, errno, folder, "cannot write to %s", folder);
+    return errno == ENOENT || errno == ENOTDIR ? MCOMP_OK : err_path(err, errno, path, "cannot remove %s", path);
+}
+
+/** A node of a grid of another shape is another one. Returns how many bytes. */
+static size_t put_shape(char text[SHAPE_BYTES], const struct config *config)
+{
+    return (size_t)snprintf(text, SHAPE_BYTES, "segment_size %" PRIu64 "\nnodes %" PRIu32 "\n", config->segment_size, config->nodes);
+}
+
+enum mcomp_status note_set_reset(const struct config *config, uint32_t node, struct err *err)
+{
+    char path[NOTE_PATH_BYTES], text[SHAPE_BYTES];
+    if (access(config->state, F_OK) != 0)
+        return MCOMP_OK;
+    path_of(path, config->state, config->grid, node, RESET);
+    return durable_file_write(config->state, strrchr(path, '/') + 1, text, put_shape(text, config), err);
+}
+
+bool note_was_reset(const struct config *config, uint32_t node)
+{
+    char path[NOTE_PATH_BYTES], text[SHAPE_BYTES], found[SHAPE_BYTES];
+    size_t bytes = put_shape(text, config);
+    int fd = open(path_of(path, config->state, config->grid, node, RESET), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    bool same = fd >= 0 && read(fd, found, sizeof found) == (ssize_t)bytes && memcmp(found, text, bytes) == 0;
+    if (fd >= 0)
+        close(fd);
+    return same;
+}

@@ -1,0 +1,480 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/replication/backup.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/varint.h"
+#include "copies.pb-c.h"
+#include "mcomp.pb-c.h"
+#include "net/wire/wire.h"
+#include "server/council/member.h"
+#include "server/recovery/lost_memory.h"
+#include "server/request/reply.h"
+#include "server/server.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/segment.h"
+
+#define DIFFER_MAX 8192u /* stripes: more than checksums find room in one message */
+#define SWEEP_S 1.
+#define FORSAKEN_SWEEPS 3u /* after which a primary that fills no copy here is taken for gone */
+#define SILENT_NS UINT64_C(60000000000) /* a client that has asked nothing for so long has no reason to stay */
+
+typedef Mcomp__Copies__V1__Request Request;
+typedef Mcomp__Copies__V1__Response Response;
+typedef Mcomp__Copies__V1__Records Records;
+
+struct backup_caller {
+    LIST_ENTRY(backup_caller) link;
+    struct backup *backup; /* borrowed */
+    uint64_t number;           /* never used twice */
+    bool is_excess;            /* max_connections is reached: a client goes when it has its answer */
+    struct stream stream;
+};
+
+/* ---- records ---- */
+
+/** For clients. result: of the type that `which` says. */
+static struct outgoing *make_response(uint64_t id, enum mcomp_status code, const char *text, Mcomp__V1__Response__ResultCase which, void *result)
+{
+    Mcomp__V1__Response response = wire_response_ok(id, which, result);
+    response.status = wire_status_put(code);
+    response.message = (char *)text;
+    return outgoing_message(&response.base);
+}
+
+/** For the primary, too: both protocols have the same errors. */
+static struct outgoing *make_error(uint64_t id, enum mcomp_status code, const char *text)
+{
+    return make_response(id, code, text, MCOMP__V1__RESPONSE__RESULT__NOT_SET, NULL);
+}
+
+/** Is that the primary of the table? Records of anybody else would make a copy of nothing that there is. */
+static enum mcomp_status check_sender(const struct backup_caller *caller, const Records *records, struct err *err)
+{
+    const struct backup *backup = caller->backup;
+    const struct config *config = backup->config;
+    const Mcomp__Copies__V1__Sender *sender = records->sender;
+    const struct identity *who = channel_peer(&caller->stream.channel);
+    if (who && (who->role != IDENTITY_NODE || who->node != backup->node))
+        return err_set(err, MCOMP_PERMISSION_DENIED, "only the other process of node %" PRIu32 " may send records", backup->node);
+    if (strcmp(sender->grid, config->grid) != 0 || sender->node != backup->node || sender->nodes != config->nodes ||
+        sender->segment_size != config->segment_size || sender->second == (backup->side == COUNCIL_SECOND))
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "this is the %s process of node %" PRIu32 " of grid \"%s\", with %" PRIu32 " nodes of %" PRIu64 " bytes: give all processes the "
+                       "same mcomp.cfg", backup->side == COUNCIL_SECOND ? "second" : "home", backup->node, config->grid, config->nodes,
+                       config->segment_size);
+    if (!backup->segment && backup->waits[0])
+        return err_set(err, MCOMP_UNAVAILABLE, "%s", backup->waits);
+    if (!backup->segment || sender->row > backup->row.entry)
+        return err_set(err, MCOMP_UNAVAILABLE, "this process does not know yet which process serves the node; try again");
+    if (records->reign != backup->row.reign)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the node has another primary by now, or this one in another reign");
+    return MCOMP_OK;
+}
+
+static void be_no_partner(struct backup_caller *caller)
+{
+    if (caller->backup->partner == caller)
+        caller->backup->partner = NULL;
+}
+
+/** The primary has one connection. What it sent on an earlier one may come much later, and would begin a copy anew that is whole by then. */
+static void be_the_partner(struct backup_caller *caller)
+{
+    struct backup *backup = caller->backup;
+    if (backup->partner)
+        stream_close(&backup->partner->stream); /* sweep_cb() frees it */
+    backup->partner = caller;
+    caller->stream.frame_limit = server_segment_options(backup->config, backup->node, backup->side).record_bytes + FRAME_OVERHEAD_BYTES;
+}
+
+static enum mcomp_status take_records(struct backup_caller *caller, const Records *records, struct err *err)
+{
+    struct backup *backup = caller->backup;
+    enum mcomp_status code = MCOMP_OK;
+    if (records->sender) {
+        be_no_partner(caller);
+        code = check_sender(caller, records, err);
+        if (code == MCOMP_OK)
+            be_the_partner(caller);
+    } else if (backup->partner != caller) {
+        code = err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must say whose records these are");
+    }
+    if (code == MCOMP_OK && (records->reign == 0 || records->reign != backup->row.reign))
+        code = err_set(err, MCOMP_FAILED_PRECONDITION, "the records are not of the primary's reign");
+    if (code == MCOMP_OK && records->anew)
+        segment_follow(backup->segment, records->reign, records->first);
+    if (code == MCOMP_OK && records->records.len > 0)
+        code = segment_apply(backup->segment, records->reign, records->first, records->records.data, records->records.len, err);
+    return code;
+}
+
+static struct outgoing *answer_records(struct backup_caller *caller, const Request *request)
+{
+    Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
+    Mcomp__Copies__V1__RecordsResult result = MCOMP__COPIES__V1__RECORDS_RESULT__INIT;
+    struct backup *backup = caller->backup;
+    uint32_t differ[DIFFER_MAX];
+    uint64_t reign;
+    struct err err;
+    if (take_records(caller, request->records, &err) != MCOMP_OK) /* the primary logs it */
+        return make_error(request->id, err.code, err.text);
+    result.applied = segment_applied(backup->segment, &reign);
+    result.follows = reign == request->records->reign;
+    result.applied = result.follows ? result.applied : 0;
+    result.differ = differ;
+    result.n_differ = segment_take_differing(backup->segment, differ, DIFFER_MAX);
+    response.id = request->id;
+    response.status = wire_status_put(MCOMP_OK);
+    response.result_case = MCOMP__COPIES__V1__RESPONSE__RESULT_RECORDS;
+    response.records = &result;
+    return outgoing_message(&response.base);
+}
+
+/** The next message may come soon. */
+static void look_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
+{
+    struct backup *backup = watcher->data;
+    if (!spin_again(&backup->spin, clock_mono_ns()))
+        ev_idle_stop(loop, watcher);
+}
+
+static void expect_more(struct backup *backup)
+{
+    if (spin_begin(&backup->spin, clock_mono_ns()))
+        ev_idle_start(backup->loop, &backup->look);
+}
+
+/* ---- clients ---- */
+
+/** Which process clients should ask. This one never takes the node without its bytes, however long the other one is gone. */
+static void describe(const struct backup *backup, char text[REPLY_TEXT_BYTES])
+{
+    const struct config_node *node = &backup->config->node[backup->node];
+    bool second = backup->row.side == COUNCIL_SECOND, is_forsaken = backup->forsaken >= FORSAKEN_SWEEPS && !backup->row.has_backup;
+    if (backup->waits[0])
+        snprintf(text, REPLY_TEXT_BYTES, "%s", backup->waits);
+    else
+        snprintf(text, REPLY_TEXT_BYTES, "node %" PRIu32 " is served by its %s process, at %s%s", backup->node, second ? "second" : "home",
+                 second ? node->second_address.text : node->address.text,
+                 is_forsaken ? ", which does not answer: start it, or replace its machine if that will not come back" : "");
+}
+
+static struct outgoing *answer_unavailable(const struct backup *backup, uint64_t id)
+{
+    const struct config_node *node = &backup->config->node[backup->node];
+    char text[REPLY_TEXT_BYTES];
+    Mcomp__V1__WrongNode where = MCOMP__V1__WRONG_NODE__INIT;
+    describe(backup, text);
+    where.node = backup->node;
+    where.address = (char *)node->address.text;
+    where.second_address = (char *)node->second_address.text;
+    return make_response(id, MCOMP_UNAVAILABLE, text, MCOMP__V1__RESPONSE__RESULT_WRONG_NODE, &where);
+}
+
+static void fill_copies(const struct backup *backup, Mcomp__V1__StatusResult *status, char text[REPLY_TEXT_BYTES])
+{
+    status->second_process = backup->side == COUNCIL_SECOND;
+    status->copy_role = MCOMP__V1__COPY_ROLE__COPY_ROLE_WAITING;
+    status->copy_text = text;
+    describe(backup, text);
+    if (!backup->segment)
+        return;
+    const struct segment_info info = segment_info(backup->segment);
+    status->segment_id = info.id;
+    status->attach_count = info.attach_count;
+    status->copies = backup->row.has_backup ? 2 : 1;
+    if (backup->row.has_backup)
+        status->copy_role = MCOMP__V1__COPY_ROLE__COPY_ROLE_BACKUP;
+    else if (backup->partner)
+        status->copy_role = MCOMP__V1__COPY_ROLE__COPY_ROLE_FILLING;
+}
+
+/** It is all that anybody may know: there are no counters of what others do. */
+static struct outgoing *answer_status(const struct backup *backup, uint64_t id)
+{
+    char text[REPLY_TEXT_BYTES];
+    Mcomp__V1__OperationCount none = MCOMP__V1__OPERATION_COUNT__INIT;
+    Mcomp__V1__StatusResult status = MCOMP__V1__STATUS_RESULT__INIT;
+    status.read = status.write = status.fetch_add = status.compare_and_swap = status.multi = status.other = status.transaction = &none;
+    status.grid = (char *)backup->config->grid;
+    status.node = backup->node;
+    status.nodes = backup->config->nodes;
+    status.segment_size = backup->config->segment_size;
+    status.server = (char *)SERVER_NAME;
+    status.process_id = (uint64_t)getpid();
+    status.uptime_ms = (clock_mono_ns() - backup->started_ns) / 1000000u;
+    status.connections = backup->count;
+    status.connections_accepted = backup->accepted;
+    status.secure = context_own() != NULL;
+    fill_copies(backup, &status, text);
+    return make_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
+}
+
+/* ---- questions about lost memory: which snapshots are in this machine's folder, and restore one ---- */
+
+static struct outgoing *answer_question(const struct backup_question *question)
+{
+    Mcomp__V1__RecoverResult result = MCOMP__V1__RECOVER_RESULT__INIT;
+    struct lost_memory_texts texts;
+    struct err err;
+    if (lost_memory_answer(question->backup->lost, &question->wanted, &result, &texts, &err) != MCOMP_OK)
+        return make_error(question->id, err.code, err.text);
+    return make_response(question->id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_RECOVER, &result);
+}
+
+static void *question_main(void *arg)
+{
+    struct backup_question *question = arg;
+    question->out = answer_question(question);
+    atomic_store(&question->is_answered, true);
+    ev_async_send(question->backup->loop, &question->backup->answered);
+    return NULL;
+}
+
+/** The caller may be gone. */
+static void send_answer(const struct backup *backup, const struct backup_question *question)
+{
+    struct backup_caller *caller = LIST_FIRST(&backup->callers);
+    while (caller && caller->number != question->caller)
+        caller = LIST_NEXT(caller, link);
+    if (caller && question->out && stream_is_open(&caller->stream))
+        stream_send(&caller->stream, question->out);
+    else
+        free(question->out);
+}
+
+/** Send the answers that are there, or wait for all. */
+static void collect_answers(struct backup *backup, bool all)
+{
+    for (struct backup_question *question = backup->question; question < backup->question + BACKUP_QUESTIONS_MAX; question++) {
+        if (!question->backup || (!all && !atomic_load(&question->is_answered)))
+            continue;
+        pthread_join(question->thread, NULL);
+        send_answer(backup, question);
+        question->backup = NULL;
+    }
+}
+
+static void answered_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+{
+    collect_answers(watcher->data, false);
+}
+
+/** Returns NULL, or an answer for now: too many questions at once, or no memory. */
+static struct outgoing *ask_later(const struct backup_caller *caller, const Mcomp__V1__Request *request)
+{
+    struct backup *backup = caller->backup;
+    struct backup_question *question = backup->question, *end = question + BACKUP_QUESTIONS_MAX;
+    while (question < end && question->backup)
+        question++;
+    if (question == end)
+        return make_error(request->id, MCOMP_RESOURCE_EXHAUSTED, "the process is answering other questions about lost memory: try again");
+    *question = (struct backup_question){.backup = backup, .caller = caller->number, .id = request->id, .wanted = *request->recover};
+    if (pthread_create(&question->thread, NULL, question_main, question) == 0)
+        return NULL;
+    question->backup = NULL;
+    return make_error(request->id, MCOMP_RESOURCE_EXHAUSTED, "the process cannot start a thread");
+}
+
+/* ---- requests of clients ---- */
+
+/** Clients ask the process that serves the node. That process asks this one. */
+static bool may_ask_of_snapshots(const struct backup_caller *caller)
+{
+    const struct identity *who = channel_peer(&caller->stream.channel);
+    return !who || who->role == IDENTITY_NODE || who->role == IDENTITY_ADMIN;
+}
+
+/** *later: it is answered later, unless there is an answer. */
+static struct outgoing *answer_client(struct backup_caller *caller, const uint8_t *body, size_t bytes, bool *later)
+{
+    struct backup *backup = caller->backup;
+    struct outgoing *out;
+    Mcomp__V1__Request *request = mcomp__v1__request__unpack(NULL, bytes, body);
+    if (!request)
+        return make_error(0, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request");
+    *later = request->op_case == MCOMP__V1__REQUEST__OP_RECOVER && may_ask_of_snapshots(caller);
+    if (*later)
+        out = ask_later(caller, request);
+    else
+        out = (request->op_case == MCOMP__V1__REQUEST__OP_STATUS ? answer_status : answer_unavailable)(backup, request->id);
+    mcomp__v1__request__free_unpacked(request, NULL);
+    return out;
+}
+
+/* ---- connections ---- */
+
+/** Another process asks the council, or votes in it. This frame, and what has come behind it, goes with the connection. */
+static void give_away(struct backup_caller *caller, const uint8_t *body, size_t bytes)
+{
+    struct channel channel;
+    const uint8_t *frame = body - varint_size(bytes), *end = caller->stream.in + caller->stream.in_used;
+    stream_release(&caller->stream, &channel);
+    council_member_take(caller->backup->council, &channel, frame, (size_t)(end - frame));
+}
+
+/** May end the connection. */
+static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
+{
+    struct backup_caller *caller = arg;
+    struct outgoing *out;
+    Request *request = mcomp__copies__v1__request__unpack(NULL, bytes, body);
+    if (request && (request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK || request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN)) {
+        mcomp__copies__v1__request__free_unpacked(request, NULL);
+        give_away(caller, body, bytes);
+        return;
+    }
+    bool records = request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_RECORDS, later = false;
+    if (records)
+        spin_end(&caller->backup->spin, clock_mono_ns());
+    if (records)
+        out = answer_records(caller, request);
+    else
+        out = answer_client(caller, body, bytes, &later);
+    mcomp__copies__v1__request__free_unpacked(request, NULL);
+    if (out)
+        stream_send(&caller->stream, out);
+    if (records)
+        expect_more(caller->backup);
+    if ((!out && !later) || (caller->is_excess && caller->backup->partner != caller)) /* out of memory: the other side must not wait for an answer */
+        stream_finish(&caller->stream);
+}
+
+static void free_caller(struct backup_caller *caller)
+{
+    struct backup *backup = caller->backup;
+    be_no_partner(caller);
+    LIST_REMOVE(caller, link);
+    backup->count--;
+    stream_close(&caller->stream);
+    free(caller);
+}
+
+/** A frame is too long. A primary with a longer max_message has to know, for it would send the same again and again. */
+static void bad_cb(void *arg, const struct err *err)
+{
+    struct backup_caller *caller = arg;
+    char text[ERR_TEXT_BYTES];
+    snprintf(text, sizeof text, "%.400s%s", err->text, caller->backup->partner == caller ? ": give both processes of the node the same max_message" : "");
+    struct outgoing *out = make_error(0, err->code, text);
+    be_no_partner(caller);
+    if (out)
+        stream_send(&caller->stream, out);
+    stream_finish(&caller->stream);
+}
+
+static void ended_cb(void *arg, const struct err *err UNUSED)
+{
+    free_caller(arg);
+}
+
+static void sweep_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+{
+    struct backup *backup = watcher->data;
+    uint64_t now_ns = clock_mono_ns();
+    backup->forsaken = backup->partner ? 0 : backup->forsaken + 1;
+    for (struct backup_caller *caller = LIST_FIRST(&backup->callers), *next; caller; caller = next) {
+        next = LIST_NEXT(caller, link);
+        if (!stream_is_open(&caller->stream) || (caller != backup->partner && now_ns > caller->stream.active_ns + SILENT_NS))
+            free_caller(caller);
+    }
+}
+
+const struct listener_refusal *backup_serve(struct backup *backup, struct channel *channel)
+{
+    static const struct stream_calls calls = {.frame = frame_cb, .bad = bad_cb, .ended = ended_cb};
+    static const struct listener_refusal full = {"the process has reached max_connections; try again later",
+                                                 "max_connections is reached: connections are being refused"};
+    uint32_t most = backup->config->server.max_connections;
+    if (backup->count >= most + council_member_connections_max(backup->config))
+        return &full;
+    struct backup_caller *caller = calloc(1, sizeof *caller);
+    if (!caller || !stream_open(&caller->stream, &calls, caller, backup->loop, channel, FRAME_OVERHEAD_BYTES)) {
+        free(caller);
+        return &listener_no_memory;
+    }
+    caller->backup = backup;
+    caller->is_excess = backup->count >= most;
+    LIST_INSERT_HEAD(&backup->callers, caller, link);
+    backup->count++;
+    caller->number = ++backup->accepted;
+    return NULL;
+}
+
+/* ---- life ---- */
+
+static enum mcomp_status open_memory(struct backup *backup, struct err *err)
+{
+    const struct config *config = backup->config;
+    char keys[128];
+    struct segment_options options = server_segment_options(config, backup->node, backup->side);
+    options.follow = true;
+    options.redo_bytes = options.record_bytes;
+    enum mcomp_status code = segment_open(&backup->segment, &options, err);
+    if (code != MCOMP_OK)
+        return code;
+    const struct segment_info info = segment_info(backup->segment);
+    snprintf(keys, sizeof keys, "id=%016" PRIx64 " bytes=%" PRIu64 " attach_count=%" PRIu64, info.id, config->segment_size, info.attach_count);
+    log_line(LOG_INFO, "segment", info.created ? "create" : "attach", keys, "memory for the node's other copy");
+    return MCOMP_OK;
+}
+
+enum mcomp_status backup_begin(struct backup *backup, const struct council_row *row, bool is_equal, struct err *err)
+{
+    char text[REPLY_TEXT_BYTES];
+    enum mcomp_status code = backup->segment ? MCOMP_OK : open_memory(backup, err);
+    if (code != MCOMP_OK)
+        return code;
+    if (is_equal)
+        segment_follow_equal(backup->segment, row->reign);
+    backup->row = *row;
+    backup->waits[0] = 0;
+    backup->forsaken = 0;
+    describe(backup, text);
+    log_line(LOG_INFO, "copies", "follow", "", "%s; this one keeps a copy", text);
+    return MCOMP_OK;
+}
+
+void backup_wait(struct backup *backup, const char *why)
+{
+    snprintf(backup->waits, sizeof backup->waits, "%s", why);
+}
+
+bool backup_is_whole(const struct backup *backup)
+{
+    return backup->segment && !segment_is_filling(backup->segment);
+}
+
+void backup_end(struct backup *backup)
+{
+    while (!LIST_EMPTY(&backup->callers))
+        free_caller(LIST_FIRST(&backup->callers));
+    segment_close(backup->segment);
+    backup->segment = NULL;
+}
+
+void backup_open(struct backup *backup)
+{
+    ev_timer_init(&backup->sweep, sweep_cb, SWEEP_S, SWEEP_S);
+    ev_idle_init(&backup->look, look_cb);
+    ev_async_init(&backup->answered, answered_cb);
+    backup->sweep.data = backup->look.data = backup->answered.data = backup;
+    ev_timer_start(backup->loop, &backup->sweep);
+    ev_async_start(backup->loop, &backup->answered);
+}
+
+void backup_close(struct backup *backup)
+{
+    backup_end(backup);
+    collect_answers(backup, true);
+    ev_async_stop(backup->loop, &backup->answered);
+    ev_idle_stop(backup->loop, &backup->look);
+    ev_timer_stop(backup->loop, &backup->sweep);
+}

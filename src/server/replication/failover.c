@@ -1,0 +1,444 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/replication/failover.h"
+
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/signals.h"
+#include "net/daemon/notify.h"
+#include "server/conn/listeners.h"
+#include "server/council/member.h"
+#include "server/process.h"
+#include "server/recovery/lost_memory.h"
+#include "server/replication/backup.h"
+#include "server/request/feed.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/segment.h"
+
+#define RETURN_S 10.  /* that a node has had two copies before it goes home */
+#define RESTORED_S .05 /* from one look at whether a restore has ended, which it waits for, to the next */
+#define PATIENCE_S 3. /* for the council to let primary and backup change places */
+#define AGAIN_S 5.     /* from one attempt to get memory for the copy to the next */
+#define FAREWELL_S .2 /* from that on a process that ends lets others learn the row: it may lead the council */
+
+#define CHANGING "the node's two processes are switching roles: try again"
+
+/** Owner: failover_run(); all on the main loop. */
+struct failover {
+    struct failover_options options;
+    struct node nobody;      /* for refusals while there is no server */
+    struct listeners ports;
+    bool exposed;            /* listeners_are_exposed() */
+    struct process running;
+    struct ev_loop *loop;    /* borrowed */
+    struct council_member *council;       /* owned */
+    struct backup backup;
+    struct lost_memory lost;
+    struct server *server;   /* owned; NULL: it does not serve */
+    struct changes_ring ring; /* owned; for whenever it serves */
+    struct council_row row;  /* the newest that was acted on; entry 0: none */
+    uint64_t served;         /* the last reign that it served in */
+    bool is_equal;           /* since then both copies have the same bytes */
+    bool copies_ended;       /* they are switched off */
+    bool changes;            /* it has stopped serving, and asked the council to let the other process go on */
+    bool stopping;           /* the process is asked to end */
+    bool over;               /* it ends */
+    ev_async news;           /* there is a newer row */
+    ev_async home_now;       /* copies are being switched off, so home is to go on */
+    ev_timer home, patience;
+    ev_timer again;          /* runs while there is no memory for the copy, … */
+    bool has_complained;     /* … of which the log knows */
+    enum mcomp_status code;  /* why it ends */
+    struct err *err;         /* borrowed */
+};
+
+static void end(struct failover *role, enum mcomp_status code)
+{
+    if (role->over) /* the first reason counts */
+        return;
+    role->code = code;
+    role->over = true;
+    ev_async_stop(role->loop, &role->news); /* first: libev runs what is pending also after ev_break() */
+    ev_async_stop(role->loop, &role->home_now);
+    ev_timer_stop(role->loop, &role->home);
+    ev_timer_stop(role->loop, &role->patience);
+    ev_timer_stop(role->loop, &role->again);
+    ev_break(role->loop, EVBREAK_ALL);
+}
+
+/* ---- serving ---- */
+
+/** Called on any thread, with one of the watchers. */
+static void wake_cb(void *arg)
+{
+    const struct failover *role = ((ev_async *)arg)->data;
+    ev_async_send(role->loop, arg);
+}
+
+/** As the row says; before the council is heard, it is all zero. */
+static enum mcomp_status serve(struct failover *role, struct err *err)
+{
+    const struct failover_options *options = &role->options;
+    const struct council_row *row = &role->row;
+    uint64_t begin_ns = clock_mono_ns();
+    char keys[96];
+    struct server *server = aligned_alloc(_Alignof(struct server), sizeof *server);
+    if (!server)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the server");
+    if (options->config->security.on && row->reign != 0) /* only the process that served before may have been told of new rights */
+        (void)rights_reload();
+    *server = (struct server){.config = *options->config, .side = options->side, .row = *row, .council = role->council, .ring = &role->ring,
+                              .listen_at = options->listen_at, .restore_path = options->restore_path, .copies_ended = role->copies_ended};
+    server->node = (struct node){.number = options->node, .unix_socket = role->ports.unix_socket, .unix_key = role->ports.unix_key, .lost = &role->lost,
+                                 .go_home = options->side == COUNCIL_SECOND ? wake_cb : NULL, .go_home_arg = &role->home_now};
+    enum mcomp_status code = server_start(server, err);
+    if (code != MCOMP_OK) {
+        server_stop(server);
+        free(server);
+        return code;
+    }
+    role->options.restore_path = NULL; /* once */
+    atomic_store(&server->exposed, role->exposed);
+    role->server = role->running.server = server;
+    role->served = row->reign;
+    metrics_set_server(role->ports.metrics, server);
+    snprintf(keys, sizeof keys, "entry=%" PRIu64 " reign=%016" PRIx64 " took_us=%" PRIu64, row->entry, row->reign, (clock_mono_ns() - begin_ns) / 1000);
+    log_line(LOG_INFO, "copies", "serve", keys, "serving node %" PRIu32 " of grid \"%s\" on %s, %s", options->node, options->config->grid,
+             options->listen_at->text, row->has_backup ? "with a backup" : "alone");
+    return MCOMP_OK;
+}
+
+static void stop_serving(struct failover *role)
+{
+    uint64_t begin_ns = clock_mono_ns();
+    char keys[48];
+    ev_timer_stop(role->loop, &role->home); /* it is about this server, whose end may take longer than the timer */
+    metrics_set_server(role->ports.metrics, NULL);
+    role->running.server = NULL;
+    server_stop(role->server);
+    role->is_equal = role->server->primary_is_equal;
+    role->copies_ended = role->server->copies_ended;
+    free(role->server);
+    role->server = NULL;
+    snprintf(keys, sizeof keys, "took_us=%" PRIu64, (clock_mono_ns() - begin_ns) / 1000);
+    log_line(LOG_INFO, "copies", "stop", keys, "this process does not serve the node any more");
+}
+
+/* ---- the council ---- */
+
+/** The row that the process has read does not go with what its memory is now: it begins anew, as after a restart. */
+static void start_anew(struct failover *role)
+{
+    bool has_copy = role->backup.segment ? backup_is_whole(&role->backup) : true;
+    backup_end(&role->backup);
+    backup_wait(&role->backup, CHANGING);
+    council_member_start_again(role->council, has_copy);
+}
+
+/** A snapshot is put in place of the last bytes that there are, and never of newer ones, which this process may come to serve at any time. */
+static void keep_from_restoring(struct failover *role)
+{
+    if (role->options.restore_path)
+        log_line(LOG_WARN, "segment", "restore", "", "--restore=%s is ignored: the node's other process serves it, and has newer bytes. To restore "
+                 "the grid nevertheless, run 'mcomp snapshot restore FILE'", role->options.restore_path);
+    role->options.restore_path = NULL;
+}
+
+/** Do what a newer row says. There is no server. */
+static enum mcomp_status follow_row(struct failover *role, struct err *err)
+{
+    const struct council_row *row = &role->row;
+    struct backup *backup = &role->backup;
+    if (row->side == role->options.side) {
+        if (row->reign == role->served) { /* its records were counted, and a new server would count them anew */
+            start_anew(role);
+            return MCOMP_OK;
+        }
+        backup_end(backup);
+        return serve(role, err);
+    }
+    keep_from_restoring(role);
+    uint64_t reign = 0;
+    if (backup->segment)
+        reign = backup->row.reign;
+    else if (role->is_equal && row->has_backup)
+        reign = row->reign;
+    if (row->has_backup && (reign != row->reign || (backup->segment && !backup_is_whole(backup)))) {
+        start_anew(role);
+        return MCOMP_OK;
+    }
+    role->copies_ended = false;
+    if (!backup->segment) {
+        enum mcomp_status code = backup_begin(backup, row, reign != 0, err);
+        role->has_complained = role->has_complained && code != MCOMP_OK;
+        return code;
+    }
+    backup->row = *row;
+    backup->forsaken = 0;
+    return MCOMP_OK;
+}
+
+/** Without memory for a copy this process is still needed: it may be a voter of the council. */
+static void stay_without_copy(struct failover *role)
+{
+    if (!role->has_complained)
+        log_err(LOG_ERROR, "copies", "follow", "", role->err);
+    role->has_complained = true;
+    backup_wait(&role->backup, role->err->text);
+    ev_timer_again(role->loop, &role->again);
+}
+
+/** Do what the row says, with threads that take no signals. New memory is allocated in full, which takes up to a second for each GiB: a signal that comes
+ *  meanwhile ends that, and then the process. */
+static void take_role(struct failover *role)
+{
+    sigset_t before;
+    signals_block(&before);
+    notify_long_work(true);
+    metrics_expect_long_work(role->ports.metrics);
+    enum mcomp_status code = follow_row(role, role->err);
+    notify_long_work(false);
+    if (code == MCOMP_ABORTED && signals_ask_to_end())
+        code = MCOMP_OK;
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (code == MCOMP_RESOURCE_EXHAUSTED && role->row.side != role->options.side)
+        stay_without_copy(role);
+    else if (code != MCOMP_OK)
+        end(role, code);
+}
+
+static void start_timer(struct failover *role, ev_timer *timer, double seconds)
+{
+    ev_timer_stop(role->loop, timer);
+    ev_timer_set(timer, seconds, 0.);
+    ev_timer_start(role->loop, timer);
+}
+
+/** A node whose primary is its second process goes home after this time. */
+static void watch_home(struct failover *role, double seconds)
+{
+    ev_timer_stop(role->loop, &role->home);
+    if (role->server && role->options.side == COUNCIL_SECOND && role->row.has_backup)
+        start_timer(role, &role->home, seconds);
+}
+
+/** This process is to end. If it is the backup, it tells the council by another START, so that nobody waits until it is found silent; until that has counted
+ *  it follows on, if it does. */
+static void leave(struct failover *role)
+{
+    bool is_backup = role->row.has_backup && role->row.side != role->options.side;
+    role->changes = true;
+    if (is_backup)
+        council_member_start_again(role->council, true);
+    start_timer(role, &role->patience, is_backup ? PATIENCE_S : FAREWELL_S);
+}
+
+static void news_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+{
+    struct failover *role = watcher->data;
+    struct council_row row;
+    char text[ERR_TEXT_BYTES], waits[ERR_TEXT_BYTES];
+    if (!council_member_row(role->council, &row, text)) {
+        snprintf(waits, sizeof waits, "this process does not know yet who serves node %" PRIu32 ": %.400s", role->options.node, text);
+        if (!role->server && !role->changes && !role->backup.segment)
+            backup_wait(&role->backup, waits);
+        return;
+    }
+    if (role->row.entry == row.entry && role->row.reign == row.reign) /* a new council counts anew */
+        return;
+    role->row = row;
+    if (role->changes && role->stopping) {
+        leave(role);
+        return;
+    }
+    role->changes = false;
+    ev_timer_stop(role->loop, &role->patience);
+    ev_timer_stop(role->loop, &role->again);
+    if (role->server && role->served == 0 && row.side != role->options.side) {
+        /* Memory that is served before the council is heard has the only copy of the node's bytes. A table that names the other process knows nothing of that:
+         * it is from a time before. Only a person can tell whose bytes are wanted. */
+        uint32_t node = role->options.node;
+        end(role, err_set(role->err, MCOMP_FAILED_PRECONDITION, "both processes of node %" PRIu32 " have bytes that the other one never saw: 'mcomp copies 1' "
+                          "was left out when copies were switched off. To keep those of the second process, run 'mcompd --node %" PRIu32 " --reset' here; for "
+                          "the others see docs/copies.md", node, node));
+        return;
+    }
+    bool serves = role->server && server_set_row(role->server, &row);
+    if (serves)
+        role->served = row.reign; /* the first one that it hears of, if it was served before the council was heard */
+    else if (role->server)
+        stop_serving(role);
+    if (!serves)
+        take_role(role);
+    if (!role->over)
+        watch_home(role, RETURN_S);
+}
+
+static void again_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
+{
+    struct failover *role = watcher->data;
+    ev_timer_stop(loop, watcher);
+    if (!role->changes && !role->server && !role->backup.segment)
+        take_role(role);
+}
+
+/* ---- an orderly change ---- */
+
+/** Let the backup go on, so that no request fails: all that has begun is finished and answered, then the council is asked. */
+static void change_places(struct failover *role)
+{
+    stop_serving(role);
+    backup_wait(&role->backup, CHANGING);
+    role->changes = true;
+    if (role->is_equal)
+        council_member_wish(role->council, COUNCIL_SWITCH, role->row.entry);
+    start_timer(role, &role->patience, role->is_equal ? PATIENCE_S : 0.);
+}
+
+static void home_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+{
+    struct failover *role = watcher->data;
+    if (restore_gate_is_alive(role->server->node.gate)) { /* the node's part would have to start over */
+        watch_home(role, RESTORED_S);
+        return;
+    }
+    log_line(LOG_INFO, "copies", "switch", "", "the home process has all data again, and takes over");
+    change_places(role);
+}
+
+static void home_now_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+{
+    struct failover *role = watcher->data;
+    if (!role->server || !role->row.has_backup || role->stopping)
+        return;
+    log_line(LOG_INFO, "copies", "switch", "", "two copies are being switched off: the home process takes over");
+    change_places(role);
+}
+
+/** The council has not answered: this process begins anew, as after a restart. */
+static void patience_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+{
+    struct failover *role = watcher->data;
+    role->changes = false;
+    if (role->stopping) {
+        end(role, MCOMP_OK);
+        return;
+    }
+    start_anew(role);
+}
+
+/** A signal: the second one ends the process at once. */
+static void stop_cb(void *arg)
+{
+    struct failover *role = arg;
+    bool again = role->stopping;
+    role->stopping = true;
+    if (!again && role->server && role->row.has_backup)
+        change_places(role);
+    else if (!again && role->backup.segment && role->row.has_backup && !role->changes)
+        leave(role);
+    else if (again || !role->changes)
+        end(role, MCOMP_OK);
+}
+
+/* ---- connections ---- */
+
+static const struct listener_refusal *serve_cb(void *arg, struct channel *channel)
+{
+    struct failover *role = arg;
+    return role->server ? server_serve(role->server, channel) : backup_serve(&role->backup, channel);
+}
+
+/** Perhaps on another thread. */
+static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code, const char *why)
+{
+    const struct failover *role = arg;
+    server_tell_refused(&role->nobody, channel, code, why);
+}
+
+/* ---- life ---- */
+
+static enum mcomp_status begin(struct failover *role, struct err *err)
+{
+    const struct failover_options *options = &role->options;
+    const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .urgent = true, .arg = role};
+    struct segment_found found;
+    struct council_member_options council = {.config = options->config, .node = options->node, .side = options->side, .changed = wake_cb, .arg = &role->news};
+    enum mcomp_status code = segment_find(options->config->grid, options->node | (options->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), &found, err);
+    council.has_copy = found.whole;
+    if (code == MCOMP_OK && options->side == COUNCIL_HOME)
+        code = node_journal_retire(options->config, options->node, &role->lost.note, err);
+    if (code == MCOMP_OK) /* what is missing is to show now, and not when the node's other process fails */
+        code = changes_ring_open(&role->ring, feed_room(options->config), err);
+    if (code == MCOMP_OK && options->config->oplog.file[0])
+        code = oplog_check(options->config->oplog.file, err);
+    if (code == MCOMP_OK)
+        code = council_member_open(&role->council, &council, err);
+    role->backup.council = role->council;
+    if (code == MCOMP_OK)
+        code = metrics_start(role->ports.metrics, options->config, options->node, role->loop, err);
+    if (code == MCOMP_OK && found.exists && !found.marked) /* it is the only copy */
+        code = serve(role, err);
+    return code == MCOMP_OK ? listener_start(&role->ports.listener, &calls, role->loop, err) : code;
+}
+
+static void run(struct failover *role)
+{
+    const struct failover_options *options = &role->options;
+    process_begin(&role->running);
+    log_line(LOG_INFO, "main", "ready", "", "%s process of node %" PRIu32 " of grid \"%s\" on %s", options->side == COUNCIL_SECOND ? "second" : "home",
+             options->node, options->config->grid, options->listen_at->text);
+    notify_ready();
+    ev_async_send(role->loop, &role->news);
+    ev_run(role->loop, 0);
+    process_end(&role->running);
+}
+
+enum mcomp_status failover_run(const struct failover_options *options, struct err *err)
+{
+    struct failover role = {.options = *options, .nobody = {.config = options->config, .number = options->node}, .loop = ev_default_loop(0), .err = err};
+    if (!role.loop)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop");
+    enum mcomp_status code = listeners_bind(&role.ports, options->listen_at, options->metrics_port, err);
+    if (code != MCOMP_OK)
+        return code;
+    daemon_block_signals();
+    code = lost_memory_open(&role.lost, options->config, options->node, options->side == COUNCIL_SECOND, options->listen_at, err);
+    if (code != MCOMP_OK) {
+        listeners_close(&role.ports);
+        return code;
+    }
+    role.exposed = listeners_are_exposed(&role.ports, options->config);
+    role.running = (struct process){.metrics = role.ports.metrics, .loop = role.loop, .stop = stop_cb, .arg = &role};
+    role.backup = (struct backup){.config = options->config, .node = options->node, .side = options->side, .loop = role.loop,
+                                  .started_ns = clock_mono_ns(), .lost = &role.lost};
+    ev_async_init(&role.news, news_cb);
+    ev_timer_init(&role.home, home_cb, 0., 0.);
+    ev_timer_init(&role.patience, patience_cb, 0., 0.);
+    ev_timer_init(&role.again, again_cb, 0., AGAIN_S);
+    ev_async_init(&role.home_now, home_now_cb);
+    role.news.data = role.home_now.data = role.home.data = role.patience.data = role.again.data = &role;
+    ev_async_start(role.loop, &role.news);
+    ev_async_start(role.loop, &role.home_now);
+    backup_open(&role.backup);
+    code = begin(&role, err);
+    if (code == MCOMP_OK) {
+        run(&role);
+        code = role.code;
+    }
+    listeners_close(&role.ports);
+    lost_memory_stop(&role.lost); /* it talks to the server */
+    if (role.server)
+        stop_serving(&role);
+    backup_close(&role.backup);
+    lost_memory_close(&role.lost);
+    changes_ring_close(&role.ring);
+    council_member_close(role.council);
+    listeners_release(&role.ports);
+    return code;
+}

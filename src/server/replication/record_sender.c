@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/replication/record_sender.h"
+
+#include <string.h>
+
+#include "base/le.h"
+#include "base/varint.h"
+#include "copies.pb-c.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/segment.h"
+
+#define MESSAGE_BYTES (UINT64_C(256) << 10) /* of records in one message, unless a single one is longer */
+#define HEADER_BYTES 64u                    /* of a message, before its records */
+#define ANSWER_BYTES_MAX FRAME_OVERHEAD_BYTES
+
+/* ---- messages ---- */
+
+/** The dialler's call: whose records these are. */
+static struct outgoing *greet(void *arg, uint32_t node)
+{
+    const struct record_sender *sender = arg;
+    const struct config *config = sender->config;
+    Mcomp__Copies__V1__Request request = MCOMP__COPIES__V1__REQUEST__INIT;
+    Mcomp__Copies__V1__Records records = MCOMP__COPIES__V1__RECORDS__INIT;
+    Mcomp__Copies__V1__Sender own = MCOMP__COPIES__V1__SENDER__INIT;
+    own.grid = (char *)config->grid;
+    own.node = node;
+    own.nodes = config->nodes;
+    own.segment_size = config->segment_size;
+    own.segment_id = segment_copy_of(sender->segment);
+    if (own.segment_id == 0)
+        own.segment_id = segment_info(sender->segment).id;
+    own.second = sender->side == COUNCIL_SECOND;
+    own.row = sender->row;
+    records.sender = &own;
+    records.reign = sender->reign;
+    request.op_case = MCOMP__COPIES__V1__REQUEST__OP_RECORDS;
+    request.records = &records;
+    return outgoing_message(&request.base);
+}
+
+/** A Request with Records as generated code writes it, but the records stay where they are: in the ring, until they are confirmed. */
+static struct outgoing *make_message(const struct record_sender *sender, uint64_t id, const uint8_t *records, size_t bytes)
+{
+    uint8_t inner[HEADER_BYTES], *in = inner;
+    struct outgoing *message = outgoing_make(HEADER_BYTES);
+    if (!message)
+        return NULL;
+    *in++ = 2 << 3 | 1; /* Records.reign */
+    le64_put(in, sender->reign);
+    in = varint_put(in + 8, 3 << 3); /* .first */
+    in = varint_put(in, sender->next);
+    if (sender->anew) {
+        *in++ = 5 << 3; /* .anew */
+        *in++ = 1;
+    }
+    if (bytes > 0) {
+        *in++ = 4 << 3 | 2; /* .records */
+        in = varint_put(in, bytes);
+    }
+    size_t inner_bytes = (size_t)(in - inner), length = inner_bytes + bytes;
+    uint8_t *at = varint_put(message->memory, 1 + varint_size(id) + 2 + varint_size(length) + length);
+    *at++ = 1 << 3; /* Request.id */
+    at = varint_put(at, id);
+    at = varint_put(at, 40 << 3 | 2); /* .records */
+    at = varint_put(at, length);
+    memcpy(at, inner, inner_bytes);
+    outgoing_add(message, message->memory, (size_t)(at - message->memory) + inner_bytes);
+    if (bytes > 0)
+        outgoing_add(message, (uint8_t *)(uintptr_t)records, bytes);
+    return message;
+}
+
+/** Send a message with these records, perhaps none. False: out of memory. */
+static bool send_message(struct record_sender *sender, uint64_t question, const uint8_t *records, size_t bytes)
+{
+    struct outgoing *message = make_message(sender, sender->last_id + 1, records, bytes);
+    if (!message)
+        return false;
+    uint64_t id = ++sender->last_id;
+    sender->anew = false;
+    sender->next += bytes;
+    sender->last_question = question;
+    sender->sent[id % SENDER_IN_FLIGHT_MAX] = (struct sent){id, question, sender->next};
+    sender->in_flight++;
+    dialler_send(&sender->dialler, sender->node, message);
+    return true;
+}
+
+bool record_sender_send(struct record_sender *sender, uint64_t question)
+{
+    while (sender->in_flight < SENDER_IN_FLIGHT_MAX) {
+        const uint8_t *records;
+        size_t bytes = segment_changes_get(sender->segment, sender->next, MESSAGE_BYTES, &records);
+        if ((bytes == 0 && question == sender->last_question && !sender->anew) || !send_message(sender, question, records, bytes))
+            break;
+    }
+    return sender->in_flight < SENDER_IN_FLIGHT_MAX && sender->next != segment_changes_end(sender->segment);
+}
+
+bool record_sender_has_much(const struct record_sender *sender)
+{
+    return segment_changes_end(sender->segment) - sender->next >= MESSAGE_BYTES;
+}
+
+uint64_t record_sender_taken_ns(const struct record_sender *sender)
+{
+    const struct stream *stream = dialler_stream(&sender->dialler, sender->node);
+    return stream->unsent > 0 ? stream->active_ns : 0;
+}
+
+bool record_sender_send_at_once(struct record_sender *sender, uint64_t question, bool looks)
+{
+    struct stream *stream = dialler_stream(&sender->dialler, sender->node);
+    if (!looks || sender->in_flight == 0) /* others may not look for what they have sent */
+        stream_hush(stream, looks);
+    if (sender->in_flight > 0)
+        return false;
+    stream_borrow(stream);
+    bool again = record_sender_send(sender, question);
+    return !stream_give_back(stream) || again;
+}
+
+/* ---- hearing ---- */
+
+void record_sender_listen(struct record_sender *sender)
+{
+    stream_hush(dialler_stream(&sender->dialler, sender->node), false);
+}
+
+bool record_sender_look(struct record_sender *sender)
+{
+    struct stream *stream = dialler_stream(&sender->dialler, sender->node);
+    stream_borrow(stream);
+    stream_look(stream);
+    return !stream_give_back(stream) || ev_pending_count(sender->dialler.loop) > 0;
+}
+
+void record_sender_begin(struct record_sender *sender, uint64_t first, bool anew)
+{
+    sender->next = first;
+    sender->anew = anew;
+}
+
+static enum mcomp_status take_answer(struct record_sender *sender, uint64_t id, uint64_t applied, struct err *err)
+{
+    struct sent *sent = &sender->sent[id % SENDER_IN_FLIGHT_MAX];
+    if (sender->in_flight == 0 || id != sender->last_id - sender->in_flight + 1 || sent->id != id || applied != sent->end)
+        return err_set(err, MCOMP_INTERNAL, "its answer does not fit what was sent");
+    sender->in_flight--;
+    sender->answered(sender->arg, applied, sent->question);
+    return MCOMP_OK;
+}
+
+static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
+{
+    struct record_sender *sender = arg;
+    struct err err;
+    Mcomp__Copies__V1__Response *response = mcomp__copies__v1__response__unpack(NULL, bytes, body);
+    bool greeting = dialler_is_greeting(&sender->dialler, node);
+    enum mcomp_status code;
+    const Mcomp__Copies__V1__RecordsResult *result =
+        response && response->result_case == MCOMP__COPIES__V1__RESPONSE__RESULT_RECORDS ? response->records : NULL;
+    if (result && result->n_differ > 0)
+        sender->differ(sender->arg, result->differ, result->n_differ);
+    if (result && greeting) { /* what waits for the connection is a message without records, which it answers in the same way */
+        sender->sent[sender->last_id % SENDER_IN_FLIGHT_MAX].end = result->applied;
+        code = sender->greeted(sender->arg, result->follows, result->applied, &err);
+    } else if (result) {
+        code = take_answer(sender, response->id, result->applied, &err);
+    } else {
+        code = err_set(&err, MCOMP_FAILED_PRECONDITION, "%s", response && response->message[0] ? response->message : "it sends an unexpected answer");
+    }
+    mcomp__copies__v1__response__free_unpacked(response, NULL);
+    if (code != MCOMP_OK)
+        dialler_refuse(&sender->dialler, node, &err);
+    else if (greeting)
+        dialler_accept(&sender->dialler, node);
+}
+
+static void lost_cb(void *arg, uint32_t node UNUSED, const struct err *err)
+{
+    struct record_sender *sender = arg;
+    sender->anew = false;
+    sender->in_flight = 0;
+    sender->last_question = 0;
+    sender->lost(sender->arg, err);
+}
+
+/* ---- life ---- */
+
+bool record_sender_connect(struct record_sender *sender, const struct council_row *row)
+{
+    sender->reign = row->reign;
+    sender->row = row->entry;
+    return send_message(sender, 0, NULL, 0);
+}
+
+const char *record_sender_partner(const struct record_sender *sender)
+{
+    const struct config_node *node = &sender->config->node[sender->node];
+    return sender->side == COUNCIL_HOME ? node->second_address.text : node->address.text;
+}
+
+enum mcomp_status record_sender_open(struct record_sender *sender, struct ev_loop *loop, struct err *err)
+{
+    const struct dialler_calls calls = {.greet = greet, .frame = frame_cb, .lost = lost_cb, .arg = sender};
+    enum lookup_of partners = sender->side == COUNCIL_HOME ? LOOKUP_SECOND_PROCESSES : LOOKUP_HOME_PROCESSES;
+    return dialler_open(&sender->dialler, sender->config, partners, loop, ANSWER_BYTES_MAX, &calls, err);
+}

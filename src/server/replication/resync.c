@@ -1,0 +1,276 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/replication/resync.h"
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+
+#include "base/clock.h"
+#include "base/lock_guard.h"
+#include "base/log.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/segment.h"
+
+#define COMPARED 64u /* stripes, from one look at whether to go on to the next */
+#define SENT 16u     /* the same, of those that are sent */
+#define REST 12u     /* times as long as a step took, as long as the copy follows nothing */
+#define RARE_NS UINT64_C(50000) /* from one change to the next: for others who change less a rest is no longer than a step */
+#define REST_MAX_NS UINT64_C(100000000) /* a step takes long if the machine stands still, or the network is slow */
+#define BITS 64u
+_Static_assert(BITS % SENT == 0, "they are in one word of differs");
+
+struct resync {
+    struct segment *segment; /* borrowed */
+    void (*recorded)(void *arg);
+    void *arg;
+    uint32_t stripes;
+    _Atomic uint32_t followed; /* of them: changes are recorded. It was compared and not found different, or was sent */
+    uint64_t step_ns, step_others; /* when the thread's step of the work began, and segment_fill_others() then */
+    pthread_t thread;
+    pthread_mutex_t lock;    /* guards all that follows */
+    pthread_cond_t changed;
+    bool stopping;
+    bool wanted;             /* a copy is to be filled … */
+    bool busy;               /* … and the thread does so, or has not seen yet that it is not wanted any more */
+    uint64_t applied;        /* the copy has all records before it */
+    uint64_t end;            /* when it has those before this, it is whole; UINT64_MAX: not known yet */
+    _Atomic bool compares;   /* the copy may still say which stripes differ */
+    uint32_t *written;       /* behind differs; the thread's own: segment_fill_writes() of each stripe when the filling began */
+    uint64_t differs[];      /* a bit for each stripe. The thread's own when `compares` is over */
+};
+
+/** Wait until the copy has all records before `end`, and until that time. False: it is not wanted any more. */
+static bool wait_for(struct resync *resync, uint64_t end, uint64_t until_ns)
+{
+    LOCK_GUARD(&resync->lock);
+    while (resync->wanted && !resync->stopping && (resync->applied < end || clock_mono_ns() < until_ns))
+        (void)clock_cond_wait(&resync->changed, &resync->lock, resync->applied < end ? UINT64_MAX : until_ns);
+    return resync->wanted && !resync->stopping;
+}
+
+static void begin_step(struct resync *resync)
+{
+    resync->step_ns = clock_mono_ns();
+    resync->step_others = segment_fill_others(resync->segment);
+}
+
+/** For how long both processes leave the processors to others after a step, in which these have changed the segment so often. The more stripes the copy
+ *  follows, the more their changes cost. So time is taken where it costs least: the rests are longest at first, and end when the copy follows all. */
+static uint64_t rest_ns(const struct resync *resync, uint64_t took_ns, uint64_t changes)
+{
+    uint64_t all = resync->stripes, followed = atomic_load(&resync->followed), left = followed < all ? all - followed : 0;
+    uint64_t rest_ns = took_ns * REST * left / all * left / all, most_ns = changes * RARE_NS > took_ns ? changes * RARE_NS : took_ns;
+    most_ns = most_ns < REST_MAX_NS ? most_ns : REST_MAX_NS;
+    return rest_ns < most_ns ? rest_ns : most_ns;
+}
+
+/** If others have changed the segment meanwhile, wait until the copy has all, and rest. False: it is not wanted any more. */
+static bool end_step(struct resync *resync)
+{
+    uint64_t changes = segment_fill_others(resync->segment) - resync->step_others;
+    if (changes == 0)
+        return wait_for(resync, 0, 0);
+    if (!wait_for(resync, segment_changes_end(resync->segment), 0))
+        return false;
+    uint64_t now_ns = clock_mono_ns();
+    return wait_for(resync, 0, now_ns + rest_ns(resync, now_ns - resync->step_ns, changes));
+}
+
+/** Let the copy say which stripes differ. False: it is not wanted any more, or cannot be filled. */
+static bool compare(struct resync *resync)
+{
+    uint64_t key = 0;
+    struct err err;
+    while (key == 0)
+        if (getrandom(&key, sizeof key, 0) != (ssize_t)sizeof key)
+            return false;
+    for (uint32_t first = 0; first < resync->stripes; first += COMPARED) {
+        uint32_t count = resync->stripes - first < COMPARED ? resync->stripes - first : COMPARED;
+        begin_step(resync);
+        atomic_fetch_add(&resync->followed, count); /* first: resync_note() takes from it */
+        if (segment_fill_compare(resync->segment, key, first, count, &err) != MCOMP_OK) {
+            log_err(LOG_ERROR, "copies", "fill", "", &err);
+            return false;
+        }
+        if (!end_step(resync))
+            return false;
+    }
+    return wait_for(resync, segment_changes_end(resync->segment), 0);
+}
+
+/** Send those of SENT stripes that differ and were written at most so often. Returns how many. */
+static uint32_t send_some(struct resync *resync, uint32_t first, uint32_t writes)
+{
+    struct segment *segment = resync->segment;
+    uint32_t sent = 0;
+    for (uint64_t bits = resync->differs[first / BITS] >> first % BITS & ((UINT64_C(1) << SENT) - 1); bits; bits &= bits - 1) {
+        uint32_t stripe = first + (uint32_t)__builtin_ctzll(bits);
+        if (segment_fill_writes(segment, stripe) - resync->written[stripe] > writes)
+            continue;
+        segment_fill_stripe(segment, stripe);
+        resync->differs[first / BITS] &= ~(UINT64_C(1) << stripe % BITS);
+        atomic_fetch_add(&resync->followed, 1);
+        sent++;
+    }
+    return sent;
+}
+
+/** Returns how many stripes were sent: each once. Those that are written most come last, for when the copy has them, it needs all that is written to them. */
+static uint32_t send_stripes(struct resync *resync)
+{
+    uint32_t sent = 0, differ = resync->stripes - atomic_load(&resync->followed);
+    for (uint32_t writes = 0; sent < differ; writes = 16 * writes + 15) { /* up to UINT32_MAX */
+        for (uint32_t first = 0; first < resync->stripes; first += SENT) {
+            begin_step(resync);
+            uint32_t now = send_some(resync, first, writes);
+            sent += now;
+            if (now > 0 && !end_step(resync))
+                return sent;
+        }
+    }
+    return sent;
+}
+
+static void fill(struct resync *resync)
+{
+    struct segment *segment = resync->segment;
+    uint64_t begin_ns = clock_mono_ns();
+    char keys[96];
+    atomic_store(&resync->followed, 0);
+    for (uint32_t stripe = 0; stripe < resync->stripes; stripe++)
+        resync->written[stripe] = segment_fill_writes(segment, stripe);
+    segment_fill_begin(segment);
+    if (!compare(resync))
+        return;
+    pthread_mutex_lock(&resync->lock);
+    resync->compares = false;
+    pthread_mutex_unlock(&resync->lock);
+    uint32_t sent = send_stripes(resync);
+    segment_fill_sessions(segment);
+    if (!wait_for(resync, 0, 0))
+        return;
+    segment_fill_end(segment);
+    uint64_t end = segment_changes_end(segment);
+    pthread_mutex_lock(&resync->lock);
+    resync->end = end;
+    pthread_mutex_unlock(&resync->lock);
+    resync->recorded(resync->arg);
+    snprintf(keys, sizeof keys, "stripes=%" PRIu32 " sent=%" PRIu32 " took_ms=%" PRIu64, resync->stripes, sent, (clock_mono_ns() - begin_ns) / 1000000);
+    log_line(LOG_INFO, "copies", "fill", keys, "the partner is sent the last of what it needs");
+}
+
+static void *resync_main(void *arg)
+{
+    struct resync *resync = arg;
+    (void)pthread_setname_np(pthread_self(), "filler");
+    pthread_mutex_lock(&resync->lock);
+    while (!resync->stopping) {
+        if (!resync->busy) {
+            pthread_cond_wait(&resync->changed, &resync->lock);
+            continue;
+        }
+        pthread_mutex_unlock(&resync->lock);
+        fill(resync);
+        pthread_mutex_lock(&resync->lock);
+        resync->busy = false;
+    }
+    pthread_mutex_unlock(&resync->lock);
+    return NULL;
+}
+
+uint64_t resync_filled(const struct resync *resync)
+{
+    uint64_t size = segment_size(resync->segment), part = size / resync->stripes * atomic_load(&resync->followed);
+    return atomic_load(&resync->compares) ? 0 : part < size ? part : size;
+}
+
+/* ---- the partner's thread ---- */
+
+bool resync_is_busy(struct resync *resync)
+{
+    LOCK_GUARD(&resync->lock);
+    return resync->busy;
+}
+
+void resync_begin(struct resync *resync)
+{
+    LOCK_GUARD(&resync->lock);
+    MC_ASSERT(!resync->busy);
+    resync->compares = resync->wanted = resync->busy = true;
+    resync->applied = 0;
+    resync->end = UINT64_MAX;
+    memset(resync->differs, 0, (resync->stripes / BITS + 1) * sizeof *resync->differs);
+    pthread_cond_signal(&resync->changed);
+}
+
+void resync_note(struct resync *resync, const uint32_t *stripes, size_t count)
+{
+    LOCK_GUARD(&resync->lock);
+    for (size_t i = 0; i < count && resync->wanted && resync->compares; i++) {
+        uint64_t *word = &resync->differs[stripes[i] / BITS], bit = UINT64_C(1) << stripes[i] % BITS;
+        if (stripes[i] >= resync->stripes || *word & bit)
+            continue;
+        *word |= bit;
+        atomic_fetch_sub(&resync->followed, 1);
+        segment_fill_differs(resync->segment, stripes[i]);
+    }
+}
+
+bool resync_applied(struct resync *resync, uint64_t applied)
+{
+    LOCK_GUARD(&resync->lock);
+    resync->applied = applied;
+    bool whole = resync->wanted && applied >= resync->end;
+    pthread_cond_signal(&resync->changed);
+    return whole;
+}
+
+void resync_cancel(struct resync *resync)
+{
+    LOCK_GUARD(&resync->lock);
+    resync->wanted = false;
+    pthread_cond_signal(&resync->changed);
+}
+
+/* ---- life ---- */
+
+static void resync_free(struct resync *resync)
+{
+    pthread_cond_destroy(&resync->changed);
+    pthread_mutex_destroy(&resync->lock);
+    free(resync);
+}
+
+enum mcomp_status resync_start(struct resync **out, struct segment *segment, void (*recorded)(void *arg), void *arg, struct err *err)
+{
+    uint32_t stripes = segment_stripes(segment), words = stripes / BITS + 1;
+    struct resync *resync = calloc(1, sizeof *resync + words * sizeof *resync->differs + stripes * sizeof *resync->written);
+    if (!resync)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the filling of the second copy");
+    *resync = (struct resync){.segment = segment, .recorded = recorded, .arg = arg, .stripes = stripes, .written = (uint32_t *)(resync->differs + words)};
+    pthread_mutex_init(&resync->lock, NULL);
+    clock_cond_init(&resync->changed);
+    int rc = pthread_create(&resync->thread, NULL, resync_main, resync);
+    if (rc != 0) {
+        resync_free(resync);
+        return err_thread(err, rc, "start the thread that fills the second copy");
+    }
+    *out = resync;
+    return MCOMP_OK;
+}
+
+void resync_stop(struct resync *resync)
+{
+    if (!resync)
+        return;
+    pthread_mutex_lock(&resync->lock);
+    resync->stopping = true;
+    pthread_cond_signal(&resync->changed);
+    pthread_mutex_unlock(&resync->lock);
+    pthread_join(resync->thread, NULL);
+    resync_free(resync);
+}

@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/replication/spin_for_backup.h"
+
+#include "base/clock.h"
+#include "server/conn/conn.h"
+#include "server/conn/io_thread.h"
+#include "server/replication/primary.h"
+
+/** Answers wait still. Is it worth to look again? */
+static bool goes_on(struct io_thread *io)
+{
+    struct spin *spin = &io->spin_for_backup.spin;
+    if (ev_pending_count(io->loop) > 0 || !spin->began_ns) /* there is other work to do before the next look, or something was confirmed */
+        return spin_begin(spin, clock_mono_ns());
+    return spin_again(spin, clock_mono_ns());
+}
+
+static void turn_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
+{
+    struct io_thread *io = watcher->data;
+    struct primary *primary = io->server->node.primary;
+    primary_look(primary);
+    io->spin_for_backup.go_on(io);
+    if (!LIST_EMPTY(&io->awaiting) && goes_on(io))
+        return;
+    ev_idle_stop(loop, watcher);
+    atomic_store(&io->spin_for_backup.on, false);
+    io->spin_for_backup.go_on(io); /* what is confirmed from now on is told; what was before is seen here */
+    if (!LIST_EMPTY(&io->awaiting) && !ev_is_active(watcher))
+        primary_look_no_more(primary);
+}
+
+void spin_for_backup_open(struct io_thread *io, void (*go_on)(struct io_thread *io))
+{
+    io->spin_for_backup.go_on = go_on;
+    ev_idle_init(&io->spin_for_backup.turn, turn_cb);
+    ev_set_priority(&io->spin_for_backup.turn, EV_MAXPRI); /* in each turn of the loop, whatever clients want */
+    io->spin_for_backup.turn.data = io;
+}
+
+bool spin_for_backup_begin(struct io_thread *io)
+{
+    struct spin_for_backup *spin_for_backup = &io->spin_for_backup;
+    if (ev_is_active(&spin_for_backup->turn))
+        return true;
+    if (!io->server->node.primary || primary_mode(io->server->node.primary) != PARTNER_PAIRED)
+        return false;
+    if (spin_for_backup->spin.began_ns || !spin_begin(&spin_for_backup->spin, clock_mono_ns()))
+        return false;
+    atomic_store(&spin_for_backup->on, true);
+    ev_idle_start(io->loop, &spin_for_backup->turn);
+    return true;
+}
+
+void spin_for_backup_end(struct io_thread *io)
+{
+    if (io->spin_for_backup.spin.began_ns)
+        spin_end(&io->spin_for_backup.spin, clock_mono_ns());
+}

@@ -1,0 +1,353 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/request/execute.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/text.h"
+#include "net/wire/plain.h"
+#include "server/conn/buffers.h"
+#include "server/conn/tenants.h"
+#include "server/journal/writer.h"
+#include "server/request/feed.h"
+#include "storage/segment/changes/journaled.h"
+#include "storage/segment/txn/transaction.h"
+
+#define DIRECT_READ_BYTES (16u << 10) /* reads from here on are sent from the segment without another copy, … */
+#define DIRECT_READ_MAX (4u << 20)    /* … up to here: what the socket does not accept is copied, and the thread's other clients wait meanwhile */
+
+void execute_prefetch(const struct node *node, const struct wire_request *request)
+{
+    uint64_t offset = request->address - node->base;
+    if (request->txn)
+        prefetch_items(node, request->txn);
+    else if (offset < node->size && request->op == WIRE_OP_READ)
+        segment_prefetch(node->segment, offset);
+    else if (offset < node->size)
+        segment_prefetch_write(node->segment, offset);
+}
+
+/** Out of line, so that others do not pay for it where there is no log. */
+static __attribute__((noinline)) void log_and_count(const struct executor *with, const struct wire_request *request, const struct reply *reply,
+                                                    uint64_t payload)
+{
+    bool done = reply->status == MCOMP_OK;
+    oplog_record(with->node->oplog, with->writer, &reply->caller->client, request, done && reply->aborted ? MCOMP_ABORTED : reply->status);
+    traffic_count_request(reply->caller->traffic, request, done && !reply->aborted, payload);
+}
+
+static ALWAYS_INLINE void count(const struct executor *with, const struct wire_request *request, const struct reply *reply, uint64_t payload)
+{
+    bool done = reply->status == MCOMP_OK;
+    stats_count(with->stats, request->op, reply->status, done ? payload : 0);
+    if (with->node->oplog)
+        log_and_count(with, request, reply, payload);
+    else
+        traffic_count_request(reply->caller->traffic, request, done && !reply->aborted, payload);
+}
+
+void execute_count(const struct executor *with, const struct wire_request *request, const struct reply *reply, uint64_t payload)
+{
+    count(with, request, reply, payload);
+}
+
+/* ---- one request ---- */
+
+/** A long read is sent from the segment's own memory, unless a writer is in the range. */
+static enum executed read_directly(const struct node *node, const struct wire_request *request, struct reply *reply)
+{
+    if (buffers_are_full(node->buffers, &reply->caller->tenant->buffered))
+        return reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, buffers_full_text(node->buffers));
+    reply->data = segment_hold_try(node->segment, request->address - node->base, request->length);
+    if (!reply->data)
+        return EXECUTED_WORKER;
+    reply->data_bytes = request->length;
+    return reply_end(reply, wire_put_read_result_header(reply->at, request->id, request->length));
+}
+
+/** Is it for a worker, whatever is in its way? */
+static inline bool is_long(const struct node *node, const struct operation *operation, uint64_t payload)
+{
+    return operation->is & OP_SLOW || (payload > node->inline_max && !(operation->is & (OP_AT_ONCE | OP_KEPT)));
+}
+
+static ALWAYS_INLINE enum executed run(const struct executor *with, const struct wire_request *request, uint64_t payload,
+                                       struct reply *reply)
+{
+    const struct operation *operation = &server_operations[request->op];
+    if (!with->may_sleep) {
+        if (request->op == WIRE_OP_READ && payload >= DIRECT_READ_BYTES && payload <= DIRECT_READ_MAX && !journal_writer_refuses(with->node->journal))
+            return read_directly(with->node, request, reply);
+        if (is_long(with->node, operation, payload))
+            return EXECUTED_WORKER;
+    }
+    if ((uint64_t)(reply->limit - reply->at) < operation->reply(request)) {
+        MC_ASSERT(!with->may_sleep);
+        return EXECUTED_WORKER;
+    }
+    enum executed executed = operation->run(with, request, reply);
+    while (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_LINE && !segment_met_lock(with->node->segment, &reply->wait.place, &reply->wait.writes))
+        executed = with->may_sleep ? operation->run(with, request, reply) : EXECUTED_WORKER;
+    return executed;
+}
+
+static enum executed refuse(const struct executor *with, const struct wire_request *request, struct reply *reply,
+                            enum mcomp_status status, const char *text)
+{
+    (void)reply_fail(with->node, request, reply, status, text);
+    execute_count(with, request, reply, 0);
+    return EXECUTED_DONE;
+}
+
+/** Out of line, so that other requests do not pay for the text on the stack. */
+static __attribute__((noinline)) enum executed refuse_while_restoring(const struct executor *with,
+                                                                      const struct wire_request *request, struct reply *reply)
+{
+    char text[RESTORING_TEXT_BYTES];
+    return refuse(with, request, reply, MCOMP_UNAVAILABLE, restore_gate_text(with->node->gate, text));
+}
+
+static __attribute__((noinline)) enum executed refuse_without_journal(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    struct journal_writer_status status;
+    char text[REPLY_TEXT_BYTES], problem[REPLY_TEXT_BYTES - 128];
+    journal_writer_get_status(with->node->journal, &status);
+    text_show(problem, sizeof problem, status.problem, strlen(status.problem)); /* it names a file */
+    snprintf(text, sizeof text, "nothing was done, since the node cannot write its journal, and it tries again each second: %s", problem);
+    reply->position = 0;
+    return refuse(with, request, reply, MCOMP_RESOURCE_EXHAUSTED, text);
+}
+
+/** May it make a dictionary, a queue or a log? */
+static bool makes_part(const struct wire_request *request)
+{
+    return request->full->open_part->dict || request->full->open_part->jobs || request->full->open_part->log;
+}
+
+static uint64_t position_of_part(const struct node *node, const Mcomp__V1__Part *part)
+{
+    return segment_journal_seen(node->segment, part->address - node->base, part->length);
+}
+
+static bool only_reads(const struct wire_txn *multi)
+{
+    return multi->of_kind[TXN_ITEM_READ] == multi->item_count;
+}
+
+static uint64_t position_of_reads(const struct node *node, const struct wire_txn *multi)
+{
+    uint64_t position = 0;
+    for (const struct txn_item *item = multi->items; item < multi->items + multi->item_count; item++) {
+        uint64_t seen = segment_journal_seen(node->segment, item->address - node->base, item->length);
+        position = seen > position ? seen : position;
+    }
+    return position;
+}
+
+/** Reads wait only for what they have seen, and not for what others write elsewhere. What tells only of the server does not wait, so that it also answers while
+ *  the disk does not. */
+static __attribute__((noinline)) uint64_t position_of(const struct node *node, const struct wire_request *request, const struct reply *reply)
+{
+    switch (request->op) {
+    case WIRE_OP_HELLO:
+    case WIRE_OP_STATUS:
+    case WIRE_OP_STATS:
+    case WIRE_OP_DIAGNOSE:
+    case WIRE_OP_CLIENTS:
+    case WIRE_OP_END_CLIENTS:
+    case WIRE_OP_NEW_REGION_EPOCH: return 0; /* memory from the journal has another one */
+    case WIRE_OP_KEEP_OWNER: return request->full->keep_owner->end ? UINT64_MAX : 0; /* its locks are on the disk. A slow one must not cost them */
+    case WIRE_OP_RECOVER: return request->full->recover->choice || request->full->recover->back_file ? UINT64_MAX : 0;
+    case WIRE_OP_READ: return segment_journal_seen(node->segment, request->address - node->base, request->length);
+    case WIRE_OP_MULTI: return only_reads(request->txn) ? position_of_reads(node, request->txn) : UINT64_MAX;
+    case WIRE_OP_DICT_GET:
+    case WIRE_OP_LOG_READ: return reply->position; /* they know what they have seen */
+    case WIRE_OP_DICT_SCAN: return position_of_part(node, request->full->dict_scan->part);
+    case WIRE_OP_JOB_SCAN: return position_of_part(node, request->full->job_scan->part);
+    case WIRE_OP_OPEN_PART: return makes_part(request) ? UINT64_MAX : position_of_part(node, request->full->open_part->part);
+    default: return UINT64_MAX;
+    }
+}
+
+/** Would it change something? */
+static bool changes(const struct wire_request *request)
+{
+    switch (request->op) {
+    case WIRE_OP_DECIDE: return false; /* decisions about transactions must go on: lines on other nodes would stay locked */
+    case WIRE_OP_OPEN_SESSION: return true; /* it is only for changes */
+    case WIRE_OP_OPEN_PART: return makes_part(request);
+    case WIRE_OP_MULTI: return !only_reads(request->txn);
+    default: return server_operations[request->op].is & OP_CHANGES;
+    }
+}
+
+static inline bool lacks_journal(const struct node *node, const struct wire_request *request)
+{
+    return journal_writer_refuses(node->journal) && changes(request);
+}
+
+/** The disk takes nothing, and it lacks what this reply tells. To say so is better than to say nothing. */
+static __attribute__((noinline)) bool tells_too_much(const struct node *node, const struct wire_request *request, const struct reply *reply)
+{
+    if (!journal_writer_refuses(node->journal) || reply->status != MCOMP_OK || reply->data)
+        return false;
+    switch (request->op) {
+    case WIRE_OP_READ:
+    case WIRE_OP_MAP:
+    case WIRE_OP_DICT_GET:
+    case WIRE_OP_DICT_SCAN:
+    case WIRE_OP_JOB_SCAN:
+    case WIRE_OP_LOG_READ:
+    case WIRE_OP_OPEN_PART: break;
+    case WIRE_OP_MULTI:
+        if (!only_reads(request->txn))
+            return false;
+        break;
+    default: return false;
+    }
+    struct feed_ticket ticket = feed_ask(node->feed, reply->position == UINT64_MAX ? feed_position(node->feed) : reply->position, false);
+    return !feed_has_confirmed(node->feed, &ticket);
+}
+
+enum executed execute(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const struct node *node = with->node;
+    const struct operation *operation = &server_operations[request->op];
+    struct err err;
+    uint32_t ticket = 0;
+    reply->data = NULL;
+    reply->status = MCOMP_OK;
+    reply->aborted = false;
+    reply->position = UINT64_MAX;
+    enum mcomp_status code = op_check(node, reply->caller, request, &err);
+    if (code != MCOMP_OK)
+        return refuse(with, request, reply, code, err.text);
+    if (lacks_journal(node, request))
+        return refuse_without_journal(with, request, reply);
+    if (operation->is & OP_GUARDED && !(ticket = restore_gate_enter(node->gate, with->writer)))
+        return refuse_while_restoring(with, request, reply);
+    if (is_old_epoch(node, request->region_epoch)) {
+        if (ticket)
+            restore_gate_leave(node->gate, with->writer, ticket);
+        return refuse(with, request, reply, MCOMP_ABORTED, OLD_EPOCH_TEXT);
+    }
+    /* No client sees bytes that a restore is replacing. */
+    MC_ASSERT(!MC_DEBUG || !ticket || segment_restore_get(node->segment, &(struct segment_restore){0}) == SEGMENT_RESTORE_NONE);
+    if (operation->is & OP_RESTORES && reply->caller->claim)
+        restore_gate_claim(node->gate, reply->caller->claim, request->operand);
+    uint64_t payload = operation->payload(request);
+    uint8_t *begin = reply->at;
+    bool is_told = true;
+    enum executed executed = run(with, request, payload, reply);
+    if (__builtin_expect(node->journal != NULL, 0)) {
+        reply->position = position_of(node, request, reply);
+        is_told = executed != EXECUTED_DONE || !tells_too_much(node, request, reply);
+    }
+    if (executed == EXECUTED_DONE && is_told)
+        count(with, request, reply, payload);
+    if (reply->data)
+        reply->ticket = ticket;
+    else if (ticket)
+        restore_gate_leave(node->gate, with->writer, ticket);
+    if (__builtin_expect(is_told, 1))
+        return executed;
+    reply->at = begin;
+    return refuse_without_journal(with, request, reply);
+}
+
+void execute_sent(const struct executor *with, const struct wire_request *request, const struct reply *reply)
+{
+    segment_release(with->node->segment, request->address - with->node->base, request->length);
+    restore_gate_leave(with->node->gate, with->writer, reply->ticket);
+}
+
+enum executed execute_refusal(const struct executor *with, const struct wire_request *request, struct reply *reply,
+                              enum mcomp_status status, const char *text)
+{
+    bool may_come_again = status == MCOMP_RESOURCE_EXHAUSTED || (status == MCOMP_UNAVAILABLE && waiting_is_watching(reply->wait.kind));
+    if (may_come_again || !(server_operations[request->op].is & OP_RECORDED))
+        return refuse(with, request, reply, status, text);
+    uint32_t ticket = restore_gate_enter(with->node->gate, with->writer);
+    if (!ticket)
+        return refuse_while_restoring(with, request, reply);
+    enum executed executed = refuse_items(with, request, reply, status, text);
+    MC_ASSERT(executed == EXECUTED_DONE); /* to record this takes no lock that requests wait for */
+    execute_count(with, request, reply, 0);
+    restore_gate_leave(with->node->gate, with->writer, ticket);
+    return executed;
+}
+
+/* ---- short reads and writes ---- */
+
+/** What was done, for the statistics. */
+struct tally {
+    uint32_t count;
+    uint64_t bytes;
+};
+
+static ALWAYS_INLINE void add(struct tally *tally, uint64_t bytes)
+{
+    tally->count++;
+    tally->bytes += bytes;
+}
+
+static ALWAYS_INLINE void count_short(const struct executor *with, const struct caller *caller, enum wire_op op, const struct tally *tally)
+{
+    if (tally->count == 0)
+        return;
+    stats_count_many(with->stats, op, tally->count, tally->bytes);
+    traffic_count(caller->traffic, op == WIRE_OP_READ ? TRAFFIC_READS : TRAFFIC_WRITES, tally->count, tally->bytes);
+}
+
+/** The longest range that is read or written here. */
+static uint64_t longest(const struct node *node)
+{
+    uint64_t bytes = DIRECT_READ_BYTES - 1;
+    bytes = bytes < node->max_message ? bytes : node->max_message;
+    return bytes < node->inline_max ? bytes : node->inline_max;
+}
+
+/** The reply, up to the data of a Read. */
+static ALWAYS_INLINE uint8_t *begin_reply(const struct request *request, uint8_t *out)
+{
+    const struct wire_request *message = &request->message;
+    if (request->id_bytes)
+        return wire_put_short_result(out, request->body, request->id_bytes, message);
+    return message->op == WIRE_OP_READ ? wire_put_read_result_header(out, message->id, message->length) : wire_put_write_result(out, message->id);
+}
+
+unsigned execute_short(const struct executor *with, const struct request *request, unsigned count, struct reply *reply)
+{
+    const struct node *node = with->node;
+    const struct caller *caller = reply->caller;
+    uint32_t ticket = restore_gate_enter(node->gate, with->writer);
+    if (!ticket)
+        return 0;
+    uint64_t length_max = longest(node);
+    uint8_t *out = reply->at;
+    struct tally reads = {0}, writes = {0};
+    unsigned done = 0;
+    struct err refusal; /* execute() tells it */
+    for (; done < count && is_plain(node, request); done++, request++) {
+        const struct wire_request *message = &request->message;
+        uint64_t offset = message->address - node->base, length = message->length;
+        if (offset >= node->size || length > node->size - offset || length > length_max || (size_t)(reply->limit - out) < WIRE_HEADER_BYTES + length)
+            break;
+        bool reads_it = message->op == WIRE_OP_READ;
+        if (caller->rights && rights_check(caller->rights, !reads_it, message->address, message->address + length, &refusal) != MCOMP_OK)
+            break;
+        uint8_t *data = begin_reply(request, out);
+        if ((reads_it ? segment_read(node->segment, offset, length, data, false)
+                      : segment_write(node->segment, with->writer, offset, length, message->data, false)) != SEGMENT_DONE)
+            break;
+        if (node->oplog)
+            oplog_record(node->oplog, with->writer, &caller->client, message, MCOMP_OK);
+        out = data + (reads_it ? length : 0);
+        add(reads_it ? &reads : &writes, length);
+    }
+    reply->at = out;
+    restore_gate_leave(node->gate, with->writer, ticket);
+    count_short(with, caller, WIRE_OP_READ, &reads);
+    count_short(with, caller, WIRE_OP_WRITE, &writes);
+    return done;
+}

@@ -1,0 +1,255 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Why no reply leaves too early, and none waits for ever, when a receiver becomes awaited while a reply is about to leave:
+ *
+ *    a reply                                     a receiver
+ *    1  position of its records                  a  awaited = true
+ *    2  is any receiver awaited? No: it leaves   b  the position that the receiver must have before it counts
+ *    3  takes a question                         c  answers all questions up to now
+ *    4  is it awaited now? Yes: hurry it
+ *
+ * If 2 comes before a, the reply leaves, and b is not before 1: the receiver gets its records before it counts. Otherwise the reply waits. If 4 comes before a,
+ * the receiver is not hurried for this question, but 3 comes before c, so it answers the question all the same. */
+#include "server/request/feed.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/lock_guard.h"
+#include "config/config.h"
+#include "storage/segment/changes/changes.h"
+
+#define ROOM_BYTES (UINT64_C(64) << 20) /* of records that a receiver does not have yet; more where messages are long */
+
+struct feed {
+    struct feed_options options;
+    struct receiver *receivers; /* constant once the segment is in use */
+    pthread_mutex_t lock;       /* guards: which receivers take records, and what is dropped */
+    pthread_mutex_t wait_lock;
+    pthread_cond_t changed;
+    _Atomic uint32_t waiting;
+    _Atomic bool stopping, over;
+    _Alignas(64) _Atomic uint64_t questions;
+};
+
+/* ---- receivers ---- */
+
+static void look_whether_all_are_needed(struct feed *feed)
+{
+    bool all = false;
+    for (const struct receiver *at = feed->receivers; at; at = at->next)
+        all |= at->takes && at->needs_all;
+    segment_changes_need_all(feed->options.segment, all);
+}
+
+/** Drop what all receivers have. False: there is none. */
+static bool drop(struct feed *feed)
+{
+    uint64_t until = UINT64_MAX;
+    for (const struct receiver *at = feed->receivers; at; at = at->next)
+        if (at->takes && atomic_load(&at->taken) < until)
+            until = atomic_load(&at->taken);
+    if (until != UINT64_MAX)
+        segment_changes_drop(feed->options.segment, until);
+    return until != UINT64_MAX;
+}
+
+void feed_add(struct feed *feed, struct receiver *receiver)
+{
+    receiver->next = feed->receivers;
+    feed->receivers = receiver;
+}
+
+uint64_t feed_begin(struct feed *feed, struct receiver *receiver, bool has_all)
+{
+    LOCK_GUARD(&feed->lock);
+    MC_ASSERT(!receiver->takes);
+    receiver->takes = true;
+    look_whether_all_are_needed(feed);
+    uint64_t first = segment_changes_start(feed->options.segment, has_all || receiver->needs_all);
+    atomic_store(&receiver->taken, first);
+    atomic_store(&receiver->has, first);
+    return first;
+}
+
+static void leave(struct feed *feed, struct receiver *receiver, void (*when_none_is_left)(struct segment *segment))
+{
+    LOCK_GUARD(&feed->lock);
+    receiver->takes = false;
+    look_whether_all_are_needed(feed);
+    if (!drop(feed))
+        when_none_is_left(feed->options.segment);
+}
+
+void feed_end(struct feed *feed, struct receiver *receiver)
+{
+    leave(feed, receiver, segment_changes_stop);
+}
+
+void feed_abandon(struct feed *feed, struct receiver *receiver)
+{
+    leave(feed, receiver, segment_changes_abandon);
+}
+
+void feed_tell(struct feed *feed)
+{
+    if (atomic_load(&feed->waiting)) {
+        pthread_mutex_lock(&feed->wait_lock);
+        pthread_cond_broadcast(&feed->changed);
+        pthread_mutex_unlock(&feed->wait_lock);
+    }
+    feed->options.confirmed(feed->options.arg);
+}
+
+void feed_advance(struct feed *feed, struct receiver *receiver)
+{
+    pthread_mutex_lock(&feed->lock);
+    (void)drop(feed);
+    pthread_mutex_unlock(&feed->lock);
+    if (atomic_load(&receiver->awaited))
+        feed_tell(feed);
+}
+
+uint64_t feed_await(struct feed *feed, struct receiver *receiver)
+{
+    atomic_store(&receiver->awaited, true);
+    return feed_position(feed);
+}
+
+void feed_await_no_more(struct receiver *receiver)
+{
+    atomic_store(&receiver->awaited, false);
+}
+
+uint64_t feed_questions(const struct feed *feed)
+{
+    return atomic_load(&feed->questions);
+}
+
+/* ---- what waits ---- */
+
+uint64_t feed_position(const struct feed *feed)
+{
+    return segment_changes_end(feed->options.segment);
+}
+
+/** May a reply leave before this receiver has its records? */
+static bool is_lax(const struct receiver *receiver)
+{
+    uint64_t until_ns = atomic_load_explicit(&receiver->lax_until_ns, memory_order_relaxed);
+    return until_ns != 0 && clock_coarse_ns() < until_ns;
+}
+
+/** all: also those that replies may be ahead of. */
+static bool is_any_awaited(const struct feed *feed, bool all)
+{
+    for (const struct receiver *at = feed->receivers; at; at = at->next)
+        if (atomic_load(&at->awaited) && (all || !is_lax(at)))
+            return true;
+    return false;
+}
+
+static struct feed_ticket ask(struct feed *feed, uint64_t position, bool spins, bool all)
+{
+    if (!is_any_awaited(feed, all) && !atomic_load(&feed->over))
+        return (struct feed_ticket){0};
+    struct feed_ticket ticket = {position, atomic_fetch_add(&feed->questions, 1) + 1};
+    for (struct receiver *at = feed->receivers; at; at = at->next)
+        if (atomic_load(&at->awaited))
+            at->hurry(at, spins);
+    return ticket;
+}
+
+struct feed_ticket feed_ask(struct feed *feed, uint64_t position, bool spins)
+{
+    return ask(feed, position, spins, false);
+}
+
+struct feed_ticket feed_ask_all(struct feed *feed, uint64_t position, bool spins)
+{
+    return ask(feed, position, spins, true);
+}
+
+bool feed_has_confirmed(const struct feed *feed, const struct feed_ticket *ticket)
+{
+    if (ticket->question == 0)
+        return true;
+    for (const struct receiver *at = feed->receivers; at; at = at->next)
+        if (atomic_load(&at->awaited) && (atomic_load(&at->answered) < ticket->question || atomic_load(&at->has) < ticket->position))
+            return false;
+    return !atomic_load(&feed->over);
+}
+
+bool feed_wait(struct feed *feed)
+{
+    if (!feed)
+        return true;
+    struct feed_ticket ticket = ask(feed, feed_position(feed), false, true);
+    if (feed_has_confirmed(feed, &ticket))
+        return true;
+    LOCK_GUARD(&feed->wait_lock);
+    atomic_fetch_add(&feed->waiting, 1); /* and look: whatever confirms later sees it */
+    bool confirmed;
+    while (!(confirmed = feed_has_confirmed(feed, &ticket)) && !atomic_load(&feed->stopping) && !atomic_load(&feed->over))
+        pthread_cond_wait(&feed->changed, &feed->wait_lock);
+    atomic_fetch_sub(&feed->waiting, 1);
+    return confirmed;
+}
+
+static void end_waiting(struct feed *feed, _Atomic bool *why)
+{
+    LOCK_GUARD(&feed->wait_lock);
+    atomic_store(why, true);
+    pthread_cond_broadcast(&feed->changed);
+}
+
+void feed_begin_stop(struct feed *feed)
+{
+    if (feed)
+        end_waiting(feed, &feed->stopping);
+}
+
+void feed_set_over(struct feed *feed)
+{
+    end_waiting(feed, &feed->over);
+}
+
+bool feed_is_over(const struct feed *feed)
+{
+    return atomic_load(&feed->over);
+}
+
+/* ---- life ---- */
+
+uint64_t feed_room(const struct config *config)
+{
+    uint64_t least = changes_room_min(config->server.max_message < config->segment_size ? config->server.max_message : config->segment_size);
+    return least > ROOM_BYTES ? least : ROOM_BYTES;
+}
+
+enum mcomp_status feed_open(struct feed **out, const struct feed_options *options, struct err *err)
+{
+    enum mcomp_status code = segment_changes_open(options->segment, feed_room(options->config), options->ring, err);
+    if (code != MCOMP_OK)
+        return code;
+    struct feed *feed = aligned_alloc(_Alignof(struct feed), sizeof *feed);
+    if (!feed)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for records of changes");
+    *feed = (struct feed){.options = *options};
+    pthread_mutex_init(&feed->lock, NULL);
+    pthread_mutex_init(&feed->wait_lock, NULL);
+    pthread_cond_init(&feed->changed, NULL);
+    *out = feed;
+    return MCOMP_OK;
+}
+
+void feed_close(struct feed *feed)
+{
+    if (!feed)
+        return;
+    pthread_cond_destroy(&feed->changed);
+    pthread_mutex_destroy(&feed->wait_lock);
+    pthread_mutex_destroy(&feed->lock);
+    free(feed);
+}

@@ -1,0 +1,488 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/request/lock_service.h"
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/le.h"
+#include "base/lock_guard.h"
+#include "core/locks/owners.h"
+#include "server/conn/io_thread.h"
+#include "server/recovery/lost_memory.h"
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/changes/journaled.h"
+
+#define BYTES_MAX (128u << 20)     /* of memory for owners, locks and waiting requests */
+/* The end of the last server ended all connections, which their clients noticed. They are given longer than after the end of one, since all come at once. A
+ * client that was cut off by the network meanwhile has no lease any more: its fence keeps it from doing harm. */
+#define GRACE_NS UINT64_C(5000000000)
+#define TICKET_BYTES 10u        /* of a varint */
+#define CLOSED_NS 50000000u        /* between two looks whether a restore is over */
+
+struct lock_service {
+    const struct node *node; /* borrowed */
+    pthread_mutex_t lock;    /* guards all that follows */
+    struct owners *owners;
+    struct alarm tick;       /* rings when something is due */
+    uint64_t tick_ns;        /* when it is set; UINT64_MAX: it is not */
+    uint64_t closed_until_ns;
+    bool stopping;
+    uint32_t writer;         /* of the call that is under way */
+    uint64_t busy;           /* address of a word that another writer was at; 0: there is none */
+};
+
+/* ---- checks ---- */
+
+static enum mcomp_status check_lock_word(const struct node *node, uint64_t address, struct err *err)
+{
+    if (address % ATOMIC_WORD_BYTES)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a lock cannot be at 0x%" PRIx64 ": its address must be a multiple of %u", address, ATOMIC_WORD_BYTES);
+    return node_check_range(node, address, ATOMIC_WORD_BYTES, err);
+}
+
+static enum mcomp_status check_owner(const ProtobufCBinaryData *owner, struct err *err)
+{
+    if (owner->len == OWNERS_ID_BYTES)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "an owner is %u random bytes, not %zu", OWNERS_ID_BYTES, owner->len);
+}
+
+static enum mcomp_status check_ticket(const struct node *node, uint64_t address, const ProtobufCBinaryData *owner, uint64_t ticket, struct err *err)
+{
+    enum mcomp_status code = check_lock_word(node, address, err);
+    if (code == MCOMP_OK && ticket == 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "ticket 0: count them from 1");
+    return code == MCOMP_OK ? check_owner(owner, err) : code;
+}
+
+enum mcomp_status check_take(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    const Mcomp__V1__Take *take = request->full->take;
+    enum mcomp_status code = check_ticket(node, take->address, &take->owner, take->ticket, err);
+    if (code != MCOMP_OK)
+        return code;
+    if (take->lease_ms && (take->lease_ms < OWNERS_LEASE_MS_MIN || take->lease_ms > OWNERS_LEASE_MS_MAX))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms %" PRIu32 " is not between %u and %u", take->lease_ms, OWNERS_LEASE_MS_MIN, OWNERS_LEASE_MS_MAX);
+    size_t name_bytes = strlen(take->name);
+    if (name_bytes > OWNERS_NAME_BYTES_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the name of the holder has %zu bytes; the maximum is %u", name_bytes, OWNERS_NAME_BYTES_MAX);
+    return MCOMP_OK;
+}
+
+enum mcomp_status check_release(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    const Mcomp__V1__Release *release = request->full->release;
+    return check_ticket(node, release->address, &release->owner, release->ticket, err);
+}
+
+enum mcomp_status check_keep_owner(const struct node *node UNUSED, const struct wire_request *request, struct err *err)
+{
+    return check_owner(&request->full->keep_owner->owner, err);
+}
+
+enum mcomp_status check_holders(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    const Mcomp__V1__Holders *holders = request->full->holders;
+    if (holders->wait_ms > OWNERS_WATCH_MS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between", holders->wait_ms, OWNERS_WATCH_MS_MAX);
+    return check_lock_word(node, holders->address, err);
+}
+
+/* ---- answers ---- */
+
+/** What a client is told if its request is not executed. */
+static const struct {
+    enum mcomp_status status;
+    const char *text;
+} refusals[] = {
+    [OWNERS_FULL] = {MCOMP_RESOURCE_EXHAUSTED, "the node has no room for more locks, owners or requests that wait for locks; try again later"},
+    [OWNERS_MANY] = {MCOMP_FAILED_PRECONDITION, "the client has 16384 locks and waiting requests on this node, which is the maximum: release some, or use "
+                                                "another client"},
+    [OWNERS_LATER] = {MCOMP_UNAVAILABLE, "the request was not executed: the lock cannot be changed at this moment, the owner's lease is over, or the node is "
+                                         "stopping; send it again"},
+    [OWNERS_REPLACED] = {MCOMP_NOT_FOUND, "the lock may be elsewhere by now: its bytes were replaced after the client had begun to ask for it, by a restore or "
+                                          "by a program that wrote there; look up its name again"},
+    [OWNERS_MOVED] = {MCOMP_FAILED_PRECONDITION, "the owner has sent requests on a newer connection: use one at a time"},
+    [OWNERS_GONE] = {MCOMP_FAILED_PRECONDITION, "the owner has sent requests on a newer connection: use one at a time"},
+    [OWNERS_MISUSE] = {MCOMP_FAILED_PRECONDITION, "the owner has used this ticket for another lock, or in another way: use each number once"},
+};
+
+static enum executed refuse(const struct executor *with, const struct wire_request *request, struct reply *reply, enum owners_says says)
+{
+    return reply_fail(with->node, request, reply, refusals[says].status, refusals[says].text);
+}
+
+static Mcomp__V1__TakeResult take_result(const struct owners_taken *taken)
+{
+    Mcomp__V1__TakeResult result = MCOMP__V1__TAKE_RESULT__INIT;
+    result.taken = taken->taken;
+    result.value = taken->value;
+    result.lease_ms = taken->lease_ms;
+    result.memory = taken->memory;
+    result.holder = taken->holder;
+    return result;
+}
+
+/** The request goes back to its I/O thread with this answer, which only OWNERS_DONE has; without one, if memory is short, the connection ends. */
+static void answer_waiting(struct lock_service *locks, struct kept *kept, enum owners_says says, Mcomp__V1__Response__ResultCase which, void *result)
+{
+    const Mcomp__V1__Response response = wire_response_ok(kept->request.message.id, which, result);
+    kept->status = refusals[says].status;
+    size_t room = says == OWNERS_DONE ? wire_message_frame_bytes(&response.base) : REPLY_SMALL_BYTES;
+    kept->reply = malloc(room);
+    if (kept->reply) {
+        const uint8_t *end = says == OWNERS_DONE ? wire_put_message(kept->reply, &response.base)
+                                                 : reply_put_error(locks->node, kept->reply, &kept->request.message, kept->status, refusals[says].text);
+        kept->reply_bytes = (size_t)(end - kept->reply);
+    }
+    waiting_release(locks->node->waiting, kept);
+    request_return(kept);
+}
+
+static void taken_cb(void *arg, void *request, enum owners_says says, const struct owners_taken *taken)
+{
+    Mcomp__V1__TakeResult result = take_result(taken);
+    answer_waiting(arg, request, says, MCOMP__V1__RESPONSE__RESULT_TAKE, &result);
+}
+
+static void seen_cb(void *arg, void *request, enum owners_says says, const struct owners_lock *lock)
+{
+    struct kept *kept = request;
+    struct owners_view view;
+    struct owners_holder holder[OWNERS_TOLD_MAX];
+    owners_look(lock, &view, holder);
+    Mcomp__V1__HoldersResult result = MCOMP__V1__HOLDERS_RESULT__INIT;
+    Mcomp__V1__Holder *one = malloc((view.count + 1) * sizeof *one), *list[OWNERS_TOLD_MAX];
+    uint64_t now_ns = clock_mono_ns();
+    for (size_t i = 0; one && i < view.count; i++) {
+        list[i] = &one[i];
+        one[i] = (Mcomp__V1__Holder)MCOMP__V1__HOLDER__INIT;
+        one[i].name = (char *)holder[i].name;
+        one[i].id = holder[i].id;
+        one[i].held_ms = now_ns > holder[i].since_ns ? (now_ns - holder[i].since_ns) / 1000000u : 0;
+        one[i].user = (char *)(kept->caller.may_monitor ? connected_users_name(holder[i].user) : "");
+    }
+    result.version = view.version;
+    result.value = view.value;
+    result.n_holders = view.count;
+    result.holders = list;
+    result.total = view.total;
+    result.waiting = view.waiting;
+    result.unclaimed = view.unclaimed;
+    const struct node *node = ((struct lock_service *)arg)->node;
+    if (node->journal)
+        kept->position = segment_journal_seen(node->segment, kept->request.message.address - node->base, 8);
+    answer_waiting(arg, kept, one ? says : OWNERS_FULL, MCOMP__V1__RESPONSE__RESULT_HOLDERS, &result);
+    free(one);
+}
+
+/* ---- the lock ---- */
+
+static void enter(struct lock_service *locks, uint32_t writer)
+{
+    pthread_mutex_lock(&locks->lock);
+    locks->writer = writer;
+}
+
+static void leave(struct lock_service *locks)
+{
+    uint64_t due_ns = owners_due_ns(locks->owners);
+    due_ns = due_ns > locks->closed_until_ns ? due_ns : locks->closed_until_ns;
+    if (due_ns < locks->tick_ns && !locks->stopping) {
+        locks->tick_ns = due_ns;
+        waiting_set_alarm(locks->node->waiting, &locks->tick, due_ns);
+    }
+    pthread_mutex_unlock(&locks->lock);
+}
+
+static bool swap_cb(void *arg, uint64_t address, uint64_t *found, uint64_t wanted)
+{
+    struct lock_service *locks = arg;
+    const struct node *node = locks->node;
+    enum segment_outcome outcome = segment_cas(node->segment, locks->writer, address - node->base, *found, wanted, found, false);
+    if (outcome == SEGMENT_BUSY)
+        locks->busy = address;
+    return outcome == SEGMENT_DONE;
+}
+
+static uint64_t reserve_cb(void *arg, uint64_t least, uint64_t count)
+{
+    struct lock_service *locks = arg;
+    return state_note_reserve_lock_numbers(&locks->node->lost->note, locks->node->segment, least, count);
+}
+
+static bool read_cb(void *arg, uint64_t address, uint64_t *found)
+{
+    struct lock_service *locks = arg;
+    uint8_t bytes[ATOMIC_WORD_BYTES];
+    if (segment_read(locks->node->segment, address - locks->node->base, sizeof bytes, bytes, false) != SEGMENT_DONE)
+        return false;
+    *found = le64_get(bytes);
+    return true;
+}
+
+static bool may_hold_cb(void *arg UNUSED, const struct owners_contact *contact, uint64_t address)
+{
+    const struct conn *conn = (const struct conn *)(const void *)((const char *)contact - offsetof(struct conn, contact));
+    struct err err;
+    return !conn->rights || (rights_check(conn->rights, false, address, address + ATOMIC_WORD_BYTES, &err) == MCOMP_OK &&
+                             rights_check(conn->rights, true, address, address + ATOMIC_WORD_BYTES, &err) == MCOMP_OK);
+}
+
+/* ---- requests ---- */
+
+static struct owners_id id_of(const struct caller *caller, const ProtobufCBinaryData *owner)
+{
+    struct owners_id id = {.user = caller->owner};
+    memcpy(id.bytes, owner->data, OWNERS_ID_BYTES);
+    return id;
+}
+
+/** What owners know of the connection. */
+static struct owners_contact *contact_of(const struct caller *caller)
+{
+    caller->conn->contact.number = caller->connection;
+    return &caller->conn->contact;
+}
+
+/** Keep the request until the lock service answers it. NULL: out of memory, or the user has too many waiting. */
+static struct kept *keep(const struct executor *with, const struct wire_request *request, const struct reply *reply)
+{
+    const struct request asked = {.message = *request};
+    struct kept *kept = request_keep(reply->caller->conn, &asked, NULL, false);
+    if (!kept || waiting_hold(with->node->waiting, kept))
+        return kept;
+    request_free(kept);
+    return NULL;
+}
+
+enum executed run_take(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    struct lock_service *locks = with->node->locks;
+    const struct caller *caller = reply->caller;
+    const Mcomp__V1__Take *wanted = request->full->take;
+    const struct owners_request asked = {.id = id_of(caller, &wanted->owner), .ticket = wanted->ticket, .address = wanted->address, .value = wanted->value,
+                                         .memory = wanted->memory, .shared = wanted->shared, .wait_ms = wanted->wait_ms, .lease_ms = wanted->lease_ms,
+                                         .waited_ns = wanted->waited_us < UINT64_MAX / 1000u ? 1000u * wanted->waited_us : 0, .name = wanted->name,
+                                         .user = caller->client.who};
+    struct owners_taken taken = {0};
+    struct owners_ticket *ticket;
+    uint64_t now_ns = clock_mono_ns();
+    enter(locks, with->writer);
+    enum owners_says says = owners_take(locks->owners, contact_of(caller), &asked, now_ns, &taken, &ticket);
+    if (says == OWNERS_WAITS) {
+        struct kept *kept = keep(with, request, reply);
+        bool held;
+        if (kept)
+            owners_attach(ticket, kept);
+        else
+            says = owners_release(locks->owners, contact_of(caller), &asked, now_ns, &held) == OWNERS_DONE ? OWNERS_FULL : OWNERS_LATER;
+    }
+    leave(locks);
+    if (says == OWNERS_WAITS)
+        return EXECUTED_KEPT;
+    Mcomp__V1__TakeResult result = take_result(&taken);
+    return says == OWNERS_DONE ? reply_end(reply, wire_put_take_result(reply->at, request->id, &result)) : refuse(with, request, reply, says);
+}
+
+enum executed run_release(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    struct lock_service *locks = with->node->locks;
+    const Mcomp__V1__Release *wanted = request->full->release;
+    const struct owners_request asked = {.id = id_of(reply->caller, &wanted->owner), .ticket = wanted->ticket, .address = wanted->address,
+                                         .value = wanted->value, .memory = wanted->memory};
+    bool held;
+    enter(locks, with->writer);
+    enum owners_says says = owners_release(locks->owners, contact_of(reply->caller), &asked, clock_mono_ns(), &held);
+    leave(locks);
+    return says == OWNERS_DONE ? reply_end(reply, wire_put_release_result(reply->at, request->id, held)) : refuse(with, request, reply, says);
+}
+
+uint64_t size_keep_owner_reply(const struct wire_request *request UNUSED)
+{
+    return REPLY_SMALL_BYTES + OWNERS_TOLD_MAX * TICKET_BYTES;
+}
+
+enum executed run_keep_owner(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    struct lock_service *locks = with->node->locks;
+    const Mcomp__V1__KeepOwner *wanted = request->full->keep_owner;
+    const struct owners_id id = id_of(reply->caller, &wanted->owner);
+    Mcomp__V1__KeepOwnerResult result = MCOMP__V1__KEEP_OWNER_RESULT__INIT;
+    uint64_t lost[OWNERS_TOLD_MAX];
+    bool known;
+    enter(locks, with->writer);
+    enum owners_says says = owners_keep(locks->owners, contact_of(reply->caller), &id, wanted->end, clock_mono_ns(), &known, lost, &result.n_lost);
+    leave(locks);
+    result.known = known;
+    result.lost = lost;
+    return says == OWNERS_DONE ? reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_KEEP_OWNER, &result) : refuse(with, request, reply, says);
+}
+
+enum executed run_holders(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    struct lock_service *locks = with->node->locks;
+    const Mcomp__V1__Holders *wanted = request->full->holders;
+    struct kept *kept = keep(with, request, reply);
+    if (!kept)
+        return refuse(with, request, reply, OWNERS_FULL);
+    enter(locks, with->writer);
+    enum owners_says says =
+        owners_watch(locks->owners, contact_of(reply->caller), wanted->address, wanted->seen, wanted->wait_ms, clock_mono_ns(), kept);
+    leave(locks);
+    if (says == OWNERS_WAITS)
+        return EXECUTED_KEPT;
+    waiting_release(with->node->waiting, kept);
+    request_free(kept);
+    return refuse(with, request, reply, says);
+}
+
+/** Tell owners something about the connection, if they know it. */
+static void tell(struct conn *conn, void (*what)(struct owners *owners, struct owners_contact *contact, uint64_t now_ns))
+{
+    struct lock_service *locks = conn->io->server->node.locks;
+    if (!conn->contact.number)
+        return;
+    enter(locks, conn->io->index);
+    what(locks->owners, &conn->contact, clock_mono_ns());
+    leave(locks);
+}
+
+void lock_service_lost(struct conn *conn)
+{
+    tell(conn, owners_disconnected);
+    conn->contact.number = 0;
+}
+
+void lock_service_renew_rights(struct conn *conn)
+{
+    tell(conn, owners_ask_again);
+}
+
+enum owners_need lock_service_needs(const struct conn *conn)
+{
+    LOCK_GUARD(&conn->io->server->node.locks->lock);
+    return owners_need(&conn->contact);
+}
+
+/* ---- time ---- */
+
+/** Sleep until the other writer is done; with the lock held others would have to wait, too. */
+static void wait_for_word(struct lock_service *locks)
+{
+    uint8_t bytes[ATOMIC_WORD_BYTES];
+    pthread_mutex_lock(&locks->lock);
+    uint64_t address = locks->busy;
+    locks->busy = 0;
+    pthread_mutex_unlock(&locks->lock);
+    if (!address)
+        return;
+    enum segment_outcome outcome = segment_read(locks->node->segment, address - locks->node->base, sizeof bytes, bytes, true);
+    MC_ASSERT(outcome != SEGMENT_BUSY);
+}
+
+/** A worker's. */
+static void tick(struct task *task, const struct executor *with)
+{
+    struct lock_service *locks = (struct lock_service *)(void *)((char *)task - offsetof(struct lock_service, tick.task));
+    uint32_t ticket = restore_gate_enter(locks->node->gate, with->writer);
+    if (ticket)
+        wait_for_word(locks);
+    enter(locks, with->writer);
+    uint64_t now_ns = clock_mono_ns();
+    if (ticket && !locks->stopping) {
+        owners_tick(locks->owners, now_ns);
+    } else if (!ticket) { /* a restore: no client can be heard, and no word be changed */
+        locks->closed_until_ns = now_ns + CLOSED_NS;
+        owners_pardon(locks->owners, now_ns + OWNERS_AWAY_NS);
+    }
+    atomic_store(&locks->tick.rang, false);
+    locks->tick_ns = UINT64_MAX;
+    leave(locks);
+    if (ticket)
+        restore_gate_leave(locks->node->gate, with->writer, ticket);
+}
+
+/* ---- life ---- */
+
+/** Another number whenever the bytes are those of a snapshot. */
+static uint64_t memory_of(const struct segment *segment)
+{
+    struct segment_restore last;
+    (void)segment_restore_get(segment, &last);
+    uint64_t original = segment_copy_of(segment); /* as for Hello: both processes of a node have the same bytes */
+    uint64_t id = original ? original : segment_info(segment).id;
+    return id ^ (last.id * UINT64_C(0x9e3779b97f4a7c15)) ^ (segment_start_file(segment) * UINT64_C(0xd6e8feb86659fd93));
+}
+
+/** Returns true if the segment is one of two copies, and its bytes never came from a snapshot.
+ *
+ *  Servers of release 0.2 derive TakeResult.memory from the id of their own segment, which the node's other process does not know. A lock that they granted
+ *  can therefore be claimed here only by its number. That is safe unless a restore has brought back an old number. */
+static bool is_unrestored_copy(const struct segment *segment)
+{
+    struct segment_restore last;
+    return segment_restore_get(segment, &last) == SEGMENT_RESTORE_NONE && last.id == 0 && last.file == 0 && segment_start_file(segment) == 0 &&
+           segment_copy_of(segment) != 0;
+}
+
+void lock_service_restored(struct lock_service *locks, uint32_t writer)
+{
+    enter(locks, writer);
+    owners_restored(locks->owners, memory_of(locks->node->segment), clock_mono_ns());
+    leave(locks);
+}
+
+struct owners_counts lock_service_count(struct lock_service *locks)
+{
+    LOCK_GUARD(&locks->lock);
+    return owners_count(locks->owners);
+}
+
+enum mcomp_status lock_service_start(struct lock_service **out, const struct node *node, enum lock_memory memory, struct err *err)
+{
+    struct lock_service *locks = malloc(sizeof *locks);
+    if (!locks)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for locks");
+    uint64_t now_ns = clock_mono_ns();
+    const struct owners_options options = {.calls = {.swap = swap_cb, .read = read_cb, .reserve = reserve_cb, .taken = taken_cb, .seen = seen_cb,
+                                                     .may_hold = may_hold_cb, .arg = locks},
+                                           .memory = memory_of(node->segment),
+                                           .never_restored = memory == LOCK_MEMORY_KEPT && is_unrestored_copy(node->segment),
+                                           .utc_ns = clock_utc_ns(),
+                                           .grace_ns = memory == LOCK_MEMORY_KEPT ? GRACE_NS : 0,
+                                           .replaced = memory == LOCK_MEMORY_REPLACED,
+                                           .bytes_max = BYTES_MAX,
+                                           .seed = now_ns ^ (uintptr_t)locks};
+    *locks = (struct lock_service){.node = node, .tick.task.run = tick, .tick_ns = UINT64_MAX};
+    enum mcomp_status code = owners_open(&locks->owners, &options, now_ns, err);
+    if (code != MCOMP_OK) {
+        free(locks);
+        return code;
+    }
+    pthread_mutex_init(&locks->lock, NULL);
+    *out = locks;
+    return MCOMP_OK;
+}
+
+void lock_service_stop(struct lock_service *locks)
+{
+    if (!locks)
+        return;
+    LOCK_GUARD(&locks->lock);
+    owners_end(locks->owners);
+    locks->stopping = true;
+    waiting_set_alarm(locks->node->waiting, &locks->tick, UINT64_MAX);
+}
+
+void lock_service_free(struct lock_service *locks)
+{
+    if (!locks)
+        return;
+    owners_close(locks->owners);
+    pthread_mutex_destroy(&locks->lock);
+    free(locks);
+}

@@ -1,0 +1,180 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Every check of a request, made once at the edge; what runs later only asserts. */
+#include "server/request/execute.h"
+
+#include <inttypes.h>
+
+#include "core/regions/format.h"
+
+static enum mcomp_status check_length(const struct node *node, uint64_t length, struct err *err)
+{
+    if (length > node->max_message)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "length %" PRIu64 " exceeds max_message, %" PRIu64 ": split the request", length,
+                       node->max_message);
+    return MCOMP_OK;
+}
+
+enum mcomp_status check_range(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    enum mcomp_status code = node_check_range(node, request->address, request->length, err);
+    return code == MCOMP_OK ? check_length(node, request->length, err) : code;
+}
+
+enum mcomp_status check_word(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    return node_check_range(node, request->address, ATOMIC_WORD_BYTES, err);
+}
+
+enum mcomp_status check_restore_begin(const struct node *node UNUSED, const struct wire_request *request, struct err *err)
+{
+    return request->operand ? MCOMP_OK : err_set(err, MCOMP_INVALID_ARGUMENT, "restore_id 0: choose a random number, the same for all nodes");
+}
+
+enum mcomp_status check_restore_data(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    uint64_t zeros = request->desired;
+    enum mcomp_status code = check_restore_begin(node, request, err);
+    if (code == MCOMP_OK)
+        code = check_length(node, request->length, err);
+    if (code != MCOMP_OK)
+        return code;
+    if (zeros > RESTORE_ZEROS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " zeros; the maximum is %u: split the request", zeros, RESTORE_ZEROS_MAX);
+    if ((request->address | request->length | zeros) % PAGE_BYTES)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "address, data and zeros of a restore must be multiples of %u", PAGE_BYTES);
+    return node_check_range(node, request->address, request->length + zeros, err);
+}
+
+enum mcomp_status check_restore_end(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    Mcomp__V1__RestoreEnd__Phase phase = request->full->restore_end->phase;
+    if (phase != MCOMP__V1__RESTORE_END__PHASE__PHASE_COMPLETE && phase != MCOMP__V1__RESTORE_END__PHASE__PHASE_SERVE)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "phase %d is unknown to %s", (int)phase, SERVER_NAME);
+    return check_restore_begin(node, request, err);
+}
+
+enum mcomp_status check_recover(const struct node *node UNUSED, const struct wire_request *request, struct err *err)
+{
+    Mcomp__V1__Recover__Choice choice = request->full->recover->choice;
+    if (choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_MARK && !request->full->recover->saved_file)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "saved_file is missing: the time of the mark to go back to");
+    if (choice >= MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED && choice <= MCOMP__V1__RECOVER__CHOICE__CHOICE_MARK)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "choice %d is unknown to %s", (int)choice, SERVER_NAME);
+}
+
+enum mcomp_status check_hello(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    return wire_check_hello(node->config, node->number, request->full->hello, err);
+}
+
+enum mcomp_status check_nothing(const struct node *node UNUSED, const struct wire_request *request UNUSED, struct err *err UNUSED)
+{
+    return MCOMP_OK;
+}
+
+enum mcomp_status check_unknown(const struct node *node UNUSED, const struct wire_request *request UNUSED, struct err *err)
+{
+    return err_set(err, MCOMP_UNIMPLEMENTED, "the request has no operation known to %s", SERVER_NAME);
+}
+
+/* ---- rights ---- */
+
+/** A region that was dropped is cleared by the first client that needs the room. So the client that drops it must have the right to clear it. */
+static enum mcomp_status check_drop(const struct node *node, const struct rights *rights, const struct txn_item *item, struct err *err)
+{
+    uint64_t grid_bytes = config_grid_bytes(node->config), header = region_header_address(grid_bytes);
+    struct region_entry entry = {0};
+    if (item->length != REGION_ENTRY_BYTES || item->address >= header || item->address < region_entry_address(grid_bytes, REGION_PLACES_MAX) ||
+        (header - item->address) % REGION_ENTRY_BYTES || region_entry_decode(item->data, item->address, &entry, err) != MCOMP_OK ||
+        entry.state != REGION_DROPPED)
+        return MCOMP_OK;
+    enum mcomp_status code = rights_check(rights, true, entry.info.address, entry.info.address + entry.info.bytes, err);
+    return code == MCOMP_OK ? code : err_wrap(err, code, "region %s stays, because its bytes would be cleared", entry.info.name);
+}
+
+static enum mcomp_status check_item(const struct node *node, const struct rights *rights, const struct txn_item *item, struct err *err)
+{
+    uint64_t end = item->address + item->length;
+    bool read = item->kind != TXN_ITEM_WRITE, write = txn_item_changes(item); /* an add tells what was there */
+    enum mcomp_status code = read ? rights_check(rights, false, item->address, end, err) : MCOMP_OK;
+    if (code == MCOMP_OK && write)
+        code = rights_check(rights, true, item->address, end, err);
+    return code == MCOMP_OK && item->kind == TXN_ITEM_WRITE ? check_drop(node, rights, item, err) : code;
+}
+
+static enum mcomp_status check_manager(const struct rights *rights, const char *doing, struct err *err)
+{
+    char who[IDENTITY_TEXT_BYTES];
+    if (rights->who.role == IDENTITY_ADMIN)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s: use the certificate of an administrator", identity_text(&rights->who, who), doing);
+}
+
+static enum mcomp_status check_recovery(const struct rights *rights, const struct wire_request *request, struct err *err)
+{
+    if (request->full->recover->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED || request->full->recover->back_round)
+        return rights_check_may(rights, MAY_RESTORE, "decide about lost memory", err);
+    return rights_check_may(rights, MAY_MONITOR, "see what became of lost memory", err);
+}
+
+/** The regions of all steps, and the other items. */
+static enum mcomp_status check_all_steps(const struct node *node, const struct rights *rights, const struct wire_request *request, struct err *err)
+{
+    const Mcomp__V1__Items *items = wire_steps(request->full);
+    enum mcomp_status code = MCOMP_OK;
+    for (size_t i = 0; i < items->n_steps && code == MCOMP_OK; i++) {
+        uint64_t from = items->steps[i]->part->address, to = from + items->steps[i]->part->length;
+        code = rights_check(rights, false, from, to, err);
+        code = code == MCOMP_OK ? rights_check(rights, true, from, to, err) : code;
+    }
+    for (uint32_t i = 0; i < request->txn->item_count && code == MCOMP_OK; i++)
+        code = check_item(node, rights, &request->txn->items[i], err);
+    return code;
+}
+
+static enum mcomp_status check_region(const struct rights *rights, const struct wire_request *request, struct err *err)
+{
+    uint64_t from = request->address, to = from + request->length;
+    bool writes = request->op != WIRE_OP_OPEN_PART && server_operations[request->op].is & OP_CHANGES; /* OpenPart checks for itself if it creates. */
+    enum mcomp_status code = rights_check(rights, false, from, to, err);
+    return code == MCOMP_OK && writes ? rights_check(rights, true, from, to, err) : code;
+}
+
+enum mcomp_status op_check_rights(const struct node *node, const struct rights *rights, const struct wire_request *request, struct err *err)
+{
+    uint64_t from = request->address, to = from + server_operations[request->op].payload(request);
+    enum mcomp_status code = MCOMP_OK;
+    switch (server_operations[request->op].right) {
+    case RIGHT_TO_ENTER:
+        return MCOMP_OK;
+    case RIGHT_TO_READ:
+        return rights_check(rights, false, from, to, err);
+    case RIGHT_TO_WRITE:
+        return rights_check(rights, true, from, to, err);
+    case RIGHT_TO_BOTH:
+        code = rights_check(rights, false, from, to, err);
+        return code == MCOMP_OK ? rights_check(rights, true, from, to, err) : code;
+    case RIGHT_TO_PAGES:
+        to = from + request->length;
+        return rights_check(rights, false, from - from % PAGE_BYTES, (to + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, err);
+    case RIGHT_TO_ITEMS:
+        for (uint32_t i = 0; i < request->txn->item_count && code == MCOMP_OK; i++)
+            code = check_item(node, rights, &request->txn->items[i], err);
+        return code;
+    case RIGHT_TO_REGION:
+        return request->txn ? check_all_steps(node, rights, request, err) : check_region(rights, request, err);
+    case RIGHT_TO_NAME:
+        to = config_grid_bytes(node->config);
+        return rights_check(rights, true, to - PAGE_BYTES, to, err);
+    case RIGHT_TO_MONITOR:
+        return rights_check_may(rights, MAY_MONITOR, "see statistics and diagnosis", err);
+    case RIGHT_TO_RESTORE:
+        return rights_check_may(rights, MAY_RESTORE, "restore snapshots", err);
+    case RIGHT_TO_RECOVER:
+        return check_recovery(rights, request, err);
+    case RIGHT_TO_MANAGE:
+        return check_manager(rights, request->op == WIRE_OP_END_CLIENTS ? "end connections" : "switch copies off", err);
+    }
+    return err_set(err, MCOMP_PERMISSION_DENIED, "no user may use this operation");
+}

@@ -1,0 +1,154 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Hello, StatusQuery and EndCopies: requests about the node. */
+#include "server/request/execute.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "core/regions/format.h"
+#include "net/tls/context.h"
+#include "server/conn/conn.h"
+#include "server/conn/io_thread.h"
+#include "server/replication/primary.h"
+#include "storage/segment/changes/changes.h"
+
+#define STATUS_COUNTS 7u /* fields of StatusResult that count operations */
+
+/** May the client read the node's memory itself, if it is on this machine? */
+static bool reads_all(const struct node *node, const struct rights *rights)
+{
+    struct err err;
+    return !context_own() || (rights && rights_check(rights, false, 0, config_grid_bytes(node->config), &err) == MCOMP_OK);
+}
+
+/** Where there is a directory already, it stays one. */
+static void take_end_use(const struct node *node, const struct rights *rights, Mcomp__V1__EndUse use)
+{
+    uint64_t end = config_grid_bytes(node->config);
+    uint8_t header[REGION_HEADER_BYTES];
+    struct region_header ignored;
+    struct err err;
+    if (use == MCOMP__V1__END_USE__END_USE_UNSPECIFIED || node->number + 1 != node->config->nodes ||
+        (rights && rights_check(rights, true, end - REGION_PAGE_BYTES, end, &err) != MCOMP_OK) ||
+        segment_read(node->segment, node->size - REGION_PAGE_BYTES, sizeof header, header, false) != SEGMENT_DONE)
+        return;
+    bool has_directory = region_header_decode(header, node->size, &ignored, &err) != MCOMP_NOT_FOUND;
+    segment_set_end_used(node->segment, use == MCOMP__V1__END_USE__END_USE_OWN && !has_directory);
+}
+
+enum executed run_hello(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const struct node *node = with->node;
+    uint64_t original = segment_copy_of(node->segment); /* nothing was lost when the other process took over, nor when copies were switched off after that */
+    Mcomp__V1__HelloResult result = MCOMP__V1__HELLO_RESULT__INIT;
+    take_end_use(node, reply->caller->rights, request->full->hello->end_use);
+    result.protocol_version = 1;
+    result.grid = (char *)node->config->grid;
+    result.segment_size = node->size;
+    result.nodes = node->config->nodes;
+    result.node = node->number;
+    result.max_message = node->max_message;
+    result.max_in_flight = IN_FLIGHT_MAX;
+    result.segment_id = original ? original : segment_info(node->segment).id;
+    result.region_epoch = segment_region_epoch(node->segment);
+    result.server = (char *)SERVER_NAME;
+    if (reads_all(node, reply->caller->rights) && !(node->oplog && node->config->oplog.reads)) /* a log of all reads has no gaps */
+        result.local_reads = segment_reading(node->segment);
+    result.unix_socket = node->unix_socket;
+    result.unix_key = node->unix_key;
+    result.client_port = node->unix_socket ? reply->caller->client.port : 0;
+    if (node->config->copies > 1) {
+        result.local_reads = 0; /* the other process's memory may be on this machine, too, and be older */
+        result.address = node->config->node[node->number].address.text;
+        result.second_address = node->config->node[node->number].second_address.text;
+    }
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_HELLO, &result);
+}
+
+/* ---- StatusQuery ---- */
+
+uint64_t size_status_reply(const struct wire_request *request)
+{
+    return size_small(request) + (context_own() ? GUESTS_TOLD_MAX * GUEST_BYTES : 0);
+}
+
+/** What never changes, and counts of 0. */
+static void begin_status(const struct node *node, Mcomp__V1__StatusResult *result, Mcomp__V1__OperationCount counts[STATUS_COUNTS])
+{
+    *result = (Mcomp__V1__StatusResult)MCOMP__V1__STATUS_RESULT__INIT;
+    Mcomp__V1__OperationCount **const places[STATUS_COUNTS] = {
+        &result->read, &result->write, &result->fetch_add, &result->compare_and_swap, &result->multi, &result->other, &result->transaction};
+    for (size_t i = 0; i < STATUS_COUNTS; i++) {
+        counts[i] = (Mcomp__V1__OperationCount)MCOMP__V1__OPERATION_COUNT__INIT;
+        *places[i] = &counts[i];
+    }
+    result->grid = (char *)node->config->grid;
+    result->node = node->number;
+    result->nodes = node->config->nodes;
+    result->segment_size = node->size;
+    result->server = (char *)SERVER_NAME;
+}
+
+/** What remains is about the node, and not about what its users do. */
+static void hide_others(const struct node *node, Mcomp__V1__StatusResult *result, Mcomp__V1__OperationCount counts[STATUS_COUNTS])
+{
+    const Mcomp__V1__StatusResult all = *result;
+    begin_status(node, result, counts);
+    result->segment_id = all.segment_id;
+    result->uptime_ms = all.uptime_ms;
+    result->restore_state = all.restore_state;
+    result->restore_round = all.restore_round;
+    result->lost_ns = all.lost_ns;
+    result->secure = all.secure;
+    result->certificate_end_s = all.certificate_end_s;
+    result->partial = true;
+}
+
+enum executed run_status(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const struct node *node = with->node;
+    Mcomp__V1__OperationCount counts[STATUS_COUNTS];
+    Mcomp__V1__StatusResult result;
+    begin_status(node, &result, counts);
+    server_fill_status(reply->caller->conn->io->server, &result);
+    if (!reply->caller->may_monitor)
+        hide_others(node, &result, counts);
+    else if (result.secure)
+        connected_users_fill(with->arena, &result);
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &result);
+}
+
+/* ---- EndCopies: one step back to one copy of each byte (docs/copies.md) ---- */
+
+/** The second process serves the node: home goes on, if it can. */
+static void go_home(const struct node *node, char text[REPLY_TEXT_BYTES])
+{
+    if (primary_mode(node->primary) == PARTNER_PAIRED) {
+        node->go_home(node->go_home_arg);
+        snprintf(text, REPLY_TEXT_BYTES, "the home process is taking over from the second one");
+        return;
+    }
+    snprintf(text, REPLY_TEXT_BYTES, "the home process does not have all bytes yet: check that 'mcompd --node %" PRIu32 "' runs at %s", node->number,
+             node->config->node[node->number].address.text);
+}
+
+enum executed run_end_copies(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const struct node *node = with->node;
+    Mcomp__V1__EndCopiesResult result = MCOMP__V1__END_COPIES_RESULT__INIT;
+    char text[REPLY_TEXT_BYTES] = "";
+    if (node->primary && segment_lost_s(node->segment))
+        return reply_fail(node, request, reply, MCOMP_FAILED_PRECONDITION, "the node has lost its memory: see 'mcomp recover' first");
+    if (!node->primary) {
+        result.done = true;
+    } else if (node->go_home) {
+        go_home(node, text);
+    } else {
+        primary_end(node->primary);
+        result.done = primary_has_ended(node->primary);
+        if (!result.done)
+            snprintf(text, sizeof text, "the second process is being taken out, which takes a majority of the council");
+    }
+    result.waits = text;
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_END_COPIES, &result);
+}

@@ -1,0 +1,71 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/request/reply.h"
+
+#include "server/request/operations.h"
+
+/** The node that has the first byte of a range that is not this node's; UINT32_MAX: all are this node's. */
+static uint32_t foreign_node(const struct node *node, uint64_t address, uint64_t length)
+{
+    if (length == 0)
+        return UINT32_MAX;
+    if (address < node->base || address >= node->base + node->size)
+        return (uint32_t)(address / node->size);
+    return length > node->base + node->size - address ? node->number + 1 : UINT32_MAX;
+}
+
+static uint32_t foreign_node_of(const struct node *node, const struct wire_request *request)
+{
+    const struct wire_txn *txn = request->txn;
+    if (!txn || txn->has_steps) /* all of its items belong to the node of the first step */
+        return foreign_node(node, request->address, request->length + (server_operations[request->op].is & OP_RESTORES ? request->desired : 0));
+    uint32_t found = UINT32_MAX;
+    for (uint32_t i = 0; i < txn->item_count && found == UINT32_MAX; i++)
+        found = foreign_node(node, txn->items[i].address, txn->items[i].length);
+    return found;
+}
+
+uint8_t *reply_put_error(const struct node *node, uint8_t *out, const struct wire_request *request, enum mcomp_status status, const char *text)
+{
+    Mcomp__V1__Response response = MCOMP__V1__RESPONSE__INIT;
+    Mcomp__V1__WrongNode wrong_node = MCOMP__V1__WRONG_NODE__INIT;
+    Mcomp__V1__NewRegionEpochResult epoch = MCOMP__V1__NEW_REGION_EPOCH_RESULT__INIT;
+    response.id = request->id;
+    response.status = wire_status_put(status);
+    response.message = (char *)text;
+    if (status == MCOMP_WRONG_NODE) {
+        wrong_node.node = foreign_node_of(node, request);
+        MC_ASSERT(wrong_node.node < node->config->nodes);
+        wrong_node.address = node->config->node[wrong_node.node].address.text;
+        wrong_node.second_address = node->config->node[wrong_node.node].second_address.text;
+        response.result_case = MCOMP__V1__RESPONSE__RESULT_WRONG_NODE;
+        response.wrong_node = &wrong_node;
+    } else if (status == MCOMP_ABORTED) {
+        epoch.region_epoch = segment_region_epoch(node->segment);
+        response.result_case = MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH;
+        response.new_region_epoch = &epoch;
+    }
+    return wire_put_message_within(out, REPLY_SMALL_BYTES, &response.base);
+}
+
+enum executed reply_fail(const struct node *node, const struct wire_request *request, struct reply *reply, enum mcomp_status status, const char *text)
+{
+    reply->status = status;
+    return reply_end(reply, reply_put_error(node, reply->at, request, status, text));
+}
+
+enum executed reply_fail_memory(const struct node *node, const struct wire_request *request, struct reply *reply)
+{
+    return reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
+}
+
+enum executed reply_put(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result)
+{
+    const Mcomp__V1__Response response = wire_response_ok(request->id, which, result);
+    return reply_end(reply, wire_put_message_within(reply->at, server_operations[request->op].reply(request), &response.base));
+}
+
+enum executed reply_put_long(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result)
+{
+    const Mcomp__V1__Response response = wire_response_ok(request->id, which, result);
+    return reply_end(reply, wire_put_message_within(reply->at, (size_t)(reply->limit - reply->at), &response.base));
+}

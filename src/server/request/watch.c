@@ -1,0 +1,254 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/request/watch.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "server/conn/io_thread.h"
+#include "server/conn/time_slices.h"
+#include "server/request/execute.h"
+
+#define ANSWER_BYTES (WATCH_ANSWER_PAGES * (PAGE_BYTES + 32u) + WIRE_HEADER_BYTES)
+
+/** A request that waits. Owner: its connection. */
+struct watch {
+    struct watch *next;
+    uint64_t id;
+    uint64_t offset, length; /* in the segment, bytes */
+    uint64_t from_ns;        /* monotonic: not before is it answered with changes, */
+    uint64_t until_ns;       /* and then in any case */
+    uint64_t region_epoch;   /* of the request */
+    uint32_t pages;          /* that the range touches */
+    bool gives_way;          /* its pages are not counted any more, and the next look answers it */
+    uint64_t seen[];         /* versions, one for each */
+};
+
+static uint64_t pages_of(uint64_t address, uint64_t length)
+{
+    return (address + length - 1) / PAGE_BYTES - address / PAGE_BYTES + 1;
+}
+
+enum mcomp_status check_watch(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    const Mcomp__V1__Watch *watch = request->full->watch;
+    if (watch->length == 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "cannot watch an empty range: watch at least one byte");
+    enum mcomp_status code = node_check_range(node, watch->address, watch->length, err);
+    if (code != MCOMP_OK)
+        return code;
+    uint64_t pages = pages_of(watch->address, watch->length);
+    if (pages > WATCH_PAGES_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the range touches %" PRIu64 " pages, of which one request can watch %u: split it", pages, WATCH_PAGES_MAX);
+    if (watch->n_seen > pages)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "seen has the versions of %zu pages, but the range touches %" PRIu64, watch->n_seen, pages);
+    if (watch->wait_ms > WATCH_WAIT_MS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between", watch->wait_ms, WATCH_WAIT_MS_MAX);
+    return MCOMP_OK;
+}
+
+/* ---- answers ---- */
+
+static void put_answer(struct conn *conn, const struct watch *watch, Mcomp__V1__WatchedPage **pages, size_t count, uint64_t bytes)
+{
+    struct wire_request request = {.op = WIRE_OP_WATCH, .id = watch->id, .address = conn->io->server->node.base + watch->offset, .length = watch->length};
+    Mcomp__V1__WatchResult result = MCOMP__V1__WATCH_RESULT__INIT;
+    result.n_pages = count;
+    result.pages = pages;
+    result.segment_id = segment_info(conn->io->server->node.segment).id;
+    const Mcomp__V1__Response response = wire_response_ok(watch->id, MCOMP__V1__RESPONSE__RESULT_WATCH, &result);
+    uint8_t *out = conn_reserve(conn, ANSWER_BYTES);
+    if (out)
+        conn_commit(conn, wire_put_message(out, &response.base));
+    if (count > 0)
+        conn_count(conn, &request, MCOMP_OK, bytes);
+    else
+        stats_count(&conn->io->stats, WIRE_OP_WATCH, MCOMP_OK, 0); /* it has told no bytes, so the operation log need not have it */
+}
+
+/** Copy a page's part of the range. false: a writer is in it, or a transaction has locked it: another time. */
+static bool take_page(struct conn *conn, const struct watch *watch, uint32_t index, uint64_t version, Mcomp__V1__WatchedPage *page)
+{
+    uint64_t first = watch->offset / PAGE_BYTES + index, end = watch->offset + watch->length;
+    uint64_t from = index ? first * PAGE_BYTES : watch->offset;
+    uint64_t bytes = (end < (first + 1) * PAGE_BYTES ? end : (first + 1) * PAGE_BYTES) - from;
+    uint8_t *data = arena_alloc(&conn->io->arena, bytes);
+    if (!data || segment_read(conn->io->server->node.segment, from, bytes, data, false) != SEGMENT_DONE)
+        return false;
+    *page = (Mcomp__V1__WatchedPage)MCOMP__V1__WATCHED_PAGE__INIT;
+    page->index = index;
+    page->version = version;
+    page->data = (ProtobufCBinaryData){.data = data, .len = bytes};
+    return true;
+}
+
+/** Answer with pages that have other versions than were seen. false: there are none that can be read now. */
+static bool answer_changes(struct conn *conn, const struct watch *watch)
+{
+    struct io_thread *io = conn->io;
+    Mcomp__V1__WatchedPage page[WATCH_ANSWER_PAGES], *pages[WATCH_ANSWER_PAGES];
+    uint64_t first = watch->offset / PAGE_BYTES, bytes = 0;
+    size_t count = 0;
+    /* Each look begins elsewhere, so that pages which change all the time do not hide others. */
+    uint32_t start = (uint32_t)(io->watch_looks * WATCH_ANSWER_PAGES % watch->pages);
+    for (uint32_t i = 0; i < watch->pages && count < WATCH_ANSWER_PAGES; i++) {
+        uint32_t index = start + i < watch->pages ? start + i : start + i - watch->pages;
+        uint64_t version = segment_page_writes(io->server->node.segment, (first + index) * PAGE_BYTES) + 1; /* before the bytes are read */
+        if (version == watch->seen[index] || !take_page(conn, watch, index, version, &page[count]))
+            continue;
+        bytes += page[count].data.len;
+        pages[count] = &page[count];
+        count++;
+    }
+    if (count > 0)
+        put_answer(conn, watch, pages, count, bytes);
+    return count > 0;
+}
+
+/* ---- life of a request ---- */
+
+static struct watch *make_watch(const struct node *node, const struct wire_request *request)
+{
+    const Mcomp__V1__Watch *wanted = request->full->watch;
+    uint32_t pages = (uint32_t)pages_of(wanted->address, wanted->length);
+    struct watch *watch = calloc(1, sizeof *watch + pages * sizeof watch->seen[0]);
+    if (!watch)
+        return NULL;
+    uint64_t now_ns = clock_mono_ns();
+    *watch = (struct watch){.id = request->id, .offset = wanted->address - node->base, .length = wanted->length, .from_ns = now_ns + WATCH_REST_NS,
+                            .until_ns = now_ns + (uint64_t)wanted->wait_ms * 1000000u, .region_epoch = request->region_epoch, .pages = pages};
+    if (wanted->n_seen && (wanted->segment_id == 0 || wanted->segment_id == segment_info(node->segment).id))
+        memcpy(watch->seen, wanted->seen, wanted->n_seen * sizeof watch->seen[0]);
+    return watch;
+}
+
+static void count(struct conn *conn, uint32_t change)
+{
+    struct io_thread *io = conn->io;
+    conn->watched_pages += change;
+    io->watched_pages += change;
+    conn->caller.tenant->part[io->index].watched_pages += change;
+}
+
+static void free_watch(struct conn *conn, struct watch *watch)
+{
+    struct io_thread *io = conn->io;
+    if (!watch->gives_way)
+        count(conn, 0u - watch->pages);
+    if (io->watched_pages == 0)
+        ev_timer_stop(io->loop, &io->watch_timer);
+    conn->watch_count--;
+    free(watch);
+}
+
+/* ---- when all pages that can be watched are ---- */
+
+/** The tenant that watches the most. */
+static struct tenant *find_richest(struct io_thread *io)
+{
+    struct tenant *richest = NULL;
+    for (const struct conn *conn = TAILQ_FIRST(&io->conns); conn; conn = TAILQ_NEXT(conn, link)) {
+        turns_count(io, sizeof *conn);
+        if (conn->watches && (!richest || conn->caller.tenant->part[io->index].watched_pages > richest->part[io->index].watched_pages))
+            richest = conn->caller.tenant;
+    }
+    return richest;
+}
+
+/** Let the tenant that watches the most give up `pages` of them, if this one has fewer: those requests are answered as if their time was over. */
+static bool make_room(struct conn *newcomer, uint32_t pages)
+{
+    struct io_thread *io = newcomer->io;
+    uint64_t own = newcomer->caller.tenant->part[io->index].watched_pages + pages;
+    if (io->watched_pages < 2 * own) /* no other has more */
+        return false;
+    const struct tenant *richest = find_richest(io);
+    if (!richest || richest->part[io->index].watched_pages < own + pages)
+        return false;
+    for (struct conn *conn = TAILQ_FIRST(&io->conns); conn; conn = TAILQ_NEXT(conn, link)) {
+        for (struct watch *watch = conn->caller.tenant == richest ? conn->watches : NULL; watch; watch = watch->next) {
+            if (io->watched_pages + pages <= WATCH_IO_PAGES_MAX)
+                return true;
+            if (!watch->gives_way)
+                count(conn, 0u - watch->pages);
+            watch->gives_way = true;
+            watch->until_ns = 0;
+        }
+    }
+    return io->watched_pages + pages <= WATCH_IO_PAGES_MAX;
+}
+
+static bool knows_all(const struct watch *watch)
+{
+    for (uint32_t i = 0; i < watch->pages; i++)
+        if (watch->seen[i] == 0)
+            return false;
+    return true;
+}
+
+enum executed run_watch(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    struct conn *conn = reply->caller->conn;
+    struct io_thread *io = conn->io;
+    uint64_t pages = pages_of(request->address, request->length);
+    if (conn->watched_pages + pages > WATCH_CONN_PAGES_MAX ||
+        (io->watched_pages + pages > WATCH_IO_PAGES_MAX && !make_room(conn, (uint32_t)pages)))
+        return reply_fail(with->node, request, reply, MCOMP_RESOURCE_EXHAUSTED,
+                          "the node cannot watch more pages; try again later, or watch a shorter range");
+    struct watch *watch = make_watch(with->node, request);
+    if (!watch)
+        return reply_fail_memory(with->node, request, reply);
+    if (io->watched_pages == 0)
+        ev_timer_again(io->loop, &io->watch_timer);
+    count(conn, watch->pages);
+    conn->watch_count++;
+    io->watch_looks++;
+    if (!knows_all(watch) && answer_changes(conn, watch)) { /* the first answer does not wait */
+        free_watch(conn, watch);
+    } else {
+        watch->next = conn->watches;
+        conn->watches = watch;
+    }
+    return EXECUTED_KEPT;
+}
+
+void watch_end(struct conn *conn)
+{
+    for (struct watch *watch = conn->watches; watch; watch = watch->next)
+        put_answer(conn, watch, NULL, 0, 0);
+    if (conn->watches)
+        conn_flush(conn);
+    watch_drop(conn);
+}
+
+void watch_drop(struct conn *conn)
+{
+    while (conn->watches) {
+        struct watch *watch = conn->watches;
+        conn->watches = watch->next;
+        free_watch(conn, watch);
+    }
+}
+
+void watch_look(struct conn *conn, uint64_t now_ns, const char *closed)
+{
+    for (struct watch **at = &conn->watches, *watch; (watch = *at) != NULL && !turns_are_over(conn->io);) {
+        const struct wire_request request = {.op = WIRE_OP_WATCH, .id = watch->id};
+        bool is_over = now_ns >= watch->until_ns;
+        if (closed) {
+            conn_answer_error(conn, &request, MCOMP_UNAVAILABLE, closed);
+        } else if (is_old_epoch(&conn->io->server->node, watch->region_epoch)) {
+            conn_answer_error(conn, &request, MCOMP_ABORTED, OLD_EPOCH_TEXT);
+        } else if ((!is_over && now_ns < watch->from_ns) || !answer_changes(conn, watch)) {
+            if (!is_over) {
+                at = &watch->next;
+                continue;
+            }
+            put_answer(conn, watch, NULL, 0, 0);
+        }
+        *at = watch->next;
+        free_watch(conn, watch);
+    }
+    conn_flush(conn);
+}

@@ -1,0 +1,299 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/structures/dict_fast_path.h"
+
+#include <stdatomic.h>
+#include <string.h>
+
+#include "base/le.h"
+#include "server/structures/dict_lookup.h"
+#include "server/structures/event_log.h"
+#include "server/structures/structure_clock.h"
+#include "server/structures/structure_table.h"
+#include "storage/segment/txn/fast_step.h"
+
+#define REPLY_BYTES_MAX (WIRE_HEADER_BYTES + DICT_VALUE_BYTES_MAX)
+
+_Static_assert((int)WIRE_VALUE_DATA == (int)DICT_DATA && (int)WIRE_VALUE_TEXT == (int)DICT_TEXT && (int)WIRE_VALUE_INTEGER == (int)DICT_INTEGER &&
+                   (int)WIRE_VALUE_REAL == (int)DICT_REAL && (int)WIRE_VALUE_JSON == (int)DICT_JSON && (int)WIRE_STEP_PUT == (int)DICT_PUT &&
+                   (int)WIRE_STEP_ADD == (int)DICT_ADD && (int)WIRE_STEP_APPEND == (int)DICT_APPEND,
+               "types and steps have the same numbers in messages and in memory");
+
+/* A dictionary or a log, as it was at the beginning of the batch. */
+struct place {
+    struct dictionary at;
+    struct dict dict;
+    struct segment_glance glance; /* of its head */
+    const uint8_t *region;        /* its bytes */
+    bool may_read, may_write;     /* the client; false also if there is none */
+};
+
+/* What is to be done with a key, and where. */
+struct spot {
+    uint64_t hash;
+    const uint8_t *block;         /* NULL: it is not known */
+    uint64_t offset;              /* of the block in the segment */
+    const uint8_t *region;
+    struct segment_glance glance; /* of the head, and of the slot's word */
+};
+
+struct batch {
+    const struct executor *with;
+    const struct caller *caller;
+    struct structure_time time;   /* The last reading of a clock. Later than all that the client has heard when it sent these requests */
+    const uint8_t *time_region;   /* The region whose clock was read, or NULL. */
+    uint32_t session;             /* the last one that was touched; UINT32_MAX: none */
+    uint32_t gets, changes;       /* executed */
+    uint64_t read_bytes, written_bytes;
+    struct dict_reads *reads;     /* of all blocks, as in struct node; NULL: no request is about a cache */
+    struct place place;
+};
+
+/* ---- looking ahead ---- */
+
+/* The dictionary that a request is about. Most go to the same. */
+static __attribute__((noinline)) void look_at_place(struct batch *batch, const struct wire_part *part, enum dictionary_kind kind)
+{
+    const struct node *node = batch->with->node;
+    struct place *place = &batch->place;
+    const struct rights *rights = batch->caller->rights;
+    uint8_t head[DICT_HEAD_BYTES];
+    struct err err;
+    *place = (struct place){.at = {part->address - node->base, part->length, part->id, kind}};
+    if (place->at.offset >= node->size || part->length > node->size - place->at.offset || part->length < DICT_CLOCK_END ||
+        node->max_message < DICTIONARY_MESSAGE_BYTES_MIN)
+        return;
+    const uint8_t *bytes = segment_look(node->segment, &place->glance, place->at.offset, DICT_CLOCK_END);
+    if (!bytes)
+        return;
+    memcpy(head, bytes, sizeof head);
+    if (!segment_stood_still(node->segment, &place->glance) || dict_lookup_take_head(&place->at, head, &place->dict, &err) != MCOMP_OK)
+        return;
+    place->region = bytes;
+    if (place->dict.cache)
+        batch->reads = node->cache_reads;
+    uint64_t from = part->address, to = from + part->length;
+    place->may_read = !rights || rights_check(rights, false, from, to, &err) == MCOMP_OK;
+    place->may_write = place->may_read && (!rights || rights_check(rights, true, from, to, &err) == MCOMP_OK);
+    bool is_longest = structure_table_note(node->structures, place->dict.id, place->at.offset, place->at.length);
+    place->may_write &= is_longest || kind != DICTIONARY_LOG; /* the general way says that it is longer */
+}
+
+/* Of a log, the head says which block is being filled. */
+static void look_at_newest_block(const struct batch *batch, struct spot *spot)
+{
+    const struct place *place = &batch->place;
+    uint64_t block = dict_block_at(&place->dict, place->dict.current);
+    spot->glance = place->glance;
+    spot->offset = place->at.offset + block;
+    spot->block = place->region + block;
+}
+
+/* Find the block of a key, and let the processor fetch the beginning of its chain. */
+static void look_at_key(struct batch *batch, const struct wire_key *key, struct spot *spot)
+{
+    const struct segment *segment = batch->with->node->segment;
+    struct place *place = &batch->place;
+    const struct dict *dict = &place->dict;
+    enum dictionary_kind kind = key->kind == WIRE_STEP_APPEND ? DICTIONARY_LOG : DICTIONARY_PLAIN;
+    spot->block = NULL;
+    if (place->at.offset != key->part.address - batch->with->node->base || place->at.id != key->part.id || place->at.length != key->part.length ||
+        place->at.kind != kind)
+        look_at_place(batch, &key->part, kind);
+    spot->region = place->region;
+    if (kind == DICTIONARY_LOG && place->may_write)
+        look_at_newest_block(batch, spot);
+    if (kind == DICTIONARY_LOG)
+        return;
+    if (!(key->kind == WIRE_STEP_GET ? place->may_read : place->may_write) || key->key_bytes - 1 >= DICT_KEY_BYTES_MAX)
+        return;
+    spot->hash = dict_hash(dict, key->key, key->key_bytes);
+    spot->glance = place->glance;
+    uint32_t slot = dict_slot(dict, spot->hash);
+    uint64_t word = place->at.offset + dict_slot_at(slot);
+    if (word / DICT_BLOCK_BYTES != place->at.offset / DICT_BLOCK_BYTES && !segment_look(segment, &spot->glance, word, DICT_WORD_BYTES))
+        return;
+    uint32_t block = dict_block_of(dict, slot, le32_get(place->region + dict_slot_at(slot)));
+    atomic_signal_fence(memory_order_seq_cst); /* the word is loaded once: it may change */
+    if (block >= dict->used)
+        return;
+    spot->offset = place->at.offset + dict_block_at(dict, block);
+    spot->block = place->region + dict_block_at(dict, block);
+    if (key->kind == WIRE_STEP_GET)
+        segment_prefetch(segment, spot->offset);
+    else
+        segment_prefetch_write(segment, spot->offset);
+    dict_fetch_chain(spot->block, spot->hash);
+}
+
+/* Returns how many of the requests have a key. */
+static unsigned look_ahead(struct batch *batch, const struct request *requests, const struct wire_key *keys, unsigned count, struct spot *spots)
+{
+    unsigned found = 0;
+    for (; found < count && requests[found].has_key; found++)
+        look_at_key(batch, &keys[found], &spots[found]);
+    for (unsigned i = 0; i < found; i++)
+        if (spots[i].block && keys[i].kind != WIRE_STEP_APPEND)
+            dict_fetch_entry(spots[i].block, spots[i].hash);
+    return found;
+}
+
+/* ---- executing. False: nothing was done, and that is for execute() ---- */
+
+/** Sets batch->time to the time of the key's dictionary, or to the wall-clock time for a log. Returns false if the clock was being saved. */
+static bool read_clock(struct batch *batch, const struct wire_key *key, const struct spot *spot)
+{
+    struct dict_clock clock;
+    if (batch->time_region == spot->region)
+        return true;
+    if (key->kind == WIRE_STEP_APPEND) {
+        batch->time = (struct structure_time){.now_us = system_wall_us()};
+    } else {
+        memcpy(&clock, spot->region + DICT_CLOCK_AT, sizeof clock);
+        if (!segment_stood_still(batch->with->node->segment, &spot->glance))
+            return false;
+        batch->time = structure_time_of(&clock);
+    }
+    batch->time_region = spot->region;
+    return true;
+}
+
+static bool get(struct batch *batch, const struct request *request, const struct wire_key *key, struct spot *spot, uint8_t **out)
+{
+    const struct segment *segment = batch->with->node->segment;
+    struct dict_entry entry;
+    struct wire_found found;
+    if (!segment_look(segment, &spot->glance, spot->offset, DICT_BLOCK_BYTES))
+        return false;
+    enum dict_says says = dict_get(spot->block, spot->hash, key->key, key->key_bytes, 0, &entry);
+    if (says == DICT_DAMAGED || (says == DICT_DONE && entry.value.type >= DICT_LIMIT)) /* or it is long */
+        return false;
+    if (says == DICT_DONE)
+        found = (struct wire_found){(enum wire_value_type)entry.value.type, entry.value.bytes, entry.value.data, entry.version, 0};
+    if (says == DICT_DONE && entry.end_ms) { /* most need no clock */
+        if (!read_clock(batch, key, spot))
+            return false;
+        uint64_t now_ms = batch->time.now_us / 1000;
+        found.left_ms = entry.end_ms - now_ms;
+        says = entry.end_ms > now_ms ? DICT_DONE : DICT_REFUSED;
+    }
+    uint8_t *end = wire_put_key_found(*out, request->body, key->id_bytes, says == DICT_DONE ? &found : NULL);
+    if (!segment_stood_still(segment, &spot->glance))
+        return false;
+    if (__builtin_expect(batch->reads && says == DICT_DONE, 0)) /* it does no harm if this one is in no cache */
+        dict_note_read(&batch->reads[spot->offset / DICT_BLOCK_BYTES], spot->block, entry.key);
+    batch->gets++;
+    batch->read_bytes += (uint64_t)(end - *out);
+    *out = end;
+    return true;
+}
+
+/* Work the step out, and store and record it. The block stands still. */
+static bool change(const struct batch *batch, const struct segment_short *change, const struct wire_key *key, const struct spot *spot, uint8_t *record)
+{
+    const struct dict_step step = {.kind = (enum dict_step_kind)key->kind, .key = key->key, .key_bytes = key->key_bytes, .hash = spot->hash,
+                                   .value = {(enum dict_type)key->value_type, key->value_bytes, key->value}, .expire_ms = key->expire_ms};
+    struct step_store stores[SHORT_STORES_MAX];
+    struct dict_change made;
+    struct dict_answer answer;
+    if (!segment_stood_still(change->segment, &spot->glance) || /* else the key may be in another block by now */
+        dict_do(spot->block, &step, batch->time.now_us, &made, &answer) != DICT_DONE || answer.gone.id)
+        return false;
+    for (uint32_t i = 0; i < made.store_count; i++)
+        stores[i] = (struct step_store){spot->offset + made.store[i].at, made.store[i].bytes, made.store[i].data};
+    wire_put_key_record(record, answer.found, answer.version, (enum wire_value_type)answer.value.type, answer.has_value ? answer.value.data : NULL);
+    segment_short_store(change, &key->lane, stores, made.store_count, record);
+    return true;
+}
+_Static_assert(DICT_STORES_MAX <= SHORT_STORES_MAX && WIRE_KEY_RECORD_BYTES == SHORT_ANSWER_BYTES, "all of it fits");
+
+static bool append(const struct batch *batch, const struct segment_short *change, const struct wire_key *key, const struct spot *spot, uint8_t *record)
+{
+    const struct dict_value value = {(enum dict_type)key->value_type, key->value_bytes, key->value};
+    struct step_store stores[SHORT_STORES_MAX];
+    struct events_change made;
+    if (!segment_stood_still(change->segment, &spot->glance) || /* else the log may have gone on in another block */
+        events_append(spot->block, &value, batch->time.now_us / 1000, &made) != DICT_DONE)
+        return false;
+    uint32_t count = 0;
+    for (; count < EVENTS_STORES && made.store[count].bytes > 0; count++)
+        stores[count] = (struct step_store){spot->offset + made.store[count].at, made.store[count].bytes, made.store[count].data};
+    wire_put_append_record(record, made.number);
+    segment_short_store(change, &key->lane, stores, count, record);
+    return true;
+}
+_Static_assert(EVENTS_STORES <= SHORT_STORES_MAX, "all of it fits");
+
+static bool change_in_session(struct batch *batch, const struct wire_key *key, const struct spot *spot, uint8_t *record)
+{
+    const struct executor *with = batch->with;
+    struct txn_sessions *sessions = with->node->sessions;
+    struct segment_short under_way;
+    if (!txn_sessions_begins(sessions, &key->lane, batch->caller->owner) ||
+        !segment_short_begin(&under_way, with->node->segment, with->writer, spot->offset))
+        return false;
+    bool done = (key->kind == WIRE_STEP_APPEND ? append : change)(batch, &under_way, key, spot, record);
+    segment_short_end(&under_way);
+    if (done && batch->session != key->lane.session)
+        txn_sessions_touch(sessions, batch->session = key->lane.session, batch->caller->connection, true);
+    return done;
+}
+
+static bool put_add_or_append(struct batch *batch, const struct request *request, const struct wire_key *key, struct spot *spot, uint8_t **out)
+{
+    struct segment *segment = batch->with->node->segment;
+    uint8_t record[WIRE_KEY_RECORD_BYTES];
+    if (!read_clock(batch, key, spot) || (key->expire_ms != 0 && batch->time.is_stale))
+        return false;
+    if (key->value_bytes > DICT_VALUE_BYTES_MAX || key->expire_ms > DICT_EXPIRE_MS_MAX ||
+        !txn_sessions_has_session(batch->with->node->sessions, key->lane.session) || !segment_session_lock_try(segment, key->lane.session))
+        return false;
+    bool done = change_in_session(batch, key, spot, record);
+    segment_session_unlock(segment, key->lane.session);
+    if (!done)
+        return false;
+    batch->changes++;
+    batch->written_bytes += key->kind == WIRE_STEP_PUT ? key->key_bytes + key->value_bytes : key->value_bytes;
+    *out = wire_put_key_done(*out, request->body, key->id_bytes, record);
+    return true;
+}
+
+/* Counts as execute() does. */
+static void count_all(const struct batch *batch)
+{
+    const struct executor *with = batch->with;
+    struct traffic *traffic = batch->caller->traffic;
+    if (batch->gets > 0) {
+        stats_count_many(with->stats, WIRE_OP_DICT_GET, batch->gets, 0);
+        traffic_count(traffic, TRAFFIC_READS, batch->gets, batch->read_bytes);
+    }
+    if (batch->changes > 0) {
+        stats_count_many(with->stats, WIRE_OP_EXECUTE_STEPS, batch->changes, batch->written_bytes);
+        traffic_count(traffic, TRAFFIC_WRITES, batch->changes, batch->written_bytes);
+        txn_sessions_count_committed(with->node->sessions, with->writer, batch->changes);
+    }
+}
+
+unsigned dict_fast_path_execute(const struct executor *with, const struct request *requests, const struct wire_key *keys, unsigned count, struct reply *reply)
+{
+    const struct node *node = with->node;
+    struct batch batch = {.with = with, .caller = reply->caller, .session = UINT32_MAX};
+    struct spot spots[DICT_FAST_PATH_MAX];
+    uint32_t ticket = restore_gate_enter(node->gate, with->writer);
+    if (!ticket)
+        return 0;
+    MC_ASSERT(count <= DICT_FAST_PATH_MAX);
+    count = look_ahead(&batch, requests, keys, count, spots);
+    if (node->journal || node->oplog) /* they only need the bytes to be fetched */
+        count = 0;
+    uint8_t *out = reply->at;
+    unsigned done = 0;
+    for (; done < count && spots[done].block && (size_t)(reply->limit - out) >= REPLY_BYTES_MAX; done++) {
+        bool gets = keys[done].kind == WIRE_STEP_GET;
+        if (!(gets ? get : put_add_or_append)(&batch, &requests[done], &keys[done], &spots[done], &out))
+            break;
+    }
+    reply->at = out;
+    restore_gate_leave(node->gate, with->writer, ticket);
+    count_all(&batch);
+    return done;
+}

@@ -1,0 +1,400 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/structures/dictionary.h"
+
+#include <inttypes.h>
+#include <stdatomic.h>
+#include <string.h>
+#include <sys/random.h>
+
+#include "base/le.h"
+#include "server/structures/dict_lookup.h"
+#include "server/structures/long_value/long_value_refs.h"
+#include "server/structures/structure_clock.h"
+#include "server/structures/structure_table.h"
+#include "storage/segment/changes/journaled.h"
+
+#define US_PER_MS 1000u
+#define RUN_SLOTS_MAX 1024u
+
+/* ---- the head ---- */
+
+enum segment_outcome dictionary_read(const struct executor *with, const struct dictionary *at, struct dict *dict, struct err *err)
+{
+    uint8_t head[DICT_HEAD_BYTES];
+    enum segment_outcome outcome = segment_read(with->node->segment, at->offset, sizeof head, head, with->may_sleep);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    if (dict_lookup_take_head(at, head, dict, err) != MCOMP_OK)
+        return SEGMENT_UNDONE;
+    structure_table_note(with->node->structures, dict->id, at->offset, at->length);
+    return SEGMENT_DONE;
+}
+
+/* at->kind says of what. options: of a dictionary; attempts: of a queue. */
+static enum segment_outcome make(const struct executor *with, const struct dictionary *at, const struct dict_options *options, uint32_t attempts,
+                                 struct err *err)
+{
+    static const uint8_t zeros[DICT_HEAD_BYTES];
+    const struct node *node = with->node;
+    uint8_t head[DICT_HEAD_BYTES];
+    uint64_t id = at->id, address = node->base + at->offset;
+    struct lane_view view;
+    while (id == 0)
+        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id); /* so short a request never fails once the machine has started */
+    bool has_room = at->kind == DICTIONARY_LOG ? dict_make_log_head(head, at->length, at->offset, id) :
+                    attempts ? dict_make_queue_head(head, at->length, at->offset, id, attempts) : dict_make_head(head, at->length, at->offset, id, options);
+    if (!has_room) {
+        (void)err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more", at->length);
+        return SEGMENT_UNDONE;
+    }
+    static const struct dict_clock_saved clock = {.system.boot_id = DICT_CLOCK_UNUSED};
+    const struct txn_item list[] = {
+        {.address = address, .length = sizeof head, .data = zeros, .kind = TXN_ITEM_COMPARE},
+        {.address = address, .length = sizeof head, .data = head, .kind = TXN_ITEM_WRITE},
+        {.address = address + DICT_CLOCK_SAVED_AT, .length = sizeof clock, .data = (const uint8_t *)&clock, .kind = TXN_ITEM_WRITE}};
+    struct segment_items items = {.items = list, .count = at->kind == DICTIONARY_LOG ? 2 : 3, .base = node->base};
+    return segment_execute(node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+}
+
+enum segment_outcome dictionary_make(const struct executor *with, const struct dictionary *at, const struct dict_options *options, struct err *err)
+{
+    return make(with, at, options, 0, err);
+}
+
+enum segment_outcome dictionary_make_queue(const struct executor *with, const struct dictionary *at, uint32_t attempts, struct err *err)
+{
+    return make(with, at, NULL, attempts, err);
+}
+
+enum segment_outcome dictionary_make_log(const struct executor *with, const struct dictionary *at, struct err *err)
+{
+    return make(with, at, NULL, 0, err);
+}
+
+struct needs_context {
+    const struct dictionary *at;
+    struct err *err;
+    uint32_t needs;
+};
+
+static enum step_says run_add_needs(struct segment_step *step, const uint8_t *bytes)
+{
+    struct needs_context *context = step->arg;
+    const uint8_t *head = bytes + context->at->offset;
+    struct dict dict;
+    if (dict_lookup_take_head(context->at, head, &dict, context->err) != MCOMP_OK)
+        return STEP_NOTHING;
+    context->needs |= le32_get(head + DICT_NEEDS_AT);
+    step->store[step->store_count++] = (struct step_store){context->at->offset + DICT_NEEDS_AT, sizeof context->needs, &context->needs};
+    return STEP_DONE;
+}
+
+enum segment_outcome dictionary_add_needs(const struct executor *with, const struct dictionary *at, uint32_t needs, struct err *err)
+{
+    struct needs_context context = {.at = at, .err = err, .needs = needs};
+    struct segment_step step = {.span = {{at->offset, DICT_HEAD_BYTES, true}}, .span_count = 1, .store_bytes = sizeof needs, .run = run_add_needs,
+                                .arg = &context};
+    struct segment_items items = {.step = &step};
+    struct lane_view view;
+    return segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+}
+
+enum segment_outcome dictionary_prepare_for(const struct executor *with, const struct dictionary *at, const struct dict_step *step, struct err *err)
+{
+    struct dict dict;
+    if (step->kind != DICT_ALLOW_STRICT)
+        return SEGMENT_DONE;
+    enum segment_outcome outcome = dictionary_read(with, at, &dict, err);
+    return outcome != SEGMENT_DONE || dict.has_windows ? outcome : dictionary_add_needs(with, at, DICT_NEEDS_WINDOWS, err);
+}
+
+/* ---- one block ---- */
+
+/* What is done with the block of a key, while that, the head and the word of its slot stand still. */
+struct doing {
+    struct dict_lookup spot;
+    struct dictionary_value *value; /* of a read */
+    bool *found;
+    const struct dict_step *step; /* of a change */
+    const struct dictionary_txn *txn;
+    struct dict_change change;
+};
+
+static enum step_says run_get(struct segment_step *step, const uint8_t *bytes)
+{
+    struct doing *doing = step->arg;
+    struct dictionary_value *value = doing->value;
+    const uint8_t *block = dict_lookup_look(&doing->spot, bytes);
+    if (!block)
+        return STEP_NOTHING;
+    uint64_t hash = dict_hash(&doing->spot.dict, doing->spot.key, doing->spot.key_bytes);
+    enum dict_says says = dict_get(block, hash, doing->spot.key, doing->spot.key_bytes, doing->spot.now_us / US_PER_MS, &value->entry);
+    if (says == DICT_DAMAGED) {
+        dict_lookup_damaged(doing->spot.with, (uint64_t)(block - bytes), doing->spot.err);
+        return STEP_NOTHING;
+    }
+    *doing->found = says == DICT_DONE;
+    if (*doing->found) {
+        dict_lookup_note_read(&doing->spot, block, value->entry.key);
+        memcpy(value->bytes, value->entry.value.data, value->entry.value.bytes);
+        value->entry.value.data = value->bytes;
+    }
+    return STEP_DONE;
+}
+
+static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
+{
+    struct doing *doing = step->arg;
+    struct dict_change *change = &doing->change;
+    struct dict_answer answer;
+    const uint8_t *block = dict_lookup_look(&doing->spot, bytes);
+    if (!block)
+        return STEP_NOTHING;
+    enum dict_says says = dict_do(block, doing->step, doing->spot.now_us, change, &answer);
+    doing->spot.is_full = says == DICT_NO_ROOM;
+    if (says == DICT_DAMAGED)
+        dict_lookup_damaged(doing->spot.with, (uint64_t)(block - bytes), doing->spot.err);
+    if (doing->spot.is_full && doing->spot.is_hopeless) {
+        change->refusal = DICT_FULL;
+        says = DICT_REFUSED;
+    }
+    step->refusal = change->refusal;
+    if (says != DICT_DONE)
+        return says == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
+    if (__builtin_expect(doing->spot.dict.has_pieces && doing->txn->meeting, 0) &&
+        !long_refs_note(doing->txn->meeting, doing->spot.with->may_sleep, doing->step->hash, answer.has_value ? &answer.value : NULL, &answer.gone))
+        return STEP_NOTHING;
+    if (doing->step->kind == DICT_RENEW && answer.has_value)
+        dict_lookup_note_read(&doing->spot, block, answer.value.data - doing->step->key_bytes);
+    for (uint32_t i = 0; i < change->store_count; i++)
+        step->store[i] = (struct step_store){(uint64_t)(block - bytes) + change->store[i].at, change->store[i].bytes, change->store[i].data};
+    step->store_count = change->store_count;
+    doing->txn->encode(doing->txn, &answer);
+    return STEP_DONE;
+}
+_Static_assert(DICT_STORES_MAX <= STEP_STORES_MAX, "all stores of a dictionary fit");
+
+/* Get without permits, as most gets can. False: a writer stores there, or it is no plain case: look with permits. */
+static bool get_at_a_glance(struct doing *doing)
+{
+    struct dict_lookup *spot = &doing->spot;
+    const struct segment *segment = spot->with->node->segment;
+    struct dictionary_value *value = doing->value;
+    struct dict *dict = &spot->dict;
+    struct segment_glance glance = {0};
+    struct dict_clock clock;
+    uint8_t head[DICT_HEAD_BYTES];
+    const uint8_t *bytes = segment_look(segment, &glance, spot->at->offset, DICT_CLOCK_END);
+    if (!bytes)
+        return false;
+    memcpy(head, bytes, sizeof head);
+    memcpy(&clock, bytes + DICT_CLOCK_AT, sizeof clock);
+    if (!segment_stood_still(segment, &glance) || dict_lookup_take_head(spot->at, head, dict, spot->err) != MCOMP_OK)
+        return false;
+    uint64_t hash = dict_hash(dict, spot->key, spot->key_bytes);
+    spot->slot = dict_slot(dict, hash);
+    bytes = segment_look(segment, &glance, spot->at->offset + dict_slot_at(spot->slot), DICT_WORD_BYTES);
+    if (!bytes)
+        return false;
+    spot->block = dict_block_of(dict, spot->slot, le32_get(bytes));
+    atomic_signal_fence(memory_order_seq_cst); /* the word is loaded once */
+    bytes = spot->block < dict->used ? segment_look(segment, &glance, spot->at->offset + dict_block_at(dict, spot->block), DICT_BLOCK_BYTES) : NULL;
+    if (!bytes)
+        return false;
+    enum dict_says says = dict_get(bytes, hash, spot->key, spot->key_bytes, 0, &value->entry);
+    if (says == DICT_DONE)
+        memcpy(value->bytes, value->entry.value.data, value->entry.value.bytes);
+    if (says == DICT_DAMAGED || !segment_stood_still(segment, &glance))
+        return false;
+    if (says == DICT_DONE)
+        dict_lookup_note_read(spot, bytes, value->entry.key);
+    value->entry.value.data = value->bytes;
+    *doing->found = says == DICT_DONE;
+    if (says == DICT_DONE && value->entry.end_ms != 0) { /* most need no clock */
+        structure_table_note(spot->with->node->structures, dict->id, spot->at->offset, spot->at->length);
+        value->time = structure_time_of(&clock);
+        *doing->found = value->entry.end_ms > value->time.now_us / US_PER_MS;
+    }
+    return true;
+}
+
+/* head and word are read, and the block is read or written. */
+static void make_step(struct segment_step *step, struct doing *doing, bool write)
+{
+    step->span[0] = (struct step_span){doing->spot.at->offset, DICT_HEAD_BYTES, false};
+    step->span_count = 1 + dict_lookup_spans(&doing->spot, step->span + 1, write);
+    step->answer_bytes = 0;
+    step->store_bytes = 0;
+    step->run = write ? run_step : run_get;
+    step->arg = doing;
+}
+
+/* Of what a get has read. */
+static uint64_t last_record(struct doing *doing)
+{
+    struct segment_step step;
+    make_step(&step, doing, false);
+    uint64_t last = 0;
+    for (uint32_t i = 0; i < step.span_count; i++) {
+        uint64_t seen = segment_journal_seen(doing->spot.with->node->segment, step.span[i].offset, step.span[i].length);
+        last = seen > last ? seen : last;
+    }
+    return last;
+}
+
+enum segment_outcome dictionary_get(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes,
+                                    struct dictionary_value *value, bool *found, struct err *err)
+{
+    struct doing doing;
+    struct lane_view view;
+    enum segment_outcome outcome;
+    doing.spot.with = with;
+    doing.spot.at = at;
+    doing.spot.err = err;
+    doing.spot.key = key;
+    doing.spot.key_bytes = key_bytes;
+    doing.value = value;
+    doing.found = found;
+    value->time = (struct structure_time){0};
+    if (get_at_a_glance(&doing)) {
+        value->position = with->node->journal ? last_record(&doing) : 0;
+        return SEGMENT_DONE;
+    }
+    outcome = structure_clock_read(with, at, &value->time);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    doing.spot.now_us = value->time.now_us;
+    do {
+        outcome = dict_lookup_find(&doing.spot);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+        struct segment_step step;
+        make_step(&step, &doing, false);
+        struct segment_items items = {.step = &step};
+        doing.spot.moved = false;
+        outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+        value->position = with->node->journal ? last_record(&doing) : 0;
+    } while (outcome == SEGMENT_UNDONE && doing.spot.moved);
+    return outcome;
+}
+
+/* ---- changes ---- */
+
+static enum segment_outcome execute_step(struct doing *doing, struct dictionary_txn *txn)
+{
+    const struct executor *with = doing->spot.with;
+    struct segment_step step;
+    make_step(&step, doing, true);
+    step.answer_bytes = txn->answer_bytes;
+    step.store_bytes = sizeof doing->change;
+    struct segment_items items = {.step = &step, .answer = txn->answer};
+    doing->spot.moved = doing->spot.is_full = false;
+    if (!txn->id)
+        return txn_sessions_execute_once(with->node->sessions, with->writer, with->may_sleep, &items, &txn->said);
+    const struct txn_work work = {.message = TXN_EXECUTE, .id = *txn->id, .items = &items, .owner = txn->owner};
+    return txn_sessions_act(with->node->sessions, with->writer, with->may_sleep, &work, &txn->said);
+}
+
+enum segment_outcome dictionary_do(const struct executor *with, struct dictionary_txn *txn, struct err *err)
+{
+    struct doing doing;
+    struct dict_step *step = &txn->step;
+    doing.spot.with = with;
+    doing.spot.at = &txn->at;
+    doing.spot.err = err;
+    doing.spot.key = step->key;
+    doing.spot.key_bytes = step->key_bytes;
+    doing.step = step;
+    doing.txn = txn;
+    doing.spot.entry_bytes = dict_step_bytes(step);
+    doing.spot.is_hopeless = txn->is_full;
+    doing.spot.attempts = 0;
+    err->code = MCOMP_OK;
+    enum segment_outcome outcome = dictionary_prepare_for(with, &txn->at, step, err);
+    if (outcome == SEGMENT_DONE)
+        outcome = structure_clock_read_for_change(with, &txn->at, dict_step_stores_time(step), &txn->time, err);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    doing.spot.now_us = txn->time.now_us;
+    for (;;) {
+        outcome = dict_lookup_find(&doing.spot);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+        step->hash = doing.spot.hash;
+        outcome = execute_step(&doing, txn);
+        if (outcome != SEGMENT_UNDONE || (!doing.spot.moved && !doing.spot.is_full))
+            return outcome;
+        if (!doing.spot.is_full)
+            continue;
+        outcome = dict_lookup_make_room(&doing.spot);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+    }
+}
+
+/* ---- all entries ---- */
+
+/* Copy words of the table, and the beginning of a block, as they are at one instant. */
+static enum segment_outcome read_both(const struct executor *with, const struct dictionary *at, const struct dictionary_run *run, uint32_t block,
+                                      uint32_t block_bytes, uint8_t *answer)
+{
+    const struct node *node = with->node;
+    uint64_t address = node->base + at->offset;
+    const struct txn_item items[] = {
+        {.address = address + dict_slot_at(run->slot), .length = (run->until - run->slot) * DICT_WORD_BYTES, .kind = TXN_ITEM_READ},
+        {.address = address + dict_block_at(&run->dict, block), .length = block_bytes, .kind = TXN_ITEM_READ}};
+    struct segment_items both = {.items = items, .count = 2, .base = node->base, .answer = answer};
+    struct lane_view view;
+    return segment_execute(node->segment, with->writer, NULL, &both, &view, with->may_sleep);
+}
+
+/* Shorten the run to the slots whose words name the same block as the first. Returns that. */
+static uint32_t take_run(struct dictionary_run *run, const uint8_t *words)
+{
+    uint32_t slot = run->slot, block = dict_block_of(&run->dict, slot, le32_get(words));
+    while (slot < run->until && dict_block_of(&run->dict, slot, le32_get(words + (slot - run->slot) * DICT_WORD_BYTES)) == block)
+        slot++;
+    run->until = slot;
+    return block;
+}
+
+enum segment_outcome dictionary_read_run(const struct executor *with, const struct dictionary *at, struct dictionary_run *run, struct err *err)
+{
+    uint8_t words[RUN_SLOTS_MAX * DICT_WORD_BYTES + DICT_BLOCK_HEAD_BYTES];
+    struct dict_counts counts;
+    enum segment_outcome outcome = dictionary_read(with, at, &run->dict, err);
+    run->block = NULL;
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    run->until = run->dict.slots - run->slot < RUN_SLOTS_MAX ? run->dict.slots : run->slot + RUN_SLOTS_MAX;
+    outcome = segment_read(with->node->segment, at->offset + dict_slot_at(run->slot), (run->until - run->slot) * DICT_WORD_BYTES, words, with->may_sleep);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    uint32_t block = take_run(run, words), bytes = DICT_BLOCK_HEAD_BYTES;
+    uint8_t *answer = words;
+    while (block < run->dict.used) { /* until as many bytes were read as there are */
+        uint32_t words_bytes = (run->until - run->slot) * DICT_WORD_BYTES;
+        outcome = read_both(with, at, run, block, bytes, answer);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+        if (take_run(run, answer) != block)
+            return dictionary_read_run(with, at, run, err); /* the slot has moved meanwhile */
+        if (!dict_count(answer + words_bytes, &counts))
+            break;
+        if (counts.entries == 0)
+            return SEGMENT_DONE;
+        if (bytes >= counts.end) {
+            run->block = answer + words_bytes;
+            run->block_bytes = bytes;
+            return SEGMENT_DONE;
+        }
+        bytes = counts.end;
+        answer = arena_alloc(with->arena, (run->until - run->slot) * DICT_WORD_BYTES + bytes);
+        if (!answer) {
+            (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
+            return SEGMENT_UNDONE;
+        }
+    }
+    dict_lookup_damaged(with, at->offset + dict_slot_at(run->slot), err);
+    return SEGMENT_UNDONE;
+}

@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/structures/long_value/long_value.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "server/structures/long_value/long_value_block.h"
+#include "server/structures/long_value/long_value_refs.h"
+#include "server/structures/structure_clock.h"
+
+#define BESIDE_BYTES (4u << 10) /* what a record has beside a value */
+
+uint64_t long_value_most(const struct node *node)
+{
+    uint64_t most = node->max_message - BESIDE_BYTES;
+    return most < DICT_LONG_BYTES_MAX ? most : DICT_LONG_BYTES_MAX;
+}
+
+enum mcomp_status long_value_check(const struct node *node, const struct dict_long *named, struct err *err)
+{
+    if (named->bytes == 0 || named->bytes > DICT_LONG_BYTES_MAX)
+        return err_set(err, MCOMP_DATA_LOSS, "the value is damaged: a program wrote over it. Put or remove the key, or restore a snapshot");
+    if (named->bytes > long_value_most(node))
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the value has %" PRIu32 " bytes, for which server.max_message = %" PRIu64
+                       " is too small: use 2MiB or more", named->bytes, node->max_message);
+    return MCOMP_OK;
+}
+
+void long_value_set_missing(struct err *err)
+{
+    (void)err_set(err, MCOMP_DATA_LOSS, "a part of the value is missing: a program wrote over it. Put or remove the key, or restore a snapshot");
+}
+
+/* ---- storing and removing ---- */
+
+static enum dict_says change_piece(struct long_block *block, const uint8_t *bytes)
+{
+    struct dict_answer answer;
+    block->step.hash = block->spot.hash;
+    return dict_do(bytes, &block->step, block->spot.now_us, &block->change, &answer);
+}
+
+static enum segment_outcome do_piece(const struct executor *with, const struct dictionary *at, const struct dict_piece *piece, enum dict_step_kind kind,
+                                     const struct dict_value *value, bool *is_full, struct err *err)
+{
+    struct long_block block;
+    struct structure_time time;
+    *is_full = false;
+    enum segment_outcome outcome = structure_clock_read(with, at, &time);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    long_block_begin(&block, with, at, piece, err);
+    block.spot.now_us = time.now_us;
+    block.act = change_piece;
+    block.writes = true;
+    block.step = (struct dict_step){.kind = kind, .key = (const uint8_t *)piece, .key_bytes = sizeof *piece, .value = *value, .is_piece = true};
+    block.spot.entry_bytes = dict_step_bytes(&block.step);
+    outcome = long_block_do(&block);
+    *is_full = outcome == SEGMENT_DONE && block.says == DICT_NO_ROOM;
+    return outcome;
+}
+
+void long_value_remove(const struct executor *with, const struct dictionary *at, uint64_t owner, const struct dict_long *gone)
+{
+    static const struct dict_value none = {.type = DICT_DATA};
+    uint32_t bytes = gone->bytes < DICT_LONG_BYTES_MAX ? gone->bytes : DICT_LONG_BYTES_MAX; /* it may be damaged */
+    enum segment_outcome outcome = SEGMENT_DONE;
+    struct err err;
+    bool is_full;
+    for (uint32_t i = 0; i < dict_piece_count(bytes) && outcome == SEGMENT_DONE; i++) {
+        const struct dict_piece piece = {.id = gone->id, .owner = owner, .number = i};
+        outcome = do_piece(with, at, &piece, DICT_REMOVE, &none, &is_full, &err);
+    }
+}
+
+enum segment_outcome long_value_store(const struct executor *with, const struct dictionary *at, uint64_t id, uint64_t owner, const struct dict_value *value,
+                                      struct long_value *stored, bool *is_full, struct err *err)
+{
+    struct dict dict;
+    enum segment_outcome outcome = dictionary_read(with, at, &dict, err);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    uint64_t room = (uint64_t)dict.blocks * DICT_BLOCK_BYTES;
+    if (dict.cache && value->bytes > at->length / 2) {
+        (void)err_set(err, MCOMP_FAILED_PRECONDITION, "the value has %" PRIu32 " bytes, and this cache takes values of up to %" PRIu64 ", half of its size: "
+                      "make its region, dict/NAME, longer with mcomp region grow, or use a larger cache", value->bytes, at->length / 2);
+        return SEGMENT_UNDONE;
+    }
+    if (!dict.has_pieces)
+        outcome = dictionary_add_needs(with, at, DICT_NEEDS_PIECES, err);
+    *stored = (struct long_value){{.id = id, .bytes = value->bytes}, owner};
+    *is_full = room < value->bytes;
+    for (uint32_t i = 0; i < dict_piece_count(value->bytes) && outcome == SEGMENT_DONE && !*is_full; i++) {
+        const struct dict_piece piece = {.id = id, .owner = owner, .number = i};
+        const struct dict_value part = {DICT_DATA, dict_piece_bytes(value->bytes, i), value->data + (uint64_t)i * DICT_PIECE_BYTES};
+        outcome = do_piece(with, at, &piece, DICT_PUT, &part, is_full, err);
+    }
+    return outcome;
+}
+
+/* ---- reading ---- */
+
+static enum dict_says read_piece(struct long_block *block, const uint8_t *bytes)
+{
+    struct dict_value value;
+    enum dict_says says = dict_get_piece(bytes, block->spot.hash, block->spot.piece, &value);
+    if (says != DICT_DONE)
+        return says;
+    if (value.bytes != block->to_bytes)
+        return DICT_DAMAGED;
+    memcpy(block->to, value.data, value.bytes);
+    dict_lookup_note_read(&block->spot, bytes, value.data - sizeof *block->spot.piece);
+    return says;
+}
+
+enum segment_outcome long_value_read(const struct executor *with, const struct dictionary *at, const struct dict *dict, uint64_t owner,
+                                     const struct dict_long *named, uint8_t *bytes, bool *is_whole, struct err *err)
+{
+    struct long_block block;
+    enum segment_outcome outcome = SEGMENT_DONE;
+    *is_whole = true;
+    for (uint32_t i = 0; *is_whole && i < dict_piece_count(named->bytes); i++) {
+        const struct dict_piece piece = {.id = named->id, .owner = owner, .number = i};
+        long_block_begin(&block, with, at, &piece, err);
+        block.act = read_piece;
+        block.to = bytes + (uint64_t)i * DICT_PIECE_BYTES;
+        block.to_bytes = dict_piece_bytes(named->bytes, i);
+        outcome = long_block_look(&block, dict);
+        *is_whole = outcome == SEGMENT_DONE && block.says == DICT_DONE;
+    }
+    return outcome;
+}
+
+/* Read the value that the entry names into the arena. */
+static enum segment_outcome fetch(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes, struct dict_value *value,
+                                  bool *is_whole, struct err *err)
+{
+    const struct dict_long named = long_value_of(value);
+    uint32_t before = value->bytes - (uint32_t)sizeof named; /* what stands before it: a queue adds something */
+    struct dict dict;
+    enum segment_outcome outcome = dictionary_read(with, at, &dict, err);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    if (long_value_check(with->node, &named, err) != MCOMP_OK)
+        return SEGMENT_UNDONE;
+    uint8_t *bytes = arena_alloc(with->arena, before + named.bytes);
+    if (!bytes) {
+        (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
+        return SEGMENT_UNDONE;
+    }
+    memcpy(bytes, value->data, before);
+    outcome = long_value_read(with, at, &dict, dict_hash(&dict, key, key_bytes), &named, bytes + before, is_whole, err);
+    if (outcome == SEGMENT_DONE && *is_whole)
+        *value = (struct dict_value){(enum dict_type)(value->type & ~DICT_LONG), before + named.bytes, bytes};
+    return outcome;
+}
+
+enum segment_outcome long_value_fetch(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes,
+                                      struct dictionary_value *value, bool *found, struct err *err)
+{
+    uint64_t missing = 0;
+    while (*found && dict_is_long(&value->entry.value)) {
+        uint64_t id = long_value_of(&value->entry.value).id;
+        bool is_whole;
+        if (id == missing) { /* the entry has named it all the time, so its pieces had to be there */
+            long_value_set_missing(err);
+            return SEGMENT_UNDONE;
+        }
+        enum segment_outcome outcome = fetch(with, at, key, key_bytes, &value->entry.value, &is_whole, err);
+        if (outcome == SEGMENT_DONE && !is_whole)
+            outcome = dictionary_get(with, at, key, key_bytes, value, found, err);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+        missing = id;
+    }
+    return SEGMENT_DONE;
+}

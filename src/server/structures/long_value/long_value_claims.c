@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/structures/long_value/long_value_claims.h"
+
+#include <stdatomic.h>
+#include <sys/random.h>
+
+#include "base/err.h"
+
+#define CLAIMS_MAX 256u /* more than there are threads */
+
+/* The distance between the ids of a claim: the fraction of the square root of 2. The upper half of an id selects the slots of the value's pieces, and one slot
+ * holds only 16 pieces. So the values of a transaction need ids that are far apart. */
+#define ID_STRIDE UINT64_C(0x6a09e667f3bcc909)
+#define ID_STRIDE_INVERSE UINT64_C(0xef168d52208d9539)
+_Static_assert(ID_STRIDE * ID_STRIDE_INVERSE == 1, "modulo 2^64");
+
+static _Atomic uint64_t claims[CLAIMS_MAX]; /* first ids; 0: free */
+
+static bool has_id(uint64_t first, uint64_t id)
+{
+    return (id - first) * ID_STRIDE_INVERSE < LONG_CLAIM_IDS;
+}
+
+struct long_claim long_claim_begin(void)
+{
+    uint64_t id = 0;
+    while (has_id(id, 0))
+        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id); /* so short a request never fails once the machine has started */
+    for (uint32_t i = 0;; i = (i + 1) % CLAIMS_MAX) {
+        uint64_t none = 0;
+        if (atomic_compare_exchange_strong(&claims[i], &none, id))
+            return (struct long_claim){id, &claims[i]};
+    }
+}
+
+uint64_t long_claim_id(const struct long_claim *claim, uint32_t index)
+{
+    return claim->first + index * ID_STRIDE;
+}
+
+void long_claim_end(const struct long_claim *claim)
+{
+    atomic_store(claim->place, 0);
+}
+
+bool long_is_claimed(uint64_t id)
+{
+    for (uint32_t i = 0; i < CLAIMS_MAX; i++) {
+        uint64_t first = atomic_load(&claims[i]);
+        if (first && has_id(first, id))
+            return true;
+    }
+    return false;
+}

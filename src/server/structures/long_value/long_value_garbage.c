@@ -1,0 +1,103 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/structures/long_value/long_value_garbage.h"
+
+#include <stdlib.h>
+
+#include "server/structures/long_value/long_value_block.h"
+#include "server/structures/long_value/long_value_claims.h"
+
+/* The pieces of a block, one for each value. */
+struct values {
+    struct dict_piece piece[DICT_BLOCK_PIECES_MAX];
+    uint32_t count;
+};
+
+static void note_value(void *arg, const struct dict_piece *piece)
+{
+    struct values *values = arg;
+    for (uint32_t i = values->count; i > 0; i--)
+        if (values->piece[i - 1].id == piece->id)
+            return;
+    if (values->count < DICT_BLOCK_PIECES_MAX) /* there are more only if the block is damaged */
+        values->piece[values->count++] = *piece;
+}
+
+static enum dict_says find_owner(struct long_block *block, const uint8_t *bytes)
+{
+    return dict_find_owner(bytes, block->spot.piece, &block->end_ms);
+}
+
+static enum dict_says drop_owner(struct long_block *block, const uint8_t *bytes)
+{
+    return dict_drop_owner(bytes, block->spot.piece, block->spot.now_us / 1000, &block->change);
+}
+
+static void begin(struct long_block *block, const struct dict_lookup *spot, const struct dict_piece *piece)
+{
+    long_block_begin(block, spot->with, spot->at, piece, spot->err);
+    block->spot.is_owner = true;
+    block->spot.now_us = spot->now_us;
+}
+
+static enum segment_outcome drop(const struct dict_lookup *spot, const struct dict_piece *piece)
+{
+    struct long_block block;
+    begin(&block, spot, piece);
+    block.act = drop_owner;
+    block.writes = true;
+    return long_block_do(&block);
+}
+
+/* An entry that has expired is removed before its value is gone: the clock may go back after a reboot. */
+static enum segment_outcome look_for_owner(const struct dict_lookup *spot, const struct dict_piece *piece, bool *is_gone)
+{
+    struct long_block block;
+    *is_gone = false;
+    if (long_is_claimed(piece->id)) /* first: its entry may be stored now */
+        return SEGMENT_DONE;
+    begin(&block, spot, piece);
+    block.act = find_owner;
+    enum segment_outcome outcome = long_block_look(&block, &spot->dict);
+    *is_gone = outcome == SEGMENT_DONE && block.says == DICT_REFUSED;
+    if (outcome != SEGMENT_DONE || *is_gone || block.end_ms == 0 || block.end_ms > block.spot.now_us / 1000)
+        return outcome;
+    outcome = drop(spot, piece);
+    *is_gone = outcome == SEGMENT_DONE;
+    return outcome;
+}
+
+static int compare_ids(const void *a, const void *b)
+{
+    uint64_t one = *(const uint64_t *)a, other = *(const uint64_t *)b;
+    return one < other ? -1 : one > other;
+}
+
+enum segment_outcome long_garbage_find(const struct dict_lookup *spot, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *gone)
+{
+    const struct executor *with = spot->with;
+    uint64_t offset = spot->at->offset + dict_block_at(&spot->dict, block);
+    enum segment_outcome outcome = segment_read(with->node->segment, offset, DICT_BLOCK_BYTES, copy, with->may_sleep);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    struct values values = {.count = 0};
+    if (dict_each_piece(copy, note_value, &values) != DICT_DONE) {
+        dict_lookup_damaged(with, offset, spot->err);
+        return SEGMENT_UNDONE;
+    }
+    for (uint32_t i = 0; i < values.count && outcome == SEGMENT_DONE; i++) {
+        bool is_gone;
+        outcome = look_for_owner(spot, &values.piece[i], &is_gone);
+        if (is_gone)
+            gone->id[gone->count++] = values.piece[i].id;
+    }
+    qsort(gone->id, gone->count, sizeof *gone->id, compare_ids);
+    return outcome;
+}
+
+enum segment_outcome long_garbage_drop(const struct dict_lookup *spot, const struct dict_piece *needed, uint32_t count)
+{
+    enum segment_outcome outcome = SEGMENT_DONE;
+    for (uint32_t i = 0; i < count && outcome == SEGMENT_DONE; i++)
+        outcome = drop(spot, &needed[i]);
+    return outcome;
+}

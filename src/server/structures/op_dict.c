@@ -1,0 +1,403 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Requests that open and read dictionaries; op_steps.c has those that change them, and op_jobs.c those that read queues. */
+#include <inttypes.h>
+#include <string.h>
+
+#include "server/structures/dict_message.h"
+#include "server/structures/dictionary.h"
+#include "server/structures/event_log.h"
+#include "server/structures/long_value/long_value.h"
+#include "server/structures/long_value/long_value_refs.h"
+#include "server/structures/long_value/long_value_scan.h"
+#include "server/structures/long_value/long_value_step.h"
+#include "server/structures/structure_clock.h"
+#include "server/structures/structure_count.h"
+
+#define SCAN_BYTES (48u << 10)       /* a DictScan ends when it has so many bytes of blocks, */
+#define SCAN_RUNS 4096u              /* or has looked at so many blocks */
+
+/* ---- checks, also of op_steps.c ---- */
+
+enum mcomp_status dict_check_part(const struct node *node, const Mcomp__V1__Part *part, struct err *err)
+{
+    if (!part || part->length == 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the request has no part: it names the region of the dictionary, queue or log");
+    enum mcomp_status code = node_check_range(node, part->address, part->length, err);
+    if (code == MCOMP_OK && part->length < DICT_CLOCK_END) /* The head and the clock are read before the length is compared with anything. */
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more", part->length);
+    if (code == MCOMP_OK && node->max_message < DICTIONARY_MESSAGE_BYTES_MIN)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "dictionaries, queues and logs need server.max_message and segment_size of 256KiB or more, not %" PRIu64 " bytes", node->max_message);
+    return code;
+}
+
+enum mcomp_status dict_check_key(const ProtobufCBinaryData *key, struct err *err)
+{
+    if (key->len >= 1 && key->len <= DICT_KEY_BYTES_MAX)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "a key of %zu bytes: keys have 1 to %u", key->len, DICT_KEY_BYTES_MAX);
+}
+
+enum mcomp_status check_open_part(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    const Mcomp__V1__OpenPart *open = request->full->open_part;
+    if ((open->dict != NULL) + (open->jobs != NULL) + (open->log != NULL) > 1)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "dict, jobs and log: a region holds one of them");
+    if (open->jobs && open->jobs->attempts > JOBS_ATTEMPTS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "attempts %" PRIu32 ": use 1 to %u", open->jobs->attempts, JOBS_ATTEMPTS_MAX);
+    if (open->dict && open->dict->parts > DICT_PARTS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a dictionary of %" PRIu32 " parts: use up to %u", open->dict->parts, DICT_PARTS_MAX);
+    return dict_check_part(node, open->part, err);
+}
+
+enum mcomp_status check_dict_get(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    enum mcomp_status code = dict_check_part(node, request->full->dict_get->part, err);
+    return code == MCOMP_OK ? dict_check_key(&request->full->dict_get->key, err) : code;
+}
+
+enum mcomp_status check_dict_scan(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    return dict_check_part(node, request->full->dict_scan->part, err);
+}
+
+/* ---- messages, also for op_steps.c ---- */
+
+struct dictionary dict_place(const struct node *node, const Mcomp__V1__Part *part)
+{
+    return (struct dictionary){.offset = part->address - node->base, .length = part->length, .id = part->id};
+}
+
+enum executed dict_not_done(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
+                            const struct err *err)
+{
+    return outcome == SEGMENT_UNDONE ? reply_fail(node, request, reply, err->code, err->text) : reply_not_yet(reply, outcome);
+}
+
+enum executed dict_put_scanned(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
+                               void *result)
+{
+    struct err err;
+    enum segment_outcome outcome = long_reply_room(reply, REPLY_SMALL_BYTES + protobuf_c_message_get_packed_size(result), &err);
+    if (outcome != SEGMENT_DONE)
+        return dict_not_done(node, request, reply, outcome, &err);
+    const uint8_t *begin = reply->at;
+    enum executed executed = reply_put_long(request, reply, which, result);
+    stat_add(&reply->caller->traffic->count[TRAFFIC_READ_BYTES], (uint64_t)(reply->at - begin));
+    return executed;
+}
+
+void dict_put_value(Mcomp__V1__Value *to, const struct dict_value *value)
+{
+    const ProtobufCBinaryData data = {value->bytes, (uint8_t *)value->data};
+    mcomp__v1__value__init(to);
+    to->value_case = (Mcomp__V1__Value__ValueCase)value->type;
+    switch (value->type) {
+    case DICT_DATA:
+        to->data = data;
+        break;
+    case DICT_TEXT:
+        to->text = data;
+        break;
+    case DICT_JSON:
+        to->json = data;
+        break;
+    case DICT_INTEGER:
+        memcpy(&to->integer, value->data, sizeof to->integer);
+        break;
+    case DICT_REAL:
+        memcpy(&to->real, value->data, sizeof to->real);
+        break;
+    case DICT_LIMIT:
+        memcpy(&to->limited_until, value->data, sizeof to->limited_until);
+        break;
+    }
+}
+_Static_assert((int)MCOMP__V1__VALUE__VALUE_DATA == (int)DICT_DATA && (int)MCOMP__V1__VALUE__VALUE_TEXT == (int)DICT_TEXT &&
+                   (int)MCOMP__V1__VALUE__VALUE_INTEGER == (int)DICT_INTEGER && (int)MCOMP__V1__VALUE__VALUE_REAL == (int)DICT_REAL &&
+                   (int)MCOMP__V1__VALUE__VALUE_JSON == (int)DICT_JSON && (int)MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL == (int)DICT_LIMIT,
+               "types have the same numbers in messages and in memory");
+
+void dict_put_entry_value(Mcomp__V1__Value *to, const struct dict_value *value, const struct structure_time *time)
+{
+    dict_put_value(to, value);
+    if (value->type == DICT_LIMIT)
+        to->limited_until += (uint64_t)time->wall_offset_us;
+}
+
+/* An entry in a message. */
+struct shown {
+    Mcomp__V1__DictEntry entry;
+    Mcomp__V1__Value value;
+};
+
+static void show(struct shown *shown, const struct dict_entry *entry, const struct structure_time *time)
+{
+    uint64_t now_ms = time->now_us / 1000;
+    shown->entry = (Mcomp__V1__DictEntry)MCOMP__V1__DICT_ENTRY__INIT;
+    dict_put_entry_value(&shown->value, &entry->value, time);
+    shown->entry.value = &shown->value;
+    shown->entry.version = entry->version;
+    shown->entry.left_ms = entry->end_ms > now_ms ? entry->end_ms - now_ms : entry->end_ms ? 1 : 0;
+}
+
+/* ---- OpenPart ---- */
+
+/** Replaces the NOT_FOUND in *err with PERMISSION_DENIED if the region is empty. Otherwise the region has grown, and the client must look it up again. */
+static enum segment_outcome refuse_to_create(const struct executor *with, const struct dictionary *at, struct err *err)
+{
+    uint64_t magic, address = with->node->base + at->offset;
+    enum segment_outcome outcome = segment_read(with->node->segment, at->offset, sizeof magic, &magic, with->may_sleep);
+    if (outcome == SEGMENT_DONE && magic == 0)
+        (void)err_set(err, MCOMP_PERMISSION_DENIED, "the region is empty, and creating a dictionary, queue or log there takes  write = \"0x%" PRIx64
+                      "..0x%" PRIx64 "\"  in the user's section", address, address + at->length);
+    return outcome == SEGMENT_DONE ? SEGMENT_UNDONE : outcome;
+}
+
+/** Read the head, and make the dictionary or queue before if that is wanted. Only that needs the right to write. */
+static enum segment_outcome open_it(const struct executor *with, const struct dictionary *at, const Mcomp__V1__OpenPart *open, bool may_create,
+                                    struct dict *dict, struct err *err)
+{
+    enum segment_outcome outcome = dictionary_read(with, at, dict, err);
+    if (outcome != SEGMENT_UNDONE || err->code != MCOMP_NOT_FOUND || !(open->dict || open->jobs || open->log))
+        return outcome;
+    if (!may_create)
+        return refuse_to_create(with, at, err);
+    uint32_t attempts = open->jobs && open->jobs->attempts ? open->jobs->attempts : JOBS_ATTEMPTS;
+    const struct dict_options options = {open->dict && open->dict->cache, open->dict && open->dict->parts ? open->dict->parts : 1};
+    outcome = open->dict ? dictionary_make(with, at, &options, err) :
+              open->jobs ? dictionary_make_queue(with, at, attempts, err) : dictionary_make_log(with, at, err);
+    return outcome == SEGMENT_DONE ? dictionary_read(with, at, dict, err) : outcome;
+}
+
+static enum executed put_jobs_state(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct dictionary *at,
+                                    const struct dict *dict)
+{
+    Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
+    Mcomp__V1__JobState state = MCOMP__V1__JOB_STATE__INIT;
+    Mcomp__V1__JobOptions options = MCOMP__V1__JOB_OPTIONS__INIT;
+    struct structure_counts counts = {0};
+    struct err err;
+    enum segment_outcome outcome = request->full->open_part->count ? structure_count(with, at, dict, &counts, &err) : SEGMENT_DONE;
+    if (outcome != SEGMENT_DONE)
+        return dict_not_done(with->node, request, reply, outcome, &err);
+    state.waiting = counts.jobs.waiting;
+    state.delayed = counts.jobs.delayed;
+    state.taken = counts.jobs.taken;
+    state.failed = counts.jobs.failed;
+    options.attempts = dict->attempts;
+    state.options = &options;
+    result.id = dict->id;
+    result.jobs = &state;
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_PART, &result);
+}
+
+static enum executed put_log_state(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct dictionary *at,
+                                   const struct dict *dict)
+{
+    Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
+    Mcomp__V1__LogState state = MCOMP__V1__LOG_STATE__INIT;
+    struct event_log_state found;
+    struct err err;
+    enum segment_outcome outcome = event_log_state(with, at, &found, &err);
+    if (outcome != SEGMENT_DONE)
+        return dict_not_done(with->node, request, reply, outcome, &err);
+    state.first = found.first;
+    state.next = found.next;
+    state.first_ms = found.first_ms;
+    state.used_bytes = found.used_bytes;
+    state.room_bytes = found.room_bytes;
+    result.id = dict->id;
+    result.log = &state;
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_PART, &result);
+}
+
+static enum executed put_dict_state(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct dictionary *at,
+                                    const struct dict *dict)
+{
+    const Mcomp__V1__OpenPart *open = request->full->open_part;
+    struct structure_counts counts = {0};
+    struct err err;
+    if (open->dict && dict->cache != (bool)open->dict->cache)
+        return reply_fail(with->node, request, reply, MCOMP_FAILED_PRECONDITION,
+                          dict->cache ? "this is a cache: open it as one" : "this is a dictionary, and no cache: open it as one");
+    enum segment_outcome outcome = open->count ? structure_count(with, at, dict, &counts, &err) : SEGMENT_DONE;
+    if (outcome != SEGMENT_DONE)
+        return dict_not_done(with->node, request, reply, outcome, &err);
+    Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
+    Mcomp__V1__DictState state = MCOMP__V1__DICT_STATE__INIT;
+    Mcomp__V1__DictOptions options = MCOMP__V1__DICT_OPTIONS__INIT;
+    options.cache = dict->cache;
+    options.parts = dict->parts;
+    state.options = &options;
+    state.entries = counts.entries;
+    state.used_bytes = counts.used_bytes;
+    state.room_bytes = counts.room_bytes;
+    state.dropped = counts.dropped;
+    result.id = dict->id;
+    result.dict = &state;
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_PART, &result);
+}
+
+enum executed run_open_part(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const Mcomp__V1__OpenPart *open = request->full->open_part;
+    struct dictionary at = dict_place(with->node, open->part);
+    struct dict dict;
+    struct err err;
+    at.kind = open->dict ? DICTIONARY_PLAIN : open->jobs ? DICTIONARY_QUEUE : open->log ? DICTIONARY_LOG : DICTIONARY_ANY;
+    enum segment_outcome outcome = open_it(with, &at, open, reply->caller->may_create, &dict, &err);
+    if (outcome != SEGMENT_DONE)
+        return dict_not_done(with->node, request, reply, outcome, &err);
+    at.id = 0; /* the region has just been looked up: event_log.c */
+    return (dict.attempts ? put_jobs_state : dict.is_log ? put_log_state : put_dict_state)(with, request, reply, &at, &dict);
+}
+
+/* ---- DictGet ---- */
+
+uint64_t size_dict_get_reply(const struct wire_request *request)
+{
+    (void)request;
+    return REPLY_SMALL_BYTES + DICT_VALUE_BYTES_MAX;
+}
+
+/** Read the value, and make room for it in the reply. BUSY: only a worker does it. */
+static __attribute__((noinline)) enum segment_outcome long_get(const struct executor *with, const struct dictionary *at, const Mcomp__V1__DictGet *get,
+                                                               struct reply *reply, struct dictionary_value *value, bool *found, struct err *err)
+{
+    if (!with->may_sleep && long_value_of(&value->entry.value).bytes > with->node->inline_max)
+        return SEGMENT_BUSY;
+    enum segment_outcome outcome = long_value_fetch(with, at, get->key.data, (uint32_t)get->key.len, value, found, err);
+    return outcome == SEGMENT_DONE && *found ? long_reply_room(reply, REPLY_SMALL_BYTES + (uint64_t)value->entry.value.bytes, err) : outcome;
+}
+
+enum executed run_dict_get(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const struct node *node = with->node;
+    const Mcomp__V1__DictGet *get = request->full->dict_get;
+    const struct dictionary at = dict_place(node, get->part);
+    struct dictionary_value value;
+    struct err err;
+    bool found = false;
+    enum segment_outcome outcome = dictionary_get(with, &at, get->key.data, (uint32_t)get->key.len, &value, &found, &err);
+    if (outcome == SEGMENT_DONE && found && dict_is_long(&value.entry.value))
+        outcome = long_get(with, &at, get, reply, &value, &found, &err);
+    if (outcome != SEGMENT_DONE)
+        return dict_not_done(node, request, reply, outcome, &err);
+    reply->position = value.position;
+    struct shown shown;
+    const uint8_t *begin = reply->at;
+    if (found)
+        show(&shown, &value.entry, &value.time);
+    enum executed executed = reply_end(reply, wire_put_dict_get_result(reply->at, request->id, found ? &shown.entry : NULL));
+    stat_add(&reply->caller->traffic->count[TRAFFIC_READ_BYTES], (uint64_t)(reply->at - begin));
+    return executed;
+}
+
+/* ---- DictScan, also for queues ---- */
+
+struct visiting {
+    const struct dictionary_run *run;
+    dict_visit_entry *visit;
+    void *arg;
+    bool no_memory;
+};
+
+static void visit_one(void *arg, uint64_t hash, const struct dict_entry *entry)
+{
+    struct visiting *visiting = arg;
+    uint32_t slot = dict_slot(&visiting->run->dict, hash);
+    if (slot >= visiting->run->slot && slot < visiting->run->until) /* else it is told in its turn */
+        visiting->no_memory |= !visiting->visit(visiting->arg, entry);
+}
+
+enum segment_outcome dict_scan(const struct executor *with, const struct dictionary *at, uint64_t now_ms, uint64_t *from, bool only_keys,
+                               dict_visit_entry *visit, void *arg, struct err *err)
+{
+    struct dictionary_run run = {.until = (uint32_t)*from};
+    struct visiting visiting = {.run = &run, .visit = visit, .arg = arg};
+    uint64_t bytes = 0;
+    enum segment_outcome outcome = dictionary_read(with, at, &run.dict, err);
+    if (outcome == SEGMENT_DONE && (run.until >= run.dict.slots || (*from > UINT32_MAX && !run.dict.has_pieces))) {
+        (void)err_set(err, MCOMP_INVALID_ARGUMENT, "from is neither 0 nor the `next` of an earlier result");
+        return SEGMENT_UNDONE;
+    }
+    if (outcome == SEGMENT_DONE && run.dict.has_pieces)
+        return long_scan(with, at, now_ms, from, only_keys, visit, arg, err);
+    for (unsigned runs = 0; outcome == SEGMENT_DONE && runs < SCAN_RUNS && bytes < SCAN_BYTES && run.until < run.dict.slots; runs++) {
+        run.slot = run.until;
+        outcome = dictionary_read_run(with, at, &run, err);
+        if (outcome != SEGMENT_DONE || !run.block)
+            continue;
+        bytes += run.block_bytes;
+        if (dict_each(&run.dict, run.block, now_ms, visit_one, &visiting) != DICT_DONE) {
+            (void)err_set(err, MCOMP_DATA_LOSS, "a block is damaged: a program wrote over it");
+            outcome = SEGMENT_UNDONE;
+        }
+    }
+    *from = run.until < run.dict.slots ? run.until : 0;
+    if (outcome != SEGMENT_DONE || !visiting.no_memory)
+        return outcome;
+    (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
+    return SEGMENT_UNDONE;
+}
+
+bool dict_list_add(struct arena *arena, struct dict_list *list, void *message)
+{
+    if (list->count == list->room) {
+        size_t room = list->room ? 2 * list->room : 256;
+        void **larger = arena_alloc(arena, room * sizeof *larger);
+        if (!larger)
+            return false;
+        if (list->count > 0)
+            memcpy(larger, list->message, list->count * sizeof *larger);
+        list->message = larger;
+        list->room = room;
+    }
+    list->message[list->count++] = message;
+    return message;
+}
+
+uint64_t size_dict_scan_reply(const struct wire_request *request)
+{
+    (void)request;
+    return DICT_SCAN_REPLY_BYTES;
+}
+
+struct scanning {
+    struct arena *arena;
+    struct structure_time time;
+    bool only_keys;
+    struct dict_list list;
+};
+
+static bool scan_one(void *arg, const struct dict_entry *entry)
+{
+    struct scanning *scanning = arg;
+    struct shown *shown = arena_alloc(scanning->arena, sizeof *shown);
+    if (!shown)
+        return false;
+    show(shown, entry, &scanning->time);
+    shown->entry.key = (ProtobufCBinaryData){entry->key_bytes, (uint8_t *)entry->key};
+    shown->entry.value = scanning->only_keys ? NULL : &shown->value;
+    return dict_list_add(scanning->arena, &scanning->list, &shown->entry);
+}
+
+enum executed run_dict_scan(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const Mcomp__V1__DictScan *scan = request->full->dict_scan;
+    const struct dictionary at = dict_place(with->node, scan->part);
+    struct scanning scanning = {.arena = with->arena, .only_keys = scan->only_keys};
+    struct err err;
+    uint64_t next = scan->from;
+    enum segment_outcome outcome = structure_clock_read(with, &at, &scanning.time);
+    if (outcome == SEGMENT_DONE)
+        outcome = dict_scan(with, &at, scanning.time.now_us / 1000, &next, scan->only_keys, scan_one, &scanning, &err);
+    if (outcome != SEGMENT_DONE)
+        return dict_not_done(with->node, request, reply, outcome, &err);
+    Mcomp__V1__DictScanResult result = MCOMP__V1__DICT_SCAN_RESULT__INIT;
+    result.n_entries = scanning.list.count;
+    result.entries = (Mcomp__V1__DictEntry **)scanning.list.message;
+    result.next = next;
+    return dict_put_scanned(with->node, request, reply, MCOMP__V1__RESPONSE__RESULT_DICT_SCAN, &result);
+}

@@ -1,0 +1,107 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/structures/structure_clock.h"
+
+#include <string.h>
+
+#include "server/journal/writer.h"
+#include "server/request/feed.h"
+#include "server/structures/dict_lookup.h"
+#include "server/structures/structure_table.h"
+
+struct structure_time structure_time_of(const struct dict_clock *clock)
+{
+    bool is_unused = dict_clock_is_unused(clock);
+    struct system_time now = {.boot_id = system_boot_id(), .uptime_us = is_unused ? 0 : system_uptime_us()};
+    if (!dict_clock_follows_uptime(clock, &now)) /* Most requests read only one of the machine's clocks. */
+        now.wall_us = system_wall_us();
+    uint64_t now_us = dict_clock_read(clock, &now);
+    return (struct structure_time){.now_us = now_us, .uptime_us = now.uptime_us, .wall_offset_us = dict_clock_wall_offset(clock),
+                                   .is_stale = dict_clock_is_stale(clock, &now, now_us), .is_unused = is_unused};
+}
+
+static enum segment_outcome load_clock(const struct executor *with, const struct dictionary *at, struct dict_clock *clock)
+{
+    return segment_read(with->node->segment, at->offset + DICT_CLOCK_AT, sizeof *clock, clock, with->may_sleep);
+}
+
+enum segment_outcome structure_clock_read(const struct executor *with, const struct dictionary *at, struct structure_time *time)
+{
+    struct dict_clock clock;
+    enum segment_outcome outcome = load_clock(with, at, &clock);
+    if (outcome == SEGMENT_DONE)
+        *time = structure_time_of(&clock);
+    return outcome;
+}
+
+struct save_context {
+    const struct dictionary *at;
+    struct err *err;
+    struct dict_clock clock;
+};
+
+static enum step_says run_save(struct segment_step *step, const uint8_t *bytes)
+{
+    struct save_context *context = step->arg;
+    const uint8_t *region = bytes + context->at->offset;
+    struct dict dict;
+    if (dict_lookup_take_head(context->at, region, &dict, context->err) != MCOMP_OK)
+        return STEP_NOTHING;
+    if (dict.is_log) /* Its entries may begin where the others have their clock. */
+        return STEP_DONE;
+    memcpy(&context->clock, region + DICT_CLOCK_AT, sizeof context->clock);
+    const struct system_time now = system_time_now();
+    context->clock.saved = dict_clock_save(&context->clock, &now);
+    step->store[step->store_count++] = (struct step_store){context->at->offset + DICT_CLOCK_SAVED_AT, sizeof context->clock.saved, &context->clock.saved};
+    return STEP_DONE;
+}
+
+enum segment_outcome structure_clock_save(const struct executor *with, const struct dictionary *at, struct structure_time *time, struct err *err)
+{
+    struct save_context context = {.at = at, .err = err};
+    struct segment_step step = {.span = {{at->offset, DICT_CLOCK_END, true}}, .span_count = 1, .store_bytes = sizeof context.clock.saved, .run = run_save,
+                                .arg = &context};
+    struct segment_items items = {.step = &step};
+    struct lane_view view;
+    enum segment_outcome outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+    if (outcome == SEGMENT_DONE)
+        *time = structure_time_of(&context.clock);
+    return outcome;
+}
+
+enum segment_outcome structure_clock_read_for_change(const struct executor *with, const struct dictionary *at, bool stores_time, struct structure_time *time,
+                                                     struct err *err)
+{
+    enum segment_outcome outcome = structure_clock_read(with, at, time);
+    return outcome == SEGMENT_DONE && stores_time && time->is_stale ? structure_clock_save(with, at, time, err) : outcome;
+}
+
+/** Returns true if the clock was saved. */
+static bool sync_one(const struct executor *with, const struct structure_place *place)
+{
+    const struct dictionary at = {.offset = place->offset, .length = place->length, .id = place->id, .kind = DICTIONARY_ANY};
+    struct structure_time time;
+    struct dict_clock clock;
+    struct dict dict;
+    struct err err;
+    if (dictionary_read(with, &at, &dict, &err) != SEGMENT_DONE || dict.is_log || load_clock(with, &at, &clock) != SEGMENT_DONE)
+        return false;
+    const struct system_time now = system_time_now();
+    return dict_clock_is_out_of_sync(&clock, &now) && structure_clock_save(with, &at, &time, &err) == SEGMENT_DONE;
+}
+
+void structure_clock_sync_all(const struct executor *with)
+{
+    const struct node *node = with->node;
+    uint32_t ticket = journal_writer_refuses(node->journal) ? 0 : restore_gate_enter(node->gate, with->writer);
+    if (!ticket)
+        return;
+    bool has_saved = false;
+    for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
+        struct structure_place place;
+        if (structure_table_get(node->structures, i, &place))
+            has_saved |= sync_one(with, &place);
+    }
+    restore_gate_leave(node->gate, with->writer, ticket);
+    if (has_saved && node->feed) /* No reply waits for these changes, so nothing else would wake the journal or the backup. */
+        (void)feed_ask_all(node->feed, feed_position(node->feed), false);
+}

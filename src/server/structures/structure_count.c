@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/structures/structure_count.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "base/clock.h"
+#include "server/structures/dict_lookup.h"
+#include "server/structures/event_log.h"
+#include "server/structures/structure_clock.h"
+
+/* ---- one structure ---- */
+
+/** Adds a block to the counts. `copy` is scratch space. Returns UNDONE if the block is damaged. */
+static enum segment_outcome count_block(const struct executor *with, const struct dictionary *at, const struct dict *dict, uint32_t block,
+                                        const struct structure_time *time, uint8_t copy[DICT_BLOCK_BYTES], struct structure_counts *counts, struct err *err)
+{
+    uint64_t offset = at->offset + dict_block_at(dict, block);
+    struct dict_expired expired = {0};
+    struct dict_counts stored;
+    enum segment_outcome outcome = segment_read(with->node->segment, offset, DICT_BLOCK_HEAD_BYTES, copy, with->may_sleep);
+    bool reads_entries = outcome == SEGMENT_DONE && (dict->attempts || !time->is_unused) && dict_count(copy, &stored) && stored.entries > 0;
+    if (reads_entries)
+        outcome = segment_read(with->node->segment, offset, DICT_BLOCK_BYTES, copy, with->may_sleep);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    bool is_valid = dict_count(copy, &stored);
+    if (is_valid && reads_entries)
+        is_valid = dict->attempts ? jobs_count_block(dict, copy, time->now_us, job_queue_started_us(with->node, time), &counts->jobs)
+                                  : dict_count_expired(copy, time->now_us / 1000, &expired);
+    if (!is_valid || expired.entries > stored.entries) {
+        dict_lookup_damaged(with, offset, err);
+        return SEGMENT_UNDONE;
+    }
+    counts->entries += stored.entries - expired.entries;
+    counts->used_bytes += stored.used_bytes;
+    counts->expired_bytes += expired.bytes;
+    counts->dropped += stored.dropped;
+    return SEGMENT_DONE;
+}
+
+/** Completes the counts after the last block. The blocks were read at different times, so expired_bytes may exceed used_bytes. */
+static void finish_counts(const struct dict *dict, struct structure_counts *counts)
+{
+    counts->room_bytes = (uint64_t)dict->blocks * DICT_BLOCK_BYTES;
+    counts->used_bytes -= counts->expired_bytes < counts->used_bytes ? counts->expired_bytes : counts->used_bytes;
+}
+
+enum segment_outcome structure_count(const struct executor *with, const struct dictionary *at, const struct dict *dict, struct structure_counts *counts,
+                                     struct err *err)
+{
+    struct structure_time time;
+    uint8_t *copy = malloc(DICT_BLOCK_BYTES);
+    if (!copy) {
+        (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
+        return SEGMENT_UNDONE;
+    }
+    *counts = (struct structure_counts){0};
+    enum segment_outcome outcome = structure_clock_read(with, at, &time);
+    for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict->used; block++)
+        outcome = count_block(with, at, dict, block, &time, copy, counts, err);
+    finish_counts(dict, counts);
+    free(copy);
+    return outcome;
+}
+
+/* ---- all structures, for the metrics ---- */
+
+/** What was counted of the structure that has this index in the table. */
+struct tally {
+    uint64_t id, offset;                 /* id 0: there is none */
+    uint32_t block;                      /* the next to count */
+    bool is_known;                       /* all was counted once: `whole` */
+    struct structure_counts part, whole;
+};
+
+struct structure_counter {
+    uint64_t count_ns, pause_ns;         /* constant */
+    pthread_mutex_t lock;                /* guards the rest */
+    struct tally tallies[STRUCTURES_MAX];
+    uint32_t next;                       /* index */
+    uint64_t counted_ns;                 /* 0: never */
+    uint8_t copy[DICT_BLOCK_BYTES];
+};
+
+struct structure_counter *structure_counter_open(uint64_t count_ns, uint64_t pause_ns)
+{
+    struct structure_counter *counter = calloc(1, sizeof *counter);
+    if (counter) {
+        counter->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+        counter->count_ns = count_ns;
+        counter->pause_ns = pause_ns;
+    }
+    return counter;
+}
+
+void structure_counter_close(struct structure_counter *counter)
+{
+    free(counter);
+}
+
+/** Of a log, all is known at once. */
+static void count_log(const struct executor *with, const struct dictionary *at, struct tally *tally)
+{
+    struct event_log_state state;
+    struct err err;
+    enum segment_outcome outcome = event_log_state(with, at, &state, &err);
+    bool is_damaged = outcome == SEGMENT_UNDONE && err.code == MCOMP_DATA_LOSS;
+    if (outcome != SEGMENT_DONE && !is_damaged)
+        return;
+    tally->is_known = true;
+    tally->whole = (struct structure_counts){.address = with->node->base + at->offset, .is_log = true, .is_damaged = is_damaged};
+    if (is_damaged)
+        return;
+    tally->whole.entries = state.next - state.first;
+    tally->whole.used_bytes = state.used_bytes;
+    tally->whole.room_bytes = state.room_bytes;
+    tally->whole.dropped = state.first - 1;
+}
+
+/** Count on where the last call ended, until all is counted or the time is over. At least one block is counted. */
+static void count_one(struct structure_counter *counter, const struct executor *with, uint32_t index, uint64_t end_ns)
+{
+    struct structure_table *table = with->node->structures;
+    struct tally *tally = &counter->tallies[index];
+    struct structure_place place;
+    struct dict dict;
+    struct err err;
+    if (!structure_table_get(table, index, &place)) {
+        tally->id = 0;
+        return;
+    }
+    const struct dictionary at = {.offset = place.offset, .length = place.length, .id = place.id, .kind = DICTIONARY_ANY};
+    if (tally->id != at.id || tally->offset != at.offset)
+        *tally = (struct tally){.id = at.id, .offset = at.offset};
+    enum segment_outcome outcome = dictionary_read(with, &at, &dict, &err);
+    if (outcome == SEGMENT_UNDONE && err.code == MCOMP_DATA_LOSS) {
+        tally->whole.address = with->node->base + at.offset;
+        tally->whole.is_damaged = tally->is_known = true;
+    } else if (outcome == SEGMENT_UNDONE) { /* it is gone. If it has only grown, its programs note it again */
+        structure_table_remove(table, index, at.id);
+        tally->id = 0;
+    }
+    if (outcome != SEGMENT_DONE)
+        return;
+    if (dict.is_log) {
+        count_log(with, &at, tally);
+        return;
+    }
+    struct structure_time time;
+    if (structure_clock_read(with, &at, &time) != SEGMENT_DONE)
+        return;
+    if (tally->block == 0)
+        tally->part = (struct structure_counts){.address = with->node->base + at.offset, .is_queue = dict.attempts != 0, .is_cache = dict.cache};
+    do {
+        tally->part.is_damaged |= count_block(with, &at, &dict, tally->block, &time, counter->copy, &tally->part, &err) == SEGMENT_UNDONE;
+    } while (++tally->block < dict.used && clock_mono_ns() < end_ns);
+    if (tally->block < dict.used)
+        return;
+    finish_counts(&dict, &tally->part);
+    tally->whole = tally->part;
+    tally->is_known = true;
+    tally->block = 0;
+}
+
+size_t structure_counter_run(struct structure_counter *counter, const struct node *node, struct structure_counts list[STRUCTURES_MAX])
+{
+    const struct executor with = {.node = node, .may_sleep = true};
+    struct structure_place place;
+    size_t count = 0;
+    pthread_mutex_lock(&counter->lock);
+    uint64_t now_ns = clock_mono_ns(), end_ns = now_ns + counter->count_ns;
+    bool is_due = counter->counted_ns == 0 || now_ns >= counter->counted_ns + counter->pause_ns;
+    for (uint32_t i = 0; is_due && i < STRUCTURES_MAX && (i == 0 || clock_mono_ns() < end_ns); i++) {
+        count_one(counter, &with, counter->next, end_ns);
+        if (counter->tallies[counter->next].block == 0)
+            counter->next = (counter->next + 1) % STRUCTURES_MAX;
+    }
+    counter->counted_ns = is_due ? now_ns : counter->counted_ns;
+    for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
+        const struct tally *tally = &counter->tallies[i];
+        if (tally->id == 0 || !tally->is_known || !structure_table_get(node->structures, i, &place) || place.id != tally->id)
+            continue;
+        list[count] = tally->whole;
+        list[count++].refused = place.refused;
+    }
+    pthread_mutex_unlock(&counter->lock);
+    return count;
+}

@@ -1,0 +1,104 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/structures/structure_metrics.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/regions/directory.h"
+
+/* ---- names ---- */
+
+static enum mcomp_status read_here(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
+{
+    const struct node *node = self;
+    if (segment_read(node->segment, address - node->base, length, bytes, true) == SEGMENT_DONE)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_UNAVAILABLE, "the directory of regions cannot be read now");
+}
+
+/** Whoever wants names joins them by the address. What lies on this node is counted from now on, even if no program has used it since the start. */
+static void put_names(FILE *out, const struct node *node)
+{
+    const struct region_source source = {.grid_bytes = config_grid_bytes(node->config), .segment_bytes = node->size, .atomic_bytes = node->max_message,
+                                         .read = read_here, .self = (void *)(uintptr_t)node};
+    const struct executor with = {.node = node, .may_sleep = true};
+    struct region_directory directory;
+    struct err err;
+    if (region_header_address(source.grid_bytes) < node->base || region_header_address(source.grid_bytes) >= node->base + node->size ||
+        region_directory_read(&directory, &source, &err) != MCOMP_OK)
+        return;
+    fputs("# HELP mcomp_region_info Names of dictionaries, queues and logs, by the address of their region.\n# TYPE mcomp_region_info gauge\n", out);
+    for (size_t i = 0; i < directory.count; i++) {
+        const struct region_entry *entry = &directory.entries[i];
+        const struct mcomp_region_info *region = &entry->info;
+        if (entry->state != REGION_IN_USE || !region_is_for_structure(region->name))
+            continue;
+        fprintf(out, "mcomp_region_info{address=\"0x%08" PRIx64 "\",name=\"%s\"} 1\n", region->address, region->name); /* nothing in it needs escaping */
+        const struct dictionary at = {.offset = region->address - node->base, .length = region->bytes, .kind = DICTIONARY_ANY};
+        struct dict dict;
+        if (region->address >= node->base && region->bytes >= DICT_HEAD_BYTES && region->address + region->bytes <= node->base + node->size)
+            (void)!dictionary_read(&with, &at, &dict, &err);
+    }
+    region_directory_free(&directory);
+}
+
+/* ---- counts ---- */
+
+static const char *kind_of(const struct structure_counts *counts)
+{
+    return counts->is_log ? "log" : counts->is_queue ? "queue" : counts->is_cache ? "cache" : "dictionary";
+}
+
+static uint64_t get_damaged(const struct structure_counts *counts)
+{
+    return counts->is_damaged;
+}
+
+#define GETTER(member) static uint64_t get_##member(const struct structure_counts *counts) { return counts->member; }
+GETTER(entries)
+GETTER(used_bytes)
+GETTER(room_bytes)
+GETTER(dropped)
+GETTER(refused)
+
+static void put_jobs(FILE *out, const struct structure_counts *list, size_t count)
+{
+    fputs("# HELP mcomp_queue_jobs Jobs by their state.\n# TYPE mcomp_queue_jobs gauge\n", out);
+    for (size_t i = 0; i < count; i++) {
+        const struct job_counts *jobs = &list[i].jobs;
+        const struct {
+            const char *state;
+            uint64_t count;
+        } states[] = {{"waiting", jobs->waiting}, {"delayed", jobs->delayed}, {"taken", jobs->taken}, {"failed", jobs->failed}};
+        for (size_t at = 0; list[i].is_queue && at < sizeof states / sizeof *states; at++)
+            fprintf(out, "mcomp_queue_jobs{address=\"0x%08" PRIx64 "\",state=\"%s\"} %" PRIu64 "\n", list[i].address, states[at].state, states[at].count);
+    }
+}
+
+void structure_metrics_put(FILE *out, const struct node *node, struct structure_counter *counter)
+{
+    static const struct {
+        const char *name, *type, *help;
+        uint64_t (*get)(const struct structure_counts *counts);
+    } families[] = {
+        {"mcomp_structure_entries", "gauge", "Entries of dictionaries, caches and logs, and jobs of queues.", get_entries},
+        {"mcomp_structure_used_bytes", "gauge", "Memory that they use.", get_used_bytes},
+        {"mcomp_structure_room_bytes", "gauge", "Memory that there is for them.", get_room_bytes},
+        {"mcomp_structure_dropped_total", "counter", "Entries that caches and logs dropped to make room.", get_dropped},
+        {"mcomp_structure_refused_total", "counter", "Changes that were refused since there was no room.", get_refused},
+        {"mcomp_structure_damaged", "gauge", "1: a program wrote over it.", get_damaged},
+    };
+    put_names(out, node);
+    struct structure_counts *list = malloc(STRUCTURES_MAX * sizeof *list);
+    size_t count = list ? structure_counter_run(counter, node, list) : 0;
+    for (size_t family = 0; count > 0 && family < sizeof families / sizeof *families; family++) {
+        const char *name = families[family].name;
+        fprintf(out, "# HELP %s %s\n# TYPE %s %s\n", name, families[family].help, name, families[family].type);
+        for (size_t i = 0; i < count; i++)
+            fprintf(out, "%s{address=\"0x%08" PRIx64 "\",kind=\"%s\"} %" PRIu64 "\n", name, list[i].address, kind_of(&list[i]), families[family].get(&list[i]));
+    }
+    if (count > 0)
+        put_jobs(out, list, count);
+    free(list);
+}

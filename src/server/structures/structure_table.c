@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/structures/structure_table.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+
+#define PROBES 16u
+#define PLACE_BYTES 65536u
+
+/** id 0: none. */
+struct slot {
+    _Atomic uint64_t id, offset, length, refused, epoch;
+};
+
+struct structure_table {
+    pthread_mutex_t lock; /* held to change which there are, and their lengths */
+    _Atomic uint64_t first_queue_use_us; /* Uptime, or 0. */
+    struct slot slots[STRUCTURES_MAX];
+};
+
+struct structure_table *structure_table_open(void)
+{
+    struct structure_table *table = calloc(1, sizeof *table);
+    if (table)
+        table->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+    return table;
+}
+
+void structure_table_close(struct structure_table *table)
+{
+    free(table);
+}
+
+static uint64_t get(const _Atomic uint64_t *value)
+{
+    return atomic_load_explicit(value, memory_order_relaxed);
+}
+
+static void set(_Atomic uint64_t *value, uint64_t to)
+{
+    atomic_store_explicit(value, to, memory_order_relaxed);
+}
+
+/** Ids are random, but a copy of a region has the same one. wanted: the id, or 0 for a free slot where that may go. */
+static struct slot *find(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t wanted)
+{
+    for (uint32_t i = 0; i < PROBES; i++) {
+        struct slot *slot = &table->slots[((id ^ offset / PLACE_BYTES) + i) % STRUCTURES_MAX];
+        if (get(&slot->id) == wanted && (wanted == 0 || get(&slot->offset) == offset))
+            return slot;
+    }
+    return NULL;
+}
+
+/** Its slot, which is made if there is room. NULL: there is none. The lock is held. */
+static struct slot *find_or_make(struct structure_table *table, uint64_t id, uint64_t offset)
+{
+    struct slot *slot = find(table, id, offset, id);
+    if (slot || !(slot = find(table, id, offset, 0)))
+        return slot;
+    set(&slot->offset, offset);
+    set(&slot->length, 0);
+    set(&slot->refused, 0);
+    set(&slot->epoch, 0);
+    set(&slot->id, id);
+    return slot;
+}
+
+bool structure_table_note(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length)
+{
+    if (!table || id == 0)
+        return true;
+    struct slot *slot = find(table, id, offset, id);
+    uint64_t known = slot ? get(&slot->length) : 0;
+    if (known >= length) /* some programs do not know yet that it has grown */
+        return known == length;
+    pthread_mutex_lock(&table->lock);
+    slot = find_or_make(table, id, offset);
+    if (slot && get(&slot->length) < length)
+        set(&slot->length, length);
+    pthread_mutex_unlock(&table->lock);
+    return true;
+}
+
+void structure_table_open_one(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length, uint64_t epoch)
+{
+    if (!table || id == 0)
+        return;
+    pthread_mutex_lock(&table->lock);
+    struct slot *slot = find_or_make(table, id, offset);
+    if (slot) {
+        set(&slot->length, length); /* after a restore, it may be shorter */
+        set(&slot->epoch, epoch);
+    }
+    pthread_mutex_unlock(&table->lock);
+}
+
+bool structure_table_is_certain(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t epoch)
+{
+    const struct slot *slot = table && id ? find(table, id, offset, id) : NULL;
+    return !slot || get(&slot->epoch) == epoch;
+}
+
+uint64_t structure_table_first_queue_use(struct structure_table *table, uint64_t uptime_us)
+{
+    if (!table)
+        return 0;
+    uint64_t first_us = get(&table->first_queue_use_us);
+    return first_us == 0 && atomic_compare_exchange_strong(&table->first_queue_use_us, &first_us, uptime_us) ? uptime_us : first_us;
+}
+
+void structure_table_refuse(struct structure_table *table, uint64_t id, uint64_t offset)
+{
+    struct slot *slot = table && id ? find(table, id, offset, id) : NULL;
+    if (slot)
+        atomic_fetch_add_explicit(&slot->refused, 1, memory_order_relaxed);
+}
+
+bool structure_table_get(struct structure_table *table, uint32_t index, struct structure_place *place)
+{
+    struct slot *slot = &table->slots[index];
+    if (get(&slot->id) == 0)
+        return false;
+    pthread_mutex_lock(&table->lock);
+    *place = (struct structure_place){get(&slot->id), get(&slot->offset), get(&slot->length), get(&slot->refused)};
+    pthread_mutex_unlock(&table->lock);
+    return place->id != 0;
+}
+
+void structure_table_remove(struct structure_table *table, uint32_t index, uint64_t id)
+{
+    pthread_mutex_lock(&table->lock);
+    if (get(&table->slots[index].id) == id)
+        set(&table->slots[index].id, 0);
+    pthread_mutex_unlock(&table->lock);
+}

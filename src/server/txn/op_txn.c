@@ -1,0 +1,436 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Requests about minitransactions and sessions, from what they hold to their responses; op_check_txn.c has their checks. */
+#include "server/request/execute.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "server/conn/tenants.h"
+#include "server/structures/multi_step.h"
+
+#define HEAD_BYTES 192u /* a response of these without failed compares and bytes; or with one of the texts below */
+#define PREFETCHED_RANGES 4u /* of a transaction; the processor has not many places for more */
+#define PREFETCH_BYTES 64u   /* what the processor fetches at once */
+#define LOOK_BYTES 512u     /* of a compare, at once */
+#define FAILED_BYTES 4u /* of a failed compare in a response: its number, and what stands before what it found */
+
+/* ---- what a request holds ---- */
+
+void prefetch_items(const struct node *node, const struct wire_txn *txn)
+{
+    uint64_t before = UINT64_MAX;
+    for (uint32_t i = 0; i < txn->item_count && i < PREFETCHED_RANGES; i++) {
+        uint64_t offset = txn->items[i].address - node->base;
+        if (offset < node->size && offset / PREFETCH_BYTES != before)
+            segment_prefetch(node->segment, offset);
+        before = offset / PREFETCH_BYTES;
+    }
+}
+
+uint64_t size_items(const struct wire_request *request)
+{
+    return wire_txn_payload(request->txn);
+}
+
+/** Of all compares, if all fail: no fewer than what they found, as far as it is told. */
+static uint64_t found_bytes(const struct wire_txn *txn)
+{
+    uint64_t most = txn->of_kind[TXN_ITEM_COMPARE] * (uint64_t)TXN_FOUND_BYTES_MAX;
+    return txn->length[TXN_ITEM_COMPARE] < most ? txn->length[TXN_ITEM_COMPARE] : most;
+}
+
+uint64_t size_list_reply(const struct wire_request *request UNUSED)
+{
+    return TXNS_LIST_MAX * (HEAD_BYTES + 2u * GRID_NODES_MAX) + HEAD_BYTES;
+}
+
+uint64_t size_items_reply(const struct wire_request *request)
+{
+    const struct wire_txn *txn = request->txn;
+    uint64_t failed = txn->of_kind[TXN_ITEM_COMPARE] * FAILED_BYTES + found_bytes(txn), answer = wire_txn_answer_bytes(txn);
+    return HEAD_BYTES + (failed > answer ? failed : answer) + txn->more_count;
+}
+
+uint64_t size_multi_reply(const struct wire_request *request)
+{
+    return WIRE_HEADER_BYTES + request->txn->length[TXN_ITEM_READ] + request->txn->of_kind[TXN_ITEM_READ] * WIRE_READ_HEADER_BYTES;
+}
+
+/** The work of an Execute or Prepare, all but the place of the answer. false: out of memory. */
+static bool make_items(const struct node *node, const struct wire_txn *txn, struct arena *arena, struct segment_items *items)
+{
+    uint32_t compares = txn->of_kind[TXN_ITEM_COMPARE];
+    *items = (struct segment_items){.items = txn->items, .count = txn->item_count, .base = node->base};
+    if (compares > 0)
+        items->differences = arena_alloc(arena, compares * sizeof *items->differences);
+    return compares == 0 || items->differences;
+}
+
+/* ---- results ---- */
+
+_Static_assert((int)MCOMP__V1__TRANSACTION_RESULT__REASON__REASON_BUSY == (int)LANE_BUSY &&
+                   (int)MCOMP__V1__TRANSACTION_RESULT__REASON__REASON_COMPARE == (int)LANE_COMPARE &&
+                   (int)MCOMP__V1__TRANSACTION_RESULT__REASON__REASON_FROZEN == (int)LANE_FROZEN &&
+                   (int)MCOMP__V1__TRANSACTION_RESULT__REASON__REASON_MEMORY == (int)LANE_MEMORY &&
+                   (int)MCOMP__V1__TRANSACTION_RESULT__REASON__REASON_TOLD == (int)LANE_TOLD &&
+                   (int)MCOMP__V1__TRANSACTION_RESULT__REASON__REASON_FORCED == (int)LANE_FORCED,
+               "reasons have the same numbers in messages and in records");
+_Static_assert((int)MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED == (int)TXN_COMMITTED &&
+                   (int)MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_PREPARED == (int)TXN_PREPARED &&
+                   (int)MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_ABORTED == (int)TXN_ABORTED &&
+                   (int)MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_NO_SESSION == (int)TXN_NO_SESSION &&
+                   (int)MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_STALE == (int)TXN_STALE &&
+                   (int)MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_MISUSE == (int)TXN_MISUSE,
+               "so have outcomes");
+
+/** Which compares failed, and what they found. false: out of memory. */
+static bool take_failed(const struct txn_said *said, const struct segment_items *items, struct arena *arena, struct wire_txn_result *result)
+{
+    uint32_t count = said->fresh ? items->difference_count : 1;
+    MC_ASSERT(count > 0);
+    result->failed = arena_alloc(arena, count * sizeof *result->failed);
+    result->found = arena_alloc(arena, count * sizeof *result->found);
+    if (!result->failed || !result->found)
+        return false;
+    result->failed_count = result->found_count = count;
+    result->failed[0] = said->answer.failed_compare; /* of one that was recorded before, no more is known */
+    result->found[0] = (struct wire_blob){0};
+    for (uint32_t i = 0; said->fresh && i < count; i++) {
+        const struct segment_difference *difference = &items->differences[i];
+        result->failed[i] = difference->compare;
+        result->found[i] = (struct wire_blob){difference->bytes, difference->found};
+    }
+    return true;
+}
+
+static enum executed put_result(const struct node *node, const struct wire_request *request, struct reply *reply, const struct wire_txn_result *result)
+{
+    size_t bytes = wire_txn_result_frame_bytes(request->id, result);
+    reply->aborted = result->outcome != TXN_COMMITTED && result->outcome != TXN_PREPARED;
+    if (bytes > (size_t)(reply->limit - reply->at)) { /* a recorded answer may be longer than the request suggests */
+        const char *why = reply->grow ? reply->grow(reply, bytes) : NULL;
+        if (!reply->grow)
+            return EXECUTED_WORKER;
+        if (why)
+            return reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, why);
+    }
+    uint8_t *at = wire_put_txn_result_header(reply->at, request->id, result);
+    if (result->answer.bytes)
+        memcpy(at, result->answer.data, result->answer.bytes);
+    return reply_end(reply, at + result->answer.bytes);
+}
+
+/** The reply if all goes well is written first: the segment puts the answer right behind it, and then it is complete. Returns the place of the answer. */
+static uint8_t *put_hoped(const struct wire_request *request, uint8_t *out)
+{
+    enum txn_says outcome = request->op == WIRE_OP_EXECUTE ? TXN_COMMITTED : TXN_PREPARED;
+    return wire_put_txn_done_header(out, request->id, outcome, wire_txn_answer_bytes(request->txn));
+}
+
+static bool is_as_hoped(const struct txn_said *said)
+{
+    return said->fresh && (said->answer.says == TXN_COMMITTED || said->answer.says == TXN_PREPARED);
+}
+
+/* ---- running ---- */
+
+/** What the client is told of a transaction that will not be executed, unless it has an outcome already. */
+struct refusal {
+    enum mcomp_status status;
+    const char *text;
+};
+
+static enum txn_message message_of(const struct wire_request *request)
+{
+    if (request->op == WIRE_OP_DECIDE)
+        return request->txn->commit ? TXN_COMMIT : TXN_ABORT;
+    return request->op == WIRE_OP_EXECUTE ? TXN_EXECUTE : request->op == WIRE_OP_PREPARE ? TXN_PREPARE : TXN_RESOLVE;
+}
+
+/** Whose sessions the request may name; 0: all. */
+static uint64_t caller_owner(const struct caller *caller, const struct wire_request *request)
+{
+    return caller->is_node && request->txn && request->txn->owner ? request->txn->owner : caller->owner;
+}
+
+static bool has_items(const struct wire_request *request)
+{
+    return request->op == WIRE_OP_EXECUTE || request->op == WIRE_OP_PREPARE;
+}
+
+/** Put the recorded answer into the result, if the request wants it; the session is locked. One that is forgotten is as good as a lane that has gone on. */
+static void take_answer(const struct node *node, const struct wire_request *request, struct wire_txn_result *result)
+{
+    const struct wire_txn *txn = request->txn;
+    if (!has_items(request) && !txn->want_answer)
+        return;
+    result->answer.data = segment_lane_answer(node->segment, txn->id.session, txn->id.lane, &result->answer.bytes);
+    if (!result->answer.data)
+        result->outcome = TXN_STALE;
+}
+
+/** A step was refused: tell which, and why. recorded: failed_compare, with STEP_REFUSAL. */
+static enum executed put_refused(const struct wire_request *request, struct reply *reply, uint32_t recorded)
+{
+    Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
+    result.outcome = MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_ABORTED;
+    result.reason = MCOMP__V1__TRANSACTION_RESULT__REASON__REASON_COMPARE;
+    result.refusal = (Mcomp__V1__Refusal)multi_step_refusal(recorded, &result.refused_step);
+    reply->aborted = true;
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_TRANSACTION, &result);
+}
+
+/** Say what became of a transaction: what was done now, or is on record. */
+static ALWAYS_INLINE enum executed tell(const struct executor *with, const struct wire_request *request, struct reply *reply,
+                                        const struct segment_items *items, const struct txn_said *said)
+{
+    if (items && is_as_hoped(said))
+        return reply_end(reply, items->answer + wire_txn_answer_bytes(request->txn));
+    if (said->answer.says == TXN_ABORTED && said->answer.reason == LANE_COMPARE && said->answer.failed_compare & STEP_REFUSAL)
+        return put_refused(request, reply, said->answer.failed_compare);
+    struct wire_txn_result result = {.outcome = (int)said->answer.says, .reason = (int)said->answer.reason};
+    if (said->answer.says == TXN_PREPARED || said->answer.says == TXN_COMMITTED)
+        take_answer(with->node, request, &result);
+    if (said->answer.says == TXN_ABORTED && said->answer.reason == LANE_COMPARE && !take_failed(said, items, with->arena, &result))
+        return reply_fail_memory(with->node, request, reply);
+    return put_result(with->node, request, reply, &result);
+}
+
+/** Everything that needs the session's lock. */
+static enum executed run_locked(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct txn_work *work,
+                                const struct refusal *refusal)
+{
+    const struct node *node = with->node;
+    struct txn_said said;
+    enum segment_outcome outcome = txn_sessions_act(node->sessions, with->writer, with->may_sleep, work, &said);
+    if (outcome != SEGMENT_DONE)
+        return reply_not_yet(reply, outcome);
+    if (said.later)
+        return reply_fail(node, request, reply, MCOMP_UNAVAILABLE, "the transaction's Prepare may still arrive; ask again");
+    if (said.answer.says != TXN_NO_SESSION)
+        txn_sessions_touch(node->sessions, work->id.session, reply->caller->connection, has_items(request));
+    if (refusal && said.fresh)
+        return reply_fail(node, request, reply, refusal->status, refusal->text);
+    return tell(with, request, reply, work->items, &said);
+}
+
+/** False: another thread has it, and this one does not wait. */
+static bool lock_session(const struct executor *with, uint32_t session)
+{
+    if (!with->may_sleep)
+        return segment_session_lock_try(with->node->segment, session);
+    segment_session_lock(with->node->segment, session);
+    return true;
+}
+
+/** A message about a transaction that is remembered. */
+static enum executed run_message(const struct executor *with, const struct wire_request *request, struct reply *reply, struct segment_items *items,
+                                 const struct refusal *refusal)
+{
+    const struct node *node = with->node;
+    const struct wire_txn *txn = request->txn;
+    const struct txn_work work = {.message = refusal ? TXN_RESOLVE : message_of(request),
+                                  .id = txn->id,
+                                  .items = items,
+                                  .participants = txn->participants,
+                                  .participant_count = txn->participant_count,
+                                  .owner = caller_owner(reply->caller, request),
+                                  .conn = request->op == WIRE_OP_RESOLVE ? reply->caller->connection : 0};
+    if (!txn_sessions_has_session(node->sessions, txn->id.session)) {
+        struct wire_txn_result result = {.outcome = TXN_NO_SESSION};
+        return put_result(node, request, reply, &result);
+    }
+    if (!lock_session(with, txn->id.session))
+        return EXECUTED_WORKER;
+    enum executed executed = run_locked(with, request, reply, &work, refusal);
+    segment_session_unlock(node->segment, txn->id.session);
+    return executed;
+}
+
+/** Carry out one decision and say what became of it. */
+static enum executed decide(const struct executor *with, struct reply *reply, const struct txn_work *work, uint8_t *says)
+{
+    const struct node *node = with->node;
+    uint32_t session = work->id.session;
+    struct txn_said said;
+    *says = TXN_NO_SESSION;
+    if (!txn_sessions_has_session(node->sessions, session))
+        return EXECUTED_DONE;
+    if (!lock_session(with, session))
+        return EXECUTED_WORKER;
+    enum segment_outcome outcome = txn_sessions_act(node->sessions, with->writer, with->may_sleep, work, &said);
+    if (outcome == SEGMENT_DONE && said.answer.says != TXN_NO_SESSION)
+        txn_sessions_touch(node->sessions, session, reply->caller->connection, false);
+    segment_session_unlock(node->segment, session);
+    if (outcome != SEGMENT_DONE)
+        return reply_not_yet(reply, outcome);
+    *says = (uint8_t)said.answer.says;
+    return EXECUTED_DONE;
+}
+
+/** A Decide about several transactions. What is in the way of one ends it. It is run again from the first, which may be told twice. */
+static enum executed run_decisions(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const struct node *node = with->node;
+    const struct wire_txn *txn = request->txn;
+    uint32_t count = txn->more_count + 1;
+    uint8_t *says = arena_alloc(with->arena, count);
+    if (!says)
+        return reply_fail_memory(node, request, reply);
+    struct txn_work work = {.message = message_of(request), .owner = caller_owner(reply->caller, request)};
+    enum executed executed = EXECUTED_DONE;
+    for (uint32_t i = 0; executed == EXECUTED_DONE && i < count; i++) {
+        work.id = i ? txn->more[i - 1] : txn->id;
+        executed = decide(with, reply, &work, &says[i]);
+    }
+    struct wire_txn_result result = {.outcome = says[0], .more = {txn->more_count, says + 1}};
+    return executed == EXECUTED_DONE ? put_result(node, request, reply, &result) : executed;
+}
+
+static enum executed run_once(const struct executor *with, const struct wire_request *request, struct reply *reply, struct segment_items *items)
+{
+    struct txn_said said;
+    enum segment_outcome outcome = txn_sessions_execute_once(with->node->sessions, with->writer, with->may_sleep, items, &said);
+    return outcome == SEGMENT_DONE ? tell(with, request, reply, items, &said) : reply_not_yet(reply, outcome);
+}
+
+bool txn_is_new(const struct node *node, const struct lane_id *id)
+{
+    struct lane_view view;
+    if (!txn_sessions_has_session(node->sessions, id->session) || !segment_session_lock_try(node->segment, id->session))
+        return false;
+    segment_lane_view(node->segment, id->session, id->lane, &view);
+    segment_session_unlock(node->segment, id->session);
+    return view.generation == id->generation && view.sequence < id->sequence;
+}
+
+/** Where the bytes differ from those that the compare expects. False: nowhere, or it cannot be seen now. */
+static bool find_difference(const struct node *node, const struct txn_item *compare, struct wait_for *wait)
+{
+    uint8_t found[LOOK_BYTES];
+    uint64_t offset = compare->address - node->base;
+    for (uint64_t at = 0, bytes; at < compare->length; at += bytes) {
+        uint64_t to_page_end = PAGE_BYTES - (offset + at) % PAGE_BYTES;
+        bytes = compare->length - at < sizeof found ? compare->length - at : sizeof found;
+        bytes = bytes < to_page_end ? bytes : to_page_end;
+        wait->seen = segment_page_writes(node->segment, offset + at);
+        if (segment_read(node->segment, offset + at, bytes, found, false) != SEGMENT_DONE)
+            return false;
+        if (memcmp(found, compare->data + at, bytes) == 0)
+            continue;
+        uint64_t first = 0;
+        while (found[first] == compare->data[at + first])
+            first++;
+        first -= first % sizeof wait->wanted; /* of a word all bytes */
+        wait->place = offset + at + first;
+        wait->bytes = (uint8_t)(bytes - first < sizeof wait->wanted ? bytes - first : sizeof wait->wanted);
+        memcpy(wait->wanted, compare->data + at + first, wait->bytes);
+        return true;
+    }
+    return false;
+}
+
+/** Its client wants to wait if a compare fails. Does one? */
+static bool has_to_wait(const struct node *node, const struct wire_txn *txn, struct wait_for *wait)
+{
+    uint64_t now_ns = clock_mono_ns();
+    if (!wait->until_ns)
+        wait->until_ns = now_ns + txn->wait_ms * UINT64_C(1000000);
+    bool fails = false;
+    for (uint32_t i = 0; now_ns < wait->until_ns && i < txn->item_count && !fails; i++)
+        fails = txn->items[i].kind == TXN_ITEM_COMPARE && find_difference(node, &txn->items[i], wait);
+    return fails && (!txn->has_id || txn_is_new(node, &txn->id));
+}
+
+enum executed run_items(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    struct segment_items items;
+    enum executed executed;
+    do {
+        if (request->txn->wait_ms && has_to_wait(with->node, request->txn, &reply->wait)) {
+            reply->wait.kind = WAIT_PAGE;
+            reply->wait.region_epoch = request->region_epoch;
+            return EXECUTED_WAIT;
+        }
+        if (!make_items(with->node, request->txn, with->arena, &items))
+            return reply_fail_memory(with->node, request, reply);
+        items.answer = put_hoped(request, reply->at);
+        items.waits = request->txn->wait_ms && clock_mono_ns() < reply->wait.until_ns;
+        executed = request->txn->has_id ? run_message(with, request, reply, &items, NULL) : run_once(with, request, reply, &items);
+    } while (items.waits && executed == EXECUTED_WAIT && items.difference_count > 0); /* another transaction was faster */
+    return executed;
+}
+
+enum executed refuse_items(const struct executor *with, const struct wire_request *request, struct reply *reply, enum mcomp_status status, const char *text)
+{
+    if (!request->txn->has_id)
+        return reply_fail(with->node, request, reply, status, text);
+    return run_message(with, request, reply, NULL, &(struct refusal){status, text});
+}
+
+/** Decide, or Resolve, which is about one transaction. */
+enum executed run_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    return request->txn->more_count ? run_decisions(with, request, reply) : run_message(with, request, reply, NULL, NULL);
+}
+
+enum executed run_multi(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const struct wire_txn *txn = request->txn;
+    struct segment_items items = {.items = txn->items, .count = txn->item_count, .base = with->node->base};
+    struct lane_view view;
+    items.answer = arena_alloc(with->arena, txn->length[TXN_ITEM_READ]);
+    if (!items.answer)
+        return reply_fail_memory(with->node, request, reply);
+    enum segment_outcome outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+    if (outcome != SEGMENT_DONE)
+        return reply_not_yet(reply, outcome);
+    return reply_end(reply, wire_put_multi_result(reply->at, request->id, txn->items, txn->of_kind[TXN_ITEM_READ], items.answer));
+}
+
+/* ---- sessions ---- */
+
+enum executed run_open_session(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const struct node *node = with->node;
+    Mcomp__V1__OpenSessionResult result = MCOMP__V1__OPEN_SESSION_RESULT__INIT;
+    struct err err;
+    const struct txn_client client = {.conn = reply->caller->connection,
+                                      .owner = reply->caller->owner,
+                                      .tenant = reply->caller->tenant->number,
+                                      .name = request->full->open_session->client.data};
+    enum mcomp_status code = txn_sessions_open_session(node->sessions, &client, &result.session, &result.generation, &err);
+    if (code != MCOMP_OK)
+        return reply_fail(node, request, reply, code, err.text);
+    result.lanes = LANES;
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_SESSION, &result);
+}
+
+enum executed run_close_session(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const struct node *node = with->node;
+    const Mcomp__V1__CloseSession *close = request->full->close_session;
+    Mcomp__V1__CloseSessionResult result = MCOMP__V1__CLOSE_SESSION_RESULT__INIT;
+    struct err err;
+    if (txn_sessions_has_session(node->sessions, close->session)) {
+        if (!lock_session(with, close->session))
+            return EXECUTED_WORKER;
+        enum mcomp_status code = txn_sessions_close_session(node->sessions, close->session, close->generation, reply->caller->owner, &err);
+        segment_session_unlock(node->segment, close->session);
+        if (code != MCOMP_OK)
+            return reply_fail(node, request, reply, code, err.text);
+    }
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_CLOSE_SESSION, &result);
+}
+
+enum executed run_list(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    Mcomp__V1__ListTransactionsResult result = MCOMP__V1__LIST_TRANSACTIONS_RESULT__INIT;
+    void *memory = txn_sessions_list(with->node->sessions, reply->caller->may_monitor ? 0 : reply->caller->owner, &result);
+    if (!memory)
+        return reply_fail_memory(with->node, request, reply);
+    enum executed executed = reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_LIST_TRANSACTIONS, &result);
+    free(memory);
+    return executed;
+}

@@ -1,0 +1,469 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/txn/txn_cleanup.h"
+
+#include <ev.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/queue.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "core/txn/collector.h"
+#include "core/txn/participant.h"
+#include "core/txn/resolver.h"
+#include "net/tls/context.h"
+#include "server/request/execute.h"
+#include "server/request/workers.h"
+#include "server/txn/txn_peers.h"
+
+#define TICK_BUSY_S 0.02
+#define TICK_IDLE_S 1.
+#define END_NS 3000000000u /* a server that stops waits so long at most for the end of long transactions */
+
+/** A prepared transaction whose outcome is being found out, and then carried out by a worker. */
+struct doubt {
+    struct task task; /* first */
+    LIST_ENTRY(doubt) link;
+    struct lane_id id;
+    uint64_t look; /* the last one at all prepared transactions that has found it */
+    struct resolver resolver;
+    struct lane_participant participants[];
+};
+
+/** A session that is being given back. */
+struct collecting {
+    uint32_t session;
+    uint64_t generation; /* 0: not looked at yet */
+    uint64_t heard_ns;   /* of its client, when this began */
+    struct collector collector;
+    struct lane_participant participants[GRID_NODES_MAX]; /* of what is being told */
+};
+
+struct txn_cleanup {
+    const struct node *node; /* borrowed */
+    struct workers *workers; /* borrowed */
+    uint32_t actor;
+    uint32_t sessions;
+    struct ev_loop *loop;    /* owned */
+    ev_async wake;
+    ev_timer tick;
+    pthread_t thread;
+    struct txn_peers peers;
+    _Atomic bool has_lost;          /* connections with sessions, since it looked */
+    struct doubt **doubt_of;        /* owned: by session * LANES + lane */
+    LIST_HEAD(, doubt) doubts;      /* owned */
+    uint64_t looks;                 /* at all prepared transactions */
+    struct collecting **collecting; /* owned, like its elements: by session */
+    bool collects;                  /* there are some */
+    uint64_t look_ns;               /* when forsaken sessions are looked for again */
+    uint64_t oldest_found_ns;       /* by the look that is under way */
+    _Atomic uint64_t end_ns;        /* the thread ends then, or sooner; UINT64_MAX: it was not told to */
+    _Atomic uint32_t in_doubt;
+    _Atomic uint64_t oldest_ns;     /* when the oldest prepared one was prepared; UINT64_MAX: there is none */
+};
+
+/* ---- transactions in doubt ---- */
+
+static struct doubt **doubt_at(const struct txn_cleanup *cleanup, uint32_t session, uint32_t lane)
+{
+    return &cleanup->doubt_of[(uint64_t)session * LANES + lane];
+}
+
+static bool same_id(const struct lane_id *a, const struct lane_id *b)
+{
+    return a->session == b->session && a->lane == b->lane && a->generation == b->generation && a->sequence == b->sequence;
+}
+
+/** Nothing more is to be found out about it. It stays the caller's. */
+static void forget_doubt(struct txn_cleanup *cleanup, struct doubt *doubt)
+{
+    struct doubt **at = doubt_at(cleanup, doubt->id.session, doubt->id.lane);
+    LIST_REMOVE(doubt, link);
+    if (*at == doubt)
+        *at = NULL;
+    atomic_fetch_sub_explicit(&cleanup->in_doubt, 1, memory_order_relaxed);
+}
+
+static void log_txn(const struct lane_id *id, const char *what)
+{
+    char keys[128];
+    snprintf(keys, sizeof keys, "session=%" PRIu32 " lane=%" PRIu32 " sequence=%" PRIu64, id->session, id->lane, id->sequence);
+    log_line(LOG_WARN, "txn", "resolve", keys, "%s", what);
+}
+
+/** Begin to find out what becomes of a prepared transaction; its session is locked. When memory is short, later. */
+static void make_doubt(struct txn_cleanup *cleanup, const struct lane_id *id, uint64_t now_ns)
+{
+    const struct node *node = cleanup->node;
+    struct err err;
+    uint32_t count, self;
+    const struct lane_participant *participants = segment_lane_participants(node->segment, id->session, id->lane, &count);
+    if (participant_check(participants, count, node->number, node->config->nodes, id, &self, &err) != MCOMP_OK) {
+        log_txn(id, "the record of its participants is damaged: it cannot be resolved");
+        return;
+    }
+    struct doubt *doubt = calloc(1, sizeof *doubt + count * sizeof *participants);
+    if (!doubt)
+        return;
+    doubt->id = *id;
+    doubt->look = cleanup->looks;
+    memcpy(doubt->participants, participants, count * sizeof *participants);
+    resolver_start(&doubt->resolver, doubt->participants, count, self, now_ns);
+    LIST_INSERT_HEAD(&cleanup->doubts, doubt, link);
+    *doubt_at(cleanup, id->session, id->lane) = doubt;
+    atomic_fetch_add_explicit(&cleanup->in_doubt, 1, memory_order_relaxed);
+}
+
+/** One prepared lane, whose session is locked. */
+static void look_at_lane(struct txn_cleanup *cleanup, uint32_t session, uint32_t lane, bool frozen, uint64_t now_ns)
+{
+    struct segment *segment = cleanup->node->segment;
+    struct lane_view view;
+    segment_lane_view(segment, session, lane, &view);
+    if (view.state != LANE_PREPARED)
+        return;
+    const struct lane_id id = {session, lane, view.generation, view.sequence};
+    uint64_t prepared_ns = segment_lane_prepared_ns(segment, session, lane);
+    if (prepared_ns < cleanup->oldest_found_ns)
+        cleanup->oldest_found_ns = prepared_ns;
+    struct doubt *doubt = *doubt_at(cleanup, session, lane);
+    if (doubt && same_id(&doubt->id, &id)) {
+        doubt->look = cleanup->looks;
+        if (frozen)
+            resolver_hurry(&doubt->resolver, now_ns);
+        return;
+    }
+    if (now_ns >= prepared_ns + (frozen ? RESOLVER_FROZEN_NS : RESOLVER_DOUBT_NS) || txn_sessions_is_lost(cleanup->node->sessions, session))
+        make_doubt(cleanup, &id, now_ns);
+}
+
+/** Find what is in doubt by now, and what is not any more. */
+static void look_at_prepared(struct txn_cleanup *cleanup, uint64_t now_ns)
+{
+    struct segment *segment = cleanup->node->segment;
+    bool frozen = segment_is_frozen(segment);
+    uint32_t session = 0, lane = 0;
+    cleanup->oldest_found_ns = UINT64_MAX;
+    cleanup->looks++;
+    for (; segment_next_prepared(segment, &session, &lane); lane++) {
+        struct doubt *doubt = *doubt_at(cleanup, session, lane);
+        if (segment_session_lock_try(segment, session)) {
+            look_at_lane(cleanup, session, lane, frozen, now_ns);
+            segment_session_unlock(segment, session);
+        } else if (doubt) {
+            doubt->look = cleanup->looks; /* another thread acts on it: the next look will tell */
+        }
+    }
+    atomic_store_explicit(&cleanup->oldest_ns, cleanup->oldest_found_ns, memory_order_relaxed);
+    for (struct doubt *doubt = LIST_FIRST(&cleanup->doubts), *next; doubt; doubt = next) {
+        next = LIST_NEXT(doubt, link);
+        if (doubt->look == cleanup->looks)
+            continue;
+        forget_doubt(cleanup, doubt);
+        free(doubt);
+    }
+}
+
+/** On a worker. Where the node is being restored nothing is done: all sessions end. */
+static void carry_out(struct task *task, const struct executor *with)
+{
+    struct doubt *doubt = (struct doubt *)task;
+    const struct node *node = with->node;
+    uint32_t writer = with->writer;
+    struct txn_work work = {.message = doubt->resolver.conclusion == RESOLVER_COMMIT ? TXN_COMMIT : TXN_ABORT, .id = doubt->id};
+    struct txn_said said;
+    uint32_t ticket = restore_gate_enter(node->gate, writer);
+    if (ticket) {
+        segment_session_lock(node->segment, doubt->id.session);
+        enum segment_outcome outcome = txn_sessions_act(node->sessions, writer, true, &work, &said);
+        segment_session_unlock(node->segment, doubt->id.session);
+        restore_gate_leave(node->gate, writer, ticket);
+        MC_ASSERT(outcome == SEGMENT_DONE);
+        if (said.fresh)
+            txn_sessions_count(node->sessions, writer, false);
+        if (doubt->resolver.misused)
+            log_txn(&doubt->id, "its client broke the protocol: another participant has a later transaction, or never received this one");
+    }
+    free(doubt);
+}
+
+/** If its outcome is known, let a worker carry that out. */
+static void conclude(struct txn_cleanup *cleanup, struct doubt *doubt)
+{
+    if (doubt->resolver.conclusion == RESOLVER_IN_DOUBT)
+        return;
+    forget_doubt(cleanup, doubt);
+    doubt->task.run = carry_out;
+    workers_put(cleanup->workers, &doubt->task);
+}
+
+/** In whose name other nodes are asked, so that nobody can make this node speak about the transactions of others. */
+static uint64_t owner_of(const struct txn_cleanup *cleanup, uint32_t session)
+{
+    return context_own() ? txn_sessions_owner(cleanup->node->sessions, session) : 0;
+}
+
+static void ask(struct txn_cleanup *cleanup, uint64_t now_ns)
+{
+    for (struct doubt *doubt = LIST_FIRST(&cleanup->doubts), *next; doubt; doubt = next) {
+        uint32_t index;
+        next = LIST_NEXT(doubt, link);
+        while (resolver_next(&doubt->resolver, now_ns, &index)) {
+            const struct peer_call call = {.message = TXN_RESOLVE, .own = doubt->id, .owner = owner_of(cleanup, doubt->id.session), .index = index};
+            txn_peers_send(&cleanup->peers, doubt->participants[index].node, &call, &doubt->participants[index].id, now_ns);
+        }
+        conclude(cleanup, doubt);
+    }
+}
+
+/* ---- sessions that nobody uses ---- */
+
+/** The lane that the collector wants to see; its session is locked. */
+static void show_lane(struct txn_cleanup *cleanup, struct collecting *collecting, const struct lane_view *view, uint64_t now_ns)
+{
+    const struct node *node = cleanup->node;
+    uint32_t lane = collecting->collector.lane, count = 0, self = 0;
+    struct err err;
+    if (view->state == LANE_COMMITTED) {
+        const struct lane_id id = {collecting->session, lane, view->generation, view->sequence};
+        const struct lane_participant *participants = segment_lane_participants(node->segment, collecting->session, lane, &count);
+        if (count > 1 && participant_check(participants, count, node->number, node->config->nodes, &id, &self, &err) != MCOMP_OK) {
+            log_txn(&id, "the record of its participants is damaged: they are not told about it");
+            count = 0;
+        }
+        if (count) /* memcpy takes no null pointer */
+            memcpy(collecting->participants, participants, count * sizeof *participants);
+    }
+    collector_on_lane(&collecting->collector, view, collecting->participants, count, self, now_ns);
+}
+
+/** Go on as far as it goes without others. False: it is over, one way or the other. */
+static bool collect(struct txn_cleanup *cleanup, struct collecting *collecting, uint64_t now_ns)
+{
+    const struct node *node = cleanup->node;
+    struct collector *collector = &collecting->collector;
+    bool over = false;
+    collector_on_time(collector, now_ns);
+    while (collector->look && !over) {
+        struct lane_view view;
+        struct err err;
+        segment_session_lock(node->segment, collecting->session);
+        segment_lane_view(node->segment, collecting->session, collector->lane, &view);
+        if (!collecting->generation)
+            collecting->generation = view.generation;
+        over = view.generation == 0 || view.generation != collecting->generation ||
+               txn_sessions_contact_ns(node->sessions, collecting->session) != collecting->heard_ns;
+        if (!over) {
+            show_lane(cleanup, collecting, &view, now_ns);
+            over = collector->done;
+            if (over && txn_sessions_close_session(node->sessions, collecting->session, view.generation, 0, &err) == MCOMP_OK)
+                txn_sessions_count(node->sessions, cleanup->actor, true);
+        }
+        segment_session_unlock(node->segment, collecting->session);
+    }
+    uint32_t index;
+    while (!over && collector_next(collector, now_ns, &index)) {
+        const struct peer_call call = {.message = TXN_COMMIT,
+                                       .own = {collecting->session, collector->lane, collecting->generation, collector->sequence},
+                                       .owner = owner_of(cleanup, collecting->session),
+                                       .index = index};
+        const struct lane_participant *to = &collecting->participants[index];
+        txn_peers_send(&cleanup->peers, to->node, &call, &to->id, now_ns);
+    }
+    return !over;
+}
+
+/** NULL: out of memory, so the next look finds it again. */
+static struct collecting *begin_to_collect(const struct txn_cleanup *cleanup, uint32_t session)
+{
+    struct collecting *collecting = calloc(1, sizeof *collecting);
+    if (!collecting)
+        return NULL;
+    collecting->session = session;
+    collecting->heard_ns = txn_sessions_contact_ns(cleanup->node->sessions, session);
+    collector_start(&collecting->collector);
+    return collecting;
+}
+
+static void collect_all(struct txn_cleanup *cleanup, uint64_t now_ns)
+{
+    bool looks = now_ns >= cleanup->look_ns;
+    if (looks)
+        cleanup->look_ns = now_ns + (uint64_t)(TICK_IDLE_S * 1e9);
+    if (!looks && !cleanup->collects)
+        return;
+    cleanup->collects = false;
+    for (uint32_t i = 0; i < cleanup->sessions; i++) {
+        struct collecting **at = &cleanup->collecting[i];
+        if (looks && !*at && txn_sessions_is_forsaken(cleanup->node->sessions, i, now_ns))
+            *at = begin_to_collect(cleanup, i);
+        if (*at && !collect(cleanup, *at, now_ns)) {
+            free(*at);
+            *at = NULL;
+        }
+        cleanup->collects |= *at != NULL;
+    }
+}
+
+/* ---- the loop ---- */
+
+static void answer_cb(void *arg, const struct peer_call *call, enum txn_says says)
+{
+    struct txn_cleanup *cleanup = arg;
+    if (call->message == TXN_COMMIT) {
+        struct collecting *collecting = cleanup->collecting[call->own.session];
+        if (collecting && collecting->generation == call->own.generation)
+            collector_on_answer(&collecting->collector, call->own.lane, call->own.sequence, call->index, says);
+        return;
+    }
+    struct doubt *doubt = *doubt_at(cleanup, call->own.session, call->own.lane);
+    if (!doubt || !same_id(&doubt->id, &call->own))
+        return;
+    resolver_on_answer(&doubt->resolver, call->index, says);
+    conclude(cleanup, doubt);
+}
+
+static void set_pace(struct txn_cleanup *cleanup, bool busy)
+{
+    double pause_s = busy ? TICK_BUSY_S : TICK_IDLE_S;
+    if (cleanup->tick.repeat == pause_s)
+        return;
+    cleanup->tick.repeat = pause_s;
+    ev_timer_again(cleanup->loop, &cleanup->tick);
+}
+
+static void look(struct txn_cleanup *cleanup)
+{
+    uint64_t now_ns = clock_mono_ns();
+    uint32_t ticket = restore_gate_enter(cleanup->node->gate, cleanup->actor);
+    if (ticket) { /* else the node is being restored, and all sessions end */
+        look_at_prepared(cleanup, now_ns);
+        ask(cleanup, now_ns);
+        collect_all(cleanup, now_ns);
+        set_pace(cleanup, !LIST_EMPTY(&cleanup->doubts) || cleanup->collects || !txn_sessions_unwatch(cleanup->node->sessions));
+        restore_gate_leave(cleanup->node->gate, cleanup->actor, ticket);
+    }
+    txn_peers_tick(&cleanup->peers, now_ns);
+}
+
+/** The successor may be an older version, to which a segment with a long transaction in doubt looks damaged: find out what becomes of it, if possible. */
+static void end_if_done(struct txn_cleanup *cleanup)
+{
+    uint64_t end_ns = atomic_load(&cleanup->end_ns);
+    if (clock_mono_ns() >= end_ns || (end_ns != UINT64_MAX && !segment_has_long_prepared(cleanup->node->segment)))
+        ev_break(cleanup->loop, EVBREAK_ALL);
+}
+
+static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+{
+    look(watcher->data);
+    end_if_done(watcher->data);
+}
+
+static void wake_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+{
+    struct txn_cleanup *cleanup = watcher->data;
+    if (atomic_exchange(&cleanup->has_lost, false))
+        look(cleanup); /* their transactions are in doubt at once */
+    else
+        set_pace(cleanup, true);
+    end_if_done(cleanup);
+}
+
+static void *txn_cleanup_main(void *arg)
+{
+    struct txn_cleanup *cleanup = arg;
+    (void)pthread_setname_np(pthread_self(), "resolving");
+    look(cleanup); /* at what an earlier server left prepared */
+    ev_run(cleanup->loop, 0);
+    return NULL;
+}
+
+/* ---- called by others ---- */
+
+static void prepared_cb(void *arg)
+{
+    struct txn_cleanup *cleanup = arg;
+    ev_async_send(cleanup->loop, &cleanup->wake);
+}
+
+void txn_cleanup_lost(struct txn_cleanup *cleanup, uint64_t conn)
+{
+    txn_sessions_lose(cleanup->node->sessions, conn, clock_mono_ns());
+    atomic_store(&cleanup->has_lost, true);
+    ev_async_send(cleanup->loop, &cleanup->wake);
+}
+
+void txn_cleanup_fill_status(const struct txn_cleanup *cleanup, Mcomp__V1__StatusResult *result)
+{
+    uint64_t oldest_ns = atomic_load_explicit(&cleanup->oldest_ns, memory_order_relaxed), now_ns = clock_mono_ns();
+    result->in_doubt = atomic_load_explicit(&cleanup->in_doubt, memory_order_relaxed);
+    result->prepared_oldest_ms = result->prepared && oldest_ns < now_ns ? (now_ns - oldest_ns) / 1000000u : 0;
+}
+
+/* ---- life ---- */
+
+void txn_cleanup_stop(struct txn_cleanup *cleanup)
+{
+    if (!cleanup)
+        return;
+    atomic_store(&cleanup->end_ns, clock_mono_ns() + END_NS);
+    ev_async_send(cleanup->loop, &cleanup->wake);
+    pthread_join(cleanup->thread, NULL);
+}
+
+void txn_cleanup_free(struct txn_cleanup *cleanup)
+{
+    if (!cleanup)
+        return;
+    for (struct doubt *doubt; (doubt = LIST_FIRST(&cleanup->doubts)); free(doubt))
+        LIST_REMOVE(doubt, link);
+    for (uint32_t i = 0; cleanup->collecting && i < cleanup->sessions; i++)
+        free(cleanup->collecting[i]);
+    txn_peers_close(&cleanup->peers);
+    if (cleanup->loop)
+        ev_loop_destroy(cleanup->loop);
+    free(cleanup->doubt_of);
+    free(cleanup->collecting);
+    free(cleanup);
+}
+
+static enum mcomp_status start(struct txn_cleanup *cleanup, struct err *err)
+{
+    const struct node *node = cleanup->node;
+    cleanup->doubt_of = calloc((size_t)cleanup->sessions * LANES, sizeof(struct doubt *));
+    cleanup->collecting = calloc(cleanup->sessions, sizeof(struct collecting *));
+    cleanup->loop = ev_loop_new(EVFLAG_AUTO);
+    if (!cleanup->doubt_of || !cleanup->collecting || !cleanup->loop)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the loop of the thread that resolves transactions");
+    enum mcomp_status code = txn_peers_open(&cleanup->peers, node->config, node->number, cleanup->loop, answer_cb, cleanup, node->feed, err);
+    if (code != MCOMP_OK)
+        return code;
+    ev_async_init(&cleanup->wake, wake_cb);
+    ev_timer_init(&cleanup->tick, tick_cb, TICK_IDLE_S, TICK_IDLE_S);
+    cleanup->wake.data = cleanup->tick.data = cleanup;
+    ev_async_start(cleanup->loop, &cleanup->wake);
+    ev_timer_start(cleanup->loop, &cleanup->tick);
+    txn_sessions_on_prepared(node->sessions, prepared_cb, cleanup);
+    int rc = pthread_create(&cleanup->thread, NULL, txn_cleanup_main, cleanup);
+    return rc == 0 ? MCOMP_OK : err_thread(err, rc, "start the thread that resolves transactions");
+}
+
+enum mcomp_status txn_cleanup_start(struct txn_cleanup **out, const struct node *node, struct workers *workers, uint32_t actor, struct err *err)
+{
+    struct txn_cleanup *cleanup = calloc(1, sizeof *cleanup);
+    if (!cleanup)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the thread that resolves transactions");
+    *cleanup = (struct txn_cleanup){.node = node, .workers = workers, .actor = actor, .sessions = segment_session_limit(node->segment), .end_ns = UINT64_MAX,
+                                    .oldest_ns = UINT64_MAX};
+    enum mcomp_status code = start(cleanup, err);
+    if (code == MCOMP_OK)
+        *out = cleanup;
+    else
+        txn_cleanup_free(cleanup);
+    return code;
+}

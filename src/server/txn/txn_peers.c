@@ -1,0 +1,173 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/txn/txn_peers.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "net/wire/wire.h"
+#include "server/request/feed.h"
+#include "server/request/node.h"
+
+#define HELLO_ID UINT64_MAX
+#define SILENCE_NS 5000000000ull /* a node that owes an answer for so long is given up */
+#define PROCESS_SILENCE_NS 1000000000ull /* the same where another process may have taken over */
+
+static void lost_cb(void *arg, uint32_t node, const struct err *err)
+{
+    struct txn_peers *peers = arg;
+    struct peer *peer = &peers->peer[node];
+    if (dialler_is_news(&peers->dialler, node, err)) {
+        const struct config_node *at = &peers->config->node[node];
+        bool twofold = at->second_address.port != 0;
+        char keys[32];
+        snprintf(keys, sizeof keys, "node=%u", node);
+        log_line(LOG_WARN, "txn", "peer", keys, "transactions wait for the server at %s%s%s: %s", at->address.text, twofold ? " or " : "",
+                 twofold ? at->second_address.text : "", err->text);
+    }
+    if (peer->call)
+        memset(peer->call, 0, PEER_CALLS_MAX * sizeof *peer->call);
+    peer->calls = 0;
+}
+
+/* ---- answers ---- */
+
+static enum mcomp_status greeted(struct txn_peers *peers, uint32_t node, const struct wire_response *response, struct err *err)
+{
+    if (response->status != MCOMP_OK || response->result != WIRE_OP_HELLO)
+        return err_set(err, response->status == MCOMP_UNAVAILABLE ? MCOMP_UNAVAILABLE : MCOMP_FAILED_PRECONDITION,
+                       "it refuses connections from this node: %.*s", (int)response->message_bytes, response->message ? response->message : "");
+    dialler_accept(&peers->dialler, node);
+    return MCOMP_OK;
+}
+
+static enum mcomp_status answered(struct txn_peers *peers, uint32_t node, const struct wire_response *response, struct err *err)
+{
+    struct peer *peer = &peers->peer[node];
+    struct peer_call *place = peer->call ? &peer->call[response->id % PEER_CALLS_MAX] : NULL;
+    if (!place || place->id == 0 || place->id != response->id)
+        return err_set(err, MCOMP_INTERNAL, "unexpected response");
+    struct peer_call call = *place;
+    *place = (struct peer_call){0};
+    peer->calls--;
+    if (response->status == MCOMP_OK && response->txn && txn_says_is_known(response->txn->outcome))
+        peers->answer(peers->arg, &call, (enum txn_says)response->txn->outcome);
+    return MCOMP_OK;
+}
+
+static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
+{
+    struct txn_peers *peers = arg;
+    struct wire_response response;
+    struct err err;
+    enum mcomp_status code;
+    peers->peer[node].heard_ns = clock_mono_ns();
+    if (!wire_response_decode(&response, body, bytes, &peers->arena))
+        code = err_set(&err, MCOMP_INTERNAL, "invalid response");
+    else if (response.id == 0) /* why it is about to close */
+        code = err_set(&err, response.status == MCOMP_OK ? MCOMP_UNKNOWN : response.status, "%.*s", (int)response.message_bytes,
+                       response.message ? response.message : "");
+    else
+        code = (dialler_is_greeting(&peers->dialler, node) ? greeted : answered)(peers, node, &response, &err);
+    if (code != MCOMP_OK)
+        dialler_refuse(&peers->dialler, node, &err);
+    arena_reset(&peers->arena);
+}
+
+struct outgoing *txn_peers_hello(const struct config *config, uint32_t node)
+{
+    Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
+    Mcomp__V1__Hello hello = MCOMP__V1__HELLO__INIT;
+    hello.protocol_version = 1;
+    hello.grid = (char *)config->grid;
+    hello.segment_size = config->segment_size;
+    hello.nodes = config->nodes;
+    hello.node_plus_one = node + 1;
+    hello.client = hello.program = (char *)"mcompd";
+    hello.library = (char *)SERVER_NAME;
+    hello.process_id = (uint64_t)getpid();
+    request.id = HELLO_ID;
+    request.op_case = MCOMP__V1__REQUEST__OP_HELLO;
+    request.hello = &hello;
+    return outgoing_message(&request.base);
+}
+
+static struct outgoing *make_hello(void *arg, uint32_t node)
+{
+    return txn_peers_hello(((const struct txn_peers *)arg)->config, node);
+}
+
+/* ---- asking ---- */
+
+static struct outgoing *make_request(const struct peer_call *call, const struct lane_id *there)
+{
+    enum wire_op op = call->message == TXN_RESOLVE ? WIRE_OP_RESOLVE : WIRE_OP_DECIDE;
+    struct wire_txn txn = {.has_id = true, .id = *there, .commit = op == WIRE_OP_DECIDE, .owner = call->owner};
+    struct outgoing *out = outgoing_make(wire_txn_bytes_most(&txn));
+    if (!out)
+        return NULL;
+    outgoing_add(out, out->memory, (size_t)(wire_put_txn(out->memory, call->id, 0, op, &txn) - out->memory));
+    return out;
+}
+
+void txn_peers_send(struct txn_peers *peers, uint32_t node, const struct peer_call *call, const struct lane_id *there, uint64_t now_ns)
+{
+    MC_ASSERT(node < peers->config->nodes && node != peers->self && (call->message == TXN_RESOLVE || call->message == TXN_COMMIT));
+    struct peer *peer = &peers->peer[node];
+    struct peer_call asked = *call;
+    if (dialler_rests(&peers->dialler, node, now_ns) || (!peer->call && !(peer->call = calloc(PEER_CALLS_MAX, sizeof *peer->call))))
+        return;
+    asked.id = peer->last_id + 1;
+    struct peer_call *place = &peer->call[asked.id % PEER_CALLS_MAX];
+    if (place->id != 0 || !feed_wait(peers->feed)) /* a decision that others carry out must outlive this server */
+        return;
+    struct outgoing *out = make_request(&asked, there);
+    if (!out)
+        return;
+    *place = asked;
+    peer->last_id = asked.id;
+    if (peer->calls++ == 0)
+        peer->heard_ns = now_ns;
+    dialler_send(&peers->dialler, node, out);
+}
+
+void txn_peers_tick(struct txn_peers *peers, uint64_t now_ns)
+{
+    for (uint32_t i = 0; i < peers->config->nodes; i++) {
+        struct peer *peer = &peers->peer[i];
+        struct err err;
+        uint64_t silence_ns = peers->config->node[i].second_address.port ? PROCESS_SILENCE_NS : SILENCE_NS;
+        if (dialler_state(&peers->dialler, i) != DIAL_OPEN || peer->calls == 0 || now_ns < peer->heard_ns + silence_ns)
+            continue;
+        err_set(&err, MCOMP_UNAVAILABLE, "it does not answer");
+        dialler_drop(&peers->dialler, i, &err);
+    }
+}
+
+/* ---- life ---- */
+
+enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *config, uint32_t self, struct ev_loop *loop, peer_answer *answer, void *arg,
+                                 struct feed *feed, struct err *err)
+{
+    const struct dialler_calls calls = {.greet = make_hello, .frame = frame_cb, .lost = lost_cb, .arg = peers};
+    *peers = (struct txn_peers){.config = config, .self = self, .answer = answer, .arg = arg, .feed = feed, .peer = calloc(config->nodes, sizeof *peers->peer)};
+    if (!peers->peer)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for connections to %u nodes", config->nodes);
+    arena_init(&peers->arena);
+    return dialler_open(&peers->dialler, config, LOOKUP_SERVERS, loop, FRAME_OVERHEAD_BYTES, &calls, err);
+}
+
+void txn_peers_close(struct txn_peers *peers)
+{
+    if (!peers->peer)
+        return;
+    dialler_close(&peers->dialler);
+    for (uint32_t i = 0; i < peers->config->nodes; i++)
+        free(peers->peer[i].call);
+    arena_close(&peers->arena);
+    free(peers->peer);
+    peers->peer = NULL;
+}

@@ -1,0 +1,556 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/txn/txn_sessions.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/le.h"
+#include "core/txn/collector.h"
+#include "core/txn/participant.h"
+#include "server/conn/tenants.h"
+#include "server/monitor/stats.h"
+
+#define TAKE_TRIES 8u /* sessions that are looked at for one that can be closed at once, and that are revoked at a time if none can */
+#define REVOKED_NS UINT64_C(500000000) /* a connected client that is silent for so long has all answers */
+#define WANTED_NS (2 * COLLECTOR_LOST_NS) /* so long after a client found no session free, silent ones have less time */
+
+/** What is known of a session's client. */
+struct contact {
+    _Atomic uint64_t heard_ns; /* 0: nobody has had the session since the server began */
+    _Atomic uint64_t lost_ns;  /* when its connection ended; 0: it has not */
+    _Atomic uint64_t conn;     /* number of the connection that used it last; 0: none that is open */
+    _Atomic uint64_t owner;    /* as txn_sessions_owner() has it */
+    _Atomic uint64_t tenant;   /* who opened it; 0: that was at another server */
+    _Atomic bool revoked;      /* another tenant needs it: no transaction begins in it, and it is collected soon */
+};
+
+/** What is known of the transaction of a lane that comes after the one on record. */
+struct expected {
+    _Atomic uint64_t sequence; /* of which Prepares are on their way */
+    _Atomic uint32_t count;    /* so many */
+    struct participant_wait wait;
+};
+
+/** Counters of one acting thread, on cache lines of their own. */
+struct counts {
+    _Alignas(64) stat_counter committed;
+    stat_counter busy, compare, frozen, other; /* aborted */
+    stat_counter resolved, collected;
+};
+
+struct txn_sessions {
+    struct segment *segment; /* borrowed */
+    void (*prepared)(void *arg);
+    void *prepared_arg;
+    uint32_t sessions;       /* that there can be */
+    struct contact *contact; /* owned, of each */
+    struct expected *expected; /* owned, of each lane */
+    uint32_t actors;
+    struct counts *counts;   /* owned, of each */
+    _Atomic uint64_t refused_ns; /* when a client found no session free; 0: none did */
+    _Alignas(64) _Atomic bool watched;
+};
+
+/* ---- life ---- */
+
+enum mcomp_status txn_sessions_open(struct txn_sessions **out, struct segment *segment, uint32_t actors, struct err *err)
+{
+    struct txn_sessions *sessions = aligned_alloc(_Alignof(struct txn_sessions), sizeof *sessions);
+    uint32_t limit = segment_session_limit(segment);
+    if (sessions)
+        *sessions = (struct txn_sessions){.segment = segment, .sessions = limit, .contact = calloc(limit, sizeof *sessions->contact),
+                                          .expected = calloc((size_t)limit * LANES, sizeof *sessions->expected), .actors = actors,
+                                          .counts = aligned_alloc(_Alignof(struct counts), actors * sizeof *sessions->counts)};
+    if (!sessions || !sessions->contact || !sessions->expected || !sessions->counts) {
+        txn_sessions_close(sessions);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for what is known of %" PRIu32 " sessions", limit);
+    }
+    memset(sessions->counts, 0, actors * sizeof *sessions->counts);
+    uint64_t now_ns = clock_coarse_ns();
+    uint8_t client[SEGMENT_CLIENT_BYTES];
+    for (uint32_t i = 0; i < limit; i++) {
+        struct contact *contact = &sessions->contact[i];
+        segment_session_lock(segment, i);
+        if (segment_session_client(segment, i, client)) { /* its connection ended with the server that had it */
+            atomic_init(&contact->heard_ns, now_ns);
+            atomic_init(&contact->lost_ns, now_ns);
+            atomic_init(&contact->owner, le64_get(client));
+        }
+        segment_session_unlock(segment, i);
+    }
+    *out = sessions;
+    return MCOMP_OK;
+}
+
+void txn_sessions_close(struct txn_sessions *sessions)
+{
+    if (!sessions)
+        return;
+    free(sessions->contact);
+    free(sessions->expected);
+    free(sessions->counts);
+    free(sessions);
+}
+
+void txn_sessions_on_prepared(struct txn_sessions *sessions, void (*prepared)(void *arg), void *arg)
+{
+    sessions->prepared = prepared;
+    sessions->prepared_arg = arg;
+}
+
+/* ---- sessions ---- */
+
+bool txn_sessions_has_session(const struct txn_sessions *sessions, uint32_t session)
+{
+    return session < sessions->sessions;
+}
+
+void txn_sessions_touch(struct txn_sessions *sessions, uint32_t session, uint64_t conn, bool client)
+{
+    struct contact *contact = &sessions->contact[session];
+    bool known = atomic_load_explicit(&contact->conn, memory_order_relaxed) == conn;
+    if (!known && !client)
+        return;
+    atomic_store_explicit(&contact->heard_ns, clock_coarse_ns(), memory_order_relaxed);
+    if (known)
+        return;
+    atomic_store_explicit(&contact->conn, conn, memory_order_relaxed);
+    atomic_store_explicit(&contact->lost_ns, 0, memory_order_relaxed);
+}
+
+/** The client's number as it is kept. An owner takes the first half of it: so he is known to later servers, too, and is the same at all nodes. */
+static void mark_client(uint8_t marked[SEGMENT_CLIENT_BYTES], const uint8_t client[SEGMENT_CLIENT_BYTES], uint64_t owner)
+{
+    memcpy(marked, client, SEGMENT_CLIENT_BYTES);
+    if (!owner)
+        return;
+    le64_put(marked + sizeof owner, le64_get(client) ^ le64_get(client + sizeof owner));
+    le64_put(marked, owner);
+}
+
+bool txn_sessions_seems_owned(const struct txn_sessions *sessions, uint32_t session, uint64_t owner)
+{
+    return txn_sessions_has_session(sessions, session) && atomic_load_explicit(&sessions->contact[session].owner, memory_order_relaxed) == owner;
+}
+
+uint64_t txn_sessions_owner(const struct txn_sessions *sessions, uint32_t session)
+{
+    uint8_t client[SEGMENT_CLIENT_BYTES];
+    (void)segment_session_client(sessions->segment, session, client);
+    return le64_get(client);
+}
+
+enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint32_t session, uint64_t generation, uint64_t owner, struct err *err)
+{
+    struct lane_view view;
+    segment_lane_view(sessions->segment, session, 0, &view);
+    if (view.generation != generation || generation == 0 || (owner && txn_sessions_owner(sessions, session) != owner))
+        return MCOMP_OK;
+    for (uint32_t lane = 0; lane < LANES; lane++) {
+        segment_lane_view(sessions->segment, session, lane, &view);
+        if (view.state == LANE_PREPARED || view.state == LANE_COMMITTING)
+            return err_set(err, MCOMP_FAILED_PRECONDITION, "transaction %" PRIu64 " in lane %" PRIu32 " of session %" PRIu32
+                           " is prepared and not decided: decide it first", view.sequence, lane, session);
+    }
+    segment_session_close(sessions->segment, session);
+    struct contact *contact = &sessions->contact[session];
+    atomic_store_explicit(&contact->heard_ns, 0, memory_order_relaxed);
+    atomic_store_explicit(&contact->conn, 0, memory_order_relaxed);
+    atomic_store_explicit(&contact->lost_ns, 0, memory_order_relaxed);
+    return MCOMP_OK;
+}
+
+/* ---- when all are taken ---- */
+
+static uint64_t tenant_of(const struct txn_sessions *sessions, uint32_t session)
+{
+    const struct contact *contact = &sessions->contact[session];
+    return atomic_load_explicit(&contact->heard_ns, memory_order_relaxed) ? atomic_load_explicit(&contact->tenant, memory_order_relaxed) : 0;
+}
+
+/** The tenant with the most sessions, found with one look at each. Tenants whose numbers have the same remainder count as one. That is rare, and may lead to
+ *  another one, which then has fewer than it seems. */
+static uint64_t find_richest(const struct txn_sessions *sessions)
+{
+    enum { SHARES = 1021 };
+    uint16_t count[SHARES] = {0}, most = 0;
+    uint64_t richest = 0;
+    for (uint32_t i = 0; i < sessions->sessions; i++) {
+        uint64_t tenant = tenant_of(sessions, i);
+        if (tenant && ++count[tenant % SHARES] > most) {
+            most = count[tenant % SHARES];
+            richest = tenant;
+        }
+    }
+    return richest;
+}
+
+/** May the session, which is locked, be closed at once if nothing is prepared in it? Its client is there and has all answers, and no other node needs a record
+ *  of it. */
+static bool is_dispensable(const struct txn_sessions *sessions, uint32_t session, uint64_t *generation)
+{
+    struct lane_view view;
+    uint32_t participants;
+    if (txn_sessions_is_lost(sessions, session))
+        return false;
+    for (uint32_t lane = 0; lane < LANES; lane++) {
+        segment_lane_view(sessions->segment, session, lane, &view);
+        if (view.state == LANE_COMMITTED && (segment_lane_participants(sessions->segment, session, lane, &participants), participants > 1))
+            return false;
+    }
+    *generation = view.generation;
+    return view.generation != 0;
+}
+
+/** Close the session if that does no harm. Its client opens another one when it is told that this one is gone. */
+static bool take_session(struct txn_sessions *sessions, uint32_t session)
+{
+    uint64_t generation;
+    struct err err;
+    if (!segment_session_lock_try(sessions->segment, session))
+        return false;
+    bool done = is_dispensable(sessions, session, &generation) && txn_sessions_close_session(sessions, session, generation, 0, &err) == MCOMP_OK;
+    segment_session_unlock(sessions->segment, session);
+    return done;
+}
+
+static bool is_revoked(const struct txn_sessions *sessions, uint32_t session)
+{
+    return atomic_load_explicit(&sessions->contact[session].revoked, memory_order_relaxed);
+}
+
+/** Close a session of the tenant that has the most of them, if `newcomer` has fewer. False: there is none, or some were revoked, and are free in a moment. */
+static bool take_away(struct txn_sessions *sessions, uint64_t newcomer)
+{
+    uint64_t richest = find_richest(sessions), before_ns = 0;
+    uint32_t most = 0, own = 0, revoked = 0;
+    for (uint32_t i = 0; i < sessions->sessions; i++) {
+        uint64_t tenant = tenant_of(sessions, i);
+        most += tenant == richest;
+        own += tenant == newcomer;
+        revoked += tenant && is_revoked(sessions, i);
+    }
+    if (!richest || !tenant_gives_way(most, own))
+        return false;
+    for (uint32_t tries = 0; tries < TAKE_TRIES; tries++) { /* the idlest first */
+        uint32_t idlest = UINT32_MAX;
+        uint64_t idlest_ns = UINT64_MAX;
+        for (uint32_t i = 0; i < sessions->sessions; i++) {
+            uint64_t heard_ns = txn_sessions_contact_ns(sessions, i);
+            if (tenant_of(sessions, i) == richest && heard_ns > before_ns && heard_ns < idlest_ns && !is_revoked(sessions, i)) {
+                idlest_ns = heard_ns;
+                idlest = i;
+            }
+        }
+        if (idlest == UINT32_MAX || take_session(sessions, idlest))
+            return idlest != UINT32_MAX;
+        if (revoked < TAKE_TRIES) {
+            atomic_store_explicit(&sessions->contact[idlest].revoked, true, memory_order_relaxed);
+            revoked++;
+        }
+        before_ns = idlest_ns;
+    }
+    return false;
+}
+
+/** What was opened, unless it was given to another client meanwhile. */
+static enum mcomp_status open_session(struct txn_sessions *sessions, const struct txn_client *client, const uint8_t name[SEGMENT_CLIENT_BYTES],
+                                      uint32_t *session, uint64_t *generation, struct err *err)
+{
+    for (int i = 0; i < 2; i++) { /* it may have been collected before it was touched; from then on it is not */
+        enum mcomp_status code = segment_session_open(sessions->segment, name, session, generation, err);
+        if (code != MCOMP_OK)
+            return code;
+        txn_sessions_touch(sessions, *session, client->conn, true);
+    }
+    atomic_store_explicit(&sessions->contact[*session].owner, le64_get(name), memory_order_relaxed);
+    atomic_store_explicit(&sessions->contact[*session].tenant, client->tenant, memory_order_relaxed);
+    atomic_store_explicit(&sessions->contact[*session].revoked, false, memory_order_relaxed);
+    return MCOMP_OK;
+}
+
+enum mcomp_status txn_sessions_open_session(struct txn_sessions *sessions, const struct txn_client *client, uint32_t *session, uint64_t *generation,
+                                            struct err *err)
+{
+    uint8_t name[SEGMENT_CLIENT_BYTES];
+    mark_client(name, client->name, client->owner);
+    enum mcomp_status code = open_session(sessions, client, name, session, generation, err);
+    if (code == MCOMP_RESOURCE_EXHAUSTED && take_away(sessions, client->tenant))
+        code = open_session(sessions, client, name, session, generation, err);
+    if (code != MCOMP_OK)
+        atomic_store_explicit(&sessions->refused_ns, clock_coarse_ns(), memory_order_relaxed);
+    return code;
+}
+
+void txn_sessions_lose(struct txn_sessions *sessions, uint64_t conn, uint64_t now_ns)
+{
+    for (uint32_t i = 0; i < sessions->sessions; i++) {
+        struct contact *contact = &sessions->contact[i];
+        uint64_t found = atomic_load_explicit(&contact->conn, memory_order_relaxed);
+        if (found != conn)
+            continue;
+        atomic_store_explicit(&contact->lost_ns, now_ns, memory_order_relaxed);
+        /* Another connection has taken over meanwhile: it may have reset lost_ns too early. */
+        if (!atomic_compare_exchange_strong(&contact->conn, &found, 0))
+            atomic_store_explicit(&contact->lost_ns, 0, memory_order_relaxed);
+    }
+}
+
+bool txn_sessions_is_lost(const struct txn_sessions *sessions, uint32_t session)
+{
+    return atomic_load_explicit(&sessions->contact[session].conn, memory_order_relaxed) == 0;
+}
+
+uint64_t txn_sessions_contact_ns(const struct txn_sessions *sessions, uint32_t session)
+{
+    return atomic_load_explicit(&sessions->contact[session].heard_ns, memory_order_relaxed);
+}
+
+bool txn_sessions_is_forsaken(const struct txn_sessions *sessions, uint32_t session, uint64_t now_ns)
+{
+    uint64_t heard_ns = txn_sessions_contact_ns(sessions, session);
+    uint64_t lost_ns = atomic_load_explicit(&sessions->contact[session].lost_ns, memory_order_relaxed);
+    uint64_t refused_ns = atomic_load_explicit(&sessions->refused_ns, memory_order_relaxed);
+    if (heard_ns && !lost_ns && is_revoked(sessions, session) && now_ns > heard_ns + REVOKED_NS)
+        return true;
+    if (heard_ns == 0 || now_ns <= heard_ns + COLLECTOR_LOST_NS)
+        return false;
+    bool lost = lost_ns && now_ns > lost_ns + COLLECTOR_LOST_NS;
+    bool wanted = refused_ns && now_ns <= refused_ns + WANTED_NS;
+    return lost || wanted || now_ns > heard_ns + COLLECTOR_IDLE_NS;
+}
+
+/* ---- votes on their way ---- */
+
+static struct expected *expected_of(const struct txn_sessions *sessions, const struct lane_id *id)
+{
+    return &sessions->expected[(uint64_t)id->session * LANES + id->lane];
+}
+
+void txn_sessions_expect(struct txn_sessions *sessions, const struct lane_id *id, bool expected)
+{
+    if (!txn_sessions_has_session(sessions, id->session) || id->lane >= LANES)
+        return;
+    struct expected *lane = expected_of(sessions, id);
+    if (expected) {
+        atomic_store(&lane->sequence, id->sequence);
+        atomic_fetch_add(&lane->count, 1);
+    } else {
+        atomic_fetch_sub(&lane->count, 1);
+    }
+}
+
+/** Somebody asks about a transaction that would be aborted by that. Its client's own question comes behind its Prepare, if there is one. */
+static bool is_on_its_way(struct txn_sessions *sessions, const struct txn_work *work)
+{
+    struct expected *lane = expected_of(sessions, &work->id);
+    if (work->conn == 0 || segment_is_frozen(sessions->segment))
+        return false;
+    if (atomic_load(&lane->count) > 0 && atomic_load(&lane->sequence) == work->id.sequence)
+        return true;
+    uint64_t conn = atomic_load_explicit(&sessions->contact[work->id.session].conn, memory_order_relaxed);
+    return conn != 0 && conn != work->conn && participant_may_wait(&lane->wait, work->id.sequence, clock_mono_ns());
+}
+
+/* ---- messages ---- */
+
+/** The record was made just now. */
+static ALWAYS_INLINE void say_end(struct txn_sessions *sessions, uint32_t writer, const struct lane_view *view, struct txn_said *said)
+{
+    struct counts *counts = &sessions->counts[writer];
+    MC_ASSERT(writer < sessions->actors);
+    *said = (struct txn_said){.answer = participant_answer(view), .fresh = true};
+    if (view->state == LANE_COMMITTED)
+        stat_add(&counts->committed, 1);
+    if (view->state != LANE_ABORTED)
+        return;
+    if (view->reason == LANE_MEMORY) /* records of silent clients are in the way, as their sessions may be */
+        atomic_store_explicit(&sessions->refused_ns, clock_coarse_ns(), memory_order_relaxed);
+    stat_add(view->reason == LANE_BUSY      ? &counts->busy
+             : view->reason == LANE_COMPARE ? &counts->compare
+             : view->reason == LANE_FROZEN  ? &counts->frozen
+                                            : &counts->other,
+             1);
+}
+
+static enum segment_outcome carry_out(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_work *work,
+                                      const struct participant_decision *decision, struct lane_view *view)
+{
+    struct segment *segment = sessions->segment;
+    enum segment_outcome outcome;
+    switch (decision->action) {
+    case PARTICIPANT_PREPARE:
+        outcome = segment_prepare(segment, writer, &work->id, work->items, work->participants, work->participant_count, view, may_wait);
+        if (outcome == SEGMENT_DONE && view->state == LANE_PREPARED && !atomic_exchange(&sessions->watched, true) && sessions->prepared)
+            sessions->prepared(sessions->prepared_arg);
+        return outcome;
+    case PARTICIPANT_EXECUTE:
+        return segment_execute(segment, writer, &work->id, work->items, view, may_wait);
+    case PARTICIPANT_COMMIT:
+        outcome = segment_commit(segment, writer, &work->id, may_wait);
+        break;
+    default: /* ABORT and FORCE; WAIT and ANSWER do not come here */
+        outcome = segment_abort(segment, &work->id, decision->reason, may_wait);
+        break;
+    }
+    if (outcome == SEGMENT_DONE)
+        segment_lane_view(segment, work->id.session, work->id.lane, view);
+    return outcome;
+}
+
+/** Would the message begin a transaction? Then it is not on record, so nothing was done for it. */
+static bool begins(const struct lane_view *view, const struct txn_work *work)
+{
+    return (work->message == TXN_PREPARE || work->message == TXN_EXECUTE) && (view->state == LANE_NONE || work->id.sequence > view->sequence);
+}
+
+bool txn_sessions_begins(const struct txn_sessions *sessions, const struct lane_id *id, uint64_t owner)
+{
+    struct lane_view view;
+    if (id->lane >= LANES || is_revoked(sessions, id->session) || (owner && txn_sessions_owner(sessions, id->session) != owner))
+        return false;
+    segment_lane_view(sessions->segment, id->session, id->lane, &view);
+    return participant_decide(&view, id, TXN_EXECUTE).action == PARTICIPANT_EXECUTE;
+}
+
+void txn_sessions_count_committed(struct txn_sessions *sessions, uint32_t writer, uint32_t count)
+{
+    MC_ASSERT(writer < sessions->actors);
+    stat_add(&sessions->counts[writer].committed, count);
+}
+
+enum segment_outcome txn_sessions_act(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_work *work, struct txn_said *said)
+{
+    struct lane_view view;
+    segment_lane_view(sessions->segment, work->id.session, work->id.lane, &view);
+    bool is_own = !work->owner || txn_sessions_owner(sessions, work->id.session) == work->owner;
+    if (!is_own || (is_revoked(sessions, work->id.session) && begins(&view, work))) {
+        *said = (struct txn_said){.answer.says = TXN_NO_SESSION};
+        return SEGMENT_DONE;
+    }
+    struct participant_decision decision = participant_decide(&view, &work->id, work->message);
+    if (decision.action == PARTICIPANT_ANSWER) {
+        *said = (struct txn_said){.answer = decision.answer};
+        if (said->answer.says == TXN_NO_SESSION && segment_session_ended_before(sessions->segment, &work->id))
+            said->answer.reason = LANE_TOLD;
+        return SEGMENT_DONE;
+    }
+    if (decision.action == PARTICIPANT_FORCE && work->message == TXN_RESOLVE && is_on_its_way(sessions, work)) {
+        *said = (struct txn_said){.later = true};
+        return SEGMENT_DONE;
+    }
+    MC_ASSERT(decision.action != PARTICIPANT_WAIT); /* who commits has the session's lock from the beginning to the end */
+    enum segment_outcome outcome = carry_out(sessions, writer, may_wait, work, &decision, &view);
+    if (outcome == SEGMENT_DONE)
+        say_end(sessions, writer, &view, said);
+    return outcome;
+}
+
+enum segment_outcome txn_sessions_execute_once(struct txn_sessions *sessions, uint32_t writer, bool may_wait, struct segment_items *items,
+                                               struct txn_said *said)
+{
+    struct lane_view view = {0};
+    enum segment_outcome outcome = segment_execute(sessions->segment, writer, NULL, items, &view, may_wait);
+    if (outcome == SEGMENT_DONE)
+        say_end(sessions, writer, &view, said);
+    return outcome;
+}
+
+/* ---- watching ---- */
+
+bool txn_sessions_unwatch(struct txn_sessions *sessions)
+{
+    struct segment_transaction_counts counts;
+    atomic_exchange(&sessions->watched, false); /* with the one in carry_out: either this sees what is prepared, or that sees that no thread watches */
+    segment_count_transactions(sessions->segment, &counts);
+    if (counts.prepared == 0)
+        return true;
+    atomic_store(&sessions->watched, true);
+    return false;
+}
+
+void txn_sessions_count(struct txn_sessions *sessions, uint32_t writer, bool collected)
+{
+    struct counts *counts = &sessions->counts[writer];
+    stat_add(collected ? &counts->collected : &counts->resolved, 1);
+}
+
+/* ---- for people ---- */
+
+struct listed {
+    Mcomp__V1__PreparedTransaction one; /* first */
+    Mcomp__V1__TransactionId id;
+    uint32_t node[GRID_NODES_MAX];
+    uint64_t prepared_ns;
+};
+
+static bool list_one(struct txn_sessions *sessions, uint32_t session, uint32_t lane, uint64_t owner, struct listed *listed)
+{
+    struct lane_view view;
+    uint32_t count = 0;
+    segment_session_lock(sessions->segment, session);
+    segment_lane_view(sessions->segment, session, lane, &view);
+    bool prepared = view.state == LANE_PREPARED && (!owner || txn_sessions_owner(sessions, session) == owner);
+    if (prepared) {
+        const struct lane_participant *participants = segment_lane_participants(sessions->segment, session, lane, &count);
+        listed->prepared_ns = segment_lane_prepared_ns(sessions->segment, session, lane);
+        for (uint32_t i = 0; i < count; i++)
+            listed->node[i] = participants[i].node;
+    }
+    segment_session_unlock(sessions->segment, session);
+    uint64_t now_ns = clock_mono_ns();
+    listed->id = (Mcomp__V1__TransactionId)MCOMP__V1__TRANSACTION_ID__INIT;
+    listed->id.session = session;
+    listed->id.lane = lane;
+    listed->id.generation = view.generation;
+    listed->id.sequence = view.sequence;
+    listed->one = (Mcomp__V1__PreparedTransaction)MCOMP__V1__PREPARED_TRANSACTION__INIT;
+    listed->one.id = &listed->id;
+    listed->one.age_ms = prepared && now_ns > listed->prepared_ns ? (now_ns - listed->prepared_ns) / 1000000u : 0;
+    listed->one.n_nodes = count;
+    listed->one.nodes = listed->node;
+    return prepared;
+}
+
+void *txn_sessions_list(struct txn_sessions *sessions, uint64_t owner, Mcomp__V1__ListTransactionsResult *result)
+{
+    struct listed *row = malloc((TXNS_LIST_MAX + 1) * (sizeof *row + sizeof(Mcomp__V1__PreparedTransaction *))), *spare = row;
+    if (!row)
+        return NULL;
+    Mcomp__V1__PreparedTransaction **list = result->transactions = (Mcomp__V1__PreparedTransaction **)(row + TXNS_LIST_MAX + 1);
+    for (uint32_t session = 0, lane = 0; segment_next_prepared(sessions->segment, &session, &lane); lane++) {
+        size_t at = result->n_transactions;
+        if (!list_one(sessions, session, lane, owner, spare))
+            continue;
+        result->total++;
+        for (; at > 0 && ((struct listed *)list[at - 1])->prepared_ns > spare->prepared_ns; at--)
+            list[at] = list[at - 1];
+        list[at] = &spare->one;
+        if (result->n_transactions < TXNS_LIST_MAX)
+            spare = &row[++result->n_transactions];
+        else
+            spare = (struct listed *)list[TXNS_LIST_MAX]; /* the youngest */
+    }
+    return row;
+}
+
+void txn_sessions_fill_status(struct txn_sessions *sessions, Mcomp__V1__StatusResult *result)
+{
+    struct segment_transaction_counts now;
+    segment_count_transactions(sessions->segment, &now);
+    result->sessions = now.sessions;
+    result->sessions_max = sessions->sessions;
+    result->prepared = now.prepared;
+    for (uint32_t i = 0; i < sessions->actors; i++) {
+        const struct counts *counts = &sessions->counts[i];
+        result->transactions_committed += stat_get(&counts->committed);
+        result->transactions_aborted_busy += stat_get(&counts->busy);
+        result->transactions_aborted_compare += stat_get(&counts->compare);
+        result->transactions_aborted_frozen += stat_get(&counts->frozen);
+        result->transactions_aborted_other += stat_get(&counts->other);
+        result->transactions_resolved += stat_get(&counts->resolved);
+        result->sessions_collected += stat_get(&counts->collected);
+    }
+}

@@ -1,0 +1,258 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The other side of copies: this node makes one, chunk by chunk, with the same writer that writes snapshots. So it has a temporary name until it is whole,
+ *  each chunk is checked, and a crash leaves nothing that would not be swept. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+
+#include "base/log.h"
+#include "base/units.h"
+#include "snapd/files/copying.h"
+#include "storage/snapshot/retention.h"
+
+typedef Mcomp__Snapshot__V1__Copy Copy;
+typedef Mcomp__Snapshot__V1__CopyResult__Outcome Outcome;
+
+#define COPYING MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_COPYING
+#define KEPT MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_KEPT
+#define SHARED MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_SHARED
+#define UNWANTED MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_UNWANTED
+
+void fetch_end(struct fetch *fetch)
+{
+    snapshot_writer_discard(fetch->writer);
+    mcomp__snapshot__v1__request__free_unpacked(fetch->request, NULL);
+    *fetch = (struct fetch){0};
+}
+
+/** It cannot be made; the leader will be told. */
+static void fail(struct fetch *fetch, const struct err *err)
+{
+    snapshot_writer_discard(fetch->writer);
+    fetch->writer = NULL;
+    fetch->err = *err;
+}
+
+/* ---- may it be made? ---- */
+
+/** Would retention keep the file if it was here, too? Adds it to the entries. */
+static enum mcomp_status judge(const struct config *config, struct snapshot_entry **list, size_t count, const Copy *copy, Outcome *outcome, struct err *err)
+{
+    struct retention retention = files_retention(config);
+    struct snapshot_entry *entries = realloc(*list, (count + 1) * sizeof *entries);
+    uint8_t *reasons = malloc(count + 1);
+    size_t at = 0;
+    *list = entries ? entries : *list;
+    if (!entries || !reasons) {
+        free(reasons);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    }
+    while (at < count && entries[at].round > copy->header->round)
+        at++;
+    memmove(&entries[at + 1], &entries[at], (count - at) * sizeof *entries);
+    entries[at] = (struct snapshot_entry){.sound = true, .round = copy->header->round, .cut_utc_ns = copy->header->cut_utc_ns};
+    snprintf(entries[at].user, sizeof entries[at].user, "%s", copy->header->taken_for);
+    for (size_t i = 0; i < copy->header->n_lost_before; i++)
+        losses_add(&entries[at].losses, copy->header->lost_before[i]);
+    retention_choose(&retention, entries, count + 1, reasons);
+    *outcome = reasons[at] ? COPYING : UNWANTED;
+    free(reasons);
+    return MCOMP_OK;
+}
+
+/** What there is of this file here. *outcome: COPYING if nothing is. */
+static enum mcomp_status look_for(const struct files *files, const Copy *copy, Outcome *outcome, struct err *err)
+{
+    struct snapshot_entry *entries;
+    size_t count;
+    enum mcomp_status code = snapshot_list(files->config->snapshot.directory, files->config->grid, &entries, &count, err);
+    *outcome = COPYING;
+    for (size_t i = 0; i < count && code == MCOMP_OK; i++) {
+        if (strcmp(entries[i].name, copy->name) != 0)
+            continue;
+        struct stat st = {0};
+        char *path = files_path(files, copy->name);
+        bool same = path && stat(path, &st) == 0 && st.st_ino == copy->inode &&
+                    (uint64_t)st.st_mtim.tv_sec * 1000000000u + (uint64_t)st.st_mtim.tv_nsec == copy->changed_ns;
+        free(path);
+        *outcome = same ? SHARED : KEPT;
+        if (!same && !entries[i].sound)
+            code = err_set(err, MCOMP_FAILED_PRECONDITION, "a damaged file has its name: %s", entries[i].problem);
+    }
+    if (code == MCOMP_OK && *outcome == COPYING)
+        code = judge(files->config, &entries, count, copy, outcome, err);
+    free(entries);
+    return code;
+}
+
+/** There must be room for the copy and for as much again, so that this node can still take a snapshot if it comes to lead. */
+static enum mcomp_status check_room(const struct files *files, const Copy *copy, struct err *err)
+{
+    struct statvfs disk;
+    char bytes[UNITS_TEXT_BYTES], left[UNITS_TEXT_BYTES];
+    const char *directory = files->config->snapshot.directory;
+    if (statvfs(directory, &disk) != 0)
+        return err_sys(err, errno, "%s", directory);
+    uint64_t room = (uint64_t)disk.f_bavail * disk.f_frsize;
+    if (room / 2 >= copy->bytes)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the disk of %s has %s left: a copy of %s needs twice the size of the file", directory,
+                   units_format_bytes(room, left), units_format_bytes(copy->bytes, bytes));
+}
+
+/* ---- making it ---- */
+
+static void pull(struct files *files, uint64_t now_ns)
+{
+    struct fetch *fetch = &files->fetch;
+    Mcomp__Snapshot__V1__PullFile ask = MCOMP__SNAPSHOT__V1__PULL_FILE__INIT;
+    Mcomp__Snapshot__V1__Request request = MCOMP__SNAPSHOT__V1__REQUEST__INIT;
+    ask.name = fetch->request->copy->name;
+    ask.address = fetch->address;
+    request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE;
+    request.pull_file = &ask;
+    fetch->heard_ns = now_ns;
+    fetch->id = files_ask(files, fetch->request->copy->node, &request);
+    if (!fetch->id)
+        err_set(&fetch->err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+}
+
+/** Begin with the file. The task's request is the fetch's from here on. */
+static enum mcomp_status begin(struct files *files, struct task *task, uint64_t now_ns, struct err *err)
+{
+    struct fetch *fetch = &files->fetch;
+    const Copy *copy = task->request->copy;
+    fetch_end(fetch);
+    fetch->request = task->request;
+    fetch->wanted_ns = now_ns;
+    task->request = NULL;
+    enum mcomp_status code = snapshot_writer_open(&fetch->writer, files->config->snapshot.directory, copy->name, copy->header->segment_size,
+                                                  copy->header->nodes, err);
+    if (code == MCOMP_OK)
+        code = check_room(files, copy, err);
+    if (code != MCOMP_OK)
+        return code;
+    pull(files, now_ns);
+    return MCOMP_OK;
+}
+
+/** What is to be said to a Copy. */
+static enum mcomp_status take_copy(struct files *files, struct task *task, uint64_t now_ns, Outcome *outcome, struct err *err)
+{
+    struct fetch *fetch = &files->fetch;
+    const Copy *copy = task->request->copy, *own = fetch->request ? fetch->request->copy : NULL;
+    enum mcomp_status code;
+    *outcome = COPYING;
+    if (!own || own->node != copy->node || strcmp(own->name, copy->name) != 0) {
+        if (fetch->writer && now_ns < fetch->wanted_ns + COPYING_SILENCE_NS)
+            return err_set(err, MCOMP_ABORTED, "it is making a copy of %s", own->name);
+        code = look_for(files, copy, outcome, err);
+        if (code == MCOMP_OK && *outcome == COPYING)
+            code = begin(files, task, now_ns, err);
+        if (code != MCOMP_OK)
+            fetch_end(fetch);
+        return code;
+    }
+    fetch->wanted_ns = now_ns;
+    code = fetch->err.code;
+    if (code != MCOMP_OK) { /* told once; where something is left of the copy, the next request goes on with it */
+        *err = fetch->err;
+        fetch->err.code = MCOMP_OK;
+        if (!fetch->writer)
+            fetch_end(fetch);
+    } else if (!fetch->id) {
+        pull(files, now_ns);
+    }
+    return code;
+}
+
+void fetch_on_copy(struct files *files, struct task *task, uint64_t now_ns)
+{
+    struct err err;
+    Mcomp__Snapshot__V1__CopyResult result = MCOMP__SNAPSHOT__V1__COPY_RESULT__INIT;
+    Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
+    enum mcomp_status code = take_copy(files, task, now_ns, &result.outcome, &err);
+    if (code != MCOMP_OK) {
+        task_answer(task, code, err.text);
+        return;
+    }
+    response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_COPY;
+    response.copy = &result;
+    task->reply = exchange_result(task->id, &response);
+}
+
+/** All chunks are here. */
+static enum mcomp_status finish(struct files *files, struct err *err)
+{
+    struct fetch *fetch = &files->fetch;
+    const Copy *copy = fetch->request->copy;
+    uint64_t bytes;
+    if (snapshot_writer_pages(fetch->writer) != copy->header->pages_stored)
+        return err_set(err, MCOMP_DATA_LOSS, "%" PRIu64 " pages of %s arrived, but it has %" PRIu64, snapshot_writer_pages(fetch->writer), copy->name,
+                       copy->header->pages_stored);
+    enum mcomp_status code = snapshot_writer_commit(fetch->writer, copy->header, &bytes, err);
+    if (code != MCOMP_OK)
+        return code;
+    fetch->writer = NULL;
+    log_line(LOG_INFO, "copy", "kept", "", "%s is a copy of the file that node %" PRIu32 " has", copy->name, copy->node);
+    fetch_end(fetch);
+    struct err ignored;
+    if (files_retain(files->config, &ignored) != MCOMP_OK)
+        log_err(LOG_WARN, "copy", "retain", "", &ignored);
+    return MCOMP_OK;
+}
+
+void fetch_on_answer(struct files *files, const struct exchange_response *response, uint64_t now_ns)
+{
+    struct fetch *fetch = &files->fetch;
+    struct exchange_pull part;
+    struct err err;
+    enum mcomp_status code = response->status;
+    fetch->id = 0;
+    if (code != MCOMP_OK)
+        err_set(&err, code, "%.*s", (int)response->text_bytes, response->text);
+    else if (response->result != MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL || !exchange_pull_decode(&part, response->data, response->bytes) ||
+             (part.next_offset <= fetch->address && !part.complete))
+        code = err_set(&err, MCOMP_INTERNAL, "the answer of the node that has the file does not match the request");
+    for (uint32_t i = 0; code == MCOMP_OK && i < part.chunks; i++)
+        code = snapshot_writer_put(fetch->writer, &part.chunk[i], &err);
+    if (code == MCOMP_OK && part.complete)
+        code = finish(files, &err);
+    else if (code == MCOMP_OK) {
+        fetch->address = part.next_offset;
+        pull(files, now_ns);
+    }
+    if (code != MCOMP_OK)
+        fail(fetch, &err);
+}
+
+void fetch_on_lost(struct files *files, const struct err *err)
+{
+    files->fetch.id = 0;
+    files->fetch.err = *err; /* what is there stays: the leader asks again */
+}
+
+/* ---- time ---- */
+
+void fetch_on_time(struct files *files, uint64_t now_ns)
+{
+    struct fetch *fetch = &files->fetch;
+    struct err err;
+    if (fetch->id && now_ns >= fetch->heard_ns + COPYING_SILENCE_NS) {
+        err_set(&err, MCOMP_DEADLINE_EXCEEDED, "it does not answer");
+        dialler_drop(&files->dialler, fetch->request->copy->node, &err); /* which ends in fetch_on_lost */
+    }
+    if (fetch->request && !fetch->id && now_ns >= fetch->wanted_ns + COPYING_SILENCE_NS)
+        fetch_end(fetch);
+}
+
+uint64_t fetch_next_ns(const struct files *files)
+{
+    const struct fetch *fetch = &files->fetch;
+    if (!fetch->request)
+        return UINT64_MAX;
+    return (fetch->id ? fetch->heard_ns : fetch->wanted_ns) + COPYING_SILENCE_NS;
+}

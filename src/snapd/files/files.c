@@ -1,0 +1,346 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "snapd/files/files.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "snapd/files/copying.h"
+
+#define IDLE_NS 60000000000ull /* a file that nobody reads any more is closed */
+#define NICE 10
+#define BEST_EFFORT_LAST (2 << 13 | 7) /* of ioprio_set(2): class best effort, the last level */
+
+/* ---- files ---- */
+
+char *files_path(const struct files *files, const char *name)
+{
+    char *path;
+    return asprintf(&path, "%s/%s", files->config->snapshot.directory, name) < 0 ? NULL : path;
+}
+
+static void close_reading(struct reading *reading)
+{
+    snapshot_reader_close(reading->reader);
+    reading->reader = NULL;
+}
+
+enum mcomp_status files_open(struct files *files, const char *name, struct snapshot_reader **reader, struct err *err)
+{
+    struct reading *reading = &files->reading;
+    reading->used_ns = clock_mono_ns();
+    if (!reading->reader || strcmp(reading->name, name) != 0) {
+        close_reading(reading);
+        char *path = files_path(files, name);
+        if (!path)
+            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+        enum mcomp_status code = snapshot_reader_open(&reading->reader, path, err);
+        free(path);
+        if (code != MCOMP_OK) {
+            reading->reader = NULL;
+            return code;
+        }
+        snprintf(reading->name, sizeof reading->name, "%s", name);
+    }
+    *reader = reading->reader;
+    return MCOMP_OK;
+}
+
+struct retention files_retention(const struct config *config)
+{
+    return (struct retention){.keep = config->snapshot.keep, .hourly = config->snapshot.keep_hourly, .daily = config->snapshot.keep_daily};
+}
+
+enum mcomp_status files_retain(const struct config *config, struct err *err)
+{
+    struct retention retention = files_retention(config);
+    return snapshot_retain(config->snapshot.directory, config->grid, &retention, err);
+}
+
+/* ---- requests ---- */
+
+/** Advances *address to the next window that has a chunk and overlaps the ranges, or to UINT64_MAX. Reads only the index. */
+static enum mcomp_status find_wanted_window(struct snapshot_reader *reader, const struct snapshot_ranges *ranges, uint64_t *address, struct err *err)
+{
+    for (;;) {
+        uint64_t wanted = snapshot_ranges_next(ranges, *address);
+        enum mcomp_status code = snapshot_reader_next(reader, wanted, address, err);
+        if (code != MCOMP_OK || *address <= wanted || *address == UINT64_MAX)
+            return code;
+    }
+}
+
+/** Put the next chunks into reply, up to one that is damaged. Errors: the first one is, as of snapshot_reader_chunk. */
+static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct snapshot_ranges *ranges, struct outgoing *reply, struct exchange_pull *pull,
+                                    struct err *err)
+{
+    uint64_t segment_size = snapshot_reader_header(reader)->segment_size;
+    enum mcomp_status code = MCOMP_OK;
+    bool found = true;
+    for (uint32_t i = 0; i < EXCHANGE_PULL_CHUNKS; i++) {
+        Mcomp__Snapshot__V1__Chunk chunk;
+        uint64_t window = pull->next_offset;
+        code = find_wanted_window(reader, ranges, &window, err);
+        if (code == MCOMP_OK)
+            code = snapshot_reader_chunk(reader, window, &chunk, &found, err);
+        if (code != MCOMP_OK && i == 0)
+            return code;
+        if (code != MCOMP_OK || !found)
+            break;
+        memcpy(exchange_pull_room(reply), chunk.data.data, chunk.data.len);
+        chunk.data.data = exchange_pull_room(reply);
+        exchange_pull_add(reply, &chunk);
+        pull->next_offset = chunk.address + chunk_window_bytes(segment_size, chunk.address);
+    }
+    pull->complete = code == MCOMP_OK && !found;
+    return MCOMP_OK;
+}
+
+/** Who writes the same file needs its header whole; that in a list is not. */
+static struct outgoing *answer_header(struct snapshot_reader *reader, uint64_t id)
+{
+    Mcomp__Snapshot__V1__Header header = *snapshot_reader_header(reader);
+    Mcomp__Snapshot__V1__PullResult pull = MCOMP__SNAPSHOT__V1__PULL_RESULT__INIT;
+    Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
+    header.padding = (ProtobufCBinaryData){0};
+    pull.header = &header;
+    response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL;
+    response.pull = &pull;
+    return exchange_result(id, &response);
+}
+
+static void answer_pull(struct files *files, struct task *task)
+{
+    const Mcomp__Snapshot__V1__PullFile *ask = task->request->pull_file;
+    struct exchange_pull pull = {.next_offset = ask->address};
+    struct snapshot_reader *reader;
+    struct snapshot_ranges ranges;
+    struct err err;
+    (void)snapshot_ranges_of_pull(ask, &ranges); /* checked when the request arrived */
+    enum mcomp_status code = files_open(files, ask->name, &reader, &err);
+    if (code == MCOMP_OK && ask->header) {
+        task->reply = answer_header(reader, task->id);
+        return;
+    }
+    struct outgoing *reply = code == MCOMP_OK ? exchange_pull_begin(EXCHANGE_PULL_CHUNKS) : NULL;
+    if (code == MCOMP_OK && !reply)
+        code = err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a part of a file");
+    if (code == MCOMP_OK)
+        code = put_chunks(reader, &ranges, reply, &pull, &err);
+    if (code != MCOMP_OK) {
+        close_reading(&files->reading); /* a damaged file may be replaced by an intact copy before the next request */
+        free(reply);
+        task_answer(task, code, err.text);
+        return;
+    }
+    exchange_pull_end(reply, task->id, &pull);
+    task->reply = reply;
+}
+
+static void answer_newest(struct files *files, struct task *task)
+{
+    struct snapshot_entry *entries = NULL;
+    size_t count = 0;
+    struct err err;
+    if (snapshot_list(files->config->snapshot.directory, files->config->grid, &entries, &count, &err) != MCOMP_OK)
+        count = 0; /* directory_problem says why */
+    task->reply = board_answer(&files->snapd->board, task->id, entries, count);
+    free(entries);
+}
+
+/* ---- the other nodes ---- */
+
+uint64_t files_ask(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Request *request)
+{
+    request->id = files->last_id + 1;
+    request->grid = (char *)files->config->grid;
+    struct outgoing *out = outgoing_message(&request->base);
+    if (!out)
+        return 0;
+    dialler_send(&files->dialler, node, out);
+    return ++files->last_id;
+}
+
+static void settle_soon(struct files *files)
+{
+    ev_feed_event(files->loop, &files->due, EV_TIMER);
+}
+
+static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
+{
+    struct files *files = arg;
+    struct exchange_response response;
+    struct err err;
+    uint64_t now_ns = clock_mono_ns();
+    bool sound = exchange_response_decode(&response, body, bytes);
+    if (sound && dialler_is_greeting(&files->dialler, node)) {
+        if (exchange_check_greeting(node, &response, &err) == MCOMP_OK)
+            dialler_accept(&files->dialler, node);
+        else
+            dialler_refuse(&files->dialler, node, &err);
+    } else if (sound && response.id != 0 && response.id == files->offer.id) {
+        offer_on_answer(files, &response, now_ns);
+    } else if (sound && response.id != 0 && response.id == files->fetch.id) {
+        fetch_on_answer(files, &response, now_ns);
+    } else {
+        err_set(&err, MCOMP_INTERNAL, "unexpected response");
+        dialler_refuse(&files->dialler, node, &err);
+    }
+    settle_soon(files);
+}
+
+static void lost_cb(void *arg, uint32_t node, const struct err *err)
+{
+    struct files *files = arg;
+    if (files->offer.under_way && files->offer.node == node)
+        offer_on_lost(files, err, clock_mono_ns());
+    if (files->fetch.id && files->fetch.request->copy->node == node)
+        fetch_on_lost(files, err);
+    settle_soon(files);
+}
+
+static struct outgoing *greet(void *arg, uint32_t node UNUSED)
+{
+    return exchange_greeting(((const struct files *)arg)->config->grid);
+}
+
+/* ---- the loop ---- */
+
+static uint64_t earliest(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/** Whatever is due is done. Every event ends here. */
+static void due_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
+{
+    struct files *files = watcher->data;
+    uint64_t now_ns = clock_mono_ns();
+    if (files->reading.reader && now_ns >= files->reading.used_ns + IDLE_NS)
+        close_reading(&files->reading);
+    fetch_on_time(files, now_ns);
+    offer_on_time(files, now_ns);
+    past_on_time(files->past, now_ns);
+    uint64_t next_ns = earliest(earliest(offer_next_ns(files, now_ns), fetch_next_ns(files)), past_next_ns(files->past));
+    if (files->reading.reader)
+        next_ns = earliest(next_ns, files->reading.used_ns + IDLE_NS);
+    if (next_ns == UINT64_MAX) {
+        ev_timer_stop(loop, watcher);
+        return;
+    }
+    ev_now_update(loop);
+    watcher->repeat = next_ns > now_ns ? (double)(next_ns - now_ns) / 1e9 : 1e-3;
+    ev_timer_again(loop, watcher);
+}
+
+static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
+{
+    struct files *files = watcher->data;
+    bool stop;
+    struct task_list list = inbox_take(&files->inbox, &stop);
+    for (struct task *task; (task = task_list_take(&list));) {
+        uint64_t time_ns;
+        if (task->op == TASK_PULL_FILE && snapshot_is_time(task->request->pull_file->name, &time_ns)) {
+            past_on_pull(files->past, task, clock_mono_ns());
+            continue;
+        }
+        if (task->op == TASK_COPY)
+            fetch_on_copy(files, task, clock_mono_ns());
+        else if (task->op == TASK_PULL_FILE)
+            answer_pull(files, task);
+        else
+            answer_newest(files, task);
+        snapd_return(files->snapd, task);
+    }
+    if (stop)
+        ev_break(loop, EVBREAK_ALL);
+    settle_soon(files);
+}
+
+static void *files_main(void *arg)
+{
+    struct files *files = arg;
+    /* Both are the calling thread's alone, and nobody is refused less than he has. */
+    (void)setpriority(PRIO_PROCESS, 0, NICE);
+    (void)syscall(SYS_ioprio_set, 1, 0, BEST_EFFORT_LAST);
+    settle_soon(files);
+    ev_run(files->loop, 0);
+    return NULL;
+}
+
+/* ---- called by other threads ---- */
+
+void files_put(struct files *files, struct task *task)
+{
+    inbox_put(&files->inbox, task);
+}
+
+void files_look(struct files *files, bool leads)
+{
+    atomic_store(&files->leads, leads);
+    atomic_store(&files->look, true);
+    inbox_wake(&files->inbox);
+}
+
+/* ---- life ---- */
+
+static void destroy(struct files *files)
+{
+    past_free(files->past);
+    fetch_end(&files->fetch);
+    close_reading(&files->reading);
+    dialler_close(&files->dialler);
+    inbox_close(&files->inbox);
+    ev_loop_destroy(files->loop);
+    free(files);
+}
+
+enum mcomp_status files_start(struct files **out, struct snapd *snapd, struct err *err)
+{
+    const struct config *config = snapd->config;
+    struct files *files = calloc(1, sizeof *files);
+    struct ev_loop *loop = ev_loop_new(EVFLAG_AUTO);
+    if (!files || !loop) {
+        free(files);
+        if (loop)
+            ev_loop_destroy(loop);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop for files");
+    }
+    files->snapd = snapd;
+    files->config = config;
+    files->loop = loop;
+    inbox_open(&files->inbox, loop, wake_cb, files);
+    ev_init(&files->due, due_cb);
+    files->due.data = files;
+    files->past = past_make(snapd, &files->inbox);
+    copies_init(&files->copies, snapd->node, config->nodes, config->snapshot.copies);
+    struct dialler_calls calls = {.greet = greet, .frame = frame_cb, .lost = lost_cb, .arg = files};
+    enum mcomp_status code = dialler_open(&files->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, EXCHANGE_FRAME_BYTES_MAX, &calls, err);
+    if (code == MCOMP_OK && !files->past)
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    if (code == MCOMP_OK) {
+        int rc = pthread_create(&files->thread, NULL, files_main, files);
+        if (rc != 0)
+            code = err_sys(err, rc, "start the thread for files");
+    }
+    if (code != MCOMP_OK) {
+        destroy(files);
+        return code;
+    }
+    *out = files;
+    return MCOMP_OK;
+}
+
+void files_stop(struct files *files)
+{
+    if (!files)
+        return;
+    inbox_stop(&files->inbox);
+    pthread_join(files->thread, NULL);
+    destroy(files);
+}

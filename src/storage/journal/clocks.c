@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The steady clock that stamps blocks and bases, and the parts of the header that relate steady times to the wall clock. */
+#include <fcntl.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/crc32c.h"
+#include "base/steady_clock.h"
+#include "storage/journal/internal.h"
+
+static uint64_t later_of(uint64_t a_ns, uint64_t b_ns)
+{
+    return a_ns > b_ns ? a_ns : b_ns;
+}
+
+/** Returns a number that changes with each boot of the machine, or 0 if the kernel does not tell. */
+static uint64_t read_boot_id(void)
+{
+    char text[36];
+    int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
+    bool has_text = fd >= 0 && read(fd, text, sizeof text) == (ssize_t)sizeof text;
+    if (fd >= 0)
+        close(fd);
+    return has_text ? (uint64_t)crc32c(0, text, sizeof text / 2) << 32 | crc32c(0, text + sizeof text / 2, sizeof text / 2) : 0;
+}
+
+/** Returns true if the clock in the header was started since the last boot, and so has kept running. */
+static bool is_same_boot(const struct journal_clocks *clocks, uint64_t boot_id, uint64_t last_ns)
+{
+    int64_t elapsed_ns = (int64_t)(clock_ns(CLOCK_BOOTTIME) + clocks->origin_ns - last_ns);
+    return boot_id && boot_id == clocks->boot_id && elapsed_ns >= -STEADY_CLOCK_TOLERANCE_NS;
+}
+
+uint64_t journal_now(struct journal *journal)
+{
+    struct journal_clocks *clocks = &journal->clocks;
+    uint64_t last_ns = later_of(journal->now_ns, journal->last_ns);
+    bool measured = true;
+    if (!journal->has_clock) {
+        uint64_t boot_id = read_boot_id();
+        last_ns = later_of(later_of(last_ns, journal->facts.start[0].since_ns), timeline_newest_ns(&clocks->blocks));
+        measured = is_same_boot(clocks, boot_id, last_ns);
+        clocks->boot_id = boot_id;
+        journal->has_clock = true;
+    }
+    struct steady_clock clock = {.origin_ns = clocks->origin_ns, .shift_ns = clocks->blocks.span[0].shift_ns};
+    journal->now_ns = measured ? steady_clock_read(&clock, last_ns) : steady_clock_start(&clock, clock.shift_ns, last_ns);
+    clocks->origin_ns = clock.origin_ns;
+    if (timeline_observe(&clocks->blocks, last_ns, journal->now_ns, clock.shift_ns, measured) || !measured)
+        journal->clocks_changed = true;
+    return journal->now_ns;
+}
+
+uint64_t journal_to_utc(const struct journal *journal, uint64_t steady_ns)
+{
+    return steady_ns ? timeline_to_utc(&journal->clocks.blocks, steady_ns) : 0;
+}
+
+uint64_t journal_mark_to_utc(const struct journal *journal, uint64_t steady_ns)
+{
+    return timeline_to_utc(&journal->clocks.marks, steady_ns);
+}
+
+void journal_set_paused(struct journal *journal, bool paused)
+{
+    journal->paused = paused;
+}
+
+void journal_set_mark_timeline(struct journal *journal, const struct timeline *timeline)
+{
+    if (memcmp(&journal->clocks.marks, timeline, sizeof *timeline) == 0)
+        return;
+    journal->clocks.marks = *timeline;
+    journal->clocks_changed = true;
+}
+
+uint64_t journal_get_mark_timeline(const struct journal *journal, struct timeline *timeline)
+{
+    *timeline = journal->clocks.marks;
+    return later_of(journal->newest_mark_ns, timeline_newest_ns(timeline));
+}
+
+enum mcomp_status journal_note_times(struct journal *journal, struct err *err)
+{
+    const struct journal_start *newest = &journal->facts.start[0];
+    uint64_t now_ns = journal_now(journal);
+    bool begins_serving = newest->base.offset && !newest->served_ns && !journal->paused;
+    bool has_first_mark = newest->base.offset && !newest->first_mark_ns && journal->last_mark.first_ns && journal->last_mark.position >= newest->end;
+    if (!begins_serving && !has_first_mark && !journal->clocks_changed)
+        return MCOMP_OK;
+    struct journal_facts facts = journal->facts;
+    if (begins_serving)
+        facts.start[0].served_ns = now_ns;
+    if (has_first_mark)
+        facts.start[0].first_mark_ns = journal->last_mark.first_ns;
+    return journal_note(journal, &facts, err);
+}

@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "storage/journal/filesystem.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <linux/fs.h>
+#include <linux/magic.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+#include "storage/journal/internal.h"
+
+#define ZFS_MAGIC 0x2fc12fc1u /* ZFS is not part of Linux, so its headers lack this */
+
+/** Returns the magic number of the file system, or 0 if it is unknown. */
+static uint32_t filesystem_type(int fd)
+{
+    struct statfs info;
+    return fstatfs(fd, &info) == 0 ? (uint32_t)info.f_type : 0;
+}
+
+bool journal_filesystem_is_volatile(const char *directory)
+{
+    char path[JOURNAL_PATH_BYTES];
+    struct statfs info;
+    snprintf(path, sizeof path, "%s", directory);
+    for (char *existing = path; statfs(existing, &info) != 0; existing = dirname(existing))
+        if (errno != ENOENT || strcmp(existing, ".") == 0 || strcmp(existing, "/") == 0)
+            return false;
+    return (uint32_t)info.f_type == TMPFS_MAGIC || (uint32_t)info.f_type == RAMFS_MAGIC;
+}
+
+static const char *find_warning(int fd)
+{
+    int flags = 0;
+    switch (filesystem_type(fd)) {
+    case OVERLAYFS_SUPER_MAGIC:
+        return "the journal is on overlayfs, which may be in memory, or be deleted with its container: set journal_directory to a volume on a disk";
+    case ZFS_MAGIC:
+        return "the journal is on ZFS, which does not reserve a file's space, so a full pool stops all changes: give it a dataset with a reservation";
+    case BTRFS_SUPER_MAGIC:
+        if (ioctl(fd, FS_IOC_GETFLAGS, &flags) == 0 && flags & FS_NOCOW_FL)
+            return NULL;
+        return "the journal is a copy-on-write file on btrfs, so a full disk stops all changes: restart the server once with journal = \"off\" to replace it";
+    default:
+        return NULL;
+    }
+}
+
+const char *journal_filesystem_warning(const char *directory, const char *name)
+{
+    char path[JOURNAL_PATH_BYTES];
+    snprintf(path, sizeof path, "%s/%s", directory, name);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return NULL;
+    const char *warning = find_warning(fd);
+    close(fd);
+    return warning;
+}
+
+void journal_filesystem_disable_cow(int fd)
+{
+    int flags = 0;
+    if (filesystem_type(fd) != BTRFS_SUPER_MAGIC || ioctl(fd, FS_IOC_GETFLAGS, &flags) != 0)
+        return;
+    flags = (flags | FS_NOCOW_FL) & ~(FS_COMPR_FL | FS_NOCOMP_FL); /* btrfs refuses NOCOW together with either */
+    (void)ioctl(fd, FS_IOC_SETFLAGS, &flags); /* journal_filesystem_warning() reports a failure */
+}

@@ -1,0 +1,662 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "storage/journal/journal.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/crc32c.h"
+#include "base/durable_file.h"
+#include "storage/journal/filesystem.h"
+#include "storage/journal/internal.h"
+
+#define AHEAD_PAGES 256u /* zeros that are written at once */
+#define AHEAD_BLOCK_BYTES (64u << 10) /* for blocks up to this length */
+
+static const uint8_t zeros[JOURNAL_PAGE];
+
+/* ---- writing bytes ---- */
+
+/** Write all. False: errno says why not. */
+static bool write_parts(int fd, struct iovec *parts, int count, uint64_t offset)
+{
+    while (count > 0) {
+        if (parts->iov_len == 0) {
+            parts++;
+            count--;
+            continue;
+        }
+        ssize_t n = pwritev(fd, parts, count, (off_t)offset);
+        if (n < 0 && errno == EINTR)
+            continue;
+        if (n <= 0) {
+            errno = n < 0 ? errno : ENOSPC;
+            return false;
+        }
+        offset += (uint64_t)n;
+        for (size_t i = 0, left = (size_t)n; left > 0; i++) {
+            size_t part = left < parts[i].iov_len ? left : parts[i].iov_len;
+            if (part > 0)
+                parts[i].iov_base = (uint8_t *)parts[i].iov_base + part;
+            parts[i].iov_len -= part;
+            left -= part;
+        }
+    }
+    return true;
+}
+
+/** The same for whole pages of the file. Nothing reads them but a replay, so they go to the disk without pages of the kernel's cache, which it would have to
+ *  get and fill first. Only blocks with one very long record are not worth the memory for that. */
+static bool write_pages(struct journal *journal, struct iovec *parts, int count, size_t bytes, uint64_t offset)
+{
+    struct iovec staged = {journal->staging, 0};
+    if (journal->direct < 0 || bytes > JOURNAL_STAGING)
+        return write_parts(journal->fd, parts, count, offset);
+    for (int i = 0; i < count; i++) {
+        if (parts[i].iov_len == 0) /* it may be nowhere */
+            continue;
+        memcpy(journal->staging + staged.iov_len, parts[i].iov_base, parts[i].iov_len);
+        staged.iov_len += parts[i].iov_len;
+    }
+    MC_ASSERT(staged.iov_len == bytes);
+    if (write_parts(journal->direct, &staged, 1, offset))
+        return true;
+    if (errno != EINVAL)
+        return false;
+    close(journal->direct); /* it wants something else of such writes */
+    journal->direct = -1;
+    return write_parts(journal->fd, parts, count, offset);
+}
+
+static bool sync_file(int fd)
+{
+    int rc;
+    do
+        rc = fdatasync(fd);
+    while (rc != 0 && errno == EINTR);
+    return rc == 0;
+}
+
+/* ---- the header ---- */
+
+static uint32_t header_checksum(const struct journal_header *header)
+{
+    return crc32c(0, (const uint8_t *)header + JOURNAL_CHECKED_FROM, sizeof *header - JOURNAL_CHECKED_FROM);
+}
+
+static void make_header(struct journal_header *header, const struct journal_facts *facts, uint64_t sequence)
+{
+    memset(header, 0, sizeof *header);
+    header->magic = JOURNAL_HEADER_MAGIC;
+    header->format = JOURNAL_FORMAT;
+    header->sequence = sequence;
+    header->id = facts->id;
+    header->bytes_id = facts->bytes_id;
+    header->redo_bytes = facts->redo_bytes;
+    header->base_offset = facts->base.offset;
+    header->base_position = facts->base.position;
+    header->base_before = facts->base.before;
+    header->base_end = facts->base_end;
+    header->ended = facts->ended;
+    header->lags = facts->lags;
+    for (uint32_t i = 0; i < JOURNAL_STARTS; i++) {
+        const struct journal_start *start = &facts->start[i];
+        header->start[i] = (struct journal_stored_start){.offset = start->base.offset,
+                                                         .position = start->base.position,
+                                                         .end = start->end,
+                                                         .since_ns = start->since_ns,
+                                                         .before = start->base.before};
+        header->moments[i] = (struct journal_stored_moments){.served_ns = start->served_ns, .first_mark_ns = start->first_mark_ns};
+    }
+    memcpy(header->segment, facts->segment, sizeof header->segment);
+}
+
+static void take_facts(struct journal *journal)
+{
+    const struct journal_header *header = &journal->header;
+    struct journal_facts *facts = &journal->facts;
+    *facts = (struct journal_facts){.id = header->id,
+                                    .bytes_id = header->bytes_id,
+                                    .redo_bytes = header->redo_bytes,
+                                    .base = {header->base_offset, header->base_position, header->base_before},
+                                    .base_end = header->base_end,
+                                    .ended = header->ended != 0,
+                                    .lags = header->lags != 0};
+    for (uint32_t i = 0; i < JOURNAL_STARTS; i++) {
+        const struct journal_stored_start *start = &header->start[i];
+        facts->start[i] = (struct journal_start){.base = {start->offset, start->position, start->before},
+                                                 .end = start->end,
+                                                 .since_ns = start->since_ns,
+                                                 .served_ns = header->clocks.origin_ns ? header->moments[i].served_ns : start->since_ns,
+                                                 .first_mark_ns = header->moments[i].first_mark_ns};
+    }
+    journal->clocks = header->clocks;
+    journal->clocks_changed = false;
+    memcpy(facts->segment, header->segment, sizeof facts->segment);
+}
+
+static bool write_header_page(const struct journal *journal, struct journal_header *header, uint32_t page)
+{
+    struct iovec part = {header, sizeof *header};
+    return write_parts(journal->fd, &part, 1, (uint64_t)page * JOURNAL_PAGE) && sync_file(journal->fd);
+}
+
+/** Writes both pages, starting with the one that may be outdated or damaged. */
+static enum mcomp_status write_header(struct journal *journal, const struct journal_facts *facts, uint64_t sequence, struct err *err)
+{
+    const struct journal_header *old = &journal->header;
+    bool advances = journal->promised > old->synced_position;
+    struct journal_header header;
+    make_header(&header, facts, sequence);
+    header.clocks = journal->clocks;
+    header.file_bytes = journal->bytes;
+    header.synced_position = advances ? journal->promised : old->synced_position;
+    header.synced_ns = advances && journal->last_ns ? journal->last_ns : old->synced_ns;
+    header.checksum = header_checksum(&header);
+    bool written = write_header_page(journal, &header, !journal->header_page);
+    if (written) {
+        journal->header_page = !journal->header_page;
+        journal->header = header;
+        written = write_header_page(journal, &header, !journal->header_page);
+    }
+    if (!written)
+        return err_sys(err, errno, "write the header of %s", journal->path);
+    take_facts(journal);
+    return MCOMP_OK;
+}
+
+static bool is_header(const struct journal_header *header)
+{
+    return header->magic == JOURNAL_HEADER_MAGIC && header->checksum == header_checksum(header);
+}
+
+static bool is_block_place(const struct journal *journal, uint64_t offset)
+{
+    return offset >= JOURNAL_FIRST && offset % JOURNAL_PAGE == 0 && offset <= journal->bytes - JOURNAL_PAGE;
+}
+
+/** Returns true if the valid page may be older than the invalid one. That is possible only in files last written by version 0.3.0. */
+static bool may_be_outdated(const struct journal_header *valid, const struct journal_header *invalid)
+{
+    bool is_first = valid->sequence <= 1 && memcmp(invalid, zeros, sizeof zeros) == 0;
+    return valid->file_bytes == 0 && !is_first;
+}
+
+enum mcomp_status journal_read_header(struct journal *journal, struct err *err)
+{
+    struct journal_header pages[2];
+    const struct journal_header *header = &journal->header;
+    if (!journal_pread(journal->fd, pages, sizeof pages, 0))
+        return err_sys(err, errno, "read the journal %s", journal->path);
+    bool valid[2] = {is_header(&pages[0]), is_header(&pages[1])};
+    if (!valid[0] && !valid[1])
+        return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged", journal->path);
+    journal->header_page = !valid[0] || (valid[1] && pages[1].sequence > pages[0].sequence);
+    journal->header = pages[journal->header_page];
+    if (header->format != JOURNAL_FORMAT || header->needs)
+        return err_set(err, MCOMP_UNIMPLEMENTED, "%s was written by a later version of mcomp (format %" PRIu32 ", needs %" PRIx64 ")", journal->path,
+                       header->format, header->needs);
+    take_facts(journal);
+    if (journal->allows_damage)
+        return MCOMP_OK;
+    if (!valid[!journal->header_page] && !journal->is_past && may_be_outdated(header, &pages[!journal->header_page]))
+        return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged, and its second copy may be outdated", journal->path);
+    if (!journal->is_past && journal->bytes < header->file_bytes)
+        return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged: it was truncated from %" PRIu64 " to %" PRIu64 " bytes", journal->path,
+                       header->file_bytes, journal->bytes);
+    if (header->id == 0 || (header->base_offset != 0 && !is_block_place(journal, header->base_offset)))
+        return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged, or the file was truncated", journal->path);
+    return MCOMP_OK;
+}
+
+uint64_t journal_noted_position(const struct journal *journal)
+{
+    return journal->header.synced_position;
+}
+
+uint64_t journal_durable_position(const struct journal *journal)
+{
+    return journal->promised;
+}
+
+enum mcomp_status journal_expect_position(struct journal *journal, uint64_t position, struct err *err)
+{
+    journal->expected_position = position;
+    if (journal->header.file_bytes == 0 || journal->header.synced_position >= position)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_DATA_LOSS, "the journal %s is an old copy: it lacks changes that the node had written to it", journal->path);
+}
+
+enum mcomp_status journal_verify_file(const struct journal *journal, struct err *err)
+{
+    struct journal_header pages[2];
+    struct stat opened, named;
+    bool exists = stat(journal->path, &named) == 0;
+    if ((!exists && errno != ENOENT) || fstat(journal->fd, &opened) != 0)
+        return err_sys(err, errno, "check the journal %s", journal->path);
+    if (!exists || named.st_dev != opened.st_dev || named.st_ino != opened.st_ino)
+        return err_set(err, MCOMP_DATA_LOSS, "the journal was deleted, moved or replaced");
+    if ((uint64_t)opened.st_size < journal->bytes)
+        return err_set(err, MCOMP_DATA_LOSS, "the journal was truncated");
+    if (!journal_pread(journal->fd, pages, sizeof pages, 0))
+        return err_sys(err, errno, "read the journal %s", journal->path);
+    if (memcmp(&pages[0], &journal->header, JOURNAL_PAGE) != 0 && memcmp(&pages[1], &journal->header, JOURNAL_PAGE) != 0)
+        return err_set(err, MCOMP_DATA_LOSS, "the journal was overwritten");
+    return MCOMP_OK;
+}
+
+enum mcomp_status journal_note(struct journal *journal, const struct journal_facts *facts, struct err *err)
+{
+    MC_ASSERT(facts->id == journal->facts.id && (facts->base.offset == 0 || is_block_place(journal, facts->base.offset)));
+    return write_header(journal, facts, journal->header.sequence + 1, err);
+}
+
+void journal_facts_start(struct journal_facts *facts, const struct journal_start *start)
+{
+    memmove(&facts->start[1], &facts->start[0], sizeof facts->start - sizeof facts->start[0]);
+    facts->start[0] = *start;
+}
+
+const struct journal_facts *journal_facts(const struct journal *journal)
+{
+    return &journal->facts;
+}
+
+/* ---- room ---- */
+
+/** Offset of the first block that is kept. */
+static uint64_t kept_from(const struct journal *journal)
+{
+    return journal->facts.base.offset ? journal->facts.base.offset : JOURNAL_FIRST;
+}
+
+/** A page stays free behind each block: for the one that says that the next is at the beginning of the file, and so that a full ring does not look empty. */
+static bool fits(const struct journal *journal, uint64_t offset, uint64_t length)
+{
+    uint64_t kept = kept_from(journal), limit = offset >= kept ? journal->bytes : kept;
+    return length + JOURNAL_PAGE <= limit - offset;
+}
+
+uint64_t journal_bytes(const struct journal *journal)
+{
+    return journal->bytes - JOURNAL_FIRST;
+}
+
+uint64_t journal_room(const struct journal *journal)
+{
+    uint64_t kept = kept_from(journal), at = journal->tip.next.offset;
+    uint64_t room = at >= kept ? journal->bytes - at + kept - JOURNAL_FIRST : kept - at;
+    return room > 2 * JOURNAL_PAGE ? room - 2 * JOURNAL_PAGE : 0;
+}
+
+static enum mcomp_status refuse_full(const char *path, uint64_t bytes, uint64_t free, struct err *err)
+{
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s needs %" PRIu64 " bytes, and its disk has only %" PRIu64 " free: make room, or set another "
+                   "journal_directory or journal_size", path, bytes, free);
+}
+
+/** Allocate the bytes of a file, which has `had` of them. If there is no room, others on that disk notice nothing. */
+static enum mcomp_status allocate(int fd, const char *path, uint64_t had, uint64_t bytes, struct err *err)
+{
+    struct statvfs space;
+    int failed;
+    if (fstatvfs(fd, &space) == 0 && (uint64_t)space.f_bavail * space.f_frsize < bytes - had)
+        return refuse_full(path, bytes - had, (uint64_t)space.f_bavail * space.f_frsize, err);
+    do
+        failed = posix_fallocate(fd, 0, (off_t)bytes);
+    while (failed == EINTR);
+    if (failed == 0)
+        return MCOMP_OK;
+    if (failed == ENOSPC && fstatvfs(fd, &space) == 0)
+        return refuse_full(path, bytes - had, (uint64_t)space.f_bavail * space.f_frsize, err);
+    return err_sys(err, failed, "allocate %" PRIu64 " bytes for %s", bytes, path);
+}
+
+static enum mcomp_status grow(struct journal *journal, uint64_t bytes, struct err *err)
+{
+    enum mcomp_status code = allocate(journal->fd, journal->path, journal->bytes, bytes, err);
+    if (code != MCOMP_OK)
+        return code;
+    if (!sync_file(journal->fd)) /* the header must never claim more than the file has */
+        return err_sys(err, errno, "extend %s", journal->path);
+    journal->bytes = bytes;
+    return journal_note(journal, &journal->facts, err);
+}
+
+/** The records from the newest base on lie before `bytes`. Bases from an earlier lap of the ring depend on the end of the file, and are dropped with it. */
+static enum mcomp_status shrink(struct journal *journal, uint64_t bytes, struct err *err)
+{
+    struct journal_facts facts = journal->facts;
+    uint32_t kept = 1;
+    while (kept < JOURNAL_STARTS && facts.start[kept].base.offset != 0 && facts.start[kept].base.offset <= facts.start[kept - 1].base.offset)
+        kept++;
+    memset(facts.start + kept, 0, (JOURNAL_STARTS - kept) * sizeof facts.start[0]);
+    journal->bytes = bytes;
+    enum mcomp_status code = journal_note(journal, &facts, err);
+    if (code == MCOMP_OK && ftruncate(journal->fd, (off_t)bytes) != 0)
+        return err_sys(err, errno, "make %s shorter", journal->path);
+    return code;
+}
+
+enum mcomp_status journal_resize(struct journal *journal, uint64_t bytes, struct err *err)
+{
+    bytes = bytes / JOURNAL_PAGE * JOURNAL_PAGE;
+    MC_ASSERT(bytes >= JOURNAL_BYTES_MIN);
+    if (bytes > journal->bytes)
+        return grow(journal, bytes, err);
+    bool wrapped = journal->tip.next.offset < kept_from(journal);
+    if (bytes == journal->bytes || wrapped || journal->tip.next.offset + JOURNAL_PAGE > bytes)
+        return MCOMP_OK; /* a later start may find the ring in a better position */
+    return shrink(journal, bytes, err);
+}
+
+/* ---- writing ---- */
+
+struct journal_place journal_behind(const struct journal_place *place, const struct journal_block_header *block)
+{
+    return (struct journal_place){.offset = block->flags & JOURNAL_WRAP ? JOURNAL_FIRST : place->offset + block->length,
+                                  .position = place->position + block->bytes,
+                                  .before = block->checksum};
+}
+
+/** Writes a block at the tip, where there must be space for it. Fills in the fields of *block that link it into this journal. */
+static bool link_block(struct journal *journal, struct journal_block_header *block, const uint8_t *records)
+{
+    size_t rest = block->length - sizeof *block - block->bytes;
+    block->before = journal->tip.next.before;
+    block->id = journal->facts.id;
+    block->position = journal->tip.next.position;
+    block->promised = journal->promised;
+    block->checksum = crc32c(0, (const uint8_t *)block + JOURNAL_CHECKED_FROM, sizeof *block - JOURNAL_CHECKED_FROM);
+    block->checksum = crc32c(crc32c(block->checksum, records, block->bytes), zeros, rest);
+    struct iovec parts[3] = {{block, sizeof *block}, {(void *)(uintptr_t)records, block->bytes}, {(void *)(uintptr_t)zeros, rest}};
+    if (!write_pages(journal, parts, 3, block->length, journal->tip.next.offset))
+        return false;
+    journal->last_ns = block->bytes ? block->time_ns : journal->last_ns;
+    journal->tip.last = journal->tip.next.offset;
+    journal->tip.next = journal_behind(&journal->tip.next, block);
+    journal->tip.fills = (journal->tip.fills || block->flags & JOURNAL_FILL) && !(block->flags & JOURNAL_FULL);
+    return true;
+}
+
+/** There is room for it. */
+static bool write_block(struct journal *journal, uint32_t flags, const uint8_t *records, size_t bytes, size_t length)
+{
+    struct journal_block_header block = {.magic = JOURNAL_BLOCK_MAGIC,
+                                         .length = (uint32_t)length,
+                                         .bytes = (uint32_t)bytes,
+                                         .flags = flags,
+                                         .time_ns = journal->now_ns,
+                                         .newest_mark_ns = journal->newest_mark_ns,
+                                         .paused = journal->paused};
+    if (!(flags & JOURNAL_WRAP))
+        memcpy(block.mark, journal->mark, journal->marks * sizeof block.mark[0]);
+    if (!link_block(journal, &block, records))
+        return false;
+    if (flags & JOURNAL_WRAP || journal->marks == 0)
+        return true;
+    journal->last_mark = journal->mark[journal->marks - 1];
+    journal->marks = 0;
+    return true;
+}
+
+/** Drops the blocks since the last sync, and their marks. */
+static void void_unsynced(struct journal *journal)
+{
+    journal->tip = journal->synced;
+    journal->marks = 0;
+    journal->last_mark = (struct journal_mark){0};
+}
+
+/** What was written since the last sync is void. */
+static enum mcomp_status fail(struct journal *journal, const char *what, struct err *err)
+{
+    int reason = errno;
+    void_unsynced(journal);
+    return err_sys(err, reason, "%s the journal %s", what, journal->path);
+}
+
+/** To sync bytes in a place that was never written takes file systems twice as long, since they have to note that. So the place of many short blocks is written
+ *  with the first of them. */
+static bool write_ahead(struct journal *journal, size_t length)
+{
+    struct iovec parts[AHEAD_PAGES];
+    uint64_t from = journal->tip.next.offset, until = from + sizeof zeros * AHEAD_PAGES;
+    if (from <= journal->fresh || length > AHEAD_BLOCK_BYTES || from < kept_from(journal) || until > journal->bytes) {
+        journal->fresh = from > journal->fresh ? from : journal->fresh;
+        return true;
+    }
+    for (uint32_t i = 0; i < AHEAD_PAGES; i++)
+        parts[i] = (struct iovec){(void *)(uintptr_t)zeros, sizeof zeros};
+    journal->fresh = until;
+    return write_pages(journal, parts, AHEAD_PAGES, sizeof zeros * AHEAD_PAGES, from);
+}
+
+enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const uint8_t *records, size_t bytes, struct err *err)
+{
+    size_t length = (sizeof(struct journal_block_header) + bytes + JOURNAL_PAGE - 1) / JOURNAL_PAGE * JOURNAL_PAGE;
+    MC_ASSERT(length <= UINT32_MAX && !(flags & JOURNAL_WRAP));
+    journal->buffer_end = journal->buffer_at;
+    bool wrap = !fits(journal, journal->tip.next.offset, length);
+    if (wrap && (journal->tip.next.offset < kept_from(journal) || kept_from(journal) == JOURNAL_FIRST || !fits(journal, JOURNAL_FIRST, length))) {
+        journal->marks = 0;
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
+    }
+    (void)journal_now(journal);
+    if (journal->clocks_changed && journal_note(journal, &journal->facts, err) != MCOMP_OK) { /* first: else the block would seem to be of another time */
+        void_unsynced(journal);
+        return err->code;
+    }
+    if (wrap && !write_block(journal, JOURNAL_WRAP, NULL, 0, JOURNAL_PAGE))
+        return fail(journal, "write to", err);
+    if (!write_block(journal, flags, records, bytes, length) || !write_ahead(journal, length))
+        return fail(journal, "write to", err);
+    return MCOMP_OK;
+}
+
+enum mcomp_status journal_append_copy(struct journal *journal, const struct journal_block_header *block, struct err *err)
+{
+    struct journal_block_header copy = *block;
+    copy.length = (uint32_t)((sizeof copy + copy.bytes + JOURNAL_PAGE - 1) / JOURNAL_PAGE * JOURNAL_PAGE);
+    if (!fits(journal, journal->tip.next.offset, copy.length))
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
+    return link_block(journal, &copy, (const uint8_t *)(block + 1)) ? MCOMP_OK : fail(journal, "write to", err);
+}
+
+void journal_add_mark(struct journal *journal, const struct journal_mark *mark)
+{
+    MC_ASSERT(journal->marks < JOURNAL_MARKS);
+    journal->mark[journal->marks++] = *mark;
+    journal->newest_mark_ns = mark->last_ns > journal->newest_mark_ns ? mark->last_ns : journal->newest_mark_ns;
+}
+
+enum mcomp_status journal_sync(struct journal *journal, struct err *err)
+{
+    if (!sync_file(journal->fd))
+        return fail(journal, "sync", err);
+    journal->synced = journal->tip;
+    if (!journal->tip.fills)
+        journal->promised = journal->tip.next.position;
+    return MCOMP_OK;
+}
+
+const struct journal_place *journal_next(const struct journal *journal)
+{
+    return &journal->tip.next;
+}
+
+uint64_t journal_synced(const struct journal *journal)
+{
+    return journal->synced.last;
+}
+
+/* ---- life ---- */
+
+const char *journal_name(char name[JOURNAL_NAME_BYTES], const char *grid, uint32_t node)
+{
+    int bytes = snprintf(name, JOURNAL_NAME_BYTES, "%s.%" PRIu32 JOURNAL_SUFFIX, grid, node);
+    MC_ASSERT(bytes > 0 && bytes < (int)JOURNAL_NAME_BYTES);
+    return name;
+}
+
+static enum mcomp_status make(struct journal **out, const char *folder, const char *name, const char *suffix, int flags, struct err *err)
+{
+    struct journal *journal = calloc(1, sizeof *journal);
+    *out = NULL;
+    if (!journal)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
+    if (snprintf(journal->path, sizeof journal->path, "%s/%s%s", folder, name, suffix) >= (int)sizeof journal->path) {
+        free(journal);
+        return err_sys(err, ENAMETOOLONG, "open the journal in %s", folder);
+    }
+    journal->fd = open(journal->path, O_RDWR | O_NOFOLLOW | O_CLOEXEC | flags, 0600);
+    if (journal->fd < 0) {
+        enum mcomp_status code = err_sys(err, errno, "open the journal %s", journal->path);
+        free(journal);
+        return code;
+    }
+    journal->until_ns = journal->until_position = UINT64_MAX;
+    journal->staging = aligned_alloc(JOURNAL_PAGE, JOURNAL_STAGING);
+    journal->direct = journal->staging ? open(journal->path, O_WRONLY | O_DIRECT | O_NOFOLLOW | O_CLOEXEC) : -1;
+    *out = journal;
+    return MCOMP_OK;
+}
+
+/** One process at a time. */
+static enum mcomp_status lock(const struct journal *journal, struct err *err)
+{
+    if (flock(journal->fd, LOCK_EX | LOCK_NB) == 0)
+        return MCOMP_OK;
+    if (errno == EWOULDBLOCK)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "another process uses the journal %s", journal->path);
+    return err_sys(err, errno, "lock the journal %s", journal->path);
+}
+
+void journal_begin(struct journal *journal)
+{
+    const struct journal_place first = {.offset = JOURNAL_FIRST};
+    journal->tip = journal->synced = (struct journal_tip){.next = journal->facts.base.offset ? journal->facts.base : first};
+    journal->promised = journal->facts.base_end;
+}
+
+/** Give it its name, which another one may have. */
+static enum mcomp_status give_name(struct journal *journal, const char *folder, const char *name, struct err *err)
+{
+    char path[JOURNAL_PATH_BYTES];
+    snprintf(path, sizeof path, "%s/%s", folder, name);
+    if (rename(journal->path, path) != 0 || !durable_file_sync_folder(folder))
+        return err_sys(err, errno, "make the journal %s", path);
+    memcpy(journal->path, path, sizeof path);
+    return MCOMP_OK;
+}
+
+enum mcomp_status journal_create(struct journal **out, const char *folder, const char *name, uint64_t bytes, const struct journal_facts *facts, struct err *err)
+{
+    struct journal *journal;
+    MC_ASSERT(bytes >= JOURNAL_BYTES_MIN && facts->id != 0);
+    *out = NULL;
+    if (!durable_file_make_folder(folder))
+        return err_sys(err, errno, "make the folder %s", folder);
+    enum mcomp_status code = make(&journal, folder, name, ".new", O_CREAT, err);
+    if (code != MCOMP_OK)
+        return code;
+    journal->bytes = bytes / JOURNAL_PAGE * JOURNAL_PAGE;
+    code = lock(journal, err);
+    if (code == MCOMP_OK && ftruncate(journal->fd, 0) != 0)
+        code = err_sys(err, errno, "empty %s", journal->path);
+    if (code == MCOMP_OK) {
+        journal_filesystem_disable_cow(journal->fd);
+        code = allocate(journal->fd, journal->path, 0, journal->bytes, err);
+    }
+    (void)journal_now(journal);
+    if (code == MCOMP_OK)
+        code = write_header(journal, facts, 1, err);
+    if (code == MCOMP_OK)
+        code = give_name(journal, folder, name, err);
+    if (code != MCOMP_OK) {
+        (void)unlink(journal->path);
+        journal_close(journal);
+        return code;
+    }
+    journal_begin(journal);
+    *out = journal;
+    return MCOMP_OK;
+}
+
+/** damage: NULL refuses a damaged file. */
+static enum mcomp_status open_existing(struct journal **out, const char *folder, const char *name, struct err *damage, struct err *err)
+{
+    struct journal *journal;
+    struct stat st;
+    *out = NULL;
+    enum mcomp_status code = make(&journal, folder, name, "", 0, err);
+    if (code != MCOMP_OK)
+        return code;
+    code = lock(journal, err);
+    if (code == MCOMP_OK && fstat(journal->fd, &st) != 0)
+        code = err_sys(err, errno, "look at the journal %s", journal->path);
+    if (code == MCOMP_OK && (uint64_t)st.st_size < JOURNAL_FIRST + JOURNAL_PAGE)
+        code = err_set(err, MCOMP_DATA_LOSS, "the journal %s is too short", journal->path);
+    if (code == MCOMP_OK) {
+        journal->bytes = (uint64_t)st.st_size / JOURNAL_PAGE * JOURNAL_PAGE;
+        code = journal_read_header(journal, err);
+        if (code == MCOMP_DATA_LOSS && damage) {
+            *damage = *err;
+            journal->allows_damage = true;
+            code = journal_read_header(journal, err);
+        }
+    }
+    if (code != MCOMP_OK) {
+        journal_close(journal);
+        return code;
+    }
+    /* What the kernel could not write may still be in its memory. */
+    (void)sync_file(journal->fd);
+    (void)posix_fadvise(journal->fd, 0, 0, POSIX_FADV_DONTNEED);
+    journal_begin(journal);
+    *out = journal;
+    return MCOMP_OK;
+}
+
+enum mcomp_status journal_open(struct journal **out, const char *folder, const char *name, struct err *err)
+{
+    return open_existing(out, folder, name, NULL, err);
+}
+
+enum mcomp_status journal_open_damaged(struct journal **out, const char *folder, const char *name, struct err *damage, struct err *err)
+{
+    *damage = (struct err){.code = MCOMP_OK};
+    return open_existing(out, folder, name, damage, err);
+}
+
+void journal_close(struct journal *journal)
+{
+    if (!journal)
+        return;
+    if (journal->fd >= 0)
+        close(journal->fd);
+    if (journal->direct >= 0)
+        close(journal->direct);
+    free(journal->staging);
+    free(journal->buffer);
+    free(journal);
+}
+
+enum mcomp_status journal_remove(const char *folder, const char *name, struct err *err)
+{
+    char path[JOURNAL_PATH_BYTES];
+    if (snprintf(path, sizeof path, "%s/%s", folder, name) >= (int)sizeof path)
+        return err_sys(err, ENAMETOOLONG, "remove the journal in %s", folder);
+    if (unlink(path) == 0 ? !durable_file_sync_folder(folder) : errno != ENOENT)
+        return err_sys(err, errno, "remove the journal %s", path);
+    return MCOMP_OK;
+}

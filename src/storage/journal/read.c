@@ -1,0 +1,279 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/crc32c.h"
+#include "storage/journal/internal.h"
+
+#define READ_BYTES (UINT64_C(8) << 20)  /* at once, unless a block is longer */
+#define AHEAD_BYTES (UINT64_C(8) << 20) /* that the disk reads while those before are used */
+#define LOOK_BYTES (UINT64_C(4) << 20)  /* searched after an invalid block, besides the length of the longest record */
+
+/* ---- bytes ---- */
+
+bool journal_pread(int fd, void *to, size_t bytes, uint64_t offset)
+{
+    for (size_t done = 0; done < bytes;) {
+        ssize_t n = pread(fd, (uint8_t *)to + done, bytes - done, (off_t)(offset + done));
+        if (n < 0 && errno == EINTR)
+            continue;
+        if (n <= 0) {
+            errno = n < 0 ? errno : EIO;
+            return false;
+        }
+        done += (size_t)n;
+    }
+    return true;
+}
+
+/** So many bytes of the file, which has them. */
+static enum mcomp_status load(struct journal *journal, uint64_t offset, uint64_t bytes, const uint8_t **at, struct err *err)
+{
+    if (offset >= journal->buffer_at && offset + bytes <= journal->buffer_end) {
+        *at = journal->buffer + (offset - journal->buffer_at);
+        return MCOMP_OK;
+    }
+    uint64_t wanted = bytes > READ_BYTES ? bytes : READ_BYTES, rest = journal->bytes - offset;
+    wanted = wanted < rest ? wanted : rest;
+    journal->buffer_at = journal->buffer_end = 0;
+    if (wanted > journal->buffer_bytes) {
+        uint8_t *larger = aligned_alloc(JOURNAL_PAGE, wanted);
+        if (!larger)
+            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a block of %" PRIu64 " bytes of the journal %s", wanted, journal->path);
+        free(journal->buffer);
+        journal->buffer = larger;
+        journal->buffer_bytes = wanted;
+    }
+    if (!journal_pread(journal->fd, journal->buffer, wanted, offset)) {
+        wanted = bytes; /* a bad sector further on must not hide these bytes */
+        if (!journal_pread(journal->fd, journal->buffer, wanted, offset))
+            return err_sys(err, errno, "read the journal %s", journal->path);
+    }
+    (void)posix_fadvise(journal->fd, (off_t)(offset + wanted), AHEAD_BYTES, POSIX_FADV_WILLNEED);
+    journal->buffer_at = offset;
+    journal->buffer_end = offset + wanted;
+    *at = journal->buffer;
+    return MCOMP_OK;
+}
+
+/** The beginning of a block at this offset, if there is any of this journal. NULL: there is none. */
+static enum mcomp_status find_block(struct journal *journal, uint64_t offset, const struct journal_block_header **found, struct err *err)
+{
+    const uint8_t *at;
+    *found = NULL;
+    if (offset > journal->bytes - JOURNAL_PAGE)
+        return MCOMP_OK;
+    enum mcomp_status code = load(journal, offset, JOURNAL_PAGE, &at, err);
+    const struct journal_block_header *block = (const void *)at;
+    if (code == MCOMP_OK && block->magic == JOURNAL_BLOCK_MAGIC && block->id == journal->facts.id && block->length % JOURNAL_PAGE == 0 &&
+        block->length <= journal->bytes - offset && block->length >= sizeof *block && block->bytes <= block->length - sizeof *block)
+        *found = block;
+    return code;
+}
+
+/** The whole block at this offset. NULL: there is none, or it is torn. */
+static enum mcomp_status load_block(struct journal *journal, uint64_t offset, const struct journal_block_header **found, struct err *err)
+{
+    const uint8_t *at;
+    enum mcomp_status code = find_block(journal, offset, found, err);
+    if (code != MCOMP_OK || !*found)
+        return code;
+    uint32_t length = (*found)->length;
+    code = load(journal, offset, length, &at, err);
+    *found = (const void *)at;
+    if (code != MCOMP_OK || (*found)->length != length || (*found)->checksum != crc32c(0, at + JOURNAL_CHECKED_FROM, length - JOURNAL_CHECKED_FROM))
+        *found = NULL;
+    return code;
+}
+
+/* ---- the chain ---- */
+
+enum mcomp_status journal_load(struct journal *journal, const struct journal_place *place, const struct journal_block_header **found, struct err *err)
+{
+    enum mcomp_status code = load_block(journal, place->offset, found, err);
+    if (code != MCOMP_OK || !*found)
+        return code;
+    if ((*found)->position != place->position || (*found)->before != place->before)
+        *found = NULL;
+    else if ((*found)->flags & ~JOURNAL_FLAGS_KNOWN)
+        return err_set(err, MCOMP_UNIMPLEMENTED, "%s was written by a later version of mcomp (flags %" PRIx32 ")", journal->path, (*found)->flags);
+    if (*found && (*found)->time_ns > journal->until_ns && place->position >= journal->facts.base_end) {
+        *found = NULL;
+        journal->is_over = true;
+    }
+    return MCOMP_OK;
+}
+
+static enum mcomp_status refuse_damage(const struct journal *journal, const struct journal_place *place, struct err *err)
+{
+    char time[CLOCK_TEXT_BYTES] = "its base";
+    if (journal->last_ns)
+        clock_format_utc(journal_to_utc(journal, journal->last_ns), time);
+    return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged at offset %" PRIu64 ": all changes after %s are missing", journal->path, place->offset,
+                   time);
+}
+
+/** Sets *truncated if the file ends at or in the block at `place`. The writer always leaves a free page after a block. */
+static enum mcomp_status check_truncation(struct journal *journal, const struct journal_place *place, bool *truncated, struct err *err)
+{
+    const uint8_t *page;
+    *truncated = place->offset > journal->bytes - JOURNAL_PAGE;
+    enum mcomp_status code = *truncated ? MCOMP_OK : load(journal, place->offset, JOURNAL_PAGE, &page, err);
+    if (code != MCOMP_OK || *truncated)
+        return code;
+    const struct journal_block_header *block = (const void *)page;
+    *truncated = block->magic == JOURNAL_BLOCK_MAGIC && block->id == journal->facts.id && block->position == place->position &&
+                 block->length > journal->bytes - place->offset;
+    return MCOMP_OK;
+}
+
+/** Searches the pages from `place` on for blocks that were written after the one at `place`, and raises *durable to the newest position that one of them
+ *  calls durable. Blocks that shared a sync promise nothing about each other, so each one that is found extends the search. */
+static enum mcomp_status find_later_blocks(struct journal *journal, const struct journal_place *place, uint64_t *durable, struct err *err)
+{
+    const uint64_t window = LOOK_BYTES + 2 * journal->facts.redo_bytes, ring = journal->bytes - JOURNAL_FIRST;
+    uint64_t until = window;
+    for (uint64_t distance = 0; distance < until && distance < ring; distance += JOURNAL_PAGE) {
+        const struct journal_block_header *block;
+        enum mcomp_status code = find_block(journal, JOURNAL_FIRST + (place->offset - JOURNAL_FIRST + distance) % ring, &block, err);
+        if (code != MCOMP_OK)
+            return code;
+        if (!block || block->position < place->position)
+            continue;
+        *durable = block->promised > *durable ? block->promised : *durable;
+        if (block->position + block->bytes > journal->lost_position) {
+            journal->lost_position = block->position + block->bytes;
+            journal->lost_ns = block->time_ns;
+        }
+        if (journal->is_past && *durable > place->position) /* do not chase a running writer */
+            break;
+        until = distance + block->length + window;
+    }
+    return MCOMP_OK;
+}
+
+/** There is no valid block at `place`, so the replay would end at the tip. Returns OK if that can be the torn tail of a power cut, and DATA_LOSS if the
+ *  header, a later block or the caller's expectation shows that more had been durable. */
+static enum mcomp_status look_for_damage(struct journal *journal, const struct journal_place *place, struct err *err)
+{
+    const struct journal_header *header = &journal->header;
+    uint64_t durable = header->synced_position > header->base_end ? header->synced_position : header->base_end;
+    bool truncated;
+    if (journal->is_over)
+        return MCOMP_OK;
+    durable = journal->expected_position > durable ? journal->expected_position : durable;
+    journal->lost_position = durable;
+    journal->lost_ns = durable == header->synced_position ? header->synced_ns : 0;
+    enum mcomp_status code = check_truncation(journal, place, &truncated, err);
+    if (code == MCOMP_OK)
+        code = find_later_blocks(journal, place, &durable, err);
+    if (code != MCOMP_OK)
+        return code;
+    return truncated || durable > journal->tip.next.position ? refuse_damage(journal, place, err) : MCOMP_OK;
+}
+
+/** Does a FULL follow? */
+static enum mcomp_status find_full(struct journal *journal, struct journal_place place, bool *found, struct err *err)
+{
+    uint64_t read = journal->read;
+    *found = false;
+    for (;;) {
+        const struct journal_block_header *block;
+        enum mcomp_status code = journal_load(journal, &place, &block, err);
+        if (code != MCOMP_OK)
+            return code;
+        if (!block)
+            return look_for_damage(journal, &place, err);
+        *found = block->flags & JOURNAL_FULL;
+        if (*found)
+            return MCOMP_OK;
+        place = journal_behind(&place, block);
+        read += block->length;
+        if (read > journal->bytes) /* in a circle */
+            return refuse_damage(journal, &place, err);
+    }
+}
+
+static enum mcomp_status read_next(struct journal *journal, struct journal_block *out, bool *end, struct err *err)
+{
+    const struct journal_block_header *block;
+    do {
+        *end = true;
+        enum mcomp_status code = journal_load(journal, &journal->tip.next, &block, err);
+        if (code == MCOMP_OK && !block)
+            code = look_for_damage(journal, &journal->tip.next, err);
+        if (code != MCOMP_OK || !block)
+            return code;
+        if (block->flags & JOURNAL_FILL && !journal->tip.fills) {
+            code = find_full(journal, journal->tip.next, &journal->tip.fills, err);
+            if (code == MCOMP_OK && journal->tip.fills)
+                code = journal_load(journal, &journal->tip.next, &block, err); /* again: others were read since */
+            if (code != MCOMP_OK || !journal->tip.fills)
+                return code;
+        }
+        journal->read += block ? block->length : 0;
+        if (!block || journal->read > journal->bytes)
+            return refuse_damage(journal, &journal->tip.next, err);
+        journal->tip = (struct journal_tip){.next = journal_behind(&journal->tip.next, block),
+                                            .last = journal->tip.next.offset,
+                                            .fills = journal->tip.fills && !(block->flags & JOURNAL_FULL)};
+        journal->synced = journal->tip;
+        journal->promised = journal->tip.fills ? journal->promised : journal->tip.next.position;
+        journal->last_ns = block->time_ns;
+        *end = false;
+    } while (block->flags & JOURNAL_WRAP);
+    *out = (struct journal_block){.position = block->position, .time_ns = block->time_ns, .records = (const uint8_t *)(block + 1), .bytes = block->bytes,
+                                  .fills = block->flags & JOURNAL_FILL, .paused = block->paused != 0};
+    memcpy(out->mark, block->mark, sizeof out->mark);
+    return MCOMP_OK;
+}
+
+enum mcomp_status journal_read(struct journal *journal, struct journal_block *out, bool *end, struct err *err)
+{
+    const struct journal_block_header *base;
+    *end = journal->tip.next.position >= journal->until_position;
+    if (*end)
+        return MCOMP_OK;
+    enum mcomp_status code = read_next(journal, out, end, err);
+    if (code == MCOMP_OK && !*end && out->bytes > journal->until_position - out->position)
+        out->bytes = (size_t)(journal->until_position - out->position);
+    bool ends = code == MCOMP_OK ? *end : code == MCOMP_DATA_LOSS;
+    if (!ends || !journal->is_past || journal->is_over)
+        return code;
+    journal_forget(journal); /* the next block may have been written since */
+    code = read_next(journal, out, end, err);
+    if ((code == MCOMP_OK && (!*end || journal->is_over)) || (code != MCOMP_OK && code != MCOMP_DATA_LOSS))
+        return code;
+    if (code == MCOMP_OK && journal->facts.ended && journal->until_ns != UINT64_MAX)
+        return err_set(err, MCOMP_OUT_OF_RANGE, "the journal was switched off, and may lack the changes up to this time: choose an earlier one");
+    struct err ignored;
+    journal_forget(journal);
+    if (journal_load(journal, &journal->facts.base, &base, &ignored) == MCOMP_OK && base)
+        return code;
+    return err_set(err, MCOMP_OUT_OF_RANGE, "the journal needed the room of so old changes just now: try a later time");
+}
+
+enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct err *err)
+{
+    const struct journal_block_header *block;
+    if (last == 0) {
+        journal_begin(journal);
+        return MCOMP_OK;
+    }
+    enum mcomp_status code = last % JOURNAL_PAGE == 0 && last >= JOURNAL_FIRST ? load_block(journal, last, &block, err) : MCOMP_OK;
+    if (code != MCOMP_OK)
+        return code;
+    if (last % JOURNAL_PAGE != 0 || last < JOURNAL_FIRST || !block || block->position + block->bytes < journal->expected_position)
+        return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged: it lacks its last block, at offset %" PRIu64, journal->path, last);
+    const struct journal_place place = {.offset = last, .position = block->position};
+    journal->tip = journal->synced = (struct journal_tip){.next = journal_behind(&place, block), .last = last, .fills = true};
+    journal->promised = block->promised;
+    journal->now_ns = block->time_ns;
+    journal->newest_mark_ns = block->newest_mark_ns;
+    return MCOMP_OK;
+}

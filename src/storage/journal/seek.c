@@ -1,0 +1,313 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Bases from which the past can be made. A server goes on writing meanwhile, and may write over them: what is left of a journal is known only by looking. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "storage/journal/internal.h"
+
+static enum mcomp_status open_file(struct journal *journal, const char *folder, const char *name, struct err *err)
+{
+    struct stat st;
+    if (snprintf(journal->path, sizeof journal->path, "%s/%s", folder, name) >= (int)sizeof journal->path)
+        return err_sys(err, ENAMETOOLONG, "open the journal in %s", folder);
+    journal->fd = open(journal->path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    if (journal->fd < 0 || fstat(journal->fd, &st) != 0)
+        return err_sys(err, errno, "open the journal %s", journal->path);
+    if ((uint64_t)st.st_size < JOURNAL_FIRST + JOURNAL_PAGE)
+        return err_set(err, MCOMP_DATA_LOSS, "the journal %s is too short", journal->path);
+    journal->bytes = (uint64_t)st.st_size / JOURNAL_PAGE * JOURNAL_PAGE;
+    return journal_read_header(journal, err);
+}
+
+/** Sets *intact if a base and all records after it are still there, given that this holds for the next newer base. */
+static enum mcomp_status check_start(struct journal *journal, uint32_t index, bool *intact, struct err *err)
+{
+    const struct journal_place *base = &journal->facts.start[index].base, *newer = index ? &journal->facts.start[index - 1].base : NULL;
+    const struct journal_block_header *block;
+    struct journal_block_header first;
+    enum mcomp_status code = journal_load(journal, base, &block, err);
+    *intact = code == MCOMP_OK && block;
+    if (!*intact || !newer || base->offset < newer->offset)
+        return code;
+    /* Its records continue at the start of the file. The writer may have wrapped around before it reached this base, and overwritten them. */
+    if (!journal_pread(journal->fd, &first, sizeof first, JOURNAL_FIRST))
+        return err_sys(err, errno, "read the journal %s", journal->path);
+    *intact = first.position <= newer->position;
+    return MCOMP_OK;
+}
+
+/** Opens the file, and sets *count to the number of bases that are not overwritten yet. Errors: NOT_FOUND if there is none. */
+static enum mcomp_status open_reader(struct journal **out, const char *folder, const char *name, uint32_t *count, struct err *err)
+{
+    struct journal *journal = calloc(1, sizeof *journal);
+    *out = NULL;
+    *count = 0;
+    if (!journal)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
+    journal->fd = journal->direct = -1;
+    journal->until_ns = journal->until_position = UINT64_MAX;
+    journal->is_past = true;
+    enum mcomp_status code = open_file(journal, folder, name, err);
+    while (code == MCOMP_OK && *count < JOURNAL_STARTS && journal->facts.start[*count].base.offset) {
+        bool intact;
+        code = check_start(journal, *count, &intact, err);
+        if (code != MCOMP_OK || !intact) /* overwritten, and so are those before it */
+            break;
+        ++*count;
+    }
+    if (code == MCOMP_OK && *count == 0)
+        code = err_set(err, MCOMP_NOT_FOUND, "the journal %s has no whole copy of the data yet", journal->path);
+    if (code != MCOMP_OK) {
+        journal_close(journal);
+        return code;
+    }
+    *out = journal;
+    return MCOMP_OK;
+}
+
+/** Makes journal_read() continue at a base. */
+static void rewind_to(struct journal *journal, const struct journal_start *start)
+{
+    journal->facts.base = start->base;
+    journal->facts.base_end = start->end;
+    journal->read = 0;
+    journal_forget(journal);
+    journal_begin(journal);
+}
+
+/** Passes the journal to the caller, or closes it after an error. */
+static enum mcomp_status hand_over(struct journal **out, struct journal *journal, enum mcomp_status code)
+{
+    *out = code == MCOMP_OK ? journal : NULL;
+    if (code != MCOMP_OK)
+        journal_close(journal);
+    return code;
+}
+
+/* ---- times ---- */
+
+static const struct timeline *timeline_of(const struct journal *journal, bool by_marks)
+{
+    return by_marks ? &journal->clocks.marks : &journal->clocks.blocks;
+}
+
+/** Returns the first moment that can be read from one of `count` bases, or 0. Version 0.3.0 did not record first marks. */
+static uint64_t first_moment(const struct journal *journal, uint32_t count, bool by_marks)
+{
+    uint64_t first_ns = 0;
+    while (count > 0 && !first_ns) {
+        const struct journal_start *start = &journal->facts.start[--count];
+        first_ns = by_marks && journal->header.clocks.origin_ns ? start->first_mark_ns : start->served_ns;
+    }
+    return first_ns;
+}
+
+/** There is nothing from so early. Since when, and is that because the journal began then? */
+static enum mcomp_status refuse_early(const struct journal *journal, uint32_t count, uint64_t since_utc_ns, struct err *err)
+{
+    char since[CLOCK_TEXT_BYTES];
+    clock_format_utc(since_utc_ns + 999999999u, since);
+    if (count < JOURNAL_STARTS && journal->facts.start[count].base.offset == 0) /* there never was an older base */
+        return err_set(err, MCOMP_OUT_OF_RANGE, "the journal has had all data since %s: choose a time from then on", since);
+    return err_set(err, MCOMP_OUT_OF_RANGE, "the journal reaches back to %s: choose a time from then on. A larger journal_size keeps more", since);
+}
+
+enum mcomp_status journal_get_past(const char *folder, const char *name, bool by_marks, uint64_t *since_ns, struct err *err)
+{
+    struct journal *journal;
+    uint32_t count;
+    enum mcomp_status code = open_reader(&journal, folder, name, &count, err);
+    if (code != MCOMP_OK)
+        return code;
+    (void)journal_now(journal); /* the server may not have noticed a step yet */
+    uint64_t first_ns = journal->facts.ended ? 0 : first_moment(journal, count, by_marks);
+    *since_ns = first_ns ? timeline_resolves_since(timeline_of(journal, by_marks), first_ns, clock_utc_ns()) : 0;
+    if (!*since_ns)
+        code = err_set(err, MCOMP_NOT_FOUND, "the journal %s has no readable period that reaches to the present", journal->path);
+    journal_close(journal);
+    return code;
+}
+
+enum mcomp_status journal_find_time(const char *folder, const char *name, bool by_marks, struct timeline_query query, struct journal_time *time,
+                                    struct err *err)
+{
+    struct journal *journal;
+    uint32_t count;
+    enum mcomp_status code = open_reader(&journal, folder, name, &count, err);
+    if (code != MCOMP_OK)
+        return code;
+    const struct timeline *timeline = timeline_of(journal, by_marks);
+    const struct timeline_span *own = journal->clocks.blocks.span;
+    uint64_t now_ns = journal_now(journal), now_utc_ns = clock_utc_ns(); /* the server may not have noticed a step yet */
+    *time = (struct journal_time){.just_stepped = own[1].from_ns && own[1].shift_ns != own[0].shift_ns && now_ns < own[1].until_ns + JOURNAL_MARK_NS};
+    code = timeline_resolve(timeline, query, now_utc_ns, &time->steady_ns, err);
+    time->shift_ns = time->steady_ns - query.utc_ns;
+    time->is_future = query.utc_ns > now_utc_ns + TIMELINE_AHEAD_NS && time->shift_ns == timeline->span[0].shift_ns;
+    for (uint32_t i = 1; i < TIMELINE_SPANS && timeline->span[i].from_ns; i++)
+        time->has_steps |= timeline->span[i].shift_ns != timeline->span[0].shift_ns;
+    journal_close(journal);
+    return code;
+}
+
+enum mcomp_status journal_open_past(struct journal **out, const char *folder, const char *name, uint64_t until_ns, struct err *err)
+{
+    struct journal *journal;
+    uint32_t count, i = 0;
+    enum mcomp_status code = open_reader(&journal, folder, name, &count, err);
+    if (code != MCOMP_OK)
+        return hand_over(out, journal, code);
+    while (i < count && journal->facts.start[i].since_ns > until_ns)
+        i++;
+    if (i == count)
+        return hand_over(out, journal, refuse_early(journal, count, journal_to_utc(journal, journal->facts.start[count - 1].since_ns), err));
+    rewind_to(journal, &journal->facts.start[i]);
+    journal->until_ns = until_ns;
+    return hand_over(out, journal, MCOMP_OK);
+}
+
+/* ---- marks ---- */
+
+/** The last mark until this time behind the base. Reads on until a later one, which sets *has_later, or to the end. */
+static enum mcomp_status find_mark(struct journal *journal, uint64_t until_ns, struct journal_mark *found, bool *has_later, struct err *err)
+{
+    struct journal_block block;
+    for (bool end = false;;) {
+        enum mcomp_status code = journal_read(journal, &block, &end, err);
+        if (code != MCOMP_OK || end)
+            return code;
+        for (uint32_t i = 0; i < JOURNAL_MARKS; i++) {
+            const struct journal_mark *mark = &block.mark[i];
+            *has_later = mark->first_ns > until_ns;
+            if (*has_later)
+                return MCOMP_OK;
+            if (mark->first_ns && mark->position >= journal->facts.base_end)
+                *found = *mark;
+        }
+    }
+}
+
+static enum mcomp_status refuse_unmarked(const struct journal *journal, uint32_t count, uint64_t until_ns, struct err *err)
+{
+    uint64_t first_ns = first_moment(journal, count, true);
+    if (first_ns > until_ns)
+        return refuse_early(journal, count, timeline_to_utc(&journal->clocks.marks, first_ns), err);
+    return err_set(err, MCOMP_OUT_OF_RANGE, "the journals of all nodes have no moment in common up to this time: the snapshot processes were not all there. "
+                   "Choose a later time");
+}
+
+enum mcomp_status journal_open_mark(struct journal **out, const char *folder, const char *name, uint64_t until_ns, struct journal_mark *found, bool *is_final,
+                                    struct err *err)
+{
+    struct journal *journal;
+    const struct journal_start *start = NULL;
+    uint32_t count;
+    *found = (struct journal_mark){0};
+    *is_final = false;
+    enum mcomp_status code = open_reader(&journal, folder, name, &count, err);
+    for (uint32_t i = 0; code == MCOMP_OK && i < count && !found->first_ns; i++) {
+        start = &journal->facts.start[i];
+        if (i + 1 < count && (start->first_mark_ns ? start->first_mark_ns : start->since_ns) > until_ns) /* an older base leads to the same marks */
+            continue;
+        rewind_to(journal, start);
+        code = find_mark(journal, until_ns, found, is_final, err);
+    }
+    if (code == MCOMP_OK && !found->first_ns)
+        code = refuse_unmarked(journal, count, until_ns, err);
+    if (code == MCOMP_OK) {
+        *is_final |= found->last_ns >= until_ns;
+        found->last_ns = found->last_ns < until_ns ? found->last_ns : until_ns;
+        rewind_to(journal, start);
+        journal->until_position = found->position;
+    }
+    return hand_over(out, journal, code);
+}
+
+/* ---- coming back to a mark ---- */
+
+/** The marks behind the base, the oldest first, in a ring. */
+struct marked_ring {
+    struct journal_marked at[JOURNAL_MARKED];
+    uint64_t written_ns[JOURNAL_MARKED]; /* when the block with the mark was */
+    uint64_t count;                      /* of all that there were */
+};
+
+static void note_mark(struct marked_ring *ring, const struct journal_mark *mark, uint64_t written_ns)
+{
+    const struct journal_marked *last = ring->count ? &ring->at[(ring->count - 1) % JOURNAL_MARKED] : NULL;
+    ring->count += !last || last->mark.position != mark->position; /* else it tells more of the same moment */
+    uint64_t at = (ring->count - 1) % JOURNAL_MARKED;
+    ring->at[at].mark = *mark;
+    ring->written_ns[at] = written_ns;
+}
+
+/** *changed_ns: when the last change was written, but for what only completes the journal. Times count from the base, and only while the node served: what a
+ *  restore writes, and the downtime before it, is nothing that clients could lose. */
+static enum mcomp_status read_marks(struct journal *journal, struct marked_ring *ring, uint64_t *changed_ns, struct err *err)
+{
+    struct journal_block block, previous = {.paused = true};
+    uint64_t served_ns = 0;
+    *ring = (struct marked_ring){0};
+    *changed_ns = 0;
+    for (bool end = false;; previous = block) {
+        enum mcomp_status code = journal_read(journal, &block, &end, err);
+        if (code != MCOMP_OK || end)
+            return code;
+        if (!block.paused && !previous.paused && block.time_ns > previous.time_ns && block.position >= journal->facts.base_end)
+            served_ns += block.time_ns - previous.time_ns;
+        if (block.bytes > 0 && !block.fills && !block.paused)
+            *changed_ns = served_ns;
+        for (uint32_t i = 0; i < JOURNAL_MARKS; i++)
+            if (block.mark[i].first_ns && block.mark[i].position >= journal->facts.base_end)
+                note_mark(ring, &block.mark[i], served_ns);
+    }
+}
+
+/** The newest first. */
+static uint32_t take_marks(const struct marked_ring *ring, uint64_t changed_ns, struct journal_marked marks[JOURNAL_MARKED])
+{
+    uint32_t count = 0;
+    for (uint64_t i = ring->count; i > 0 && count < JOURNAL_MARKED; i--, count++) {
+        uint64_t at = (i - 1) % JOURNAL_MARKED;
+        marks[count] = ring->at[at];
+        marks[count].later_ns = changed_ns > ring->written_ns[at] ? changed_ns - ring->written_ns[at] : 0;
+    }
+    return count;
+}
+
+enum mcomp_status journal_get_marks(const char *folder, const char *name, struct journal_marked marks[JOURNAL_MARKED], uint32_t *count, uint64_t *age_ns,
+                                    struct err *err)
+{
+    struct marked_ring ring = {0};
+    struct journal *journal;
+    uint32_t bases;
+    *age_ns = 0;
+    enum mcomp_status code = open_reader(&journal, folder, name, &bases, err);
+    for (uint32_t i = 0; code == MCOMP_OK && i < bases && ring.count < JOURNAL_MARKED; i++) {
+        rewind_to(journal, &journal->facts.start[i]);
+        code = read_marks(journal, &ring, age_ns, err);
+    }
+    *count = code == MCOMP_OK ? take_marks(&ring, *age_ns, marks) : 0;
+    journal_close(journal);
+    return code;
+}
+
+enum mcomp_status journal_open_marked(struct journal **out, const char *folder, const char *name, const struct journal_mark *mark, struct err *err)
+{
+    struct journal *journal;
+    uint32_t count, i = 0;
+    enum mcomp_status code = open_reader(&journal, folder, name, &count, err);
+    if (code != MCOMP_OK)
+        return hand_over(out, journal, code);
+    while (i < count && journal->facts.start[i].end > mark->position)
+        i++;
+    if (i == count)
+        return hand_over(out, journal, err_set(err, MCOMP_OUT_OF_RANGE, "the journal %s has no base before the mark any more", journal->path));
+    rewind_to(journal, &journal->facts.start[i]);
+    journal->until_position = mark->position;
+    return hand_over(out, journal, MCOMP_OK);
+}

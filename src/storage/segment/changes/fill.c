@@ -1,0 +1,216 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "storage/segment/changes/fill.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/copy.h"
+#include "storage/segment/semaphore.h"
+#include "storage/segment/txn/transaction.h"
+
+/* ---- checksums ---- */
+
+/* splitmix64 (S. Vigna, 2015) */
+static uint64_t next_word(uint64_t *state)
+{
+    uint64_t word = *state += UINT64_C(0x9e3779b97f4a7c15);
+    word = (word ^ word >> 30) * UINT64_C(0xbf58476d1ce4e5b9);
+    word = (word ^ word >> 27) * UINT64_C(0x94d049bb133111eb);
+    return word ^ word >> 31;
+}
+
+static void set_key(struct fill_words *words, uint64_t key)
+{
+    uint64_t state = key;
+    if (words->key == key)
+        return;
+    for (size_t i = 0; i < sizeof words->word / sizeof words->word[0]; i++)
+        words->word[i] = next_word(&state);
+    words->key = key;
+}
+
+/* The hash NH of UMAC (J. Black et al., 1999) with words of 64 bits: one multiplication for 16 bytes. */
+static unsigned __int128 add_bytes(unsigned __int128 sum, const uint8_t *bytes, uint64_t length, const uint64_t *word)
+{
+    for (uint64_t at = 0; at < length; at += 16, word += 2) {
+        uint64_t pair[2];
+        copy_out(pair, bytes + at, sizeof pair);
+        sum += (unsigned __int128)(pair[0] + word[0]) * (pair[1] + word[1]);
+    }
+    return sum;
+}
+
+static uint64_t stripe_length(const struct segment *segment, uint32_t stripe)
+{
+    uint64_t rest = segment->size - (uint64_t)stripe * STRIPE_BYTES;
+    return rest < STRIPE_BYTES ? rest : STRIPE_BYTES;
+}
+
+struct stripe_sum fill_sum(const struct segment *segment, uint32_t stripe, uint64_t key, struct fill_words *words)
+{
+    uint64_t offset = (uint64_t)stripe * STRIPE_BYTES, length = stripe_length(segment, stripe);
+    const uint8_t *counters = (const uint8_t *)&segment->preserve.writes[offset / PAGE_BYTES];
+    set_key(words, key);
+    unsigned __int128 sum = add_bytes(0, segment->bytes + offset, length, words->word);
+    sum = add_bytes(sum, counters, length / PAGE_BYTES * sizeof(struct layout_writes), words->word + STRIPE_BYTES / sizeof(uint64_t));
+    return (struct stripe_sum){key, {(uint64_t)sum, (uint64_t)(sum >> 64)}};
+}
+
+/* ---- the copy ---- */
+
+#define BITS 64u
+
+bool fill_copy_make(struct segment *segment)
+{
+    if (!segment->fill_copy)
+        segment->fill_copy = calloc(1, sizeof *segment->fill_copy + (segment_stripes(segment) / BITS + 1) * sizeof(uint64_t));
+    return segment->fill_copy;
+}
+
+void fill_compare(struct segment *segment, uint32_t stripe, const struct stripe_sum *sum)
+{
+    struct fill_copy *copy = segment->fill_copy;
+    struct stripe_sum own = fill_sum(segment, stripe, sum->key, &copy->words);
+    if (memcmp(&own, sum, sizeof own) == 0)
+        return;
+    copy->differs[stripe / BITS] |= UINT64_C(1) << stripe % BITS;
+    copy->found = true;
+}
+
+uint32_t segment_take_differing(struct segment *segment, uint32_t *stripes, uint32_t most)
+{
+    struct fill_copy *copy = segment->fill_copy;
+    uint32_t found = 0;
+    if (!copy || !copy->found)
+        return 0;
+    for (uint32_t i = 0; found < most && i <= segment_stripes(segment) / BITS; i++)
+        for (; copy->differs[i] && found < most; copy->differs[i] &= copy->differs[i] - 1)
+            stripes[found++] = i * BITS + (uint32_t)__builtin_ctzll(copy->differs[i]);
+    copy->found = found == most;
+    return found;
+}
+
+/* ---- the side that records ---- */
+
+uint32_t segment_stripes(const struct segment *segment)
+{
+    return (uint32_t)((segment->size - 1) / STRIPE_BYTES + 1);
+}
+
+void segment_fill_begin(struct segment *segment)
+{
+    for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++)
+        atomic_store_explicit(&segment->recorder->followed[stripe], 0, memory_order_relaxed);
+    atomic_store(&segment->recorder->filling, true);
+    recording_header(segment->recorder);
+    struct changes *changes = recording_take_rest(segment->recorder, RECORDING_BESIDE_BYTES);
+    recording_annex_given(changes, 0, (uint64_t)segment->sessions.overflow.pages * PAGE_BYTES); /* what is there now comes with its session */
+    recording_end(changes, RECORDING_BESIDE_BYTES);
+}
+
+/* Like a reader, who excludes writers of the stripe: they come before the record, and are in it, or after it, and make records from then on. */
+static void record_stripe(struct segment *segment, uint32_t stripe, uint64_t key, struct fill_words *words)
+{
+    uint64_t length = stripe_length(segment, stripe), room = words ? RECORDING_BESIDE_BYTES : recording_range_bytes(length);
+    struct changes *changes = recording_take_rest(segment->recorder, room);
+    if (!changes)
+        return;
+    semaphore_read(&segment->stripes[stripe]);
+    atomic_store_explicit(&changes->followed[stripe], 1, memory_order_relaxed);
+    if (words) {
+        struct stripe_sum sum = fill_sum(segment, stripe, key, words);
+        recording_sum(changes, stripe, &sum);
+    } else {
+        recording_range(changes, (uint64_t)stripe * STRIPE_BYTES, length);
+        if (changes->journaled) /* it has all of it now, and no writer is there */
+            atomic_store_explicit(&segment->stripes[stripe].recorded, segment_changes_end(segment), memory_order_relaxed);
+    }
+    semaphore_read_release(&segment->stripes[stripe]);
+    recording_give(changes, room);
+}
+
+enum mcomp_status segment_fill_compare(struct segment *segment, uint64_t key, uint32_t first, uint32_t count, struct err *err)
+{
+    struct fill_words *words = calloc(1, sizeof *words);
+    if (!words)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for checksums");
+    for (uint32_t stripe = first; stripe < first + count; stripe++)
+        record_stripe(segment, stripe, key, words);
+    free(words);
+    return MCOMP_OK;
+}
+
+void segment_fill_differs(struct segment *segment, uint32_t stripe)
+{
+    atomic_store_explicit(&segment->recorder->followed[stripe], 0, memory_order_relaxed);
+}
+
+uint32_t segment_fill_writes(const struct segment *segment, uint32_t stripe)
+{
+    return (uint32_t)(atomic_load_explicit(&segment->stripes[stripe].sequence, memory_order_relaxed) >> 2);
+}
+
+uint64_t segment_fill_others(const struct segment *segment)
+{
+    uint64_t sum = 0;
+    for (uint32_t i = 0; i < segment->gate.writers; i++)
+        sum += atomic_load_explicit(&segment->gate.pass[i].count, memory_order_relaxed);
+    return sum;
+}
+
+void segment_fill_stripe(struct segment *segment, uint32_t stripe)
+{
+    record_stripe(segment, stripe, 0, NULL);
+}
+
+/* A part of a body, which an earlier server may have made longer than there is room for at once. */
+static void record_part(struct segment *segment, const struct lane_place *part)
+{
+    for (uint64_t at = 0; at < part->bytes; at += RECORDING_BESIDE_BYTES / 2) {
+        uint64_t bytes = part->bytes - at < RECORDING_BESIDE_BYTES / 2 ? part->bytes - at : RECORDING_BESIDE_BYTES / 2;
+        struct changes *changes = recording_take_rest(segment->recorder, RECORDING_BESIDE_BYTES);
+        recording_bytes(changes, (const uint8_t *)part->at + at, bytes);
+        recording_end(changes, RECORDING_BESIDE_BYTES);
+    }
+}
+
+static void record_lane(struct segment *segment, struct layout_lane *lane)
+{
+    struct lane_place near_part, far_part;
+    struct lane_body body;
+    uint64_t word = lane_get(lane);
+    if (lane_has_body(word)) {
+        lane_body_get(&segment->sessions, lane, word, &body);
+        lane_body_places(&segment->sessions, lane, &body, &near_part, &far_part);
+        record_part(segment, &near_part);
+        record_part(segment, &far_part);
+    }
+    struct changes *changes = recording_take_rest(segment->recorder, RECORDING_BESIDE_BYTES);
+    recording_lane(changes, NULL, lane, RECORDING_HEAD, NULL);
+    recording_end(changes, RECORDING_BESIDE_BYTES);
+}
+
+/* All that a session has. Its lock keeps it as it is. */
+static void record_session(struct segment *segment, uint32_t number)
+{
+    struct sessions *sessions = &segment->sessions;
+    struct layout_session *shared = &sessions->table[number];
+    segment_session_lock(segment, number);
+    recording_session(segment->recorder, shared);
+    for (uint32_t i = 0; i < LANES && sessions->session[number].generation != 0; i++)
+        record_lane(segment, &shared->lane[i]);
+    segment_session_unlock(segment, number);
+}
+
+void segment_fill_sessions(struct segment *segment)
+{
+    for (uint32_t number = 0; number < segment->sessions.count; number++)
+        record_session(segment, number);
+}
+
+void segment_fill_end(struct segment *segment)
+{
+    atomic_store(&segment->recorder->filling, false);
+    recording_header(segment->recorder);
+}

@@ -1,0 +1,226 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "storage/segment/changes/journaled.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <time.h>
+
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/changes/record_ranges.h"
+#include "storage/segment/changes/recording.h"
+#include "storage/segment/internal.h"
+
+struct segment_journal segment_journal_get(const struct segment *segment)
+{
+    const struct layout_copy *copy = &segment->header->copy;
+    return (struct segment_journal){.id = atomic_load(&copy->log_id), .last = atomic_load(&copy->log_last)};
+}
+
+void segment_journal_set_last(struct segment *segment, uint64_t last)
+{
+    atomic_store(&segment->header->copy.log_last, last);
+}
+
+/* A record has its position before the stripe's sequence is even again, and no reader takes what it saw while that was odd. */
+uint64_t segment_journal_seen(const struct segment *segment, uint64_t offset, uint64_t length)
+{
+    uint64_t seen = 0;
+    for (uint64_t i = offset >> STRIPE_SHIFT; length > 0 && i <= (offset + length - 1) >> STRIPE_SHIFT; i++) {
+        uint64_t recorded = atomic_load_explicit(&segment->stripes[i].recorded, memory_order_acquire);
+        seen = recorded > seen ? recorded : seen;
+    }
+    return seen;
+}
+
+/* Records begin at this position. */
+static void begin_at(struct segment *segment, uint64_t position)
+{
+    struct changes *changes = segment->recorder;
+    MC_ASSERT(atomic_load(&changes->state) == RECORDING_OFF && atomic_load(&changes->end) == atomic_load(&changes->begin));
+    atomic_store(&changes->begin, position);
+    atomic_store(&changes->end, position);
+    changes->journaled = true;
+}
+
+void segment_journal_begin(struct segment *segment, uint64_t id)
+{
+    struct layout_header *header = segment->header;
+    atomic_store(&header->copy.log_id, 0); /* killed in between, it has none */
+    atomic_store(&header->copy.log_last, 0);
+    for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++)
+        atomic_store_explicit(&segment->stripes[stripe].recorded, 0, memory_order_relaxed);
+    atomic_fetch_or(&header->needs, LAYOUT_NEEDS_JOURNAL);
+    atomic_store(&header->copy.log_id, id);
+    begin_at(segment, 0);
+}
+
+uint32_t segment_journal_resume(struct segment *segment, uint64_t position)
+{
+    uint32_t lacking = 0;
+    for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++) {
+        _Atomic uint64_t *recorded = &segment->stripes[stripe].recorded;
+        if (atomic_load_explicit(recorded, memory_order_relaxed) <= position)
+            continue;
+        atomic_store_explicit(recorded, LAYOUT_LACKING, memory_order_relaxed); /* before there are new records at such positions */
+        lacking++;
+    }
+    begin_at(segment, position);
+    return lacking;
+}
+
+void segment_journal_end(struct segment *segment)
+{
+    atomic_store(&segment->header->copy.log_id, 0);
+    atomic_fetch_and(&segment->header->needs, ~(uint64_t)LAYOUT_NEEDS_JOURNAL);
+}
+
+void journaled_note_lacking(struct segment *segment, uint64_t offset, uint64_t length)
+{
+    bool journaled = atomic_load(&segment->header->copy.log_id) != 0;
+    for (uint64_t i = offset >> STRIPE_SHIFT; journaled && length > 0 && i <= (offset + length - 1) >> STRIPE_SHIFT; i++)
+        atomic_store_explicit(&segment->stripes[i].recorded, LAYOUT_LACKING, memory_order_relaxed);
+}
+
+void segment_journal_lacks_all(struct segment *segment)
+{
+    journaled_note_lacking(segment, 0, segment->size);
+}
+
+/* What is being stored is in stripes whose sequences are odd, but for transactions that were only just decided. */
+void journaled_note_unfinished(struct segment *segment)
+{
+    struct sessions *sessions = &segment->sessions;
+    for (uint32_t i = 0; i < segment_stripes(segment); i++)
+        if (atomic_load_explicit(&segment->stripes[i].sequence, memory_order_relaxed) & LAYOUT_SEQUENCE_STORING)
+            journaled_note_lacking(segment, (uint64_t)i * STRIPE_BYTES, 1);
+    for (uint64_t number = 0; number < (uint64_t)sessions->count * LANES; number++) {
+        struct layout_lane *lane = lane_at(sessions, number);
+        uint64_t word = lane_get(lane);
+        struct lane_body body;
+        if (sessions->session[number / LANES].generation == 0 || lane_state(word) != LANE_COMMITTING)
+            continue;
+        lane_body_find(sessions, lane, word, &body);
+        lane_set_parts(sessions, lane, &body);
+        for (uint32_t i = 0; body.redo && i < body.redo->range_count; i++)
+            journaled_note_lacking(segment, body.redo->range[i].offset, body.redo->range[i].length);
+    }
+}
+
+/* ---- filling ---- */
+
+bool segment_journal_fill(struct segment *segment, uint32_t stripe)
+{
+    if (atomic_load_explicit(&segment->stripes[stripe].recorded, memory_order_relaxed) != LAYOUT_LACKING)
+        return false;
+    segment_fill_stripe(segment, stripe);
+    return true;
+}
+
+bool segment_journal_fill_base(struct segment *segment, uint32_t stripe)
+{
+    uint64_t offset = (uint64_t)stripe * STRIPE_BYTES, rest = segment->size - offset;
+    struct segment_writes writes;
+    segment_get_writes(segment, offset, rest < STRIPE_BYTES ? rest : STRIPE_BYTES, 0, &writes);
+    if (writes.written > 0)
+        segment_fill_stripe(segment, stripe);
+    return writes.written > 0;
+}
+
+void segment_journal_fill_header(struct segment *segment)
+{
+    recording_header(segment->changes);
+}
+
+/* ---- replay ---- */
+
+void segment_replay_begin(struct segment *segment, uint64_t position)
+{
+    segment_follow(segment, SEGMENT_REPLAY_REIGN, position);
+}
+
+void segment_replay_lacks(struct segment *segment)
+{
+    struct layout_header *header = segment->header;
+    atomic_store(&header->copy.bytes_id, 0); /* its own, which is new */
+    atomic_fetch_add(&header->transaction_generation, UINT64_C(1) << 32);
+}
+
+static void raise(_Atomic uint64_t *at, uint64_t least)
+{
+    if (atomic_load(at) < least)
+        atomic_store(at, least);
+}
+
+/** What of a range of a skipped record matters all the same: its stripes, and numbers that must not be given out twice. */
+static void skip_range(void *arg, const struct change_range *range, const uint8_t *from)
+{
+    struct segment *segment = arg;
+    struct layout_header *header = segment->header;
+    uint64_t data_place = (uint64_t)(segment->bytes - segment->object.base), offset = range->place - data_place;
+    if (range->place == offsetof(struct layout_header, transaction_generation) && range->length == sizeof(uint64_t)) {
+        uint64_t generation;
+        memcpy(&generation, from, sizeof generation);
+        raise(&header->transaction_generation, generation);
+    } else if (range->place == change_fields[CHANGE_ROUND].offset && range->length == sizeof(uint32_t)) {
+        uint32_t round;
+        memcpy(&round, from, sizeof round);
+        if (segment->skipped_round < round)
+            segment->skipped_round = round;
+    } else if (range->length > 0 && range->place >= data_place && offset < segment->size && range->length <= segment->size - offset) {
+        for (uint64_t i = offset >> STRIPE_SHIFT; i <= (offset + range->length - 1) >> STRIPE_SHIFT; i++)
+            atomic_store_explicit(&segment->stripes[i].recorded, LAYOUT_LACKING, memory_order_relaxed);
+    }
+}
+
+enum mcomp_status segment_replay_skip(struct segment *segment, const uint8_t *records, size_t bytes, struct err *err)
+{
+    return record_ranges_take(records, bytes, skip_range, segment, err);
+}
+
+void segment_replay_wait(struct segment *segment, uint64_t time_ns)
+{
+    struct layout_header *header = segment->header;
+    time_t now = time(NULL);
+    atomic_store(&header->restore_id, time_ns);
+    atomic_store(&header->restore_file, SEGMENT_RESTORE_JOURNAL);
+    atomic_store(&header->restore_round, atomic_load(&header->max_round));
+    if (atomic_load(&header->max_round) < segment->skipped_round)
+        atomic_store(&header->max_round, segment->skipped_round);
+    atomic_store(&header->lost_s, now > 0 ? (uint32_t)now : 1);
+    atomic_store(&header->restoring, SEGMENT_RESTORE_COMPLETE);
+}
+
+void segment_replay_end(struct segment *segment, const struct segment_journal *journal)
+{
+    struct layout_header *header = segment->header;
+    atomic_store(&header->copy.log_last, journal->last);
+    atomic_store(&header->copy.log_id, journal->id);
+    atomic_store(&header->copy.reign, 0);
+    atomic_store(&header->copy.record, 0);
+    atomic_store(&header->copy.filling, 0);
+    atomic_fetch_and(&header->needs, ~(uint64_t)LAYOUT_NEEDS_REPLAY);
+}
+
+_Static_assert(sizeof(struct layout_fixed) == SEGMENT_SHAPE_BYTES, "format");
+
+void segment_get_shape(const struct segment *segment, uint8_t shape[SEGMENT_SHAPE_BYTES])
+{
+    memcpy(shape, &segment->header->fixed, SEGMENT_SHAPE_BYTES);
+}
+
+enum mcomp_status segment_check_shape(const struct segment *segment, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err)
+{
+    const struct layout_fixed *own = &segment->header->fixed;
+    struct layout_fixed other;
+    memcpy(&other, shape, sizeof other);
+    other.grid[sizeof other.grid - 1] = 0;
+    if (strcmp(other.grid, own->grid) != 0 || other.node != own->node)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "it is the journal of node %" PRIu32 " of grid \"%s\"", other.node, other.grid);
+    if (other.nodes != own->nodes || other.size != own->size)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "it was made with segment_size = %" PRIu64 " and nodes = %" PRIu32 ", and mcomp.cfg says %" PRIu64 " and %" PRIu32 ": set them again",
+                       other.size, other.nodes, own->size, own->nodes);
+    if (other.section_count != own->section_count || memcmp(other.section, own->section, sizeof own->section) != 0)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "it was written by a version of mcomp that places data differently: start that version");
+    return MCOMP_OK;
+}

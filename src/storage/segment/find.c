@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** What there is of a node's memory, for who does not know yet whether to take it over. */
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "storage/segment/internal.h"
+
+static enum mcomp_status look(int fd, const char *name, struct segment_found *found, struct err *err)
+{
+    struct layout_header header = {0};
+    struct stat st;
+    if (fstat(fd, &st) != 0 || pread(fd, &header, sizeof header, 0) < 0)
+        return err_sys(err, errno, "read shared memory %s", name);
+    found->exists = !layout_is_unfinished(&header, (uint64_t)st.st_size);
+    found->max_round = found->exists ? atomic_load(&header.max_round) : 0;
+    found->first_cut = found->exists ? atomic_load(&header.first_cut) : 0;
+    found->marked = atomic_load(&header.needs) & LAYOUT_NEEDS_COPY;
+    found->replaying = atomic_load(&header.needs) & LAYOUT_NEEDS_REPLAY;
+    found->journal = atomic_load(&header.copy.log_id);
+    found->journal_last = atomic_load(&header.copy.log_last);
+    found->generation = found->exists ? atomic_load(&header.copy.generation) : 0;
+    found->lost = found->exists && atomic_load(&header.restoring) != SEGMENT_RESTORE_NONE && atomic_load(&header.lost_s) != 0;
+    found->whole = found->exists && atomic_load(&header.restoring) == SEGMENT_RESTORE_NONE && !atomic_load(&header.copy.filling);
+    return MCOMP_OK;
+}
+
+bool segment_is_served(const char *grid, uint32_t node)
+{
+    char name[OBJECT_NAME_BYTES];
+    object_name(name, grid, node, "");
+    int fd = shm_open(name, O_RDONLY | O_CLOEXEC, 0);
+    if (fd < 0)
+        return false;
+    bool served = object_is_locked(fd, OBJECT_LOCK_SERVING);
+    close(fd);
+    return served;
+}
+
+enum mcomp_status segment_find(const char *grid, uint32_t node, struct segment_found *found, struct err *err)
+{
+    char name[OBJECT_NAME_BYTES];
+    *found = (struct segment_found){0};
+    object_name(name, grid, node, "");
+    int fd = shm_open(name, O_RDONLY | O_CLOEXEC, 0);
+    if (fd < 0)
+        return errno == ENOENT ? MCOMP_OK : object_error(name, errno, "open shared memory", err);
+    enum mcomp_status code = look(fd, name, found, err);
+    close(fd);
+    return code;
+}

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Commits and aborts. transaction.c has the order in which things are stored. */
+#include "storage/segment/txn/decide.h"
+
+#include "storage/segment/changes/changes.h"
+#include "storage/segment/changes/recording.h"
+#include "storage/segment/contract.h"
+#include "storage/segment/copy.h"
+#include "storage/segment/redo.h"
+
+void decide_against(struct segment *segment, const struct lane_id *id, enum lane_reason reason, uint32_t failed_compare, struct lane_view *view)
+{
+    *view = (struct lane_view){.state = LANE_ABORTED, .reason = reason, .failed_compare = failed_compare};
+    if (!id)
+        return;
+    struct layout_lane *lane = lane_at(&segment->sessions, decide_lane_of(segment, id));
+    lane_begin(&segment->sessions, lane, id->sequence);
+    lane->failed_compare = failed_compare;
+    lane_set(lane, id->sequence, LANE_ABORTED, reason);
+    recording_lane(segment->changes, NULL, lane, RECORDING_HEAD, NULL);
+    view->generation = id->generation;
+    view->sequence = id->sequence;
+}
+
+/* The decision is carried out. The agent of a frozen segment waits until there is none left that is not: it stores `closed` and then loads the number, we
+ * change the number and then load `closed`, all of it in one order (seq_cst), so that one of us sees the other. */
+static void decided(struct segment *segment, uint64_t number)
+{
+    if (sessions_note_decided(&segment->sessions, number) == 0 && atomic_load_explicit(&segment->gate.closed, memory_order_seq_cst))
+        gate_call(&segment->gate);
+}
+
+bool segment_find_lock(const struct segment *segment, uint64_t offset, uint64_t length, bool write, uint64_t *line)
+{
+    *line = lines_find(&segment->lines, segment->stripes, offset, length, write);
+    return *line != LINES_NONE;
+}
+
+bool segment_met_lock(const struct segment *segment, uint64_t *line, bool *write)
+{
+    uint64_t met = lines_last_met(write);
+    return segment_find_lock(segment, met << LAYOUT_LINE_SHIFT, 1, *write, line);
+}
+
+void segment_set_unlocked(struct segment *segment, segment_unlocked unlocked, void *arg)
+{
+    segment->unlocked = unlocked;
+    segment->unlocked_arg = arg;
+}
+
+static void tell_unlocked(const struct segment *segment, const struct lane_body *body)
+{
+    if (segment->unlocked)
+        segment->unlocked(segment->unlocked_arg, body->locks, body->lock_count);
+}
+
+/* The body of a prepared transaction, whose session is locked. */
+static struct layout_lane *prepared_lane(struct segment *segment, const struct lane_id *id, struct lane_body *body)
+{
+    struct layout_lane *lane = lane_at(&segment->sessions, decide_lane_of(segment, id));
+    uint64_t word = lane_get(lane);
+    MC_ASSERT((word & ~LANE_IN_ANNEX) == lane_word(id->sequence, LANE_PREPARED, LANE_REASON_NONE));
+    lane_body_get(&segment->sessions, lane, word, body);
+    return lane;
+}
+
+static enum segment_outcome commit(struct segment *segment, uint32_t writer, const struct lane_id *id, bool wait)
+{
+    struct lane_body body;
+    struct layout_lane *lane = prepared_lane(segment, id, &body);
+    MC_ASSERT(writer < segment->writers);
+    /* Inside the gate, since other threads wait until no slot of a preserved page is in use. */
+    uint32_t ticket = gate_enter_decided(&segment->gate, writer);
+    if (!lines_take_stripes(segment->stripes, body.locks, body.lock_count, !wait)) {
+        gate_leave(&segment->gate, writer, ticket);
+        return SEGMENT_BUSY;
+    }
+    lane_set_body(lane, id->sequence, LANE_COMMITTING, &body);
+    lines_begin(segment->stripes, body.locks, body.lock_count);
+    if (body.redo)
+        redo_apply_locked(&segment->preserve, body.redo);
+    lane_set(lane, id->sequence, LANE_COMMITTED, LANE_REASON_NONE);
+    recording_lane(segment->changes, body.redo, lane, RECORDING_WORD, NULL);
+    lines_unlock(&segment->lines, body.locks, body.lock_count);
+    lines_end(segment->stripes, body.locks, body.lock_count, -1);
+    lines_give_stripes(segment->stripes, body.locks, body.lock_count);
+    gate_leave(&segment->gate, writer, ticket);
+    decided(segment, decide_lane_of(segment, id));
+    tell_unlocked(segment, &body);
+    lane_body_shrink(&segment->sessions, lane, &body);
+    return SEGMENT_DONE;
+}
+
+static uint64_t prepared_room(struct segment *segment, const struct lane_id *id)
+{
+    struct lane_body body;
+    (void)prepared_lane(segment, id, &body);
+    return changes_record_max(body.redo_bytes);
+}
+
+enum segment_outcome segment_commit(struct segment *segment, uint32_t writer, const struct lane_id *id, bool wait)
+{
+    CONTRACT(contract_writer_rests(segment, writer));
+    CONTRACT(contract_has_session(segment, id));
+    struct changes *changes = segment->changes;
+    uint64_t room = changes ? prepared_room(segment, id) : 0;
+    if (!recording_begin(&changes, room, wait))
+        return SEGMENT_BUSY;
+    enum segment_outcome outcome = commit(segment, writer, id, wait);
+    recording_end(changes, room);
+    CONTRACT(outcome != SEGMENT_DONE || contract_lane_says(segment, id, LANE_COMMITTED));
+    return contract_end_change(segment, writer, outcome, wait);
+}
+
+static enum segment_outcome abort_it(struct segment *segment, const struct lane_id *id, enum lane_reason reason, bool wait)
+{
+    uint64_t number = decide_lane_of(segment, id);
+    if (lane_sequence(lane_get(lane_at(&segment->sessions, number))) != id->sequence) {
+        struct lane_view view;
+        decide_against(segment, id, reason, 0, &view);
+        return SEGMENT_DONE;
+    }
+    struct lane_body body;
+    struct layout_lane *lane = prepared_lane(segment, id, &body);
+    if (!lines_take_stripes(segment->stripes, body.locks, body.lock_count, !wait))
+        return SEGMENT_BUSY;
+    lane_set(lane, id->sequence, LANE_ABORTED, reason);
+    recording_lane(segment->changes, NULL, lane, RECORDING_WORD, NULL);
+    lines_begin(segment->stripes, body.locks, body.lock_count);
+    lines_unlock(&segment->lines, body.locks, body.lock_count);
+    lines_end(segment->stripes, body.locks, body.lock_count, -1);
+    lines_give_stripes(segment->stripes, body.locks, body.lock_count);
+    tell_unlocked(segment, &body);
+    lane_body_free(&segment->sessions, &body);
+    decided(segment, number);
+    return SEGMENT_DONE;
+}
+
+enum segment_outcome segment_abort(struct segment *segment, const struct lane_id *id, enum lane_reason reason, bool wait)
+{
+    CONTRACT(contract_has_session(segment, id));
+    struct changes *changes = segment->changes;
+    if (!recording_begin(&changes, RECORDING_BESIDE_BYTES, wait))
+        return SEGMENT_BUSY;
+    enum segment_outcome outcome = abort_it(segment, id, reason, wait);
+    recording_end(changes, RECORDING_BESIDE_BYTES);
+    CONTRACT(outcome != SEGMENT_DONE || contract_lane_says(segment, id, LANE_ABORTED));
+    return contract_end(outcome, wait);
+}

@@ -1,0 +1,239 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "storage/segment/txn/overflow.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define BITS 64u
+#define RECORDS_AT_ONCE 4u                   /* of the largest, that there is memory for */
+#define BYTES_MOST_MIN (UINT64_C(64) << 20)  /* … and no fewer bytes than this */
+#define SPACE_PART 16u                       /* addresses cost nothing, and so many times more of them keep small records out of the way of large ones */
+#define MARGIN_BYTES (UINT64_C(16) << 20)    /* of memory that the machine keeps free */
+
+static uint32_t pages_for(uint64_t bytes)
+{
+    return (uint32_t)((bytes + PAGE_BYTES - 1) / PAGE_BYTES);
+}
+
+/* ---- pages ---- */
+
+static bool is_used(const struct overflow *overflow, uint32_t page)
+{
+    return overflow->used[page / BITS] >> page % BITS & 1u;
+}
+
+static void mark(struct overflow *overflow, uint32_t first, uint32_t count, bool used)
+{
+    for (uint32_t page = first; page < first + count; page++) {
+        uint64_t bit = UINT64_C(1) << page % BITS;
+        overflow->used[page / BITS] = used ? overflow->used[page / BITS] | bit : overflow->used[page / BITS] & ~bit;
+    }
+    overflow->pages_used += used ? count : 0 - count;
+}
+
+static uint32_t find(const struct overflow *overflow, uint32_t count)
+{
+    uint32_t run = 0;
+    for (uint32_t page = 0; page < overflow->pages && run < count; page++) {
+        run = is_used(overflow, page) ? 0 : run + 1;
+        if (run == count)
+            return page + 1 - count;
+    }
+    return ANNEX_NONE;
+}
+
+static void drop_memory(const struct overflow *overflow, uint32_t first, uint32_t count)
+{
+    int rc;
+    do
+        rc = fallocate(overflow->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)first * PAGE_BYTES, (off_t)count * PAGE_BYTES);
+    while (rc != 0 && errno == EINTR); /* where it fails otherwise the memory stays with us until the end */
+}
+
+static bool get_memory(const struct overflow *overflow, uint32_t first, uint32_t count)
+{
+    int failed;
+    if (!object_has_room(overflow->fd, (uint64_t)count * PAGE_BYTES, MARGIN_BYTES))
+        return false;
+    do
+        failed = posix_fallocate(overflow->fd, (off_t)first * PAGE_BYTES, (off_t)count * PAGE_BYTES);
+    while (failed == EINTR);
+    if (failed)
+        drop_memory(overflow, first, count);
+    return failed == 0;
+}
+
+/* ---- the object ---- */
+
+/* Open or make it, and map all addresses that there can be. The lock is held, or nobody else uses it. */
+static enum mcomp_status open_object(struct overflow *overflow, bool create, struct err *err)
+{
+    struct stat st;
+    uint64_t bytes = (uint64_t)overflow->pages * PAGE_BYTES;
+    overflow->fd = shm_open(overflow->name, O_RDWR | (create ? O_CREAT : 0), 0600);
+    if (overflow->fd < 0 && errno == ENOENT)
+        return MCOMP_OK;
+    if (overflow->fd < 0 || fstat(overflow->fd, &st) != 0)
+        return object_error(overflow->name, errno, "open shared memory", err);
+    if (st.st_uid != geteuid())
+        return object_refuse_owner(overflow->name, st.st_uid, err);
+    if ((uint64_t)st.st_size < bytes && ftruncate(overflow->fd, (off_t)bytes) != 0)
+        return err_sys(err, errno, "set the size of shared memory %s to %" PRIu64 " bytes", overflow->name, bytes);
+    void *base = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, overflow->fd, 0);
+    if (base == MAP_FAILED)
+        return err_sys(err, errno, "map %" PRIu64 " bytes of shared memory %s", bytes, overflow->name);
+    madvise(base, bytes, MADV_DONTDUMP);
+    overflow->base = base;
+    return MCOMP_OK;
+}
+
+/* An object of a server with a larger max_message has more pages. */
+static void see_size(struct overflow *overflow)
+{
+    struct stat st;
+    int fd = shm_open(overflow->name, O_RDONLY, 0);
+    if (fd >= 0 && fstat(fd, &st) == 0 && (uint64_t)st.st_size / PAGE_BYTES > overflow->pages)
+        overflow->pages = (uint32_t)((uint64_t)st.st_size / PAGE_BYTES);
+    if (fd >= 0)
+        close(fd);
+}
+
+enum mcomp_status overflow_open(struct overflow *overflow, const char *grid, uint32_t node, uint64_t record_bytes, bool fresh, struct err *err)
+{
+    uint64_t most = RECORDS_AT_ONCE * record_bytes;
+    object_name(overflow->name, grid, node, OBJECT_RECORDS);
+    pthread_mutex_init(&overflow->lock, NULL);
+    overflow->fd = -1;
+    overflow->pages_most = pages_for(most > BYTES_MOST_MIN ? most : BYTES_MOST_MIN);
+    overflow->pages = overflow->pages_most * SPACE_PART;
+    overflow->settled = fresh;
+    if (fresh)
+        shm_unlink(overflow->name);
+    else
+        see_size(overflow);
+    overflow->used = calloc((overflow->pages + BITS - 1) / BITS, sizeof *overflow->used);
+    if (!overflow->used)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for what is known of %s", overflow->name);
+    return open_object(overflow, false, err);
+}
+
+void overflow_close(struct overflow *overflow)
+{
+    if (!overflow->used)
+        return;
+    if (overflow->fd >= 0 && overflow->settled && overflow->pages_used == 0)
+        shm_unlink(overflow->name);
+    if (overflow->base)
+        munmap(overflow->base, (uint64_t)overflow->pages * PAGE_BYTES);
+    if (overflow->fd >= 0)
+        close(overflow->fd);
+    pthread_mutex_destroy(&overflow->lock);
+    free(overflow->used);
+    overflow->used = NULL;
+}
+
+void overflow_remove(const char *grid, uint32_t node)
+{
+    char name[OBJECT_NAME_BYTES];
+    object_name(name, grid, node, OBJECT_RECORDS);
+    shm_unlink(name);
+}
+
+/* ---- room ---- */
+
+uint32_t overflow_take(struct overflow *overflow, uint64_t bytes)
+{
+    struct err err;
+    uint32_t count = pages_for(bytes), page = ANNEX_NONE;
+    pthread_mutex_lock(&overflow->lock);
+    bool there = overflow->base || (overflow->fd < 0 && open_object(overflow, true, &err) == MCOMP_OK);
+    if (there && count <= overflow->pages_most && overflow->pages_used <= overflow->pages_most - count)
+        page = find(overflow, count);
+    if (page != ANNEX_NONE)
+        mark(overflow, page, count, true);
+    pthread_mutex_unlock(&overflow->lock);
+    if (page == ANNEX_NONE || get_memory(overflow, page, count))
+        return page;
+    pthread_mutex_lock(&overflow->lock);
+    mark(overflow, page, count, false);
+    pthread_mutex_unlock(&overflow->lock);
+    return ANNEX_NONE;
+}
+
+static bool has_place(const struct overflow *overflow, uint64_t offset, uint64_t bytes)
+{
+    uint64_t all = (uint64_t)overflow->pages * PAGE_BYTES;
+    return offset <= all && bytes <= all - offset;
+}
+
+uint8_t *overflow_follow(struct overflow *overflow, uint64_t offset, uint64_t bytes)
+{
+    struct err err;
+    overflow->settled = false; /* which pages are in use is known when the segment is opened again */
+    if (!has_place(overflow, offset, bytes) || (!overflow->base && (overflow->fd >= 0 || open_object(overflow, true, &err) != MCOMP_OK)) || !overflow->base)
+        return NULL;
+    uint32_t first = (uint32_t)(offset / PAGE_BYTES);
+    return get_memory(overflow, first, pages_for(offset + bytes) - first) ? overflow->base + offset : NULL;
+}
+
+void overflow_follow_given(struct overflow *overflow, uint64_t offset, uint64_t bytes)
+{
+    if (overflow->base && has_place(overflow, offset, bytes))
+        drop_memory(overflow, (uint32_t)(offset / PAGE_BYTES), pages_for(bytes));
+}
+
+bool overflow_claim(struct overflow *overflow, uint32_t page, uint64_t bytes)
+{
+    uint32_t count = pages_for(bytes);
+    if (!overflow->base || page >= overflow->pages || count > overflow->pages - page)
+        return false;
+    for (uint32_t i = 0; i < count; i++)
+        if (is_used(overflow, page + i))
+            return false;
+    mark(overflow, page, count, true);
+    return true;
+}
+
+void overflow_give(struct overflow *overflow, uint32_t page, uint64_t bytes, uint64_t keep)
+{
+    uint32_t kept = pages_for(keep), count = pages_for(bytes) - kept;
+    if (count == 0)
+        return;
+    drop_memory(overflow, page + kept, count); /* before somebody else gets them */
+    pthread_mutex_lock(&overflow->lock);
+    mark(overflow, page + kept, count, false);
+    pthread_mutex_unlock(&overflow->lock);
+}
+
+bool overflow_peek(const struct overflow *overflow, uint32_t page, struct overflow_record *record)
+{
+    return overflow->base && page < overflow->pages && pread(overflow->fd, record, sizeof *record, (off_t)page * PAGE_BYTES) == (ssize_t)sizeof *record;
+}
+
+void overflow_tidy(struct overflow *overflow)
+{
+    overflow->settled = true;
+    if (!overflow->base)
+        return;
+    for (uint32_t page = 0, end; page < overflow->pages; page = end + 1) {
+        for (end = page; end < overflow->pages && !is_used(overflow, end);)
+            end++;
+        if (end > page)
+            drop_memory(overflow, page, end - page);
+    }
+}
+
+void overflow_clear(struct overflow *overflow)
+{
+    if (!overflow->base)
+        return;
+    drop_memory(overflow, 0, overflow->pages);
+    memset(overflow->used, 0, (overflow->pages + BITS - 1) / BITS * sizeof *overflow->used);
+    overflow->pages_used = 0;
+}

@@ -1,0 +1,129 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "storage/snapshot/copies.h"
+
+#include <string.h>
+
+void copies_init(struct copies *copies, uint32_t self, uint32_t nodes, uint32_t files)
+{
+    MC_ASSERT(self < nodes && nodes <= GRID_NODES_MAX && files > 0);
+    memset(copies, 0, sizeof *copies);
+    copies->file = copies->room[0];
+    copies->self = self;
+    copies->nodes = nodes;
+    copies->wanted = files - 1 < nodes - 1 ? files - 1 : nodes - 1;
+}
+
+/** The same file as it was known before. NULL: it is new. */
+static const struct copies_file *find(const struct copies_file *files, uint32_t count, const char *name)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (strcmp(files[i].name, name) == 0)
+            return &files[i];
+    return NULL;
+}
+
+void copies_see(struct copies *copies, const struct snapshot_entry *entries, size_t count, uint64_t now_ns)
+{
+    const struct copies_file *before = copies->file;
+    uint32_t known = copies->files;
+    copies->file = before == copies->room[0] ? copies->room[1] : copies->room[0];
+    copies->files = 0;
+    if (now_ns >= copies->trusted_until_ns) { /* a node may have lost its disk since */
+        known = 0;
+        copies->trusted_until_ns = now_ns + COPIES_TRUST_NS;
+    }
+    for (size_t i = 0; i < count && copies->files < COPIES_FILES_MAX; i++) {
+        if (!entries[i].sound)
+            continue;
+        const struct copies_file *same = find(before, known, entries[i].name);
+        struct copies_file *file = &copies->file[copies->files++];
+        if (same) {
+            *file = *same;
+            continue;
+        }
+        memset(file, 0, sizeof *file);
+        memcpy(file->name, entries[i].name, sizeof file->name);
+    }
+}
+
+/** The nodes in the order in which they are asked. */
+static uint32_t nth(const struct copies *copies, uint32_t i)
+{
+    return (copies->self + i) % copies->nodes;
+}
+
+/** Could the node have the file, if not now then later? */
+static bool may_have(const struct copies *copies, const struct copies_file *file, uint32_t node)
+{
+    return !file->gone && file->kept < copies->wanted && !file->asked[node] && !copies->node[node].of_no_use;
+}
+
+bool copies_next(const struct copies *copies, uint64_t now_ns, uint32_t *file, uint32_t *node)
+{
+    for (uint32_t f = 0; f < copies->files; f++) {
+        const struct copies_file *is = &copies->file[f];
+        for (uint32_t i = 1; i < copies->nodes && !is->gone && is->kept < copies->wanted; i++) {
+            uint32_t to = nth(copies, i);
+            if (is->asked[to] || now_ns < copies->node[to].until_ns)
+                continue;
+            *file = f;
+            *node = to;
+            return true;
+        }
+    }
+    return false;
+}
+
+void copies_on_end(struct copies *copies, uint32_t number, uint32_t node, enum copies_outcome outcome, uint64_t now_ns)
+{
+    MC_ASSERT(number < copies->files && node < copies->nodes);
+    struct copies_file *file = &copies->file[number];
+    uint64_t rest_ns = 0;
+    switch (outcome) {
+    case COPIES_KEPT:
+    case COPIES_UNWANTED:
+        file->asked[node] = true;
+        file->kept += outcome == COPIES_KEPT;
+        break;
+    case COPIES_SHARED:
+    case COPIES_UNABLE:
+        rest_ns = COPIES_TRUST_NS;
+        break;
+    case COPIES_FAILED:
+        rest_ns = copies->node[node].rest_ns ? copies->node[node].rest_ns : COPIES_REST_FIRST_NS;
+        break;
+    case COPIES_GONE:
+        file->gone = true;
+        return;
+    }
+    copies->node[node].of_no_use = outcome == COPIES_SHARED || outcome == COPIES_UNABLE;
+    copies->node[node].until_ns = now_ns + rest_ns;
+    copies->node[node].rest_ns = outcome != COPIES_FAILED ? 0 : 2 * rest_ns < COPIES_REST_LAST_NS ? 2 * rest_ns : COPIES_REST_LAST_NS;
+}
+
+uint64_t copies_next_ns(const struct copies *copies, uint64_t now_ns)
+{
+    uint64_t next_ns = UINT64_MAX;
+    for (uint32_t f = 0; f < copies->files; f++) {
+        const struct copies_file *file = &copies->file[f];
+        for (uint32_t i = 1; i < copies->nodes && !file->gone && file->kept < copies->wanted; i++) {
+            uint32_t to = nth(copies, i);
+            uint64_t at_ns = copies->node[to].until_ns > now_ns ? copies->node[to].until_ns : now_ns;
+            if (!file->asked[to] && at_ns < next_ns)
+                next_ns = at_ns;
+        }
+    }
+    return next_ns;
+}
+
+uint32_t copies_missing(const struct copies *copies)
+{
+    uint32_t missing = 0;
+    for (uint32_t f = 0; f < copies->files; f++) {
+        bool possible = false;
+        for (uint32_t i = 1; i < copies->nodes && !possible; i++)
+            possible = may_have(copies, &copies->file[f], nth(copies, i));
+        missing += possible;
+    }
+    return missing;
+}

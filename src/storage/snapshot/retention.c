@@ -1,0 +1,65 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "storage/snapshot/retention.h"
+
+#include <stdbool.h>
+#include <string.h>
+
+#define HOUR_NS 3600000000000ull
+#define DAY_NS (24 * HOUR_NS)
+
+/** Does a newer file stay for the same period? */
+static bool is_taken(const struct snapshot_entry *entries, const uint8_t *reasons, size_t i, uint64_t period_ns, uint8_t reason)
+{
+    uint64_t period = entries[i].cut_utc_ns / period_ns;
+    while (i-- > 0)
+        if ((reasons[i] & reason) && entries[i].cut_utc_ns / period_ns == period)
+            return true;
+    return false;
+}
+
+/** The last file of each of the last periods that have one. */
+static void choose_periods(const struct snapshot_entry *entries, size_t count, uint8_t *reasons, uint64_t period_ns, uint32_t periods, uint8_t reason)
+{
+    for (size_t i = 0; i < count && periods > 0; i++) {
+        if (!entries[i].sound || is_taken(entries, reasons, i, period_ns, reason))
+            continue;
+        reasons[i] |= reason;
+        periods--;
+    }
+}
+
+static void choose_losses(const struct snapshot_entry *entries, size_t count, uint8_t *reasons)
+{
+    size_t newest = 0;
+    while (newest < count && !entries[newest].sound)
+        newest++;
+    for (size_t loss = 0; newest < count && loss < losses_count(&entries[newest].losses); loss++) {
+        size_t i = newest;
+        while (i < count && !(entries[i].sound && entries[i].round < entries[newest].losses.round[loss]))
+            i++;
+        if (i < count)
+            reasons[i] |= RETENTION_LOSS;
+    }
+}
+
+/** How many newer files stay that the same user asked for. There are few of these. */
+static uint32_t count_newer(const struct snapshot_entry *entries, const uint8_t *reasons, size_t i)
+{
+    uint32_t count = 0;
+    for (size_t j = 0; j < i; j++)
+        count += entries[j].user[0] && (reasons[j] & RETENTION_NEWEST) && strcmp(entries[j].user, entries[i].user) == 0;
+    return count;
+}
+
+void retention_choose(const struct retention *retention, const struct snapshot_entry *entries, size_t count, uint8_t *reasons)
+{
+    uint32_t keep = retention->keep ? retention->keep : 1, others = 0;
+    for (size_t i = 0; i < count; i++) {
+        uint32_t newer = entries[i].user[0] ? count_newer(entries, reasons, i) : others;
+        reasons[i] = !entries[i].sound ? RETENTION_DAMAGED : newer < keep ? RETENTION_NEWEST : 0;
+        others += reasons[i] == RETENTION_NEWEST && !entries[i].user[0];
+    }
+    choose_periods(entries, count, reasons, HOUR_NS, retention->hourly, RETENTION_HOURLY);
+    choose_periods(entries, count, reasons, DAY_NS, retention->daily, RETENTION_DAILY);
+    choose_losses(entries, count, reasons);
+}
