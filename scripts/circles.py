@@ -4,7 +4,7 @@ import os
 import re
 from collections import defaultdict
 
-CIRCLE_MAX = {"client": 3, "server": 3}  # folders of src that are checked: so many files may call each other in a circle
+CIRCLE_MAX = 3  # files that may call each other in a cycle
 
 # Parts of src/client's struct conn, and the file that each is named after. Only that file uses it, and conn.c, which makes and clears connections.
 PARTS = {"sending": "send", "receiving": "receive", "connecting": "connect", "probe": "failover_probe", "sessions": "sessions"}
@@ -17,7 +17,7 @@ WORD = re.compile(r"(?<![\w.>])[A-Za-z_]\w*")  # no member of a struct
 
 def module(path):
     """A file and its header are one."""
-    return os.path.splitext(os.path.basename(path))[0]
+    return os.path.splitext(path)[0]
 
 
 def words_in_braces(code):
@@ -57,20 +57,20 @@ def reached(graph, start):
     return seen
 
 
-def check_circles(folder, sources):
+def check_circles(sources):
     """sources: code without comments, by path."""
     graph = calls({path: ATTRIBUTE.sub("", code) for path, code in sources.items()})
     beyond = {name: reached(graph, name) for name in list(graph)}
     circles = {frozenset(other for other in beyond[name] if name in beyond.get(other, ())) for name in beyond}
     for circle in circles:
-        if len(circle) > CIRCLE_MAX[folder]:
+        if len(circle) > CIRCLE_MAX:
             edges = (f"{a} -> {b} ({min(graph[a][b])})" for a in sorted(circle) for b in sorted(circle & graph[a].keys()))
-            yield f"src/{folder}:1: {len(circle)} files call each other in a circle; at most {CIRCLE_MAX[folder]}: {', '.join(edges)}"
+            yield f"{min(circle)}.c:1: {len(circle)} files call each other in a cycle; at most {CIRCLE_MAX}: {', '.join(edges)}"
 
 
 def check_parts(sources):
     for path, code in sources.items():
         for number, line in enumerate(code.split("\n"), 1):
             for part in PART.findall(line):
-                if module(path) not in (PARTS[part], "conn"):
-                    yield f"src/client/{path}:{number}: conn->{part} belongs to {PARTS[part]}.c: use a function of that file"
+                if os.path.basename(module(path)) not in (PARTS[part], "conn"):
+                    yield f"{path}:{number}: conn->{part} belongs to {PARTS[part]}.c: use a function of that file"

@@ -126,7 +126,8 @@ static void restore_bucket(struct dict_restore *restore, struct mcomp_dict *dict
         use_up(restore, dict, entry, false, (struct mcomp_limit){.count = 1, .most = (uint32_t)shares, .period_ms = shares * share_ms});
 }
 
-/** Adds the calls in a sliding window (core/structures/limiter.h) to the key's present state. They count as made now, so they leave the window late, never early. */
+/** Adds the calls in a sliding window (core/structures/limiter.h) to the key's present state. They count as made now, so they leave the window late, never
+ *  early. */
 static void restore_window(struct dict_restore *restore, const struct mcomp_dict_entry *entry, const struct dict_value *state, const struct item *present)
 {
     const uint8_t *end = state->data + state->bytes;

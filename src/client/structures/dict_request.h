@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Requests about dictionaries, for src/client/structures: to the node that has one, once it is known where that is. Those about queues of jobs: jobs_request.h. */
+/** Requests about dictionaries, for src/client/structures: to the node that has one, once it is known where that is. Those about queues of jobs:
+ *  jobs_request.h. */
 #ifndef CLIENT_STRUCTURES_DICT_REQUEST_H
 #define CLIENT_STRUCTURES_DICT_REQUEST_H
 

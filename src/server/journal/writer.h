@@ -62,7 +62,8 @@ static inline bool journal_writer_refuses(const struct journal_writer *writer)
     return writer && atomic_load_explicit((const _Atomic bool *)writer, memory_order_relaxed);
 }
 
-/** Records a mark: the node is held together with all others at this steady time of the leader (snapd/past/marker.h), and the data changes again only afterwards.
+/** Records a mark: the node is held together with all others at this steady time of the leader (snapd/past/marker.h), and the data changes again only
+ *  afterwards.
  *  shift_ns and measured are as for timeline_observe(). Returns false, and records nothing, unless the time is later than that of all earlier marks.
  *  Any thread, like the next three. */
 MUST_CHECK bool journal_writer_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Minitransactions at this node: carries out what src/core/txn decides on what src/storage/segment keeps, and remembers what of it need not outlive the server: who
- *  is behind a session, and when it was heard of last. Knows no socket and no message. */
+/** Minitransactions at this node: carries out what src/core/txn decides on what src/storage/segment keeps, and remembers what of it need not outlive the
+ *  server: who is behind a session, and when it was heard of last. Knows no socket and no message. */
 #ifndef SERVER_TXN_TXN_SESSIONS_H
 #define SERVER_TXN_TXN_SESSIONS_H
 
