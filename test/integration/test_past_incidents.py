@@ -90,7 +90,7 @@ class ClockedGrid(Journaled):
 class Clocks(unittest.TestCase):
     def test_clock_that_is_stepped_again_and_again(self) -> None:
         for nodes in (1, 2):
-            with self.subTest(nodes=nodes), ClockedGrid(nodes, LAX if nodes > 1 else 'journal = "always"') as grid:
+            with self.subTest(nodes=nodes), ClockedGrid(nodes) as grid:
                 moments = {}
                 for text, offset_s in (("one", 0), ("two", -3600), ("end", 3600)):
                     grid.set_clocks(offset_s)
@@ -124,11 +124,13 @@ class Clocks(unittest.TestCase):
 
     def test_time_that_came_twice_is_refused(self) -> None:
         with ClockedGrid(1) as grid:
-            since = grid.store("old")
-            wait_until(lambda: grid.now() > since + 2)
-            moment = grid.now()
-            grid.set_clocks(-2)
-            grid.store("new")
+            step_s = 2
+            while True:  # until the node has written something while its clock was behind the moment
+                moment = grid.store("old")
+                grid.set_clocks(grid.offset_s - step_s)
+                if grid.store("new") < moment:
+                    break
+                step_s *= 2
             wait_until(lambda: grid.now() > moment)
             self.assertIn("showed this time twice", grid.read(moment))
             self.assertGreater(wait_until(grid.listed_since), moment)
@@ -136,7 +138,7 @@ class Clocks(unittest.TestCase):
     def test_relative_time_counts_across_a_step(self) -> None:
         """The journal is younger than the step is long, so a time that ignored the step would be refused."""
         for nodes in (1, 2):
-            with self.subTest(nodes=nodes), ClockedGrid(nodes, LAX) as grid:
+            with self.subTest(nodes=nodes), ClockedGrid(nodes) as grid:
                 since = grid.store("old")
                 wait_until(lambda grid=grid, since=since: grid.now() > since + 1.5)
                 grid.set_clocks(-86400)
