@@ -4,8 +4,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +12,7 @@
 
 #include "base/clock.h"
 #include "core/snapshot/advice.h"
+#include "net/link/connector.h"
 #include "net/tls/files.h"
 #include "net/wire/wire.h"
 
@@ -60,53 +59,16 @@ static enum mcomp_status wait_for(int fd, short events, uint64_t deadline_ns, st
 
 /* ---- connecting ---- */
 
-static enum mcomp_status unavailable(int sys_errno, const char *what, struct err *err)
-{
-    (void)err_sys(err, sys_errno, "%s", what);
-    return err->code = MCOMP_UNAVAILABLE;
-}
-
-/** Connect to one address. On OK *fd is the caller's. */
-static enum mcomp_status connect_to(const struct sockaddr_storage *address, socklen_t length, uint64_t deadline_ns, int *fd, struct err *err)
-{
-    int one = 1;
-    *fd = socket(address->ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (*fd < 0)
-        return err_sys(err, errno, "cannot create a socket");
-    enum mcomp_status status = MCOMP_OK;
-    if (connect(*fd, (const struct sockaddr *)address, length) != 0)
-        status = errno == EINPROGRESS || errno == EINTR ? wait_for(*fd, POLLOUT, deadline_ns, err) : unavailable(errno, "cannot connect", err);
-    if (status == MCOMP_OK) {
-        int reason = 0;
-        socklen_t bytes = sizeof reason;
-        if (getsockopt(*fd, SOL_SOCKET, SO_ERROR, &reason, &bytes) != 0)
-            reason = errno;
-        if (reason != 0)
-            status = unavailable(reason, "cannot connect", err);
-    }
-    if (status != MCOMP_OK) {
-        close(*fd);
-        *fd = -1;
-        return status;
-    }
-    (void)setsockopt(*fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-    return MCOMP_OK;
-}
-
-/** The handshake of TLS. On failure the channel is closed. */
-static enum mcomp_status shake_hands(struct exchange *exchange, struct context *context, uint64_t deadline_ns, struct err *err)
+/** Connects to one address, including the TLS handshake. On failure the channel is closed. */
+static enum mcomp_status connect_to(struct exchange *exchange, const struct sockaddr_storage *address, socklen_t length, struct context *context,
+                                    uint64_t deadline_ns, struct err *err)
 {
     struct channel *channel = &exchange->channel;
-    enum mcomp_status status = MCOMP_OK;
-    enum channel_step step = CHANNEL_WANTS_WRITE;
-    if (!channel_connect(channel, context, exchange->node))
-        status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a handshake");
-    while (status == MCOMP_OK && step != CHANNEL_READY) {
-        step = channel_handshake(channel, err);
-        if (step == CHANNEL_FAILED || step == CHANNEL_REFUSED)
+    enum mcomp_status status = connector_start(channel, address, length, err);
+    for (enum channel_step step = CHANNEL_WANTS_WRITE; status == MCOMP_OK && step != CHANNEL_READY;) {
+        status = wait_for(channel->fd, step == CHANNEL_WANTS_READ ? POLLIN : POLLOUT, deadline_ns, err);
+        if (status == MCOMP_OK && (step = connector_step(channel, context, exchange->node, err)) == CHANNEL_FAILED)
             status = err->code;
-        else if (step != CHANNEL_READY)
-            status = wait_for(channel->fd, step == CHANNEL_WANTS_READ ? POLLIN : POLLOUT, deadline_ns, err);
     }
     if (status != MCOMP_OK)
         channel_close(channel);
@@ -127,9 +89,7 @@ static enum mcomp_status open_one(struct exchange *exchange, struct context *con
         uint64_t now_ns = clock_mono_ns(), until_ns = deadline_ns; /* an address that does not answer leaves time for those behind it */
         if (deadline_ns != EXCHANGE_NO_DEADLINE && now_ns < deadline_ns)
             until_ns = now_ns + (deadline_ns - now_ns) / (count - i);
-        status = connect_to(&address[i], length[i], until_ns, &exchange->channel.fd, err);
-        if (status == MCOMP_OK && context)
-            status = shake_hands(exchange, context, until_ns, err);
+        status = connect_to(exchange, &address[i], length[i], context, until_ns, err);
     }
     return status == MCOMP_OK ? MCOMP_OK : wrap(exchange, err);
 }

@@ -1,15 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/link/dialler.h"
 
-#include <errno.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <stdlib.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include "base/clock.h"
 #include "base/keep_alive.h"
+#include "net/link/connector.h"
 
 #define ADDRESS_S 3.              /* for one address to connect and to greet back; then it is the next one's turn */
 #define PROCESS_S .4              /* the same where another process may serve the node; each failure adds a quarter, for slow machines */
@@ -80,7 +76,7 @@ static void failing_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int event
 {
     struct dial *dial = watcher->data;
     if (!(events & EV_CUSTOM))
-        err_set(&dial->err, MCOMP_UNAVAILABLE, "it does not answer");
+        err_set(&dial->err, MCOMP_UNAVAILABLE, "it does not answer%s", dial->connect_ns ? ", although it accepts connections" : "");
     give_up(dial);
 }
 
@@ -107,6 +103,8 @@ static const struct stream_calls stream_calls = {.frame = frame_cb, .ended = end
 
 static double patience_s(const struct dial *dial)
 {
+    if (dial->dialler->address_timeout_s > 0)
+        return dial->dialler->address_timeout_s;
     double seconds = PROCESS_S * (1 + dial->failures / 4.);
     return dial->resolved.twofold && seconds < ADDRESS_S ? seconds : ADDRESS_S;
 }
@@ -118,22 +116,16 @@ static void connect_next(struct dial *dial)
     dial->state = DIAL_CONNECTING;
     while (dial->next_address < resolved->count) {
         size_t i = (dial->first_address + dial->next_address++) % resolved->count;
-        int fd = socket(resolved->address[i].ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-        if (fd < 0) {
-            err_sys(&dial->err, errno, "make a socket");
+        dial->started_ns = clock_mono_ns();
+        dial->connect_ns = 0;
+        if (connector_start(&dial->channel, &resolved->address[i], resolved->bytes[i], &dial->err) != MCOMP_OK)
             continue;
-        }
-        if (connect(fd, (const struct sockaddr *)&resolved->address[i], resolved->bytes[i]) == 0 || errno == EINPROGRESS) {
-            dial->channel = channel_plain(fd);
-            ev_io_set(&dial->connecting, fd, EV_WRITE);
-            ev_io_start(loop, &dial->connecting);
-            ev_now_update(loop);
-            ev_timer_set(&dial->failing, patience_s(dial), 0.);
-            ev_timer_start(loop, &dial->failing);
-            return;
-        }
-        err_sys(&dial->err, errno, "connect");
-        close(fd);
+        ev_io_set(&dial->connecting, dial->channel.fd, EV_WRITE);
+        ev_io_start(loop, &dial->connecting);
+        ev_now_update(loop);
+        ev_timer_set(&dial->failing, patience_s(dial), 0.);
+        ev_timer_start(loop, &dial->failing);
+        return;
     }
     fail_later(dial);
 }
@@ -155,50 +147,21 @@ static void greet(struct dial *dial)
     stream_send(&dial->stream, greeting);
 }
 
-/** Go on with the handshake; then it is the node's turn to greet back. */
-static void shake_hands(struct dial *dial)
-{
-    enum channel_step step = channel_handshake(&dial->channel, &dial->err);
-    if (step == CHANNEL_READY) {
-        greet(dial);
-    } else if (step == CHANNEL_WANTS_READ || step == CHANNEL_WANTS_WRITE) {
-        ev_io_set(&dial->connecting, dial->channel.fd, step == CHANNEL_WANTS_READ ? EV_READ : EV_WRITE);
-        ev_io_start(dial->dialler->loop, &dial->connecting);
-    } else {
-        give_up(dial);
-    }
-}
-
-static void connected(struct dial *dial)
-{
-    if (!context_own()) {
-        greet(dial);
-    } else if (channel_connect(&dial->channel, context_own(), dial->node)) {
-        shake_hands(dial);
-    } else {
-        err_set(&dial->err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a handshake");
-        give_up(dial);
-    }
-}
-
 static void connecting_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSED)
 {
     struct dial *dial = watcher->data;
-    int reason = 0;
-    socklen_t bytes = sizeof reason;
     ev_io_stop(loop, watcher);
-    if (dial->channel.tls) {
-        shake_hands(dial);
-        return;
+    if (!dial->connect_ns)
+        dial->connect_ns = clock_mono_ns() - dial->started_ns + 1;
+    enum channel_step step = connector_step(&dial->channel, context_own(), dial->node, &dial->err);
+    if (step == CHANNEL_READY) {
+        greet(dial);
+    } else if (step == CHANNEL_FAILED) {
+        give_up(dial);
+    } else {
+        ev_io_set(watcher, dial->channel.fd, step == CHANNEL_WANTS_READ ? EV_READ : EV_WRITE);
+        ev_io_start(loop, watcher);
     }
-    if (getsockopt(dial->channel.fd, SOL_SOCKET, SO_ERROR, &reason, &bytes) < 0)
-        reason = errno;
-    if (reason == 0) {
-        connected(dial);
-        return;
-    }
-    err_sys(&dial->err, reason, "connect");
-    give_up(dial);
 }
 
 static void resolved_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
@@ -234,6 +197,12 @@ void dialler_send(struct dialler *dialler, uint32_t node, struct outgoing *out)
     out->next = NULL;
     *(dial->held_last ? &dial->held_last->next : &dial->held) = out;
     dial->held_last = out;
+    dialler_connect(dialler, node);
+}
+
+void dialler_connect(struct dialler *dialler, uint32_t node)
+{
+    struct dial *dial = &dialler->dial[node];
     if (dial->state != DIAL_CLOSED)
         return;
     dial->next_address = 0;

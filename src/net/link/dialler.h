@@ -43,6 +43,8 @@ struct dial {
     uint32_t failures;        /* attempts in a row */
     uint32_t told;            /* a bit for each status that was news since the node was last accepted */
     struct channel channel;   /* owned; until the connection is made, its handshake included */
+    uint64_t started_ns;      /* when the attempt at the current address started, monotonic */
+    uint64_t connect_ns;      /* how long TCP took to connect there, or 0 while it is connecting */
     ev_io connecting;
     ev_timer failing;         /* runs out when an address does not answer, and is fed when something else is wrong, as err says */
     struct err err;
@@ -57,6 +59,7 @@ struct dialler {
     struct ev_loop *loop;        /* borrowed */
     struct dialler_calls calls;
     size_t frame_limit;          /* bytes of a message that comes in, at most */
+    double address_timeout_s;    /* may be set after dialler_open(): time to connect and handshake at one address; 0 selects the defaults */
     struct lookup *lookup;       /* owned */
     struct dial *dial;           /* owned, config->nodes elements */
 };
@@ -70,12 +73,21 @@ void dialler_close(struct dialler *dialler);
 /** Send a frame, which is the dialler's from here on; connects first if needed. */
 void dialler_send(struct dialler *dialler, uint32_t node, struct outgoing *out);
 
+/** Starts to connect, unless there is a connection or an attempt already. */
+void dialler_connect(struct dialler *dialler, uint32_t node);
+
 /** Was the node lost only a moment ago? The moment grows from 50 ms to 2 s as it is lost again and again. For those who need not know at once. */
 bool dialler_rests(const struct dialler *dialler, uint32_t node, uint64_t now_ns);
 
 static inline enum dial_state dialler_state(const struct dialler *dialler, uint32_t node)
 {
     return dialler->dial[node].state;
+}
+
+/** Returns how long TCP took to establish the node's current connection, which is about one round trip. */
+static inline uint64_t dialler_connect_ns(const struct dialler *dialler, uint32_t node)
+{
+    return dialler->dial[node].connect_ns;
 }
 
 /** To a node that is DIAL_OPEN, for another thread that borrows it. */

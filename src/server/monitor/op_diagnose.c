@@ -2,45 +2,38 @@
 /** Diagnose: what usually goes wrong, as this node sees it. */
 #include "server/request/execute.h"
 
-#include <errno.h>
 #include <mntent.h>
-#include <poll.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
-#include <sys/socket.h>
 #include <sys/statvfs.h>
-#include <unistd.h>
 
 #include "base/clock.h"
 #include "base/text.h"
-#include "net/tls/channel.h"
+#include "net/link/dialler.h"
 #include "server/txn/txn_peers.h"
 #include "storage/segment/prefault.h"
 
 #define PEER_TEXT_BYTES 160u
-#define ANSWER_BYTES 1024u /* to Hello */
-#define PREFIX_BYTES 8u    /* of a frame that is not longer, at most */
-#define NO_MEMORY_TEXT "out of memory"
-#define PATIENCE_MS 2000u       /* for all nodes together, names apart; half of the request's own time if it has any, … */
-#define PATIENCE_MAX_MS 10000u /* … but a worker waits with it */
+#define HELLO_REPLY_BYTES 1024u
+#define PROBE_DEFAULT_MS 2000u /* time for probing all nodes, if the request has no timeout; otherwise half of that */
+#define PROBE_MAX_MS 10000u    /* a worker is blocked for this long */
 #define SHARED_MEMORY "/dev/shm"
 #define HUGE_PAGES_BYTES 32u
 
-/** An attempt to connect to one node, at one of its addresses after the other. */
-struct attempt {
+/** The result of probing one node. */
+struct peer_result {
     Mcomp__V1__PeerState state;
     char problem[PEER_TEXT_BYTES];
-    struct resolved at;
-    size_t next; /* of its addresses */
-    uint64_t began_ns;
-    const struct config *config; /* borrowed */
-    struct channel channel;      /* closed: it is over */
-    enum { CONNECTING, SHAKING_HANDS, LISTENING } step;
-    short events;                /* that the next step waits for */
-    uint8_t answer[ANSWER_BYTES];
-    size_t got;                  /* of it */
+    bool is_done;
+};
+
+/** Sends Hello to all other nodes at once, on a private event loop. */
+struct probe {
+    struct dialler dialler;
+    struct arena *arena;
+    struct peer_result *peers; /* indexed by node */
+    uint32_t pending;   /* peers that are not done */
 };
 
 uint64_t size_diagnose_reply(const struct wire_request *request UNUSED)
@@ -50,175 +43,95 @@ uint64_t size_diagnose_reply(const struct wire_request *request UNUSED)
 
 /* ---- the other nodes ---- */
 
-/** why: NULL: the node answers as it should. */
-static void conclude(struct attempt *attempt, const char *why)
+/** Records the first result for a node. `problem` is NULL if the node accepted the Hello. */
+static void finish_peer(struct probe *probe, uint32_t node, const char *problem)
 {
-    channel_close(&attempt->channel);
-    attempt->state.problem = why ? attempt->problem : (char *)protobuf_c_empty_string;
-    if (!why)
+    struct peer_result *peer = &probe->peers[node];
+    if (peer->is_done)
         return;
-    size_t fits = strnlen(why, sizeof attempt->problem - 1);
-    snprintf(attempt->problem, sizeof attempt->problem, "%.*s", (int)(why[fits] ? text_whole(why, fits) : fits), why);
-    attempt->state.round_trip_ns = 0;
-}
-
-/** Begin with the next address; when there is none, the last one's error stands. */
-static void try_next(struct attempt *attempt)
-{
-    while (attempt->channel.fd < 0 && attempt->next < attempt->at.count) {
-        const struct sockaddr_storage *address = &attempt->at.address[attempt->next];
-        attempt->began_ns = clock_mono_ns();
-        attempt->step = CONNECTING;
-        attempt->events = POLLOUT;
-        attempt->channel = channel_plain(socket(address->ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
-        if (attempt->channel.fd < 0 ||
-            (connect(attempt->channel.fd, (const struct sockaddr *)address, attempt->at.bytes[attempt->next]) < 0 && errno != EINPROGRESS))
-            conclude(attempt, strerror(errno));
-        attempt->next++;
+    peer->is_done = true;
+    if (problem) {
+        size_t fits = strnlen(problem, sizeof peer->problem - 1);
+        snprintf(peer->problem, sizeof peer->problem, "%.*s", (int)(problem[fits] ? text_whole(problem, fits) : fits), problem);
+        peer->state.problem = peer->problem;
+    } else {
+        peer->state.round_trip_ns = dialler_connect_ns(&probe->dialler, node);
     }
+    if (--probe->pending == 0)
+        ev_break(probe->dialler.loop, EVBREAK_ALL);
 }
 
-static void begin(struct attempt *attempt, const struct config *config, uint32_t node)
+static struct outgoing *hello_cb(void *arg, uint32_t node)
 {
-    attempt->state = (Mcomp__V1__PeerState)MCOMP__V1__PEER_STATE__INIT;
-    attempt->state.node = node;
-    attempt->config = config;
-    attempt->channel = channel_plain(-1);
-    attempt->next = attempt->got = 0;
-    lookup_server(&config->node[node], &attempt->at);
-    if (attempt->at.code == MCOMP_OK)
-        try_next(attempt);
-    else
-        conclude(attempt, attempt->at.err.text);
+    const struct probe *probe = arg;
+    return txn_peers_hello(probe->dialler.config, node);
 }
 
-/** Whether the other node lets us in shows only in its answer to this. */
-static void greet(struct attempt *attempt)
+static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
 {
-    struct outgoing *hello = txn_peers_hello(attempt->config, attempt->state.node);
-    attempt->step = LISTENING;
-    attempt->events = POLLIN;
-    if (!hello)
-        conclude(attempt, NO_MEMORY_TEXT);
-    else if (channel_send(&attempt->channel, hello->part, hello->parts) != (ssize_t)hello->bytes) /* a new socket has room for it */
-        conclude(attempt, "it closed the connection");
-    free(hello);
-}
-
-static void connected(struct attempt *attempt)
-{
-    int error = 0;
-    socklen_t bytes = sizeof error;
-    if (getsockopt(attempt->channel.fd, SOL_SOCKET, SO_ERROR, &error, &bytes) < 0)
-        error = errno;
-    if (error) {
-        conclude(attempt, strerror(error));
-        try_next(attempt);
-        return;
-    }
-    attempt->state.round_trip_ns = clock_mono_ns() - attempt->began_ns;
-    attempt->step = SHAKING_HANDS;
-    if (!context_own())
-        greet(attempt);
-    else if (!channel_connect(&attempt->channel, context_own(), attempt->state.node))
-        conclude(attempt, NO_MEMORY_TEXT);
-}
-
-static void shake_hands(struct attempt *attempt)
-{
-    struct err err;
-    enum channel_step step = channel_handshake(&attempt->channel, &err);
-    if (step == CHANNEL_READY)
-        greet(attempt);
-    else if (step == CHANNEL_WANTS_READ || step == CHANNEL_WANTS_WRITE)
-        attempt->events = step == CHANNEL_WANTS_READ ? POLLIN : POLLOUT;
-    else
-        conclude(attempt, err.text);
-}
-
-static void listen_to(struct attempt *attempt, struct arena *arena)
-{
+    struct probe *probe = arg;
     struct wire_response response;
     struct err err;
-    size_t header;
-    uint64_t body;
-    char text[PEER_TEXT_BYTES];
-    ssize_t n = channel_recv(&attempt->channel, attempt->answer + attempt->got, sizeof attempt->answer - attempt->got);
-    if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
-        return;
-    if (n <= 0) {
-        channel_explain(&attempt->channel, n < 0 ? errno : ECONNRESET, "it closed the connection", &err);
-        conclude(attempt, err.text);
-        return;
-    }
-    attempt->got += (size_t)n;
-    enum wire_frame kind = wire_frame_peek(attempt->answer, attempt->got, ANSWER_BYTES - PREFIX_BYTES, &header, &body);
-    if (kind == WIRE_FRAME_PART)
-        return;
-    if (kind == WIRE_FRAME_BAD || !wire_response_decode(&response, attempt->answer + header, body, arena)) {
-        conclude(attempt, "another program answers there");
-        return;
-    }
-    snprintf(text, sizeof text, "%.*s", (int)response.message_bytes, response.message ? response.message : "");
-    conclude(attempt, response.status == MCOMP_OK ? NULL : text);
-    if (response.status == MCOMP_UNAVAILABLE) { /* the node's other process may serve it */
-        attempt->got = 0;
-        try_next(attempt);
+    if (!wire_response_decode(&response, body, bytes, probe->arena)) {
+        err_set(&err, MCOMP_INTERNAL, "another program answers there");
+        dialler_refuse(&probe->dialler, node, &err);
+    } else if (response.status != MCOMP_OK) { /* the dialler goes on to the node's other process */
+        err_set(&err, MCOMP_UNAVAILABLE, "%.*s", (int)response.message_bytes, response.message ? response.message : "");
+        dialler_refuse(&probe->dialler, node, &err);
+    } else if (dialler_is_greeting(&probe->dialler, node)) {
+        dialler_accept(&probe->dialler, node);
+        finish_peer(probe, node, NULL);
     }
 }
 
-/** Its socket is ready. */
-static void go_on(struct attempt *attempt, struct arena *arena)
+static void lost_cb(void *arg, uint32_t node, const struct err *err)
 {
-    if (attempt->step == CONNECTING)
-        connected(attempt);
-    if (attempt->channel.fd >= 0 && attempt->step == SHAKING_HANDS)
-        shake_hands(attempt);
-    if (attempt->channel.fd >= 0 && attempt->step == LISTENING)
-        listen_to(attempt, arena);
+    finish_peer(arg, node, err->text);
 }
 
-/** Wait for all at once. */
-static void await(struct attempt *attempts, size_t count, uint64_t patience_ns, struct arena *arena)
+static void timeout_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int events UNUSED)
 {
-    uint64_t end_ns = clock_mono_ns() + patience_ns;
-    for (;;) {
-        struct pollfd fds[GRID_NODES_MAX];
-        size_t left = 0;
-        for (size_t i = 0; i < count; i++) {
-            fds[i] = (struct pollfd){.fd = attempts[i].channel.fd, .events = attempts[i].events};
-            left += attempts[i].channel.fd >= 0;
-        }
-        uint64_t now_ns = clock_mono_ns();
-        if (left == 0)
-            return;
-        int ready = now_ns < end_ns ? poll(fds, count, (int)((end_ns - now_ns) / 1000000u) + 1) : 0;
-        for (size_t i = 0; i < count; i++) {
-            if (attempts[i].channel.fd < 0 || (ready > 0 && !fds[i].revents) || (ready < 0 && errno == EINTR))
-                continue;
-            if (ready > 0)
-                go_on(&attempts[i], arena);
-            else
-                conclude(&attempts[i], attempts[i].step == CONNECTING ? strerror(ETIMEDOUT) : "it accepts connections, but does not answer");
-        }
-    }
+    ev_break(loop, EVBREAK_ALL);
 }
 
-/** Where a node has two processes, one that is silent takes half of the time, and then it is the other one's turn. */
-static void reach_all(struct attempt *attempts, size_t count, uint32_t timeout_ms, struct arena *arena)
+static void run_probe(struct probe *probe, uint32_t self, double timeout_s)
 {
-    uint32_t patience_ms = timeout_ms ? timeout_ms / 2 : PATIENCE_MS;
-    uint64_t patience_ns = UINT64_C(1000000) * (patience_ms < PATIENCE_MAX_MS ? patience_ms : PATIENCE_MAX_MS);
-    bool twofold = count > 0 && attempts[0].at.twofold;
-    await(attempts, count, twofold ? patience_ns / 2 : patience_ns, arena);
-    if (!twofold)
-        return;
-    for (size_t i = 0; i < count; i++) {
-        attempts[i].got = 0;
-        if (attempts[i].state.problem[0])
-            try_next(&attempts[i]);
+    struct dialler *dialler = &probe->dialler;
+    ev_timer timeout;
+    dialler->address_timeout_s = 0.9 * timeout_s / dialler->config->copies; /* an unresponsive process leaves time for the node's other one */
+    for (uint32_t node = 0; node < dialler->config->nodes; node++)
+        if (node != self)
+            dialler_connect(dialler, node);
+    ev_timer_init(&timeout, timeout_cb, timeout_s, 0.);
+    ev_timer_start(dialler->loop, &timeout);
+    ev_run(dialler->loop, 0);
+    ev_timer_stop(dialler->loop, &timeout);
+    for (uint32_t node = 0; node < dialler->config->nodes; node++)
+        if (node != self)
+            finish_peer(probe, node, dialler_state(dialler, node) == DIAL_LOOKING_UP ? "its name was not resolved in time" : "it does not answer");
+}
+
+/** Fills `peers`, which has an element for each node. Returns false if resources are short. */
+static bool probe_peers(const struct node *self, struct peer_result *peers, uint32_t request_timeout_ms, struct arena *arena)
+{
+    struct probe probe = {.arena = arena, .peers = peers, .pending = self->config->nodes - 1};
+    const struct dialler_calls calls = {.greet = hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &probe};
+    uint32_t timeout_ms = request_timeout_ms ? request_timeout_ms / 2 + 1 : PROBE_DEFAULT_MS;
+    struct err ignored;
+    for (uint32_t node = 0; node < self->config->nodes; node++) {
+        peers[node] = (struct peer_result){.state = MCOMP__V1__PEER_STATE__INIT};
+        peers[node].state.node = node;
     }
-    await(attempts, count, patience_ns / 2, arena);
+    if (probe.pending == 0)
+        return true;
+    struct ev_loop *loop = ev_loop_new(EVFLAG_AUTO);
+    bool is_open = loop && dialler_open(&probe.dialler, self->config, LOOKUP_SERVERS, loop, HELLO_REPLY_BYTES, &calls, &ignored) == MCOMP_OK;
+    if (is_open)
+        run_probe(&probe, self->number, (timeout_ms < PROBE_MAX_MS ? timeout_ms : PROBE_MAX_MS) / 1000.);
+    dialler_close(&probe.dialler);
+    if (loop)
+        ev_loop_destroy(loop);
+    return is_open;
 }
 
 /* ---- this one ---- */
@@ -272,22 +185,17 @@ static void read_huge_pages(char text[HUGE_PAGES_BYTES])
 enum executed run_diagnose(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
-    struct attempt *attempts = arena_alloc(with->arena, node->config->nodes * sizeof *attempts);
+    struct peer_result *probed = arena_alloc(with->arena, node->config->nodes * sizeof *probed);
     Mcomp__V1__PeerState *peers[GRID_NODES_MAX];
     Mcomp__V1__DiagnoseResult result = MCOMP__V1__DIAGNOSE_RESULT__INIT;
     struct statvfs shm;
     struct rlimit files;
     char huge_pages[HUGE_PAGES_BYTES];
-    if (!attempts)
+    if (!probed || !probe_peers(node, probed, request->timeout_ms, with->arena))
         return reply_fail_memory(node, request, reply);
-    for (uint32_t peer = 0; peer < node->config->nodes; peer++) {
-        if (peer == node->number)
-            continue;
-        begin(&attempts[result.n_peers], node->config, peer);
-        peers[result.n_peers] = &attempts[result.n_peers].state;
-        result.n_peers++;
-    }
-    reach_all(attempts, result.n_peers, request->timeout_ms, with->arena);
+    for (uint32_t peer = 0; peer < node->config->nodes; peer++)
+        if (peer != node->number)
+            peers[result.n_peers++] = &probed[peer].state;
     result.peers = peers;
     if (statvfs(SHARED_MEMORY, &shm) == 0) {
         result.shared_memory_bytes = shm.f_blocks * shm.f_frsize;
