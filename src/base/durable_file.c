@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -14,7 +15,7 @@
 bool durable_file_sync_folder(const char *folder)
 {
     int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool ok = fd >= 0 && fsync(fd) == 0;
+    bool ok = fd >= 0 && (fsync(fd) == 0 || errno == EINVAL); /* EINVAL: this file system cannot sync directories */
     int reason = errno;
     if (fd >= 0)
         close(fd);
@@ -50,6 +51,26 @@ bool durable_file_make_folder(const char *folder)
     }
 }
 
+static int rename_without_replacing(const char *temporary, const char *path)
+{
+    int rc = renameat2(AT_FDCWD, temporary, AT_FDCWD, path, RENAME_NOREPLACE);
+    if (rc == 0 || (errno != EINVAL && errno != ENOSYS))
+        return rc;
+    if (access(path, F_OK) != 0) /* the file system lacks the flag; a racy check is the best that all of them support */
+        return rename(temporary, path);
+    errno = EEXIST;
+    return -1;
+}
+
+enum durable_result durable_file_publish(const char *temporary, const char *path, bool replace)
+{
+    char directory[PATH_BYTES];
+    if ((replace ? rename(temporary, path) : rename_without_replacing(temporary, path)) != 0)
+        return DURABLE_NOT_RENAMED;
+    snprintf(directory, sizeof directory, "%s", path);
+    return durable_file_sync_folder(dirname(directory)) ? DURABLE_OK : DURABLE_NOT_SYNCED;
+}
+
 static bool write_file(const char *path, const void *content, size_t bytes)
 {
     int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
@@ -74,7 +95,7 @@ enum mcomp_status durable_file_write(const char *folder, const char *name, const
     snprintf(temporary, sizeof temporary, "%s.tmp", path);
     if (!durable_file_make_folder(folder))
         return err_path(err, errno, folder, "cannot make the folder %s", folder);
-    if (write_file(temporary, content, bytes) && rename(temporary, path) == 0 && durable_file_sync_folder(folder))
+    if (write_file(temporary, content, bytes) && durable_file_publish(temporary, path, true) == DURABLE_OK)
         return MCOMP_OK;
     int reason = errno;
     (void)unlink(temporary);

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/durable_file.h"
 #include "base/file_permissions.h"
 #include "cli/output/out.h"
 
@@ -126,29 +127,11 @@ static enum mcomp_status write_draft(struct draft *draft, const struct issue_pem
 
 static enum mcomp_status publish(struct draft *draft, bool replace, struct err *err)
 {
-    int result = renameat2(AT_FDCWD, draft->temporary, AT_FDCWD, draft->path, replace ? 0 : RENAME_NOREPLACE);
-    if (result != 0 && errno == EINVAL) { /* some file systems cannot do that; link(2) replaces nothing either */
-        result = link(draft->temporary, draft->path);
-        if (result == 0)
-            unlink(draft->temporary);
-    }
-    if (result != 0 && errno == EEXIST)
+    enum durable_result result = durable_file_publish(draft->temporary, draft->path, replace);
+    draft->written = result == DURABLE_NOT_RENAMED;
+    if (result == DURABLE_NOT_RENAMED && errno == EEXIST)
         return err_set(err, MCOMP_ALREADY_EXISTS, "%s is there already", draft->path);
-    if (result != 0)
-        return err_path(err, errno, draft->path, "cannot give %s its name", draft->path);
-    draft->written = false;
-    return MCOMP_OK;
-}
-
-static void sync_folder(const char *path)
-{
-    char folder[CONFIG_PATH_BYTES];
-    snprintf(folder, sizeof folder, "%.*s", folder_bytes(path), path);
-    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return;
-    (void)fsync(fd);
-    close(fd);
+    return result == DURABLE_OK ? MCOMP_OK : err_path(err, errno, draft->path, "cannot give %s its name", draft->path);
 }
 
 static enum mcomp_status refuse_existing(const char *path, struct err *err)
@@ -179,9 +162,6 @@ enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct 
         unlink(certificate.temporary);
     if (secret.written)
         unlink(secret.temporary);
-    sync_folder(paths->cert);
-    if (key)
-        sync_folder(paths->key);
     return code;
 }
 

@@ -11,6 +11,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "base/durable_file.h"
 #include "base/file_permissions.h"
 #include "base/text.h"
 #include "base/units.h"
@@ -175,20 +176,6 @@ enum mcomp_status output_file_open(struct output_file *file, const char *path, u
     return reserve(file, expected, err);
 }
 
-static enum mcomp_status sync_folder(const struct output_file *file, struct err *err)
-{
-    char folder[PATH_MAX];
-    folder_of(file->path, folder);
-    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    enum mcomp_status status = MCOMP_OK;
-    if (fd < 0)
-        return path_error(err, errno, "open folder", folder);
-    if (fsync(fd) != 0 && errno != EINVAL) /* EINVAL: the file system cannot */
-        status = path_error(err, errno, "sync folder", folder);
-    close(fd);
-    return status;
-}
-
 enum mcomp_status output_file_sync(struct output_file *file, struct err *err)
 {
     if (fsync(file->fd) == 0)
@@ -226,17 +213,18 @@ enum mcomp_status output_file_commit(struct output_file *file, struct err *err)
         output_file_discard(file);
         return MCOMP_OK;
     }
-    if (file->in_place || rename(file->temporary, file->path) != 0) {
+    enum durable_result result = file->in_place ? DURABLE_NOT_RENAMED : durable_file_publish(file->temporary, file->path, true);
+    if (result == DURABLE_NOT_RENAMED) {
         /* A file that is mounted, or another user's in /tmp, cannot be replaced by another. */
         enum mcomp_status status = file->exists ? copy_into_place(file, err) : path_error(err, errno, "rename the temporary file to", file->path);
         output_file_discard(file);
         return status;
     }
-    int fd = file->fd;
+    enum mcomp_status status = result == DURABLE_OK ? MCOMP_OK : path_error(err, errno, "sync folder of", file->path);
+    if (close(file->fd) != 0 && status == MCOMP_OK)
+        status = path_error(err, errno, "close", file->path);
     file->fd = -1;
-    if (close(fd) != 0)
-        return path_error(err, errno, "close", file->path);
-    return sync_folder(file, err);
+    return status;
 }
 
 void output_file_discard(struct output_file *file)

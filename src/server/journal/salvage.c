@@ -121,7 +121,7 @@ static enum mcomp_status replace_journal(struct salvage *salvage, struct err *er
         code = segment_remove(salvage->config->grid, salvage->node, err);
     if (code == MCOMP_OK)
         code = link_old_file(salvage, err);
-    if (code == MCOMP_OK && (rename(copy_path, salvage->path) != 0 || !durable_file_sync_folder(directory)))
+    if (code == MCOMP_OK && durable_file_publish(copy_path, salvage->path, true) != DURABLE_OK)
         code = err_sys(err, errno, "replace the journal %s", salvage->path);
     if (code != MCOMP_OK) {
         (void)unlink(copy_path);

@@ -553,7 +553,7 @@ static enum mcomp_status give_name(struct journal *journal, const char *folder, 
 {
     char path[JOURNAL_PATH_BYTES];
     snprintf(path, sizeof path, "%s/%s", folder, name);
-    if (rename(journal->path, path) != 0 || !durable_file_sync_folder(folder))
+    if (durable_file_publish(journal->path, path, true) != DURABLE_OK)
         return err_sys(err, errno, "make the journal %s", path);
     memcpy(journal->path, path, sizeof path);
     return MCOMP_OK;

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
+#include "base/durable_file.h"
 #include "base/file_permissions.h"
 #include "storage/snapshot/format.h"
 #include "storage/snapshot/sink.h"
@@ -175,18 +176,6 @@ static char *join(const char *directory, const char *name, const char *suffix)
     return asprintf(&path, "%s/%s%s", directory, name, suffix) < 0 ? NULL : path;
 }
 
-static enum mcomp_status sync_directory(const char *directory, struct err *err)
-{
-    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return err_path(err, errno, directory, "cannot open directory %s", directory);
-    enum mcomp_status status = MCOMP_OK;
-    if (fsync(fd) != 0 && errno != EINVAL) /* EINVAL: the file system cannot */
-        status = err_sys(err, errno, "cannot sync directory %s", directory);
-    close(fd);
-    return status;
-}
-
 static enum mcomp_status make_directory(const char *directory, struct err *err)
 {
     if (mkdir(directory, 0700) != 0)
@@ -194,7 +183,7 @@ static enum mcomp_status make_directory(const char *directory, struct err *err)
     char *parent = join(directory, "..", "");
     if (!parent)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "not enough memory to make directory %s", directory);
-    enum mcomp_status status = sync_directory(parent, err);
+    enum mcomp_status status = durable_file_sync_folder(parent) ? MCOMP_OK : err_sys(err, errno, "cannot sync directory %s", parent);
     free(parent);
     return status;
 }
@@ -352,13 +341,11 @@ static enum mcomp_status complete(struct snapshot_writer *writer, Header *header
 /** Rename without replacing anything. */
 static enum mcomp_status publish(struct snapshot_writer *writer, struct err *err)
 {
-    int result = renameat2(AT_FDCWD, writer->temporary, AT_FDCWD, writer->path, RENAME_NOREPLACE);
-    if (result != 0 && (errno == EINVAL || errno == ENOSYS)) /* the file system cannot; names of rounds are unique anyway */
-        result = rename(writer->temporary, writer->path);
-    if (result != 0)
+    enum durable_result result = durable_file_publish(writer->temporary, writer->path, false);
+    writer->renamed = result != DURABLE_NOT_RENAMED;
+    if (!writer->renamed)
         return err_sys(err, errno, "cannot rename %s to %s", writer->temporary, writer->path);
-    writer->renamed = true;
-    return MCOMP_OK;
+    return result == DURABLE_OK ? MCOMP_OK : err_sys(err, errno, "cannot sync directory %s", writer->directory);
 }
 
 static void release(struct snapshot_writer *writer)
@@ -384,8 +371,6 @@ enum mcomp_status snapshot_writer_commit(struct snapshot_writer *writer, Header 
         status = err_sys(err, errno, "cannot sync %s (%" PRIu64 " bytes) to its disk", writer->temporary, writer->bytes);
     if (status == MCOMP_OK)
         status = publish(writer, err);
-    if (status == MCOMP_OK)
-        status = sync_directory(writer->directory, err);
     if (status != MCOMP_OK)
         return fail(writer, status);
     *bytes = writer->bytes;

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
+#include "base/durable_file.h"
 #include "base/file_permissions.h"
 #include "base/le.h"
 #include "server/council/raft/store_watermark.h"
@@ -81,11 +82,14 @@ enum mcomp_status store_file_append(struct store *store, struct err *err)
 enum mcomp_status store_file_replace(struct store *store, struct err *err)
 {
     size_t bytes = store->out.count;
-    int fd = openat(store->folder_fd, FILE_NAME_NEW, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0600);
+    char path[sizeof store->folder + sizeof FILE_NAME], temporary[sizeof store->folder + sizeof FILE_NAME_NEW];
+    snprintf(path, sizeof path, "%s/" FILE_NAME, store->folder);
+    snprintf(temporary, sizeof temporary, "%s/" FILE_NAME_NEW, store->folder);
+    int fd = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0600);
     int error = fd < 0 ? errno : write_frame(store, fd);
     if (!error) /* the new file may start with the same frame as the old one, and be shorter */
         error = store_watermark_write(store, 0);
-    if (!error && (renameat(store->folder_fd, FILE_NAME_NEW, store->folder_fd, FILE_NAME) != 0 || fsync(store->folder_fd) != 0))
+    if (!error && durable_file_publish(temporary, path, true) != DURABLE_OK)
         error = errno;
     if (!error) {
         memcpy(&store->first_frame, store->out.at, FRAME_HEADER);
@@ -95,7 +99,7 @@ enum mcomp_status store_file_replace(struct store *store, struct err *err)
     if (error) {
         if (fd >= 0)
             close(fd);
-        (void)unlinkat(store->folder_fd, FILE_NAME_NEW, 0);
+        (void)unlink(temporary);
         return err_sys(err, error, "cannot write %s/" FILE_NAME, store->folder);
     }
     if (store->fd >= 0)
