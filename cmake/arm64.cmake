@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Programs for 64-bit ARM, made and tested on another processor: test/arm64/run uses this. MCOMP_SYSROOT has Debian's arm64 libraries.
+# Programs for 64-bit ARM, made and tested on another processor: test/platform/arm64/run uses this. MCOMP_SYSROOT has Debian's arm64 libraries.
 set(CMAKE_SYSTEM_NAME Linux)
 set(CMAKE_SYSTEM_PROCESSOR aarch64)
 set(CMAKE_LIBRARY_ARCHITECTURE aarch64-linux-gnu)

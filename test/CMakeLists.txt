@@ -9,6 +9,14 @@ endif()
 
 add_custom_target(unit_tests) # the programs of all
 
+# mcomp_label_by_directory(TEST FILE): labels the test with the file's directory below test/, such as unit/core/txn.
+function(mcomp_label_by_directory test file)
+  get_filename_component(path ${file} ABSOLUTE)
+  get_filename_component(directory ${path} DIRECTORY)
+  file(RELATIVE_PATH label ${PROJECT_SOURCE_DIR}/test ${directory})
+  set_tests_properties(${test} PROPERTIES LABELS ${label})
+endfunction()
+
 # mcomp_unit_test(NAME SOURCES... LINK LIBS...): one cmocka program, run by ctest as unit-NAME.
 function(mcomp_unit_test name)
   cmake_parse_arguments(UNIT "" "" "LINK" ${ARGN})
@@ -20,7 +28,8 @@ function(mcomp_unit_test name)
   endif()
   add_dependencies(unit_tests test_${name})
   add_test(NAME unit-${name} COMMAND test_${name})
-  set_tests_properties(unit-${name} PROPERTIES TIMEOUT 900 LABELS unit)
+  set_tests_properties(unit-${name} PROPERTIES TIMEOUT 900)
+  mcomp_label_by_directory(unit-${name} ${ARGV1})
 endfunction()
 
 option(MCOMP_MUCH_SHARED_MEMORY "/dev/shm has room for all tests that run at once" OFF)
@@ -32,39 +41,31 @@ function(mcomp_needs_shared_memory)
   endif()
 endfunction()
 
-# mcomp_expect_all_tests(PREFIX): each test_NAME.py of the current folder must be run, as PREFIX-NAME, or one that was forgotten would fail unseen.
+# mcomp_expect_all_tests(PREFIX): each test_NAME.py below this directory must be run, as PREFIX-NAME, or one that was forgotten would fail unseen.
 function(mcomp_expect_all_tests prefix)
-  file(GLOB files CONFIGURE_DEPENDS test_*.py)
+  file(GLOB_RECURSE files CONFIGURE_DEPENDS test_*.py)
   foreach(file ${files})
     get_filename_component(name ${file} NAME_WE)
     string(REGEX REPLACE "^test_" "${prefix}-" name ${name})
     if(NOT MCOMP_SANITIZE AND NOT TEST ${name})
-      message(FATAL_ERROR "no test runs ${file}: add it to the CMakeLists.txt beside it")
+      message(FATAL_ERROR "no test runs ${file}: add it to the CMakeLists.txt of ${CMAKE_CURRENT_SOURCE_DIR}")
     endif()
   endforeach()
 endfunction()
 
 # Where a program has one thread only, ThreadSanitizer has nothing to find.
-set(units base link segment copies server snapd client nbdkit)
-set(parts integration bank history consensus)
+set(parts unit/base unit/net/link unit/storage/segment unit/client unit/server unit/snapd unit/nbdkit
+  integration faults/bank faults/history faults/consensus cli clients platform/nbdkit)
 if(NOT MCOMP_SANITIZE STREQUAL thread)
-  list(APPEND units config secure daemon wire journal structures txn locks council snapshot recover region cli)
-  list(APPEND parts snapshot simulation vectors)
+  list(APPEND parts unit/config unit/net/tls unit/net/daemon unit/net/wire unit/core/txn unit/core/locks unit/core/council unit/core/snapshot
+    unit/core/regions unit/core/structures unit/storage/journal unit/storage/snapshot unit/cli faults/simulation compat/snapshot compat/vectors)
 endif()
-foreach(part ${units})
-  if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/unit/${part}/CMakeLists.txt)
-    add_subdirectory(unit/${part})
-  endif()
-endforeach()
-list(APPEND parts cli clients nbdkit)
 if(MCOMP_SANITIZE MATCHES address)
   list(APPEND parts fuzz) # its corpus
 endif()
 if(NOT MCOMP_SANITIZE) # the same in every build
-  list(APPEND parts litmus proto docs bench web)
+  list(APPEND parts faults/litmus compat/proto docs bench platform/web)
 endif()
 foreach(part ${parts})
-  if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${part}/CMakeLists.txt)
-    add_subdirectory(${part})
-  endif()
+  add_subdirectory(${part})
 endforeach()

@@ -180,7 +180,7 @@ func Describe(status *mcomppb.StatusResult, header *snapshotpb.Header) (string, 
 	p.check("program")
 	p.run("program", "go", "mod", "vendor")
 	for _, mode := range []string{"mod", "vendor"} {
-		if out := p.run("program", "go", "run", "-mod="+mode, ".", here+"/../../test/golden/snapshot-v1.mcsnap"); out != "all is well\n" {
+		if out := p.run("program", "go", "run", "-mod="+mode, ".", here+"/../../test/compat/golden/snapshot-v1.mcsnap"); out != "all is well\n" {
 			t.Error(out)
 		}
 	}

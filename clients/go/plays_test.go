@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 )
 
-// What this client can do, in the words of test/vectors/README.md.
+// What this client can do, in the words of test/compat/vectors/README.md.
 const abilities = "adds_once retry_reads retry_busy reports_broken keeps_connection multi status multi_splits pipelining timeouts transactions " +
 	"takes_farewell retry_writes"
 

@@ -96,7 +96,7 @@ func TestSnapshots(t *testing.T) {
 func TestRestoreRegionsOfAnotherGrid(t *testing.T) {
 	g := open(t, "")
 	ctx := patient(t)
-	path, err := filepath.Abs("../../test/golden/snapshot-regions.mcsnap")
+	path, err := filepath.Abs("../../test/compat/golden/snapshot-regions.mcsnap")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func TestRestoreRegionsOfAnotherGrid(t *testing.T) {
 func TestRestoreInTwoRuns(t *testing.T) {
 	g := open(t, "")
 	ctx := patient(t)
-	snapshot, err := OpenSnapshot("../../test/golden/snapshot-v1.mcsnap")
+	snapshot, err := OpenSnapshot("../../test/compat/golden/snapshot-v1.mcsnap")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,7 +193,7 @@ func TestRestoreInTwoRuns(t *testing.T) {
 func TestRestoreOutlivesServers(t *testing.T) {
 	g := open(t, "")
 	ctx := patient(t)
-	snapshot, err := OpenSnapshot("../../test/golden/snapshot-v1.mcsnap")
+	snapshot, err := OpenSnapshot("../../test/compat/golden/snapshot-v1.mcsnap")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -112,7 +112,7 @@ func TestPlayVectorsWithTLS(t *testing.T) {
 	playVectors(t, strings.Replace(abilities, "timeouts", "", 1), "--tls")
 }
 
-// test/vectors/untrusted.py has what can be wrong with certificates, and what must be said of it.
+// test/compat/vectors/untrusted.py has what can be wrong with certificates, and what must be said of it.
 func TestUntrusted(t *testing.T) {
 	host, err := startHelper(vectors + "/untrusted.py")
 	if err != nil {

@@ -23,9 +23,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-const vectors = "../../test/vectors"
+const vectors = "../../test/compat/vectors"
 
-// load reads the cases of a file of conformance vectors, whose form test/vectors/README.md tells.
+// load reads the cases of a file of conformance vectors, whose form test/compat/vectors/README.md tells.
 func load[T any](t *testing.T, name string) []T {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(vectors, name))

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Connection strings: mcomp://HOST:PORT,HOST:PORT/GRID?timeout=10s. docs/configuration.md describes them, test/vectors/url.json has cases. */
+/** Connection strings: mcomp://HOST:PORT,HOST:PORT/GRID?timeout=10s. docs/configuration.md describes them, test/compat/vectors/url.json has cases. */
 #ifndef CONFIG_URL_H
 #define CONFIG_URL_H
 

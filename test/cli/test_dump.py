@@ -10,7 +10,7 @@ import case
 from grid import Grid
 
 K = 1 << 20
-GOLDEN = os.path.join(TOP, "test", "golden", "snapshot-v1.mcsnap")
+GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
 
 
 class Dump(unittest.TestCase):

@@ -19,7 +19,7 @@ from grid import Grid, neighbours, program
 from test_completion import commands
 from waiting import wait_for_end
 
-GOLDEN = os.path.join(TOP, "test", "golden", "snapshot-v1.mcsnap")
+GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
 PAGES = os.path.join(TOP, "docs", "man")
 TEXTS = {"sessions.jsonl": '{"key": "ana", "value": {"cart": [3, 7]}}\n', "prices.csv": "product,price\napple,0.3\n", "users.json": '{"id": "ana"}\n'}
 SNAPSHOTS = ("snapshots/demo-00000100-20260203T101112Z.mcsnap", "backup/demo-00000100-20260203T101112Z.mcsnap", "yesterday.mcsnap", "today.mcsnap")

@@ -13,7 +13,7 @@ from exact import as_strings
 from grid import Grid
 from test_completion import commands
 
-GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "golden", "snapshot-v1.mcsnap")
+GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat", "golden", "snapshot-v1.mcsnap")
 GOLDEN_JSON = os.path.join(os.path.dirname(GOLDEN), "json-0.1.json")
 WITHOUT = {"dump", "completion", "lock", "serve", "web"}  # no JSON, none, that of another command, and until a signal comes
 # What a number of 32 bits holds, by its meaning.

@@ -14,7 +14,7 @@ from exact import plain
 from grid import Grid, Port
 from waiting import idle
 
-GOLDEN = os.path.join(TOP, "test", "golden", "snapshot-v1.mcsnap")
+GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
 K = 1 << 20
 ESCAPE = "\x1b["
 

@@ -21,7 +21,7 @@ from snapshots import SCHEMA, Exchange, File, directory, files, late, take
 from waiting import wait_until
 from wire import decode, encode, frame, take_varint
 
-GOLDEN = os.path.join(TOP, "test", "golden", "snapshot-v1.mcsnap")
+GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
 GOLDEN_NAME = "demo-00001200-20260203T101112Z.mcsnap"
 GOLDEN_K, GOLDEN_NODES = 274432, 3
 HEADER_BYTES = 4096

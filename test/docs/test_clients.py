@@ -50,14 +50,14 @@ class Clients(unittest.TestCase):
             self.assertEqual(grid.mcomp("read", (1 << 20) - 2, 5).stdout, b"hello")
 
     def test_the_player_lists_cases(self):
-        _, printed = self.run_commands(re.search(r"^```console\n(\$ python3 test/vectors/player.*?)^```$", PAGE, re.S | re.M).group(1), TOP)
+        _, printed = self.run_commands(re.search(r"^```console\n(\$ python3 test/compat/vectors/player.*?)^```$", PAGE, re.S | re.M).group(1), TOP)
         self.assertIn("\nwrite_end\n", printed)
         self.assertNotIn("\nread_again_after_end\n", printed)
 
     def test_cases_that_are_named_exist(self):
         known = set()
         for name in NAMED:
-            with open(os.path.join(TOP, "test", "vectors", name + ".json"), encoding="utf-8") as file:
+            with open(os.path.join(TOP, "test", "compat", "vectors", name + ".json"), encoding="utf-8") as file:
                 known |= {one["name"] for one in json.load(file)["cases"]}
         text = PAGE[PAGE.index("## Frames"):PAGE.index("## Existing clients")]
         cells = re.findall(r"\| ([^|]*) \|$|\(((?:`[a-z0-9_*]+`(?:, )?)+)\)", text, re.M)  # the last of each row, and lists in parentheses

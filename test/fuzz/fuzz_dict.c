@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/le.h"
-#include "unit/structures/region.h"
+#include "unit/core/structures/region.h"
 
 #define REGION_BYTES (4u * DICT_BLOCK_BYTES) /* one for the table, and three blocks */
 #define COMMAND_BYTES 6u

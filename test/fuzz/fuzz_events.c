@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/le.h"
-#include "unit/structures/event_log.h"
+#include "unit/core/structures/event_log.h"
 
 #define REGION_BYTES (4u * DICT_BLOCK_BYTES) /* one for the head, and three blocks */
 #define COMMAND_BYTES 6u

@@ -1,39 +1,39 @@
 # SPDX-License-Identifier: Apache-2.0
 # Real processes on this machine. The tests need Python and nothing besides its standard library.
-add_executable(hammer hammer.c hammer_records.c hammer_concurrent.c)
+add_executable(hammer data/hammer.c data/hammer_records.c data/hammer_concurrent.c)
 target_link_libraries(hammer PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
-add_executable(transfers transfers.c)
+add_executable(transfers txn/transfers.c)
 target_link_libraries(transfers PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
-add_executable(outage outage.c)
+add_executable(outage replication/outage.c)
 target_link_libraries(outage PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
-add_executable(region_steps region_steps.c)
+add_executable(region_steps regions/region_steps.c)
 target_link_libraries(region_steps PRIVATE mcomp_client mcomp_flags)
 target_link_options(region_steps PRIVATE -Wl,--wrap=mcomp_txn_commit)
 
-add_executable(region_user region_user.c)
+add_executable(region_user regions/region_user.c)
 target_link_libraries(region_user PRIVATE mcomp_client mcomp_flags)
 
-add_executable(dict_reader dict_reader.c)
+add_executable(dict_reader structures/dict_reader.c)
 target_link_libraries(dict_reader PRIVATE mcomp_client mcomp_flags Threads::Threads)
-add_executable(dict_user dict_user.c)
+add_executable(dict_user structures/dict_user.c)
 target_link_libraries(dict_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
-add_executable(jobs_user jobs_user.c)
+add_executable(jobs_user structures/jobs_user.c)
 target_link_libraries(jobs_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
-add_executable(log_user log_user.c)
+add_executable(log_user structures/log_user.c)
 target_link_libraries(log_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
-add_executable(together_user together_user.c)
+add_executable(together_user structures/together_user.c)
 target_link_libraries(together_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
-add_executable(lock_steps lock_steps.c)
+add_executable(lock_steps locks/lock_steps.c)
 target_link_libraries(lock_steps PRIVATE mcomp_client mcomp_flags)
 
-add_executable(council_steps council_steps.c)
+add_executable(council_steps replication/council_steps.c)
 target_link_libraries(council_steps PRIVATE mcomp_server mcomp_flags)
 
 # Preloaded into daemons: never instrumented, it is there before any run-time library is.
@@ -44,7 +44,7 @@ foreach(preloaded clock_shift weak_disk)
   target_link_options(${preloaded} PRIVATE -fno-sanitize=all)
 endforeach()
 
-# mcomp_integration_test(NAME SECONDS [address] [thread]): test_NAME.py of the current folder, run by ctest as integration-NAME. It cleans up shortly before its
+# mcomp_integration_test(NAME SECONDS [address] [thread]): test_NAME.py below this directory, run by ctest as integration-NAME. It cleans up shortly before its
 # time is over. It runs with the released code, and under the sanitizers that can find something there which no other test shows them:
 #   address  AddressSanitizer and UBSan: unusual requests, answers, files, settings and errors
 #   thread   ThreadSanitizer: many clients at once, connections that end at any moment, and each thread of docs/architecture.md
@@ -58,8 +58,10 @@ function(mcomp_integration_test name seconds)
     return()
   endif()
   math(EXPR own_seconds "${seconds} - 30")
-  add_test(NAME integration-${name} COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_${name}.py)
-  set_tests_properties(integration-${name} PROPERTIES TIMEOUT ${seconds} LABELS integration COST 10 SKIP_RETURN_CODE 77
+  file(GLOB_RECURSE script test_${name}.py)
+  add_test(NAME integration-${name} COMMAND ${MCOMP_PYTHON} ${script})
+  mcomp_label_by_directory(integration-${name} ${script})
+  set_tests_properties(integration-${name} PROPERTIES TIMEOUT ${seconds} COST 10 SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=${own_seconds};PYTHONDONTWRITEBYTECODE=1")
 endfunction()
 
@@ -131,8 +133,10 @@ mcomp_integration_test(names 1800 address)
 # mcomp_some_integration_tests(NAME FILE TLS WORDS...): of test_FILE.py those tests whose names contain one of the words, as integration-NAME.
 function(mcomp_some_integration_tests name file tls)
   list(TRANSFORM ARGN PREPEND "-k")
-  add_test(NAME integration-${name} COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_${file}.py ${ARGN})
-  set_tests_properties(integration-${name} PROPERTIES TIMEOUT 1800 LABELS integration COST 10
+  file(GLOB_RECURSE script test_${file}.py)
+  add_test(NAME integration-${name} COMMAND ${MCOMP_PYTHON} ${script} ${ARGN})
+  mcomp_label_by_directory(integration-${name} ${script})
+  set_tests_properties(integration-${name} PROPERTIES TIMEOUT 1800 COST 10
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=1770;MCOMP_TEST_TLS=${tls};PYTHONDONTWRITEBYTECODE=1")
 endfunction()
 

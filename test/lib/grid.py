@@ -33,7 +33,7 @@ PROGRAMS = {"mcompd": "src/server/mcompd", "mcomp-snapd": "src/snapd/mcomp-snapd
             "scenario_runner": "test/clients/scenario_runner", "under_faults": "test/clients/under_faults", "across_nodes": "test/clients/across_nodes",
             "together_user": "test/integration/together_user",
             "council_steps": "test/integration/council_steps",
-            "calls": "test/vectors/calls", "parts": "test/vectors/parts", "voter": "test/consensus/voter"}
+            "calls": "test/compat/vectors/calls", "parts": "test/compat/vectors/parts", "voter": "test/faults/consensus/voter"}
 
 
 def program(name):

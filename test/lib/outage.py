@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Clients that never stop, and notice how long nobody answers: test/integration/outage.c."""
+"""Clients that never stop, and notice how long nobody answers: test/integration/replication/outage.c."""
 import re
 import subprocess
 from typing import Self

@@ -187,7 +187,7 @@ func ExampleError() {
 
 // What the grid had at the instant of a snapshot.
 func ExampleOpenSnapshot() {
-	snapshot, err := mcomp.OpenSnapshot("../../../test/golden/snapshot-v1.mcsnap")
+	snapshot, err := mcomp.OpenSnapshot("../../../test/compat/golden/snapshot-v1.mcsnap")
 	if err != nil {
 		log.Fatal(err)
 	}

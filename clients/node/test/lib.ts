@@ -20,7 +20,7 @@ const [, PARTS] = /LATE = re\.compile\(([^]*?)\)\n/.exec(readFileSync(join(SOURC
 export const LATE = new RegExp([...PARTS!.matchAll(/r"([^"]*)"/g)].map(([, part]) => part).join(""));
 
 export function vectors<Case>(name: string): Case[] {
-    return (JSON.parse(readFileSync(join(SOURCE, "test", "vectors", name), "utf8")) as {cases: Case[]}).cases;
+    return (JSON.parse(readFileSync(join(SOURCE, "test", "compat", "vectors", name), "utf8")) as {cases: Case[]}).cases;
 }
 
 /** Bytes as the vectors write them: "00*4096+ff". */

@@ -72,7 +72,7 @@ describe("the package for npm", () => {
 
     test("runs the examples of the README as they stand", () => TestGrid.with({nodes: 3, snapd: true, segment_size: "4MiB"}, async ({config}) => {
         mkdirSync(join(user.folder, "snapshots"));
-        cpSync(join(SOURCE, "test", "golden", "snapshot-v1.mcsnap"), join(user.folder, "snapshots", "demo-00000100-20260203T101112Z.mcsnap"));
+        cpSync(join(SOURCE, "test", "compat", "golden", "snapshot-v1.mcsnap"), join(user.folder, "snapshots", "demo-00000100-20260203T101112Z.mcsnap"));
         const all = examples();
         assert.equal(all.length, 10);
         for (const program of all) {

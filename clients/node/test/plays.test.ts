@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The conformance vectors that are plays: calls to scripted nodes, which test/vectors/player.py plays.
+// The conformance vectors that are plays: calls to scripted nodes, which test/compat/vectors/player.py plays.
 import {toJson} from "@bufbuild/protobuf";
 import assert from "node:assert/strict";
 import {after, before, describe, test} from "node:test";
@@ -110,7 +110,7 @@ for (const [file, have, ...options] of [["exchanges.json", HAVE], ["transactions
     ["transactions.json", WITHOUT_WAITING, "--tls"]] as [string, string[], ...string[]][]) {
     describe([file, ...options].join(" "), () => {
         let player: Program;
-        before(() => { player = new Program("test/vectors/player.py", `test/vectors/${file}`, "-", ...options); });
+        before(() => { player = new Program("test/compat/vectors/player.py", `test/compat/vectors/${file}`, "-", ...options); });
         after(() => player.end());
         for (const {name, needs = []} of vectors<Play>(file).filter((one) => (one.needs ?? []).every((need) => have.includes(need)))) {
             test(name, async () => {

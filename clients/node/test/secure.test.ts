@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a client must notice and explain when one side does not trust the other: test/vectors/untrusted.py has the cases.
+// What a client must notice and explain when one side does not trust the other: test/compat/vectors/untrusted.py has the cases.
 import assert from "node:assert/strict";
 import {readFileSync, writeFileSync} from "node:fs";
 import {join} from "node:path";
@@ -15,7 +15,7 @@ test("a certificate that is needed to find a grid by its address is asked for", 
 });
 
 test("whoever cannot be trusted is named, with a remedy", async () => {
-    const host = new Program("test/vectors/untrusted.py");
+    const host = new Program("test/compat/vectors/untrusted.py");
     for (const {name, config, environment, contains} of await host.hear() as Case[]) {
         Object.assign(process.env, environment);
         const error = await failure((async () => {

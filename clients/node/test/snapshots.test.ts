@@ -55,7 +55,7 @@ async function isTakenAndRestored(grid: Grid, servers: TestGrid): Promise<void> 
 }
 
 async function isRestoredFromAnotherGrid(grid: Grid): Promise<void> {
-    const file = await SnapshotFile.open(join(SOURCE, "test", "golden", "snapshot-v1.mcsnap")), wanted = await file.read(0, file.size);
+    const file = await SnapshotFile.open(join(SOURCE, "test", "compat", "golden", "snapshot-v1.mcsnap")), wanted = await file.read(0, file.size);
     await grid.write(0, randomBytes(2 * MIB));
     await isCut(file, 7);
     await grid.restoreSnapshot(file);
@@ -65,7 +65,7 @@ async function isRestoredFromAnotherGrid(grid: Grid): Promise<void> {
 
 /** Regions keep their names, and their directory is where the command line puts it. */
 async function keepsRegions(grid: Grid, servers: TestGrid): Promise<void> {
-    const path = join(SOURCE, "test", "golden", "snapshot-regions.mcsnap");
+    const path = join(SOURCE, "test", "compat", "golden", "snapshot-regions.mcsnap");
     await grid.write(0, randomBytes(2 * MIB));
     assert.equal((await grid.restoreSnapshot(path)).regionsLost, undefined);
     assert.deepEqual((await grid.regions()).map(({name}) => name), ["jobs", "prices", "last"]);

@@ -118,7 +118,7 @@ interface ConfigCase { name: string; file: string; error: {line: number; contain
 describe("config.json", () => {
     for (const {name, file, error, ok, client = ok} of vectors<ConfigCase>("config.json")) {
         test(name, async () => {
-            const path = join(SOURCE, "test", "vectors", file);
+            const path = join(SOURCE, "test", "compat", "vectors", file);
             if (!client) {
                 await assert.rejects(loadConfig(path), hasStatus("INVALID_ARGUMENT", `${path}:${error.line}: `, ...error.contains));
                 return;
@@ -180,7 +180,7 @@ async function checkSnapshot(file: SnapshotFile, {header, ranges = [], out_of_ra
 describe("snapshot.json", () => {
     for (const one of vectors<SnapshotCase>("snapshot.json")) {
         test(one.name, async () => {
-            const path = join(SOURCE, "test", "vectors", one.file);
+            const path = join(SOURCE, "test", "compat", "vectors", one.file);
             let file: SnapshotFile;
             try {
                 file = await SnapshotFile.open(path);

@@ -7,7 +7,7 @@ import signal
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
-VECTORS = ROOT / "test" / "vectors"
+VECTORS = ROOT / "test" / "compat" / "vectors"
 PACKAGE = ROOT / "clients" / "python"
 sys.path[:0] = [str(PACKAGE), str(ROOT / "test" / "lib"), str(VECTORS)]
 

@@ -238,7 +238,7 @@ class Arrays(unittest.TestCase):
             whole = grid.array(0, 3 * K)
             for value in 1, 2:
                 whole[...] = value
-            grid.restore_snapshot(support.ROOT / "test" / "golden" / "snapshot-regions.mcsnap")  # which has names
+            grid.restore_snapshot(support.ROOT / "test" / "compat" / "golden" / "snapshot-regions.mcsnap")  # which has names
             self.assertRaisesRegex(mcomp.FailedPrecondition, "would overwrite them", whole.__setitem__, ..., 3)
             self.assertEqual(grid.region("last").read(0, 4), b"last")
 

@@ -81,7 +81,7 @@ class Snapshots(unittest.TestCase):
 
     def test_of_another_grid(self) -> None:
         self.grid.write(0, os.urandom(2 * K))
-        with mcomp.Snapshot(support.ROOT / "test" / "golden" / "snapshot-v1.mcsnap") as snapshot:
+        with mcomp.Snapshot(support.ROOT / "test" / "compat" / "golden" / "snapshot-v1.mcsnap") as snapshot:
             wanted = snapshot.read(0, snapshot.size)
             self.assertLess(snapshot.size, 2 * K)
             self.grid.restore_snapshot(snapshot)
@@ -91,7 +91,7 @@ class Snapshots(unittest.TestCase):
 
     def test_regions_of_another_grid(self) -> None:
         """They keep their names, and their directory is where the command line puts it."""
-        path = support.ROOT / "test" / "golden" / "snapshot-regions.mcsnap"
+        path = support.ROOT / "test" / "compat" / "golden" / "snapshot-regions.mcsnap"
         self.addCleanup(self.grid.write, 0, bytes(2 * K))
         self.grid.write(0, os.urandom(2 * K))
         self.grid.restore_snapshot(path)

@@ -23,7 +23,7 @@ MIB = 1 << 20
 
 class Vectors(unittest.TestCase):
     def test_the_part_of_a_key(self) -> None:
-        for case in json.loads((support.ROOT / "test" / "vectors" / "dictionaries.json").read_text(encoding="utf-8"))["cases"]:
+        for case in json.loads((support.ROOT / "test" / "compat" / "vectors" / "dictionaries.json").read_text(encoding="utf-8"))["cases"]:
             names = [f"dict-{number}/{case['dictionary']}" if number else f"dict/{case['dictionary']}" for number in range(case["parts"])]
             first, *later = [Place(RegionInfo(name, 0, MIB), 1) for name in names]
             first.later = later

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The conformance vectors of test/vectors, whose README.md says what they mean."""
+"""The conformance vectors of test/compat/vectors, whose README.md says what they mean."""
 import asyncio
 import concurrent.futures
 import dataclasses

@@ -9,8 +9,13 @@ target_link_libraries(test_client_fixture PUBLIC mcomp_client PRIVATE mcomp_flag
 target_include_directories(test_client_fixture PUBLIC ${PROJECT_SOURCE_DIR}/test)
 target_link_options(test_client_fixture INTERFACE -Wl,--wrap=clock_gettime,--wrap=timerfd_settime)
 
-foreach(part calls timeouts faults connect processes queue threads memory restore trace txn_queueing txn txn_faults)
+foreach(part calls timeouts faults processes queue threads memory trace)
   mcomp_unit_test(client_${part} test_${part}.c LINK test_client_fixture)
+endforeach()
+mcomp_unit_test(client_connect conn/test_connect.c LINK test_client_fixture)
+mcomp_unit_test(client_restore admin/test_restore.c LINK test_client_fixture)
+foreach(part txn_queueing txn txn_faults)
+  mcomp_unit_test(client_${part} txn/test_${part}.c LINK test_client_fixture)
 endforeach()
 target_link_options(test_client_connect PRIVATE -Wl,--wrap=config_resolve)
 target_link_options(test_client_processes PRIVATE -Wl,--wrap=config_resolve)
@@ -20,5 +25,5 @@ target_link_options(test_client_memory PRIVATE -Wl,--wrap=malloc,--wrap=calloc,-
 if(NOT MCOMP_SANITIZE AND NOT CMAKE_CROSSCOMPILING)
   add_test(NAME unit-client_install
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/install_test.sh ${PROJECT_BINARY_DIR} ${CMAKE_C_COMPILER})
-  set_tests_properties(unit-client_install PROPERTIES TIMEOUT 900 LABELS unit)
+  set_tests_properties(unit-client_install PROPERTIES TIMEOUT 900 LABELS unit/client)
 endif()

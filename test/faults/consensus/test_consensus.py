@@ -1,0 +1,561 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Voters of the council as processes: whatever happens to them, all come to read the same list, and nothing that was adopted is lost."""
+import contextlib
+import os
+import random
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+from certificates import Authority  # noqa: E402
+from grid import SANITIZER_MARKS, Port, program  # noqa: E402
+from pairs import Cable  # noqa: E402
+from waiting import PATIENCE_S, idle, wait_for_end, wait_until  # noqa: E402
+from wire import Connection, frame, request  # noqa: E402
+
+MAY_MOUNT = subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode == 0
+
+
+class Voter:
+    """A process of test/faults/consensus/voter.c."""
+
+    def __init__(self, council: "Council", node: int, launcher: tuple[str, ...] = ()) -> None:
+        command = [*launcher, program("voter"), council.config(node), str(node), council.folder(node), str(council.ports[node].number)]
+        with open(council.path(f"voter-{node}.err"), "ab") as errors:
+            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, text=True)
+        self.leader: str | None = None
+        self.answers: list[str] = []
+        self.changed = threading.Condition()
+        self.reader = threading.Thread(target=self._read, daemon=True)
+        self.reader.start()
+
+    def _read(self) -> None:
+        for line in self.process.stdout:
+            with self.changed:
+                if line.startswith("leader "):
+                    self.leader = line.split()[1]
+                else:
+                    self.answers.append(line.rstrip("\n"))
+                self.changed.notify_all()
+
+    def ask(self, command: str) -> str:
+        with self.changed:
+            self.process.stdin.write(command + "\n")
+            self.process.stdin.flush()
+            if not self.changed.wait_for(lambda: self.answers, PATIENCE_S):
+                raise AssertionError(f"no answer to {command}")
+            return self.answers.pop(0)
+
+    def entries(self) -> list[str]:
+        return self.ask("list").split()[1:]
+
+    def end(self) -> int:
+        """Close it in order."""
+        with contextlib.suppress(OSError):
+            self.process.stdin.close()
+        code = wait_for_end(self.process)
+        self.reader.join()
+        self.process.stdout.close()
+        return code
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+        self.reader.join()
+        with contextlib.suppress(OSError):
+            self.process.stdin.close()
+        self.process.stdout.close()
+
+
+class Council:
+    """Voters on this machine, which reach each other through cables."""
+
+    def __init__(self, voters: int, nodes: int | None = None, tls: bool = False, start: bool = True) -> None:
+        self.nodes = nodes or voters
+        self.top = tempfile.mkdtemp(prefix="mcomp-council-")
+        self.ports = [Port() for _ in range(voters)]
+        self.cables = {(a, b): Cable(self.ports[b].number) for a in range(voters) for b in range(voters) if a != b}
+        self.voters: dict[int, Voter] = {}
+        self.count = 0
+        self.tls = tls
+        if tls:
+            self.authority = Authority(self.path("tls"), "council")
+            for node in range(voters):
+                self.authority.node(node)
+        for node in range(voters):
+            self._write_config(node)
+        if start:
+            self.start(*range(voters))
+
+    def _write_config(self, node: int) -> None:
+        """Its own address is not used; those of the others are where its cables begin."""
+        with open(self.config(node), "w", encoding="utf-8") as file:
+            file.write(f'grid = "council"  segment_size = "1MiB"  nodes = {self.nodes}\n')
+            if self.tls:
+                file.write("security { }\n")
+            for other in range(self.nodes):
+                port = self.cables[node, other].number if (node, other) in self.cables else 1 + other
+                file.write(f'node {other} {{ address = "127.0.0.1:{port}" }}\n')
+
+    def path(self, name: str) -> str:
+        return os.path.join(self.top, name)
+
+    def config(self, node: int) -> str:
+        return self.path(f"{node}.cfg")
+
+    def folder(self, node: int) -> str:
+        return self.path(f"state/{node}")
+
+    def start(self, *nodes: int) -> None:
+        for node in nodes:
+            self.voters[node] = Voter(self, node)
+
+    def kill(self, node: int) -> None:
+        self.voters.pop(node).kill()
+
+    def end(self, node: int) -> int:
+        return self.voters.pop(node).end()
+
+    def forget(self, node: int) -> None:
+        shutil.rmtree(self.folder(node))
+
+    def hold(self, node: int, still: bool) -> None:
+        """Nothing passes between a voter and the others, and nobody is told; or all passes again."""
+        for ends, cable in self.cables.items():
+            if node in ends:
+                (cable.passes.clear if still else cable.passes.set)()
+
+    def leader(self, *among: int) -> int:
+        """Wait until all of these agree on who leads, and it is one of them."""
+        def agreed() -> list[str]:
+            said = {self.voters[node].leader for node in among or self.voters}
+            return [name for name in said if len(said) == 1 and name not in (None, "none") and int(name) in (among or self.voters)]
+        return int(wait_until(agreed, what="a leader")[0])
+
+    def add(self, count: int, *among: int) -> list[str]:
+        """Request entries until they are in the list of whoever leads, one after the other."""
+        made = []
+        for _ in range(count):
+            self.count += 1
+            text = f"e{self.count}"
+
+            def adopted(text: str = text) -> bool:
+                leader = self.voters[self.leader(*among)]
+                if leader.ask(f"request {text}") == "refused":
+                    return False
+                deadline = time.monotonic() + 2
+                while time.monotonic() < deadline:
+                    if text in leader.entries():
+                        return True
+                return False
+            wait_until(adopted, what=text)
+            made.append(text)
+        return made
+
+    def check_same(self, *wanted: str) -> list[str]:
+        """All come to have the same list, with all of these in this order; requests that were repeated may be there twice."""
+        def same() -> list[list[str]]:
+            lists = [voter.entries() for voter in self.voters.values()]
+            return lists[:1] if all(entries == lists[0] for entries in lists) and set(wanted) <= set(lists[0]) else []
+        entries = wait_until(same, what="the same list everywhere")[0]
+        first = [entries.index(text) for text in wanted]
+        if first != sorted(first):
+            raise AssertionError(f"{wanted} are in another order: {entries}")
+        return entries
+
+    def log(self) -> str:
+        text = ""
+        for name in sorted(os.listdir(self.top)):
+            if name.endswith(".err"):
+                with open(self.path(name), encoding="utf-8", errors="replace") as file:
+                    text += f"{name}:\n{file.read()}"
+        return text
+
+    def __enter__(self) -> "Council":
+        return self
+
+    def __exit__(self, kind, *_) -> None:
+        for cable in self.cables.values():
+            cable.passes.set()
+        codes = []
+        for voter in self.voters.values():
+            voter.process.send_signal(signal.SIGCONT)
+            codes.append(voter.end() if kind is None else voter.kill())
+        for port in [*self.ports, *self.cables.values()]:
+            port.close()
+        log = self.log()
+        shutil.rmtree(self.top)
+        if kind is not None:
+            print(log, file=sys.stderr)
+        elif any(codes) or any(mark in log for mark in SANITIZER_MARKS):
+            raise AssertionError(f"exit codes {codes}\n{log}")
+
+
+def make_trouble(council: Council, chance: random.Random) -> None:
+    """For up to about a second, from before the first start of its voters. In the end all of them run, and reach each other."""
+    end = time.monotonic() + chance.uniform(0.2, 1.2)
+    frozen, cut = set(), set()
+    may_forget = chance.random() < 0.5  # one of them
+    while time.monotonic() < end:
+        node = chance.randrange(len(council.ports))
+        if node not in council.voters:
+            council.start(node)
+        elif node in frozen:
+            council.voters[node].process.send_signal(signal.SIGCONT)
+            frozen.remove(node)
+        elif node in cut:
+            council.hold(node, False)
+            cut.remove(node)
+        else:
+            what = chance.randrange(6)
+            if what == 0:
+                council.kill(node)
+                if may_forget and os.path.exists(council.folder(node)):
+                    council.forget(node)
+                    may_forget = False
+            elif what == 1:
+                council.voters[node].process.send_signal(signal.SIGSTOP)
+                frozen.add(node)
+            elif what == 2:
+                council.hold(node, True)
+                cut.add(node)
+            elif what == 3:
+                for ends, cable in council.cables.items():
+                    if node in ends:
+                        cable.cut()
+        idle(chance.uniform(0, 0.15))
+    for node in frozen:
+        council.voters[node].process.send_signal(signal.SIGCONT)
+    for node in cut:
+        council.hold(node, False)
+    council.start(*(node for node in range(len(council.ports)) if node not in council.voters))
+
+
+class Beginning(unittest.TestCase):
+    def test_one_voter(self) -> None:
+        for nodes in (1, 2):
+            with Council(1, nodes=nodes) as council:
+                made = council.add(5)
+                council.kill(0)
+                council.start(0)
+                made += council.add(5)
+                self.assertEqual(council.check_same(*made), made)
+
+    def test_all_must_be_there(self) -> None:
+        with Council(3, start=False) as council:
+            council.start(0, 1)
+            wait_until(lambda: "missing: the server of node 2" in council.voters[0].ask("waits"), what="the text")
+            self.assertEqual(council.voters[0].ask("request early"), "refused")
+            council.start(2)
+            made = council.add(3)
+            self.assertEqual(council.check_same(*made), made)
+            self.assertEqual(council.voters[1].ask("waits"), "formed")
+
+    def test_killed_while_it_begins(self) -> None:
+        """Node 0 has written who the voters are, and nobody else has heard of it: the next one that is there is enough."""
+        with Council(3) as council:
+            wait_until(lambda: "a new council begins" in council.log(), what="the beginning")
+            council.kill(1)
+            council.kill(2)
+            idle(1.5)  # whoever led by then leads no longer
+            council.start(1)
+            made = council.add(1)
+            council.start(2)
+            council.check_same(*made)
+
+    def test_folder_lost_while_it_begins(self) -> None:
+        with Council(3) as council:
+            wait_until(lambda: "a new council begins" in council.log(), what="the beginning")
+            council.kill(0)
+            council.forget(0)
+            council.start(0)
+            council.check_same(*council.add(1))
+
+    def test_trouble_in_the_first_second(self) -> None:
+        """Whatever happens to the voters while they begin: in the end there is a council."""
+        first = int(os.environ.get("MCOMP_TEST_SEED") or "1")
+        for seed in range(first, first + case.scale(40, 3)):
+            with self.subTest(seed=seed), Council(3 if seed % 4 else 5, start=False) as council:
+                make_trouble(council, random.Random(seed))
+                council.check_same(*council.add(1))
+
+
+class Failures(unittest.TestCase):
+    def test_killed_stopped_and_cut(self) -> None:
+        """One after the other, while entries are made."""
+        chance = random.Random(7)
+        for voters in (3, 5):
+            with Council(voters) as council:
+                made = council.add(3)
+                for turn in range(case.scale(8, 4)):
+                    node = council.leader() if turn % 2 == 0 else chance.randrange(voters)
+                    others = [other for other in range(voters) if other != node]
+                    if turn % 4 < 2:
+                        (council.kill if turn % 4 else council.end)(node)
+                        made += council.add(2, *others)
+                        council.start(node)
+                    elif turn % 4 == 2:
+                        council.voters[node].process.send_signal(signal.SIGSTOP)
+                        made += council.add(2, *others)
+                        council.voters[node].process.send_signal(signal.SIGCONT)
+                    else:
+                        council.hold(node, True)
+                        made += council.add(2, *others)
+                        council.hold(node, False)
+                    made += council.add(1)
+                    council.check_same(*made)
+
+    def test_no_majority(self) -> None:
+        with Council(3) as council:
+            made = council.add(3)
+            council.kill(0)
+            council.kill(1)
+            wait_until(lambda: council.voters[2].leader == "none", what="the loss of the leader")
+            self.assertEqual(council.voters[2].ask("request never"), "refused")
+            self.assertIn("no majority; missing: the servers of the nodes 0, 1", council.voters[2].ask("waits"))
+            council.start(1)
+            made += council.add(1)
+            council.start(0)
+            council.check_same(*made)
+
+    def test_all_die_at_once(self) -> None:
+        with Council(3) as council:
+            made = []
+            for _ in range(3):
+                made += council.add(3)
+                for node in range(3):
+                    council.kill(node)
+                council.start(0, 1, 2)
+            council.check_same(*made)
+
+    def test_long_list_is_cut_short(self) -> None:
+        """A voter that comes back late gets what the entries have made, in place of them."""
+        with Council(3) as council:
+            late = next(node for node in range(3) if node != council.leader())
+            council.kill(late)
+            leader = council.voters[council.leader(*council.voters)]
+            requested = [f"x{i}" for i in range(1500)]
+            for text in requested:
+                self.assertEqual(leader.ask(f"request {text}"), "requested")
+            council.check_same(*requested)
+            council.start(late)
+            council.check_same(*requested)
+            for node in range(3):
+                self.assertLess(os.path.getsize(os.path.join(council.folder(node), "log")), 1 << 20)
+                council.kill(node)
+            council.start(0, 1, 2)
+            council.check_same(*requested)
+
+
+class Disks(unittest.TestCase):
+    def test_lost_folder_heals(self) -> None:
+        """Whoever has lost its folder has lost its votes, and joins as somebody new."""
+        for voters in (3, 5):
+            with Council(voters) as council:
+                made = council.add(3)
+                for node in range(voters):
+                    council.kill(node)
+                    council.forget(node)
+                    made += council.add(1, *council.voters)
+                    council.start(node)
+                    made += council.add(1)
+                    council.check_same(*made)
+                    others = [other for other in range(voters) if other != node]
+                    wait_until(lambda node=node: "a voter joins" in council.log(), what="the new voter")
+                    council.kill(others[0])  # now its vote is needed, with three
+                    made += council.add(1)
+                    council.start(others[0])
+                    council.check_same(*made)
+
+
+    def test_folder_lost_while_another_was_away(self) -> None:
+        """Who hears late, and among other things, that a voter was replaced, can lead later, and replace one itself."""
+        with Council(5) as council:
+            made = council.add(3)
+            if council.leader() == 0:
+                council.end(0)
+                council.leader()
+                council.start(0)
+            leader = council.leader()
+            lost, next_lost = [node for node in range(1, 5) if node != leader][:2]
+            council.kill(0)
+            others = [1, 2, 3, 4]
+            made += council.add(3, *others)
+            for node in (lost, next_lost):
+                council.kill(node)
+                council.forget(node)
+                council.start(node)
+                wait_until(lambda node=node: set(made) <= set(council.voters[node].entries()), what="the new voter")
+            made += council.add(3, *others)
+            council.start(0)
+            council.check_same(*made)
+            while council.leader() != 0:
+                leader = council.leader()
+                council.end(leader)
+                council.leader()
+                council.start(leader)
+            council.kill(lost)
+            council.forget(lost)
+            council.start(lost)
+            made += council.add(1)
+            council.check_same(*made)
+
+    def test_majority_of_folders_lost(self) -> None:
+        """Then nobody knows what was adopted, and nobody pretends to."""
+        with Council(3) as council:
+            made = council.add(3)
+            council.check_same(*made)
+            for node in range(3):
+                council.kill(node)
+            kept = council.folder(1) + ".kept"
+            os.rename(council.folder(1), kept)
+            council.forget(2)
+            council.start(0, 1, 2)
+            wait_until(lambda: "no majority: the servers of the nodes 1, 2 have lost their folders" in council.voters[0].ask("waits"), what="the reason")
+            wait_until(lambda: "was empty, and a majority of the others must let this voter in" in council.voters[1].ask("waits"), what="the reason")
+            council.kill(1)
+            council.forget(1)
+            os.rename(kept, council.folder(1))
+            council.start(1)
+            made += council.add(1)
+            council.check_same(*made)
+
+    def test_full_disk(self) -> None:
+        """It says so and is silent, the others go on, and it is back as soon as there is room."""
+        if not MAY_MOUNT:
+            self.skipTest("may not mount file systems")
+        with Council(3, start=False) as council:
+            for node in range(3):
+                os.makedirs(council.folder(node))
+                mount = f'mount -t tmpfs -o size=256k none "{council.folder(node)}" && exec "$@"'
+                council.voters[node] = Voter(council, node, ("unshare", "-m", "sh", "-c", mount, "sh"))
+            made = council.add(3)
+            full = council.leader()
+            others = [node for node in range(3) if node != full]
+            filler = f"/proc/{council.voters[full].process.pid}/root{council.folder(full)}/somebodys"
+            with self.assertRaises(OSError), open(filler, "wb", buffering=0) as file:
+                while True:
+                    file.write(bytes(4096))
+            wait_until(lambda: council.voters[full].ask("request " + "x" * 400) == "refused", what="a full disk")
+            made += council.add(20, *others)
+            self.assertIn("log: No space left on device", council.voters[full].ask("waits"))
+            os.unlink(filler)
+            made += council.add(1)
+            council.check_same(*made)
+            self.assertIn("can be used again", council.log())
+
+    def test_what_a_crash_leaves(self) -> None:
+        """The end of a file that was being written is no loss; a damaged one is refused, and can be deleted."""
+        with Council(3) as council:
+            made = council.add(5)
+            council.check_same(*made)
+            log = os.path.join(council.folder(1), "log")
+            council.kill(1)
+            for end in (b"\0" * 5000, b"\x40\0\0\0half a frame", b"\x05"):
+                with open(log, "ab") as file:
+                    file.write(end)
+                council.start(1)
+                made += council.add(1)
+                council.check_same(*made)
+                council.kill(1)
+            with open(log, "r+b") as file:
+                file.seek(30)
+                file.write(b"?")
+            council.start(1)
+            self.assertEqual(council.end(1), 1)
+            self.assertIn("log is damaged. If the other voters work, delete this folder", council.log())
+            council.forget(1)
+            council.start(1)
+            made += council.add(1)
+            council.check_same(*made)
+
+    def test_folders_that_cannot_be_used(self) -> None:
+        with Council(3) as council:
+            made = council.add(1)
+            council.kill(2)
+            mine, theirs = council.folder(2), council.folder(1)
+            os.rename(mine, mine + ".away")
+            os.symlink(theirs, mine)
+            council.start(2)
+            self.assertEqual(council.end(2), 1)
+            self.assertIn("is in use by another server: stop that one first", council.log())
+            council.kill(1)
+            council.start(2)
+            self.assertEqual(council.end(2), 1)
+            self.assertIn('belongs to node 1 of the grid "council", and not to node 2 of "council"', council.log())
+            os.unlink(mine)
+            with open(mine, "w", encoding="utf-8"):
+                pass
+            council.start(2)
+            self.assertEqual(council.end(2), 1)
+            self.assertIn(f"cannot open the folder {mine}: Not a directory", council.log())
+            os.unlink(mine)
+            os.rename(mine + ".away", mine)
+            council.start(1, 2)
+            council.check_same(*made)
+
+
+class Strangers(unittest.TestCase):
+    def test_only_voters_are_heard(self) -> None:
+        with Council(3) as council:
+            made = council.add(2)
+            sender = {"grid": "council", "node": 1, "nodes": 3}
+            for join, says in (({}, "this is no voter"),
+                               ({"sender": {**sender, "grid": "other"}, "id": 5, "state": b"\0"}, 'the grid here is "council" with 3 nodes'),
+                               ({"sender": {**sender, "node": 0}, "id": 5, "state": b"\0"}, "the voters are the home processes of the nodes 0 to 2"),
+                               ({"sender": {**sender, "node": 77}, "id": 5, "state": b"\0"}, "the voters are the home processes of the nodes 0 to 2")):
+                with Connection(council.ports[0].number, hello=False, tls=False) as stranger:
+                    stranger.raw(request("join", 1, **join))
+                    self.assertIn(says, stranger.receive()["message"])
+            with Connection(council.ports[0].number, hello=False, tls=False) as stranger:
+                stranger.raw(request("join", 1, sender=sender, id=5, state=b"\0"))
+                self.assertIn("another server speaks for node 1", stranger.receive()["message"])
+            council.kill(1)
+            for message in (b"\xff\xff", b"", os.urandom(300), b"\x10\x01\x2a\x02\x08\x01"):
+                def joined(message: bytes = message) -> bool:
+                    """Where a real voter would be taken for one; it is no matter what it says then."""
+                    with Connection(council.ports[0].number, hello=False, tls=False) as stranger:
+                        stranger.raw(request("join", 1, sender=sender, id=5, state=b"\0"))
+                        if stranger.receive()["status"] != "OK":
+                            return False
+                        stranger.raw(frame(message))
+                        idle(0.05)
+                        return True
+                wait_until(joined, what="a place")
+            council.start(1)
+            made += council.add(3)
+            council.check_same(*made)
+
+    def test_certificates(self) -> None:
+        """Whoever says that he is a node's server shows a certificate of that node."""
+        with Council(3, tls=True, start=False) as council:
+            right, wrong = council.authority.certificate("node-2"), council.authority.certificate("node-1")
+            kept = []
+            for mine, other in ((right.cert, wrong.cert), (right.key, wrong.key)):
+                with open(mine, "rb") as file:
+                    kept.append((mine, file.read()))
+                shutil.copyfile(other, mine)
+            council.start(0, 1, 2)
+            wait_until(lambda: "node 1 answers there, not node 2" in council.log(), what="a refusal")
+            wait_until(lambda: council.voters[0].ask("waits").endswith("missing: the server of node 2"), what="the other one")
+            council.kill(2)
+            for path, content in kept:
+                with open(path, "wb") as file:
+                    file.write(content)
+            council.start(2)
+            made = council.add(5)
+            council.kill(council.leader())
+            made += council.add(2)
+            council.check_same(*made)
+
+
+if __name__ == "__main__":
+    case.main()

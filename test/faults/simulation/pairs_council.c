@@ -1,0 +1,282 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The council: one list of entries, a leader that may freeze or be replaced, and one that was replaced and does not know it yet. */
+#include <string.h>
+
+#include "base/err.h"
+#include "faults/simulation/pairs.h"
+
+#define TURN TICKS(100)
+#define ANSWER_AFTER TICKS(100)
+#define NS_OF_MS UINT64_C(1000000)
+#define WELL TICKS(2500) /* who has had no trouble for so long must not be taken out */
+
+static const char *const kinds[] = {"NOTHING", "OUT", "START", "BACKUP", "SWITCH", "FOUND"};
+
+/* ---- entries ---- */
+
+/** What the mistakes make of an entry that counted. */
+static void distort(const struct pairs *world, const struct council_entry *entry, const struct council_row *old, struct council_row *row)
+{
+    if (entry->kind != COUNCIL_START)
+        return;
+    bool was_primary = old->side == entry->side;
+    if (world->mistake == PAIR_START_UNCOUNTED && !old->has_backup && !was_primary && old->entry != 0)
+        row->entry = old->entry;
+    if (world->mistake == PAIR_LAST_COPY_GIVEN && !old->has_backup && was_primary && old->reign != 0)
+        row->side = pairs_other(entry->side);
+    if (world->mistake == PAIR_START_ALONE && old->has_backup && was_primary && world->pair[entry->node].server[entry->side].has_copy)
+        row->side = entry->side;
+}
+
+static void apply(struct pairs *world, struct council_table *table, const uint8_t *bytes)
+{
+    struct council_entry entry;
+    if (!council_entry_get(&entry, bytes, COUNCIL_ENTRY_BYTES)) {
+        pairs_find(world, VERDICT_WRONG, "an entry cannot be read");
+        return;
+    }
+    struct council_row *row = &table->row[entry.node], old = *row;
+    if (world->mistake == (entry.kind == COUNCIL_START ? PAIR_START_ANY_ROW : PAIR_LATE_WISH))
+        entry.seen = row->entry;
+    bool counts = table_apply(table, &entry);
+    if (counts)
+        distort(world, &entry, &old, row);
+    if (table == &world->council.table)
+        PAIRS_NOTE(world, entry.node, "entry %llu: %s(%u)%s: %u is the primary%s", (unsigned long long)table->last,
+                   kinds[entry.kind], entry.side, counts ? "" : " is void", row->side,
+                   row->has_backup ? ", with a backup" : "");
+}
+
+static void commit(struct pairs *world)
+{
+    struct council *council = &world->council;
+    if (council->entries == ENTRIES_MAX) {
+        pairs_find(world, VERDICT_STUCK, "node %u: entries without end", council->queue[0].node);
+        council->queued = 0;
+        return;
+    }
+    uint8_t *entry = council->entry[council->entries++];
+    memcpy(entry, council->queue[0].bytes, COUNCIL_ENTRY_BYTES);
+    memmove(council->queue, council->queue + 1, --council->queued * sizeof *council->queue);
+    apply(world, &council->table, entry);
+}
+
+bool council_has_queued(const struct pairs *world, uint32_t pair)
+{
+    for (uint32_t i = 0; i < world->council.queued; i++)
+        if (world->council.queue[i].node == pair)
+            return true;
+    return false;
+}
+
+/* ---- leaders ---- */
+
+static void end_leader(struct leader *leader)
+{
+    if (leader->number != 0) {
+        council_leader_end(leader->council_leader);
+        table_close(&leader->table);
+    }
+    *leader = (struct leader){0};
+}
+
+/** The new one begins with all entries of its predecessors. Those that are not in the list yet are the first ones, or are lost. */
+void council_elect(struct pairs *world)
+{
+    struct council *council = &world->council;
+    for (uint32_t i = rng_below(&world->rng, council->queued + 1); i > 0 && council->queued > 0; i--)
+        commit(world);
+    council->queued = 0;
+    end_leader(&council->leader[1]);
+    council->leader[1] = council->leader[0];
+    council->leader[1].end = world->now + (uint32_t)rng_between(&world->rng, 1, world->steady ? TICKS(500) : TICKS(5000));
+    struct leader *leader = &council->leader[0];
+    *leader = (struct leader){.number = ++council->leaders, .applied = council->entries};
+    leader->awake = leader->next_turn = world->now + (uint32_t)rng_between(&world->rng, 1, TICKS(1000));
+    leader->council_leader = council_leader_begin(world->pairs, 100 * NS_OF_MS, 1000 * NS_OF_MS, rng_next(&world->rng));
+    uint8_t bytes[1024];
+    MC_ASSERT(leader->council_leader && table_open(&leader->table, world->pairs) && table_bytes(&council->table) <= sizeof bytes);
+    table_put(&council->table, bytes);
+    if (!table_get(&leader->table, bytes, table_bytes(&council->table)))
+        pairs_find(world, VERDICT_WRONG, "a table cannot be read");
+    PAIRS_NOTE(world, 0, "leader %u begins", leader->number);
+}
+
+void council_begin(struct pairs *world)
+{
+    MC_ASSERT(table_open(&world->council.table, world->pairs));
+    council_elect(world);
+}
+
+void council_end(struct pairs *world)
+{
+    end_leader(&world->council.leader[0]);
+    end_leader(&world->council.leader[1]);
+    table_close(&world->council.table);
+}
+
+void council_forget(struct pairs *world)
+{
+    struct council *council = &world->council;
+    for (uint32_t pair = 0; pair < world->pairs; pair++)
+        for (unsigned side = 0; side < 2; side++)
+            if (world->pair[pair].server[side].up)
+                pair_stop(world, pair, (enum council_side)side);
+    end_leader(&council->leader[0]);
+    end_leader(&council->leader[1]);
+    table_close(&council->table);
+    council->entries = council->queued = 0;
+    PAIRS_NOTE(world, 0, "the council has forgotten everything");
+    council_begin(world);
+}
+
+static struct leader *find_leader(struct council *council, uint32_t number)
+{
+    return number == 0 ? NULL : council->leader[0].number == number ? &council->leader[0] : council->leader[1].number == number ? &council->leader[1] : NULL;
+}
+
+static void believe(struct pairs *world, const struct leader *leader, struct council_ask *ask)
+{
+    if (world->mistake == PAIR_LATE_WISH)
+        ask->seen = leader->table.row[ask->node].entry;
+    if (world->mistake == PAIR_HEARD_LATE)
+        ask->word = council_leader_word(leader->council_leader);
+    if (world->mistake == PAIR_HEARD_EMPTY)
+        ask->has_copy = true;
+}
+
+void council_message(struct pairs *world, const struct message *message)
+{
+    struct leader *leader = find_leader(&world->council, message->life);
+    if (!leader)
+        return;
+    struct council_ask ask = message->ask;
+    struct poll *poll = &leader->poll[ask.node][ask.side];
+    believe(world, leader, &ask);
+    if (world->mistake == PAIR_START_REFUSED && ask.wish == COUNCIL_START && ask.word != 0 && poll->ask.start == ask.start && poll->ask.word != 0)
+        ask.wish = COUNCIL_NOTHING;
+    poll->at_once = !council_leader_hear(leader->council_leader, &leader->table, &ask);
+    poll->waits = true;
+    poll->since = world->now;
+    poll->ask = ask;
+}
+
+/** Only what happened to a process is a reason to take it out. */
+static void check_reason(struct pairs *world, const struct council_entry *entry)
+{
+    const struct pair *pair = &world->pair[entry->node];
+    const struct server *server = &pair->server[entry->side];
+    if (entry->kind == COUNCIL_OUT && world->steady && server->up && server->knows && server->awake + WELL < world->now && server->heard + WELL < world->now &&
+        pair->cut[0] + WELL < world->now && pair->cut[1] + WELL < world->now)
+        pairs_find(world, VERDICT_WRONG, "node %u: process %u is taken out, and is well", entry->node, entry->side);
+}
+
+static void request(struct pairs *world, struct leader *leader, const struct council_entry *entry)
+{
+    struct council *council = &world->council;
+    if (leader != &council->leader[0])
+        return; /* nobody agrees */
+    if (!world->steady && rng_chance(&world->rng, 50)) {
+        council_leader_forget(leader->council_leader, entry->node);
+        return;
+    }
+    MC_ASSERT(council->queued < QUEUE_MAX);
+    PAIRS_NOTE(world, entry->node, "leader %u requests %s(%u)", leader->number, kinds[entry->kind], entry->side);
+    check_reason(world, entry);
+    struct queued *queued = &council->queue[council->queued++];
+    *queued = (struct queued){.node = entry->node, .due = world->now + (uint32_t)rng_between(&world->rng, 0, world->steady ? 3 : 20)};
+    council_entry_put(queued->bytes, entry);
+}
+
+/** A backup that misses its primary has it taken out. */
+static void believe_partner(struct pairs *world, struct leader *leader)
+{
+    for (uint32_t node = 0; node < world->pairs; node++) {
+        struct council_row *row = &leader->table.row[node];
+        const struct poll *poll = &leader->poll[node][pairs_other(row->side)];
+        if (poll->waits && poll->ask.wish == COUNCIL_OUT && poll->ask.seen == row->entry && row->has_backup && !council_has_queued(world, node))
+            request(world, leader,
+                    &(struct council_entry){.kind = COUNCIL_OUT, .node = node, .side = row->side, .seen = row->entry, .reign = rng_next(&world->rng) | 1});
+    }
+}
+
+static void hear_again(struct pairs *world, struct leader *leader)
+{
+    for (uint32_t node = 0; node < world->pairs; node++)
+        for (unsigned side = 0; side < 2; side++) {
+            struct poll *poll = &leader->poll[node][side];
+            if (!council_leader_is_waiting_for(leader->council_leader, node, (enum council_side)side) || poll->since + TICKS(1000) < world->now ||
+                poll->ask.start == 0)
+                continue;
+            poll->ask.word = council_leader_word(leader->council_leader);
+            (void)council_leader_hear(leader->council_leader, &leader->table, &poll->ask);
+        }
+}
+
+static void answer_polls(struct pairs *world, struct leader *leader)
+{
+    for (uint32_t node = 0; node < world->pairs; node++)
+        for (unsigned side = 0; side < 2; side++) {
+            struct poll *poll = &leader->poll[node][side];
+            const struct council_row *row = &leader->table.row[node];
+            bool is_wanted = council_leader_is_waiting_for(leader->council_leader, node, (enum council_side)side);
+            poll->wanted = !is_wanted ? 0 : poll->wanted != 0 ? poll->wanted : world->now;
+            if (!poll->waits || (!poll->at_once && !is_wanted && row->entry <= poll->ask.seen && world->now < poll->since + ANSWER_AFTER))
+                continue;
+            poll->waits = false;
+            pairs_send(world, &(struct message){
+                                  .kind = MESSAGE_ROW,
+                                  .pair = node,
+                                  .side = (enum council_side)side,
+                                  .life = world->pair[node].server[side].life,
+                                  .answer = {*row, council_leader_word(leader->council_leader)},
+                              });
+        }
+}
+
+static void step_leader(struct pairs *world, struct leader *leader)
+{
+    struct council *council = &world->council;
+    if (world->now < leader->awake)
+        return;
+    while (leader == &council->leader[0] && leader->applied < council->entries)
+        apply(world, &leader->table, council->entry[leader->applied++]);
+    if (world->now >= leader->next_turn) {
+        for (uint32_t turns = world->mistake == PAIR_SILENCE_BY_CLOCK ? (world->now - leader->next_turn) / TURN : 0; turns > 0; turns--)
+            council_leader_turn(leader->council_leader);
+        council_leader_turn(leader->council_leader);
+        leader->next_turn = world->now + TURN;
+    }
+    if (world->mistake == PAIR_PARTNER_BELIEVED)
+        believe_partner(world, leader);
+    struct council_entry entry;
+    while (council_leader_next(leader->council_leader, &leader->table, rng_next(&world->rng), &entry))
+        request(world, leader, &entry);
+    if (world->mistake == PAIR_HEARD_BEFORE)
+        hear_again(world, leader);
+    answer_polls(world, leader);
+}
+
+void council_step(struct pairs *world)
+{
+    struct council *council = &world->council;
+    while (council->queued > 0 && world->now >= council->stalled && council->queue[0].due <= world->now)
+        commit(world);
+    step_leader(world, &council->leader[0]);
+    if (council->leader[1].number == 0)
+        return;
+    if (world->now >= council->leader[1].end)
+        end_leader(&council->leader[1]);
+    else
+        step_leader(world, &council->leader[1]);
+}
+
+void council_lose_voice(struct pairs *world, uint32_t pair, enum council_side side)
+{
+    uint32_t wanted = world->council.leader[0].poll[pair][side].wanted;
+    for (uint32_t i = 0; i < world->message_count; i++) {
+        struct message *message = &world->messages[i];
+        if (wanted != 0 && message->kind == MESSAGE_ASK && message->pair == pair && message->side == side && message->sent >= wanted)
+            message->life = 0;
+    }
+}

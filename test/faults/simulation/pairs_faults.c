@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** What breaks. */
+#include "faults/simulation/pairs.h"
+
+enum fault { KILL, KILL_BOTH, LOSE_MEMORY, DIE, FREEZE, CUT_OFF, CUT_LINK, ELECT, FREEZE_LEADER, STALL, FORGET, FAULTS };
+
+static const char *const texts[FAULTS] = {
+    [FREEZE] = "is frozen",
+    [CUT_OFF] = "cannot reach the council",
+    [FREEZE_LEADER] = "and all others have a frozen leader",
+    [STALL] = "and all others have no majority",
+};
+
+/** One copy at a time: the other one is whole, and nobody is about to give it up. */
+static bool may_lose(const struct pairs *world, uint32_t number, enum council_side side)
+{
+    const struct council_row *row = &world->council.table.row[number];
+    const struct server *other = &world->pair[number].server[pairs_other(side)];
+    if (world->failures == FAILURES_MANY)
+        return true;
+    if (world->failures == FAILURES_SICK)
+        return row->had_backup;
+    if (row->reign == 0) /* a new council, which takes a home process without memory for that of a new grid */
+        return side == COUNCIL_SECOND && !other->dead && !council_has_queued(world, number) && (world->pair[number].known & ~other->copy.set) == 0;
+    if (!row->has_backup)
+        return row->side != side && !other->dead;
+    return other->has_copy && !other->dead && !council_has_queued(world, number);
+}
+
+static void kill(struct pairs *world, uint32_t number, enum council_side side)
+{
+    struct server *server = &world->pair[number].server[side];
+    if (!server->up)
+        return;
+    PAIRS_NOTE(world, number, "%u is killed", side);
+    pair_stop(world, number, side);
+    server->back = world->now + (uint32_t)rng_spread(&world->rng, 1, TICKS(4000));
+}
+
+static void lose_memory(struct pairs *world, uint32_t number, enum council_side side, bool for_good)
+{
+    struct server *server = &world->pair[number].server[side];
+    bool is_awaited = world->council.table.row[number].reign == 0; /* by a new council: until a person starts another process in its place */
+    if (server->dead || !may_lose(world, number, side) || (for_good && is_awaited && world->failures == FAILURES_ONE))
+        return;
+    kill(world, number, side);
+    council_lose_voice(world, number, side);
+    server->copy = (struct history){0};
+    server->has_copy = false;
+    server->dead = for_good;
+    PAIRS_NOTE(world, number, "%u has lost its memory%s", side, for_good ? ", and never returns" : "");
+}
+
+static void cut_link(struct pairs *world, uint32_t number)
+{
+    struct pair *pair = &world->pair[number];
+    bool is_sick = world->failures == FAILURES_SICK; /* longer, and a sick primary may have its partner taken out: the one exception to T3 */
+    uint32_t until = world->now + (uint32_t)rng_spread(&world->rng, 1, is_sick ? TICKS(1300) : TICKS(5000));
+    if (is_sick && (world->now < pair->cut[0] + TICKS(400) || world->now < pair->cut[1] + TICKS(400)))
+        return;
+    uint32_t ways = 1 + rng_below(&world->rng, 3);
+    for (unsigned side = 0; side < 2; side++)
+        if (ways >> side & 1)
+            pair->cut[side] = until;
+    PAIRS_NOTE(world, number, "the processes cannot reach each other (%u) until %u", ways, until);
+}
+
+/** Home processes have memory, whatever is in it: without any, they are taken for those of a new grid if the others are late. */
+static void forget(struct pairs *world)
+{
+    for (uint32_t number = 0; number < world->pairs; number++) {
+        const struct server *server = world->pair[number].server;
+        if (server[0].dead || server[1].dead || !server[COUNCIL_HOME].has_copy || world->failures != FAILURES_ONE)
+            return;
+    }
+    council_forget(world);
+    for (uint32_t number = 0; number < world->pairs; number++)
+        for (unsigned side = 0; side < 2; side++)
+            world->pair[number].server[side].back = world->now + (uint32_t)rng_spread(&world->rng, 1, TICKS(4000));
+}
+
+static void break_something(struct pairs *world, uint32_t number)
+{
+    struct rng *rng = &world->rng;
+    enum council_side side = rng_chance(rng, 500) ? COUNCIL_HOME : COUNCIL_SECOND;
+    if (world->failures == FAILURES_SICK)
+        side = world->sick;
+    struct server *server = &world->pair[number].server[side];
+    uint32_t fault = rng_below(rng, FAULTS), until = world->now + (uint32_t)rng_spread(rng, 1, TICKS(5000));
+    if (!(world->fault_kinds >> fault & 1))
+        return;
+    switch ((enum fault)fault) {
+    case KILL: kill(world, number, side); return;
+    case KILL_BOTH:
+        kill(world, number, side);
+        if (world->failures != FAILURES_SICK)
+            kill(world, number, pairs_other(side));
+        return;
+    case LOSE_MEMORY: lose_memory(world, number, side, false); return;
+    case DIE: lose_memory(world, number, side, true); return;
+    case FREEZE: server->awake = until; break;
+    case CUT_OFF: server->heard = until; break;
+    case CUT_LINK: cut_link(world, number); return;
+    case ELECT: council_elect(world); return;
+    case FREEZE_LEADER: world->council.leader[0].awake = until; break;
+    case STALL: world->council.stalled = until; break;
+    case FORGET: forget(world); return;
+    case FAULTS: return;
+    }
+    PAIRS_NOTE(world, number, "%u %s until %u", side, texts[fault], until);
+}
+
+static void restart(struct pairs *world)
+{
+    for (uint32_t number = 0; number < world->pairs; number++)
+        for (unsigned side = 0; side < 2; side++) {
+            const struct server *server = &world->pair[number].server[side];
+            if (!server->up && !server->dead && (world->calm || server->back <= world->now))
+                pair_start(world, number, (enum council_side)side);
+        }
+}
+
+void pairs_break(struct pairs *world)
+{
+    restart(world);
+    uint32_t number = rng_below(&world->rng, world->pairs);
+    bool hurts = council_has_queued(world, number) || world->pair[number].server[0].holding || world->pair[number].server[1].holding;
+    if (!world->calm && rng_chance(&world->rng, hurts ? 4 * world->faults : world->faults))
+        break_something(world, number);
+}
+
+void pairs_mend(struct pairs *world)
+{
+    world->calm = true;
+    world->steady = true;
+    world->council.stalled = world->council.leader[0].awake = world->council.leader[1].end = world->now;
+    for (uint32_t number = 0; number < world->pairs; number++) {
+        struct pair *pair = &world->pair[number];
+        pair->cut[0] = pair->cut[1] = world->now;
+        pair->server[0].awake = pair->server[1].awake = pair->server[0].heard = pair->server[1].heard = world->now;
+    }
+    restart(world);
+}

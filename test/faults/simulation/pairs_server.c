@@ -1,0 +1,297 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** One of the two processes of a node: the rules of primaries and backups (docs/replication.md), as small as they can be. */
+#include <string.h>
+
+#include "faults/simulation/pairs.h"
+
+#define ASK_AGAIN TICKS(300)
+#define GIVE_UP TICKS(300)      /* filling a partner that does not confirm */
+#define UNREACHABLE TICKS(2000) /* a backup that does not confirm */
+#define MISSED TICKS(500)       /* a backup misses the primary */
+
+static struct server *server_of(struct pairs *world, uint32_t pair, enum council_side side)
+{
+    return &world->pair[pair].server[side];
+}
+
+bool pair_serves(const struct pairs *world, uint32_t pair, enum council_side side)
+{
+    const struct server *server = &world->pair[pair].server[side];
+    return server->up && server->knows && server->row.side == side && !server->lost;
+}
+
+bool pair_is_alone(const struct pairs *world, uint32_t pair, enum council_side side)
+{
+    const struct server *server = &world->pair[pair].server[side];
+    return pair_serves(world, pair, side) && !server->row.has_backup && !server->holding;
+}
+
+void pair_start(struct pairs *world, uint32_t pair, enum council_side side)
+{
+    struct server *server = server_of(world, pair, side);
+    server->up = true;
+    server->life++;
+    server->start = rng_next(&world->rng) | 1;
+    server->next_ask = world->now;
+    server->awake = world->now;
+    PAIRS_NOTE(world, pair, "%u starts, %s", side, server->has_copy ? "with its memory" : "without memory");
+}
+
+void pair_stop(struct pairs *world, uint32_t pair, enum council_side side)
+{
+    struct server *server = server_of(world, pair, side);
+    *server = (struct server){
+        .dead = server->dead,
+        .life = server->life,
+        .heard = server->heard,
+        .has_copy = server->has_copy,
+        .copy = server->copy,
+        .generation = server->generation,
+    };
+}
+
+/* ---- the row ---- */
+
+static void drop_answers(struct pairs *world, struct server *server)
+{
+    if (world->mistake != PAIR_KEEP_ANSWERS)
+        memset(server->held, 0, sizeof server->held);
+}
+
+static void begin_reign(struct pairs *world, uint32_t pair, enum council_side side)
+{
+    struct server *server = server_of(world, pair, side);
+    world->pair[pair].reigns++;
+    drop_answers(world, server);
+    if (world->mistake != PAIR_KEEP_CONFIRMING)
+        server->follows = 0;
+    server->confirmed = 0;
+    server->generation += 2;
+    server->lost = !server->has_copy;
+    if (server->lost && world->failures != FAILURES_MANY)
+        pairs_find(world, VERDICT_WRONG, "node %u: its last copy is lost", pair);
+    if (server->row.entry == world->council.table.row[pair].entry && (world->pair[pair].known & ~server->copy.set) != 0 && !server->lost)
+        pairs_find(world, VERDICT_WRONG, "node %u: process %u begins a reign without an acknowledged write", pair, side);
+    PAIRS_NOTE(world, pair, "%u is the primary, with %u writes%s", side, server->copy.count, server->lost ? ": its memory is lost" : "");
+}
+
+static void learn(struct pairs *world, uint32_t pair, enum council_side side, const struct council_row *row)
+{
+    struct server *server = server_of(world, pair, side);
+    if (row->entry <= server->row.entry)
+        return;
+    struct council_row old = server->row;
+    bool was_primary = server->knows && old.side == side;
+    server->row = *row;
+    server->knows = row->start[side] == server->start || world->mistake == PAIR_OLD_ROLE;
+    server->wish = COUNCIL_NOTHING;
+    server->filling = server->holding = server->shut = false;
+    server->silence = 0;
+    bool is_primary = server->knows && row->side == side;
+    if (is_primary && (!was_primary || old.reign != row->reign))
+        begin_reign(world, pair, side);
+    if (is_primary)
+        return;
+    if (was_primary)
+        drop_answers(world, server);
+    if (server->knows && row->has_backup)
+        server->follows = row->reign;
+    else if (server->follows != row->reign)
+        server->follows = 0;
+}
+
+/** council_ask.generation. Home begins with the only copy. */
+static uint64_t generation_of(const struct pairs *world, const struct server *server)
+{
+    if (world->mistake == PAIR_OLD_COPY)
+        return 0;
+    return !server->has_copy ? JUDGE_NONE : server->generation == 0 ? JUDGE_ONLY : JUDGE_NONE + server->generation;
+}
+
+static void ask(struct pairs *world, uint32_t pair, enum council_side side)
+{
+    struct server *server = server_of(world, pair, side);
+    const struct council *council = &world->council;
+    if (world->now < server->next_ask)
+        return;
+    server->next_ask = world->now + ASK_AGAIN;
+    if (world->now < server->heard)
+        return;
+    bool misled = council->leader[1].number != 0 && rng_chance(&world->rng, 300);
+    pairs_send(world, &(struct message){
+                          .kind = MESSAGE_ASK,
+                          .pair = pair,
+                          .side = side,
+                          .life = council->leader[misled ? 1 : 0].number,
+                          .ask = {.node = pair,
+                                  .side = side,
+                                  .seen = server->row.entry,
+                                  .wish = server->knows ? server->wish : COUNCIL_START,
+                                  .start = server->start,
+                                  .has_copy = server->has_copy,
+                                  .generation = generation_of(world, server),
+                                  .word = server->word},
+                      });
+}
+
+/* ---- as the primary ---- */
+
+static bool owes(const struct server *server)
+{
+    for (unsigned i = 0; i < OPERATIONS; i++)
+        if (server->held[i].waits)
+            return true;
+    return false;
+}
+
+static void answer_clients(struct pairs *world, uint32_t pair, enum council_side side)
+{
+    struct server *server = server_of(world, pair, side);
+    for (uint32_t i = 0; i < OPERATIONS; i++) {
+        struct held *held = &server->held[i];
+        if (!held->waits || (!pair_is_alone(world, pair, side) && (server->confirmed < held->length || server->answered < held->question)))
+            continue;
+        held->waits = false;
+        pairs_send(world, &(struct message){.kind = MESSAGE_REPLY, .pair = pair, .reply = {i, held->operation, held->seen}});
+    }
+}
+
+static void send_records(struct pairs *world, uint32_t pair, enum council_side side)
+{
+    struct server *server = server_of(world, pair, side);
+    server->question++;
+    if (world->now < world->pair[pair].cut[side])
+        return;
+    pairs_send(world, &(struct message){
+                          .kind = MESSAGE_RECORDS,
+                          .pair = pair,
+                          .side = pairs_other(side),
+                          .life = server_of(world, pair, pairs_other(side))->life,
+                          .records = {server->row.reign, server->row.entry, server->question, !server->row.has_backup, server->generation - 1, server->copy},
+                      });
+}
+
+/** An orderly change: no new work, then all answers, then the wish. Back home by itself, and now and then for no reason. */
+static void change_sides(struct pairs *world, uint32_t pair, enum council_side side)
+{
+    struct server *server = server_of(world, pair, side);
+    if (!server->shut && rng_chance(&world->rng, side == COUNCIL_SECOND ? 10 : world->calm ? 0 : world->switches)) {
+        PAIRS_NOTE(world, pair, "%u wants to change sides", side);
+        server->shut = true;
+    }
+    if (server->shut && server->wish == COUNCIL_NOTHING && !owes(server) && server->confirmed == server->copy.count)
+        server->wish = COUNCIL_SWITCH;
+}
+
+static void lead(struct pairs *world, uint32_t pair, enum council_side side)
+{
+    struct server *server = server_of(world, pair, side);
+    if (!server->row.has_backup && !server->filling) {
+        if (!rng_chance(&world->rng, world->fills))
+            return;
+        server->filling = true;
+        server->fill_question = server->question + 1;
+        server->confirmed = 0;
+        server->silence = 0;
+    }
+    server->silence++;
+    if (server->row.has_backup) {
+        change_sides(world, pair, side);
+        if (server->silence > UNREACHABLE)
+            server->wish = COUNCIL_OUT;
+    } else if (server->wish == COUNCIL_NOTHING && server->silence > GIVE_UP) {
+        server->filling = server->holding = false;
+        return;
+    }
+    if (world->now % 8 == 0 || (world->now % 2 == 0 && owes(server)))
+        send_records(world, pair, side);
+}
+
+static void confirmed(struct pairs *world, const struct message *message)
+{
+    struct server *server = server_of(world, message->pair, message->side);
+    bool is_due = server->row.has_backup || (server->filling && message->confirm.question >= server->fill_question);
+    if (!pair_serves(world, message->pair, message->side) || message->confirm.reign != server->row.reign || !is_due)
+        return;
+    server->silence = 0;
+    if (server->wish == COUNCIL_OUT) /* it can be reached again */
+        server->wish = COUNCIL_NOTHING;
+    if (server->answered < message->confirm.question)
+        server->answered = message->confirm.question;
+    if (server->confirmed < message->confirm.applied)
+        server->confirmed = message->confirm.applied;
+    if (server->row.has_backup)
+        return;
+    if (!server->holding) {
+        server->holding = world->mistake != PAIR_HOLD_LATE;
+        server->needed = server->copy.count;
+    }
+    if (server->confirmed >= server->needed || world->mistake == PAIR_WISH_EARLY)
+        server->wish = COUNCIL_BACKUP;
+}
+
+/* ---- as its partner ---- */
+
+static void take_records(struct pairs *world, const struct message *message)
+{
+    struct server *server = server_of(world, message->pair, message->side);
+    if (!server->knows || (server->row.side == message->side && world->mistake != PAIR_KEEP_CONFIRMING))
+        return;
+    if (server->follows != message->records.reign) {
+        bool is_its_primary = server->row.entry >= message->records.row && server->row.reign == message->records.reign;
+        if (!message->records.anew || (!is_its_primary && world->mistake != PAIR_FILL_STALE))
+            return;
+        server->follows = message->records.reign;
+        server->copy = message->records.history;
+        server->has_copy = true;
+    } else if (message->records.history.count > server->copy.count) {
+        server->copy = message->records.history;
+    }
+    if (server->generation < message->records.generation || message->records.anew)
+        server->generation = message->records.generation;
+    server->silence = 0;
+    server->wish = COUNCIL_NOTHING;
+    if (world->now < world->pair[message->pair].cut[message->side])
+        return;
+    pairs_send(world, &(struct message){
+                          .kind = MESSAGE_CONFIRM,
+                          .pair = message->pair,
+                          .side = pairs_other(message->side),
+                          .life = server_of(world, message->pair, pairs_other(message->side))->life,
+                          .confirm = {message->records.reign, message->records.question, server->copy.count},
+                      });
+}
+
+/* ---- events ---- */
+
+void pair_message(struct pairs *world, const struct message *message)
+{
+    struct server *server = server_of(world, message->pair, message->side);
+    if (!server->up || server->life != message->life)
+        return;
+    switch (message->kind) {
+    case MESSAGE_ROW:
+        if (world->now < server->heard)
+            return;
+        server->word = message->answer.word;
+        server->next_ask = world->now;
+        learn(world, message->pair, message->side, &message->answer.row);
+        return;
+    case MESSAGE_RECORDS: take_records(world, message); return;
+    case MESSAGE_CONFIRM: confirmed(world, message); return;
+    case MESSAGE_ASK:
+    case MESSAGE_REPLY: return;
+    }
+}
+
+void pair_step(struct pairs *world, uint32_t pair, enum council_side side)
+{
+    struct server *server = server_of(world, pair, side);
+    if (pair_serves(world, pair, side)) {
+        lead(world, pair, side);
+        answer_clients(world, pair, side);
+    } else if (server->knows && server->row.has_backup && ++server->silence > MISSED) {
+        server->wish = COUNCIL_OUT; /* the leader must not listen to that */
+    }
+    ask(world, pair, side);
+}

@@ -1,0 +1,7 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "faults/simulation/world.h"
+
+int main(int argc, char **argv)
+{
+    return grid_main(argc, argv, "sim_txn", true, 10000);
+}

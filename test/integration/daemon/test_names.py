@@ -1,0 +1,117 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Names of nodes that come to stand for other machines, as those of containers do, and names with several addresses. The processes have a file of hosts of
+their own, for which the test needs root."""
+import json
+import os
+import re
+import subprocess
+import sys
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+from grid import Grid, program  # noqa: E402
+from snapshots import status, take  # noqa: E402
+from waiting import PATIENCE_S, wait_until  # noqa: E402
+
+OWN_HOSTS = ("unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"')
+
+
+class Named(Grid):
+    """Node i is called ni, and all nodes have the same two ports."""
+
+    def __init__(self, nodes):
+        super().__init__(nodes=nodes, snapd=True, start=False)
+        self.at = dict.fromkeys(range(nodes), 1)
+
+    def __enter__(self):
+        super().__enter__()
+        self.hosts = self.path("hosts")
+        self.within = (*OWN_HOSTS, self.hosts)
+        return self
+
+    def write_config(self, name=None, segment_size=None, **options):
+        super().write_config(name, segment_size, **options)
+        with open(self.config, encoding="utf-8") as file:
+            text = file.read()
+        text = re.sub(r"node (\d) \{.*\}", lambda node: f'node {node[1]} {{ address = "n{node[1]}:{self.ports[0].number}" '
+                      f'snapshot_address = "n{node[1]}:{self.snapshot_ports[0].number}" }}', text)
+        with open(self.config, "w", encoding="utf-8") as file:
+            file.write(text)
+
+    def place(self, *last, also=()):
+        """Node i is at 127.0.0.last[i] from now on; also: more lines."""
+        self.at = dict(enumerate(last))
+        lines = ["127.0.0.1 localhost", *also, *(f"127.0.0.{at} n{node}" for node, at in self.at.items())]
+        with open(self.hosts, "w", encoding="utf-8") as file:  # in place: it is mounted
+            file.write("\n".join(lines) + "\n")
+
+    def snapshot_port(self, _node=0):
+        return self.snapshot_ports[0].number
+
+    def snapshot_host(self, node=0):
+        return f"127.0.0.{self.at[node]}"
+
+    def start_named(self, *nodes):
+        for node in nodes:
+            self.servers[node] = self.launch(node, launcher=self.within)
+            self.snapds[node] = self.launch_snapd(node, launcher=self.within)
+        for node in nodes:
+            self.servers[node].wait_notice("READY=1")
+            self.snapds[node].wait_notice("READY=1")
+
+    def run_named(self, *arguments):
+        return subprocess.run([*self.within, program("mcomp"), "-c", self.config, *arguments], capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+
+
+def missing():
+    return subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode != 0
+
+
+@unittest.skipIf(missing(), "needs root, for name spaces of its own (unshare -m)")
+class Names(unittest.TestCase):
+    def test_nodes_that_exchange_their_addresses(self):
+        with Named(3) as grid:
+            grid.place(2, 3, 4)
+            grid.start_named(0, 1, 2)
+            self.assertEqual(take(grid)["status"], "OK")
+            for node in (1, 2):
+                grid.kill(node)
+                grid.kill_snapd(node)
+            grid.place(2, 4, 3)
+            grid.start_named(1, 2)
+            for _ in range(3):
+                answer = take(grid)
+                self.assertEqual(answer["status"], "OK", answer["message"])
+
+    def test_a_name_that_follows_late(self):
+        with Named(3) as grid:
+            grid.place(2, 3, 4)
+            grid.start_named(0, 1, 2)
+            self.assertEqual(take(grid)["status"], "OK")
+            for node in (1, 2):
+                grid.kill(node)
+                grid.kill_snapd(node)
+            grid.place(2, 4, 3)
+            grid.start_named(1, 2)
+            grid.place(2, 3, 4)  # what a name service with a long memory still says
+            answer = take(grid)
+            self.assertRegex(answer["message"], "node [12] answers there, not node [12]")
+            grid.place(2, 4, 3)
+            wait_until(lambda: take(grid)["status"] == "OK", what="a snapshot")
+            self.assertEqual(status(grid)["last_error"], "")
+
+    def test_a_name_with_an_address_where_nobody_listens(self):
+        with Named(2) as grid:
+            grid.place(2, 3)
+            grid.start_named(0, 1)
+            grid.place(2, 3, also=("127.0.0.1 n0", "127.0.0.1 n1"))  # which comes first
+            answer = take(grid)
+            self.assertEqual(answer["status"], "OK", answer["message"])
+            found = [line for line in json.loads(grid.run_named("--json", "doctor").stdout) if line["check"] == "network"]
+            self.assertEqual([line["state"] for line in found], ["ok"], found)
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,359 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Reads from the memory of nodes on this machine: they show what the server would have answered, and ask it about all else."""
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import json
+import os
+import random
+import shutil
+import signal
+import sys
+import unittest
+from collections.abc import Iterator
+from typing import Any
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "recovery"))
+import case  # noqa: E402
+from grid import SHARED_MEMORY, Grid, sanitized  # noqa: E402
+from snapshots import directory, take  # noqa: E402
+from test_lost import lose, start_anew  # noqa: E402
+from waiting import PATIENCE_S, wait_until  # noqa: E402
+from wire import Connection  # noqa: E402
+
+LIBRARY = os.path.join(os.environ.get("MCOMP_BUILD", "build/release"), "src/client/libmcomp.so")
+PATIENT_MS = PATIENCE_S * 1000
+SHORT_MS = 50  # for what is to fail
+OK, INVALID_ARGUMENT, DEADLINE_EXCEEDED, OUT_OF_RANGE, UNAVAILABLE = 0, 3, 4, 11, 14
+WORD = 8
+K = 1 << 20
+
+
+class Options(ctypes.Structure):
+    """struct mcomp_options"""
+
+    _fields_ = (("client_name", ctypes.c_char_p), ("timeout_ms", ctypes.c_uint32), ("connect_timeout_ms", ctypes.c_uint32), ("max_sessions", ctypes.c_uint32),
+                ("same_memory", ctypes.c_uint16), ("remote_only", ctypes.c_uint16))
+
+
+class Range(ctypes.Structure):
+    """struct mcomp_range"""
+
+    _fields_ = (("kind", ctypes.c_int), ("address", ctypes.c_uint64), ("length", ctypes.c_size_t), ("buffer", ctypes.c_void_p))
+
+
+READ, WRITE = 1, 2  # enum mcomp_range_kind
+
+
+class Client:
+    """A handle of libmcomp."""
+
+    def __init__(self, grid: Grid, **options: Any) -> None:
+        self.library = ctypes.CDLL(LIBRARY)
+        self.handle = ctypes.c_void_p()
+        self.status = self.library.mcomp_open(ctypes.byref(self.handle), grid.config.encode(), ctypes.byref(Options(**options)), None)
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.library.mcomp_close(self.handle)
+
+    def read(self, address: int, length: int = WORD, timeout_ms: int = PATIENT_MS) -> bytes | int:
+        """The bytes, or the status of the failure."""
+        buffer = ctypes.create_string_buffer(length)
+        status = self.library.mcomp_read(self.handle, ctypes.c_uint64(address), buffer, ctypes.c_size_t(length), timeout_ms, None)
+        return buffer.raw if status == OK else int(status)
+
+    def read_many(self, places: list[tuple[int, int]], timeout_ms: int = PATIENT_MS, write: bytes = b"") -> list[bytes] | int:
+        """The bytes at these addresses and of these lengths, or the status of the failure. write: to the first of them in the same call."""
+        buffers = [ctypes.create_string_buffer(length) for _, length in places]
+        ranges = [Range(READ, address, length, ctypes.addressof(buffer)) for (address, length), buffer in zip(places, buffers)]
+        if write:
+            ranges.append(Range(WRITE, places[0][0], len(write), ctypes.cast(write, ctypes.c_void_p)))
+        status = self.library.mcomp_multi(self.handle, (Range * len(ranges))(*ranges), ctypes.c_size_t(len(ranges)), timeout_ms, None)
+        return [buffer.raw for buffer in buffers] if status == OK else int(status)
+
+    def write(self, address: int, data: bytes) -> int:
+        """Its status."""
+        return int(self.library.mcomp_write(self.handle, ctypes.c_uint64(address), data, ctypes.c_size_t(len(data)), PATIENT_MS, None))
+
+    def uses_unix(self, node: int = 0) -> bool:
+        """Does it ask that node through a Unix socket?"""
+        return bool(self.library.mcomp_node_uses_unix(self.handle, node))
+
+    def is_local(self, node: int = 0) -> bool:
+        """Does it read that node's memory itself?"""
+        return bool(self.library.mcomp_node_is_local(self.handle, node))
+
+
+def reads(grid: Grid) -> int:
+    """How many reads node 0 has answered."""
+    return int(json.loads(grid.mcomp("status", "--json").stdout)[0]["read"]["count"])
+
+
+@contextlib.contextmanager
+def suspended(grid: Grid) -> Iterator[None]:
+    """All servers stand still."""
+    for server in grid.servers.values():
+        server.kill(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for server in grid.servers.values():
+            server.kill(signal.SIGCONT)
+
+
+@unittest.skipIf(sanitized(), "Python cannot load a library with sanitizers")
+class Local(unittest.TestCase):
+    """One client that reads itself, and mcomp, which writes."""
+
+    def grid(self, **options: Any) -> Grid:
+        """One that lasts as long as the test."""
+        return self.enterContext(Grid(**options))
+
+    def test_reads_see_each_write_and_ask_nobody(self) -> None:
+        """Of each length, in a stripe and across several."""
+        grid = self.grid(nodes=2)
+        with Client(grid) as client:
+            self.assertFalse(client.is_local())
+            client.read(0)
+            self.assertTrue(client.is_local())
+            self.assertFalse(client.is_local(1))  # not reached yet
+            before = reads(grid)
+            for length in (1, 8, 64, 100, 9000, 300000):
+                for address in (0, 65500, (1 << 20) - length):
+                    data = os.urandom(length)
+                    grid.mcomp("write", address, stdin=data)
+                    self.assertEqual(client.read(address, length), data)
+            self.assertEqual(reads(grid), before)
+            self.assertEqual(client.read((1 << 20) - 4), data[-4:] + bytes(4))  # two nodes
+            self.assertEqual(client.read(2 << 20), OUT_OF_RANGE)
+
+    def test_the_right_one_of_several_nodes_is_read(self) -> None:
+        """Of one that is reached first, the only one that is here so far, and of both."""
+        grid, size = self.grid(nodes=2), 1 << 20
+        data = os.urandom(2 * size)
+        grid.mcomp("write", 0, stdin=data)
+        for first in (0, 1):
+            with Client(grid) as client:
+                client.read(first * size)
+                self.assertFalse(client.is_local(1 - first))
+                for _ in range(2):
+                    for address in (0, 4096, size - 64, size - 63, size - 1, size, size + 4096, 2 * size - 64):
+                        self.assertEqual(client.read(address, 64), data[address:address + 64])
+                self.assertTrue(client.is_local(0) and client.is_local(1))
+                before = reads(grid)
+                self.assertEqual(client.read(0, 64) + client.read(size - 64, 64), data[:64] + data[size - 64:size])
+                self.assertEqual(reads(grid), before)
+
+    def test_many_places_are_read_at_once(self) -> None:
+        """Of two nodes, which are asked only about what is unusual: a range on both, or a long one."""
+        grid, size = self.grid(nodes=2), 1 << 20
+        data = bytearray(os.urandom(2 * size))
+        grid.mcomp("write", 0, stdin=bytes(data))
+        places = [(random.randrange(2 * size), random.choice((1, 8, 64, 100, 5000))) for _ in range(5000)]
+        places = [(at, length) for at, length in places if at // size == (at + length - 1) // size]
+        usual = [*places, (size - 1, 1), (size, 8), (65535, 2), (100, 65536), (2 * size - 64, 64)]
+        with Client(grid) as client:
+            for first in (0, size):  # one node is here, then both
+                client.read(first)
+                for wanted in (usual, [*usual, (size - 4, 8)], [(0, 70000)]):
+                    self.assertEqual(client.read_many(wanted), [data[at:at + length] for at, length in wanted])
+            self.assertEqual(client.read_many([(0, 8), (2 * size - 7, 8)]), OUT_OF_RANGE)
+            self.assertEqual(client.read_many([(0, 8), (100, 8)], write=b"replaced"), [data[:8], data[100:108]])
+            data[:8] = b"replaced"
+            with suspended(grid):  # who asks them now gets no answer
+                self.assertEqual(client.read_many(usual, SHORT_MS), [data[at:at + length] for at, length in usual])
+                self.assertEqual(client.read_many([(0, 8), (0, 70000)], SHORT_MS), DEADLINE_EXCEEDED)
+
+    def test_many_places_of_the_next_server_are_read_at_once(self) -> None:
+        """Also by a program that reads in no other way."""
+        grid = self.grid()
+        with Client(grid) as client:
+            self.assertEqual(client.read_many([(0, 8)]), [bytes(8)])
+            for number, data in (signal.SIGKILL, b"12345678"), (signal.SIGTERM, b"abcdefgh"):
+                grid.mcomp("write", 0, stdin=data)
+                grid.kill(number=number)
+                self.assertEqual(client.read_many([(0, 8)], SHORT_MS), UNAVAILABLE)
+                grid.restart()
+                self.assertEqual(client.read_many([(0, 8), (4, 4)]), [data, data[4:]])
+                with suspended(grid):
+                    self.assertEqual(client.read_many([(0, 8), (4, 4)], SHORT_MS), [data, data[4:]])
+
+    def test_both_settings_switch_it_off(self) -> None:
+        """The environment, and the option of a program."""
+        grid = self.grid()
+        with Client(grid, remote_only=1) as client:
+            client.read(0)
+            self.assertFalse(client.is_local())
+        self.addCleanup(os.environ.pop, "MCOMP_LOCAL", None)
+        for value, status in (("no", OK), ("yes", OK), ("", OK), ("off", INVALID_ARGUMENT)):
+            os.environ["MCOMP_LOCAL"] = value
+            with Client(grid) as client:
+                self.assertEqual(client.status, status, value)
+                if status == OK:
+                    client.read(0)
+                    self.assertEqual(client.is_local(), value != "no", value)
+
+    def test_whatever_is_asked_goes_through_a_unix_socket(self) -> None:
+        """Unless that is switched off; and again after the server was restarted."""
+        grid = self.grid(oplog='file = "ops.log"', server="max_connections = 1")
+        for name in ("MCOMP_LOCAL", "MCOMP_UNIX"):
+            self.addCleanup(os.environ.pop, name, None)
+        for local, unix, remote_only, uses in (("", "", 0, True), ("", "", 1, False), ("no", "", 0, False), ("", "no", 0, False), ("no", "yes", 0, True),
+                                               ("", "yes", 1, True)):
+            with self.subTest(local=local, unix=unix, remote_only=remote_only):
+                os.environ.update(MCOMP_LOCAL=local, MCOMP_UNIX=unix)
+                with Client(grid, remote_only=remote_only) as client:
+                    self.assertFalse(client.uses_unix())
+                    self.assertEqual(client.write(0, b"12345678"), OK)
+                    self.assertEqual(client.uses_unix(), uses)
+        os.environ.update(MCOMP_LOCAL="", MCOMP_UNIX="off")
+        with Client(grid) as client:
+            self.assertEqual(client.status, INVALID_ARGUMENT)
+        os.environ["MCOMP_UNIX"] = ""
+        with Client(grid) as client:
+            self.assertEqual(client.write(0, b"12345678"), OK)
+            grid.servers[0].kill(signal.SIGTERM)
+            grid.servers[0].wait()
+            with open(os.path.join(os.path.dirname(grid.config), "ops.log"), encoding="utf-8") as log:
+                self.assertIn(f"client=unix:{os.getpid()} op=write", log.read())
+            grid.restart()
+            self.assertEqual(client.write(0, b"12345678"), OK)
+            self.assertTrue(client.uses_unix())
+        self.assertTrue(json.loads(grid.mcomp("status", "--json").stdout)[0]["unix_socket"])
+
+    def test_the_unix_socket_is_for_those_who_reached_the_port(self) -> None:
+        """Everybody can see its name, but not the key."""
+        grid = self.grid()
+        with Connection(grid.port(0)) as tcp:
+            name, key = [tcp.hello["unix_socket"]], tcp.hello["unix_key"]
+        for first in ({"op": "hello", "protocol_version": 1}, {"op": "hello", "protocol_version": 1, "unix_key": key ^ 2}, {"op": "status"}):
+            with Connection(name, hello=False) as stranger:
+                self.assertEqual(stranger.call(**first)["status"], "UNAUTHENTICATED")
+                self.assertEqual(stranger.until_closed(), [])
+        with Connection(name, hello=False) as client:
+            self.assertEqual(client.call("hello", protocol_version=1, unix_key=key)["status"], "OK")
+            self.assertEqual(client.call("read", address=0, length=WORD)["read"]["data"], bytes(WORD))
+
+    def test_a_dead_server_answers_nobody_and_the_next_one_is_found(self) -> None:
+        """However it ends, and whether or not its memory is still there."""
+        grid = self.grid()
+        with Client(grid) as client:
+            for number in (signal.SIGKILL, signal.SIGTERM):
+                grid.mcomp("write", 0, stdin=b"12345678")
+                self.assertEqual(client.read(0), b"12345678")
+                self.assertTrue(client.is_local())
+                grid.kill(number=number)
+                self.assertFalse(client.is_local())
+                self.assertEqual(client.read(0, timeout_ms=SHORT_MS), UNAVAILABLE)
+                grid.restart()
+                self.assertEqual(client.read(0), b"12345678")
+                self.assertTrue(client.is_local())
+            grid.kill()
+            grid.run("--reset")
+            grid.restart()
+            self.assertEqual(client.read(0), bytes(WORD))
+            self.assertTrue(client.is_local())
+
+    def test_memory_that_was_deleted_is_given_back(self) -> None:
+        """Else the next server might find no room."""
+        grid = self.grid()
+        path = f"{SHARED_MEMORY}/mcomp.{grid.name}.0"
+        with Client(grid) as client:
+            client.read(0)
+            self.assertTrue(client.is_local())
+            grid.kill()
+            self.assertEqual(client.read(0, timeout_ms=SHORT_MS), UNAVAILABLE)
+            with open("/proc/self/maps", encoding="utf-8") as maps:
+                self.assertIn(path, maps.read())  # the next server may take it over
+            os.unlink(path)
+            self.assertEqual(client.read(0, timeout_ms=SHORT_MS), UNAVAILABLE)
+            with open("/proc/self/maps", encoding="utf-8") as maps:
+                self.assertNotIn(path, maps.read())
+            grid.run("--reset")
+            grid.restart()
+            self.assertEqual(client.read(0), bytes(WORD))
+            self.assertTrue(client.is_local())
+
+    def test_what_is_restored_shows_at_once(self) -> None:
+        """By hand, and after a power cut."""
+        grid = self.grid(nodes=2, snapd=True)
+        grid.mcomp("write", K, stdin=b"saved up")
+        file = os.path.join(directory(grid), take(grid)["take_snapshot"]["file"])
+        grid.mcomp("write", K, stdin=b"later on")
+        with Client(grid) as client:
+            self.assertEqual(client.read(K), b"later on")
+            self.assertTrue(client.is_local(1))
+            grid.mcomp("snapshot", "restore", "--yes", file)
+            self.assertEqual(client.read(K), b"saved up")
+            self.assertTrue(client.is_local(1))
+            lose(grid, 0, 1)
+            self.assertEqual(client.read(K, timeout_ms=SHORT_MS), UNAVAILABLE)
+            grid.start()
+            self.assertEqual(client.read(K), b"saved up")
+            self.assertTrue(client.is_local(1))
+
+    def test_zeros_in_place_of_lost_bytes_are_not_read_for_long(self) -> None:
+        """They are on a new machine, until its server hears of the old one."""
+        grid = self.grid(nodes=2, snapd=True)
+        grid.mcomp("write", K, stdin=b"saved up")
+        self.assertEqual(take(grid)["status"], "OK")
+        grid.mcomp("write", 0, stdin=b"later on")  # else it would come back by itself
+        lose(grid, 1)
+        grid.kill(0)
+        start_anew(grid, 1)
+        with Client(grid) as client:
+            self.assertEqual(client.read(K), bytes(WORD))
+            self.assertTrue(client.is_local(1))
+            grid.start(0)
+            wait_until(lambda: client.read(K, timeout_ms=SHORT_MS) == UNAVAILABLE)
+            grid.mcomp("recover", "--yes", "snapshot")
+            self.assertEqual(client.read(K), b"saved up")
+
+    def test_a_copy_of_the_memory_is_not_taken_for_it(self) -> None:
+        """Another machine may have an object of the same name and content."""
+        grid = self.grid()
+        path = f"{SHARED_MEMORY}/mcomp.{grid.name}.0"
+        grid.mcomp("write", 0, stdin=b"12345678")
+        shutil.copyfile(path, path + ".copy")
+        os.rename(path + ".copy", path)
+        with Client(grid) as client:
+            grid.mcomp("write", 0, stdin=b"abcdefgh")
+            for _ in range(2):
+                self.assertEqual(client.read(0), b"abcdefgh")
+            self.assertFalse(client.is_local())
+
+    def test_a_log_of_all_reads_has_no_gaps(self) -> None:
+        """So with such a log the node answers each read."""
+        grid = self.grid(oplog='file = "ops.log"  reads = true')
+        with Client(grid) as client:
+            client.read(0)
+            self.assertFalse(client.is_local())
+
+    def test_on_a_secured_grid_only_who_may_read_everything_reads_itself(self) -> None:
+        """The administrator may."""
+        grid = self.grid(tls=True)
+        with open(grid.config, encoding="utf-8") as file:
+            text = file.read()
+        with open(grid.config, "w", encoding="utf-8") as file:
+            file.write(text + 'user "ana" { read = "all" }\nuser "bo" { read = "0..64KiB" }\n')
+        grid.servers[0].kill(signal.SIGTERM)
+        grid.servers[0].wait()
+        grid.restart()
+        authority = grid.authorities[grid.name]
+        for certificate, local in ((authority.user("ana"), True), (authority.user("bo"), False)):
+            os.environ.update(certificate.environment())
+            with Client(grid) as client:
+                self.assertEqual(client.read(0), bytes(WORD))
+                self.assertEqual(client.is_local(), local)
+                self.assertFalse(client.uses_unix())  # TLS is for all
+        os.environ.update(grid.become)
+
+
+if __name__ == "__main__":
+    case.main()

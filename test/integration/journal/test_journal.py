@@ -1,0 +1,499 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Nodes with a journal lose their memory at any moment, on disks that lose what was not synced, and come back by themselves with all that was acknowledged.
+During the random power cuts, their clocks step forward and back.
+
+MCOMP_TEST_SEED repeats a run; MCOMP_TEST_SCALE makes it longer."""
+from __future__ import annotations
+
+import glob
+import json
+import os
+import random
+import re
+import signal
+import subprocess
+import sys
+import unittest
+import urllib.request
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "txn"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "monitor"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "locks"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "data"))
+import case  # noqa: E402
+from grid import Port, program, sanitized  # noqa: E402
+from journaled import Journaled  # noqa: E402
+from snapshots import take  # noqa: E402
+from test_locks import Program  # noqa: E402
+from test_metrics import ELSEWHERE  # noqa: E402
+from test_restart import LANE_BYTES, NEVER, Hammer  # noqa: E402
+from test_transfers import operations, prepared, words  # noqa: E402
+from waiting import idle, wait_until  # noqa: E402
+from wire import Closed, Connection  # noqa: E402
+
+SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1, 1 << 40))
+ROUNDS = case.scale(12, least=3)
+CUTS = case.scale(10, least=3)
+OPERATIONS = case.scale(3000 if not sanitized() else 300, least=100)
+WRITERS = 4
+NODES = 3
+
+
+class Cuts(unittest.TestCase):
+    def setUp(self) -> None:
+        self.chance = random.Random(SEED)
+        print(f"MCOMP_TEST_SEED={SEED}", flush=True)
+
+    def test_acknowledged_writes_survive_and_none_is_torn(self) -> None:
+        total = {"acknowledged": 0, "open": 0, "maybe": 0, "there": 0}
+        again = 0
+        with Journaled(segment_size="64MiB", seed=SEED, step_clocks=True) as grid, Hammer(grid, 12345, WRITERS, SEED) as first, \
+                Hammer(grid, 12345 + WRITERS * LANE_BYTES, WRITERS, SEED + 1) as second:
+            for number in range(ROUNDS):
+                grid.servers[0].killed = True
+                second.say(f"round {NEVER} 0")
+                first.say(f"round {self.chance.randrange(1, 300)} {grid.servers[0].pid}")
+                answers = [first.answer()]
+                if number % 4 == 3:
+                    grid.kill(0)  # the memory survives, and the journal gets what it lacks
+                    grid.start(0)
+                    idle(self.chance.random() * .05)
+                grid.cut_power(0)
+                answers.append(second.answer())
+                again += grid.come_back(0)
+                for hammer in (first, second):
+                    hammer.say("verify")
+                    answers.append(hammer.answer())
+                for counts in answers:
+                    for key, value in counts.items():
+                        total[key] += value
+            for hammer in (first, second):
+                hammer.finish()
+        print(f"rounds={ROUNDS} cuts_while_coming_back={again} {total}", flush=True)
+        self.assertGreater(total["acknowledged"], ROUNDS)
+
+    def test_sums_are_exact_whichever_nodes_lose_power(self) -> None:
+        with Journaled(nodes=NODES, segment_size="1MiB", seed=SEED, step_clocks=True) as grid:
+            with subprocess.Popen([program("transfers"), grid.config, "8", str(OPERATIONS), str(SEED)], stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                                  text=True) as clients:
+                cuts = 0
+                try:
+                    while cuts < CUTS and clients.poll() is None:
+                        which = self.chance.sample(range(NODES), self.chance.randrange(1, NODES + 1))
+                        seen = operations(grid, which[0])
+                        wait_until(lambda: clients.poll() is not None or operations(grid, which[0]) > seen + 50)  # pylint: disable=cell-var-from-loop
+                        grid.cut_power(*which)
+                        grid.come_back(*which)
+                        cuts += 1
+                    out, err = clients.communicate()
+                finally:
+                    clients.kill()
+            self.assertEqual(clients.returncode, 0, err)
+            done = {key: int(value) for key, value in re.findall(r"(\w+)=(\d+)", out)}
+            print(f"{cuts} cuts: {out.strip()}", flush=True)
+            self.assertGreater(done["transfers"], 0)
+            wait_until(lambda: prepared(grid) == [])
+            accounts = [words(grid, node) for node in range(NODES)]
+            self.assertEqual(sum(sum(node[1:]) for node in accounts) % (1 << 64), 0, "money was made or lost")
+            adds = sum(node[0] for node in accounts)
+            self.assertGreaterEqual(adds, done["adds"], "an add that was acknowledged is lost")
+            self.assertLessEqual(adds, done["adds"] + done["unknown"], "an add happened twice")
+
+
+class More(unittest.TestCase):
+    """What a node has besides bytes."""
+
+    def test_lock_outlives_a_power_cut(self) -> None:
+        with Journaled(nodes=2) as grid, Program(grid) as holder, Program(grid) as other:
+            holder.call("take 64")
+            grid.cut_power(0, 1)
+            grid.start()
+            wait_until(lambda: json.loads(grid.mcomp("--json", "lock", "list", "64").stdout)["total"] == 1)  # its holder has come back
+            other.send("take 64")
+            self.assertEqual((holder.call("write 0xa000 after"), holder.call("held"), holder.call("release")), ("OK", "1", "released"))
+            self.assertEqual(other.answer()[:6], "taken ")
+
+    def test_dictionaries_and_queues_outlive_a_power_cut(self) -> None:
+        with Journaled(nodes=2, segment_size="8MiB") as grid:
+            for number in range(1, 4):
+                self.assertEqual(grid.mcomp("dict", "add", "seen", "visits").stdout.split(), [b"%d" % number])
+                grid.mcomp("dict", "put", "seen", "page", f"{number}" * 50000)
+                grid.mcomp("jobs", "put", "mails", f"mail {number}")
+                grid.cut_power(0, 1)
+                grid.start()
+            self.assertEqual(grid.mcomp("dict", "get", "seen", "visits").stdout.split(), [b"3"])
+            self.assertEqual(grid.mcomp("dict", "get", "seen", "page").stdout.split(), [b"3" * 50000])
+            self.assertEqual(json.loads(grid.mcomp("--json", "jobs", "status", "mails").stdout)["waiting"], 3)
+
+    def test_snapshots_and_restores_go_to_the_journal(self) -> None:
+        with Journaled(nodes=2, snapd=True, longer_ms=100) as grid:  # so that a response that does not wait for the disk is found
+            def read() -> list[bytes]:
+                return [grid.mcomp("read", node << 20, 5, "--raw").stdout for node in range(2)]
+
+            def write(text: str) -> list[bytes]:
+                for node in range(2):
+                    grid.mcomp("write", node << 20, "--text", text)
+                return [text.encode()] * 2
+
+            def snapshot() -> str:
+                self.assertEqual(take(grid)["status"], "OK")
+                return max(glob.glob(grid.path("snapshots/*.mcsnap")))
+
+            first = write("first")
+            file = snapshot()
+            write("other")
+            grid.mcomp("snapshot", "restore", "--yes", file)
+            grid.cut_power(0, 1)
+            grid.start()
+            self.assertEqual(read(), first, "the restore is not in the journals")
+            for node in range(2):
+                grid.kill_snapd(node)
+            grid.start_snapd()
+            later = write("later")
+            file = snapshot()
+            grid.cut_power(1)
+            grid.start(1)
+            self.assertEqual(read(), later)
+            write("other")
+            grid.stop()
+            for node in range(2):
+                grid.servers[node] = grid.launch(node, [f"--restore={file}"])
+                grid.servers[node].wait_notice("READY=1")
+            self.assertEqual(read(), later)
+            grid.cut_power(0, 1)
+            grid.start()
+            self.assertEqual(read(), later, "a restore at the start is not in the journals")
+
+
+class LastSecond(unittest.TestCase):
+    """journal = "1s": a power cut leaves a prefix of all changes, which lacks no more than what was said in one second."""
+
+    FIRST, SECOND, SLOTS, SLOT = 0, 300000, 7, 70000  # places that have nothing in common
+
+    def setUp(self) -> None:
+        self.chance = random.Random(SEED)
+        print(f"MCOMP_TEST_SEED={SEED}", flush=True)
+        self.port = Port()
+        self.addCleanup(self.port.close)
+
+    def grid(self) -> Journaled:
+        return Journaled(root='journal = "1s"', seed=SEED, segment_size="1MiB", server=f"metrics_port = {self.port.number}", step_clocks=True)
+
+    def figure(self, name: str) -> int:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.port.number}/metrics") as answer:
+            return int(re.findall(rf"^mcomp_journal_{name} (\d+)$", answer.read().decode(), re.MULTILINE)[0])
+
+    def change(self, number: int) -> dict[str, object]:
+        """Three places get this number in one request: two always, and one of the slots."""
+        data = number.to_bytes(8, "little")
+        places = (self.FIRST, self.SECOND, self.SLOT * (1 + number % self.SLOTS) + 8)
+        return {"writes": [{"address": place, "data": data} for place in places]}
+
+    def last(self, node: Connection) -> int:
+        """How many changes there are. Each of them, and those before, must be whole."""
+        def value(address: int) -> int:
+            return int.from_bytes(node.call("read", address=address, length=8)["read"]["data"], "little")
+
+        last = value(self.FIRST)
+        self.assertEqual(value(self.SECOND), last, "half of a request is there")
+        for slot in range(self.SLOTS):
+            newest = last - (last - slot) % self.SLOTS
+            self.assertEqual(value(self.SLOT * (1 + slot) + 8), max(newest, 0), f"a change before number {last} is missing, or a later one is there")
+        return last
+
+    def make(self, node: Connection, number: int) -> None:
+        self.assertEqual(node.call("multi", **self.change(number))["status"], "OK")
+
+    def test_power_cuts_leave_a_prefix(self) -> None:
+        number, lost, ids = 0, 0, set()
+        with self.grid() as grid:
+            for _ in range(CUTS):
+                with Connection(grid.port()) as node:
+                    ids.add(node.hello["segment_id"])
+                    for _ in range(self.chance.randrange(1, 200)):
+                        number += 1
+                        self.make(node, number)
+                    kept, syncs = number, self.figure("syncs_total")
+                    while self.figure("syncs_total") < syncs + 2:  # the second of them began after this change
+                        number += 1
+                        self.make(node, number)
+                    for _ in range(self.chance.randrange(200)):
+                        number += 1
+                        self.make(node, number)
+                if self.chance.random() < .3:
+                    grid.kill(0)  # the memory survives, and the journal gets what it lacks
+                    grid.start(0)
+                    with Connection(grid.port()) as node:
+                        self.assertEqual(self.last(node), number)
+                        self.make(node, number := number + 1)
+                grid.cut_power(0)
+                grid.come_back(0)
+                with Connection(grid.port()) as node:
+                    last = self.last(node)
+                self.assertTrue(kept <= last <= number, f"{last} changes are left of {number}, and {kept} were on the disk")
+                lost += number - last
+                number = last
+            print(f"cuts={CUTS} lost={lost}", flush=True)
+            self.assertEqual(len(ids), CUTS, "clients take it for the same data, although some is missing")
+            with Connection(grid.port()) as node:
+                before = node.hello["segment_id"]
+            grid.stop()
+            grid.forget_memory()
+            grid.start()
+            with Connection(grid.port()) as node:
+                self.assertEqual((self.last(node), node.hello["segment_id"]), (number, before), "a planned reboot costs nothing")
+
+    def test_finished_restore_outlives_a_power_cut(self) -> None:
+        with Journaled(root='journal = "1s"', seed=SEED, snapd=True) as grid:
+            grid.mcomp("write", 0, "--text", "old")
+            self.assertEqual(take(grid)["status"], "OK")
+            for _ in range(3):
+                grid.mcomp("write", 0, "--text", "new")
+                grid.mcomp("snapshot", "restore", "--yes", "newest")
+                grid.cut_power(0)
+                grid.start(0)
+                with Connection(grid.port()) as node:
+                    self.assertEqual(node.call("read", address=0, length=3).get("read"), {"data": b"old"})
+
+    def test_clients_wait_for_a_disk_that_is_late(self) -> None:
+        with self.grid() as grid:
+            stuck = f"{grid.disk}/stuck"
+            with Connection(grid.port()) as node:
+                self.make(node, 1)
+                with open(stuck, "wb"):
+                    pass
+                sent = 1
+
+                def late() -> bool:
+                    nonlocal sent
+                    sent += 1
+                    node.send("multi", sent + 1000, **self.change(sent))
+                    return self.figure("late") == 1
+
+                wait_until(late)
+                node.send("multi", 5000, **self.change(sent + 1))
+                self.assertIn("is late, and clients wait", grid.mcomp("status").stderr.decode())
+                grid.servers[0].killed = True
+                grid.servers[0].kill(signal.SIGKILL)
+                said = [answer["id"] for answer in node.until_closed() if answer["status"] == "OK"]
+            self.assertIn(1002, said, "replies wait for a disk that was not late yet")
+            self.assertNotIn(5000, said, "more than a second can be lost")
+            os.unlink(stuck)
+            grid.cut_power(0)
+            grid.start()
+            with Connection(grid.port()) as node:
+                self.assertLessEqual(self.last(node), sent + 1)
+
+    def test_nothing_is_lost_after_a_change_to_always(self) -> None:
+        with self.grid() as grid:
+            with Connection(grid.port()) as node:
+                self.make(node, 1)
+            grid.kill(0)
+            grid.root = 'journal = "always"'
+            grid.write_config()
+            grid.start(0)
+            with Connection(grid.port()) as node:
+                before = node.hello["segment_id"]
+                self.make(node, 2)
+            grid.cut_power(0)
+            grid.start()
+            with Connection(grid.port()) as node:
+                self.assertEqual((self.last(node), node.hello["segment_id"]), (2, before))
+
+    def test_broken_disk_refuses_changes(self) -> None:
+        with self.grid() as grid, Connection(grid.port()) as node:
+            self.make(node, 1)
+            with open(f"{grid.disk}/broken", "wb"):
+                pass
+            number = 1
+
+            def refused() -> bool:
+                nonlocal number
+                answer = node.call("multi", **self.change(number + 1))
+                number += answer["status"] == "OK"
+                return answer["status"] == "RESOURCE_EXHAUSTED"
+            wait_until(refused)
+            os.unlink(f"{grid.disk}/broken")
+            wait_until(lambda: not refused())
+            self.assertEqual(self.last(node), number)
+
+    def test_snapshots_wait_for_the_disk(self) -> None:
+        """Otherwise the node could come back from before its newest snapshot."""
+        with Journaled(root='journal = "1s"', snapd=True) as grid:
+            for text in ("first", "other"):
+                grid.mcomp("write", 100, "--text", text)
+                self.assertEqual(take(grid)["status"], "OK")
+                grid.cut_power(0)
+                grid.start()
+                self.assertEqual(grid.mcomp("read", 100, 5, "--raw").stdout, text.encode())
+
+
+class Starts(unittest.TestCase):
+    """Which data is the newest, and what a server says if it cannot tell."""
+
+    def read(self, grid: Journaled, address: int = 100) -> bytes:
+        return grid.mcomp("read", address, 5, "--raw").stdout
+
+    def refuse(self, grid: Journaled, *words: str) -> None:
+        done = grid.run()
+        self.assertEqual(done.returncode, 1, done.stderr)
+        for word in words:
+            self.assertIn(word, done.stderr)
+
+    def test_planned_reboot_costs_nothing(self) -> None:
+        with Journaled() as grid:
+            with Connection(grid.port()) as node:
+                before = node.hello["segment_id"]
+            grid.mcomp("write", 100, "--text", "first")
+            for text in ("again", "third"):
+                grid.stop()
+                grid.forget_memory()
+                grid.start()
+                with Connection(grid.port()) as node:
+                    self.assertEqual(node.hello["segment_id"], before, "clients would take it for other data")
+                grid.mcomp("write", 200, "--text", text)
+                self.assertEqual(self.read(grid), b"first")
+
+    def test_missing_disk_is_named(self) -> None:
+        with Journaled() as grid:
+            grid.mcomp("write", 100, "--text", "saved")
+            grid.stop()
+            os.rename(grid.journal(), grid.path("elsewhere"))
+            self.refuse(grid, "mount that disk", 'journal = \\"off\\"')
+            grid.forget_memory()
+            self.refuse(grid, "lost its memory", "mount that disk", "mcomp recover")
+            os.rename(grid.path("elsewhere"), grid.journal())
+            grid.start()
+            self.assertEqual(self.read(grid), b"saved")
+
+    def test_journal_can_be_switched_on_and_off(self) -> None:
+        with Journaled(root="") as grid:
+            grid.mcomp("write", 100, "--text", "older")
+            grid.stop()
+            self.assertFalse(os.path.exists(grid.journal()))
+            grid.root = 'journal = "always"'
+            grid.write_config()
+            grid.start()
+            wait_until(lambda: "has all data" in grid.servers[0].log())
+            grid.cut_power(0)
+            grid.root = ""
+            grid.write_config()
+            self.refuse(grid, "its data is in the journal", "set journal as it was before")
+            grid.root = 'journal = "always"'
+            grid.write_config()
+            grid.start()
+            self.assertEqual(self.read(grid), b"older")
+            grid.stop()
+            grid.root = ""
+            grid.write_config()
+            grid.start()
+            grid.mcomp("write", 100, "--text", "newer")
+            grid.stop()
+            grid.root = 'journal = "always"'
+            grid.write_config()
+            grid.start()
+            wait_until(lambda: "has all data" in grid.servers[0].log())
+            grid.cut_power(0)
+            grid.start()
+            self.assertEqual(self.read(grid), b"newer", "it came back from a journal that was not up to date")
+
+    def test_status_metrics_and_doctor_tell_of_the_journal(self) -> None:
+        port = Port()
+        self.addCleanup(port.close)
+        with Journaled(server=f"metrics_port = {port.number}") as grid:
+            grid.mcomp("write", 100, "--text", "saved")
+            status = json.loads(grid.mcomp("--json", "status").stdout)[0]
+            self.assertEqual((status["journal"], status["journal_text"]), ("whole", ""))
+            self.assertGreater(status["journal_syncs"], 0)
+            with urllib.request.urlopen(f"http://127.0.0.1:{port.number}/metrics") as answer:
+                figures = dict(line.rsplit(" ", 1) for line in answer.read().decode().splitlines() if line[0] != "#")
+            named = {name for name in ELSEWHERE if "journal" in name}
+            self.assertEqual({name for name in figures if "journal" in name}, named)
+            self.assertEqual((figures["mcomp_journal_whole"], figures["mcomp_journal_failed"]), ("1", "0"))
+            with open(f"{grid.disk}/broken", "wb"):
+                pass
+            grid.mcomp("write", 100, "--text", "later", "--timeout", "1s", check=False)
+            told = grid.mcomp("status")
+            self.assertIn(b"failed", told.stdout)
+            self.assertIn(b"the journal of node 0 takes no changes", told.stderr)
+            self.assertIn("takes no changes", [finding["text"] for finding in json.loads(grid.mcomp("--json", "doctor", check=False).stdout)
+                                               if finding["check"] == "journal"][0])
+            os.unlink(f"{grid.disk}/broken")
+
+    def test_reset_deletes_the_journal(self) -> None:
+        with Journaled() as grid:
+            grid.mcomp("write", 100, "--text", "gone!")
+            grid.stop()
+            self.assertEqual(grid.run("--reset").returncode, 0)
+            grid.start()
+            self.assertEqual(self.read(grid), b"\0" * 5)
+
+    def test_broken_disk_refuses_changes_and_loses_none(self) -> None:
+        with Journaled() as grid:
+            grid.mcomp("write", 100, "--text", "saved")
+            broken = f"{grid.disk}/broken"
+            with open(broken, "wb"):
+                pass
+            wait_until(lambda: b"nothing was done" in grid.mcomp("write", 100, "--text", "wrong", "--timeout", "1s", check=False).stderr)
+            os.unlink(broken)
+            wait_until(lambda: grid.mcomp("write", 200, "--text", "works", "--timeout", "1s", check=False).returncode == 0)
+            before = self.read(grid)
+            self.assertIn(before, (b"saved", b"wrong"))  # the first such write was made before the disk was known to be broken
+            grid.cut_power(0)
+            grid.start()
+            self.assertEqual((self.read(grid), self.read(grid, 200)), (before, b"works"))
+            with open(broken, "wb"):
+                pass
+            grid.mcomp("write", 100, "--text", "later", "--timeout", "1s", check=False)
+            self.assertEqual(grid.kill(0, 15), 0, "a broken disk must not keep a server from its end")
+            os.unlink(broken)
+            grid.start()
+            self.assertEqual(self.read(grid), b"later")
+            grid.cut_power(0)
+            grid.start()
+            self.assertEqual(self.read(grid), b"later", "the journal did not get what the last server could not write")
+
+    def test_clients_learn_why_a_broken_disk_takes_nothing(self) -> None:
+        """Also those that have waited for it, and each kind of change. What was on the disk before can be read, and locks stay."""
+        with Journaled(segment_size="2MiB") as grid, Program(grid) as holder, Connection(grid.port()) as waiting:
+            def refused(*command: str | int) -> None:
+                done = grid.mcomp(*command, "--timeout", "1s", check=False)
+                self.assertEqual((done.returncode, b"cannot write its journal" in done.stderr), (1, True), (command, done.stderr))
+
+            def renewals() -> int:
+                operations = json.loads(grid.mcomp("--json", "stats").stdout)[0]["operations"]
+                return sum(one["count"] for one in operations if one["operation"] == "keep-owner")
+
+            grid.mcomp("write", 100, "--text", "saved")
+            grid.mcomp("region", "create", "dict/one", "1MiB")
+            grid.mcomp("dict", "put", "one", "key", "value")
+            self.assertEqual(holder.call("take 64 short")[:6], "taken ")
+            broken = f"{grid.disk}/broken"
+            with open(broken, "wb"):
+                pass
+            waiting.send("write", address=1800 << 10, data=b"later")
+            wait_until(lambda: b"cannot write its journal" in grid.mcomp("write", 1800 << 10, "--text", "x", "--timeout", "1s", check=False).stderr)
+            refused("add", 8, 1)
+            refused("region", "create", "two", 64)
+            refused("dict", "put", "one", "key", "other")
+            refused("read", 1800 << 10, 5)
+            refused("read", 1800 << 10, 50000)
+            self.assertEqual((self.read(grid), grid.mcomp("dict", "get", "one", "key").stdout), (b"saved", b"value\n"))
+            with Connection(grid.port()) as reader:
+                saved, later = {"address": 100, "length": 5}, {"address": 1800 << 10, "length": 5}
+                self.assertEqual(reader.call("multi", reads=[saved])["multi"]["data"], [b"saved"])
+                self.assertIn("cannot write its journal", reader.call("multi", reads=[saved, later])["message"])
+                self.assertIn("cannot write its journal", reader.call("multi", reads=[saved], writes=[{"address": 8, "data": b"x"}])["message"])
+            self.assertRaises(Closed, waiting.receive)  # the node ends the connection, so the client can ask again
+            before = renewals()
+            wait_until(lambda: renewals() > before + 6)  # three in each lease
+            self.assertEqual((json.loads(grid.mcomp("--json", "lock", "list", "64").stdout)["total"], holder.call("held")), (1, "1"))
+            os.unlink(broken)
+            wait_until(lambda: grid.mcomp("add", 8, 1, "--timeout", "1s", check=False).returncode == 0)
+            self.assertEqual((self.read(grid, 1800 << 10), holder.call("release")), (b"later", "released"))
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,200 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""After clock steps, power cuts and restores, each moment of the past shows its own data, or is refused."""
+from __future__ import annotations
+
+import calendar
+import contextlib
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "recovery"))
+import case  # noqa: E402
+from clock import WallClock  # noqa: E402
+from grid import program  # noqa: E402
+from journaled import Journaled  # noqa: E402
+from snapshots import take  # noqa: E402
+from test_restore_running import Restorer  # noqa: E402
+from waiting import PATIENCE, wait_until  # noqa: E402
+
+LAX = 'journal = "1s" on_loss = "ask"'
+
+
+class ClockedGrid(Journaled):
+    """A grid with one wall clock for each node. The command line uses that of node 0. Texts are written to the last node."""
+
+    def __init__(self, nodes: int, root: str = 'journal = "always"') -> None:
+        super().__init__(nodes=nodes, root=root, snapd=True, clocks=[WallClock() for _ in range(nodes)])
+        self.offset_s = 0
+        self.address = nodes - 1 << 20
+
+    def __exit__(self, *reason: object) -> None:
+        with contextlib.ExitStack() as clocks:
+            for clock in self.clocks:
+                clocks.enter_context(clock)
+            super().__exit__(*reason)
+
+    def set_clocks(self, offset_s: int) -> None:
+        self.offset_s = offset_s
+        for clock in self.clocks:
+            clock.set(offset_s)
+
+    def now(self) -> float:
+        return time.time() + self.offset_s
+
+    def last_marked(self) -> float:
+        """Returns a monotonic time after which each node has written a mark."""
+        asked = time.monotonic()
+        return asked - max(node.get("journal_unmarked_ms", 1 << 60) for node in json.loads(self.mcomp("--json", "status").stdout)) / 1000
+
+    def wait_for_mark(self) -> None:
+        begin = time.monotonic()
+        wait_until(lambda: self.last_marked() > begin)
+
+    def store(self, text: str) -> float:
+        """Returns a time at which the grid had this text, also in its journals."""
+        self.mcomp("write", self.address, "--text", text)
+        for _ in range(2 if self.nodes > 1 else 0):  # the first one may have been made before the write
+            self.wait_for_mark()
+        return self.now()
+
+    def read(self, moment: float | str) -> str:
+        """Returns the text of that time, or the error message."""
+        done = subprocess.run([program("mcomp"), "-c", self.config, "--timeout", PATIENCE, "snapshot", "read",
+                               moment if isinstance(moment, str) else f"@{moment:.6f}", str(self.address), "3", "--raw"],
+                              env={**os.environ, **self.clocks[0].environment}, capture_output=True, text=True, check=False)
+        return done.stderr if done.returncode else done.stdout
+
+    def listed_since(self) -> float:
+        """Returns the first moment that 'snapshot list' names, or 0."""
+        found = re.search(r"each moment since (\S+ \S+) UTC", self.mcomp("snapshot", "list").stdout.decode())
+        return calendar.timegm(time.strptime(found[1], "%Y-%m-%d %H:%M:%S")) if found else 0
+
+    def cut_all_power(self) -> None:
+        for node in range(self.nodes):
+            self.kill_snapd(node)
+        self.cut_power(*range(self.nodes))
+
+    def start_all(self) -> None:
+        self.start()
+        self.start_snapd()
+        self.mcomp("read", 0, "all")
+
+
+class Clocks(unittest.TestCase):
+    def test_clock_that_is_stepped_again_and_again(self) -> None:
+        for nodes in (1, 2):
+            with self.subTest(nodes=nodes), ClockedGrid(nodes) as grid:
+                moments = {}
+                for text, offset_s in (("one", 0), ("two", -3600), ("end", 3600)):
+                    grid.set_clocks(offset_s)
+                    moments[text] = grid.store(text)
+                self.assertEqual({text: grid.read(moment) for text, moment in moments.items()}, {text: text for text in moments})
+                self.assertIn("skipped this time", grid.read(moments["one"] + 1800))
+
+    def test_now_is_that_of_the_nodes(self) -> None:
+        with ClockedGrid(1) as grid:
+            grid.store("old")
+            grid.set_clocks(3600)
+            ahead = grid.store("new")
+            for moment in ("@now", f"@{ahead:.6f}"):  # this command's clock is an hour behind
+                self.assertEqual(grid.mcomp("snapshot", "read", moment, 0, 3, "--raw").stdout, b"new")
+            grid.set_clocks(1800)
+            grid.store("end")
+            self.assertEqual(grid.read(ahead), "new", "the time is in the future by all clocks, but the journal has it")
+            self.assertIn("still to come", grid.read(ahead + 3600))
+
+    def test_clock_that_is_set_back_during_a_restart(self) -> None:
+        with ClockedGrid(1) as grid:
+            grid.set_clocks(7200)
+            old = grid.store("old")
+            grid.cut_all_power()
+            grid.set_clocks(3600)
+            grid.start_all()
+            new = grid.store("new")
+            grid.set_clocks(10800)
+            grid.store("end")
+            self.assertEqual((grid.read(old), grid.read(new)), ("old", "new"))
+
+    def test_time_that_came_twice_is_refused(self) -> None:
+        with ClockedGrid(1) as grid:
+            step_s = 2
+            while True:  # until the node has written something while its clock was behind the moment
+                moment = grid.store("old")
+                grid.set_clocks(grid.offset_s - step_s)
+                if grid.store("new") < moment:
+                    break
+                step_s *= 2
+            wait_until(lambda: grid.now() > moment)
+            self.assertIn("showed this time twice", grid.read(moment))
+            self.assertGreater(wait_until(grid.listed_since), moment)
+
+    def test_relative_time_counts_across_a_step(self) -> None:
+        """The journal is younger than the step is long, so a time that ignored the step would be refused."""
+        for nodes in (1, 2):
+            with self.subTest(nodes=nodes), ClockedGrid(nodes) as grid:
+                since = grid.store("old")
+                wait_until(lambda grid=grid, since=since: grid.now() > since + 1.5)
+                grid.set_clocks(-86400)
+                self.assertEqual(grid.read("@-1s"), "old")
+
+    def test_first_moment_in_the_list_can_be_read(self) -> None:
+        """The journal of node 1 has a base long before it has a mark, and its clock differs from the leader's."""
+        with ClockedGrid(2) as grid:
+            grid.clocks[1].set(-3600)
+            grid.kill_snapd(1)
+            grid.kill(1, signal.SIGTERM)
+            self.assertEqual(grid.run("--reset", node=1).returncode, 0)
+            grid.start(1)
+            grid.start_snapd(1)
+            since = wait_until(grid.listed_since)
+            wait_until(lambda: grid.now() > since)
+            self.assertEqual(grid.read(since), "\0\0\0")
+
+
+class Incidents(unittest.TestCase):
+    def test_past_outlives_a_power_cut_just_after_a_snapshot(self) -> None:
+        with ClockedGrid(2, LAX) as grid:
+            old = grid.store("old")
+            grid.mcomp("write", grid.address, "--text", "new")
+            self.assertEqual(take(grid)["status"], "OK")
+            grid.cut_all_power()
+            grid.start_all()
+            self.assertEqual(grid.mcomp("read", grid.address, 3, "--raw").stdout, b"new")
+            self.assertEqual(grid.read(old), "old")
+
+    def test_last_moment_before_a_power_cut(self) -> None:
+        with ClockedGrid(2, LAX) as grid:
+            grid.store("old")
+            grid.cut_all_power()
+            during_outage = grid.now()
+            grid.start_all()
+            grid.store("new")
+            self.assertEqual(grid.read(during_outage), "old")
+
+    def test_time_during_a_restore_shows_the_data_before_it(self) -> None:
+        with ClockedGrid(1) as grid:
+            grid.store("old")
+            with Restorer(grid, 1) as restore:
+                self.assertEqual(restore.begin(0)["status"], "OK")
+                self.assertEqual(restore.data(0, 0, b"new".ljust(4096))["status"], "OK")
+                self.assertEqual(grid.read(grid.now()), "old")
+
+    def test_journal_is_switched_on_without_the_snapshot_processes(self) -> None:
+        with ClockedGrid(2, root="") as grid:
+            grid.root = LAX
+            grid.write_config()
+            grid.stop()
+            grid.start()
+            self.assertEqual(grid.read(grid.store("new")), "new")
+
+
+if __name__ == "__main__":
+    case.main()

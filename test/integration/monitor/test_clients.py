@@ -1,0 +1,272 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""`mcomp clients`: who is connected, and reads and writes how much; and the end of it."""
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import unittest
+import urllib.request
+from collections.abc import Iterator
+from typing import Any
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+from grid import Grid, Port, program  # noqa: E402
+from pairs import Pairs  # noqa: E402
+from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
+from wire import Closed, Connection, tls_context  # noqa: E402
+
+MIB = 1 << 20
+OWNER = bytes(range(16))
+
+
+def mcomp(grid: Grid, *arguments: str, environment: dict[str, str] | None = None) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([program("mcomp"), "--config", grid.config, "--timeout", PATIENCE, *arguments], capture_output=True, text=True, check=False,
+                          timeout=2 * PATIENCE_S, env=environment)
+
+
+def clients(grid: Grid, *arguments: str, environment: dict[str, str] | None = None) -> list[dict[str, Any]]:
+    """Each connection, the busiest first."""
+    done = mcomp(grid, "--json", "clients", *arguments, environment=environment)
+    assert done.returncode == 0, done.stderr
+    found: list[dict[str, Any]] = json.loads(done.stdout)
+    return found
+
+
+def is_open(connection: Connection) -> bool:
+    try:
+        connection.call("status")
+    except (Closed, OSError):
+        return False
+    return True
+
+
+class Plain(unittest.TestCase):
+    """Without a section security."""
+
+    def setUp(self) -> None:
+        self.grid = self.enterContext(Grid(nodes=2))
+
+    def connect(self, node: int = 0, **hello: Any) -> Connection:
+        connection = self.enterContext(Connection(self.grid.port(node), hello=False))
+        self.assertEqual(connection.call("hello", protocol_version=1, **hello)["status"], "OK")
+        return connection
+
+    def find(self, name: str) -> dict[str, Any]:
+        found, = [client for client in clients(self.grid) if client["program"] == name]
+        return found
+
+    def test_it_tells_what_each_client_did(self) -> None:
+        one = self.connect(program="one", library="lib/7", process_id=1 << 40)
+        one.call("read", address=0, length=100)
+        one.call("write", address=0, data=b"12345")
+        one.call("fetch_add", address=64, delta=1)
+        one.call("multi", reads=[{"address": 0, "length": 7}], writes=[{"address": 8, "data": b"123"}])
+        one.call("execute", items={"reads": [{"address": 0, "length": 11}]})
+        one.call("read", address=MIB, length=100)  # another node's: answered, but no byte
+        one.call("read", address=0, length=MIB // 2)  # a worker does it, or the I/O thread by itself
+        found = self.find("one")
+        self.assertEqual(found["total"], found["total"] | {"reads": 4, "read_bytes": 118 + MIB // 2, "writes": 3, "written_bytes": 16, "others": 1})
+        self.assertEqual((found["node"], found["library"], found["process_id"], found["user"]), (0, "lib/7", 1 << 40, None))
+        self.assertEqual(found["address"], f"127.0.0.1:{one.socket.getsockname()[1]}")
+
+    def test_clients_that_say_nothing_or_nonsense(self) -> None:
+        self.connect(client="old/0.1")
+        self.connect(program="\x1b[2J\n" + "x" * 5000, process_id=5)
+        table = mcomp(self.grid, "clients").stdout
+        self.assertRegex(table, r"(?m)^ *- +unknown +- +127\.0\.0\.1 .* old/0\.1$")
+        self.assertRegex(table, r"(?m)^ *- +\\x1b\[2J\\nx+\.\.\. +5 ")
+
+    def test_more_connections_than_one_answer_has(self) -> None:
+        raw = [self.connect(program=f"p{i}") for i in range(300)]
+        found = [client["program"] for client in clients(self.grid, "--node", "0")]
+        self.assertEqual({f"p{i}" for i in range(len(raw))} - set(found), set())
+        self.assertEqual(len(found), len(set(found)))
+
+    def test_the_busiest_program_is_first(self) -> None:
+        self.connect(program="idle").call("write", address=0, data=bytes(MIB // 2))  # more than the other one may have moved until now
+        bench = [program("mcomp"), "--config", self.grid.config, "bench", "--op", "write", "--seconds", "3600"]
+        with subprocess.Popen(bench, stdout=subprocess.DEVNULL) as busy:
+            try:
+                wait_until(lambda: clients(self.grid)[0]["process_id"] == busy.pid and clients(self.grid)[0]["rate"]["written_bytes"] > 0)
+                first = re.compile(rf" *- +mcomp/\S+ +{busy.pid} .*127\.0\.0\.1")
+                wait_until(lambda: first.match(mcomp(self.grid, "clients").stdout.split("\n")[1]))
+            finally:
+                busy.kill()
+
+    def test_connections_from_an_address_end(self) -> None:
+        stays, goes, other = self.connect(), self.connect(), self.connect(node=1)
+        port = goes.socket.getsockname()[1]
+        self.assertEqual(mcomp(self.grid, "clients", "end", f"127.0.0.1:{port}").stdout, "1 connection ended\n")
+        self.assertEqual([is_open(connection) for connection in (stays, goes, other)], [True, False, True])
+        self.assertEqual(mcomp(self.grid, "clients", "end", "--node", "1", "127.0.0.1").returncode, 0)
+        self.assertEqual([is_open(connection) for connection in (stays, other)], [True, False])
+        for nobody in ("127.0.0.1:1", "10.0.0.1", "ana", "admin/bo"):
+            done = mcomp(self.grid, "clients", "end", nobody)
+            self.assertEqual((done.returncode, done.stderr), (1, f"mcomp: clients end: {nobody} has no connection: see 'mcomp clients'\n"))
+        self.assertEqual([mcomp(self.grid, "clients", "end", wrong).returncode for wrong in ("", "x" * 100)], [2, 2])
+
+    def test_a_node_that_does_not_answer(self) -> None:
+        self.connect(program="here")
+        self.grid.kill(1)
+        for arguments in (("clients",), ("clients", "end", "127.0.0.1")):
+            done = subprocess.run([program("mcomp"), "--config", self.grid.config, "--timeout", "1s", *arguments], capture_output=True, text=True, check=False)
+            self.assertEqual(done.returncode, 4)
+            self.assertIn("node 1", done.stderr)
+            self.assertTrue(arguments[1:] or " here " in done.stdout)
+
+    def test_a_server_of_an_earlier_release(self) -> None:
+        """It answers these operations like any that it does not know. A node in between sees to that: it changes their numbers."""
+        with Between(self.grid.port(1)) as between:
+            config = self.grid.path("mixed.cfg")
+            with open(self.grid.config, encoding="utf-8") as file, open(config, "w", encoding="utf-8") as mixed:
+                mixed.write(file.read().replace(f":{self.grid.port(1)}", f":{between.port}"))
+            for arguments in (("clients",), ("clients", "end", "127.0.0.1:1")):
+                done = subprocess.run([program("mcomp"), "--config", config, "--timeout", PATIENCE, *arguments], capture_output=True, text=True, check=False,
+                                      env=dict(os.environ, MCOMP_LOCAL="no"))
+                self.assertEqual(done.returncode, 1)
+                self.assertIn("node 1: its server is of an earlier release, which does not know this command: upgrade it", done.stderr)
+                self.assertTrue(arguments[1:] or " mcomp/" in done.stdout)
+
+
+class Between:
+    """Passes bytes on to a node's port, and makes unknown operations of ClientsQuery and EndClients."""
+
+    def __init__(self, port: int) -> None:
+        self.to = port
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self.listener.getsockname()[1]
+        self.sockets: list[socket.socket] = []
+
+    def __enter__(self) -> Between:
+        threading.Thread(target=self.accept, daemon=True).start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for each in (self.listener, *self.sockets):
+            with contextlib.suppress(OSError):
+                each.shutdown(socket.SHUT_RDWR)
+            each.close()
+
+    def accept(self) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                client, _ = self.listener.accept()
+                server = socket.create_connection(("127.0.0.1", self.to))
+                self.sockets += [client, server]
+                threading.Thread(target=self.copy, args=(client, server), daemon=True).start()
+                threading.Thread(target=self.copy, args=(server, client), daemon=True).start()
+
+    def copy(self, source: socket.socket, to: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            while data := source.recv(65536):
+                to.sendall(data.replace(b"\xe2\x03", b"\x9a\x06").replace(b"\xea\x03", b"\x9a\x06"))  # fields 60 and 61: 99
+            to.shutdown(socket.SHUT_WR)
+
+
+class Secured(unittest.TestCase):
+    """An administrator's day."""
+
+    def setUp(self) -> None:
+        self.grid = self.enterContext(Grid(nodes=1, tls=True, start=False))
+        authority = self.grid.authorities[self.grid.name]
+        self.certificates = {name: dict(os.environ, **authority.user(name).environment()) for name in ("ana", "bo")}
+        self.certificates["root"] = dict(os.environ, **authority.admin("root").environment())
+        self.write_users("ana", "bo")
+        self.grid.start()
+
+    def write_users(self, *users: str) -> None:
+        self.grid.write_config(**{f'user "{name}"': 'read = "all"  write = "all"' for name in users})
+
+    @contextlib.contextmanager
+    def being(self, who: str) -> Iterator[None]:
+        before = dict(os.environ)
+        os.environ.update(self.certificates[who])
+        try:
+            yield
+        finally:
+            os.environ.clear()
+            os.environ.update(before)
+
+    def connect(self, who: str) -> Connection:
+        with self.being(who):
+            return self.enterContext(Connection(self.grid.port(), tls=True))
+
+    def do_the_worst(self, who: str) -> list[Connection]:
+        """What ordinary calls allow: many connections, sessions, locks, watches, waiting requests, and long reads and writes without an end."""
+        connections = [self.connect(who) for _ in range(20)]
+        for i, connection in enumerate(connections):
+            connection.call("open_session", client=OWNER[:-1] + bytes([i]))
+            connection.call("take", address=8 * i, owner=OWNER[:-1] + bytes([i]), ticket=1)
+            for request in range(100):
+                connection.send("watch", 1000 + request, address=4096, length=4096, seen=[1], wait_ms=60000)
+                connection.send("execute", 2000 + request, items={"compares": [{"address": 8192, "expected": b"never"}]}, wait_ms=60000)
+        return connections
+
+    def test_an_administrator_finds_the_worst_user_and_ends_it(self) -> None:
+        connections = self.do_the_worst("ana")
+        bench = [program("mcomp"), "--config", self.grid.config, "bench", "--op", "write", "--size", "256KiB", "--address", "512KiB", "--span", "512KiB",
+                 "--seconds", "3600"]  # not where the others watch
+        with subprocess.Popen(bench, env=self.certificates["ana"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as busy:
+            try:
+                bo, root = self.connect("bo"), self.certificates["root"]
+                wait_until(lambda: clients(self.grid, environment=root)[0]["rate"]["written_bytes"] > 0)
+                told = clients(self.grid, environment=root)
+                self.assertEqual((told[0]["user"], told[0]["process_id"]), ("user ana", busy.pid))
+                self.assertGreaterEqual(sum(client["user"] == "user ana" for client in told), 21)
+                wait_until(lambda: any(client["requests"] >= 200 for client in clients(self.grid, environment=root)))
+
+                self.assertIn("use the certificate of an administrator", mcomp(self.grid, "clients", "end", "bo", environment=self.certificates["ana"]).stderr)
+                done = mcomp(self.grid, "clients", "end", "ana", environment=root)
+                self.assertGreaterEqual(int(done.stdout.split()[0]), 21, done)
+                for connection in connections:
+                    connection.until_closed()
+                self.assertTrue(is_open(bo))
+                self.assertIn("an administrator ended the connection", self.grid.servers[0].log())
+                wait_until(lambda: busy.pid in {client["process_id"] for client in clients(self.grid, environment=root)}, what="the program to be back")
+
+                self.write_users("bo")  # now it stays away
+                self.grid.servers[0].kill(signal.SIGHUP)
+                wait_until(lambda: "user ana" not in {client["user"] for client in clients(self.grid, environment=root)})
+                self.assertTrue(is_open(bo))
+            finally:
+                busy.kill()
+
+
+class Scraped(unittest.TestCase):
+    def test_metrics_by_user(self) -> None:
+        with contextlib.closing(Port()) as port, Grid(nodes=1, tls=True, start=False, arguments=(f"--metrics-port={port.number}",)) as grid:
+            authority = grid.authorities[grid.name]
+            grid.write_config(**{'user "ana"': 'read = "all"  write = "all"'})
+            grid.start()
+            mcomp(grid, "write", "0", "--text", "12345", environment=dict(os.environ, **authority.user("ana").environment()))
+            context = tls_context(dict(os.environ, **authority.admin("root").environment()))
+            with urllib.request.urlopen(f"https://127.0.0.1:{port.number}/metrics", timeout=PATIENCE_S, context=context) as answer:
+                text = answer.read().decode()
+            self.assertIn('\nmcomp_user_bytes_total{user="user ana",direction="write"} 5\n', text)
+            self.assertIn('\nmcomp_user_operations_total{user="user ana",direction="write"} 1\n', text)
+            self.assertIn('\nmcomp_user_connections{user="user ana"} 0\n', text)
+
+
+class Twofold(unittest.TestCase):
+    def test_the_process_that_serves_the_node_answers(self) -> None:
+        with Pairs(nodes=2) as grid:
+            self.assertEqual({client["node"] for client in clients(grid)}, {0, 1})
+            grid.lose(1)
+            wait_until(lambda: grid.serves(1, second=True), what="the second process to take over")
+            with Connection(grid.second_port(1)) as connection:
+                self.assertEqual({client["node"] for client in clients(grid)}, {0, 1})
+                self.assertEqual(mcomp(grid, "clients", "end", f"127.0.0.1:{connection.socket.getsockname()[1]}").returncode, 0)
+                self.assertFalse(is_open(connection))
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,402 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""mcomp web: who may ask, and whether what pages get is true. test/platform/web has the page itself."""
+import contextlib
+import http.client
+import json
+import os
+import re
+import ssl
+import stat
+import subprocess
+import sys
+import tempfile
+import unittest
+import urllib.parse
+
+sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", folder) for folder in ("lib", "../clients/python")]
+import case  # noqa: E402
+import mcomp  # noqa: E402
+from certificates import Authority  # noqa: E402
+from grid import Grid, Port, program  # noqa: E402
+from snapshots import take  # noqa: E402
+from waiting import PATIENCE_S, wait_until  # noqa: E402
+
+PAGE, NEVER, UNKNOWN = 4096, 254, 255
+
+
+class Web:
+    """mcomp web of a grid, and what it answers."""
+
+    def __init__(self, grid, *options, host="127.0.0.1", environment=None, port=None):
+        self.port, self.owns_port = port or Port(), not port
+        self.process = subprocess.Popen([program("mcomp"), "--config", grid.config, "web", "--listen", f"{host}:{self.port.number}", *options],
+                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env={**os.environ, **(environment or {})})
+        self.address = self.process.stdout.readline().strip()
+        self.token = self.address.partition("#token=")[2]
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.process.terminate()
+        _, problem = self.process.communicate()
+        if self.owns_port:
+            self.port.close()
+        assert self.process.returncode == 0, (self.process.returncode, problem)
+
+    def ask(self, path, method="GET", **headers):
+        """Status, body and headers."""
+        connection = http.client.HTTPConnection("127.0.0.1", self.port.number)
+        headers = {"X-Mcomp-Token": self.token, **{name.replace("_", "-"): value for name, value in headers.items()}}
+        with contextlib.closing(connection):
+            connection.request(method, path, headers={name: value for name, value in headers.items() if value is not None})
+            response = connection.getresponse()
+            return response.status, response.read(), response.headers
+
+    def get(self, path, **values):
+        status, body, _ = self.ask(f"/api/{path}?{urllib.parse.urlencode(values)}")
+        assert status == 200, (status, body)
+        return body
+
+    def json(self, path, **values):
+        return json.loads(self.get(path, **values))
+
+
+class Who(unittest.TestCase):
+    def test_only_the_page_itself_gets_anything(self):
+        with Grid() as grid, Web(grid) as web:
+            self.assertRegex(web.address, rf"^http://127\.0\.0\.1:{web.port.number}/#token=[0-9a-f]{{32}}$")
+            host = f"127.0.0.1:{web.port.number}"
+            for expected, path, headers in (
+                    (200, "/api/grid", {}), (200, "/api/grid", {"Host": f"localhost:{web.port.number}"}), (200, "/", {"X_Mcomp_Token": None}),
+                    (401, "/api/grid", {"X_Mcomp_Token": None}), (401, "/api/grid", {"X_Mcomp_Token": ""}),
+                    (401, "/api/grid", {"X_Mcomp_Token": web.token[:-1] + ("0" if web.token[-1] != "0" else "1")}),
+                    (403, "/api/grid", {"Host": f"example.org:{web.port.number}"}), (403, "/", {"Host": "127.0.0.1.example.org"}),
+                    (403, "/", {"Host": "example.org", "X_Forwarded_Host": host}), (403, "/", {"Host": "localhost:1@example.org"}),
+                    *((200, "/api/grid", {"Host": tunnel}) for tunnel in ("localhost", "127.0.0.1:1", "[::1]:8000", "192.0.2.7:80")),
+                    (404, "/api/nothing", {}), (404, "/etc/passwd", {}), (404, "/../mcomp.cfg", {})):
+                with self.subTest(path=path, headers=headers):
+                    status, body, _ = web.ask(path, **headers)
+                    self.assertEqual(status, expected, body)
+            self.assertEqual(web.ask("/api/snapshot", "POST", Origin=f"http://{host}")[0], 403)  # read-only
+            self.assertEqual(web.ask("/api/snapshot")[0], 403)
+            self.assertEqual(web.ask("/api/grid", "DELETE")[0], 405)
+            self.assertEqual(web.ask("/api/grid", "POST")[0], 405)
+            policy = web.ask("/")[2]["Content-Security-Policy"]
+            self.assertIn("default-src 'none'", policy)
+            self.assertNotIn("unsafe", policy)
+
+    def test_other_pages_cannot_change_anything(self):
+        with Grid(snapd=True) as grid, Web(grid, "--write") as web:
+            self.assertEqual(web.ask("/api/snapshot", "POST", Origin="http://example.org")[0], 403)
+            self.assertEqual(web.ask("/api/snapshot", "POST", Origin="null")[0], 403)
+            self.assertEqual(web.json("snapshots"), [])
+            self.assertEqual(web.ask("/api/snapshot", "POST", Origin=f"http://127.0.0.1:{web.port.number}")[0], 200)
+            self.assertEqual(len(web.json("snapshots")), 1)
+
+    def test_changes_through_a_proxy(self) -> None:
+        """Status 400 means that the request was admitted: it lacks its arguments."""
+        public = "https://tools.example.org"
+        with Grid() as grid, Web(grid, "--write") as web:
+            for expected, headers in (
+                    (400, {"Origin": public, "Sec_Fetch_Site": "same-origin"}), (400, {"Origin": public, "X_Forwarded_Host": "tools.example.org"}),
+                    (400, {"Origin": public, "X_Mcomp_Host": "tools.example.org"}), (400, {"Origin": "http://localhost:9", "Host": "localhost:9"}),
+                    (403, {"Origin": public}), (403, {"Origin": "http://localhost:8", "Host": "localhost:9"}),
+                    (403, {"Origin": public, "Sec_Fetch_Site": "same-site", "X_Mcomp_Host": "tools.example.org"}),
+                    (403, {"Sec_Fetch_Site": "cross-site"}), (401, {"Sec_Fetch_Site": "same-origin", "X_Mcomp_Token": None})):
+                with self.subTest(headers=headers):
+                    self.assertEqual(web.ask("/api/retry", "POST", **headers)[0], expected)
+            status, _, headers = web.ask("/api/retry", "OPTIONS", Origin=public, Access_Control_Request_Method="POST")
+            self.assertEqual((status, headers["Access-Control-Allow-Origin"]), (405, None))
+            self.assertIn(b"--url", web.ask("/", Host="tools.example.org")[1])
+
+    def test_a_proxy_that_passes_on_its_host_and_path(self) -> None:
+        with Grid() as grid, Web(grid, "--write", "--url", "https://tools.example.org:443/grid/") as web:
+            self.assertEqual(web.address, f"https://tools.example.org/grid/#token={web.token}")
+            for path in ("/grid/", "/grid/main.js", "/grid/api/grid", "/api/grid"):
+                self.assertEqual(web.ask(path, Host="tools.example.org")[0], 200, path)
+            self.assertEqual(web.ask("/grid/", Host="other.example.org")[0], 403)
+            self.assertEqual(web.ask("/grid/api/retry", "POST", Origin="https://tools.example.org")[0], 400)
+            self.assertEqual(web.ask("/grid/api/retry", "POST", Origin="http://tools.example.org")[0], 403)
+            for url in ("tools.example.org", "https://", "https://a/b?c", "https://a:x/", "ftp://a/", "https://a/" + "x" * 1000):
+                self.assertIn(b"is not a valid address", grid.mcomp("web", "--url", url, check=False).stderr, url)
+
+    def test_a_restricted_user_sees_the_permitted_part(self) -> None:
+        with Grid(segment_size="4MiB", tls=True, start=False) as grid:
+            grid.write_config(**{'user "app"': 'read = "0..1MiB"'})
+            grid.start()
+            grid.mcomp("write", str(255 * PAGE), "--text", "mine")
+            with Web(grid, environment=grid.authorities[grid.name].user("app").environment()) as web:
+                shades = wait_until(lambda: (found := web.get("map", cell=PAGE, by="time", tiles="0:0-3"))[0] == NEVER and found, what="the map")
+                self.assertLess(shades[255], NEVER)
+                self.assertEqual(set(shades[256:]), {UNKNOWN})
+                pages = wait_until(lambda: (found := web.get("bytes", pages="255-256"))[0] and found, what="the bytes")
+                self.assertEqual((pages[1:5], pages[1 + PAGE]), (b"mine", 0))
+                self.assertIn("monitor = true", web.ask("/api/clients")[2]["X-Mcomp-Warning"])
+                web.json("seconds")
+                self.assertEqual(set(web.json("history", seconds=60)["activity"]), {None})
+
+    def test_other_users_cannot_read_the_past_of_a_secured_grid(self):
+        """It is served without TLS, in a folder that they may not enter."""
+        with tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/tmp") as folder, Grid(segment_size="4MiB", tls=True, snapd=True) as grid, \
+                Web(grid, environment={"TMPDIR": folder}) as web:
+            grid.mcomp("dict", "put", "sessions", "ana", "before")
+            grid.mcomp("snapshot", "now")
+            grid.mcomp("dict", "put", "sessions", "ana", "behind")
+            name = web.json("snapshots")[0]["file"]
+            self.assertEqual(json.loads(web.get("dict", name="sessions", at=name))["value"], "before")
+            self.assertEqual(web.get("bytes", pages="0", at=name)[0], 1)
+            (own,) = os.listdir(folder)
+            self.assertEqual(stat.S_IMODE(os.stat(f"{folder}/{own}").st_mode), 0o700)
+            sockets = [path for path in os.listdir(f"{folder}/{own}") if stat.S_ISSOCK(os.stat(f"{folder}/{own}/{path}").st_mode)]
+            self.assertEqual(len(sockets), 1)
+
+    def test_other_machines_need_tls(self):
+        with Grid() as grid, tempfile.TemporaryDirectory(prefix="mcomp-test-") as folder:
+            done = grid.mcomp("web", "--listen", "0.0.0.0:7180", check=False)
+            self.assertEqual(done.returncode, 1)
+            self.assertIn(b"needs TLS: give a certificate with --cert and --key, or listen at 127.0.0.1", done.stderr)
+            node = Authority(folder, "web").node(0)
+            with Web(grid, "--cert", node.cert, "--key", node.key, host="0.0.0.0") as web:
+                self.assertRegex(web.address, "^https://localhost:")
+                context = ssl.create_default_context(cafile=node.ca)
+                context.check_hostname = False
+                connection = http.client.HTTPSConnection("localhost", web.port.number, context=context)
+                with contextlib.closing(connection):
+                    connection.request("GET", "/api/grid", headers={"X-Mcomp-Token": web.token})
+                    self.assertEqual(json.load(connection.getresponse())["nodes"], 1)
+
+
+class Answers(unittest.TestCase):
+    def test_bad_questions(self):
+        with Grid(nodes=2) as grid, Web(grid) as web:
+            for path, says in (
+                    ("map", "cell: use a power of 2"), ("map?cell=4095&by=time&tiles=0:0", "cell: use a power of 2"),
+                    ("map?cell=4096&by=x&tiles=0:0", "by: use"), ("map?cell=4096&by=time&tiles=2:0", "tiles: use"),
+                    ("map?cell=4096&by=time&tiles=0:5-4", "tiles: use"), ("map?cell=4096&by=time&tiles=0:0-99999999999999999999", "tiles: use"),
+                    ("map?cell=4096&by=time&tiles=1:0,0:0", "tiles: use"), ("map?cell=4096&by=time&tiles=", "tiles: use"),
+                    ("map?cell=4096&by=time&tiles=0:0,", "tiles: use"), ("bytes?pages=-1", "pages: use"), ("bytes?pages=0-100000000", "pages: use"),
+                    ("bytes", "pages: use"), ("bytes?pages=18446744073709551615", "pages"), ("dict", "name is missing"),
+                    ("dict?name=a%00b", "name is missing, or is no text"), ("regions?at=..%2Fx", "at: use the name of a snapshot"),
+                    ("rows?name=a", "kind: use"), ("rows?kind=log", "name is missing"), ("rows?kind=log&name=a&cursor=-1", "cursor: use"),
+                    ("rows?kind=jobs&name=a&state=x", "state: use"), ("rows?kind=jobs&name=a&id=0", "id: use"), ("history?seconds=x", "seconds: use"),
+                    ("moment", "at is missing"), ("map?cell=4096&by=time&tiles=0:0&after=-1", "after: use")):
+                with self.subTest(path=path):
+                    status, body, _ = web.ask(f"/api/{path}")
+                    self.assertEqual(status, 400, body)
+                    self.assertIn(says, json.loads(body)["error"])
+
+    def test_the_map_shows_what_was_written_and_which_node_is_away(self):
+        with Grid(nodes=2, segment_size="2MiB") as grid, Web(grid) as web:
+            grid.mcomp("write", str(5 * PAGE), "--text", "hello")
+
+            def shades(by="time"):
+                return web.get("map", cell=PAGE, by=by, tiles="0:0-1,1:0")
+            found = wait_until(lambda: shades() if shades()[5] != NEVER else None, what="the write in the map")
+            self.assertEqual(len(found), 3 * 256)
+            self.assertGreater(found[5], 180)  # a moment ago
+            self.assertEqual(set(found[6:256]), {NEVER})
+            wait_until(lambda: grid.mcomp("write", str(5 * PAGE), "--text", "again") and shades("writes")[5] != NEVER, what="a rate")
+            grid.kill(1)
+            wait_until(lambda: set(shades()[512:]) == {UNKNOWN}, what="a node that is away")
+            self.assertNotIn(UNKNOWN, shades()[:512])
+            self.assertEqual(web.get("bytes", pages="5,512")[0], 1)
+            self.assertEqual(web.get("bytes", pages="5,512")[1 + PAGE], 0)
+            grid.restart(1)
+            wait_until(lambda: UNKNOWN not in shades(), what="the node again")
+
+    def test_names_and_keys_are_no_options_and_no_markup(self):
+        key, value = "--help <b>\u202e\n", "<script>alert(1)</script>"
+        with Grid(segment_size="4MiB") as grid, Web(grid) as web:
+            grid.mcomp("dict", "put", "--", "sessions", key, value)
+            self.assertEqual(json.loads(web.get("dict", name="sessions"))["key"], key)
+            self.assertEqual(web.json("entry", name="sessions", key=key)["value"], value)
+            status, body, headers = web.ask("/api/dict?name=" + urllib.parse.quote("<img src=x onerror=alert(1)>"))
+            self.assertEqual((status, headers["Content-Type"], headers["X-Content-Type-Options"]), (502, "application/json", "nosniff"), body)
+
+    def test_a_long_list_is_cut(self):
+        with Grid(segment_size="16MiB") as grid, Web(grid) as web:
+            grid.mcomp("dict", "load", "many", "-", stdin=b"".join(b'{"key":"%d","type":"text","value":"%s"}\n' % (i, b"x" * 900) for i in range(600)))
+            _, body, headers = web.ask("/api/dict?name=many")
+            self.assertEqual(headers["X-Mcomp-Cut"], "1")
+            self.assertGreater(len(body), 250000)
+
+    def read_pages(self, web: Web, **query: str) -> list[dict]:
+        page = web.json("rows", **query)
+        rows = page["rows"]
+        while page["next"]:
+            page = web.json("rows", cursor=page["next"], **query)
+            rows += page["rows"]
+        return rows
+
+    def test_every_entry_can_be_reached_however_long(self) -> None:
+        with Grid(segment_size="32MiB") as grid, Web(grid) as web, mcomp.Grid(grid.config) as client:
+            entries, traces = client.dict("entries"), client.log("traces")
+            for i in range(250):
+                entries[f"key {i}"] = i
+                traces.append(f"{i + 1} " + "x" * 3000)
+            entries.update({"long": "ä" * 200000, "exact": 2**63 - 1, "json": [2**53 + 1], b"\xff\0": b"\xfe"})
+            rows = {row["key"]: row for row in self.read_pages(web, kind="dict", name="entries")}
+            self.assertEqual(len(rows), 254)
+            self.assertEqual([rows[key]["value"] for key in ("long", "exact", "json", "\\xff\\x00")],
+                             ["ä" * 150 + "…", str(2**63 - 1), f"[{2**53 + 1}]", "\\xfe"])
+            for key, value in (("long", "ä" * 200000), ("\\xff\\x00", "\\xfe")):
+                self.assertEqual(web.json("rows", kind="dict", name="entries", id=rows[key]["id"])["rows"][0]["value"], value)
+            self.assertEqual(web.json("rows", kind="dict", name="entries", id="00")["rows"], [])
+            self.assertEqual([int(row["id"]) for row in self.read_pages(web, kind="log", name="traces")], list(range(250, 0, -1)))
+            self.assertEqual([row["value"] for row in web.json("rows", kind="log", name="traces", id=7)["rows"]], ["7 " + "x" * 3000])
+            self.assertEqual(web.json("rows", kind="log", name="traces", id=251)["rows"], [])
+
+    def test_failed_jobs_come_first_and_are_complete(self) -> None:
+        with Grid(segment_size="128MiB") as grid, Web(grid) as web, mcomp.Grid(grid.config) as client:
+            mails = client.jobs("mails", attempts=1)
+            for i in range(250):
+                mails.put(f"job {i}")
+            for _ in range(130):
+                mails.take(wait=PATIENCE_S).retry()
+            rows = self.read_pages(web, kind="jobs", name="mails")
+            self.assertEqual([(int(row["id"]), row["state"]) for row in rows], [(n, "failed" if n <= 130 else "waiting") for n in range(1, 251)])
+            self.assertEqual(len(self.read_pages(web, kind="jobs", name="mails", state="waiting")), 120)
+            for _ in range(20):
+                mails.put("x" * 1000000)
+            page = web.json("rows", kind="jobs", name="mails", state="taken")
+            self.assertEqual((page["rows"], page["counts"]), ([], {"failed": 130, "taken": 0, "waiting": 140, "delayed": 0}))
+            self.assertLess(page["scanned"], 140, "a long queue is not scanned to its end")
+            self.assertEqual(len(self.read_pages(web, kind="jobs", name="mails", state="failed")), 130)
+            self.assertEqual(len(web.json("rows", kind="jobs", name="mails", id=270)["rows"][0]["value"]), 1000000)
+
+    def test_an_outage_is_recorded_and_leaves_no_stale_answers(self) -> None:
+        with Grid(segment_size="4MiB") as grid, Web(grid) as web:
+            def outages() -> list[dict]:
+                return [event for event in web.json("history", seconds=600)["events"] if event["outage"]]
+
+            def states() -> set[str]:
+                return {finding["state"] for finding in web.json("doctor") if finding["check"] == "servers"}
+            wait_until(lambda: states() == {"ok"}, what="a healthy grid")
+            grid.kill(0)
+            wait_until(lambda: outages() and outages()[0]["to_age_ms"] < outages()[0]["from_age_ms"], what="the outage")
+            self.assertEqual(outages()[0]["text"], "node 0 down")
+            wait_until(lambda: states() == {"bad"}, what="the finding")
+            grid.restart(0)
+            wait_until(lambda: web.json("seconds")["seconds"][-1]["nodes"][0]["state"] == "up", what="the node")
+            self.assertEqual(states(), {"ok"})
+            self.assertTrue(any(value is not None for value in web.json("history", seconds=600)["activity"]))
+
+    def test_the_past(self):
+        with Grid(nodes=2, segment_size="2MiB", snapd=True) as grid, Web(grid, "--write") as web:
+            grid.mcomp("write", "4096", "--text", "before")
+            grid.mcomp("region", "create", "old", "64KiB")
+            grid.mcomp("snapshot", "now")
+            name = wait_until(lambda: web.json("snapshots"), what="the snapshot")[0]["file"]
+            grid.mcomp("write", "4096", "--text", "behind")
+            grid.mcomp("region", "create", "new", "64KiB")
+            self.assertEqual(web.get("bytes", pages="1")[1:7], b"behind")
+            self.assertEqual(web.get("bytes", pages="1", at=name)[1:7], b"before")
+            self.assertEqual([region["name"] for region in web.json("regions", at=name)["regions"]], ["old"])
+            status, body, _ = web.ask("/api/regions?at=" + re.sub("000001", "000009", name))
+            self.assertEqual(status, 503, body)
+
+    def test_two_moments(self):
+        markup = "<b>\u202e"
+        with Grid(nodes=2, segment_size="4MiB", snapd=True) as grid, Web(grid) as web:
+            def moment():
+                return take(grid)["take_snapshot"]["file"]
+            for name in ("busy", "quiet", "old"):
+                grid.mcomp("region", "create", name, "64KiB")
+            for key in ("changed", "gone", "same"):
+                grid.mcomp("dict", "put", "sessions", key, "before")
+            earlier = moment()
+            grid.mcomp("write", "busy", "--text", "1")
+            first = moment()
+            grid.mcomp("write", "busy", "--text", "2")
+            grid.mcomp("write", "quiet+4090", "--text", "hello, world")
+            grid.mcomp("region", "drop", "old")
+            grid.mcomp("region", "create", "young", "64KiB")
+            grid.mcomp("dict", "put", "sessions", "changed", markup)
+            grid.mcomp("dict", "remove", "sessions", "gone")
+            grid.mcomp("dict", "put", "sessions", "new", "here")
+            last = moment()
+            two = {"from": first, "to": last}
+
+            found = {region["name"]: region for region in web.json("changes", usual=earlier, **two)["regions"]}
+            self.assertEqual({name: region["state"] for name, region in found.items()},
+                             {"busy": "there", "quiet": "there", "dict/sessions": "there", "old": "gone", "young": "new"})
+            self.assertEqual([(found[name]["bytes"], found[name]["pages"], found[name]["usual_pages"]) for name in ("busy", "quiet")], [(1, 1, 1), (12, 2, 0)])
+            self.assertEqual(web.json("changes", **two)["has_usual"], False)
+
+            quiet = found["quiet"]
+            places = web.json("places", address=quiet["address_str"], length=quiet["length_str"], **two)["places"]
+            self.assertEqual([(int(place["address_str"]) - int(quiet["address_str"]), place["before"], bytes.fromhex(place["after"])) for place in places],
+                             [(4090, "00" * 6, b"hello,"), (4096, "00" * 6, b" world")])
+
+            keys = web.json("keys", name="sessions", **two)
+            self.assertEqual({entry["key"]: (entry["before"], entry["after"]) for entry in keys["entries"]},
+                             {"changed": ("before", markup), "gone": ("before", None), "new": (None, "here")})
+            self.assertEqual([keys[kind] for kind in ("changed", "new", "gone", "same")], [1, 1, 1, 1])
+
+            page = int(quiet["address_str"]) // PAGE
+            shades = web.get("map", cell=PAGE, tiles=f"{page // 1024}:{page % 1024 // 256}", **two)
+            self.assertEqual([i for i, shade in enumerate(shades) if shade != NEVER and i // 16 == page % 256 // 16], [page % 256, page % 256 + 1])
+            for path, values, code in (("changes", {"from": first}, 400), ("changes", {"from": first, "to": "../x"}, 400), ("places", two, 400),
+                                       ("places", {**two, "address": 0, "length": 1 << 40}, 503), ("keys", two, 400), ("keys", {**two, "name": "x"}, 503)):
+                status, body, _ = web.ask(f"/api/{path}?{urllib.parse.urlencode(values)}")
+                self.assertEqual(status, code, (path, body))
+                self.assertIn("error", json.loads(body))
+
+    def test_a_dictionary_on_several_nodes_is_compared_and_restored_as_a_whole(self):
+        with Grid(nodes=3, segment_size="8MiB", snapd=True) as grid, Web(grid, "--write") as web:
+            def load(keys, value):
+                grid.mcomp("dict", "load", "visitors", "-", stdin=b"".join(b'{"key":"%d","value":"%s"}\n' % (key, value) for key in keys))
+            grid.mcomp("dict", "create", "--nodes", "all", "visitors")
+            load(range(40), b"before")
+            first = take(grid)["take_snapshot"]["file"]
+            load(range(0, 40, 4), b"after")
+            keys = web.json("keys", name="visitors", **{"from": first, "to": take(grid)["take_snapshot"]["file"]})
+            self.assertEqual([keys[kind] for kind in ("changed", "new", "gone", "same")], [10, 0, 0, 30])
+            status, body, _ = web.ask(f"/api/restore-region?name=dict/visitors&at={first}", "POST", Origin=f"http://127.0.0.1:{web.port.number}")
+            self.assertEqual(status, 200, body)
+            self.assertEqual(grid.mcomp("dict", "list", "visitors").stdout.count(b"before"), 40)
+
+    def test_a_snapshot_is_downloaded_and_restored(self):
+        with Grid(segment_size="4MiB", snapd=True) as grid, Web(grid, "--write") as web:
+            origin = {"Origin": f"http://127.0.0.1:{web.port.number}"}
+            grid.mcomp("write", "4096", "--text", "before")
+            grid.mcomp("dict", "put", "sessions", "ana", "before")
+            grid.mcomp("snapshot", "now")
+            snapshot = web.json("snapshots")[0]
+            path = web.json("ticket", at=snapshot["file"])["path"]
+            status, body, headers = web.ask(path, X_Mcomp_Token=None)
+            self.assertEqual((status, len(body)), (200, snapshot["bytes"]))
+            self.assertEqual(headers["Content-Disposition"], f'attachment; filename="{snapshot["file"]}"')
+            with tempfile.NamedTemporaryFile(suffix=".mcsnap") as file:
+                file.write(body)
+                file.flush()
+                self.assertEqual(grid.mcomp("snapshot", "read", file.name, "4096", "6").stdout, b"before")
+            self.assertEqual(web.ask(path, X_Mcomp_Token=None)[0], 404)  # good once
+            self.assertEqual(web.ask("/files/", X_Mcomp_Token=None)[0], 404)
+
+            grid.mcomp("write", "4096", "--text", "behind")
+            grid.mcomp("dict", "put", "sessions", "ana", "behind")
+            for question in (f"restore-region?name=dict/sessions&at={snapshot['file']}", f"restore?at={snapshot['file']}"):
+                self.assertEqual(web.ask(f"/api/{question}", "POST", Origin="http://example.org")[0], 403)
+                self.assertEqual(web.ask(f"/api/{question}")[0], 405)
+            status, body, _ = web.ask(f"/api/restore-region?name=dict/sessions&at={snapshot['file']}", "POST", **origin)
+            self.assertEqual(status, 200, body)
+            self.assertEqual(grid.mcomp("dict", "get", "sessions", "ana").stdout.strip(), b"before")
+            self.assertEqual(grid.mcomp("read", "4096", "6").stdout, b"behind")
+            self.assertEqual(web.ask("/api/restore?at=%2Fetc%2Fpasswd", "POST", **origin)[0], 400)
+            status, body, _ = web.ask(f"/api/restore?at={snapshot['file']}", "POST", **origin)
+            self.assertEqual(status, 200, body)
+            self.assertEqual(grid.mcomp("read", "4096", "6").stdout, b"before")
+
+    def test_seconds_come_one_by_one(self):
+        with Grid() as grid, Web(grid) as web:
+            first = web.json("seconds")
+            later = web.json("seconds", **{"from": first["next"]})
+            self.assertEqual((later["problem"], len(later["seconds"])), ("", 1))
+            self.assertGreater(int(later["seconds"][0]["time_ns_str"]), int(first["seconds"][-1]["time_ns_str"]))
+
+
+if __name__ == "__main__":
+    case.main()

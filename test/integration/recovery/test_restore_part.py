@@ -1,0 +1,219 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Restoring one part of a grid: what it costs, and what happens if running programs have created the dropped part again."""
+from __future__ import annotations
+
+import importlib.util
+import json
+import os
+import random
+import resource
+import subprocess
+import sys
+import threading
+import time
+import unittest
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..", "clients", "python"))
+import case  # noqa: E402
+from grid import Grid, program  # noqa: E402
+from journaled import Journaled  # noqa: E402
+from snapshots import CHUNK, Exchange, take  # noqa: E402
+from waiting import wait_until  # noqa: E402
+
+HAS_CLIENT = bool(importlib.util.find_spec("google") and importlib.util.find_spec("google.protobuf"))
+if HAS_CLIENT:
+    import mcomp
+
+MIB = 1 << 20
+
+
+@contextmanager
+def repeating(step: Callable[[int], object]) -> Iterator[list[int]]:
+    """Calls step(0), step(1) and so on in a thread. Yields the growing list of the arguments whose call has returned."""
+    done: list[int] = []
+    failures: list[Exception] = []
+    stop = threading.Event()
+
+    def loop() -> None:
+        try:
+            while not stop.wait(.002):
+                step(len(done))
+                done.append(len(done))
+        except mcomp.Error as error:
+            failures.append(error)
+
+    thread = threading.Thread(target=loop)
+    thread.start()
+    try:
+        wait_until(lambda: len(done) > 3 or failures)
+        yield done
+        seen = len(done)
+        wait_until(lambda: len(done) > seen + 3 or failures)
+    finally:
+        stop.set()
+        thread.join()
+    assert not failures, failures
+
+
+class Cost(unittest.TestCase):
+    LIMIT = 3 * MIB  # of each file that the command or a snapshot process writes
+
+    def limited(self, grid: Grid, *arguments: object) -> subprocess.CompletedProcess[bytes]:
+        command = ["prlimit", f"--fsize={self.LIMIT}", program("mcomp"), "-c", grid.config, "snapshot", *map(str, arguments)]
+        return subprocess.run(command, capture_output=True, check=False)
+
+    def test_only_the_part_is_copied(self) -> None:
+        with Journaled(nodes=2, segment_size="16MiB", snapd=True) as grid:
+            bulk = random.Random(1).randbytes(12 * MIB)
+            for node in range(2):
+                grid.mcomp("region", "create", f"bulk{node}", len(bulk), "--node", node)
+                grid.mcomp("write", f"bulk{node}", stdin=bulk)
+            grid.mcomp("dict", "create", "users", "2MiB", "--nodes", "all")
+            grid.mcomp("dict", "load", "users", "-", stdin="".join(f'{{"key": "{i}", "value": {i}}}\n' for i in range(20)).encode())
+            self.assertEqual(take(grid)["status"], "OK")
+            for snapd in grid.snapds.values():
+                resource.prlimit(snapd.pid, resource.RLIMIT_FSIZE, (self.LIMIT, self.LIMIT))
+
+            def time_with_entries() -> str:
+                moment = f"@{time.time_ns()}"
+                done = self.limited(grid, "read", moment, "dict/users", "--raw")
+                return moment if done.returncode == 0 and done.stdout == grid.mcomp("read", "dict/users", "--raw").stdout else ""
+
+            for source in ("newest", wait_until(time_with_entries)):
+                for place, offset in (("bulk1+262140", CHUNK - 4), (100, 100)):
+                    done = self.limited(grid, "read", source, place, 8, "--raw")
+                    self.assertEqual(done.stdout, bulk[offset:offset + 8], done.stderr)
+                grid.mcomp("region", "drop", "dict/users")
+                done = self.limited(grid, "restore", "--yes", source, "dict/users")
+                self.assertIn(b"20 entries, of which 20 were stored", done.stdout, done.stderr)
+                self.assertIn(b"did you mean bulk0", self.limited(grid, "read", source, "bulk", 8).stderr)
+                self.assertIn(b"do not fit", self.limited(grid, "read", source, "bulk0", 13 * MIB).stderr)
+
+    def test_malformed_ranges_are_refused(self) -> None:
+        with Grid(snapd=True) as grid, Exchange(grid) as exchange:
+            name = take(grid)["take_snapshot"]["file"]
+            for start, end in (([0], []), ([5], [5]), ([8, 0], [9, 1]), (list(range(0, 66, 2)), list(range(1, 66, 2)))):
+                self.assertEqual(exchange.call("pull_file", name=name, range_start=start, range_end=end)["status"], "INVALID_ARGUMENT")
+
+
+@unittest.skipUnless(HAS_CLIENT, "the protobuf library for Python is not installed")
+class CreatedAgain(unittest.TestCase):
+    def setUp(self) -> None:
+        self.grid = self.enterContext(Grid(nodes=2, segment_size="32MiB", snapd=True))
+        self.client = self.enterContext(mcomp.Grid(self.grid.config))
+
+    def snapshot_and_drop(self, *regions: str) -> None:
+        self.assertEqual(take(self.grid)["status"], "OK")
+        for region in regions:
+            self.grid.mcomp("region", "drop", region)
+
+    def restore(self, region: str) -> Any:
+        return json.loads(self.grid.mcomp("--json", "snapshot", "restore", "--yes", "newest", region).stdout)
+
+    def refusal(self, region: str) -> bytes:
+        done = self.grid.mcomp("snapshot", "restore", "--yes", "newest", region, check=False)
+        self.assertEqual(done.returncode, 1)
+        return done.stderr
+
+    def regions(self) -> set[str]:
+        return {region.name for region in self.client.regions()}
+
+    def test_cache_is_a_cache_again(self) -> None:
+        self.client.cache("pages", "1MiB")["index"] = "text"
+        self.snapshot_and_drop("dict/pages")
+        self.grid.mcomp("dict", "put", "pages", "later", 1)
+        self.assertEqual(self.restore("dict/pages")["removed"], 1)
+        self.assertEqual(dict(self.client.cache("pages", "1MiB")), {"index": "text"})
+        self.assertEqual(self.regions(), {"dict/pages"})
+
+    def test_spread_dictionary_gets_its_size_back_under_a_busy_writer(self) -> None:
+        entries = {str(i): bytes([i]) * 60000 for i in range(200)}
+        self.client.dict("large", "24MiB", nodes="all").update(entries)
+        self.snapshot_and_drop("dict/large")
+        running = self.client.dict("large", "1MiB")
+        with repeating(lambda i: running.put("heartbeat", i)):
+            self.restore("dict/large")
+        self.assertEqual({key: value for key, value in running.items() if key != "heartbeat"}, entries)
+        self.assertEqual(self.regions(), {"dict/large", "dict-1/large"})
+
+    def test_limiters_stay_as_they_are(self) -> None:
+        logins = self.client.limiter("logins", 1, per=3600)
+        self.assertTrue(logins.allow("early"))
+        self.snapshot_and_drop()
+        self.assertTrue(logins.allow("late"))
+        self.grid.mcomp("dict", "remove", "logins", "early")
+        self.grid.mcomp("dict", "put", "logins", "note", 1)
+        self.assertEqual(self.restore("dict/logins")["removed"], 1)
+        self.assertEqual([bool(logins.allow(key)) for key in ("early", "late")], [True, False])
+
+    def test_dropped_limiter_has_the_old_and_the_new_state(self) -> None:
+        for name, strict, size in (("bucket", False, "8MiB"), ("window", True, "1MiB")):
+            with self.subTest(name):
+                self.grid.mcomp("dict", "create", name, size)
+                limiter = self.client.limiter(name, 3, per=36000, strict=strict)
+                for key in ("old", "old", "old", "both", "both", "both", "partly"):
+                    self.assertTrue(limiter.allow(key))
+                self.snapshot_and_drop(f"dict/{name}")
+                for key in ("new", "new", "new", "both"):
+                    self.assertTrue(limiter.allow(key))
+                self.restore(f"dict/{name}")
+                keys = ("old", "new", "both", "partly", "unused")
+                self.assertEqual([bool(limiter.allow(key)) for key in keys], [False, False, False, True, True])
+
+    def test_queue_keeps_the_jobs_of_a_busy_producer(self) -> None:
+        mails = self.client.jobs("mails")
+        for job in ("old 1", "old 2"):
+            mails.put(job)
+        self.snapshot_and_drop("jobs/mails")
+        mails.put("x" * 20000, delay=36000)
+        with repeating(mails.put) as put:
+            self.assertGreater(self.restore("jobs/mails")["merged"], 3)
+        taken = []
+        while job := mails.take():
+            taken.append(job.data)
+            job.done()
+        self.assertEqual((taken[:2], sorted(taken[2:])), (["old 1", "old 2"], put))
+        self.assertEqual(mails.counts().delayed, 1)
+        self.assertEqual(self.regions(), {"jobs/mails"})
+        self.assertIn(b"would run again", self.refusal("jobs/mails"))
+
+    def test_queue_keeps_its_attempts_and_waits_for_workers(self) -> None:
+        self.client.jobs("mails", attempts=1).put("old")
+        self.snapshot_and_drop("jobs/mails")
+        mails = self.client.jobs("mails")
+        mails.put("new")
+        job = mails.take()
+        self.assertIn(b"workers hold 1 of its jobs", self.refusal("jobs/mails"))
+        job.done()
+        self.assertEqual(self.restore("jobs/mails")["merged"], 0)
+        mails.take().retry(0)
+        self.assertEqual([job.data for job in mails.failed()], ["old"])
+
+    def test_text_that_an_old_client_stored_is_moved_unchanged(self) -> None:
+        for kind, store in (("jobs", "put"), ("log", "append")):
+            self.grid.mcomp(kind, store, "texts", "old")
+            self.snapshot_and_drop(f"{kind}/texts")
+            self.grid.mcomp(kind, store, "texts", "valid?")
+            offset = self.grid.mcomp("read", f"{kind}/texts", "--raw").stdout.index(b"valid?")
+            self.grid.mcomp("write", f"{kind}/texts+{offset + 5}", stdin=b"\xff")
+            self.assertEqual(self.restore(f"{kind}/texts")["merged"], 1)
+            self.assertIn(b"valid\xff", self.grid.mcomp("read", f"{kind}/texts", "--raw").stdout)
+
+    def test_log_keeps_the_entries_of_a_busy_writer(self) -> None:
+        events = self.client.log("events")
+        events.append("old")
+        self.snapshot_and_drop("log/events")
+        with repeating(events.append) as appended:
+            self.restore("log/events")
+        values = [json.loads(line)["value"] for line in self.grid.mcomp("--json", "log", "read", "events").stdout.splitlines()]
+        self.assertEqual((values[:1] + list(map(int, values[1:5])), sorted(map(int, values[1:]))), (["old", 0, 1, 2, 3], appended))
+        self.assertEqual(self.regions(), {"log/events"})
+
+
+if __name__ == "__main__":
+    case.main()

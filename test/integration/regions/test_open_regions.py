@@ -1,0 +1,204 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""A region that a C client has opened, and a watch, while the grid changes under them: restarts, lost memory, restores, a second copy, other settings. As long
+as the region is there, both go on by themselves; once it is gone, calls on it say so and change nothing. docs/regions.md, "Epochs"."""
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import unittest
+from typing import Any
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "recovery"))
+import case  # noqa: E402
+from grid import Grid, program  # noqa: E402
+from pairs import Pairs  # noqa: E402
+from test_lost import lose  # noqa: E402
+from waiting import PATIENCE, wait_until  # noqa: E402
+
+K = 1 << 20
+LENGTH = K + 8192  # on both nodes
+
+
+class OpenRegions(unittest.TestCase):
+    def region(self, *arguments: Any) -> None:
+        self.grid.mcomp("region", *arguments)
+
+    def start(self, *command: str, **options: Any) -> subprocess.Popen[str]:
+        process = self.enterContext(subprocess.Popen(command, stdout=subprocess.PIPE, text=True, **options))
+        self.addCleanup(process.kill)
+        return process
+
+    def use(self, grid: Grid, name: str) -> None:
+        """Open the region, and watch its first bytes."""
+        self.grid = grid
+        self.user = self.start(program("region_user"), grid.config, name, stdin=subprocess.PIPE)
+        self.assertEqual(self.user.stdout.readline(), "OK\n")
+        self.watch = self.start(program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, "--json", "watch", name, "8")
+        self.assertIn("begin", self.watch.stdout.readline())
+        self.writes = 0
+
+    def call(self, command: str) -> str:
+        self.user.stdin.write(command + "\n")
+        self.user.stdin.flush()
+        return self.user.stdout.readline().strip()
+
+    def seen(self, text: bytes) -> None:
+        """The watch tells that the bytes are these."""
+        while True:
+            line = self.watch.stdout.readline()
+            self.assertTrue(line, "the watch has ended")
+            if text.hex() in json.dumps(json.loads(line)):
+                return
+
+    def check_use(self) -> None:
+        """Everything goes on."""
+        for command in "write", "queue", "fence", "change":
+            self.writes += 1
+            text = 5 * chr(ord("A") + self.writes % 26)  # each byte is another
+            self.assertEqual((self.call(f"{command} {text}"), self.call("read")), ("OK", f"OK {text}"))
+            self.assertEqual(self.call(f"expect {text}"), "OK")
+        before = int(self.call("count").removeprefix("OK "))
+        self.assertEqual(self.call("count"), f"OK {before + 2}")
+        self.seen(text.encode())
+
+    def check_gone(self, heir: bytes) -> None:
+        """Nothing of this is done."""
+        for command in "write wrong", "queue wrong", "read", "change wrong", "count", "expect wrong":
+            self.assertRegex(self.call(command), "^NOT_FOUND .*was dropped, or an older snapshot was restored")
+        self.assertRegex(self.call("fence wrong"), "^ABORTED")
+        found = self.grid.mcomp("read", 0, LENGTH, "--raw").stdout
+        self.assertEqual((found[:64] + found[72:]).rstrip(b"\0"), heir)  # with the number, if the bytes are still those of the region
+
+    def test_of_single_nodes(self) -> None:
+        with Grid(nodes=2, segment_size=K, snapd=True) as grid:
+            self.grid = grid
+            self.region("create", "prices", LENGTH)
+            grid.mcomp("write", "prices", "--text", "prices")
+            grid.mcomp("snapshot", "now")
+            self.use(grid, "prices")
+            self.check_use()
+            grid.mcomp("snapshot", "restore", "newest", "--yes")
+            self.assertEqual(self.call("read"), "OK price")
+            self.seen(b"price")
+            self.check_use()
+            for node in range(2):
+                grid.kill(node)
+                grid.restart(node)
+                self.check_use()
+            grid.write_config(server="max_connections = 500")
+            for node in range(2):
+                grid.servers[node].kill(signal.SIGHUP)
+            self.check_use()
+            lose(grid, 0, 1)  # all machines, which come back with the snapshot
+            grid.start()
+            grid.start_snapd()
+            self.assertEqual(self.call("read"), "OK price")
+            self.check_use()
+
+            self.region("drop", "prices")
+            self.region("create", "users", LENGTH)
+            grid.mcomp("write", "users", "--text", "users")
+            self.check_gone(b"users")
+            self.use(grid, "users")
+            self.check_use()
+            lose(grid, 1)  # only the node with the directory
+            grid.start(1)
+            wait_until(lambda: b"node 1 lost its memory" in grid.mcomp("recover", check=False).stdout)
+            grid.mcomp("recover", "--yes", "snapshot")
+            self.check_gone(5 * bytes([ord("A") + self.writes % 26]))  # node 0 has its bytes, and by the directory they are those of prices
+
+    def test_offsets(self) -> None:
+        with Grid(nodes=2, segment_size=K) as grid:
+            grid.mcomp("region", "create", "prices", LENGTH)
+            self.use(grid, "prices")
+            calls = "write price", "queue price", "read", "change price", "count", "expect price"
+            for offset in LENGTH - 4, LENGTH + 1, 2**64 - 100:
+                self.call(f"at {offset}")
+                for command in calls:
+                    self.assertRegex(self.call(command), "^OUT_OF_RANGE .* region prices, which has [0-9]+ bytes$")
+            self.call(f"at {K - 68}")
+            self.assertRegex(self.call("count"), "^INVALID_ARGUMENT .*nodes 0 and 1")
+            self.call(f"at {K - 4}")
+            self.assertEqual(self.call("change price"), "OK")
+            self.assertRegex(self.call("expect price"), "^INVALID_ARGUMENT .*on one node")
+            self.call(f"at {K + 1}")
+            self.assertEqual((self.call("write price"), self.call("expect price"), self.call("count")), ("OK", "OK", "OK 0"))
+            self.assertRegex(self.call("hurry other"), "^DEADLINE_EXCEEDED")
+            self.assertEqual(grid.mcomp("read", f"prices+{K + 1}", 5, "--raw").stdout, b"price")
+            self.user.stdin.write("expect other\n")
+            self.user.stdin.flush()
+            self.region("drop", "prices")
+            self.assertRegex(self.user.stdout.readline(), "^NOT_FOUND .*was dropped")
+
+    def test_a_region_that_is_shorter_in_the_snapshot(self) -> None:
+        with Grid(nodes=2, segment_size=K, snapd=True) as grid:
+            self.grid = grid
+            self.region("create", "prices", 4096)
+            grid.mcomp("snapshot", "now")
+            self.region("grow", "prices", 8192)
+            self.use(grid, "prices")
+            self.call("at 4096")
+            self.assertEqual(self.call("write price"), "OK")
+            grid.mcomp("snapshot", "restore", "newest", "--yes")
+            self.region("create", "users", 4096)
+            for command in "write wrong", "queue wrong", "read", "change wrong", "count", "expect wrong":
+                self.assertRegex(self.call(command), "^OUT_OF_RANGE .* region prices, which has 4096 bytes$")
+            self.assertEqual(grid.mcomp("read", 4096, 4096, "--raw").stdout, bytes(4096))
+            self.call("at 0")
+            self.check_use()
+
+    def test_with_two_copies(self) -> None:
+        with Pairs(nodes=3, segment_size=K, snapd=True) as grid:
+            self.grid = grid
+            self.region("create", "prices", LENGTH)
+            self.use(grid, "prices")
+            self.check_use()
+            for node in range(2):
+                grid.kill(node)
+                wait_until(lambda node=node: grid.serves(node, second=True), what="the second process to take over")
+                self.check_use()
+                super(Pairs, grid).start(node)
+            grid.wait_for_copies()
+            self.check_use()
+            grid.mcomp("copies", "1")
+            self.check_use()
+            grid.write_config(copies=1)
+            for node in range(3):
+                grid.kill(node, signal.SIGTERM)
+                super(Pairs, grid).start(node)
+            self.check_use()
+            self.region("drop", "prices")
+            self.region("create", "users", LENGTH)
+            self.check_gone(b"")
+
+    def test_two_copies_are_switched_on(self) -> None:
+        """The client still has the old mcomp.cfg, and knows of no second process."""
+        with Pairs(nodes=3, segment_size=K, start=False) as grid:
+            grid.write_config(copies=1)
+            super(Pairs, grid).start()
+            self.grid = grid
+            self.region("create", "prices", LENGTH)
+            self.use(grid, "prices")
+            self.check_use()
+            grid.write_config(copies=2)
+            for node in range(3):
+                grid.kill(node, signal.SIGTERM)
+                super(Pairs, grid).start(node)
+                self.check_use()
+            grid.start_second()
+            grid.wait_for_copies()
+            self.check_use()
+            for node in range(2):
+                grid.kill(node)
+                wait_until(lambda node=node: grid.serves(node, second=True), what="the second process to take over")
+                super(Pairs, grid).start(node)
+                self.check_use()
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,329 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Names for memory: the directory stays whole whoever dies, nobody's bytes are lost, and messages say what to do."""
+from __future__ import annotations
+
+import json
+import os
+import pathlib
+import subprocess
+import sys
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+import txn  # noqa: E402
+import wire  # noqa: E402
+from grid import Grid, Port, program  # noqa: E402
+from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
+
+KIB, MIB = 1 << 10, 1 << 20
+K = MIB
+DIED = 9
+
+
+class Regions(unittest.TestCase):
+    def open(self, nodes: int = 2, **options: Any) -> None:
+        self.grid = self.enterContext(Grid(nodes=nodes, **options))
+
+    def region(self, *arguments: Any) -> str:
+        return self.grid.mcomp("region", *arguments).stdout.decode()
+
+    def refused(self, *arguments: Any) -> str:
+        done = self.grid.mcomp("region", *arguments, check=False)
+        self.assertEqual(done.returncode, 1, done)
+        return done.stderr.decode()
+
+    def regions(self) -> dict[str, dict[str, Any]]:
+        listed = json.loads(self.grid.mcomp("--json", "region", "list").stdout)["regions"]
+        for one, next_one in zip(listed, listed[1:]):
+            self.assertLessEqual(one["address"] + one["length"], next_one["address"])
+        return {one["name"]: one for one in listed}
+
+    def read(self, address: int, length: int) -> bytes:
+        return self.grid.mcomp("read", address, length, "--raw").stdout
+
+
+class Basics(Regions):
+    def test_regions_are_created_grown_and_dropped(self) -> None:
+        self.open()
+        self.assertEqual(self.regions(), {})
+        self.region("create", "jobs", "10KiB")
+        self.region("create", "prices", "--type", "float64", "--shape", "100x3")
+        self.assertIn("<f8 100x3", self.region("list"))
+        self.region("grow", "prices", 4800)
+        jobs, prices = self.regions()["jobs"], self.regions()["prices"]
+        self.assertEqual((jobs["length"], jobs["address"] % 4096, prices["length"], prices["shape"]), (10 * KIB, 0, 4800, [200, 3]))
+        self.grid.mcomp("write", jobs["address"], "--text", "x" * 100)
+        self.region("drop", "jobs")
+        self.assertEqual(set(self.regions()), {"prices"})
+        self.assertEqual(self.read(jobs["address"], 100), bytes(100))
+
+    def test_bytes_in_use_without_a_name_are_never_taken(self) -> None:
+        self.open()
+        self.grid.mcomp("write", 100, "--text", "mine")
+        self.grid.mcomp("write", K + 5000, "--text", "mine, too")
+        self.region("create", "large", 900 * KIB)
+        self.region("create", "small", 64)
+        for one in self.regions().values():
+            self.assertEqual(self.read(one["address"], one["length"]), bytes(one["length"]), one)
+        self.assertEqual((self.read(100, 4), self.read(K + 5000, 9)), (b"mine", b"mine, too"))
+        at_end = self.regions()["large"]
+        self.grid.mcomp("write", at_end["address"] + at_end["length"] + 1000, "--text", "behind")
+        self.assertIn(f"cannot have more than {at_end['length'] + 1000} bytes", self.refused("grow", "large", 910 * KIB))
+
+    def test_many_small_things_without_a_name_are_passed_at_once(self) -> None:
+        self.open()
+        self.grid.mcomp("write", 0, stdin=(b"x" + bytes(8191)) * 100)
+        before = self.reads()
+        self.region("create", "large", 100 * KIB)
+        self.assertEqual(self.regions()["large"]["address"], 99 * 8192 + 4096)
+        self.assertLess(self.reads() - before, 30)
+
+    def reads(self) -> int:
+        operations = json.loads(self.grid.mcomp("--json", "stats").stdout)[0]["operations"]
+        return sum(one["count"] for one in operations if one["operation"] == "read")
+
+    def test_bytes_that_were_named_in_place_stay(self) -> None:
+        self.open()
+        self.grid.mcomp("write", 100, "--text", "mine")
+        self.region("create", "mine", 1000, "--at", 100)
+        self.assertIn("region mine has bytes of this range", self.refused("create", "other", 10, "--at", 1099))
+        self.region("drop", "mine")
+        self.assertEqual(self.read(100, 4), b"mine")
+
+    def test_a_prepared_transaction_writes_to_no_later_region(self) -> None:
+        self.open()
+        self.region("create", "old", 800 * KIB, "--node", 0)
+        place = self.regions()["old"]["address"] + 400 * KIB  # where no client has written yet
+        with wire.Connection(self.grid.port(0)) as one, wire.Connection(self.grid.port(1)) as two, ThreadPoolExecutor(1) as pool:
+            ids = [txn.Session(one).id(1), txn.Session(two).id(1)]
+            named = [{"node": node, "id": ids[node]} for node in range(2)]
+            for node, connection in enumerate((one, two)):
+                write = {"address": place + node * K, "data": b"late"}
+                self.assertEqual(connection.call("prepare", id=ids[node], participants=named, items={"writes": [write]})["transaction"]["outcome"], 2)
+            drop = pool.submit(self.region, "drop", "old")
+            wait_until(lambda: "old" not in self.regions())
+            for node, connection in enumerate((one, two)):
+                self.assertEqual(connection.call("decide", id=ids[node], commit=True)["transaction"]["outcome"], 1)
+            drop.result()
+        self.assertEqual(self.read(place, 4), bytes(4))
+
+    def test_names_like_those_of_parts_of_dictionaries(self) -> None:
+        self.open()
+        for name, node in (("dict/words", 0), ("dict-1/words", 1)):
+            self.region("create", name, 8 * KIB, "--node", node)
+            self.grid.mcomp("write", name, "--text", name)
+        self.assertIsNone(self.regions()["dict-1/words"]["part_of"])
+        self.assertIn(b"dict-1/words", self.grid.mcomp("region", "list").stdout)
+        self.region("drop", "dict/words")
+        self.assertEqual(self.grid.mcomp("read", "dict-1/words", 12, "--raw").stdout, b"dict-1/words")
+        self.region("create", "dict/words", 8 * KIB)
+        self.region("drop", "dict-1/words")
+        self.assertEqual(list(self.regions()), ["dict/words"])
+
+    def test_a_node_can_be_asked_for(self) -> None:
+        self.open()
+        self.region("create", "long", 1100 * KIB)
+        self.region("create", "second", 1000, "--node", 1)
+        self.assertEqual((self.regions()["second"]["nodes"], self.regions()["long"]["nodes"]), ([1], [0, 1]))
+        self.assertIn("there is no node 2", self.refused("create", "third", 1000, "--node", 2))
+        self.assertIn("node 0 has no", self.refused("create", "third", 1000 * KIB, "--node", 0))
+
+
+class Names(unittest.TestCase):
+    def test_a_name_alone_does_not_keep_a_region_on_its_node(self) -> None:
+        """Programs may have data of their own under such a name."""
+        with Grid(nodes=2, segment_size="16MiB") as grid:
+            for text, code in (("own", 0), ("", 1)):
+                grid.mcomp("region", "create", "dict/words", "10MiB")
+                grid.mcomp(*(("write", "dict/words", "--text", text) if text else ("dict", "put", "words", "a", "1")))
+                self.assertEqual(grid.mcomp("region", "grow", "dict/words", "20MiB", check=False).returncode, code)
+                grid.mcomp("region", "drop", "dict/words")
+
+
+class Places(Regions):
+    def test_commands_take_names(self) -> None:
+        self.open(snapd=True)
+        self.region("create", "jobs", 100, "--node", 1)
+        mcomp = self.grid.mcomp
+        mcomp("write", "jobs", "--text", "hello world")
+        self.assertEqual((mcomp("read", "jobs+6", 5).stdout, mcomp("read", "jobs").stdout), (b"world", b"hello world" + bytes(89)))
+        self.assertEqual((mcomp("add", "jobs+16", 5).stdout, mcomp("cas", "jobs+16", 5, 7).stdout), (b"0\n", b"5\n"))
+        self.assertEqual(mcomp("txn", "compare jobs+16 07, write jobs+1 61, read jobs 2").stdout, b"read 0x100000 68 65\n")
+        self.assertIn(b"0x00100060", mcomp("dump", "jobs+90").stdout)
+        self.assertEqual(json.loads(mcomp("--json", "map", "jobs").stdout)["address"], K)
+        mcomp("watch", "jobs", "--until", b"hallo".hex())
+        path = self.grid.path("jobs.bin")
+        mcomp("save", "jobs", path)
+        mcomp("snapshot", "now")
+        mcomp("load", path, "jobs")
+        self.region("drop", "jobs")
+        self.assertEqual(mcomp("snapshot", "read", "newest", "jobs", 5).stdout, b"hallo")
+
+    def test_the_map_has_borders_and_names(self) -> None:
+        self.open(nodes=1)
+        for name, length in (("jobs", 64 * KIB), ("a", 64), ("b", 64), ("row", 180 * KIB), ("late", 4 * KIB), ("long/name", 8 * KIB)):
+            self.region("create", name, length)
+        self.region("create", "far", 64 * KIB, "--at", 512 * KIB)
+        rows = [line[14:] for line in self.grid.mcomp("map").stdout.decode().splitlines()]
+        first = "|jobs           |a,b,row".ljust(62 - len("late,long/name")) + "late,long/name|"  # at the right there is no room
+        self.assertEqual((rows[3], rows[5], rows[7]), (first, " |", "|far            |"))
+        self.assertEqual([one["name"] for one in json.loads(self.grid.mcomp("--json", "map", 60 * KIB, 8 * KIB).stdout)["regions"]], ["jobs", "a", "b"])
+        plain, named = self.grid.path("plain.png"), self.grid.path("named.png")
+        self.grid.mcomp("map", "--png", named)
+        for name in self.regions():
+            self.region("drop", name)
+        self.grid.mcomp("map", "--png", plain)
+        widths = [int.from_bytes(pathlib.Path(path).read_bytes()[16:20], "big") for path in (plain, named)]
+        self.assertEqual(widths[1] - widths[0], len("long/name") * 6 + 16)
+
+    def test_what_lies_beyond_a_region_is_refused(self) -> None:
+        self.open()
+        self.region("create", "jobs", 100)
+        for arguments in (("read", "jobs", 101), ("read", "jobs+101", "all"), ("add", "jobs+93", 1), ("cas", "jobs+93", 1, 1), ("txn", "write jobs+99 0000"),
+                          ("watch", "jobs+1", 100), ("save", "jobs", 101, "-"), ("map", "jobs", 101), ("dump", "jobs+1", 100)):
+            done = self.grid.mcomp(*arguments, check=False)
+            self.assertEqual((done.returncode, done.stdout), (1, b""), arguments)
+            self.assertIn(b"do not fit in region jobs, which has 100 bytes", done.stderr)
+        self.grid.mcomp("bench", "--op", "write", "--size", 10, "--seconds", "0.1", "--address", "jobs")
+        self.assertEqual((self.read(0, 100) != bytes(100), self.read(100, 4000)), (True, bytes(4000)))
+        done = self.grid.mcomp("write", "jobs+98", stdin=b"abc", check=False)
+        self.assertEqual((done.returncode, self.read(98, 4)), (1, b"ab\0\0"))
+
+
+class Trouble(Regions):
+    def test_wrong_names_get_the_nearest(self) -> None:
+        self.open()
+        self.assertIn("the grid has no regions yet", self.refused("show", "jobs"))
+        self.region("create", "sessions/web", 64)
+        self.region("create", "jobs", 64)
+        self.assertIn("did you mean sessions/web?", self.refused("show", "session/web"))
+        self.assertIn("did you mean jobs?", self.refused("drop", "jbos"))
+        self.assertIn("mcomp region list", self.refused("grow", "nothing-like-it", 128))
+        self.assertIn("beginning with a letter", self.refused("create", "0x10", 64))
+        self.assertIn("exists already", self.refused("create", "jobs", 64))
+        self.region("create", "jobs", 64, "--if-missing")
+        self.assertIn("another size", self.refused("create", "jobs", 65, "--if-missing"))
+
+    def test_a_grid_whose_last_bytes_are_in_use_is_left_alone(self) -> None:
+        self.open()
+        self.grid.mcomp("write", 2 * K - 3, "--text", "end")
+        self.assertIn("0x1ffffd there is not zero", self.refused("create", "jobs", 64))
+        self.assertEqual((self.regions(), self.read(2 * K - 3, 3)), ({}, b"end"))
+        self.grid.mcomp("write", 2 * K - 3, "--hex", "000000")
+        self.region("create", "jobs", 64)
+
+    def test_a_full_directory_says_so(self) -> None:
+        self.open(nodes=1, segment_size="64KiB")
+        for i in range(16):
+            self.region("create", f"r{i}", 64)
+        self.assertIn("the directory of regions is full", self.refused("create", "one-more", 64))
+        self.steps(1, "drop", "r3")  # its name is gone, its place is not free yet
+        self.region("create", "one-more", 64)
+        self.assertEqual(len(self.regions()), 16)
+
+    def test_racing_creators_get_what_belongs_to_them_alone(self) -> None:
+        self.open()
+        with ThreadPoolExecutor(8) as pool:
+            done = list(pool.map(lambda i: self.grid.mcomp("region", "create", f"r{i // 2}", 5000, check=False), range(16)))
+        self.assertEqual(sorted(one.returncode for one in done), [0] * 8 + [1] * 8)
+        self.assertEqual(set(self.regions()), {f"r{i}" for i in range(8)})
+
+    def steps(self, count: int, action: str, name: str, length: int = 0) -> int:
+        """Do it, but die before the transaction with this number."""
+        return subprocess.run([program("region_steps"), self.grid.config, str(count), action, name, str(length)], timeout=PATIENCE_S, check=False).returncode
+
+    def test_clients_that_die_leave_a_whole_directory(self) -> None:
+        """Each is killed before each of its transactions; then another one does the work, and nothing is lost or left."""
+        self.open()
+        deaths = 0
+        for action, length in (("create", 1700 * KIB), ("grow", 1800 * KIB), ("drop", 0)):
+            step = 0
+            while self.steps(step, action, "it", length) == DIED:
+                there = self.regions()
+                if action == "drop" and not there:  # it is dropped, and its bytes are still to be cleared
+                    self.region("create", "it", 1800 * KIB)
+                elif action != "create":
+                    self.assertEqual(there["it"]["length"], (1700 if action == "grow" else 1800) * KIB)
+                if action == "drop":
+                    self.grid.mcomp("write", self.regions()["it"]["address"], stdin=b"x" * 1800 * KIB)
+                step += 1
+                deaths += 1
+            self.assertEqual(set(self.regions()), set() if action == "drop" else {"it"})
+        self.assertGreaterEqual(deaths, 2 + 1 + 4)
+        self.region("create", "everything", 2 * K - 64 * KIB)
+        self.assertEqual(self.read(0, 2 * K - 64 * KIB), bytes(2 * K - 64 * KIB))
+
+
+class Rights(Regions):
+    def test_who_may_not_read_the_directory_is_told_so(self) -> None:
+        self.open(nodes=1, tls=True)
+        with open(self.grid.config, "a", encoding="utf-8") as file:
+            file.write('user "ana" { read = "0..4KiB"  write = "0..4KiB" }\n')
+        self.grid.kill()
+        self.grid.restart()
+        self.region("create", "jobs", 64)
+        ana = self.grid.authorities[self.grid.name].user("ana").environment()
+        done = subprocess.run([program("mcomp"), "-c", self.grid.config, "--timeout", PATIENCE, "region", "show", "jobs"], env={**os.environ, **ana},
+                              capture_output=True, text=True, timeout=2 * PATIENCE_S, check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("you may not read the directory of regions, which has the names", done.stderr)
+
+
+
+class Shapes(Regions):
+    """The grid gets another number of nodes, or other segments, as docs/operations.md says."""
+
+    def grow(self, nodes: int, segment_size: int) -> None:
+        """All servers end, and each node begins with zeros. Snapshots stay."""
+        self.grid.stop()
+        for node in range(self.grid.nodes):
+            self.assertEqual(self.grid.run("--reset", node=node).returncode, 0)
+        while len(self.grid.ports) < nodes:
+            self.grid.ports.append(Port())
+            self.grid.snapshot_ports.append(Port())
+        self.grid.nodes, self.grid.segment_size = nodes, segment_size
+        self.grid.write_config()
+
+    def test_each_way_into_another_shape_keeps_the_regions(self) -> None:
+        self.open(snapd=True)
+        names = {f"region-{number}" for number in range(20)}
+        for name in names:
+            self.region("create", name, 300)
+            self.grid.mcomp("write", name, "--text", name)
+        self.grid.mcomp("save", 0, "all", self.grid.path("grid.bin"))
+        file = self.grid.path(json.loads(self.grid.mcomp("snapshot", "now", "--json").stdout)["file"])
+        os.rename(os.path.join(self.grid.path("snapshots"), os.path.basename(file)), file)
+        for node in range(self.grid.nodes):
+            self.grid.kill_snapd(node)
+        for nodes, size, way in ((3, K, ["load", self.grid.path("grid.bin"), 0]), (3, 4 * K, ["snapshot", "restore", "--yes", file]),
+                                 (4, 3 * K + 4096, ["--restore"])):
+            self.grow(nodes, size)
+            self.grid.arguments = [f"--restore={file}"] if way == ["--restore"] else []
+            self.grid.start()
+            if not self.grid.arguments:
+                self.grid.mcomp(*way)
+            self.assertEqual(set(self.regions()), names, way)
+            for name in names:
+                self.assertEqual(self.grid.mcomp("read", name, len(name), "--raw").stdout, name.encode(), way)
+            self.region("create", "new", 100 * KIB)
+            self.region("drop", "new")
+
+    def test_a_file_that_is_just_data_stays_as_it_is(self) -> None:
+        self.open()
+        self.region("create", "old", 300)
+        self.grid.mcomp("save", 0, "all", self.grid.path("grid.bin"))
+        self.grow(3, K)
+        self.grid.start()
+        self.region("create", "mine", 300, "--at", 2 * K + 4096)
+        self.grid.mcomp("load", self.grid.path("grid.bin"), 0)
+        self.assertEqual(set(self.regions()), {"mine"})
+        with open(self.grid.path("grid.bin"), "rb") as file:
+            self.assertTrue(self.read(0, 2 * K) == file.read())
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,410 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Who serves a node: processes with a seat at the council, but without memory and clients. docs/replication.md"""
+import collections.abc
+import contextlib
+import os
+import pathlib
+import random
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import typing
+import unittest
+import unittest.mock
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+from certificates import Authority  # noqa: E402
+from grid import SANITIZER_MARKS, Port, program  # noqa: E402
+from pairs import Cable  # noqa: E402
+from waiting import PATIENCE_S, idle, wait_until  # noqa: E402
+from wire import SCHEMA, Closed, Connection, request  # noqa: E402
+
+SCHEMA["Request"][41] = ("ask", "Ask")  # proto/copies.proto
+SCHEMA["Response"][41] = ("ask", "AskResult")
+SCHEMA["Ask"] = {1: ("sender", "Sender"), 2: ("seen", "uint"), 3: ("wish", "uint"), 4: ("start", "fixed64"), 5: ("has_copy", "bool"), 6: ("word", "fixed64")}
+SCHEMA["AskResult"] = {1: ("row", "Row"), 2: ("leader", "uint"), 3: ("waits", "string"), 4: ("word", "fixed64")}
+SCHEMA["Row"] = {1: ("entry", "uint"), 2: ("reign", "fixed64"), 3: ("second", "bool"), 4: ("has_backup", "bool"), 5: ("had_backup", "bool"),
+                 6: ("home_start", "fixed64"), 7: ("second_start", "fixed64")}
+
+HOME, SECOND = "home", "second"
+
+
+class Row(typing.NamedTuple):
+    entry: int
+    reign: str
+    primary: str
+    backup: str
+
+    @property
+    def state(self) -> tuple[str, str]:
+        return self.primary, self.backup
+
+
+class Process:
+    """What a server process knows of its node's row."""
+
+    def __init__(self, config: str, node: int, side: str, memory: str, listen: int) -> None:
+        self.process = subprocess.Popen([program("council_steps"), config, str(node), side, memory, f"127.0.0.1:{listen}"], text=True, bufsize=1,
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        self.rows: list[Row] = []
+        self.row: Row | None = None
+        self.answers: list[str] = []
+        self.log: list[str] = []
+        self.readers = [threading.Thread(target=read, daemon=True) for read in (self._read, self._read_log)]
+        for reader in self.readers:
+            reader.start()
+
+    def _read(self) -> None:
+        for line in self.process.stdout or ():
+            what, _, text = line.rstrip("\n").partition(" ")
+            if what == "why":
+                self.answers.append(text)
+            elif what == "row":
+                entry, *words = text.split()
+                self.row = Row(int(entry), *words)
+                self.rows.append(self.row)
+            else:
+                self.row = None
+
+    def _read_log(self) -> None:
+        self.log.extend(self.process.stderr or ())
+
+    def say(self, word: str) -> None:
+        assert self.process.stdin
+        self.process.stdin.write(word + "\n")
+
+    def why(self) -> str:
+        """Why it has no row."""
+        count = len(self.answers)
+        self.say("why")
+        wait_until(lambda: len(self.answers) > count, what="an answer")
+        return self.answers[-1]
+
+    def kill(self, number: int = signal.SIGKILL) -> None:
+        self.process.send_signal(number)
+        if number == signal.SIGKILL:
+            self.process.wait()
+
+    def end(self) -> None:
+        """In order, which must come about."""
+        if self.process.poll() is None:
+            self.kill(signal.SIGCONT)
+            assert self.process.stdin
+            self.process.stdin.close()
+            self.process.wait(PATIENCE_S)
+        for reader in self.readers:
+            reader.join()
+        for pipe in (self.process.stdin, self.process.stdout, self.process.stderr):
+            assert pipe
+            pipe.close()
+        text = "".join(self.log)
+        assert not any(mark in text for mark in SANITIZER_MARKS), text
+
+
+class Council:
+    """The processes of a grid. They reach each other through cables."""
+
+    def __init__(self, nodes: int = 3, security: str = "") -> None:
+        self.nodes = nodes
+        self.folder = tempfile.mkdtemp(prefix="mcomp-test-")
+        self.config = os.path.join(self.folder, "mcomp.cfg")
+        self.keys = [(node, side) for side in (HOME, SECOND) for node in range(nodes)]
+        self.ports = {key: Port() for key in self.keys}
+        self.cables = {key: Cable(port.number) for key, port in self.ports.items()}
+        self.process: dict[tuple[int, str], Process] = {}
+        with open(self.config, "w", encoding="utf-8") as file:
+            file.write(f'grid = "council"\nsegment_size = "1MiB"\nnodes = {nodes}\ncopies = 2\n{security}\n')
+            for node in range(nodes):
+                file.write(f'node {node} {{ address = "127.0.0.1:{self.cables[node, HOME].number}"  '
+                           f'second_address = "127.0.0.1:{self.cables[node, SECOND].number}" }}\n')
+
+    def __enter__(self) -> "Council":
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        for (node, side), process in self.process.items() if kind else ():
+            print(f"---- {side} process of node {node}: {process.row}, log:", *process.log[-50:], sep="\n", file=sys.stderr)
+        with contextlib.ExitStack() as stack:
+            stack.callback(shutil.rmtree, self.folder)
+            for ends in (*self.ports.values(), *self.cables.values()):
+                stack.callback(ends.close)
+            for process in self.process.values():
+                stack.callback(process.end)
+
+    def start(self, *keys: tuple[int, str], memory: str = "whole") -> None:
+        for key in keys or self.keys:
+            if key in self.process:
+                self.process[key].end()
+            self.process[key] = Process(self.config, *key, memory, self.ports[key].number)
+
+    def row(self, node: int, side: str = HOME) -> Row | None:
+        return self.process[node, side].row
+
+    def wait(self, node: int, *state: str, of: collections.abc.Iterable[str] = (HOME, SECOND), after: int = 0) -> Row:
+        """Until both processes of a node read this, in a row with a later entry."""
+        def agreed() -> Row | None:
+            rows = {self.row(node, side) for side in of}
+            row = rows.pop()
+            return row if not rows and row and row.state == state and row.entry > after else None
+
+        return wait_until(agreed, what=f"node {node} to be {state}")
+
+    def pair(self) -> None:
+        """Each node has two copies, with its home process as the primary."""
+        self.start()
+        for node in range(self.nodes):
+            self.wait(node, HOME, "alone")
+        for node in range(self.nodes):
+            self.settle_wish(node, HOME, "backup", (HOME, "backup"))
+
+    def settle_wish(self, node: int, side: str, wish: str, state: tuple[str, str]) -> Row:
+        """What a primary wishes is about the row that it has read. It may be void, as others are, and is made again then. It is also made again if it comes
+        about and is undone at once, because the other process had started before and had not yet told so."""
+        def agreed() -> Row | None:
+            row, other = self.row(node, side), self.row(node, SECOND if side == HOME else HOME)
+            if row and row.state != state:
+                self.process[node, side].say(wish)
+            return row if row and row.state == state and row == other else None
+
+        return wait_until(agreed, what=f"{wish} of node {node}")
+
+    def leader(self) -> int:
+        """The node whose home process leads, as a stranger's question is answered."""
+        for node in range(self.nodes):
+            try:
+                with Connection(self.ports[node, HOME].number, hello=False, tls=False) as connection:
+                    if "row" in connection.call("ask", sender=SENDER)["ask"]:
+                        return node
+            except OSError:
+                pass
+        raise AssertionError("nobody leads")
+
+
+SENDER = {"grid": "council", "node": 0, "nodes": 3, "segment_size": 1 << 20, "second": True}
+
+
+class ThreeNodes(unittest.TestCase):
+    def test_partner_of_a_dead_process_takes_over(self) -> None:
+        """Whoever leads. The others stay as they are."""
+        with Council() as grid:
+            grid.pair()
+            for machine in range(3):  # among them the leader's, at least once
+                before = [grid.row(node) for node in range(3)]
+                lost = machine, (machine + 2) % 3  # home of the first, second process of the other
+                grid.process[lost[0], HOME].kill()
+                grid.process[lost[1], SECOND].kill()
+                grid.wait(lost[0], SECOND, "alone", of=[SECOND])
+                grid.wait(lost[1], HOME, "alone", of=[HOME])
+                untouched = 3 - sum(lost)
+                self.assertEqual(grid.row(untouched), before[untouched])
+                grid.start((lost[0], HOME), (lost[1], SECOND))
+                grid.wait(lost[0], SECOND, "alone")  # what has restarted is no copy until the primary says so
+                grid.settle_wish(lost[0], SECOND, "backup", (SECOND, "backup"))
+                grid.settle_wish(lost[0], SECOND, "switch", (HOME, "backup"))
+                grid.settle_wish(lost[1], HOME, "backup", (HOME, "backup"))
+
+    def test_frozen_leader_puts_nobody_out(self) -> None:
+        """It is put out itself, and finds everybody silent when it goes on."""
+        with Council() as grid:
+            grid.pair()
+            leader = grid.leader()
+            others = [node for node in range(3) if node != leader]
+            before = [grid.row(node) for node in others]
+            grid.process[leader, HOME].kill(signal.SIGSTOP)
+            row = grid.wait(leader, SECOND, "alone", of=[SECOND])
+            idle(2)
+            grid.process[leader, HOME].kill(signal.SIGCONT)
+            grid.wait(leader, SECOND, "alone")
+            idle(3)  # if it were to judge by what it has not heard, it would do so now
+            self.assertEqual([grid.row(node) for node in others], before)
+            self.assertEqual(grid.row(leader), row)
+
+    def test_slow_handshakes_with_the_leader(self) -> None:
+        """Who has no other connection yet must not begin anew again and again."""
+        with Council() as grid:
+            grid.pair()
+            leader = grid.leader()
+            other = (leader + 1) % grid.nodes
+            grid.cables[leader, HOME].first_s = .8  # for each direction
+            grid.start((other, HOME))
+            wait_until(lambda: grid.row(other), what="a row")
+
+    def test_questions_that_are_lost(self) -> None:
+        with Council() as grid:
+            grid.pair()
+            before = [grid.row(node) for node in range(3)]
+            for _ in range(30):
+                for cable in grid.cables.values():
+                    cable.cut()
+                idle(0.1)
+            self.assertEqual([grid.row(node) for node in range(3)], before)
+            grid.settle_wish(1, HOME, "switch", (SECOND, "backup"))
+
+    def test_primary_that_starts_again_leaves_the_node_to_its_backup(self) -> None:
+        with Council() as grid:
+            grid.pair()
+            first = grid.row(1)
+            grid.process[1, HOME].kill()
+            grid.start((1, HOME))
+            grid.wait(1, SECOND, "alone")
+            rows = grid.process[1, HOME].rows
+            assert first
+            self.assertTrue(all(row.reign != first.reign for row in rows), rows)  # T4: nothing from before its own start
+
+    def test_node_is_not_given_to_a_partner_that_has_just_died(self) -> None:
+        """T2: the leader does not know yet."""
+        with Council() as grid:
+            grid.pair()
+            grid.process[1, SECOND].kill()
+            grid.process[1, HOME].kill()
+            grid.start((1, HOME))
+            grid.wait(1, HOME, "alone", of=[HOME])
+            self.assertEqual({row.primary for row in grid.process[1, HOME].rows}, {HOME})
+
+    def test_all_start_again(self) -> None:
+        with Council() as grid:
+            grid.pair()
+            grid.settle_wish(2, HOME, "switch", (SECOND, "backup"))
+            for process in grid.process.values():
+                process.kill()
+            grid.start((0, HOME))
+            idle(1)
+            self.assertIsNone(grid.row(0))
+            self.assertIn("missing: the servers of the nodes 1, 2", grid.process[0, HOME].why())
+            grid.start()
+            for node in range(3):
+                wait_until(lambda node=node: grid.row(node) and grid.row(node, SECOND) and grid.row(node) == grid.row(node, SECOND), what=f"a row of {node}")
+                row = grid.row(node)
+                assert row
+                self.assertEqual(row.backup, "alone")
+
+    def test_second_machine_of_a_majority(self) -> None:
+        """Without it all stays as it is, and nobody forgets anything."""
+        with Council() as grid:
+            grid.pair()
+            before = grid.row(2)
+            for node in (0, 1):
+                grid.process[node, HOME].kill()
+            idle(3)
+            self.assertEqual((grid.row(2), grid.row(2, SECOND)), (before, before))
+            grid.start((0, HOME), (1, HOME))
+            for node in (0, 1):
+                grid.wait(node, SECOND, "alone")
+            self.assertEqual((grid.row(2), grid.row(2, SECOND)), (before, before))
+
+
+class FewNodes(unittest.TestCase):
+    """Node 0 alone is the council."""
+
+    def test_it_remembers(self) -> None:
+        with Council(nodes=2) as grid:
+            grid.pair()
+            grid.settle_wish(0, HOME, "switch", (SECOND, "backup"))
+            row = grid.settle_wish(1, HOME, "switch", (SECOND, "backup"))
+            grid.process[0, HOME].kill()
+            idle(1)
+            grid.start((0, HOME))
+            grid.wait(0, SECOND, "alone")
+            self.assertEqual((grid.row(1), grid.row(1, SECOND)), (row, row))
+
+    def test_frozen_one_puts_nobody_out(self) -> None:
+        with Council(nodes=2) as grid:
+            grid.pair()
+            before = [grid.row(node) for node in range(2)]
+            grid.process[0, HOME].kill(signal.SIGSTOP)
+            idle(4)
+            grid.process[0, HOME].kill(signal.SIGCONT)
+            idle(3)
+            self.assertEqual([grid.row(node) for node in range(2)], before)
+
+    def test_silent_second_process_is_put_out(self) -> None:
+        with Council(nodes=1) as grid:
+            grid.pair()
+            grid.cables[0, HOME].passes.clear()  # it lives, but nothing arrives
+            grid.wait(0, HOME, "alone", of=[HOME])
+            grid.cables[0, HOME].passes.set()
+            grid.wait(0, HOME, "alone")
+
+    def test_council_that_has_forgotten_everything(self) -> None:
+        """Whoever has read more than it knows joins it as if it had just started."""
+        with Council(nodes=1) as grid:
+            grid.pair()
+            for wish, state in (("switch", (SECOND, "backup")), ("switch", (HOME, "backup"))):
+                grid.settle_wish(0, HOME if wish == "switch" and state[0] == SECOND else SECOND, wish, state)
+            grid.process[0, HOME].kill()
+            shutil.rmtree(os.path.join(grid.folder, "state"))
+            grid.start((0, HOME))
+            grid.wait(0, HOME, "alone")
+            self.assertIn("begun anew", "".join(grid.process[0, SECOND].log))
+
+    def test_damaged_table(self) -> None:
+        chance = random.Random(1)
+        with Council(nodes=1) as grid:
+            grid.pair()
+            grid.process[0, HOME].kill()
+            path = pathlib.Path(grid.folder, "state", "council.table")
+            intact = path.read_bytes()
+            for number in range(12):
+                at = chance.randrange(len(intact))
+                damaged = intact[:at] if number % 2 else intact[:at] + bytes([intact[at] ^ 1 << chance.randrange(8)]) + intact[at + 1:]
+                path.write_bytes(damaged)
+                grid.start((0, HOME))
+                self.assertEqual(grid.process[0, HOME].process.wait(PATIENCE_S), 1)
+                wait_until(lambda: "council.table is damaged" in "".join(grid.process[0, HOME].log), what="an explanation")
+                self.assertEqual(path.read_bytes(), damaged)
+
+
+class Strangers(unittest.TestCase):
+    def test_bad_questions(self) -> None:
+        with Council() as grid:
+            grid.pair()
+            port = grid.ports[grid.leader(), HOME].number
+            before = grid.row(1)
+            for fields in ({}, {"sender": {**SENDER, "grid": "other"}}, {"sender": {**SENDER, "node": 3}}, {"sender": {**SENDER, "segment_size": 4096}}):
+                with Connection(port, hello=False, tls=False) as connection:
+                    answer = connection.call("ask", **fields)
+                    self.assertEqual(answer["status"], "FAILED_PRECONDITION", fields)
+                    self.assertEqual(connection.until_closed(), [])
+
+            def is_answered(wish: int) -> bool:
+                try:
+                    with Connection(port, hello=False, tls=False) as connection:
+                        return connection.call("ask", sender={**SENDER, "node": 1}, seen=1 << 60, wish=wish, start=5, word=1 << 60)["status"] == "OK"
+                except Closed:  # the process in whose name we speak has connected again, and a node listens to the newer connection
+                    return False
+
+            for wish in (0, 1, 3, 4, 5, 1 << 31):  # words and wishes that make no sense
+                wait_until(lambda wish=wish: is_answered(wish), what=f"an answer to wish {wish}")
+            idle(0.5)
+            self.assertEqual(grid.row(1), before)
+
+    def test_questions_that_come_together(self) -> None:
+        """The first decides who has the connection. What came with it is not lost, nor what comes in pieces."""
+        with Council() as grid:
+            grid.pair()
+            grid.process[0, SECOND].kill()  # we are it now: each process has one connection
+            with Connection(grid.ports[grid.leader(), HOME].number, hello=False, tls=False) as connection:
+                questions = b"".join(request("ask", number, sender=SENDER) for number in range(1, 200))
+                connection.raw(questions[:-3])
+                self.assertEqual([connection.receive()["id"] for _ in range(198)], list(range(1, 199)))
+                connection.raw(questions[-3:])
+                self.assertEqual(connection.receive()["id"], 199)
+
+    def test_only_a_node_may_ask_for_itself(self) -> None:
+        with Council(security="security { }") as grid:
+            authority = Authority(os.path.join(grid.folder, "tls"), "council")
+            certificates = [authority.node(node) for node in range(3)]
+            grid.pair()
+            for certificate, status in ((certificates[0], "OK"), (certificates[1], "PERMISSION_DENIED"), (authority.admin("root"), "PERMISSION_DENIED")):
+                with unittest.mock.patch.dict(os.environ, certificate.environment()), \
+                        Connection(grid.ports[1, HOME].number, hello=False, tls=True) as connection:
+                    self.assertEqual(connection.call("ask", sender=SENDER)["status"], status, certificate)
+
+
+if __name__ == "__main__":
+    case.main()

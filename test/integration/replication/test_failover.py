@@ -1,0 +1,48 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""What clients see when a node changes from one process to the other: a pause, and nothing else. docs/replication.md"""
+import os
+import signal
+import sys
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+from outage import Clients  # noqa: E402
+from twofold import Twofold  # noqa: E402
+
+TURNS = case.scale(2)
+
+
+class Failover(unittest.TestCase):
+    def test_clients_go_on(self) -> None:
+        with Twofold() as grid, Clients(grid) as clients:
+            for turn in range(TURNS):
+                for number in (signal.SIGKILL, signal.SIGSTOP):
+                    node = turn % grid.nodes
+                    side = grid.primary(node)
+                    clients.wait_until_all_are_served()
+                    grid.kill_process(node, side, number)
+                    print(f"{number.name} of node {node}'s {'second' if side else 'home'} process: {clients.wait_until_all_are_served()} ms", flush=True)
+                    if number == signal.SIGKILL:
+                        grid.start_processes((node, side))
+                    else:
+                        grid.processes[node, side].kill(signal.SIGCONT)
+                    grid.wait_for_two_copies()
+
+    def test_orderly_end_leaves_no_write_unknown(self) -> None:
+        with Twofold() as grid, Clients(grid) as clients:
+            for turn in range(TURNS):
+                node = turn % grid.nodes
+                side = grid.primary(node)
+                clients.wait_until_all_are_served()
+                grid.kill_process(node, side, signal.SIGTERM)
+                print(f"orderly end of node {node}'s {'second' if side else 'home'} process: {clients.wait_until_all_are_served()} ms", flush=True)
+                self.assertEqual(grid.processes[node, side].wait(), 0)
+                grid.start_processes((node, side))
+                grid.wait_for_two_copies()
+            self.assertEqual(clients.unknown, 0)
+
+
+if __name__ == "__main__":
+    case.main()

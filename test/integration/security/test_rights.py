@@ -1,0 +1,571 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Who may do what on a secured grid: each operation of the protocols, and the ways around it."""
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import os
+import pathlib
+import re
+import signal
+import subprocess
+import sys
+import unittest
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+import wire  # noqa: E402
+from grid import Daemon, Grid, program  # noqa: E402
+from pairs import Pairs  # noqa: E402
+from snapshots import Exchange, take  # noqa: E402
+from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
+
+PROTO = pathlib.Path(__file__).resolve().parents[3] / "proto"
+MIB = 1 << 20
+USERS = {
+    "ana": 'read = "all"  write = "0..4KiB"',
+    "bo": 'read = "0..4KiB, 8KiB..8200"  write = "4096..8192"',
+    "keeper": 'read = "all"  write = "all"  snapshots = true',
+    "taker": "snapshots = true",
+    "watcher": "monitor = true",
+    "clerk": 'read = "0..4KiB, 1984KiB..2MiB"  write = "1984KiB..2MiB"',  # the directory of regions
+    "nobody": "",
+}
+EVERYBODY = {"root", "node", *USERS}
+READERS, WRITERS, MONITORS = {"root", "ana", "keeper"}, {"root", "keeper"}, {"root", "node", "ana", "keeper", "watcher"}
+RESTORERS, TAKERS, NODES = {"root", "node", "keeper"}, {"root", "node", "keeper", "taker"}, {"node"}
+
+FAR = 512 * 1024  # that is nobody's in particular
+WORD = {"address": FAR, "length": 8}
+DATA = {"address": FAR, "data": b"12345678"}
+PART = {"address": FAR, "length": 1 << 18}
+NAME = {"session": 0, "lane": 0, "generation": 1 << 60, "sequence": 1}
+PARTICIPANTS = [{"node": 0, "id": NAME}]
+# Each operation of mcomp.proto, asked of node 0: a request, and who may make it.
+SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
+    "hello": ({"protocol_version": 1}, EVERYBODY),
+    "status": ({}, EVERYBODY),
+    "read": (WORD, READERS),
+    "write": (DATA, WRITERS),
+    "fetch_add": ({"address": FAR, "delta": 1}, WRITERS),
+    "compare_and_swap": ({"address": FAR, "expected": 1, "desired": 1}, WRITERS),
+    "multi": ({"reads": [WORD]}, READERS),
+    "map": ({"address": FAR, "length": 4096, "cell_bytes": 4096}, READERS),
+    "watch": ({"address": FAR, "length": 8}, READERS),
+    "take": ({"address": FAR, "owner": b"0123456789abcdef", "ticket": 1}, WRITERS),
+    "release": ({"address": FAR, "owner": b"0123456789abcdef", "ticket": 1}, WRITERS),
+    "keep_owner": ({"owner": b"0123456789abcdef", "end": True}, EVERYBODY),
+    "holders": ({"address": FAR}, READERS),
+    "open_part": ({"part": PART}, READERS),
+    "dict_get": ({"part": PART, "key": b"x"}, READERS),
+    "dict_scan": ({"part": PART}, READERS),
+    "job_scan": ({"part": PART}, READERS),
+    "log_read": ({"part": PART}, READERS),
+    "execute_steps": ({"items": {"steps": [{"part": PART, "dict_check": {"key": b"x"}}]}}, WRITERS),
+    "prepare_steps": ({"id": NAME, "items": {"steps": [{"part": PART, "dict_check": {"key": b"x"}}]}, "participants": PARTICIPANTS}, WRITERS),
+    "open_session": ({"client": b"0123456789abcdef"}, EVERYBODY),
+    "close_session": ({"session": 0, "generation": 1 << 60}, EVERYBODY),
+    "execute": ({"items": {"compares": [{"address": FAR, "expected": b"x"}]}}, READERS),
+    "prepare": ({"id": NAME, "items": {"writes": [DATA]}, "participants": PARTICIPANTS}, WRITERS),
+    "decide": ({"id": NAME}, EVERYBODY),
+    "resolve": ({"id": NAME}, EVERYBODY),
+    "list_transactions": ({}, EVERYBODY),
+    "stats": ({}, MONITORS),
+    "diagnose": ({}, MONITORS),
+    "recover": ({"choice": 1, "saved_file": 1}, RESTORERS),
+    "end_copies": ({}, {"root"}),
+    "clients": ({}, MONITORS),
+    "end_clients": ({"user": "user eve"}, {"root"}),
+    "new_region_epoch": ({}, WRITERS | {"clerk"}),
+    "restore_lost": ({"restore_id": 1}, RESTORERS),
+    "restore_data": ({"restore_id": 1, "zeros": 4096}, RESTORERS),
+    "restore_end": ({"restore_id": 1, "phase": 2}, RESTORERS),
+    "restore_begin": ({"restore_id": 1}, RESTORERS),
+}
+# The same of snapshot.proto, asked of the snapshot process.
+SNAPSHOTS: dict[str, tuple[dict[str, Any], set[str]]] = {
+    "freeze": ({}, NODES),
+    "cut": ({"round": 1}, NODES),
+    "unfreeze": ({"round": 1}, NODES),
+    "pull": ({"round": 1}, NODES),
+    "end": ({"round": 1}, NODES),
+    "copy": ({}, NODES),
+    "pull_file": ({"name": "x"}, {"root", "node", "keeper"}),
+    "mark": ({}, NODES),
+    "round_query": ({}, MONITORS | TAKERS),
+    "list": ({}, TAKERS),
+    "take_snapshot": ({}, TAKERS),
+}
+
+
+def operations(file: str) -> set[str]:
+    """All that a .proto knows."""
+    text = re.sub(r"//.*", "", (PROTO / file).read_text(encoding="utf-8"))
+    request = re.search(r"message Request \{.*?oneof op \{(.*?)\}", text, re.S)
+    assert request
+    return set(re.findall(r"\w+ (\w+) = \d+;", request[1]))
+
+
+class Rights(unittest.TestCase):
+    grid: Grid
+    certificates: dict[str, dict[str, str]]
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.grid = cls.enterClassContext(Grid(nodes=2, snapd=True, tls=True, start=False))
+        authority = cls.grid.authorities[cls.grid.name]
+        cls.certificates = {name: authority.user(name).environment() for name in (*USERS, "eve")}
+        cls.certificates["root"] = authority.admin("root").environment()
+        cls.certificates["node"] = authority.certificate("node-1").environment()
+        cls.write_users(USERS)
+        cls.grid.start()
+        cls.grid.start_snapd()
+
+    @classmethod
+    def write_users(cls, users: dict[str, str], rest: str = "") -> None:
+        cls.grid.write_config(oplog='file = "operations.log"', **{f'user "{name}"': text or "snapshots = false" for name, text in users.items()})
+        with open(cls.grid.config, "a", encoding="utf-8") as file:
+            file.write(rest)
+
+    def reload(self, users: dict[str, str], said: str, rest: str = "", daemons: Iterable[Daemon] = ()) -> None:
+        """Let all servers, or only some, read other rights, and wait until they say so."""
+        self.write_users(users, rest)
+        for daemon in daemons or (*self.grid.servers.values(), *self.grid.snapds.values()):
+            before = daemon.log().count(said)
+            daemon.kill(signal.SIGHUP)
+            wait_until(lambda daemon=daemon, before=before: daemon.log().count(said) > before)
+
+    @contextlib.contextmanager
+    def being(self, who: str) -> Iterator[None]:
+        before = dict(os.environ)
+        os.environ.update(self.certificates[who])
+        try:
+            yield
+        finally:
+            os.environ.clear()
+            os.environ.update(before)
+
+    def connect(self, who: str, node: int = 0) -> wire.Connection:
+        with self.being(who):
+            return self.enterContext(wire.Connection(self.grid.port(node), tls=True))
+
+    def mcomp(self, who: str | None, *arguments: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
+        environment = {name: value for name, value in os.environ.items() if name not in ("MCOMP_CERT", "MCOMP_KEY")}
+        environment |= self.certificates[who] if who else {"HOME": self.grid.directory, "XDG_CONFIG_HOME": ""}
+        return subprocess.run([program("mcomp"), "-c", self.grid.config, "--timeout", PATIENCE, *arguments], input=stdin, capture_output=True,
+                              env=environment, timeout=2 * PATIENCE_S, check=False)
+
+    def denied(self, answer: dict[str, Any], *words: str) -> None:
+        self.assertEqual(answer["status"], "PERMISSION_DENIED", answer)
+        for word in words:
+            self.assertIn(word, answer["message"])
+
+    # ---- each operation ----
+
+    def test_each_operation_has_a_row(self) -> None:
+        self.assertEqual(operations("mcomp.proto"), set(SERVER))
+        self.assertEqual(operations("snapshot.proto"), set(SNAPSHOTS))
+
+    def test_operations_of_the_server(self) -> None:
+        for who in sorted(EVERYBODY):
+            with self.being(who), wire.Connection(self.grid.port(), tls=True) as node:
+                for operation, (fields, allowed) in SERVER.items():
+                    with self.subTest(f"{operation} by {who}"):
+                        answer = node.call(operation, **fields)
+                        self.assertEqual(answer["status"] != "PERMISSION_DENIED", who in allowed, answer)
+        with self.being("root"), wire.Connection(self.grid.port(), tls=True) as node:  # the last restore ends with its connection
+            wait_until(lambda: node.call("read", **WORD)["status"] == "OK")
+
+    def test_operations_of_the_snapshot_process(self) -> None:
+        for who in sorted(EVERYBODY):
+            with Exchange(self.grid, who=self.certificates[who]) as process:
+                for operation, (fields, allowed) in SNAPSHOTS.items():
+                    with self.subTest(f"{operation} by {who}"):
+                        answer = process.call(operation, **fields)
+                        self.assertEqual(answer["status"] != "PERMISSION_DENIED", who in allowed, answer)
+
+    # ---- ranges ----
+
+    def test_every_item_counts(self) -> None:
+        bo = self.connect("bo")
+        inside, outside = {"address": 4088, "length": 8}, {"address": 4089, "length": 8}
+        self.assertEqual(bo.call("read", **inside)["status"], "OK")
+        self.assertEqual(bo.call("read", address=8192, length=8)["status"], "OK")
+        self.denied(bo.call("read", **outside), 'user bo may not read 0x1000..0x1001', 'user "bo"', "mcomp.cfg:")
+        self.denied(bo.call("read", address=4088, length=5000), "0x1000..0x2000")
+        self.denied(bo.call("multi", reads=[inside, outside]))
+        self.denied(bo.call("multi", reads=[inside], writes=[{"address": 8190, "data": b"1234"}]), "write 0x2000..0x2002")
+        self.assertEqual(bo.call("multi", reads=[inside], writes=[{"address": 4096, "data": b"1234"}])["status"], "OK")
+        for items in ({"compares": [{"address": 4090, "expected": b"12345678"}]}, {"adds": [{"address": 4096, "delta": 1}]},
+                      {"adds": [{"address": 0, "delta": 1}]}, {"reads": [inside], "writes": [{"address": 0, "data": b"x"}]}):
+            self.denied(bo.call("execute", items=items))
+        check = {"part": {"address": 4096, "length": 4096}, "dict_check": {"key": b"x"}}  # bo may not read all of that
+        self.denied(self.connect("ana").call("execute_steps", items={"steps": [check] * 2}), "may not write")
+        for steps, items in (([check], {"reads": [inside]}), ([check] * 2, {})):
+            self.denied(bo.call("execute_steps", items={"steps": steps, **items}))
+        check["part"] = {"address": FAR, "length": 1 << 18}
+        self.assertEqual(self.connect("keeper").call("execute_steps", items={"steps": [check] * 2})["status"], "NOT_FOUND")
+        self.denied(bo.call("fetch_add", address=4096, delta=0), "may not read")  # it would tell what was there
+        self.denied(bo.call("compare_and_swap", address=4096, expected=0, desired=0), "may not read")
+        self.assertEqual(bo.call("read", address=FAR, length=0)["status"], "OK")
+
+    def test_a_region_is_dropped_only_by_those_that_may_clear_it(self) -> None:
+        """Otherwise the next client that needs the room would clear it for them."""
+        self.assertEqual(self.mcomp("root", "region", "create", "ledger", "8KiB").returncode, 0)
+        self.mcomp("root", "write", "ledger+5000", stdin=b"precious")
+        done = self.mcomp("clerk", "region", "drop", "ledger")
+        self.assertEqual(done.returncode, 1)
+        self.assertRegex(done.stderr, rb"region ledger stays, because its bytes would be cleared: user clerk may not write")
+        self.assertEqual(self.mcomp("root", "read", "ledger+5000", "8").stdout, b"precious")
+        self.assertEqual(self.mcomp("root", "region", "drop", "ledger").returncode, 0)
+
+    def test_names_take_the_whole_directory(self) -> None:
+        """So that one change of mcomp.cfg is enough, whatever part of it a request reads first."""
+        bo = self.connect("bo", node=1)
+        self.denied(bo.call("read", address=0x1ff000, length=40), "may not read 0x1ff000..0x1ff028", "0x1f0000..0x200000")
+        self.denied(bo.call("write", address=0x1fef00, data=b"entry"), "may not write", "0x1f0000..0x200000")
+        self.denied(bo.call("read", address=0x1effff, length=1), "0x1effff..0x1f0000")
+
+    def test_pages_tell_of_neighbours(self) -> None:
+        """How often a page changes may only know who may read all of it."""
+        bo = self.connect("bo")
+        self.assertEqual(bo.call("watch", address=8, length=8)["status"], "OK")
+        self.denied(bo.call("watch", address=8192, length=8), "0x2008..0x3000")
+        self.denied(bo.call("map", address=0, length=8192, cell_bytes=4096), "0x1000..0x2000")
+
+    def test_statistics_tell_of_others(self) -> None:
+        with self.connect("ana") as ana:
+            ana.call("read", address=0, length=8)
+            seen, hidden = (self.connect(who).call("status")["node_status"] for who in ("watcher", "bo"))
+        self.assertGreater(seen["read"]["count"], 0)
+        self.assertIn("user ana", [one["user"] for one in seen["users"]])
+        self.assertFalse(seen["partial"])
+        self.assertTrue(hidden["partial"])
+        kept = {"grid", "node", "nodes", "segment_size", "segment_id", "server", "uptime_ms", "partial", "secure", "certificate_end_s"}
+        self.assertEqual({name for name, value in hidden.items() if value and not isinstance(value, dict)} - kept, set())
+        self.assertEqual(hidden["read"], {"count": 0, "errors": 0, "bytes": 0})
+
+    # ---- transactions of others ----
+
+    def prepare(self, who: str, client: bytes, items: dict[str, Any]) -> tuple[wire.Connection, dict[str, Any]]:
+        """One that is prepared at node 0 and in doubt there, since node 1 does not answer."""
+        self.grid.servers[1].kill(signal.SIGSTOP)
+        self.addCleanup(self.grid.servers[1].kill, signal.SIGCONT)
+        node = self.connect(who)
+        opened = node.call("open_session", client=client)["open_session"]
+        name = {"session": opened["session"], "lane": 0, "generation": opened["generation"], "sequence": 1}
+        answer = node.call("prepare", id=name, items=items,
+                           participants=[{"node": 0, "id": name}, {"node": 1, "id": NAME}])
+        self.assertEqual(answer["transaction"]["outcome"], 2, answer)
+        return node, name
+
+    def test_transactions_belong_to_who_made_them(self) -> None:
+        ana, name = self.prepare("ana", b"a" * 16, {"reads": [{"address": 0, "length": 8}]})
+        bo = self.connect("bo")
+        later = {**name, "lane": 1}
+        for call, fields in (("resolve", {"id": name, "want_answer": True}), ("decide", {"id": name, "commit": True}), ("decide", {"id": name}),
+                             ("decide", {"id": later, "more": [name]}), ("resolve", {"id": later}),
+                             ("execute", {"id": later, "items": {"reads": [{"address": 0, "length": 8}]}})):
+            answer = bo.call(call, **fields)
+            self.assertEqual((answer["status"], answer["transaction"]["outcome"], answer["transaction"]["answer"]), ("OK", 4, b""), call)
+        self.assertEqual(bo.call("close_session", session=name["session"], generation=name["generation"])["status"], "OK")
+        self.assertNotEqual(bo.call("open_session", client=b"a" * 16)["open_session"]["session"], name["session"])
+        self.assertEqual(bo.call("list_transactions")["list_transactions"]["total"], 0)
+        self.assertEqual(self.connect("watcher").call("list_transactions")["list_transactions"]["total"], 1)
+        # A node asks in somebody's name, and cannot be made to ask in another's.
+        node = self.connect("node")
+        for owner in (0, 1):
+            self.assertEqual(node.call("resolve", id=name, owner=owner)["transaction"]["outcome"], 4)
+        self.assertEqual(ana.call("decide", id=name, commit=True)["transaction"]["outcome"], 1)
+
+    def test_announced_votes_of_others_do_not_count(self) -> None:
+        """Otherwise they would keep everybody waiting for what never comes."""
+        ana, node, watcher = self.connect("ana"), self.connect("node"), self.connect("watcher")
+        opened = ana.call("open_session", client=b"another client..")["open_session"]
+        ana.close()  # a transaction of whose client nothing is heard is aborted by the first question, unless its Prepare is on its way
+        owner = int.from_bytes(hashlib.sha256(b"user ana").digest()[:8], "little") | 1
+        for lane, (who, status) in enumerate((("bo", "OK"), ("ana", "UNAVAILABLE"))):
+            name = {"session": opened["session"], "lane": lane, "generation": opened["generation"], "sequence": 1}
+            prepare = wire.request("prepare", 99, id=name, participants=[{"node": 0, "id": name}], items={"writes": [{"address": 0, "data": b"l" * 4096}]})
+            before = watcher.call("status")["node_status"]["buffered_in"]
+            self.connect(who).raw(prepare[:2048])
+            wait_until(lambda before=before: watcher.call("status")["node_status"]["buffered_in"] > before)
+            wait_until(lambda name=name, status=status: node.call("resolve", id=name, owner=owner)["status"] == status)
+
+    # ---- people ----
+
+    def test_strangers_get_nothing(self) -> None:
+        for arguments in (("status",), ("read", "0", "8"), ("snapshot", "list")):
+            done = self.mcomp(None, *arguments)
+            self.assertNotEqual(done.returncode, 0)
+            self.assertEqual(done.stdout, b"")
+            done = self.mcomp("eve", *arguments)
+            self.assertNotEqual(done.returncode, 0)
+            self.assertIn(b'user "eve" has no rights', done.stdout + done.stderr)
+        with wire.Connection(self.grid.port(), hello=False, tls=False) as plain:
+            plain.send("status")
+            self.assertEqual([answer["status"] for answer in plain.until_closed()], ["UNAUTHENTICATED"])
+
+    def test_commands(self) -> None:
+        self.assertEqual(self.mcomp("ana", "write", "0", stdin=b"hello").returncode, 0)
+        self.assertEqual(self.mcomp("ana", "read", "0", "5").stdout, b"hello")
+        self.assertEqual(self.mcomp("ana", "read", str(MIB + 5), "5").returncode, 0)
+        done = self.mcomp("ana", "write", "4094", stdin=b"hello")
+        self.assertEqual(done.returncode, 1)
+        self.assertIn(b'write = "0..4KiB, 0x1000..0x1003"', done.stderr)
+
+    def test_a_missing_right_is_not_reported_as_a_fault(self) -> None:
+        self.assertEqual(self.mcomp("root", "region", "create", "--node", "1", "dict/secret", "64KiB").returncode, 0)
+        self.addCleanup(self.mcomp, "root", "region", "drop", "dict/secret")
+        done = self.mcomp("clerk", "--json", "doctor")
+        hints = {one["check"]: one["text"] for one in json.loads(done.stdout) if one["state"] == "hint"}
+        self.assertEqual(done.returncode, 0, done.stdout)
+        self.assertRegex(hints["rights"], "not checked: .*monitor = true")
+        self.assertRegex(hints["snapshots"], "^not checked: .*snapshots = true")
+        self.assertIn("1 not checked", hints["dictionaries"])
+        self.assertIn(b"not checked, nor queues and logs", self.mcomp("nobody", "doctor").stdout)
+        self.assertRegex(self.mcomp("clerk", "top", "-n", "1").stdout, rb"2 of 2 +not shown: needs the right monitor +not shown: needs the right snapshots")
+        self.assertTrue(json.loads(self.mcomp("clerk", "--json", "top", "-n", "1").stdout)["nodes"][0]["partial"])
+        self.assertEqual(json.loads(self.mcomp("clerk", "--json", "status").stdout)[0]["snapshot"]["state"], "up")
+        self.assertRegex(self.mcomp("clerk", "region", "list").stdout, rb"dict/secret .* unknown: no right to read")
+        self.assertIn(b"other users' transactions are not shown", self.mcomp("clerk", "txn", "list").stderr)
+        self.assertEqual(self.mcomp("watcher", "txn", "list").stderr, b"")
+        for command in ("stats", "map"):
+            self.assertEqual(self.mcomp("clerk", command).returncode, 1, "4 would mean that a node is unreachable")
+
+    def test_addresses_are_enough(self) -> None:
+        arguments = [program("mcomp"), "--connect", f"127.0.0.1:{self.grid.port(1)}", "--timeout", PATIENCE, "read", "0", "8"]
+        environment = os.environ | self.certificates["bo"]
+        done = subprocess.run(arguments, capture_output=True, env=environment, timeout=2 * PATIENCE_S, check=False)
+        self.assertEqual((done.returncode, len(done.stdout)), (0, 8), done.stderr)
+        del environment["MCOMP_CA"]
+        done = subprocess.run(arguments, capture_output=True, env=environment, timeout=2 * PATIENCE_S, check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn(b"name the authority's certificate in MCOMP_CA", done.stderr)
+
+    def test_watching_ends_when_it_is_refused(self) -> None:
+        done = self.mcomp("watcher", "watch", str(MIB - 8), "16")
+        self.assertEqual((done.returncode, done.stdout), (1, b""))
+        self.assertRegex(done.stderr, rb"user watcher may not read")
+
+    def test_who_is_connected(self) -> None:
+        with self.being("bo"), wire.Connection(self.grid.port(), tls=True):
+            told = json.loads(self.mcomp("ana", "status", "--node", "0", "--json").stdout)[0]
+            table = self.mcomp("watcher", "status").stdout.decode()
+            hidden = self.mcomp("taker", "status").stdout.decode()
+        self.assertTrue(told["secure"] and not told["exposed"] and not told["partial"])
+        self.assertTrue({"user ana", "user bo"} <= {one["user"] for one in told["users"]})
+        self.assertRegex(table, r"(?m)^user bo +1 +127\.0\.0\.1$")
+        self.assertNotIn("user bo", hidden)
+        self.assertRegex(hidden, r"(?m)^ +0 +up +127\.0\.0\.1:\d+ +1 MiB +- +- ")
+
+    def test_operation_log_has_the_user(self) -> None:
+        path = pathlib.Path(self.grid.path("operations.log"))
+        self.mcomp("bo", "write", "4096", stdin=b"x")
+        self.mcomp("bo", "write", "0", stdin=b"x")
+        for status in ("OK", "PERMISSION_DENIED"):
+            wait_until(lambda status=status: re.search(rf"op=write addr=0x\w+ len=1 status={status} who=user/bo\n", path.read_text(encoding="utf-8")))
+
+    def test_operation_log_has_all_that_reveals_bytes(self) -> None:
+        """Who came in, who was refused, and which snapshots were fetched, though reads are not logged."""
+        path = pathlib.Path(self.grid.path("operations.log"))
+        self.assertEqual(take(self.grid)["status"], "OK")
+        for who, arguments in (("bo", ["read", "0x4000", "8"]), ("eve", ["read", "0", "8"]), ("keeper", ["snapshot", "fetch", "newest",
+                                                                                              self.grid.path("copy")]),
+                               ("watcher", ["snapshot", "fetch", "newest", self.grid.path("stolen")])):
+            self.mcomp(who, *arguments)
+        for line in ("op=log-in addr=0x0 len=0 status=OK who=user/bo", "op=read addr=0x4000 len=8 status=PERMISSION_DENIED who=user/bo",
+                     r"op=refuse addr=0x0 len=0 status=\w+ who=user/eve", r"op=fetch-snapshot addr=0x0 len=2097152 status=OK file=\S+\.mcsnap who=user/keeper",
+                     "op=(fetch|list)-snapshots? addr=0x0 len=0 status=PERMISSION_DENIED who=user/watcher"):
+            wait_until(lambda line=line: re.search(rf"client=127\.0\.0\.1:\d+ {line}\n", path.read_text(encoding="utf-8")), what=line)
+        self.assertEqual(len(re.findall("op=fetch-snapshot .* who=user/keeper", path.read_text(encoding="utf-8"))), 1)  # though it came in many parts
+
+    def test_doctor_warns_of_certificates(self) -> None:
+        authority = self.grid.authorities[self.grid.name]
+        authority.user("short", last_day=20)
+        self.certificates["short"] = authority.certificate("user-short").environment()
+        self.addCleanup(self.reload, USERS, "users have rights")
+        self.reload({"short": "monitor = true  snapshots = true"}, "users have rights")
+        os.chmod(self.certificates["short"]["MCOMP_KEY"], 0o604)
+        said = self.mcomp("short", "doctor").stdout.decode()
+        self.assertRegex(said, r"hint +security +every user of this machine can read .*user-short\.key")
+        self.assertRegex(said, r"hint +security +the certificate of this client expires at")
+        self.assertNotIn("certificate of node", said)
+        self.assertIn("is the same on all nodes", said)  # rights that were read again included
+
+    # ---- other rights while it runs ----
+
+    def test_rights_change_at_once(self) -> None:
+        self.addCleanup(self.reload, USERS, "users have rights")
+        ana, bo, nobody = (self.connect(who) for who in ("ana", "bo", "nobody"))
+        watch = bo.send("watch", address=0, length=8, seen=[1 << 60], wait_ms=60000)
+        with self.being("bo"):
+            watching = self.enterContext(subprocess.Popen([program("mcomp"), "-c", self.grid.config, "watch", "--json", "0", "8"],
+                                                          stdout=subprocess.PIPE, stderr=subprocess.PIPE))
+        self.addCleanup(watching.kill)
+        assert watching.stdout
+        self.assertEqual(json.loads(watching.stdout.readline())["event"], "begin")
+        wait_until(lambda: self.connect("root").call("status")["node_status"]["connections"] >= 3)
+        self.reload({"bo": 'read = "4096..8192"', "nobody": 'serial = "1234"'}, "users have rights")
+        self.assertEqual(ana.until_closed(), [])
+        self.assertEqual(nobody.until_closed(), [])
+        answer = bo.receive()
+        self.assertEqual((answer["id"], answer["status"]), (watch, "OK"))
+        self.denied(bo.call("read", address=0, length=8))
+        self.assertEqual(bo.call("read", address=4096, length=8)["status"], "OK")
+        self.assertIn(b"user bo may not read", watching.communicate(timeout=PATIENCE_S)[1])
+        self.assertEqual(watching.returncode, 1)
+        for who, word in (("ana", "no rights"), ("nobody", "lets in only 1234")):
+            self.assertIn(word, self.mcomp(who, "read", "0", "8").stderr.decode())
+
+    def test_snapshot_processes_follow_the_file(self) -> None:
+        """Operators may forget to tell them of new rights."""
+        self.assertEqual(take(self.grid)["status"], "OK")
+        self.addCleanup(self.reload, USERS, "users have rights")
+        with Exchange(self.grid, who=self.certificates["keeper"]) as process:
+            self.assertEqual(process.call("list")["status"], "OK")
+            self.reload({name: text for name, text in USERS.items() if name != "keeper"}, "users have rights", daemons=self.grid.servers.values())
+            done = self.mcomp("keeper", "snapshot", "fetch", "newest", self.grid.path("stolen"))
+            self.assertNotEqual(done.returncode, 0)
+            self.assertRegex(done.stderr, b'user "keeper" has no rights')
+            with self.assertRaises(wire.Closed):
+                process.call("list")
+
+    def test_an_administrator_can_be_revoked(self) -> None:
+        authority = self.grid.authorities[self.grid.name]
+        authority.admin("lost")
+        certificate = authority.certificate("admin-lost")
+        self.certificates["lost"] = certificate.environment()
+        serial = subprocess.run(["openssl", "x509", "-noout", "-serial", "-in", certificate.cert], capture_output=True, text=True, check=True).stdout
+        self.addCleanup(self.reload, USERS, "users have rights")
+        lost, root = self.connect("lost"), self.connect("root")
+        self.assertEqual(lost.call("read", address=0, length=8)["status"], "OK")
+        self.grid.options["security"] = f'{self.grid.security(self.grid.name)}  revoked = "1, {serial.strip().partition("=")[2]}"'
+        self.addCleanup(self.grid.options.pop, "security")
+        self.reload(USERS, "users have rights")
+        self.assertEqual(lost.until_closed(), [])
+        self.assertEqual(root.call("read", address=0, length=8)["status"], "OK")
+        self.assertIn("was revoked", self.mcomp("lost", "--json", "read", "0", "8").stderr.decode())
+        self.assertNotEqual(self.mcomp("lost", "snapshot", "now").returncode, 0)
+
+    def test_what_waits_is_not_done_for_who_has_lost_the_right(self) -> None:
+        rest = {name: text for name, text in USERS.items() if name != "bo"}
+        for users, answers in ((rest, []), (rest | {"bo": 'read = "0..4KiB"'}, ["UNAVAILABLE", "PERMISSION_DENIED"])):
+            with self.subTest(users.get("bo", "gone")):
+                self.wait_and_lose(users, answers)
+
+    def wait_and_lose(self, users: dict[str, str], answers: list[str]) -> None:
+        """bo waits to write, behind a transaction, when others count."""
+        self.reload(USERS, "users have rights", daemons=(self.grid.servers[0],))
+        self.addCleanup(self.reload, USERS, "users have rights")
+        before = self.connect("root").call("read", address=4096, length=1)["read"]["data"]
+        keeper, name = self.prepare("keeper", os.urandom(16), {"writes": [{"address": 4096, "data": b"k"}]})
+        bo, watcher = self.connect("bo"), self.connect("watcher")
+        bo.send("write", address=4096, data=b"b")
+        wait_until(lambda: watcher.call("status")["node_status"]["jobs_waiting"] > 0)
+        self.reload(users, "users have rights", daemons=(self.grid.servers[0],))
+        if not answers:
+            self.assertEqual(bo.until_closed(), [])
+        keeper.call("decide", id=name)
+        wait_until(lambda: watcher.call("status")["node_status"]["jobs_waiting"] == 0)
+        if answers:
+            self.assertEqual([bo.receive()["status"], bo.call("write", address=4096, data=b"b")["status"]], answers)
+        self.assertEqual(self.connect("root").call("read", address=4096, length=1)["read"]["data"], before)
+
+    def lock_as_ana(self, address: int) -> tuple[wire.Connection, dict[str, Any]]:
+        """Returns a connection of ana, which holds the lock, and the fields that name her ticket."""
+        self.addCleanup(self.reload, USERS, "users have rights")
+        ana, ticket = self.connect("ana"), {"address": address, "owner": os.urandom(16), "ticket": 1}
+        self.assertTrue(ana.call("take", **ticket, lease_ms=30000, wait_ms=0xffffffff)["take"]["taken"])
+        return ana, ticket
+
+    def test_a_lock_is_lost_with_the_right_to_it(self) -> None:
+        ana, ticket = self.lock_as_ana(2048)
+        self.assertTrue(ana.call("take", **ticket | {"address": 8, "ticket": 2})["take"]["taken"])
+        root = self.connect("root")
+        self.reload(USERS | {"ana": 'read = "all"  write = "0..1KiB"'}, "users have rights")
+        self.assertEqual(wait_until(lambda: ana.call("keep_owner", owner=ticket["owner"])["keep_owner"].get("lost")), [1])
+        self.assertTrue(root.call("take", address=2048, owner=os.urandom(16), ticket=1, wait_ms=0xffffffff)["take"]["taken"])
+        self.assertTrue(ana.call("release", **ticket | {"address": 8, "ticket": 2})["release"]["held"])
+
+    def test_other_requests_do_not_keep_a_forbidden_lock(self) -> None:
+        ana, ticket = self.lock_as_ana(2056)
+        self.reload(USERS | {"ana": 'read = "all"  write = "0..1KiB"'}, "users have rights")
+        root, owner = self.connect("root"), os.urandom(16)
+
+        def is_free() -> bool:
+            nonlocal ana
+            ana = self.connect("ana")
+            ana.call("take", **ticket | {"address": 16, "ticket": 2}, lease_ms=1000)
+            return bool(root.call("take", address=2056, owner=owner, ticket=1)["take"].get("taken"))
+        wait_until(is_free, what="the lock to be revoked")
+
+    def test_a_waiting_request_for_a_forbidden_lock_is_dropped(self) -> None:
+        self.addCleanup(self.reload, USERS, "users have rights")
+        root, ana, ticket = self.connect("root"), self.connect("ana"), {"address": 2064, "owner": os.urandom(16), "ticket": 1}
+        self.assertTrue(root.call("take", **ticket, lease_ms=30000)["take"]["taken"])
+        ana.send("take", **ticket, lease_ms=30000, wait_ms=0xffffffff)
+        wait_until(lambda: root.call("holders", address=2064)["holders"].get("waiting"))
+        self.reload(USERS | {"ana": 'read = "all"'}, "users have rights", daemons=(self.grid.servers[0],))
+        self.assertEqual(ana.receive()["status"], "UNAVAILABLE")
+        root.call("release", **ticket)
+        self.assertTrue(root.call("take", **ticket | {"ticket": 2})["take"].get("taken"))
+
+    def test_a_wrong_file_changes_nothing(self) -> None:
+        self.addCleanup(self.reload, USERS, "users have rights")
+        ana = self.connect("ana")
+        self.reload({}, "All rights stay as they were", "user ana { read = none }\nuser ana { }\n")
+        self.reload({}, "All rights stay as they were", "segment_size = 8KiB\n")
+        self.assertEqual(ana.call("read", address=0, length=8)["status"], "OK")
+
+
+class Waits(unittest.TestCase):
+    def test_a_reader_of_a_log_fails_when_its_right_is_withdrawn(self) -> None:
+        """It does not wait on until the next entry."""
+        with Grid(segment_size="8MiB", tls=True, start=False) as grid:
+            grid.write_config(**{'user "bo"': 'read = "all"'})
+            grid.start()
+            grid.mcomp("log", "append", "events", "first")
+            environment = os.environ | grid.authorities[grid.name].user("bo").environment()
+            reader = self.enterContext(subprocess.Popen([program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, "log", "read", "events", "--follow"],
+                                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment))
+            self.addCleanup(reader.kill)
+            assert reader.stdout
+            self.assertEqual(reader.stdout.readline(), b"first\n")
+            grid.write_config(**{'user "bo"': "monitor = true"})
+            grid.servers[0].kill(signal.SIGHUP)
+            self.assertIn(b"user bo may not read", reader.communicate(timeout=PATIENCE_S)[1])
+
+
+class Nodes(unittest.TestCase):
+    def test_a_backup_closes_the_connection_of_a_revoked_certificate(self) -> None:
+        with Pairs(nodes=1, tls=True) as grid, wire.Connection(grid.second_port(), hello=False, tls=True) as connection:
+            self.assertEqual(connection.call("status")["status"], "OK")
+            serial = subprocess.run(["openssl", "x509", "-noout", "-serial", "-in", os.environ["MCOMP_CERT"]], capture_output=True, text=True,
+                                    check=True).stdout.strip().partition("=")[2]
+            grid.write_config(security=f'{grid.security(grid.name)}  revoked = "{serial}"')
+            grid.seconds[0].kill(signal.SIGHUP)
+            wait_until(lambda: "mod=secure op=reload" in grid.seconds[0].log())
+            with self.assertRaises(wire.Closed):
+                connection.call("status")
+
+    def test_they_bring_back_lost_memory(self) -> None:
+        """Each asks the others, and one restores all."""
+        with Grid(nodes=2, snapd=True, tls=True) as grid:
+            grid.mcomp("write", "0", stdin=b"hello")
+            self.assertEqual(take(grid)["status"], "OK")
+            for node in range(2):
+                grid.kill(node)
+                grid.kill_snapd(node)
+                for path in pathlib.Path("/dev/shm").glob(f"mcomp.{grid.name}.{node}*"):
+                    path.unlink()
+            grid.start()
+            self.assertEqual(grid.mcomp("read", "0", "5", "--raw").stdout, b"hello")
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,406 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""A grid with a section security: everything works over TLS, strangers get an answer that helps, and nothing else."""
+import contextlib
+import http.client
+import json
+import os
+import re
+import signal
+import socket
+import socketserver
+import ssl
+import subprocess
+import sys
+import threading
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+from certificates import Authority, Certificate  # noqa: E402
+from grid import Grid, Port, program  # noqa: E402
+from snapshots import take  # noqa: E402
+from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
+from wire import STATUS, Closed, Connection, decode, encode, frame, take_varint, tls_context  # noqa: E402
+
+GUESTS_MAX = 512  # of src/net/daemon/tls_accept.h
+RESERVED = 8     # connections above max_connections, for administrators
+
+
+def mcomp(config: str, *arguments: str, certificate: Certificate | None = None, **variables: str) -> tuple[int, str]:
+    """Exit code and what was said, as somebody with this certificate, or with the variables alone."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("MCOMP_")}
+    environment |= (certificate.environment() if certificate else {}) | variables
+    done = subprocess.run([program("mcomp"), "-c", config, "--timeout", PATIENCE, *arguments], capture_output=True, text=True, timeout=2 * PATIENCE_S,
+                          env=environment, check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+class Secured(unittest.TestCase):
+    """Three nodes with snapshot processes and metrics."""
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.port = Port()
+        cls.addClassCleanup(cls.port.close)
+        cls.grid = cls.enterClassContext(Grid(nodes=3, snapd=True, tls=True, start=False))
+        for node in range(3):
+            cls.grid.servers[node] = cls.grid.launch(node, [f"--metrics-port={cls.port.number}"] if node == 0 else [])
+        for server in cls.grid.servers.values():
+            server.wait_notice("READY=1")
+        cls.grid.start_snapd()
+        cls.authority = cls.grid.authorities[cls.grid.name]
+
+    def said(self, node: int, *words: str) -> None:
+        """The node's server says so in its log."""
+        wait_until(lambda: any(all(word in line for word in words) for line in self.grid.servers[node].log().splitlines()), what=f"a line with {words}")
+
+    def test_everything_works(self) -> None:
+        k = 1 << 20
+        self.grid.mcomp("write", str(k - 4), "--text", "both sides")
+        self.assertEqual(self.grid.mcomp("read", str(k - 4), "10").stdout, b"both sides")
+        self.grid.mcomp("txn", f"add 8 1, add {2 * k + 8} 1")  # nodes decide among themselves, too
+        long = os.urandom(3 * k - 4096)
+        self.grid.mcomp("load", "-", "4096", stdin=long)
+        self.assertEqual(self.grid.mcomp("save", "4096", str(len(long)), "-").stdout, long)
+        self.assertEqual(take(self.grid)["status"], "OK")
+        self.assertIn("3 of 3 nodes up", self.grid.mcomp("status").stdout.decode())
+
+    def test_metrics(self) -> None:
+        client = http.client.HTTPSConnection("127.0.0.1", self.port.number, timeout=PATIENCE_S, context=tls_context())
+        for _ in range(2):  # the connection is kept
+            client.request("GET", "/metrics")
+            answer = client.getresponse()
+            self.assertEqual(answer.status, 200)
+            self.assertIn("mcomp_info{", answer.read().decode())
+        client.close()
+        client = http.client.HTTPConnection("127.0.0.1", self.port.number, timeout=PATIENCE_S)
+        client.request("GET", "/metrics")
+        answer = client.getresponse()
+        self.assertEqual(answer.status, 403)
+        self.assertIn("only connections with TLS", answer.read().decode())
+
+    def test_whether_it_is_alive_takes_no_certificate(self) -> None:
+        for method, path, expected in (("GET", "/alive", (200, "alive\n")), ("HEAD", "/alive", (200, "")), ("POST", "/alive", (403, None)),
+                                       ("GET", "/alive/metrics", (403, None))):
+            client = http.client.HTTPConnection("127.0.0.1", self.port.number, timeout=PATIENCE_S)
+            client.request(method, path)
+            answer = client.getresponse()
+            text = answer.read().decode()
+            self.assertEqual((answer.status, text if answer.status == 200 else None), expected, (method, path))
+            client.close()
+
+    def test_clients_without_tls(self) -> None:
+        with Connection(self.grid.port(), hello=False, tls=False) as old:
+            answer = old.call("hello", protocol_version=1, client="old")  # its own id: the answer of a refused Hello, which all clients show
+            self.assertEqual(answer["status"], "UNAUTHENTICATED")
+            self.assertIn("section security", answer["message"])
+            self.assertRaises(Closed, old.receive)
+        self.said(0, "op=refuse", "only connections with TLS")
+        plain = self.grid.path("plain.cfg")
+        with open(self.grid.config, encoding="utf-8") as file, open(plain, "w", encoding="utf-8") as out:
+            out.writelines(line for line in file if "security" not in line)
+        code, text = mcomp(plain, "read", "0", "1")
+        self.assertNotEqual(code, 0)
+        self.assertIn("mcomp cert user NAME", text)
+        code, text = mcomp(plain, "snapshot", "status")
+        self.assertIn("mcomp cert user NAME", text)
+
+    def refused(self, certificate: Certificate, *words: str) -> None:
+        code, text = mcomp(self.grid.config, "read", "0", "1", certificate=certificate)
+        self.assertNotEqual(code, 0)
+        for word in words:
+            self.assertIn(word, text)
+        self.said(0, "op=refuse", *words)
+
+    def test_certificates_that_the_server_refuses(self) -> None:
+        odd = Authority(self.grid.path("odd"), self.grid.name)
+        stranger = odd.admin("stranger")
+        self.refused(Certificate(stranger.cert, stranger.key, self.authority.ca), "admin stranger", "not issued by the authority")
+        self.refused(self.authority.user("nobody"), "nobody", "has no rights")
+
+    def test_a_certificate_that_ended_is_not_even_shown(self) -> None:
+        for days, words in (((-9, -2), ("expired at", "mcomp cert admin late")), ((2, 9), ("not valid before", "the clock"))):
+            certificate = self.authority.admin("late", first_day=days[0], last_day=days[1])
+            code, text = mcomp(self.grid.config, "read", "0", "1", certificate=certificate)
+            self.assertNotEqual(code, 0)
+            for word in ("admin late", certificate.cert, *words):
+                self.assertIn(word, text)
+
+    def test_files_as_editors_of_windows_write_them(self) -> None:
+        written = {}
+        for name, path in self.authority.admin("editor").environment().items():
+            with open(path, "rb") as file:
+                text = file.read()
+            written[name] = self.grid.path(f"windows-{name}")
+            with open(written[name], "wb") as file:
+                file.write(b"\xef\xbb\xbf" + text.replace(b"\n", b"\r\n"))
+        code, said = mcomp(self.grid.config, "read", "0", "8", **written)
+        self.assertEqual(code, 0, said)
+
+    def test_missing_files(self) -> None:
+        home = self.grid.path("home")
+        os.makedirs(f"{home}/mcomp", exist_ok=True)
+        code, text = mcomp(self.grid.config, "read", "0", "1", XDG_CONFIG_HOME=home)
+        self.assertNotEqual(code, 0)
+        self.assertIn(f"{home}/mcomp/{self.grid.name}.crt", text)
+        self.assertIn("mcomp cert user NAME", text)
+        code, text = mcomp(self.grid.config, "read", "0", "1", MCOMP_CERT="x.crt")
+        self.assertIn("MCOMP_KEY is not", text)
+        certificate = self.authority.certificate("admin-test")
+        os.symlink(certificate.cert, f"{home}/mcomp/{self.grid.name}.crt")
+        os.symlink(certificate.key, f"{home}/mcomp/{self.grid.name}.key")
+        self.assertEqual(mcomp(self.grid.config, "read", "0", "1", XDG_CONFIG_HOME=home)[0], 0)
+
+
+class Renewed(unittest.TestCase):
+    def test_hangup_reads_certificates_again(self) -> None:
+        """Connections that exist go on; new ones see the new certificate. A wrong one changes nothing."""
+        with Grid(nodes=1, tls=True) as grid:
+            authority, server = grid.authorities[grid.name], grid.servers[0]
+
+            def serial() -> str:
+                with socket.create_connection(("127.0.0.1", grid.port())) as plain, tls_context().wrap_socket(plain) as wrapped:
+                    return wrapped.getpeercert()["serialNumber"]
+
+            def hang_up(words: str) -> None:
+                before = len(server.log())
+                server.kill(signal.SIGHUP)
+                wait_until(lambda: words in server.log()[before:], what=words)
+
+            with Connection(grid.port(), tls=True) as early:
+                first = serial()
+                node = authority.node(0)
+                self.assertEqual(serial(), first)
+                hang_up("op=reload")
+                second = serial()
+                self.assertNotEqual(second, first)
+                self.assertNotIn("every user of this machine", server.log())
+                os.chmod(node.key, 0o604)
+                hang_up(f"every user of this machine can read {node.key}")
+                os.unlink(node.key)
+                hang_up("stays in use")
+                self.assertEqual(serial(), second)
+                self.assertEqual(early.call("read", address=0, length=1)["status"], "OK")
+
+
+    def test_hangup_takes_other_files(self) -> None:
+        """mcomp.cfg names them; both daemons take them, and stay the node that they are."""
+        with Grid(nodes=2, snapd=True, tls=True) as grid:
+            authority = grid.authorities[grid.name]
+            with open(grid.config, encoding="utf-8") as file:
+                before = file.read()
+
+            def name_files(name: str, words: str) -> None:
+                with open(grid.config, "w", encoding="utf-8") as file:
+                    file.write(before.replace("node-%n.", name))
+                for daemon in (grid.servers[0], grid.snapds[0]):
+                    said = len(daemon.log())
+                    daemon.kill(signal.SIGHUP)
+                    wait_until(lambda daemon=daemon, said=said: words in daemon.log()[said:], what=words)
+
+            def serials() -> set[str]:
+                found = set()
+                for address in (("127.0.0.1", grid.port()), (grid.snapshot_host(0), grid.snapshot_port(0))):
+                    with socket.create_connection(address) as plain, tls_context().wrap_socket(plain) as wrapped:
+                        found.add(wrapped.getpeercert()["serialNumber"])
+                return found
+
+            first = serials()
+            authority.issue("other-0", "node/0")
+            name_files("other-%n.", "op=reload")
+            second = serials()
+            self.assertEqual((len(first), len(second), first & second), (1, 1, set()))
+            authority.issue("wrong-0", "node/1")
+            name_files("wrong-%n.", "is the certificate of node 1, not of node 0")
+            self.assertEqual(serials(), second)
+
+
+class Cuts(socketserver.ThreadingTCPServer):
+    """Between a client and a node. Ends the first connections when so many bytes of the node have passed."""
+    daemon_threads = True
+
+    def __init__(self, port: int, *ends: int) -> None:
+        super().__init__(("127.0.0.1", 0), self.relay)
+        self.port = port
+        self.ends = list(ends)
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def relay(self, client: socket.socket, _address: object, _server: object) -> None:
+        left = self.ends.pop(0) if self.ends else sys.maxsize
+        with socket.create_connection(("127.0.0.1", self.port)) as node, contextlib.suppress(OSError):
+            threading.Thread(target=self.ask, args=(client, node), daemon=True).start()
+            while left > 0 and (data := node.recv(min(left, 1 << 16))):
+                client.sendall(data)
+                left -= len(data)
+
+    @staticmethod
+    def ask(client: socket.socket, node: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            while data := client.recv(1 << 16):
+                node.sendall(data)
+
+
+class Long(unittest.TestCase):
+    def test_long_answers_come_to_their_end(self) -> None:
+        """Several at a time, for which the client is not woken with each packet: and yet for the last bytes, and when the connection ends in the middle."""
+        with Grid(nodes=1, segment_size="16MiB", tls=True) as grid, Cuts(grid.port(), 100000, 800000, (3 << 20) + 1) as cuts:
+            long = os.urandom((9 << 20) + 12345)
+            grid.mcomp("load", "-", "4096", stdin=long)
+            config = grid.path("cuts.cfg")
+            with open(grid.config, encoding="utf-8") as file, open(config, "w", encoding="utf-8") as out:
+                out.write(file.read().replace(f":{grid.port()}", f":{cuts.server_address[1]}"))
+
+            def run(*words: str) -> bytes:
+                return subprocess.run([program("mcomp"), "-c", config, "--timeout", PATIENCE, *words], stdout=subprocess.PIPE, timeout=2 * PATIENCE_S,
+                                      env={**os.environ, "MCOMP_UNIX": "no"}, check=True).stdout
+
+            self.assertEqual(run("save", "4096", str(len(long)), "-"), long)
+            self.assertEqual(cuts.ends, [])
+            cuts.ends = [100000, 800000]
+            report = json.loads(run("bench", "--json", "--seconds", "0.1", "--size", "1MiB", "--connections", "1", "--depth", "4"))
+            self.assertEqual((report["errors"], cuts.ends), (0, []))
+            cuts.shutdown()
+
+
+class Stalled(unittest.TestCase):
+    def test_half_a_record_is_half_a_frame(self) -> None:
+        """Whoever begins one and falls silent is cut off, and not who has nothing to say."""
+        with Grid(nodes=1, tls=True, server='stall_timeout = "1s"') as grid, Connection(grid.port(), tls=True) as idle, \
+                Connection(grid.port(), tls=True) as half, socket.socket(fileno=os.dup(half.socket.fileno())) as below:
+            below.sendall(b"\x17\x03\x03\x40\x00")  # a header of TLS, which announces 16 KiB
+            self.assertEqual(half.until_closed(), [])
+            wait_until(lambda: "half a frame" in grid.servers[0].log())
+            self.assertEqual(idle.call("read", address=0, length=1)["status"], "OK")
+            with Connection(grid.port(), tls=True) as wrong, socket.socket(fileno=os.dup(wrong.socket.fileno())) as below:
+                below.sendall(b"\x17\x03\x03\x00\x20" + bytes(32))  # a record that has no key
+                with self.assertRaisesRegex(ssl.SSLError, "(?i)bad.record.mac"):
+                    wrong.until_closed()
+            self.assertEqual(idle.call("read", address=0, length=1)["status"], "OK")
+
+
+class Memory(unittest.TestCase):
+    def test_buffers_of_tls_have_a_share(self) -> None:
+        """Connections that have just been busy take no more than that, and those that stop in the middle of a record must go when they do."""
+        share = (1 << 20) // 4
+        port = Port()
+        self.addCleanup(port.close)
+        with Grid(nodes=1, tls=True, start=False, server='max_message = "64KiB" max_buffers = "1MiB" stall_timeout = "1h"') as grid, \
+                contextlib.ExitStack() as stack:
+            server = grid.servers[0] = grid.launch(0, [f"--metrics-port={port.number}"])
+            server.wait_notice("READY=1")
+
+            def buffers() -> int:
+                client = http.client.HTTPSConnection("127.0.0.1", port.number, timeout=PATIENCE_S, context=tls_context())
+                client.request("GET", "/metrics")
+                found = re.search(r"(?m)^mcomp_buffered_tls_bytes (\d+)$", client.getresponse().read().decode())
+                client.close()
+                return int(found[1])
+
+            crowd = [stack.enter_context(Connection(grid.port(), tls=True)) for _ in range(24)]
+            for one in crowd:
+                self.assertEqual(one.call("read", address=0, length=1)["status"], "OK")
+            self.assertLessEqual(buffers(), share)
+            for one in crowd[1:]:
+                with socket.socket(fileno=os.dup(one.socket.fileno())) as below:
+                    below.sendall(b"\x17\x03\x03\x40\x00")  # a header of TLS, which announces 16 KiB
+            wait_until(lambda: "half a record of TLS" in server.log(), what="an end of those who keep memory")
+            wait_until(lambda: buffers() <= 2 * share, what="memory that was given back")
+            self.assertEqual(crowd[0].call("read", address=0, length=1)["status"], "OK")
+
+
+class Wrong(unittest.TestCase):
+    def test_servers_that_cannot_be_secure_do_not_start(self) -> None:
+        with Grid(nodes=2, tls=True, start=False) as grid:
+            authority = grid.authorities[grid.name]
+            files = authority.certificate("node-0")
+            for name in ("mcompd", "mcomp-snapd"):
+                os.rename(files.key, files.key + ".not")
+                done = grid.run(name=name)
+                self.assertNotEqual(done.returncode, 0)
+                self.assertIn(files.key, done.stderr)
+                self.assertIn("mcomp cert node", done.stderr)
+                os.rename(files.key + ".not", files.key)
+            authority.issue("node-0", "node/1")
+            self.assertIn("is the certificate of node 1, not of node 0", grid.run().stderr)
+            authority.issue("node-0", "node/0", grid="other")
+            self.assertIn('is for grid', grid.run().stderr)
+
+    def test_a_node_that_is_another_one(self) -> None:
+        with Grid(nodes=1, tls=True, start=False) as grid:
+            authority = grid.authorities[grid.name]
+            grid.start()
+            for odd, words, log in ((Authority(grid.path("odd"), grid.name).ca, "node 0 was not issued by the authority", "ca.crt"),):
+                certificate = authority.certificate("admin-test")
+                code, text = mcomp(grid.config, "read", "0", "1", certificate=Certificate(certificate.cert, certificate.key, odd))
+                self.assertNotEqual(code, 0)
+                self.assertIn(words, text)
+                wait_until(lambda log=log: re.search(rf"op=refuse client=127\.0\.0\.1:\d+ .*{log}", grid.servers[0].log()), what=log)
+
+    def test_a_node_that_wants_to_go_on_without_tls(self) -> None:
+        """Behind a proxy for TLS, a node without may tell of its Unix socket."""
+        with Grid(nodes=1, tls=True, start=False) as grid, socket.socket(socket.AF_UNIX) as unix:
+            number = int.from_bytes(os.urandom(8), "big") | 1
+            unix.bind(f"\0mcomp.{number:016x}")
+            unix.listen()
+            node = grid.authorities[grid.name].certificate("node-0")
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(node.cert, node.key)
+            with socket.create_server(("127.0.0.1", grid.port())) as port, \
+                    subprocess.Popen([program("mcomp"), "-c", grid.config, "write", "0", "--text", "secret"], stderr=subprocess.DEVNULL,
+                                     env={**os.environ, "MCOMP_UNIX": "yes"}) as client:
+                port.settimeout(PATIENCE_S)
+                connection, (_, client_port) = port.accept()
+                with context.wrap_socket(connection, server_side=True) as secure:
+                    request = secure.recv(4096)
+                    hello = decode("Request", memoryview(request[take_varint(request, 0)[1]:]))
+                    answer = {"protocol_version": 1, "grid": grid.name, "segment_size": 1 << 20, "nodes": 1, "max_message": 1 << 20, "max_in_flight": 9,
+                              "segment_id": 1, "unix_socket": number, "unix_key": 1, "client_port": client_port}
+                    secure.sendall(frame(encode("Response", {"id": hello["id"], "status": STATUS["OK"], "hello": answer})))
+                    self.assertIn(b"secret", secure.recv(4096))
+                client.kill()
+
+    def test_a_server_without_tls(self) -> None:
+        with Grid(nodes=1, tls=False) as grid:
+            config = grid.path("secure.cfg")
+            with open(grid.config, encoding="utf-8") as file, open(config, "w", encoding="utf-8") as out:
+                out.write(file.read() + "security { }\n")
+            code, text = mcomp(config, "read", "0", "1", certificate=Authority(grid.path("tls"), grid.name).admin("test"))
+            self.assertNotEqual(code, 0)
+            self.assertIn("answers without TLS", text)
+            wait_until(lambda: "the client speaks TLS, and this node does not" in grid.servers[0].log(), what="a line in the log")
+
+
+class Strangers(unittest.TestCase):
+    def test_they_make_room(self) -> None:
+        """More than the door has room for, who never say a word, or half of one: others come in all the same, and a stranger takes none of max_connections.
+        Who comes from elsewhere has the time that a handshake may take."""
+        with Grid(nodes=1, tls=True, server="max_connections = 2") as grid, socket.create_connection(("127.0.0.1", grid.port())) as slow:
+            hello = ssl.MemoryBIO()
+            half = tls_context().wrap_bio(ssl.MemoryBIO(), hello)
+            self.assertRaises(ssl.SSLWantReadError, half.do_handshake)
+            beginning = hello.read()
+            Connection(grid.port(), tls=True).close()  # the door has seen the one before it; who has only knocked has no such rights
+            crowd = []
+            for number in range(GUESTS_MAX + 40):
+                crowd.append(socket.create_connection(("127.0.0.1", grid.port()), source_address=("127.0.1.1", 0)))
+                if number % 2:
+                    crowd[-1].sendall(beginning[:100] if number % 4 == 1 else beginning)
+            crowd[0].settimeout(PATIENCE_S)
+            self.assertEqual(crowd[0].recv(1), b"")  # the oldest had to go
+            slow.settimeout(PATIENCE_S)
+            slow.sendall(beginning)
+            self.assertEqual(slow.recv(1), b"\x16")
+            with Connection(grid.port(), tls=True) as one, Connection(grid.port(), tls=True) as two:
+                self.assertEqual(one.call("read", address=0, length=1)["status"], "OK")
+                self.assertEqual(two.call("read", address=0, length=1)["status"], "OK")
+                with contextlib.ExitStack() as stack:
+                    for _ in range(RESERVED):
+                        stack.enter_context(Connection(grid.port(), tls=True))
+                    self.assertIn("max_connections", stack.enter_context(Connection(grid.port(), hello=False, tls=True)).receive()["message"])
+            for stranger in crowd:
+                stranger.close()
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,448 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Snapshots on more than one machine: nodes with folders of their own, and with one that they share."""
+import contextlib
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+from grid import Grid, program  # noqa: E402
+from snapshots import SCHEMA, Exchange, File, crc32c, files, status, take  # noqa: E402
+from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
+from wire import Connection, decode, encode, frame, take_varint  # noqa: E402
+
+K = 3 << 20
+COPYING, KEPT, SHARED, UNWANTED = 1, 2, 3, 4
+
+
+class Machines(Grid):
+    """A grid whose nodes have a folder each, as on machines of their own."""
+
+    def __enter__(self):
+        super().__enter__()
+        try:
+            self.start()
+            for node in range(self.nodes):
+                os.mkdir(self.path(f"machine{node}"))
+                shutil.copy(self.config, self.path(f"machine{node}"))
+                self.start_machine(node)
+        except BaseException:
+            self.__exit__(*sys.exc_info())
+            raise
+        return self
+
+    def start_machine(self, node):
+        common, self.config = self.config, self.path(f"machine{node}/mcomp.cfg")
+        self.start_snapd(node)
+        self.config = common
+
+    def folder(self, node):
+        return self.path(f"machine{node}/snapshots")
+
+    def has(self, node):
+        """Names of its complete files."""
+        return files(self.folder(node))[0]
+
+    def fill(self, text):
+        for node in range(self.nodes):
+            with Connection(self.port(node)) as connection:
+                answer = connection.call("write", address=node * K + 70000, data=text * 30000)
+                assert answer["status"] == "OK", answer
+
+
+def machines(nodes, snapshot="interval = 0", **options):
+    return Machines(nodes=nodes, segment_size=K, snapd=True, start=False, snapshot=snapshot, **options)
+
+
+class Copies(unittest.TestCase):
+    def take(self, grid, node=0):
+        answer = take(grid, node)
+        self.assertEqual(answer["status"], "OK", answer["message"])
+        return answer["take_snapshot"]["file"]
+
+    def test_each_file_is_on_another_node_too(self):
+        with machines(3) as grid:
+            grid.fill(b"one")
+            name = self.take(grid)
+            wait_until(lambda: grid.has(1) == [name], what="the copy")
+            self.assertEqual(grid.has(2), [])
+            own, copy = (File(os.path.join(grid.folder(node), name)) for node in (0, 1))
+            self.assertTrue(own.image() == copy.image())
+            self.assertEqual(own.header, copy.header)
+            grid.mcomp("snapshot", "verify", os.path.join(grid.folder(1), name))
+            wait_until(lambda: status(grid)["files_without_copy"] == 0, what="the leader to know")
+            [listed] = json.loads(grid.mcomp("--json", "snapshot", "list").stdout)
+            self.assertEqual((listed["file"], listed["nodes"]), (name, [0, 1]))
+            self.assertRegex(grid.mcomp("snapshot", "list").stdout.decode(), rf" 0, 1 +{name}\n")
+            # The disk that the snapshots were written to is lost. The grid is restored from the other.
+            shutil.rmtree(grid.folder(0))
+            [listed] = json.loads(grid.mcomp("--json", "snapshot", "list").stdout)
+            self.assertEqual(listed["nodes"], [1])
+            grid.fill(b"two")
+            grid.mcomp("snapshot", "restore", "--yes", os.path.join(grid.folder(1), name))
+            for node in range(3):
+                self.assertEqual(grid.mcomp("read", node * K + 70000, 6).stdout, b"oneone")
+
+    def test_compressed_files_and_as_many_copies_as_wanted(self):
+        with machines(3, 'interval = 0 compression = "zstd" copies = 3') as grid:
+            grid.fill(b"compressed")
+            name = self.take(grid)
+            for node in (1, 2):
+                wait_until(lambda node=node: grid.has(node) == [name], what=f"the copy on node {node}")
+                grid.mcomp("snapshot", "verify", os.path.join(grid.folder(node), name))
+            self.assertLess(os.path.getsize(os.path.join(grid.folder(2), name)), 200000)
+
+    def test_no_copies_if_none_are_wanted(self):
+        with machines(2, "interval = 0 copies = 1") as grid:
+            self.take(grid)
+            self.take(grid)
+            self.assertEqual((grid.has(1), status(grid)["files_without_copy"]), ([], 0))
+
+    def test_each_node_keeps_its_newest(self):
+        with machines(2, "interval = 0 keep = 2") as grid:
+            names = []
+            for _ in range(4):
+                names.append(self.take(grid))
+                wait_until(lambda: names[-1] in grid.has(1), what="the copy")
+            wait_until(lambda: grid.has(1) == names[-2:], what="the old copies to go")
+            self.assertEqual(grid.has(0), names[-2:])
+
+    def test_another_node_steps_in(self):
+        with machines(3) as grid:
+            grid.fill(b"two")
+            # Node 1 cannot write: a file is where its folder should be.
+            with open(grid.folder(1), "w", encoding="utf-8"):
+                pass
+            name = self.take(grid)
+            wait_until(lambda: grid.has(2) == [name], what="the copy on node 2")
+            os.unlink(grid.folder(1))
+            second = self.take(grid)
+            wait_until(lambda: any(second in grid.has(node) for node in (1, 2)), what="the second copy")
+
+    def test_a_file_without_copy_is_told_of(self):
+        with machines(2) as grid:
+            with open(grid.folder(1), "w", encoding="utf-8"):
+                pass  # a file where the folder should be
+            name = self.take(grid)
+            wait_until(lambda: status(grid)["copy_problem"], what="the leader to know")
+            self.assertEqual(status(grid)["files_without_copy"], 1)
+            self.assertIn(grid.folder(1), status(grid)["copy_problem"])
+            for command in (("snapshot", "status"), ("doctor",)):
+                self.assertIn("1 snapshots are on too few nodes" if command[0] == "snapshot" else "1 are on too few nodes",
+                              grid.mcomp(*command, check=False).stdout.decode())
+            self.assertEqual((grid.has(0), json.loads(grid.mcomp("--json", "snapshot", "status").stdout)["files_without_copy"]), ([name], 1))
+            os.unlink(grid.folder(1))
+            wait_until(lambda: grid.has(1) == [name], what="the copy")
+            wait_until(lambda: not status(grid)["copy_problem"], what="the leader to know that all is well")
+
+    def test_a_copy_survives_the_end_of_a_process(self):
+        with machines(2) as grid:
+            grid.fill(b"three")
+            name = self.take(grid)
+            grid.kill_snapd(1)
+            grid.start_machine(1)
+            wait_until(lambda: name in grid.has(1), what="the copy")
+            self.assertEqual(files(grid.folder(1))[1], [])
+            self.assertIn(name, grid.has(0))
+
+    def test_a_shared_folder_has_each_file_once(self):
+        with Grid(nodes=3, segment_size=K, snapd=True) as grid:
+            name = self.take(grid)
+            path = os.path.join(grid.path("snapshots"), name)
+            before = os.stat(path)
+            wait_until(lambda: status(grid)["files_without_copy"] == 0, what="the leader to know that there is nothing to copy")
+            header = {**File(path).header, "padding": b""}
+            with Exchange(grid, 1) as exchange:
+                answer = exchange.call("copy", node=0, name=name, bytes=before.st_size, header=header, inode=before.st_ino, changed_ns=before.st_mtime_ns)
+            self.assertEqual(answer["copy"]["outcome"], SHARED)
+            after = os.stat(path)
+            self.assertEqual((before.st_ino, before.st_mtime_ns), (after.st_ino, after.st_mtime_ns))
+            self.assertEqual(files(grid.path("snapshots")), ([name], []))
+
+    def test_what_is_wrong_is_told(self):
+        with Grid(nodes=2, segment_size=K, snapd=True) as grid:
+            name = self.take(grid)
+            header = {**File(os.path.join(grid.path("snapshots"), name)).header, "padding": b""}
+            with Exchange(grid, 0) as exchange:
+                for wrong in ("", "../mcomp.cfg", f"../snapshots/{name}", name + ".tmp", f"x{name}"):
+                    self.assertEqual(exchange.call("pull_file", name=wrong)["status"], "INVALID_ARGUMENT", wrong)
+                    self.assertEqual(exchange.call("copy", node=1, name=wrong, header=header)["status"], "INVALID_ARGUMENT", wrong)
+                self.assertEqual(exchange.call("copy", node=1, name=name)["status"], "INVALID_ARGUMENT")
+                self.assertEqual(exchange.call("copy", node=0, name=name, header=header)["status"], "INVALID_ARGUMENT")
+                self.assertEqual(exchange.call("copy", node=2, name=name, header=header)["status"], "INVALID_ARGUMENT")
+                self.assertEqual(exchange.call("pull_file", name=name.replace("-0000", "-00ff"))["status"], "NOT_FOUND")
+                end = exchange.call("pull_file", name=name, address=1 << 63)
+                self.assertTrue(end["pull"]["complete"])
+
+
+class ByName(unittest.TestCase):
+    """Commands find a snapshot wherever it lies."""
+
+    def take(self, grid, text):
+        grid.fill(text)
+        answer = take(grid)
+        self.assertEqual(answer["status"], "OK", answer["message"])
+        name = answer["take_snapshot"]["file"]
+        wait_until(lambda: name in grid.has(1), what="the copy")
+        return name
+
+    def mcomp(self, grid, *arguments, code=0):
+        """Run it in a folder of its own, and see that it leaves nothing behind."""
+        here, temporary = grid.path("here"), grid.path("temporary")
+        for folder in (here, temporary):
+            os.makedirs(folder, exist_ok=True)
+        done = subprocess.run([program("mcomp"), "-c", grid.config, *map(str, arguments)], cwd=here, env={**os.environ, "TMPDIR": temporary},
+                              stdin=subprocess.DEVNULL, capture_output=True, timeout=PATIENCE_S, check=False)
+        self.assertEqual(done.returncode, code, done.stderr)
+        self.assertEqual(os.listdir(temporary), [])
+        return done
+
+    def test_the_machine_that_wrote_them_is_gone(self):
+        with machines(3) as grid:
+            first, second = self.take(grid, b"one"), self.take(grid, b"two")
+            with open(os.path.join(grid.folder(0), first), "rb") as file:
+                original = file.read()
+            shutil.rmtree(grid.folder(0))
+            for name, text in ((first, b"oneone"), (second, b"twotwo"), ("newest", b"twotwo")):
+                self.assertEqual(self.mcomp(grid, "snapshot", "read", name, K + 70000, 6).stdout, text)
+            shown = json.loads(self.mcomp(grid, "--json", "snapshot", "show", "newest").stdout)
+            self.assertEqual((shown["file"], shown["grid"]), (second, grid.name))
+            self.assertIn(f"{first} is sound", self.mcomp(grid, "snapshot", "verify", first).stdout.decode())
+            self.assertIn("3 ranges", self.mcomp(grid, "snapshot", "diff", first, "newest", code=3).stdout.decode())
+            self.mcomp(grid, "--timeout", PATIENCE, "snapshot", "restore", "--yes", first)
+            self.assertEqual(grid.mcomp("read", 2 * K + 70000, 6).stdout, b"oneone")
+            # A copy of one's own, whose header says all that the original's did.
+            self.mcomp(grid, "snapshot", "fetch", first)
+            self.mcomp(grid, "snapshot", "fetch", "newest", grid.path("newest.mcsnap"))
+            self.assertEqual(os.listdir(grid.path("here")), [first])
+            with open(os.path.join(grid.path("here"), first), "rb") as file:
+                self.assertEqual(file.read(4096), original[:4096])
+            piped = self.mcomp(grid, "snapshot", "fetch", second, "-").stdout
+            with open(grid.path("newest.mcsnap"), "rb") as file:
+                self.assertTrue(file.read() == piped)
+
+    def test_a_file_that_is_here_wins(self):
+        with machines(2) as grid:
+            first, second = self.take(grid, b"one"), self.take(grid, b"two")
+            self.mcomp(grid, "snapshot", "fetch", first, second)
+            self.assertEqual(self.mcomp(grid, "snapshot", "read", second, 70000, 3).stdout, b"one")
+            os.rename(os.path.join(grid.path("here"), second), os.path.join(grid.path("here"), "newest"))
+            self.assertEqual(self.mcomp(grid, "snapshot", "read", "newest", 70000, 3).stdout, b"one")
+            self.assertEqual(self.mcomp(grid, "snapshot", "read", second, 70000, 3).stdout, b"two")
+
+    def test_what_one_node_lacks_another_gives(self):
+        with machines(2) as grid:
+            for node in range(2):
+                grid.mcomp("write", node * K, "--text", f"of node {node}")
+            name = self.take(grid, b"one")
+            for node in range(2):  # both files are damaged, in different chunks
+                snapshot = File(os.path.join(grid.folder(node), name))
+                [data] = [chunk["data"] for chunk in snapshot.chunks if chunk["address"] == node * K]
+                with open(os.path.join(grid.folder(node), name), "r+b") as file:
+                    file.seek(snapshot.data.index(data) + 100)
+                    file.write(b"damage")
+            for node in range(2):
+                self.assertEqual(self.mcomp(grid, "snapshot", "read", name, node * K + 70000, 3).stdout, b"one")
+
+    def test_what_is_wrong_is_told(self):
+        with machines(3) as grid:
+            self.assertIn(b"no node has a snapshot", self.mcomp(grid, "snapshot", "show", "newest", code=1).stderr)
+            name = self.take(grid, b"one")
+            missing = name.replace("-0000", "-00ff")
+            self.assertIn(b"(asked: 0, 1, 2)", self.mcomp(grid, "snapshot", "show", missing, code=1).stderr)
+            self.assertIn(b"snapshot of grid " + grid.name.encode(), self.mcomp(grid, "snapshot", "show", "x" + name, code=1).stderr)
+            self.assertIn(b"none.mcsnap", self.mcomp(grid, "snapshot", "show", "none.mcsnap", code=1).stderr)
+            self.mcomp(grid, "--json", "snapshot", "fetch", name, "-", code=2)
+            for path in ("none/", "none/file"):  # told before anything is fetched
+                self.assertIn(b"cannot create a file in folder", self.mcomp(grid, "snapshot", "fetch", missing, grid.path(path), code=1).stderr)
+            grid.kill_snapd(2)
+            self.assertIn(b"node 2 ", self.mcomp(grid, "snapshot", "show", missing, code=4).stderr)
+            done = self.mcomp(grid, "snapshot", "show", "newest")
+            self.assertIn(b"others may have a newer one: snapshot process of node 2 ", done.stderr)
+
+
+class Source:
+    """The snapshot process of node 0, as far as those who copy its file need it: answers(address) gives the body of the answer to a PullFile, or None to
+    close the connection; header is that of the file."""
+
+    def __init__(self, grid, answers, header=None):
+        self.answers = answers
+        self.header = header
+        self.asked = []  # addresses of PullFile
+        self.listening = socket.create_server(("127.0.0.1", grid.snapshot_port(0)))
+        self.connections = []
+        self.threads = [threading.Thread(target=self.accept)]
+        self.threads[0].start()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.listening.shutdown(socket.SHUT_RDWR)
+        self.listening.close()
+        self.threads[0].join()
+        for connection in self.connections:
+            with contextlib.suppress(OSError):  # it is closed already
+                connection.shutdown(socket.SHUT_RDWR)
+        for thread in self.threads[1:]:
+            thread.join()
+
+    def accept(self):
+        while True:
+            try:
+                connection, _ = self.listening.accept()
+            except OSError:
+                return
+            self.connections.append(connection)
+            self.threads.append(threading.Thread(target=self.serve, args=(connection,)))
+            self.threads[-1].start()
+
+    def serve(self, connection):
+        with connection:
+            try:
+                while self.answer(connection):
+                    pass
+            except ConnectionError:
+                pass  # the node ends
+
+    def answer(self, connection):
+        data = b""
+        while True:
+            size, at = take_varint(data, 0)
+            if size is not None and len(data) - at >= size:
+                break
+            more = connection.recv(4096)
+            if not more:
+                return False
+            data += more
+        request = decode("Request", data[at:at + size], SCHEMA)
+        body = {"round_status": {"node": 0}}
+        if "pull_file" in request and request["pull_file"]["header"]:
+            body = {"pull": {"header": self.header}}
+        elif "pull_file" in request:
+            self.asked.append(request["pull_file"]["address"])
+            body = self.answers(request["pull_file"]["address"])
+        if body is None:
+            return False
+        connection.sendall(frame(encode("Response", {"id": request["id"], "status": 1, **body}, SCHEMA)))
+        return True
+
+
+class FetchedByPeople(unittest.TestCase):
+    """Commands that take a file from a node that answers as a test wants."""
+
+    def setUp(self):
+        self.grid = self.enterContext(Grid(nodes=1, segment_size=K, snapd=True, start=False))
+        self.name = f"{self.grid.name}-00000100-20260101T000000Z.mcsnap"
+        self.header = {"grid": self.grid.name, "round": 0x100, "segment_size": K, "nodes": 1, "pages_stored": 2, "written_by": "a test"}
+
+    def test_a_signal_leaves_nothing_behind(self):
+        temporary = self.grid.path("temporary")
+        os.mkdir(temporary)
+        ended = threading.Event()
+        with Source(self.grid, lambda _: ended.wait() and None, self.header) as source, contextlib.ExitStack() as last:
+            last.callback(ended.set)
+            for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+                source.asked.clear()
+                with subprocess.Popen([program("mcomp"), "-c", self.grid.config, "--timeout", "0", "snapshot", "show", self.name],
+                                      env={**os.environ, "TMPDIR": temporary}) as process:
+                    last.callback(process.kill)
+                    wait_until(lambda: source.asked, what="the question for the first part")
+                    self.assertEqual(len(os.listdir(temporary)), 1)
+                    process.send_signal(number)
+                self.assertEqual((process.returncode, os.listdir(temporary)), (-number, []))
+
+    def test_a_file_that_lacks_pages_is_refused(self):
+        with Source(self.grid, lambda _: {"pull": {"complete": True}}, self.header):
+            done = self.grid.mcomp("snapshot", "show", self.name, check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn(b"0 pages came, and the file has 2", done.stderr)
+
+
+class Interrupted(unittest.TestCase):
+    """A copy of two pages, of which one comes with each answer."""
+    pages = (b"a" * 4096, b"b" * 4096)
+
+    def copy(self, answers, outcomes):
+        """Ask node 1 until there is one of these outcomes. Returns all that it said, the source and node 1's files."""
+        with Grid(nodes=2, segment_size=K, snapd=True, start=False) as grid:
+            grid.start(1)
+            grid.start_snapd(1)
+            name = f"{grid.name}-00000100-20260101T000000Z.mcsnap"
+            header = {"grid": grid.name, "round": 0x100, "cut_utc_ns": 1767225600 * 10 ** 9, "segment_size": K, "nodes": 2, "page_bytes": 4096,
+                      "chunk_bytes": 262144, "pages_stored": 2, "written_by": "a test"}
+            said = []
+
+            def ask(exchange):
+                answer = exchange.call("copy", node=0, name=name, bytes=20000, header=header)
+                said.append(answer["copy"]["outcome"] if answer["status"] == "OK" else answer["status"])
+                return said[-1] in outcomes
+            with Source(grid, answers) as source, Exchange(grid, 1) as exchange:
+                wait_until(lambda: ask(exchange), what="the outcome")
+                grid.kill_snapd(1, signal.SIGTERM)
+            found = files(grid.path("snapshots"))
+            if found[0]:
+                image = File(os.path.join(grid.path("snapshots"), name)).image()
+                self.assertEqual((image[:4096], image[K:K + 4096]), self.pages)
+            return said, source, found
+
+    def part(self, address, crc=None):
+        chunk = {"address": address, "pages": 1, "crc32c": crc or crc32c(address.to_bytes(8, "little") + (1).to_bytes(8, "little") + self.pages[address // K]),
+                 "compression": 1, "data": self.pages[address // K]}
+        return {"pull": {"chunk": [chunk], "next_offset": address + 262144, "complete": address == K}}
+
+    def test_it_goes_on_where_it_stood(self):
+        broken = []
+
+        def answers(address):
+            if address > 0 and not broken:
+                return broken.append(True)  # None: the connection ends
+            return self.part(0 if address == 0 else K)
+        said, source, found = self.copy(answers, (KEPT,))
+        self.assertEqual(source.asked, [0, 262144, 262144])
+        self.assertEqual([word for word in said if word not in (COPYING, KEPT)], ["UNAVAILABLE"])
+        self.assertEqual([len(names) for names in found], [1, 0])
+
+    def test_an_old_file_is_wanted_if_memory_was_lost_behind_it(self):
+        with Grid(nodes=2, segment_size=K, snapd=True, start=False, snapshot="interval = 0 keep = 1") as grid:
+            grid.start(1)
+            grid.start_snapd(1)
+
+            def ask(exchange, number, *lost):
+                name = f"{grid.name}-{number:08x}-20260101T000000Z.mcsnap"
+                header = {"grid": grid.name, "round": number, "cut_utc_ns": 1767225600 * 10 ** 9, "segment_size": K, "nodes": 2, "lost_before": list(lost)}
+                outcomes = []
+
+                def ended():
+                    outcomes.append(exchange.call("copy", node=0, name=name, bytes=20000, header=header)["copy"]["outcome"])
+                    return outcomes[-1] != COPYING
+                wait_until(ended, what="the outcome")
+                return outcomes[-1]
+            with Source(grid, lambda address: {"pull": {"complete": True}}), Exchange(grid, 1) as exchange:
+                self.assertEqual(ask(exchange, 0x300), KEPT)
+                self.assertEqual(ask(exchange, 0x100), UNWANTED)
+                self.assertEqual(ask(exchange, 0x400, 0x200), KEPT)
+                self.assertEqual(ask(exchange, 0x100), KEPT)
+                self.assertEqual(ask(exchange, 0x080), UNWANTED)
+                grid.kill_snapd(1, signal.SIGTERM)
+            self.assertEqual([name.split("-")[-2] for name in files(grid.path("snapshots"))[0]], ["00000100", "00000400"])
+
+    def test_bytes_that_changed_on_the_way(self):
+        said, _, found = self.copy(lambda address: self.part(0, crc=1), ("DATA_LOSS",))
+        self.assertEqual(found, ([], []), said)
+
+    def test_chunks_that_are_missing(self):
+        said, _, found = self.copy(lambda address: {"pull": {"next_offset": 0, "complete": True}}, ("DATA_LOSS",))
+        self.assertEqual(found, ([], []), said)
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,260 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""mcomp serve: a snapshot file as a grid that can be read, by the command line and by a client that shares no code with it."""
+import json
+import os
+import random
+import shutil
+import signal
+import stat
+import subprocess
+import sys
+import tempfile
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+from grid import Grid, neighbours, program  # noqa: E402
+from snapshots import directory, take  # noqa: E402
+from waiting import PATIENCE_S, wait_for_end  # noqa: E402
+from wire import Connection  # noqa: E402
+
+K = 1 << 20
+NODES = 3
+BORDER = K - 3
+
+
+class Serve(unittest.TestCase):
+    """One snapshot for all tests: random bytes over the border of nodes 0 and 1, the rest zero."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.folder = tempfile.mkdtemp(prefix="mcomp-test-")
+        cls.addClassCleanup(shutil.rmtree, cls.folder)
+        cls.data = random.Random(11).randbytes(200000)
+        cls.file = os.path.join(cls.folder, "past.mcsnap")
+        with Grid(nodes=NODES, segment_size=K, snapd=True) as grid:
+            grid.mcomp("write", K - 100000, stdin=cls.data)
+            answer = take(grid)
+            assert answer["status"] == "OK", answer
+            shutil.copy(os.path.join(directory(grid), answer["take_snapshot"]["file"]), cls.file)
+        cls.image = bytes(K - 100000) + cls.data + bytes(NODES * K - (K - 100000) - len(cls.data))
+
+    def setUp(self):
+        self.ports = neighbours(NODES)
+        for port in self.ports:
+            self.addCleanup(port.close)
+        self.listen = f"127.0.0.1:{self.ports[0].number}"
+        self.config = os.path.join(self.folder, f"{self.id()}.cfg")
+
+    def serve(self, *arguments, file=None, stdout=subprocess.PIPE):
+        process = subprocess.Popen([program("mcomp"), "serve", file or self.file, "--listen", self.listen, *arguments], stdout=stdout,
+                                   stderr=subprocess.PIPE, text=True)
+        self.addCleanup(process.stdout.close)
+        self.addCleanup(process.stderr.close)
+        self.addCleanup(wait_for_end, process)
+        self.addCleanup(process.kill)
+        return process
+
+    def served(self, file=None):
+        """A process that is ready; self.config describes it."""
+        process = self.serve("--write-config", self.config, file=file)
+        self.assertIn(f"read-only: {NODES} nodes with 1 MiB each on {self.listen} to ", process.stdout.readline())
+        return process
+
+    def mcomp(self, *arguments):
+        return subprocess.run([program("mcomp"), "-c", self.config, *map(str, arguments)], capture_output=True, timeout=PATIENCE_S, check=False)
+
+    def connect(self, node=0):
+        return Connection(self.ports[node].number, hello=node == 0)
+
+    def test_in_a_folder_only_its_owner_can_connect(self):
+        folder = tempfile.mkdtemp(prefix="mcomp-test-", dir="/tmp")
+        self.addCleanup(shutil.rmtree, folder)
+        self.listen = f"{folder}:7300"
+        process = self.served()
+        sockets = [f"{folder}/{7300 + node}" for node in range(NODES)]
+        self.assertEqual([stat.S_IMODE(os.stat(path).st_mode) for path in sockets], [0o600] * NODES)
+        self.assertEqual(self.mcomp("read", BORDER, 8).stdout, self.image[BORDER:BORDER + 8])
+        self.end(process, signal.SIGKILL)  # which leaves its sockets behind
+        self.assertEqual(len(os.listdir(folder)), NODES)
+        process = self.served()
+        self.assertEqual(self.mcomp("read", BORDER, 8).stdout, self.image[BORDER:BORDER + 8])
+        self.end(process)
+        self.assertEqual(os.listdir(folder), [])
+
+    def end(self, process, number=signal.SIGTERM):
+        process.send_signal(number)
+        self.assertIsNotNone(wait_for_end(process))
+        return process.stderr.read()
+
+    def test_all_bytes_are_those_of_the_file(self):
+        process = self.served()
+        out = os.path.join(self.folder, "image")
+        self.assertEqual(self.mcomp("save", 0, "all", out).returncode, 0)
+        with open(out, "rb") as file:
+            self.assertEqual(file.read(), self.image)
+        self.assertEqual(self.mcomp("read", BORDER, 6, "--raw").stdout, self.image[BORDER:BORDER + 6])
+        status = json.loads(self.mcomp("--json", "status").stdout)
+        self.assertEqual([node["state"] for node in status], ["up"] * NODES)
+        said = self.end(process)
+        self.assertEqual(process.returncode, 0, said)
+        self.assertRegex(said, r"served \d+ connections, \d+ requests \(0 refused\), ")
+
+    def test_nothing_can_be_changed(self):
+        process = self.served()
+        for arguments in (("write", BORDER, "--text", "abcdef"), ("add", 0, 1), ("cas", 0, 0, 1), ("txn", f"write {BORDER} 616263646566")):
+            done = self.mcomp(*arguments)
+            self.assertEqual(done.returncode, 1, done.stderr)
+            self.assertIn(b"this is a read-only snapshot of grid ", done.stderr)
+            self.assertIn(b"nothing was changed", done.stderr)
+        done = self.mcomp("snapshot", "restore", "--yes", self.file)
+        self.assertEqual(done.returncode, 1, done.stderr)
+        self.assertIn(b"this is a read-only snapshot", done.stderr)
+        self.assertEqual(self.mcomp("read", BORDER, 6, "--raw").stdout, self.image[BORDER:BORDER + 6])
+        self.end(process)
+
+    def test_transactions_that_only_look(self):
+        process = self.served()
+        there = self.image[BORDER:BORDER + 6].hex()
+        done = self.mcomp("txn", f"compare {BORDER} {there}, read {BORDER} 6, read {2 * K} 2")
+        self.assertEqual((done.returncode, done.stderr), (0, b""))
+        self.assertIn(b"00 00", done.stdout)
+        done = self.mcomp("txn", f"compare {2 * K} 01, read {BORDER} 6")
+        self.assertEqual(done.returncode, 3)
+        self.assertIn(b"found 00; nothing was changed", done.stderr)
+        self.end(process)
+
+    def test_requests_that_are_refused(self):
+        process = self.served()
+        with self.connect(1) as connection:
+            self.assertEqual(connection.call("read", **{"address": K, "length": 1})["status"], "FAILED_PRECONDITION", "no Hello yet")
+            self.assertEqual(connection.call("hello", **{"protocol_version": 1, "nodes": 7})["status"], "FAILED_PRECONDITION")
+            hello = connection.call("hello", **{"protocol_version": 1, "node_plus_one": 2})["hello"]
+            self.assertEqual((hello["segment_size"], hello["nodes"], hello["node"]), (K, NODES, 1))
+            answer = connection.call("read", **{"address": 5, "length": 1})
+            self.assertEqual((answer["status"], answer["wrong_node"].get("node", 0)), ("WRONG_NODE", 0))
+            answer = connection.call("multi", **{"reads": [{"address": K, "length": 1}, {"address": 2 * K - 1, "length": 2}]})
+            self.assertEqual((answer["status"], answer["wrong_node"]["node"]), ("WRONG_NODE", 2))
+            self.assertEqual(connection.call("read", **{"address": NODES * K, "length": 1})["status"], "OUT_OF_RANGE")
+            self.assertEqual(connection.call("read", **{"address": K, "length": 1 << 40})["status"], "OUT_OF_RANGE")
+            answer = connection.call("multi", **{"reads": [{"address": K, "length": 3}, {"address": K + 7, "length": 2}]})
+            self.assertEqual(answer["multi"]["data"], [self.image[K:K + 3], self.image[K + 7:K + 9]])
+            self.assertEqual(connection.call("multi", **{"reads": [{"address": K, "length": 0}] * 1025})["status"], "INVALID_ARGUMENT")
+            self.assertEqual(connection.call("list_transactions")["status"], "OK")
+        said = self.end(process, signal.SIGINT)
+        self.assertIn("(7 refused)", said)
+
+    def test_damage_is_told_and_the_rest_is_served(self):
+        damaged = os.path.join(self.folder, "damaged.mcsnap")
+        with open(self.file, "rb") as file:
+            content = bytearray(file.read())
+        at = content.index(self.data[:64]) + 32
+        content[at] ^= 1
+        with open(damaged, "wb") as file:
+            file.write(content)
+        process = self.served(file=damaged)
+        done = self.mcomp("read", K - 100000, 64, "--raw")
+        self.assertEqual((done.returncode, done.stdout), (1, b""))
+        self.assertIn(b"CRC-32C of its pages is", done.stderr)
+        self.assertEqual(self.mcomp("read", 2 * K, 4, "--raw").stdout, bytes(4))
+        self.end(process)
+
+    def test_many_clients_at_once(self):
+        process = self.served()
+        clients = [subprocess.Popen([program("mcomp"), "-c", self.config, "read", str(K - 100000), str(len(self.data)), "--raw"],
+                                    stdout=subprocess.PIPE) for _ in range(8)]
+        for client in clients:
+            self.assertEqual(client.communicate(timeout=PATIENCE_S)[0], self.data)
+        self.end(process)
+
+    def test_a_client_that_takes_nothing_holds_nobody_up(self):
+        process = self.served()
+        with self.connect(0) as greedy:
+            for _ in range(64):
+                greedy.send("read", address=0, length=K)
+            self.assertEqual(self.mcomp("read", BORDER, 6, "--raw").stdout, self.image[BORDER:BORDER + 6])
+        self.end(process)
+
+    def test_what_is_wrong_is_told(self):
+        first = self.served()
+        cases = ((self.file, self.listen, 1, "the port is in use"), (self.file, "127.0.0.1:65534", 1, "3 nodes need as many ports"),
+                 (self.file, "nonsense", 2, "has no port"), (self.config, self.listen, 1, "not a snapshot"), ("/nowhere", self.listen, 1, "No such file"))
+        for file, listen, code, text in cases:
+            done = subprocess.run([program("mcomp"), "serve", file, "--listen", listen], capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+            self.assertEqual((done.returncode, text in done.stderr), (code, True), done.stderr)
+        self.end(first)
+
+    def test_it_ends_with_its_reader(self):
+        process = self.serve("--json")
+        ready = json.loads(process.stdout.readline())
+        self.assertEqual((ready["event"], ready["first"], ready["header"]["nodes"]), ("ready", self.listen, NODES))
+        process.stdout.close()
+        self.assertIsNotNone(wait_for_end(process))
+
+    def test_the_configuration_on_standard_output(self):
+        process = self.serve("--write-config", "-")
+        text = "".join(process.stdout.readline() for _ in range(5 + NODES))
+        self.assertIn(f'address = "{self.listen}"', text)
+        with open(self.config, "w", encoding="utf-8") as file:
+            file.write(text)
+        self.assertEqual(self.mcomp("config", "check").returncode, 0)
+        self.assertEqual(self.mcomp("read", BORDER, 6, "--raw").stdout, self.image[BORDER:BORDER + 6])
+        self.end(process)
+
+
+class Structures(unittest.TestCase):
+    """Dictionaries, queues and logs are as they were, whatever has become of them since."""
+
+    LISTS = (("dict", "list", "carts"), ("dict", "status", "carts"), ("dict", "get", "carts", "page"), ("dict", "get", "carts", "user7"),
+             ("jobs", "status", "mails"), ("jobs", "list", "mails"), ("log", "status", "orders"), ("log", "list", "orders"),
+             ("log", "list", "--after", "35", "orders"))
+
+    def lists(self, config):
+        """What each command prints. The order of entries means nothing, and times until something ends pass."""
+        found = {}
+        for words in self.LISTS:
+            done = subprocess.run([program("mcomp"), "--json", "-c", config, *words], capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+            self.assertEqual(done.returncode, 0, (words, done.stderr))
+            lines = [json.loads(line) for line in done.stdout.splitlines()]
+            for line in lines:
+                for name in ("due_ms", "due_ms_str"):
+                    line.pop(name, None)
+            found[" ".join(words)] = sorted(lines, key=json.dumps)
+        return found
+
+    def test_lists_are_those_of_then(self):
+        with Grid(nodes=2, segment_size="32MiB", snapd=True) as grid, tempfile.TemporaryDirectory(prefix="mcomp-test-") as folder:
+            grid.mcomp("dict", "load", "carts", "-", "--format", "tsv", stdin=b"".join(b"user%d\t%d apples\n" % (i, i) for i in range(9000)))
+            grid.mcomp("dict", "put", "carts", "page", "long " * 20000)
+            grid.mcomp("dict", "put", "carts", "expired", "x", "--expire", "1ms")
+            for i in range(30):
+                grid.mcomp("jobs", "put", "mails", f"mail {i}", *(("--delay", "24h") if i % 3 else ()))
+            for i in range(40):
+                grid.mcomp("log", "append", "orders", f"order {i}, " + "x" * 20000)
+            then = self.lists(grid.config)
+            self.assertEqual((len(then["dict list carts"]), len(then["jobs list mails"]), len(then["log list orders"])), (9001, 30, 40))
+            self.assertEqual(take(grid)["status"], "OK")
+            config = os.path.join(folder, "past.cfg")
+            ports = neighbours(2)
+            process = subprocess.Popen([program("mcomp"), "-c", grid.config, "serve", "newest", "-w", config, "--listen", f"127.0.0.1:{ports[0].number}"],
+                                       stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+            try:
+                self.assertIn("read-only", process.stdout.readline())
+                for words in (("dict", "remove", "carts", "user7"), ("jobs", "take", "mails"), ("log", "append", "orders", "later")):
+                    grid.mcomp(*words)
+                self.assertEqual(self.lists(config), then)
+                done = subprocess.run([program("mcomp"), "-c", config, "dict", "put", "carts", "a", "b"], capture_output=True, text=True, check=False)
+                self.assertIn("read-only snapshot", done.stderr)
+                done = subprocess.run([program("mcomp"), "-c", config, "log", "list", "--follow", "--after", "40", "orders"], capture_output=True, text=True,
+                                      check=False)
+                self.assertIn("this is a snapshot, and its log has no entry after 40", done.stderr)
+            finally:
+                process.terminate()
+                process.communicate()
+                for port in ports:
+                    port.close()
+
+
+if __name__ == "__main__":
+    case.main()

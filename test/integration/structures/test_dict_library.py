@@ -1,0 +1,122 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Dictionaries in the C library: each call, regions that grow, move or are full, and counters while servers are killed."""
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+import wire  # noqa: E402
+from grid import Grid, program, sanitized  # noqa: E402
+from relay import Relay  # noqa: E402
+from waiting import PATIENCE_S  # noqa: E402
+
+MIB = 1 << 20
+
+
+class Library(unittest.TestCase):
+    def open(self, nodes: int) -> None:
+        self.grid = self.enterContext(Grid(nodes=nodes, segment_size=8 * MIB))
+
+    def test_calls(self) -> None:
+        for nodes, name in ((2, "calls"), (2, "types"), (2, "scan"), (2, "moves"), (1, "grows"), (1, "queue"), (3, "spread")):
+            with self.subTest(name):
+                self.open(nodes)
+                done = subprocess.run([program("dict_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
+                self.assertEqual((done.returncode, done.stderr), (0, ""))
+
+    def test_calls_that_all_ask_the_server(self) -> None:
+        self.open(1)
+        done = subprocess.run([program("dict_user"), self.grid.config, "types"], timeout=PATIENCE_S, check=False, env={**os.environ, "MCOMP_LOCAL": "no"})
+        self.assertEqual(done.returncode, 0)
+
+    @unittest.skipIf(sanitized(), "then the server is always asked")
+    def test_gets_on_the_same_machine_need_no_server(self) -> None:
+        self.open(1)
+        with subprocess.Popen([program("dict_reader"), self.grid.config, "alone"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as user:
+            assert user.stdout is not None
+            self.assertEqual(user.stdout.readline(), "ready\n")
+            self.grid.servers[0].kill(signal.SIGSTOP)
+            try:
+                user.communicate("go\n", timeout=PATIENCE_S)
+            finally:
+                self.grid.servers[0].kill(signal.SIGCONT)
+            self.assertEqual(user.returncode, 0)
+
+    def test_gets_beside_changes(self) -> None:
+        """They see whole values, and no key is missing while it moves."""
+        self.open(1)
+        self.assertEqual(subprocess.run([program("dict_reader"), self.grid.config, "beside"], timeout=PATIENCE_S, check=False).returncode, 0)
+
+    def test_each_add_counts_once_though_the_server_is_killed(self) -> None:
+        self.open(1)
+
+        def counted() -> int:
+            found = self.grid.mcomp("dict", "get", "visits", "n", check=False).stdout.strip()
+            return int(found) if found else 0
+        for wanted in range(3200, 19200, 3200):
+            with subprocess.Popen([program("dict_user"), self.grid.config, "count", "3200"]) as user:
+                while counted() < wanted - 3000:
+                    self.assertIsNone(user.poll())
+                for _ in range(3):
+                    self.grid.kill(0)
+                    self.grid.start(0)
+                self.assertEqual(user.wait(PATIENCE_S), 0)
+            self.assertEqual(counted(), wanted)
+
+    def put_while_replaced(self, at: int, *commands: tuple[str, ...]) -> None:
+        """Put a key into the dictionary `one`. Before the node gets its request number `at` to open that, the region is dropped and the commands run."""
+        self.open(1)
+        self.grid.mcomp("region", "create", "dict/one", "1MiB", "--node", "0")
+        asked = 0
+
+        def replace(body: bytes) -> bytes:
+            nonlocal asked
+            if "open_part" in wire.decode("Request", body):
+                asked += 1
+                if asked == at:
+                    for command in (("region", "drop", "dict/one"), *commands):
+                        self.grid.mcomp(*command)
+            return body
+        with Relay(self.grid, replace):
+            self.grid.mcomp("dict", "put", "one", "x", "1")
+            self.assertGreater(asked, at)
+            self.assertEqual(self.grid.mcomp("dict", "get", "one", "x").stdout.strip(), b"1")
+        self.grid.write_config()
+
+    def test_none_is_made_in_a_region_that_has_replaced_its_own(self) -> None:
+        self.put_while_replaced(2, ("region", "create", "data", "1MiB", "--node", "0"))
+        self.assertEqual(self.grid.mcomp("read", "--raw", "data", "4096").stdout, bytes(4096))
+
+    def test_none_is_taken_for_another_that_has_replaced_it(self) -> None:
+        self.put_while_replaced(1, ("region", "create", "dict/two", "1MiB", "--node", "0"), ("dict", "put", "two", "y", "2"))
+        self.assertNotEqual(self.grid.mcomp("dict", "get", "two", "x", check=False).returncode, 0)
+
+    def test_an_add_of_unknown_outcome_is_not_repeated(self) -> None:
+        """Its answer is lost. Before the client sends it again, the node has forgotten the session, and the dictionary is gone."""
+        self.open(1)
+        self.grid.mcomp("dict", "add", "visits", "n")
+        lost = []
+
+        def lose_answer(body: bytes) -> bytes:
+            add = wire.decode("Request", body).get("execute_steps")
+            if add and not lost:
+                lost.append(node.call("execute_steps", **add))
+                node.call("close_session", session=add["id"]["session"], generation=add["id"]["generation"])
+                self.grid.mcomp("region", "drop", "dict/visits")
+                relay.cut()
+            return body
+        with wire.Connection(self.grid.port(0)) as node, Relay(self.grid, lose_answer) as relay:
+            done = self.grid.mcomp("dict", "add", "visits", "n", check=False)
+            self.assertIn(b"it may have been done", done.stderr)
+            self.assertNotEqual(self.grid.mcomp("dict", "get", "visits", "n", check=False).returncode, 0)
+        self.grid.write_config()
+
+
+if __name__ == "__main__":
+    case.main()

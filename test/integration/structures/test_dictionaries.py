@@ -1,0 +1,293 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Dictionaries at the level of the protocol: each step, what is refused, exactly once, and servers that are killed."""
+from __future__ import annotations
+
+import json
+import os
+import sys
+import unittest
+from typing import Any
+from unittest import mock
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+import txn  # noqa: E402
+import wire  # noqa: E402
+from grid import Grid  # noqa: E402
+from waiting import wait_until  # noqa: E402
+
+KIB, MIB = 1 << 10, 1 << 20
+COMMITTED, ABORTED, STALE = 1, 3, 5
+PRESENT, ABSENT, VERSION, FULL, TYPE, RANGE = 1, 2, 3, 4, 7, 8
+
+
+class Dictionaries(unittest.TestCase):
+    def open(self, length: int = MIB, cache: bool = False, **options: Any) -> None:
+        self.grid = self.enterContext(Grid(nodes=1, segment_size=4 * MIB, **options))
+        self.part: dict[str, int] = {"address": 64 * KIB, "length": length}
+        self.connect()
+        self.part["id"] = self.make(cache)["id"]
+
+    def connect(self) -> None:
+        self.connection = self.enterContext(wire.Connection(self.grid.port(0)))
+
+    def make(self, cache: bool = False, **more: Any) -> dict[str, Any]:
+        return self.ask("open_part", part=self.part, dict={"cache": cache}, **more)
+
+    def ask(self, operation: str, **fields: Any) -> dict[str, Any]:
+        answer = self.connection.call(operation, **fields)
+        self.assertEqual(answer["status"], "OK", answer)
+        result: dict[str, Any] = answer[operation if operation in answer else "transaction"]
+        return result
+
+    def step(self, kind: str, key: bytes, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
+        """The result of the transaction."""
+        return self.ask("execute_steps", **({"id": txn_id} if txn_id else {}), items={"steps": [{"part": self.part, kind: {"key": key, **fields}}]})
+
+    def done(self, kind: str, key: bytes, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
+        result = self.step(kind, key, txn_id, **fields)
+        self.assertEqual(result["outcome"], COMMITTED, result)
+        found: dict[str, Any] = result["steps"][0]
+        return found
+
+    def refusal(self, kind: str, key: bytes, **fields: Any) -> int:
+        result = self.step(kind, key, **fields)
+        self.assertEqual((result["outcome"], result["reason"], result["steps"]), (ABORTED, 2, []))
+        found: int = result["refusal"]
+        return found
+
+    def get(self, key: bytes) -> Any:
+        entry = self.ask("dict_get", part=self.part, key=key).get("entry")
+        return entry and entry["value"]
+
+    def scan(self) -> dict[bytes, Any]:
+        found: list[Any] = []
+        result = self.ask("dict_scan", part=self.part)
+        found += result["entries"]
+        while result["next"]:
+            result = self.ask("dict_scan", part=self.part, **{"from": result["next"]})
+            found += result["entries"]
+        keys = [entry["key"] for entry in found]
+        self.assertEqual(len(keys), len(set(keys)))
+        return {entry["key"]: entry["value"] for entry in found}
+
+
+class Steps(Dictionaries):
+    def test_clients_are_shown_with_what_they_read_and_write(self) -> None:
+        self.open()
+        self.done("dict_put", b"key", value={"text": b"x" * 1000})
+        self.done("dict_add", b"number", integer=1)
+        self.get(b"key")
+        self.scan()
+        found = json.loads(self.grid.mcomp("--json", "clients").stdout)[0]["total"]
+        self.assertEqual((found["writes"], found["written_bytes"], found["reads"]), (2, 1011, 2))
+        self.assertGreater(found["read_bytes"], 2000)
+
+    def test_each_step(self) -> None:
+        self.open()
+        self.assertIsNone(self.get(b"ana"))
+        for value in ({"data": b"\0\1"}, {"text": b"hi"}, {"integer": -5}, {"real": 1.5}, {"json": b"[1]"}, {"data": b""}, {"data": b"x" * 4000}):
+            self.done("dict_put", b"ana", value=value)
+            self.assertEqual(self.get(b"ana"), value)
+        version = self.done("dict_put", b"ana", value={"integer": 7})["version"]
+        self.assertEqual(self.refusal("dict_put", b"ana", value={"integer": 8}, if_absent=True), PRESENT)
+        self.assertEqual(self.refusal("dict_put", b"bo", value={"integer": 8}, if_present=True), ABSENT)
+        self.assertEqual(self.refusal("dict_put", b"ana", value={"integer": 8}, if_version=version - 1), VERSION)
+        self.done("dict_check", b"ana", if_version=version)
+        self.assertEqual(self.refusal("dict_check", b"ana"), PRESENT)
+        self.assertEqual(self.done("dict_add", b"ana", integer=-10)["sum"], {"integer": -3})
+        self.assertEqual(self.refusal("dict_add", b"ana", real=1.0), TYPE)
+        self.done("dict_put", b"most", value={"integer": 2 ** 63 - 1})
+        self.assertEqual(self.refusal("dict_add", b"most", integer=1), RANGE)
+        renewed = self.done("dict_renew", b"ana", expire_ms=10 ** 9)["entry"]
+        self.assertEqual((renewed["value"], renewed["left_ms"]), ({"integer": -3}, 10 ** 9))
+        removed = self.done("dict_remove", b"ana", want_before=True)
+        self.assertEqual((removed["found"], removed["entry"]["value"]), (True, {"integer": -3}))
+        self.assertFalse(self.done("dict_remove", b"ana")["found"])
+        allowed = [self.done("dict_allow", b"addr", count=1, limit=3, period_ms=10 ** 9)["allowance"] for _ in range(4)]
+        self.assertEqual([(one["allowed"], one["left"]) for one in allowed], [(True, 2), (True, 1), (True, 0), (False, 0)])
+        self.assertEqual(set(self.scan()), {b"most", b"addr"})
+
+    def test_an_entry_ends(self) -> None:
+        self.open()
+        self.done("dict_put", b"ana", value={"integer": 7}, expire_ms=1)
+        while self.get(b"ana"):  # the node's clock says when
+            pass
+        self.assertEqual(self.scan(), {})
+        self.assertEqual(self.done("dict_add", b"ana", integer=1)["sum"], {"integer": 1})
+
+    def test_counts_leave_out_expired_entries(self) -> None:
+        def counts() -> tuple[int, int]:
+            state = self.make(count=True)["dict"]
+            return state["entries"], state["used_bytes"]
+        self.open()
+        self.done("dict_put", b"stays", value={"integer": 7})
+        self.done("dict_put", b"ends later", value={"data": bytes(9000)}, expire_ms=10 ** 9)
+        before = counts()
+        for number, length in enumerate((0, 100, 4001, 7808, 100000)):
+            self.done("dict_put", b"%d" % number, value={"data": bytes(length)}, expire_ms=1)
+        self.done("dict_allow_strict", b"address", count=1, limit=3, period_ms=1)
+        wait_until(lambda: len(self.scan()) == 2)
+        self.assertEqual(counts(), before)
+
+    def test_a_strict_limiter_survives_a_kill_and_locks_out_older_servers(self) -> None:
+        def allow() -> Any:
+            return self.done("dict_allow_strict", b"address", count=1, limit=300, period_ms=10 ** 9)["allowance"]
+        self.open()
+        self.assertEqual([allow()["left"] for _ in range(300)], list(range(299, -1, -1)))
+        self.grid.kill()
+        self.grid.restart()
+        self.connect()
+        self.assertGreater(allow()["retry_after_ms"], 0.9e9)
+        self.assertEqual(list(self.scan()[b"address"]), ["limited_until"])
+        self.done("dict_put", b"long", value={"data": bytes(9000)})
+        self.assertEqual(self.ask("read", address=self.part["address"] + 12, length=4)["data"], b"\3\0\0\0", "the features that a server must know")
+
+    def test_each_strict_step_of_a_transaction_sees_those_before_it(self) -> None:
+        self.open()
+        step = {"part": self.part, "dict_allow_strict": {"key": b"address", "count": 1, "limit": 60, "period_ms": 10 ** 9}}
+        results = self.ask("execute_steps", items={"steps": [step] * 100})["steps"]
+        self.assertEqual([bool(result["allowance"]["allowed"]) for result in results], [True] * 60 + [False] * 40)
+
+    def test_a_repeated_step_gets_its_first_answer(self) -> None:
+        self.open()
+        session = txn.Session(self.connection)
+        self.assertEqual([self.done("dict_add", b"n", session.id(1), integer=5)["sum"] for _ in range(2)], [{"integer": 5}] * 2)
+        self.done("dict_put", b"ana", session.id(1, lane=1), value={"text": b"x" * 4000})
+        first = self.done("dict_remove", b"ana", session.id(2, lane=1), want_before=True)
+        self.assertEqual(first["entry"]["value"], {"text": b"x" * 4000})
+        self.assertEqual(self.done("dict_remove", b"ana", session.id(2, lane=1), want_before=True), first)
+        refused = self.step("dict_check", b"n", session.id(2))
+        self.done("dict_remove", b"n")
+        self.assertEqual(self.step("dict_check", b"n", session.id(2)), refused)
+        self.assertEqual(refused["refusal"], PRESENT)
+        self.assertEqual(self.step("dict_add", b"n", session.id(1), integer=5)["outcome"], STALE)
+        resolved = self.connection.call("resolve", id=session.id(2, lane=1), want_answer=True)["transaction"]["answer"]
+        length, at = wire.take_varint(resolved, 0)
+        self.assertEqual(wire.decode("StepResult", resolved[at:at + length]), first)
+
+    def test_a_step_counts_once_though_the_server_is_killed(self) -> None:
+        self.open()
+        session = txn.Session(self.connection)
+        for sequence in range(1, 1001):
+            add = {"part": self.part, "dict_add": {"key": b"n", "integer": 1}}
+            if sequence % 100 == 0:  # nobody waits for the answer; it is asked for again
+                self.connection.send("execute_steps", id=session.id(sequence), items={"steps": [add]})
+                self.grid.kill(0)
+                self.grid.start(0)
+                self.connect()
+            self.assertEqual(self.done("dict_add", b"n", session.id(sequence), integer=1)["sum"], {"integer": sequence})
+            self.done("dict_put", b"%d" % sequence, value={"data": bytes(500)})
+        self.assertEqual(len(self.scan()), 1001)
+
+
+class Rooms(Dictionaries):
+    def test_a_full_dictionary_refuses_and_a_cache_drops(self) -> None:
+        for cache in (False, True):
+            with self.subTest(cache=cache):
+                self.open(cache=cache)
+                refused = 0
+                for number in range(2000):
+                    result = self.step("dict_put", b"%d" % number, value={"data": bytes(1000)})
+                    refused += result["refusal"] == FULL
+                state = self.make(cache, count=True)["dict"]
+                self.assertEqual(state["entries"], len(self.scan()))
+                self.assertGreater(state["used_bytes"], state["room_bytes"] * 3 // 4)
+                self.assertEqual((refused > 0, state["dropped"] > 0), (not cache, cache))
+                self.assertEqual(state["entries"] + state["dropped"] + refused, 2000)
+                self.assertEqual(self.get(b"1999") is None, not cache)
+
+
+class Rights(unittest.TestCase):
+    def test_the_rights_that_the_manual_names_are_enough(self) -> None:
+        grid = self.enterContext(Grid(nodes=1, segment_size=16 * MIB, tls=True, start=False))
+        readable = f'read = "0..4MiB, {16 * MIB - 256 * KIB}..16MiB"'
+        grid.write_config(**{'user "reader"': readable, 'user "writer"': f'{readable}  write = "0..4MiB"'})
+        users = {name: grid.authorities[grid.name].user(name).environment() for name in ("reader", "writer")}
+        grid.start()
+        changes = [("dict", "put", "one", "a", "1"), ("jobs", "put", "one", "1"), ("log", "append", "one", "1")]
+        for index, change in enumerate(changes):
+            grid.mcomp("region", "create", f"{change[0]}/one", "1MiB", "--at", index * MIB)
+            grid.mcomp(*change)
+        with mock.patch.dict(os.environ, users["writer"]):
+            for change in changes:
+                grid.mcomp(*change)
+        with mock.patch.dict(os.environ, users["reader"]), wire.Connection(grid.port(0), tls=True) as connection:
+            for index, change in enumerate(changes):
+                kind = change[0]
+                grid.mcomp(kind, "list", "one")
+                self.assertIn(b"may not write", grid.mcomp(*change, check=False).stderr)
+                for address, status in (index * MIB, "OK"), (3 * MIB, "PERMISSION_DENIED"):  # Clients always ask to create what is not there.
+                    self.assertEqual(connection.call("open_part", part={"address": address, "length": MIB}, **{kind: {}})["status"], status, kind)
+
+
+class Refused(Dictionaries):
+    def status(self, operation: str, **fields: Any) -> str:
+        answer = self.connection.call(operation, **fields)
+        found: str = answer["status"]
+        if found != "OK":
+            self.assertGreater(len(answer["message"]), 20)
+        return found
+
+    def test_bad_requests(self) -> None:
+        self.open()
+        part = self.part
+        put = {"part": part, "dict_put": {"key": b"x", "value": {"integer": 1}}}
+
+        def steps(*some: dict[str, Any], **more: Any) -> str:
+            return self.status("execute_steps", items={"steps": list(some), **more})
+        self.assertEqual(steps(), "INVALID_ARGUMENT")
+        self.assertEqual(steps({"part": part}), "UNIMPLEMENTED")
+        self.assertEqual(self.status("execute", items={"steps": [put]}), "INVALID_ARGUMENT")
+        for bad in ({"key": b"", "value": {"integer": 1}}, {"key": b"k" * 1025, "value": {"integer": 1}}, {"key": b"x"}, {"key": b"x", "value": {}},
+                    {"key": b"x", "value": {"data": bytes(MIB + 1)}}, {"key": b"x", "value": {"limited_until": 1}},
+                    {"key": b"x", "value": {"integer": 1}, "expire_ms": 1 << 43}):
+            self.assertEqual(steps({"part": part, "dict_put": bad}), "INVALID_ARGUMENT", bad)
+        for allow in ({"count": 0, "limit": 1, "period_ms": 1}, {"count": 2, "limit": 1, "period_ms": 1}, {"count": 1, "limit": 1}):
+            for kind in "dict_allow", "dict_allow_strict":
+                self.assertEqual(steps({"part": part, kind: {"key": b"x", **allow}}), "INVALID_ARGUMENT", allow)
+        for length in 1, 64:
+            self.assertEqual(self.status("dict_get", part={"address": 4 * MIB - length, "length": length}, key=b"x"), "INVALID_ARGUMENT")
+        self.assertEqual(self.status("dict_get", part={**part, "id": 1}, key=b"x"), "NOT_FOUND")
+        self.assertEqual(self.status("dict_get", part={**part, "address": 2 * MIB}, key=b"x"), "NOT_FOUND")
+        self.assertEqual(self.status("dict_get", key=b"x"), "INVALID_ARGUMENT")
+        self.assertEqual(self.status("dict_get", part={"address": 5 * MIB, "length": MIB}, key=b"x"), "OUT_OF_RANGE")
+        self.assertEqual(self.status("dict_scan", part=part, **{"from": 1 << 40}), "INVALID_ARGUMENT")
+        self.assertEqual(self.status("open_part", part=part, dict={"cache": True}), "FAILED_PRECONDITION")
+        self.assertEqual(self.status("open_part", part={"address": 2 * MIB, "length": 4096}, dict={}), "INVALID_ARGUMENT")
+        self.assertEqual(self.status("open_part", part={"address": 2 * MIB, "length": MIB}), "NOT_FOUND")
+        self.connection.call("write", address=2 * MIB, data=b"something else")
+        self.assertEqual(self.status("open_part", part={"address": 2 * MIB, "length": MIB}, dict={}), "FAILED_PRECONDITION")
+
+    def test_parts_of_one_dictionary(self) -> None:
+        self.open()
+        first, later = {"address": 2 * MIB, "length": MIB}, {"address": 3 * MIB, "length": 64 * KIB * 15}
+        made = self.ask("open_part", part=first, dict={"parts": 3})
+        self.assertEqual(made["dict"]["options"].get("parts"), 3)
+        self.assertEqual(self.ask("open_part", part=first, dict={"parts": 5}), made, "the first one decides")
+        self.assertEqual(self.status("open_part", part={**later, "id": made["id"]}), "NOT_FOUND")
+        for _ in range(2):
+            self.assertEqual(self.ask("open_part", part={**later, "id": made["id"]}, dict={})["id"], made["id"])
+        self.assertEqual(self.status("open_part", part={**later, "id": made["id"] ^ 1}, dict={}), "NOT_FOUND")
+        self.assertEqual(self.ask("open_part", part=later)["id"], made["id"])
+        self.assertEqual(self.status("open_part", part=later, dict={"parts": 257}), "INVALID_ARGUMENT")
+
+    def test_bytes_that_a_program_wrote_over(self) -> None:
+        self.open()
+        for number in range(500):
+            self.done("dict_put", b"%d" % number, value={"integer": number})
+        beyond = self.connection.call("read", address=64 * KIB + MIB, length=MIB)["read"]["data"]
+        for place, data in ((4096, b"\xff" * 32768), (64 * KIB, b"\xff" * 64), (128 * KIB + 64, b"\x84\0" * 1024), (36, b"\xff" * 28)):
+            self.connection.call("write", address=self.part["address"] + place, data=data)
+            seen = {self.status("dict_get", part=self.part, key=b"%d" % number) for number in range(100)}
+            seen |= {self.status("execute_steps", items={"steps": [{"part": self.part, "dict_put": {"key": b"%d" % number, "value": {"integer": 1}}}]})
+                     for number in range(100)}
+            self.assertIn("DATA_LOSS", seen)
+            self.assertLessEqual(seen, {"OK", "DATA_LOSS"})
+        self.assertEqual(self.status("dict_scan", part=self.part), "DATA_LOSS")
+        self.assertEqual(self.connection.call("read", address=64 * KIB + MIB, length=MIB)["read"]["data"], beyond)
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,73 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Queues of jobs in the C library: each call, waits, regions that grow, move or are full, and workers while servers are killed."""
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+from grid import Grid, program  # noqa: E402
+from waiting import PATIENCE_S  # noqa: E402
+
+MIB = 1 << 20
+
+
+class Library(unittest.TestCase):
+    def open(self, nodes: int) -> None:
+        self.grid = self.enterContext(Grid(nodes=nodes, segment_size=8 * MIB))
+
+    def test_calls(self) -> None:
+        for nodes, name in ((2, "calls"), (2, "next"), (2, "types"), (2, "scan"), (2, "waits"), (2, "keeps"), (2, "moves"), (1, "grows"), (1, "queue"),
+                            (1, "closes")):
+            with self.subTest(name):
+                self.open(nodes)
+                done = subprocess.run([program("jobs_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
+                self.assertEqual((done.returncode, done.stderr), (0, ""))
+
+    def test_a_worker_outlasts_an_outage(self) -> None:
+        self.open(1)
+        with subprocess.Popen([program("jobs_user"), self.grid.config, "outage"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as user:
+            assert user.stdin is not None and user.stdout is not None
+            self.assertEqual(user.stdout.readline(), "at work\n")
+            self.grid.kill(0)
+            print(file=user.stdin, flush=True)
+            self.assertNotEqual(self.grid.mcomp("--timeout", "1s", "jobs", "status", "one", check=False).returncode, 0)
+            self.grid.start(0)
+            self.grid.mcomp("jobs", "put", "one", "next")
+            self.assertEqual(user.wait(PATIENCE_S), 0)
+
+    def test_transactions(self) -> None:
+        for name, nodes in (("calls", 1), ("grows", 1), ("gone", 1), ("long", 1), ("nodes", 2)):
+            with self.subTest(name):
+                self.open(nodes)
+                done = subprocess.run([program("together_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
+                self.assertEqual((done.returncode, done.stderr), (0, ""))
+
+    def test_each_job_counts_once_though_the_server_is_killed(self) -> None:
+        self.open(1)
+        with subprocess.Popen([program("together_user"), self.grid.config, "work", "3000"], stdout=subprocess.PIPE, text=True) as user:
+            assert user.stdout is not None
+            self.assertEqual(user.stdout.readline(), "at work\n")
+            for _ in range(3):
+                self.grid.kill(0)
+                self.grid.start(0)
+            self.assertEqual(user.wait(PATIENCE_S), 0)
+
+    def test_each_job_is_ended_once_though_the_server_is_killed(self) -> None:
+        self.open(1)
+        for _ in range(5):
+            with subprocess.Popen([program("jobs_user"), self.grid.config, "work", "3000"], stdout=subprocess.PIPE, text=True) as user:
+                assert user.stdout is not None
+                self.assertEqual(user.stdout.readline(), "at work\n")
+                for _ in range(3):
+                    self.grid.kill(0)
+                    self.grid.start(0)
+                self.assertEqual(user.wait(PATIENCE_S), 0)
+
+
+if __name__ == "__main__":
+    case.main()

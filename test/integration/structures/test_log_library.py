@@ -1,0 +1,42 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Logs of events in the C library: each call, regions that grow or move, and a reader that waits while servers are killed."""
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+from grid import Grid, program  # noqa: E402
+from waiting import PATIENCE_S  # noqa: E402
+
+MIB = 1 << 20
+
+
+class Library(unittest.TestCase):
+    def open(self, nodes: int) -> None:
+        self.grid = self.enterContext(Grid(nodes=nodes, segment_size=8 * MIB))
+
+    def test_calls(self) -> None:
+        for name in ("calls", "moves", "queue", "replaced"):
+            with self.subTest(name):
+                self.open(2)
+                done = subprocess.run([program("log_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
+                self.assertEqual((done.returncode, done.stderr), (0, ""))
+
+    def test_each_entry_is_appended_and_read_once_though_the_server_is_killed(self) -> None:
+        self.open(1)
+        with subprocess.Popen([program("log_user"), self.grid.config, "append", "3000"], stdout=subprocess.PIPE, text=True) as user:
+            assert user.stdout is not None
+            self.assertEqual(user.stdout.readline(), "at work\n")
+            for _ in range(3):
+                self.grid.kill(0)
+                self.grid.start(0)
+            self.assertEqual(user.wait(PATIENCE_S), 0)
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,79 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Dictionaries and queues in a grid that gets more nodes, or fewer: each of them is on one node again, with all that it had.
+
+usage: test_reshaped.py, or by hand, also with many entries: MCOMP_ENTRIES=1000000 test_reshaped.py -k snapshot"""
+from __future__ import annotations
+
+import json
+import os
+import sys
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+import case  # noqa: E402
+from grid import Grid  # noqa: E402
+from snapshots import take  # noqa: E402
+
+MIB = 1 << 20
+ENTRIES = int(os.environ.get("MCOMP_ENTRIES", "10000"))
+SCALE = max(1, ENTRIES // 10000)  # of all sizes
+JOBS = 100
+SHAPES = [(4, 8), (3, 12), (1, 32), (8, 5)]  # nodes, and MiB of each
+
+
+class Reshaped(unittest.TestCase):
+    def setUp(self) -> None:
+        self.grid = self.enterContext(Grid(nodes=2, segment_size=f"{16 * SCALE}MiB", snapd=True))
+        for name, at, size in (("dict/first", 6, 4), ("dict/second", 10, 4), ("jobs/mails", 14, 2), ("dict/third", 23, 2)):
+            self.grid.mcomp("region", "create", name, size * SCALE * MIB, "--at", at * SCALE * MIB)
+        self.grid.mcomp("write", 16 * SCALE * MIB, "--text", "data without a name")
+        self.grid.mcomp("dict", "create", "spread", 2 * SCALE * MIB, "--nodes", "all")
+        self.entries = [f'{{"key": "user {number}", "value": {{"id": {number}, "cart": [{number % 7}]}}}}' for number in range(ENTRIES)]
+        for name, part in (("first", self.entries), ("second", self.entries[:100]), ("third", self.entries[:1000]), ("spread", self.entries)):
+            self.grid.mcomp("dict", "load", name, "-", stdin="\n".join(part).encode())
+        for number in range(JOBS):
+            self.grid.mcomp("jobs", "put", "mails", number)
+
+    def check(self, grid: Grid, moved: bool) -> None:
+        """Nothing is lost, and all can be used."""
+        regions = {region["name"]: region for region in json.loads(grid.mcomp("--json", "region", "list").stdout)["regions"]}
+        self.assertEqual([region["nodes"] for region in regions.values() if len(region["nodes"]) != 1], [])
+        self.assertEqual(regions["dict/first"]["address"] != 6 * SCALE * MIB, moved)
+        for name, part in (("first", self.entries), ("second", self.entries[:100]), ("third", self.entries[:1000]), ("spread", self.entries)):
+            self.assertEqual(sorted(grid.mcomp("dict", "save", name, "-").stdout.decode().splitlines()), sorted(part))
+        self.assertEqual([grid.mcomp("jobs", "take", "mails").stdout.decode().strip() for _ in range(JOBS)], [str(number) for number in range(JOBS)])
+        grid.mcomp("dict", "load", "first", "-", stdin=b'{"key": "new", "value": 1}')
+        self.assertEqual(grid.mcomp("dict", "get", "first", "new").stdout, b"1\n")
+        self.assertEqual(grid.mcomp("read", 16 * SCALE * MIB, 19, "--raw").stdout, b"data without a name")
+        self.assertNotIn("extends", grid.mcomp("doctor", check=False).stdout.decode())
+
+    def test_snapshot(self) -> None:
+        file = os.path.join(self.grid.path("snapshots"), take(self.grid)["take_snapshot"]["file"])
+        for nodes, size in SHAPES:
+            with self.subTest(nodes=nodes, size=size), Grid(nodes=nodes, segment_size=f"{size * SCALE}MiB") as grid:
+                grid.mcomp("snapshot", "restore", "--yes", file)
+                self.check(grid, moved=size == 8)
+        with Grid(nodes=4, segment_size=f"{8 * SCALE}MiB", start=False) as grid:
+            grid.arguments = [f"--restore={file}"]
+            grid.start()
+            self.check(grid, moved=True)
+
+    def test_file(self) -> None:
+        file = self.grid.path("grid.bin")
+        self.grid.mcomp("save", 0, "all", file)
+        for nodes, size in SHAPES:
+            with self.subTest(nodes=nodes, size=size), Grid(nodes=nodes, segment_size=f"{size * SCALE}MiB") as grid:
+                grid.mcomp("load", file, 0)
+                self.check(grid, moved=size == 8)
+
+    def test_a_dictionary_that_fits_on_no_node_is_told(self) -> None:
+        file = os.path.join(self.grid.path("snapshots"), take(self.grid)["take_snapshot"]["file"])
+        with Grid(nodes=16, segment_size=f"{2 * SCALE}MiB") as grid:
+            done = grid.mcomp("snapshot", "restore", "--yes", file)
+            self.assertRegex(done.stderr.decode(), "the region dict/(first|second) cannot be used: it has to be on one node, and fits on none of them")
+            self.assertEqual(len(grid.mcomp("dict", "save", "third", "-").stdout.splitlines()), 1000)
+
+
+if __name__ == "__main__":
+    case.main()

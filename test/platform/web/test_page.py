@@ -1,0 +1,362 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""The page of `mcomp web` in a browser, as people use it."""
+import contextlib
+import http.client
+import http.server
+import os
+import sys
+import tempfile
+import threading
+import time
+import unittest
+import unittest.mock
+from collections.abc import Iterator
+
+sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", folder) for folder in ("lib", "integration/monitor", "../clients/python")]
+import browser  # noqa: E402
+import case  # noqa: E402
+import mcomp  # noqa: E402
+from grid import Grid, Port  # noqa: E402
+from test_web import Web  # noqa: E402
+from journaled import Journaled  # noqa: E402
+from snapshots import take  # noqa: E402
+from waiting import PATIENCE_S, idle, wait_until  # noqa: E402
+
+TEXT = "document.getElementById('{}').textContent"
+BODY = TEXT.format("body")
+MARKUP = "<img src=x onerror=window.stolen=1>"
+
+
+@contextlib.contextmanager
+def proxy(port: int) -> Iterator[str]:
+    """Offers a port under the path /grid/, and yields that address. Like nginx, it replaces the Host header."""
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def forward(self) -> None:
+            if not self.path.startswith("/grid/"):
+                self.send_error(404)
+                return
+            headers = {name: value for name, value in self.headers.items() if name.lower() not in ("host", "sec-fetch-site")}  # as for a plain http site
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as upstream, contextlib.suppress(OSError):
+                upstream.request(self.command, self.path.removeprefix("/grid"), headers=headers)
+                response = upstream.getresponse()
+                self.send_response(response.status)
+                for header in response.getheaders():
+                    self.send_header(*header)
+                self.end_headers()
+                self.wfile.write(response.read())
+        do_GET = do_POST = forward  # noqa: N815
+
+        def log_message(self, *_: object) -> None:
+            pass
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}/grid/"
+        finally:
+            server.shutdown()
+
+
+class Page(unittest.TestCase):
+    def setUp(self):
+        self.assertTrue(browser.path(), "there is no browser: scripts/install-deps clients brings chromium")
+        self.grid = self.enterContext(Grid(nodes=2, segment_size="4MiB", snapd=True))
+
+    def open(self, *options, environment=None, **size):
+        web = self.enterContext(Web(self.grid, *options, environment=environment))
+        page = self.enterContext(browser.Browser(**size))
+        page.open(web.address)
+        page.wait("document.querySelectorAll('#tabs button').length === 4")
+        return page
+
+    def tab(self, page, name):
+        page.run(f"[...document.querySelectorAll('#tabs button')].find((one) => one.textContent === '{name}').click()")
+
+    def search(self, page, text):
+        page.run(f"document.getElementById('search').value = {text!r}, document.getElementById('find').requestSubmit()")
+
+    def test_zoom_to_a_word_and_watch_it_change(self):
+        self.grid.mcomp("write", "0x401230", "--text", "hello")
+        page = self.open()
+        page.run("document.getElementById('map').focus()")
+        page.type("00401230")
+        page.wait(f"{BODY}.includes('hello')", "the word")
+        self.assertIn("0x00401230", page.run(TEXT.format("body")))
+        self.grid.mcomp("write", "0x401230", "--text", "jello")
+        page.wait(f"{BODY}.includes('jello')", "the change")
+        self.assertEqual(page.errors, [])
+
+    def test_keys_and_values_are_text(self):
+        self.grid.mcomp("dict", "put", "--", "sessions", MARKUP, MARKUP + "\u202e")
+        page = self.open()
+        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'dict/sessions')", "the region")
+        self.search(page, "dict/sessions")
+        page.wait(f"{BODY}.includes('onerror')", "the entry")
+        self.assertIn("\\u202e", page.run(BODY))
+        self.assertEqual(page.run("document.querySelectorAll('img').length"), 0)
+        self.assertIsNone(page.run("window.stolen ?? null"))
+        page.run(f"const search = document.querySelector('.search'); search.value = {MARKUP!r}; search.dispatchEvent(new Event('input'))")
+        page.wait("document.querySelectorAll('#body tbody tr').length === 1", "the entry by its key")
+        self.assertEqual(page.errors, [])
+
+    def test_a_failed_job_is_read_and_retried_through_a_proxy(self):
+        with mcomp.Grid(self.grid.config) as grid:
+            mails = grid.jobs("mails", attempts=1)
+            mails.put(f"to ana {'word ' * 1000}{MARKUP}")
+            mails.take(wait=PATIENCE_S).retry()
+            for i in range(150):
+                mails.put(f"mail {i}")
+        web = self.enterContext(Web(self.grid, "--write"))
+        address, page = self.enterContext(proxy(web.port.number)), self.enterContext(browser.Browser())
+        page.open(f"{address}#token={web.token}")
+        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'jobs/mails')", "the region")
+        self.search(page, "jobs/mails")
+        page.wait(f"{BODY}.includes('1 failed')", "the failed job")
+        page.run("document.querySelector('#body td a').click()")
+        page.wait(f"document.querySelector('dialog pre').textContent.endsWith({MARKUP!r})", "the whole value")
+        page.run("document.querySelector('dialog button').click()")
+        self.press(page, "Retry")
+        page.wait(f"{BODY}.includes('151 waiting')", "the job that waits again")
+        self.press(page, "Next ›")
+        page.wait(f"{BODY}.includes('mail 149')", "the second page")
+        self.assertEqual(page.errors, [])
+
+    def test_a_log_that_grows(self):
+        self.grid.mcomp("log", "append", "orders", "apples for ana")
+        page = self.open()
+        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'log/orders')", "the region")
+        self.search(page, "log/orders")
+        page.wait(f"{BODY}.includes('apples for ana')", "the entry")
+        self.grid.mcomp("log", "append", "orders", "pears for bo")
+        page.wait("document.querySelector('#body tbody tr').textContent.includes('pears for bo')", "the newer one above it")
+        self.assertEqual(page.errors, [])
+
+    def test_the_past(self):
+        self.grid.mcomp("write", "0x1000", "--text", "before")
+        self.grid.mcomp("snapshot", "now")
+        self.grid.mcomp("write", "0x1000", "--text", "behind")
+        page = self.open()
+        page.wait("document.getElementById('line').getAttribute('aria-valuemax') === '1'", "the snapshot")
+        self.search(page, "0x1000")
+        page.wait(f"{BODY}.includes('behind')", "the bytes of now")
+        page.run("document.getElementById('line').focus()")
+        page.press("ArrowLeft")
+        page.wait(f"{BODY}.includes('before')", "the bytes of then")
+        self.assertTrue(page.run("document.documentElement.hasAttribute('data-past')"))
+        page.run("document.getElementById('live').click()")
+        page.wait(f"{BODY}.includes('behind')", "the bytes of now again")
+        self.assertEqual(page.errors, [])
+
+    def test_any_second_of_a_grid_with_a_journal(self):
+        self.grid = self.enterContext(Journaled(segment_size="4MiB", snapd=True))
+        self.grid.mcomp("write", "0x1000", "--text", "before")
+        page = self.open()
+        page.wait("document.getElementById('hint').textContent.includes('Click the line')", "the journal")
+        then = page.run("Date.now()") / 1000
+        idle(3)  # so much has to lie between both
+        self.grid.mcomp("write", "0x1000", "--text", "behind")
+        self.search(page, "0x1000")
+        page.wait(f"{BODY}.includes('behind')", "the bytes of now")
+        self.search(page, time.strftime("@%H:%M:%S", time.gmtime(then + 1)))
+        page.wait(f"{BODY}.includes('before')", "the bytes of then")
+        self.assertTrue(page.run("document.documentElement.hasAttribute('data-past')"))
+        page.run("document.getElementById('all').click()")
+        page.wait(f"{TEXT.format('legend')}.includes('written since then')", "the meaning of the map")
+
+        self.grid.mcomp("dict", "put", "young", "ana", "1")
+        self.search(page, "@now")
+        self.tab(page, "Data")
+        page.wait(f"{BODY}.includes('dict/young')", "the regions of now")
+        self.search(page, "@-30min")
+        page.wait(f"{TEXT.format('problem')}.includes('No data for')", "the refusal")
+        self.assertNotIn("dict/young", page.run(BODY))
+        self.assertIn("No data for", page.run(BODY))
+
+    def press(self, page, name):
+        """A button of the panel."""
+        page.wait(f"[...document.querySelectorAll('#body button')].some((one) => one.textContent === {name!r})", name)
+        page.run(f"[...document.querySelectorAll('#body button')].find((one) => one.textContent === {name!r}).click()")
+
+    def wait_for_snapshots(self, page, count):
+        page.wait(f"document.getElementById('line').getAttribute('aria-valuemax') === '{count}'", f"{count} snapshots")
+
+    def test_two_moments_are_compared(self):
+        for name in ("busy", "cleared"):
+            self.grid.mcomp("region", "create", name, "64KiB")
+        self.grid.mcomp("write", "cleared", stdin=b"7" * 65536)
+        self.grid.mcomp("dict", "put", "sessions", "ana", "before")
+        for text in ("one", "two"):
+            self.grid.mcomp("write", "busy", "--text", text)
+            take(self.grid)
+        self.grid.mcomp("write", "busy", "--text", "six")
+        self.grid.mcomp("write", "cleared", stdin=bytes(65536))
+        self.grid.mcomp("dict", "put", "--", "sessions", "ana", MARKUP)
+        take(self.grid)
+        page = self.open()
+        self.wait_for_snapshots(page, 3)
+        page.run("document.getElementById('compare').click()")
+        page.wait("document.querySelectorAll('#body tbody tr').length === 3", "the regions that changed")
+        rows = page.run("[...document.querySelectorAll('#body tbody tr')].map((row) => row.textContent)")
+        self.assertIn("cleared", rows[0], "what changed more than usual comes first")
+        self.assertEqual([row.count("▲") for row in rows], [1, 0, 0])
+        self.press(page, "dict/sessions")
+        page.wait(f"{BODY}.includes('1 changed, 0 new, 0 gone')", "the keys")
+        self.assertEqual(page.run("[...document.querySelectorAll('#body tbody td')].map((cell) => cell.textContent)"), ["ana", "before", MARKUP])
+        self.assertEqual(page.run("document.querySelectorAll('img').length"), 0)
+        page.run("document.querySelector('#body td a').click()")
+        page.wait("document.querySelector('dialog pre').textContent === 'before'", "the whole value of the earlier moment")
+        page.run("document.querySelector('dialog button').click(), document.getElementById('live').click()")
+        page.wait("document.querySelector('#body table[aria-label=Entries]').textContent.includes('onerror')", "the dictionary of now")
+        page.run("document.getElementById('compare').click()")
+        self.press(page, "busy")
+        page.wait(f"{BODY}.includes('1 place')", "the bytes")
+        self.assertEqual(page.run("[...document.querySelectorAll('#body tbody td')].slice(1).map((cell) => cell.textContent)"), ['"two"', '"six"'])
+        page.run("document.querySelector('#body td button').click()")
+        page.wait("document.querySelectorAll('.hex .was').length === 3", "the old bytes above the new ones")
+        self.assertEqual(page.run("document.querySelector('.hex').textContent.match(/two|six/g)"), ["two", "six"])
+        page.run("document.getElementById('before').focus()")
+        page.press("ArrowLeft")  # the first snapshot
+        page.wait("document.querySelector('.hex')?.textContent.includes('one')", "the bytes of the earlier moment")
+        page.run("document.getElementById('compare').click()")
+        page.wait("document.getElementById('before').hidden && !document.querySelector('.hex .was')", "the end of the comparison")
+        self.assertEqual(page.errors, [])
+
+    def test_a_snapshot_is_taken_downloaded_and_restored(self):
+        self.grid.mcomp("write", "0x1000", "--text", "before")
+        page, folder = self.open("--write"), self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-"))
+        page.wait("!document.getElementById('take').disabled")
+        page.run("document.getElementById('take').click()")
+        self.wait_for_snapshots(page, 1)
+        page.call("Page.setDownloadBehavior", behavior="allow", downloadPath=folder)
+        self.press(page, "Download")
+        wait_until(lambda: [name for name in os.listdir(folder) if name.endswith(".mcsnap")], what="the file")
+        self.assertEqual(self.grid.mcomp("snapshot", "read", os.path.join(folder, os.listdir(folder)[0]), "0x1000", "6").stdout, b"before")
+
+        self.grid.mcomp("write", "0x1000", "--text", "behind")
+        self.press(page, "Restore")
+        page.wait("document.querySelector('dialog')?.textContent.includes('outside of regions')", "what would be lost")
+        page.run("document.querySelector('dialog .do').click()")  # Cancel
+        page.wait("!document.querySelector('dialog')")
+        self.assertEqual(self.grid.mcomp("read", "0x1000", "6").stdout, b"behind")
+        self.press(page, "Restore")
+        page.run("document.querySelector('dialog .danger').click()")
+        page.wait("!document.querySelector('dialog')", "the end of the restore")
+        self.assertEqual(self.grid.mcomp("read", "0x1000", "6").stdout, b"before")
+        self.wait_for_snapshots(page, 2)  # with that of what was lost
+        self.assertEqual(page.errors, [])
+
+    def test_one_dictionary_comes_back(self):
+        self.grid.mcomp("dict", "put", "sessions", "ana", "before")
+        take(self.grid)
+        self.grid.mcomp("dict", "put", "sessions", "ana", "behind")
+        self.grid.mcomp("write", "0x1000", "--text", "behind")
+        page = self.open("--write")
+        self.wait_for_snapshots(page, 1)
+        page.run("document.getElementById('line').focus()")
+        page.press("ArrowLeft")
+        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'dict/sessions')", "the region")
+        self.search(page, "dict/sessions")
+        page.wait("[...document.querySelectorAll('#body .do')].at(-1)?.textContent.startsWith('Bring it back')", "the button")
+        page.run("[...document.querySelectorAll('#body .do')].at(-1).click()")
+        page.run("document.querySelector('dialog input').click()")  # no snapshot before
+        page.run("document.querySelector('dialog .danger').click()")
+        page.wait("!document.querySelector('dialog')", "the end of the restore")
+        self.assertEqual(self.grid.mcomp("dict", "get", "sessions", "ana").stdout.strip(), b"before")
+        self.assertEqual(self.grid.mcomp("read", "0x1000", "6").stdout, b"behind")
+        self.assertEqual(page.errors, [])
+
+    def test_a_page_that_may_not_write_restores_nothing(self):
+        take(self.grid)
+        page = self.open()
+        self.wait_for_snapshots(page, 1)
+        page.wait("[...document.querySelectorAll('#body button')].some((one) => one.textContent === 'Restore' && one.disabled)", "the list of snapshots")
+        self.assertTrue(page.run("document.getElementById('take').disabled && document.getElementById('restore').disabled"))
+        self.assertIn("mcomp web --write", page.run("document.getElementById('take').title"))
+
+    def test_locks_with_holders_and_waiters(self):
+        with mcomp.Grid(self.grid.config) as grid, mcomp.Grid(self.grid.config) as other:
+            with grid.lock("billing", name=MARKUP):
+                taker = threading.Thread(target=lambda: other.lock("billing").__exit__(None, None, None))
+                taker.start()
+                page = self.open()
+                self.tab(page, "Data")
+                page.wait("document.querySelector('table[aria-label=Locks] tbody td:last-child')?.textContent === '1'", "the client that waits")
+                self.assertIn(MARKUP, page.run("document.querySelector('table[aria-label=Locks] tbody').textContent"))
+                self.assertEqual(page.run("document.querySelectorAll('img').length"), 0)
+            taker.join()
+            page.wait("document.querySelector('table[aria-label=Locks] tbody').textContent.includes('free')", "the free lock")
+        self.assertEqual(page.errors, [])
+
+    def test_a_node_that_dies_while_it_is_watched(self):
+        page = self.open(width=390, height=844)
+        page.wait(f"{BODY}.includes('2 of 2 up')", "both nodes")
+        self.grid.kill(1)
+        page.wait(f"{BODY}.includes('1 of 2 up')", "the loss")
+        self.assertEqual(page.run(TEXT.format("health")), "▲ 1 node down")
+        self.grid.kill(0)
+        page.wait(f"{BODY}.includes('0 of 2 up')", "the loss of all")
+        self.assertEqual([page.run(TEXT.format(name)) for name in ("health", "live")], ["▲ all nodes down", "▲ Grid down"])
+        page.wait("document.querySelector('.check.bad').textContent.includes('servers: ')", "a finding with its subject")
+        self.grid.restart(0)
+        self.grid.restart(1)
+        page.wait(f"{BODY}.includes('2 of 2 up') && {TEXT.format('live')} === '● Live'", "the nodes again")
+        page.wait("document.querySelector('table[aria-label=Events]').textContent.includes('2 of 2 nodes down')", "the event")
+
+    def test_a_page_outlasts_its_server(self) -> None:
+        page, port = self.enterContext(browser.Browser()), self.enterContext(contextlib.closing(Port()))
+        with Web(self.grid, port=port) as first:
+            page.open(first.address)
+            page.wait(f"{BODY}.includes('2 of 2 up')", "both nodes")
+        page.wait(f"{TEXT.format('problem')}.includes('Shown is what was known at')", "the warning")
+        self.assertEqual([page.run(TEXT.format(name)) for name in ("health", "live")], ["▲ no data", "▲ Not live"])
+        self.assertNotIn("2 of 2 up", page.run(BODY))
+        with Web(self.grid, "--write", port=port) as second:
+            page.open(second.address)  # differs only after #
+            page.wait(f"{TEXT.format('rights')} === 'may write' && {BODY}.includes('2 of 2 up')", "the new server")
+
+    def test_missing_rights_are_named(self) -> None:
+        self.enterContext(unittest.mock.patch.dict(os.environ))
+        self.grid = self.enterContext(Grid(segment_size="4MiB", snapd=True, tls=True, start=False))
+        self.grid.write_config(**{'user "app"': 'read = "3840KiB..4MiB"'})  # the directory of regions
+        self.grid.start()
+        self.grid.start_snapd()
+        self.grid.mcomp("dict", "put", "secret", "ana", "1")
+        page = self.open(environment=self.grid.authorities[self.grid.name].user("app").environment())
+        for text in ("snapshots: not checked", "They cannot be listed", "needs the right monitor"):
+            page.wait(f"{BODY}.includes({text!r})", text)
+        for untrue in ("none yet", "start mcomp-snapd", "0/s"):
+            self.assertNotIn(untrue, page.run(BODY))
+        self.tab(page, "Clients")
+        page.wait(f"{BODY}.includes('monitor = true')", "the missing right")
+        self.tab(page, "Data")
+        self.press(page, "dict/secret")
+        page.wait(f"{BODY}.includes('may not read')", "the missing right")
+        self.assertNotIn("without a structure", page.run(BODY))
+
+    def test_the_clock_and_the_names_of_regions_fit(self) -> None:
+        self.grid.mcomp("region", "create", "a-region-with-a-rather-long-name", "512KiB")
+        page = self.open(width=390, height=844)
+        page.run("window.labels = []; CanvasRenderingContext2D.prototype.fillText = (text) => labels.push(text)")
+        page.wait("labels.some((text) => text.startsWith('a-region'))", "the name on the map")
+        self.search(page, "@-2d")
+        for width in (390, 770, 1000):
+            page.call("Emulation.setDeviceMetricsOverride", width=width, height=844, deviceScaleFactor=1, mobile=False)
+            self.assertTrue(page.run("['#clock', '.time'].map((name) => document.querySelector(name)).every((box) => box.scrollWidth <= box.clientWidth)"))
+
+    def test_a_search_that_fails_says_so_on_a_phone(self):
+        page = self.open(width=390, height=844)
+        for text, why in (("nowhere", "There is no region with nowhere"), ("@25:61", "Write a time as")):
+            self.search(page, text)
+            self.assertIn(why, page.run("document.querySelector('.foot').innerText"))
+        self.search(page, "0x1000")
+        self.assertNotIn("Write a time as", page.run(TEXT.format("hover")))
+
+    def test_without_the_token_there_is_nothing(self):
+        web = self.enterContext(Web(self.grid))
+        page = self.enterContext(browser.Browser())
+        page.open(web.address.partition("#")[0])
+        page.wait(f"{TEXT.format('problem')}.includes('open the address that mcomp web has printed')", "the remedy")
+
+
+if __name__ == "__main__":
+    case.main()

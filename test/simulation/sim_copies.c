@@ -1,7 +1,0 @@
-/* SPDX-License-Identifier: Apache-2.0 */
-#include "simulation/pairs.h"
-
-int main(int argc, char **argv)
-{
-    return pairs_main(argc, argv);
-}

@@ -1,7 +1,0 @@
-/* SPDX-License-Identifier: Apache-2.0 */
-#include "simulation/world.h"
-
-int main(int argc, char **argv)
-{
-    return grid_main(argc, argv, "sim_txn", true, 10000);
-}

@@ -1,0 +1,285 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Entries make rows; both survive as bytes, and nothing else is taken for them. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "core/council/table.h"
+#include "faults/simulation/rng.h"
+
+#define NODES 3u
+
+static struct council_table table_of(uint32_t nodes)
+{
+    struct council_table table;
+    assert_true(table_open(&table, nodes));
+    return table;
+}
+
+/** About node 1, based on its newest row. Reigns and starts are numbers that did not exist before. */
+static bool apply(struct council_table *table, enum council_kind kind, enum council_side side)
+{
+    uint64_t number = table->last + 1;
+    return table_apply(table, &(struct council_entry){kind, 1, side, table->row[1].entry, kind == COUNCIL_START ? number + 100 : 0, number + 1000});
+}
+
+static void assert_row(const struct council_table *table, enum council_side side, bool has_backup, uint64_t reign)
+{
+    const struct council_row *row = &table->row[1];
+    assert_int_equal(row->side, side);
+    assert_int_equal(row->has_backup, has_backup);
+    assert_int_equal(row->reign, reign);
+}
+
+/** Home is the primary, in the reign of entry 1, and the second process its backup. */
+static struct council_table paired(void)
+{
+    struct council_table table = table_of(NODES);
+    assert_true(apply(&table, COUNCIL_START, COUNCIL_HOME));
+    assert_true(apply(&table, COUNCIL_BACKUP, COUNCIL_HOME));
+    assert_row(&table, COUNCIL_HOME, true, 1001);
+    assert_true(table.row[1].had_backup);
+    return table;
+}
+
+static void a_node_begins_alone_at_home(void **state)
+{
+    (void)state;
+    struct council_table table = table_of(NODES);
+    assert_row(&table, COUNCIL_HOME, false, 0);
+    assert_false(apply(&table, COUNCIL_BACKUP, COUNCIL_HOME)); /* it has not started */
+    assert_true(apply(&table, COUNCIL_START, COUNCIL_SECOND));
+    assert_row(&table, COUNCIL_HOME, false, 0);
+    assert_false(apply(&table, COUNCIL_BACKUP, COUNCIL_SECOND));
+    assert_true(apply(&table, COUNCIL_START, COUNCIL_HOME));
+    assert_row(&table, COUNCIL_HOME, false, 1004);
+    assert_int_equal(table.row[1].entry, 4);
+    assert_int_equal(table.row[0].entry, 0);
+    table_close(&table);
+}
+
+static void the_partner_keeps_the_node(void **state)
+{
+    (void)state;
+    static const enum council_kind kinds[] = {COUNCIL_OUT, COUNCIL_START};
+    for (unsigned i = 0; i < 2; i++) {
+        struct council_table table = paired();
+        assert_true(apply(&table, kinds[i], COUNCIL_HOME));
+        assert_row(&table, COUNCIL_SECOND, false, 1003);
+        assert_true(table.row[1].had_backup);
+        table_close(&table);
+        table = paired();
+        assert_true(apply(&table, kinds[i], COUNCIL_SECOND));
+        assert_row(&table, COUNCIL_HOME, false, 1001); /* the same reign */
+        table_close(&table);
+    }
+}
+
+static void a_last_copy_stays(void **state)
+{
+    (void)state;
+    struct council_table table = paired();
+    assert_true(apply(&table, COUNCIL_OUT, COUNCIL_HOME));
+    assert_false(apply(&table, COUNCIL_OUT, COUNCIL_SECOND));
+    assert_false(apply(&table, COUNCIL_OUT, COUNCIL_HOME));
+    assert_false(apply(&table, COUNCIL_SWITCH, COUNCIL_SECOND));
+    assert_row(&table, COUNCIL_SECOND, false, 1003);
+    assert_true(apply(&table, COUNCIL_START, COUNCIL_SECOND));
+    assert_row(&table, COUNCIL_SECOND, false, 1007);
+    table_close(&table);
+}
+
+static void sides_change_in_a_new_reign(void **state)
+{
+    (void)state;
+    struct council_table table = paired();
+    assert_false(apply(&table, COUNCIL_SWITCH, COUNCIL_SECOND)); /* only the primary can wish it */
+    assert_true(apply(&table, COUNCIL_SWITCH, COUNCIL_HOME));
+    assert_row(&table, COUNCIL_SECOND, true, 1004);
+    table_close(&table);
+}
+
+static void an_entry_about_an_older_row_is_void(void **state)
+{
+    (void)state;
+    for (int kind = COUNCIL_OUT; kind <= COUNCIL_FOUND; kind++) {
+        struct council_table table = paired();
+        struct council_entry entry = {(enum council_kind)kind, 1, COUNCIL_HOME, 1, kind == COUNCIL_START ? 7 : 0, 8};
+        struct council_row row = table.row[1];
+        assert_false(table_takes(&table, &entry));
+        assert_false(table_apply(&table, &entry));
+        assert_int_equal(table.row[1].entry, row.entry);
+        assert_int_equal(table.row[1].last, 3); /* the judge sees that it was void */
+        assert_row(&table, COUNCIL_HOME, true, 1001);
+        table_close(&table);
+    }
+}
+
+/** A request from before a restart cannot take effect after it, even if the restart changed nothing else. */
+static void a_start_always_counts_once(void **state)
+{
+    (void)state;
+    struct council_table table = table_of(NODES);
+    assert_true(apply(&table, COUNCIL_START, COUNCIL_HOME));
+    struct council_entry backup = {COUNCIL_BACKUP, 1, COUNCIL_HOME, table.row[1].entry, 0, 5};
+    assert_true(table_takes(&table, &backup));
+    struct council_entry start = {COUNCIL_START, 1, COUNCIL_SECOND, table.row[1].entry, 9, 6};
+    assert_true(table_apply(&table, &start));
+    assert_row(&table, COUNCIL_HOME, false, 1001);
+    assert_false(table_apply(&table, &backup));
+    start.seen = table.row[1].entry;
+    assert_false(table_apply(&table, &start));
+    assert_int_equal(table.row[1].start[COUNCIL_SECOND], 9);
+    table_close(&table);
+}
+
+static void nonsense_is_void(void **state)
+{
+    (void)state;
+    struct council_table table = paired();
+    const struct council_entry nonsense[] = {
+        {COUNCIL_NOTHING, 1, COUNCIL_HOME, 2, 0, 9},     {(enum council_kind)5, 1, COUNCIL_HOME, 2, 0, 9}, {COUNCIL_OUT, NODES, COUNCIL_HOME, 0, 0, 9},
+        {COUNCIL_OUT, 1, (enum council_side)2, 2, 0, 9}, {COUNCIL_OUT, 1, COUNCIL_HOME, 2, 0, 0},          {COUNCIL_START, 1, COUNCIL_HOME, 2, 0, 9},
+        {COUNCIL_OUT, 1, COUNCIL_HOME, 2, 1, 9},         {COUNCIL_OUT, 1, COUNCIL_HOME, 3, 0, 9},
+    };
+    for (unsigned i = 0; i < sizeof nonsense / sizeof *nonsense; i++) {
+        assert_false(table_takes(&table, &nonsense[i]));
+        assert_false(table_apply(&table, &nonsense[i]));
+        assert_row(&table, COUNCIL_HOME, true, 1001);
+        assert_int_equal(table.last, 3 + i); /* but it has a number, for everybody */
+    }
+    table_close(&table);
+}
+
+/* ---- as bytes ---- */
+
+static struct council_entry random_entry(struct rng *rng)
+{
+    enum council_kind kind = (enum council_kind)rng_between(rng, COUNCIL_OUT, COUNCIL_FOUND);
+    return (struct council_entry){
+        .kind = kind,
+        .node = (uint32_t)rng_next(rng),
+        .side = rng_chance(rng, 500) ? COUNCIL_HOME : COUNCIL_SECOND,
+        .seen = rng_next(rng),
+        .start = kind == COUNCIL_START ? rng_next(rng) | 1 : 0,
+        .reign = rng_next(rng) | 1,
+    };
+}
+
+static void entries_survive_as_bytes(void **state)
+{
+    (void)state;
+    struct rng rng = {1};
+    for (unsigned i = 0; i < 10000; i++) {
+        struct council_entry entry = random_entry(&rng), read = {0};
+        uint8_t bytes[COUNCIL_ENTRY_BYTES + 1] = {0}, again[COUNCIL_ENTRY_BYTES];
+        council_entry_put(bytes, &entry);
+        assert_true(council_entry_get(&read, bytes, COUNCIL_ENTRY_BYTES));
+        assert_int_equal(read.kind, entry.kind);
+        assert_int_equal(read.node, entry.node);
+        assert_int_equal(read.side, entry.side);
+        assert_int_equal(read.seen, entry.seen);
+        assert_int_equal(read.start, entry.start);
+        assert_int_equal(read.reign, entry.reign);
+        assert_false(council_entry_get(&read, bytes, COUNCIL_ENTRY_BYTES - 1));
+        assert_false(council_entry_get(&read, bytes, sizeof bytes));
+        bytes[rng_below(&rng, COUNCIL_ENTRY_BYTES)] ^= (uint8_t)(1u << rng_below(&rng, 8));
+        if (council_entry_get(&read, bytes, COUNCIL_ENTRY_BYTES)) { /* then it is another entry, and has no second form */
+            council_entry_put(again, &read);
+            assert_memory_equal(again, bytes, sizeof again);
+        }
+    }
+}
+
+static void assert_same_bytes(const struct council_table *table, const uint8_t *bytes, size_t count)
+{
+    uint8_t *again = malloc(count);
+    assert_non_null(again);
+    assert_int_equal(table_bytes(table), count);
+    table_put(table, again);
+    assert_memory_equal(again, bytes, count);
+    free(again);
+}
+
+/** A long life of a few nodes, most of whose entries count. */
+static struct council_table lived(struct rng *rng)
+{
+    struct council_table table = table_of(NODES);
+    for (unsigned i = rng_below(rng, 60); i > 0; i--) {
+        struct council_entry entry = random_entry(rng);
+        entry.node %= NODES + 1;
+        if (entry.node < NODES && rng_chance(rng, 900))
+            entry.seen = table.row[entry.node].entry;
+        bool takes = table_takes(&table, &entry);
+        assert_int_equal(table_apply(&table, &entry), takes);
+    }
+    return table;
+}
+
+static void tables_survive_as_bytes(void **state)
+{
+    (void)state;
+    struct rng rng = {2};
+    uint8_t bytes[512];
+    for (unsigned i = 0; i < 5000; i++) {
+        struct council_table table = lived(&rng), other = lived(&rng), larger = table_of(NODES + 1);
+        size_t count = table_bytes(&table);
+        assert_true(count <= sizeof bytes);
+        table_put(&table, bytes);
+        assert_false(table_get(&larger, bytes, count));
+        assert_false(table_get(&other, bytes, count - 1));
+        assert_true(table_get(&other, bytes, count));
+        assert_same_bytes(&other, bytes, count);
+        /* Damaged: refused without a trace, or another table that makes sense. */
+        bytes[rng_below(&rng, (uint32_t)count)] ^= (uint8_t)(1u << rng_below(&rng, 8));
+        if (table_get(&other, bytes, count)) {
+            assert_same_bytes(&other, bytes, count);
+        } else {
+            table_put(&table, bytes);
+            assert_same_bytes(&other, bytes, count);
+        }
+        table_close(&table);
+        table_close(&other);
+        table_close(&larger);
+    }
+}
+
+static void random_bytes_are_neither(void **state)
+{
+    (void)state;
+    struct rng rng = {3};
+    struct council_table table = table_of(NODES);
+    uint8_t bytes[512];
+    for (unsigned i = 0; i < 100000; i++) {
+        size_t count = rng_chance(&rng, 500) ? table_bytes(&table) : rng_chance(&rng, 500) ? COUNCIL_ENTRY_BYTES : rng_below(&rng, sizeof bytes);
+        for (size_t j = 0; j < count; j++)
+            bytes[j] = (uint8_t)rng_next(&rng);
+        struct council_entry entry;
+        assert_false(council_entry_get(&entry, bytes, count));
+        assert_false(table_get(&table, bytes, count));
+    }
+    assert_int_equal(table.last, 0);
+    table_close(&table);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_node_begins_alone_at_home),
+        cmocka_unit_test(the_partner_keeps_the_node),
+        cmocka_unit_test(a_last_copy_stays),
+        cmocka_unit_test(sides_change_in_a_new_reign),
+        cmocka_unit_test(an_entry_about_an_older_row_is_void),
+        cmocka_unit_test(a_start_always_counts_once),
+        cmocka_unit_test(nonsense_is_void),
+        cmocka_unit_test(entries_survive_as_bytes),
+        cmocka_unit_test(tables_survive_as_bytes),
+        cmocka_unit_test(random_bytes_are_neither),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,5 @@
+# SPDX-License-Identifier: Apache-2.0
+mcomp_unit_test(snapshot_freeze test_freeze.c LINK mcomp_snapshot)
+mcomp_unit_test(snapshot_round test_round.c LINK mcomp_snapshot)
+mcomp_unit_test(snapshot_leader test_leader.c LINK mcomp_snapshot)
+mcomp_unit_test(snapshot_schedule test_schedule.c LINK mcomp_snapshot)

@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Which entries a full cache drops. The hashes are always the same, so the results are, too. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include <math.h>
+#include <stdio.h>
+
+#include "unit/core/structures/region.h"
+
+#define REGION_BYTES (1u << 20)
+#define VALUE_BYTES 100u
+#define FAVOURITES 100u
+
+static uint64_t now_us = UINT64_C(1800000000000000);
+
+static void put(struct region *region, uint32_t number)
+{
+    static const uint8_t value[VALUE_BYTES];
+    struct dict_step step = {.kind = DICT_PUT, .key = (const uint8_t *)&number, .key_bytes = sizeof number, .value = {DICT_DATA, sizeof value, value}};
+    assert_int_equal(region_do(region, &step, ++now_us), DICT_DONE);
+}
+
+static bool get(const struct region *region, uint32_t number)
+{
+    struct dict_entry entry;
+    return region_get(region, &number, sizeof number, now_us, &entry) == DICT_DONE;
+}
+
+static uint32_t count(const struct region *region, uint32_t from, uint32_t to)
+{
+    struct region quiet = *region;
+    uint32_t found = 0;
+    quiet.reads = NULL;
+    for (uint32_t i = from; i < to; i++)
+        found += get(&quiet, i);
+    return found;
+}
+
+static void open_cache(struct region *region)
+{
+    region_open(region, REGION_BYTES, true);
+    region_note_reads(region);
+}
+
+static void test_keeps_what_is_read(void **state)
+{
+    (void)state;
+    struct region region;
+    open_cache(&region);
+    for (uint32_t i = 0; i < FAVOURITES; i++)
+        put(&region, i);
+    for (uint32_t i = 0; i < 100000; i++) { /* many times what the cache holds */
+        put(&region, FAVOURITES + i);
+        assert_true(get(&region, i % FAVOURITES));
+    }
+    assert_true(region.rooms > 100);
+    region_close(&region);
+}
+
+/** What was read gives way to what is read now. */
+static void test_forgets_what_was_read(void **state)
+{
+    (void)state;
+    struct region region;
+    open_cache(&region);
+    for (uint32_t i = 0; i < FAVOURITES; i++) {
+        put(&region, i);
+        assert_true(get(&region, i));
+    }
+    for (uint32_t i = 0; i < 50000; i++) {
+        put(&region, FAVOURITES + i);
+        assert_true(get(&region, FAVOURITES + i / 2 * 2)); /* every second one */
+    }
+    assert_int_equal(count(&region, 0, FAVOURITES), 0);
+    region_close(&region);
+}
+
+static void test_drops_the_oldest_if_none_is_read(void **state)
+{
+    (void)state;
+    struct region region;
+    open_cache(&region);
+    for (uint32_t i = 0; i < 50000; i++)
+        put(&region, i);
+    assert_int_equal(count(&region, 49000, 50000), 1000);
+    assert_int_equal(count(&region, 0, 40000), 0);
+    region_close(&region);
+}
+
+/** A new value makes an entry new. */
+static void test_keeps_what_is_put_again(void **state)
+{
+    (void)state;
+    struct region region;
+    open_cache(&region);
+    for (uint32_t i = 0; i < 50000; i++) {
+        put(&region, i % 10 == 0 ? i / 10 % FAVOURITES : FAVOURITES + i);
+        put(&region, FAVOURITES + i);
+    }
+    assert_int_equal(count(&region, 0, FAVOURITES), FAVOURITES);
+    region_close(&region);
+}
+
+/* ---- hit ratios ---- */
+
+#define KEYS 50000u
+#define READS 300000u
+
+static uint64_t random_state;
+
+static double any(void)
+{
+    random_state = random_state * 6364136223846793005u + 1442695040888963407u;
+    return (double)(random_state >> 11) / (double)(UINT64_C(1) << 53);
+}
+
+/** Programs read keys, the k-th most popular one 1/k times as often as the first, and put what is missing. Returns which part is found. */
+static double play(struct region *region, double scans)
+{
+    uint32_t hits = 0, scanned = KEYS;
+    random_state = 1;
+    for (uint32_t i = 0; i < READS; i++) {
+        uint32_t key = any() < scans ? scanned++ : (uint32_t)pow(KEYS, any());
+        bool found = get(region, key);
+        hits += found;
+        if (!found)
+            put(region, key);
+    }
+    return (double)hits / READS;
+}
+
+static void check_ratios(double scans, double gain)
+{
+    struct region region;
+    region_open(&region, REGION_BYTES, true);
+    double oldest_dropped = play(&region, scans);
+    region_close(&region);
+    open_cache(&region);
+    double with_reads = play(&region, scans);
+    region_close(&region);
+    if (with_reads < oldest_dropped + gain)
+        fail_msg("%.3f are found, and %.3f if only the age counts", with_reads, oldest_dropped);
+}
+
+static void test_hit_ratio(void **state)
+{
+    (void)state;
+    check_ratios(0, 0.06);
+    check_ratios(0.3, 0.06);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_keeps_what_is_read), cmocka_unit_test(test_forgets_what_was_read),
+                                       cmocka_unit_test(test_drops_the_oldest_if_none_is_read), cmocka_unit_test(test_keeps_what_is_put_again),
+                                       cmocka_unit_test(test_hit_ratio)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Pieces of long values among other entries: found while they are needed, spread evenly, left out when they are not. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "region.h"
+#include "faults/simulation/rng.h"
+
+#define REGION_BYTES (4u << 20)
+#define NOW_US UINT64_C(1700000000000000)
+#define VALUES 24u
+#define STEPS 3000u
+
+static struct region region;
+
+static int open_region(void **state)
+{
+    (void)state;
+    region_open(&region, REGION_BYTES, false);
+    return 0;
+}
+
+static int close_region(void **state)
+{
+    (void)state;
+    region_close(&region);
+    return 0;
+}
+
+/* They are random numbers elsewhere. */
+static uint64_t id_of(uint64_t number)
+{
+    return number * UINT64_C(0x9f3456789abcdef1);
+}
+
+static enum dict_says do_piece(enum dict_step_kind kind, uint64_t id, uint32_t number, uint32_t bytes, uint64_t now_us)
+{
+    uint8_t data[DICT_PIECE_BYTES];
+    const struct dict_piece piece = {.id = id, .number = number};
+    memset(data, (int)(id + number), bytes);
+    struct dict_step step = {.kind = kind, .key = (const uint8_t *)&piece, .key_bytes = sizeof piece, .value = {DICT_DATA, bytes, data}, .is_piece = true};
+    return region_do(&region, &step, now_us);
+}
+
+static bool has_piece(uint64_t id, uint32_t number, uint32_t bytes)
+{
+    const struct dict_piece piece = {.id = id, .number = number};
+    uint64_t hash = dict_piece_hash(&region.dict, &piece);
+    struct dict_value value;
+    enum dict_says says = dict_get_piece(region_block(&region, region_find(&region, hash)), hash, &piece, &value);
+    if (says == DICT_REFUSED)
+        return false;
+    assert_int_equal(says, DICT_DONE);
+    assert_int_equal(value.bytes, bytes);
+    for (uint32_t i = 0; i < bytes; i++)
+        assert_int_equal(value.data[i], (uint8_t)(id + number));
+    return true;
+}
+
+static uint32_t count_entries(void)
+{
+    uint32_t entries = 0;
+    for (uint32_t block = 0; block < region.dict.used; block++) {
+        struct dict_counts counts;
+        assert_true(dict_count(region_block(&region, block), &counts));
+        entries += counts.entries;
+    }
+    return entries;
+}
+
+static void test_pieces_are_spread_evenly(void **state)
+{
+    uint32_t count[REGION_BYTES / DICT_BLOCK_BYTES] = {0}, pieces = dict_piece_count(DICT_LONG_BYTES_MAX), used = region.dict.used;
+    (void)state;
+    for (uint64_t id = 1; id < 100; id++) {
+        memset(count, 0, sizeof count);
+        for (uint32_t i = 0; i < pieces; i++)
+            count[region_find(&region, dict_piece_hash(&region.dict, &(struct dict_piece){.id = id_of(id), .number = i}))]++;
+        for (uint32_t block = 0; block < used; block++)
+            assert_in_range(count[block], pieces / used - 3, pieces / used + 4);
+    }
+}
+
+/* The same bytes as a key and as the key of a piece are two entries. */
+static void test_a_key_like_that_of_a_piece(void **state)
+{
+    const struct dict_piece piece = {.id = 7};
+    struct dict_entry entry;
+    struct dict_step step = {.kind = DICT_PUT, .key = (const uint8_t *)&piece, .key_bytes = sizeof piece, .value = {DICT_TEXT, 2, (const uint8_t *)"hi"}};
+    (void)state;
+    assert_int_equal(do_piece(DICT_PUT, 7, 0, 100, NOW_US), DICT_DONE);
+    assert_int_equal(region_get(&region, &piece, sizeof piece, NOW_US, &entry), DICT_REFUSED);
+    assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
+    assert_int_equal(region_get(&region, &piece, sizeof piece, NOW_US, &entry), DICT_DONE);
+    assert_true(has_piece(7, 0, 100));
+    assert_int_equal(count_entries(), 1);
+}
+
+static int compare_ids(const void *a, const void *b)
+{
+    uint64_t one = *(const uint64_t *)a, other = *(const uint64_t *)b;
+    return one < other ? -1 : one > other;
+}
+
+/* Values come and go, and those that go leave their pieces behind: they make room when that is needed, and no other piece is ever lost. */
+static void test_left_pieces_make_room(void **state)
+{
+    struct rng rng = {1};
+    uint32_t bytes[VALUES] = {0};
+    uint64_t id[VALUES] = {0}, *gone = calloc(STEPS, sizeof *gone), stored = 0;
+    (void)state;
+    assert_non_null(gone);
+    region.gone = gone;
+    for (uint32_t step = 1; step < STEPS; step++) {
+        uint32_t which = rng_below(&rng, VALUES), pieces;
+        if (bytes[which])
+            gone[region.gone_count++] = id[which];
+        qsort(gone, region.gone_count, sizeof *gone, compare_ids);
+        id[which] = id_of(step);
+        bytes[which] = 1 + rng_below(&rng, 100000);
+        pieces = dict_piece_count(bytes[which]);
+        for (uint32_t i = 0; i < pieces; i++)
+            assert_int_equal(do_piece(DICT_PUT, id[which], i, dict_piece_bytes(bytes[which], i), NOW_US + step), DICT_DONE);
+        stored += bytes[which];
+        which = rng_below(&rng, VALUES);
+        for (uint32_t i = 0; bytes[which] && i < dict_piece_count(bytes[which]); i++)
+            assert_true(has_piece(id[which], i, dict_piece_bytes(bytes[which], i)));
+    }
+    assert_true(stored > 10 * REGION_BYTES);
+    assert_int_equal(count_entries(), 0);
+    free(gone);
+}
+
+/* It is told instead, so that its entry can be dropped first. */
+static void test_a_cache_drops_no_needed_piece(void **state)
+{
+    uint32_t stored = 0;
+    (void)state;
+    region_close(&region);
+    region_open(&region, 1u << 20, true);
+    while (do_piece(DICT_PUT, 1, stored, DICT_PIECE_BYTES, NOW_US + stored) == DICT_DONE)
+        stored++;
+    assert_true(stored > 100 && region.room->needed_count > 0);
+    assert_int_equal(region.room->needed[0].id, 1);
+    for (uint32_t i = 0; i < stored; i++)
+        assert_true(has_piece(1, i, DICT_PIECE_BYTES));
+}
+
+static bool is_two(uint64_t id)
+{
+    return id == 2;
+}
+
+/* Otherwise a long value could push out its own pieces while it is stored. */
+static void test_a_cache_drops_no_piece_that_is_held(void **state)
+{
+    uint32_t stored = 0;
+    (void)state;
+    region_close(&region);
+    region_open(&region, 1u << 20, true);
+    region.is_held = is_two;
+    for (uint32_t i = 0; i < 50; i++)
+        assert_int_equal(do_piece(DICT_PUT, 2, i, DICT_PIECE_BYTES, NOW_US + i), DICT_DONE);
+    while (do_piece(DICT_PUT, 1, stored, DICT_PIECE_BYTES, NOW_US + 50 + stored) == DICT_DONE)
+        stored++;
+    assert_true(stored > 50 && region.room->needed_count > 0);
+    for (uint32_t i = 0; i < region.room->needed_count; i++)
+        assert_int_equal(region.room->needed[i].id, 1);
+}
+
+static void test_the_entry_of_a_value(void **state)
+{
+    const struct dict_long named = {.id = 5, .bytes = 5000};
+    uint8_t key[] = "ana";
+    struct dict_step step = {.kind = DICT_PUT, .key = key, .key_bytes = 3, .value = {(enum dict_type)(DICT_TEXT | DICT_LONG), sizeof named,
+                                                                                      (const uint8_t *)&named}, .expire_ms = 1000};
+    struct dict_change change;
+    uint64_t end_ms;
+    (void)state;
+    assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
+    const uint8_t *block = region_block(&region, region_find(&region, step.hash));
+    struct dict_piece piece = {.id = 5, .owner = step.hash};
+    assert_int_equal(dict_find_owner(block, &piece, &end_ms), DICT_DONE);
+    assert_int_equal(end_ms, NOW_US / 1000 + 1000);
+    piece.id = 6;
+    assert_int_equal(dict_find_owner(block, &piece, &end_ms), DICT_REFUSED);
+    assert_int_equal(dict_drop_owner(block, &piece, NOW_US / 1000, &change), DICT_REFUSED);
+    step.value = (struct dict_value){DICT_TEXT, 1, key};
+    assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
+    assert_int_equal(region.answer.gone.id, 5);
+    assert_int_equal(region.answer.gone.bytes, 5000);
+    assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
+    assert_int_equal(region.answer.gone.id, 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(test_pieces_are_spread_evenly, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_a_key_like_that_of_a_piece, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_left_pieces_make_room, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_a_cache_drops_no_needed_piece, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_a_cache_drops_no_piece_that_is_held, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_the_entry_of_a_value, open_region, close_region),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

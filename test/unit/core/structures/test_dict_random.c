@@ -1,0 +1,191 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Random steps from a seed, against a plain array of values: a dictionary has exactly what the array has; a cache may have less, but only once it was full.
+ *  Versions of a key never come again. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "region.h"
+#include "faults/simulation/rng.h"
+
+#define SEEDS 40u
+#define STEPS 20000u
+#define KEYS 4096u
+#define REGION_BYTES (1u << 20)
+#define FULL_BYTES (REGION_BYTES / 4 * 3) /* of entries, before the dictionary may refuse one */
+
+struct value {
+    bool there;
+    enum dict_type type;
+    uint32_t bytes;
+    uint8_t fill;     /* of DATA; numbers are in `number` */
+    int64_t number;
+    uint64_t end_ms;
+    uint64_t version; /* the last one, also when it was removed */
+};
+
+struct play {
+    struct region region;
+    struct rng rng;
+    struct value value[KEYS];
+    uint64_t now_us;
+    bool cache;
+    uint32_t refused;
+};
+
+static void fail_at(uint64_t seed, const char *what)
+{
+    (void)fprintf(stderr, "seed %" PRIu64 ": %s\n", seed, what);
+    abort();
+}
+
+#define CHECK(condition) ((condition) ? (void)0 : fail_at(seed, #condition))
+
+/** Long and short ones, so that entries of all sizes meet. */
+static uint32_t make_key(uint32_t number, uint8_t key[DICT_KEY_BYTES_MAX])
+{
+    uint32_t bytes = number % 64 == 0 ? DICT_KEY_BYTES_MAX : 4 + number % 30;
+    memset(key, (int)(number % 251), bytes);
+    memcpy(key, &number, sizeof number);
+    return bytes;
+}
+
+static bool is_there(const struct play *play, const struct value *value)
+{
+    return value->there && (!value->end_ms || value->end_ms > play->now_us / 1000);
+}
+
+static bool is_same(const struct value *value, const struct dict_value *found)
+{
+    if (found->type != value->type || found->bytes != value->bytes)
+        return false;
+    if (value->type == DICT_INTEGER)
+        return memcmp(found->data, &value->number, sizeof value->number) == 0;
+    for (uint32_t i = 0; i < found->bytes; i++)
+        if (found->data[i] != value->fill)
+            return false;
+    return true;
+}
+
+static void look(struct play *play, uint64_t seed, uint32_t number)
+{
+    uint8_t key[DICT_KEY_BYTES_MAX];
+    struct value *value = &play->value[number];
+    struct dict_entry entry;
+    enum dict_says says = region_get(&play->region, key, make_key(number, key), play->now_us, &entry);
+    CHECK(says == DICT_DONE || says == DICT_REFUSED);
+    if (says == DICT_REFUSED && play->cache && play->region.rooms > 0)
+        value->there = false;
+    CHECK((says == DICT_DONE) == is_there(play, value));
+    CHECK(says != DICT_DONE || (is_same(value, &entry.value) && entry.version == value->version && entry.end_ms == value->end_ms));
+}
+
+static void change(struct play *play, uint64_t seed, uint32_t number, uint32_t long_values)
+{
+    static uint8_t data[DICT_VALUE_BYTES_MAX];
+    uint8_t key[DICT_KEY_BYTES_MAX];
+    struct rng *rng = &play->rng;
+    struct value *value = &play->value[number];
+    int64_t delta = (int64_t)rng_below(rng, 1000) - 500;
+    look(play, seed, number); /* so that the model knows what the cache has dropped */
+    bool there = is_there(play, value);
+    struct dict_step step = {.kind = DICT_PUT + rng_below(rng, 3), .key = key, .key_bytes = make_key(number, key)};
+    step.expire_ms = rng_chance(rng, 200) ? 1 + rng_below(rng, 5000) : 0;
+    struct value next = {.there = true, .type = DICT_DATA, .bytes = rng_below(rng, rng_chance(rng, long_values) ? DICT_VALUE_BYTES_MAX + 1 : 200),
+                         .fill = (uint8_t)rng_next(rng), .end_ms = step.expire_ms ? play->now_us / 1000 + step.expire_ms : 0};
+    if (step.kind == DICT_PUT) {
+        memset(data, next.fill, next.bytes);
+        step.value = (struct dict_value){DICT_DATA, next.bytes, data};
+    } else if (step.kind == DICT_ADD) {
+        step.value = (struct dict_value){DICT_INTEGER, sizeof delta, (const uint8_t *)&delta};
+        next = (struct value){.there = true, .type = DICT_INTEGER, .bytes = sizeof delta, .number = delta, .end_ms = next.end_ms};
+    } else {
+        next = (struct value){0};
+    }
+    uint32_t rooms = play->region.rooms;
+    enum dict_says says = region_do(&play->region, &step, play->now_us);
+    if (says == DICT_REFUSED) {
+        enum dict_refusal refusal = play->region.change.refusal;
+        CHECK(refusal == DICT_FULL ? !play->cache : refusal == DICT_TYPE && step.kind == DICT_ADD && there && value->type != DICT_INTEGER);
+        play->refused += refusal == DICT_FULL;
+        return;
+    }
+    there &= !(play->cache && play->region.rooms > rooms && !play->region.answer.found); /* the cache has dropped it to make room */
+    CHECK(says == DICT_DONE && play->region.answer.found == there);
+    if (step.kind == DICT_ADD && there) {
+        next.number += value->number;
+        next.end_ms = value->end_ms;
+    }
+    next.version = next.there ? play->region.answer.version : value->version;
+    CHECK(!next.there || next.version > value->version);
+    CHECK(step.kind != DICT_ADD || memcmp(play->region.value, &next.number, sizeof next.number) == 0);
+    *value = next;
+}
+
+struct counting {
+    struct play *play;
+    uint64_t seed;
+    uint32_t block, entries;
+    uint64_t bytes;
+};
+
+static void count(void *arg, uint64_t hash, const struct dict_entry *entry)
+{
+    struct counting *counting = arg;
+    uint64_t seed = counting->seed;
+    uint32_t number;
+    memcpy(&number, entry->key, sizeof number);
+    CHECK(number < KEYS && is_there(counting->play, &counting->play->value[number]));
+    CHECK(region_find(&counting->play->region, hash) == counting->block);
+    counting->entries++;
+    counting->bytes += DICT_ENTRY_HEAD_BYTES + entry->key_bytes + entry->value.bytes;
+}
+
+/** Each key is in the dictionary exactly once. Returns the bytes of all. */
+static uint64_t look_at_all(struct play *play, uint64_t seed)
+{
+    struct counting counting = {.play = play, .seed = seed};
+    uint32_t there = 0;
+    for (uint32_t i = 0; i < KEYS; i++) {
+        look(play, seed, i);
+        there += is_there(play, &play->value[i]);
+    }
+    for (; counting.block < play->region.dict.used; counting.block++)
+        CHECK(dict_each(&play->region.dict, region_block(&play->region, counting.block), play->now_us / 1000, count, &counting) == DICT_DONE);
+    CHECK(counting.entries == there);
+    return counting.bytes;
+}
+
+static void run(uint64_t seed, bool cache)
+{
+    struct play *play = calloc(1, sizeof *play);
+    MC_ASSERT(play);
+    play->rng = (struct rng){seed};
+    play->cache = cache;
+    play->now_us = UINT64_C(1700000000000000);
+    region_open(&play->region, REGION_BYTES, cache);
+    uint32_t long_values = rng_below(&play->rng, 300), keys = 64u << rng_below(&play->rng, 7);
+    for (uint32_t i = 0; i < STEPS; i++) {
+        play->now_us += rng_chance(&play->rng, 900) ? rng_below(&play->rng, 3000) : 0; /* sometimes two steps in one microsecond */
+        uint32_t refused = play->refused;
+        change(play, seed, rng_below(&play->rng, keys), long_values);
+        if (play->refused > refused && refused == 0)
+            CHECK(look_at_all(play, seed) >= FULL_BYTES);
+    }
+    (void)look_at_all(play, seed);
+    region_close(&play->region);
+    free(play);
+}
+
+int main(int count_of_arguments, char **argument)
+{
+    if (count_of_arguments > 1) {
+        run(strtoull(argument[1], NULL, 10), false);
+        run(strtoull(argument[1], NULL, 10), true);
+        return 0;
+    }
+    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+        run(seed, false);
+        run(seed, true);
+    }
+    return 0;
+}

@@ -1,0 +1,289 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Random steps on a queue of jobs, compared with a list; and a queue with random damage. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "base/le.h"
+#include "region.h"
+#include "faults/simulation/rng.h"
+#include "core/structures/jobs.h"
+
+#define REGION_BYTES (UINT64_C(16) << 20) /* never full */
+#define BEGIN_US UINT64_C(1700000000000000)
+#define ATTEMPTS 3u
+#define JOBS_MAX 12000u
+#define STEPS 30000u
+
+/** What the test knows of a job. */
+struct known {
+    uint64_t token, due_us;
+    uint32_t attempts, value;
+    enum job_phase phase; /* 0: it is done */
+};
+
+struct queue {
+    struct region region;
+    struct known job[JOBS_MAX];
+    uint64_t last, now_us, started_us;
+    struct jobs_change change;
+    uint32_t refused;
+};
+
+static struct queue queue;
+
+static void open_queue(void)
+{
+    queue = (struct queue){.now_us = BEGIN_US, .started_us = BEGIN_US};
+    queue.region = (struct region){.bytes = calloc(1, REGION_BYTES), .length = REGION_BYTES, .room = malloc(sizeof *queue.region.room)};
+    assert_true(queue.region.bytes && queue.region.room && dict_make_queue_head(queue.region.bytes, REGION_BYTES, 0, 7, ATTEMPTS));
+    region_reload(&queue.region);
+}
+
+static uint8_t *due_word(uint32_t block)
+{
+    return queue.region.bytes + dict_due_at(&queue.region.dict, block);
+}
+
+static void make_room(uint32_t block, uint64_t number, uint32_t bytes)
+{
+    uint8_t key[JOBS_KEY_BYTES];
+    struct dict *dict = &queue.region.dict;
+    jobs_key(number, key);
+    const struct dict_step step = {.hash = dict_hash(dict, key, sizeof key), .key_bytes = sizeof key, .value.bytes = bytes + 16};
+    uint32_t to = dict_other_block(dict, block, step.hash, region_look, &queue.region);
+    uint64_t here_us = le64_get(due_word(block));
+    assert_int_equal(region_make_room(&queue.region, block, &step, queue.now_us), DICT_DONE);
+    if (queue.region.room->to_bytes > 0 && here_us && (le64_get(due_word(to)) == 0 || here_us < le64_get(due_word(to))))
+        le64_put(due_word(to), here_us);
+}
+
+static uint32_t earliest_block(void)
+{
+    uint32_t best = 0;
+    for (uint32_t i = 1; i < queue.region.dict.used; i++)
+        if (le64_get(due_word(i)) && (!le64_get(due_word(best)) || le64_get(due_word(i)) < le64_get(due_word(best))))
+            best = i;
+    return best;
+}
+
+static struct jobs_view look(uint32_t block)
+{
+    struct jobs_view view = {.dict = &queue.region.dict, .block = region_block(&queue.region, block), .due_us = le64_get(due_word(block)),
+                             .now_us = queue.now_us, .started_us = queue.started_us};
+    memcpy(&view.head, queue.region.bytes + JOBS_HEAD_AT, sizeof view.head);
+    return view;
+}
+
+static void store(uint32_t block)
+{
+    for (uint32_t i = 0; i < queue.change.block.store_count; i++) {
+        const struct dict_store *one = &queue.change.block.store[i];
+        memcpy(region_block(&queue.region, block) + one->at, one->data, one->bytes);
+    }
+    le64_put(due_word(block), queue.change.due_us);
+    if (queue.change.has_head)
+        memcpy(queue.region.bytes + JOBS_HEAD_AT, &queue.change.head, sizeof queue.change.head);
+}
+
+/** Carry a step out as a node does it. */
+static enum dict_says step(const struct job_step *step)
+{
+    for (;;) {
+        uint64_t number = step->kind == JOB_PUT ? queue.last + 1 : step->number;
+        uint8_t key[JOBS_KEY_BYTES];
+        jobs_key(number, key);
+        uint32_t block = step->kind == JOB_TAKE ? earliest_block() : region_find(&queue.region, dict_hash(&queue.region.dict, key, sizeof key));
+        struct jobs_view view = look(block);
+        if (step->kind == JOB_TAKE && (view.due_us == 0 || view.due_us > queue.now_us))
+            return DICT_REFUSED;
+        enum dict_says says = jobs_do(&view, step, &queue.change);
+        if (says == DICT_TIDY)
+            assert_int_equal(jobs_tidy(&view, &queue.change), DICT_DONE);
+        if (says == DICT_DONE || says == DICT_TIDY)
+            store(block);
+        else if (says == DICT_NO_ROOM)
+            make_room(block, number, step->value.bytes);
+        if (says != DICT_TIDY && says != DICT_NO_ROOM)
+            return says;
+    }
+}
+
+static struct known *any_job(struct rng *rng, uint64_t *number)
+{
+    uint32_t last = (uint32_t)queue.last;
+    *number = rng_below(rng, 4) ? last - rng_below(rng, last < 50 ? last : 50) : 1 + rng_below(rng, last);
+    return &queue.job[*number];
+}
+
+/** The job that has to be next. 0: none. A job that was taken as often as allowed fails instead. */
+static uint64_t next_job(void)
+{
+    for (;;) {
+        uint64_t next = 0;
+        for (uint64_t i = 1; i <= queue.last; i++) {
+            const struct known *job = &queue.job[i];
+            bool is_ready = (job->phase == JOB_WAITING || job->phase == JOB_TAKEN) && job->due_us <= queue.now_us;
+            next = is_ready && (!next || job->due_us < queue.job[next].due_us) ? i : next;
+        }
+        if (!next || queue.job[next].attempts < ATTEMPTS)
+            return next;
+        queue.job[next].phase = JOB_FAILED;
+        queue.job[next].token = 0; /* it is not known */
+    }
+}
+
+static void do_put(struct rng *rng)
+{
+    static const uint8_t zeros[DICT_VALUE_BYTES_MAX];
+    uint32_t bytes = rng_below(rng, rng_below(rng, 50) ? 200 : DICT_VALUE_BYTES_MAX + 1);
+    const struct job_step put = {.kind = JOB_PUT, .after_ms = rng_below(rng, 3) ? 0 : rng_below(rng, 1000), .value = {DICT_DATA, bytes, zeros}};
+    assert_int_equal(step(&put), DICT_DONE);
+    assert_int_equal(queue.change.job.number, ++queue.last);
+    queue.job[queue.last] = (struct known){.due_us = queue.now_us + put.after_ms * 1000, .phase = JOB_WAITING, .value = bytes};
+}
+
+static void do_take(struct rng *rng)
+{
+    const struct job_step take = {.kind = JOB_TAKE, .after_ms = 1000 + rng_below(rng, 3000)};
+    uint64_t next = next_job();
+    assert_int_equal(step(&take), next ? DICT_DONE : DICT_REFUSED);
+    if (!next)
+        return;
+    const struct job *found = &queue.change.job;
+    struct known *job = &queue.job[found->number];
+    assert_true(found->number == next || job->due_us == queue.job[next].due_us); /* in different blocks */
+    assert_int_equal(found->attempts, ++job->attempts);
+    assert_int_equal(found->value.bytes, job->value);
+    assert_true(found->token != job->token);
+    job->token = found->token;
+    job->phase = JOB_TAKEN;
+    job->due_us = queue.now_us + take.after_ms * 1000;
+}
+
+static void do_change(struct rng *rng)
+{
+    uint64_t number;
+    struct known *job = any_job(rng, &number);
+    struct job_step change = {.kind = (enum job_step_kind)(JOB_KEEP + rng_below(rng, 3)), .number = number, .token = job->token,
+                              .after_ms = 1000 + rng_below(rng, 1000), .unused = rng_below(rng, 2)};
+    bool is_right = job->token != 0 && job->phase == JOB_TAKEN;
+    if (rng_below(rng, 8) == 0) {
+        change.token--; /* an older one */
+        is_right = false;
+    }
+    enum dict_says says = step(&change);
+    if (!is_right) {
+        assert_int_equal(says, DICT_REFUSED);
+        assert_int_equal(queue.change.block.refusal, DICT_JOB_LOST);
+        queue.refused++;
+        return;
+    }
+    assert_int_equal(says, DICT_DONE);
+    job->due_us = queue.now_us + change.after_ms * 1000;
+    if (change.kind == JOB_DONE) {
+        job->phase = (enum job_phase)0;
+    } else if (change.kind == JOB_RETRY) {
+        job->attempts -= change.unused;
+        job->phase = job->attempts >= ATTEMPTS ? JOB_FAILED : JOB_WAITING;
+        job->token = 0;
+    }
+}
+
+static void test_as_a_list(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= 3; seed++) {
+        struct rng rng = {seed};
+        open_queue();
+        do_put(&rng);
+        for (uint32_t i = 0; i < STEPS && queue.last < JOBS_MAX - 1; i++) {
+            uint32_t what = rng_below(&rng, 10);
+            queue.now_us += 1 + rng_below(&rng, 2000);
+            if (what < 3)
+                do_put(&rng);
+            else if (what < 6)
+                do_take(&rng);
+            else
+                do_change(&rng);
+        }
+        assert_true(queue.refused > 100 && queue.region.rooms > 10);
+        region_close(&queue.region);
+    }
+}
+
+static void test_a_clock_that_goes_back(void **state)
+{
+    const struct job_step put = {.kind = JOB_PUT, .value = {DICT_DATA, 0, NULL}}, take = {.kind = JOB_TAKE, .after_ms = 1000};
+    (void)state;
+    open_queue();
+    for (uint64_t i = 1; i <= 3; i++) {
+        assert_int_equal(step(&put), DICT_DONE);
+        queue.last = i;
+        queue.now_us -= 1000000;
+    }
+    queue.now_us = BEGIN_US + 2; /* the region's own clock is there */
+    for (uint64_t i = 1; i <= 3; i++) {
+        assert_int_equal(step(&take), DICT_DONE);
+        assert_int_equal(queue.change.job.number, i);
+    }
+    region_close(&queue.region);
+}
+
+static void test_leases_hold_after_a_start(void **state)
+{
+    const struct job_step put = {.kind = JOB_PUT, .value = {DICT_DATA, 0, NULL}}, take = {.kind = JOB_TAKE, .after_ms = 1000};
+    (void)state;
+    open_queue();
+    assert_int_equal(step(&put), DICT_DONE);
+    queue.now_us++;
+    assert_int_equal(step(&take), DICT_DONE);
+    queue.started_us = queue.now_us += 60000000; /* the node was down for a minute */
+    assert_int_equal(step(&take), DICT_REFUSED);
+    queue.now_us += JOBS_GRACE_US - 1;
+    assert_int_equal(step(&take), DICT_REFUSED);
+    queue.now_us++;
+    assert_int_equal(step(&take), DICT_DONE);
+    assert_int_equal(queue.change.job.attempts, 2);
+    region_close(&queue.region);
+}
+
+/** Whatever the bytes are: each function ends, and reads nothing outside. The address sanitizer sees that. */
+static void test_damage(void **state)
+{
+    (void)state;
+    struct rng rng = {5};
+    uint8_t *block = malloc(DICT_BLOCK_BYTES);
+    assert_non_null(block);
+    open_queue();
+    for (uint32_t i = 0; i < 300; i++) {
+        queue.now_us++;
+        do_put(&rng);
+    }
+    for (uint32_t round = 0; round < 20000; round++) {
+        struct jobs_view view = look(0);
+        memcpy(block, region_block(&queue.region, 0), DICT_BLOCK_BYTES);
+        for (uint32_t i = rng_below(&rng, 8); i > 0; i--)
+            block[rng_below(&rng, rng_below(&rng, 2) ? 8192 : DICT_BLOCK_BYTES)] = (uint8_t)rng_below(&rng, 256);
+        view.block = block;
+        view.now_us += rng_below(&rng, 2) * UINT64_C(10000000);
+        const struct job_step any = {.kind = (enum job_step_kind)(JOB_PUT + rng_below(&rng, 5)), .number = 1 + rng_below(&rng, 300),
+                                     .value = {DICT_DATA, 0, NULL}};
+        enum dict_says says = jobs_do(&view, &any, &queue.change);
+        says = says == DICT_TIDY ? jobs_tidy(&view, &queue.change) : says;
+        for (uint32_t i = 0; says == DICT_DONE && i < queue.change.block.store_count; i++)
+            assert_true(queue.change.block.store[i].at + queue.change.block.store[i].bytes <= DICT_BLOCK_BYTES);
+    }
+    free(block);
+    region_close(&queue.region);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_as_a_list), cmocka_unit_test(test_a_clock_that_goes_back),
+                                       cmocka_unit_test(test_leases_hold_after_a_start), cmocka_unit_test(test_damage)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The strict limiter, compared with a list of all calls that were allowed. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "region.h"
+#include "faults/simulation/rng.h"
+
+#define NOW_US UINT64_C(1700000000000000)
+#define SECOND_US UINT64_C(1000000)
+#define PERIOD_MS 60000u
+#define PERIOD_US (PERIOD_MS * UINT64_C(1000))
+#define CALLS 6000u
+
+static struct region region;
+
+static int open_region(void **state)
+{
+    (void)state;
+    region_open(&region, 512u << 10, false);
+    return 0;
+}
+
+static int close_region(void **state)
+{
+    (void)state;
+    region_close(&region);
+    return 0;
+}
+
+static enum dict_says do_allow(enum dict_step_kind kind, uint32_t count, uint32_t limit, uint64_t now_us)
+{
+    struct dict_step step = {.kind = kind, .key = (const uint8_t *)"ana", .key_bytes = 3, .count = count, .limit = limit, .period_ms = PERIOD_MS};
+    return region_do(&region, &step, now_us);
+}
+
+static bool allow(enum dict_step_kind kind, uint32_t count, uint32_t limit, uint64_t now_us)
+{
+    assert_int_equal(do_allow(kind, count, limit, now_us), DICT_DONE);
+    return region.answer.allowed;
+}
+
+static void counts_leave_the_window_one_period_later(void **state)
+{
+    (void)state;
+    assert_true(allow(DICT_ALLOW_STRICT, 4, 10, NOW_US));
+    assert_int_equal(region.answer.left, 6);
+    assert_true(allow(DICT_ALLOW_STRICT, 6, 10, NOW_US + 20 * SECOND_US));
+    assert_false(allow(DICT_ALLOW_STRICT, 4, 10, NOW_US + 50 * SECOND_US + 1));
+    assert_int_equal(region.answer.retry_ms, 10000);
+    assert_false(allow(DICT_ALLOW_STRICT, 5, 10, NOW_US + 50 * SECOND_US + 1));
+    assert_int_equal(region.answer.retry_ms, 30000);
+    assert_false(allow(DICT_ALLOW_STRICT, 1, 10, NOW_US + PERIOD_US));
+    assert_false(allow(DICT_ALLOW_STRICT, 5, 10, NOW_US + PERIOD_US + 1));
+    assert_int_equal(region.answer.left, 4);
+    assert_true(allow(DICT_ALLOW_STRICT, 4, 10, NOW_US + PERIOD_US + 1));
+    struct dict_entry entry;
+    assert_int_equal(region_get(&region, "ana", 3, NOW_US + 3 * PERIOD_US, &entry), DICT_REFUSED);
+}
+
+static void the_largest_limit_does_not_overflow(void **state)
+{
+    (void)state;
+    assert_true(allow(DICT_ALLOW_STRICT, UINT32_MAX - 1, UINT32_MAX, NOW_US));
+    assert_false(allow(DICT_ALLOW_STRICT, 2, UINT32_MAX, NOW_US));
+    assert_true(allow(DICT_ALLOW_STRICT, 1, UINT32_MAX, NOW_US));
+    assert_false(allow(DICT_ALLOW_STRICT, 1, 5, NOW_US)); /* The limit was lowered. */
+    assert_int_equal(region.answer.left, 0);
+}
+
+static void a_request_with_an_older_time_frees_nothing_early(void **state)
+{
+    (void)state;
+    assert_true(allow(DICT_ALLOW_STRICT, 1, 2, NOW_US));
+    assert_true(allow(DICT_ALLOW_STRICT, 1, 2, NOW_US - SECOND_US));
+    assert_false(allow(DICT_ALLOW_STRICT, 1, 2, NOW_US + PERIOD_US));
+    assert_true(allow(DICT_ALLOW_STRICT, 2, 2, NOW_US + PERIOD_US + 1));
+}
+
+static void changing_the_mode_forgets_no_counts(void **state)
+{
+    (void)state;
+    assert_true(allow(DICT_ALLOW, 7, 10, NOW_US));
+    assert_false(allow(DICT_ALLOW_STRICT, 4, 10, NOW_US));
+    assert_true(allow(DICT_ALLOW_STRICT, 3, 10, NOW_US));
+    assert_false(allow(DICT_ALLOW, 1, 10, NOW_US));
+    assert_true(allow(DICT_ALLOW, 1, 10, NOW_US + 6 * SECOND_US));
+}
+
+static void other_values_are_refused(void **state)
+{
+    (void)state;
+    struct dict_step put = {.kind = DICT_PUT, .key = (const uint8_t *)"ana", .key_bytes = 3, .value = {DICT_DATA, 20, (const uint8_t[20]){0}}};
+    assert_int_equal(region_do(&region, &put, NOW_US), DICT_DONE);
+    assert_int_equal(do_allow(DICT_ALLOW_STRICT, 1, 10, NOW_US), DICT_REFUSED);
+    assert_int_equal(region.change.refusal, DICT_TYPE);
+}
+
+static struct {
+    uint64_t time_us;
+    uint32_t count;
+} allowed[CALLS];
+static uint32_t allowed_calls;
+
+static uint64_t allowed_since(uint64_t start_us)
+{
+    uint64_t total = 0;
+    for (uint32_t i = allowed_calls; i > 0 && allowed[i - 1].time_us >= start_us; i--)
+        total += allowed[i - 1].count;
+    return total;
+}
+
+/** late_us is how long a count may stay in the window after its period. */
+static void check_random_calls(struct rng *rng, uint32_t limit, uint32_t count_max, uint64_t late_us, uint64_t *now_us)
+{
+    uint32_t denied = 0, count = 1;
+    bool is_retry = false;
+    allowed_calls = 0;
+    for (uint32_t i = 0; i < CALLS; i++) {
+        bool is_allowed = allow(DICT_ALLOW_STRICT, count, limit, *now_us);
+        if (is_allowed) {
+            allowed[allowed_calls].time_us = *now_us;
+            allowed[allowed_calls++].count = count;
+        } else {
+            assert_false(is_retry);
+            assert_true(allowed_since(*now_us + (region.answer.retry_ms - 1) * 1000 - PERIOD_US - late_us) + count > limit);
+            denied++;
+        }
+        assert_true(allowed_since(*now_us - PERIOD_US) + region.answer.left <= limit);
+        assert_true(allowed_since(*now_us - PERIOD_US - late_us) + region.answer.left >= limit);
+        is_retry = !is_allowed && rng_below(rng, 4) == 0;
+        *now_us += is_retry ? region.answer.retry_ms * 1000 : rng_below(rng, (uint32_t)(PERIOD_US * count_max / limit / 2));
+        count = is_retry ? count : 1 + rng_below(rng, count_max);
+    }
+    assert_true(denied > 0 && allowed_calls > limit / count_max);
+    *now_us += 2 * PERIOD_US;
+}
+
+static void no_period_has_more_than_the_limit(void **state)
+{
+    (void)state;
+    struct rng rng = {38};
+    uint64_t now_us = NOW_US;
+    check_random_calls(&rng, 1, 1, 0, &now_us);
+    check_random_calls(&rng, 10, 10, 0, &now_us);
+    check_random_calls(&rng, DICT_WINDOW_RECORDS_MAX, 1, 0, &now_us);
+    check_random_calls(&rng, 1000000, 100000, 0, &now_us);
+    check_random_calls(&rng, 1000, 1, PERIOD_US / 250, &now_us);
+    check_random_calls(&rng, 5000, 9, PERIOD_US / 250, &now_us);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(counts_leave_the_window_one_period_later, open_region, close_region),
+                                       cmocka_unit_test_setup_teardown(the_largest_limit_does_not_overflow, open_region, close_region),
+                                       cmocka_unit_test_setup_teardown(a_request_with_an_older_time_frees_nothing_early, open_region, close_region),
+                                       cmocka_unit_test_setup_teardown(changing_the_mode_forgets_no_counts, open_region, close_region),
+                                       cmocka_unit_test_setup_teardown(other_values_are_refused, open_region, close_region),
+                                       cmocka_unit_test_setup_teardown(no_period_has_more_than_the_limit, open_region, close_region)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
