@@ -119,5 +119,7 @@ json_t *history_json(struct history *history, uint32_t seconds)
                                                 (json_int_t)((now_ns - event->to_ns) / NS_PER_MS)));
     }
     pthread_mutex_unlock(&history->lock);
-    return json_pack("{s:I, s:o, s:o}", "step_ms", (json_int_t)step * HISTORY_SLOT_S * 1000, "activity", activity, "events", events);
+    uint64_t end_ms = ((uint64_t)slot_number(now_ns) + 1) * HISTORY_SLOT_S * 1000 - now_ns / NS_PER_MS;
+    return json_pack("{s:I, s:I, s:o, s:o}", "end_ms", (json_int_t)end_ms, "step_ms", (json_int_t)step * HISTORY_SLOT_S * 1000, "activity", activity,
+                     "events", events);
 }

@@ -46,8 +46,8 @@ bool history_add_sample(struct history *history, const json_t *sample);
 /** Records an event without duration. */
 void history_add_event(struct history *history, const char *text);
 
-/** Returns the last `seconds` as {"step_ms": N, "activity": [operations per second or null, newest first], "events": [{"text": TEXT, "outage": B,
- *  "from_age_ms": N, "to_age_ms": N}, newest first]}. The caller owns the reference. */
+/** Returns the last `seconds` as {"end_ms": N, "step_ms": N, "activity": [operations per second or null, newest first], "events": [{"text": TEXT,
+ *  "outage": B, "from_age_ms": N, "to_age_ms": N}, newest first]}. The newest step ends end_ms from now. The caller owns the reference. */
 json_t *history_json(struct history *history, uint32_t seconds);
 
 #endif

@@ -62,10 +62,11 @@ class Page(unittest.TestCase):
         self.assertTrue(browser.path(), "there is no browser: scripts/install-deps clients brings chromium")
         self.grid = self.enterContext(Grid(nodes=2, segment_size="4MiB", snapd=True))
 
-    def open(self, *options, environment=None, **size):
+    def open(self, *options, environment=None, is_proxied=False, **size):
         web = self.enterContext(Web(self.grid, *options, environment=environment))
+        address = f"{self.enterContext(proxy(web.port.number))}#token={web.token}" if is_proxied else web.address
         page = self.enterContext(browser.Browser(**size))
-        page.open(web.address)
+        page.open(address)
         page.wait("document.querySelectorAll('#tabs button').length === 4")
         return page
 
@@ -106,9 +107,7 @@ class Page(unittest.TestCase):
             mails.take(wait=PATIENCE_S).retry()
             for i in range(150):
                 mails.put(f"mail {i}")
-        web = self.enterContext(Web(self.grid, "--write"))
-        address, page = self.enterContext(proxy(web.port.number)), self.enterContext(browser.Browser())
-        page.open(f"{address}#token={web.token}")
+        page = self.open("--write", is_proxied=True)
         page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'jobs/mails')", "the region")
         self.search(page, "jobs/mails")
         page.wait(f"{BODY}.includes('1 failed')", "the failed job")
@@ -221,9 +220,9 @@ class Page(unittest.TestCase):
         page.wait("document.getElementById('before').hidden && !document.querySelector('.hex .was')", "the end of the comparison")
         self.assertEqual(page.errors, [])
 
-    def test_a_snapshot_is_taken_downloaded_and_restored(self):
+    def test_a_snapshot_is_taken_downloaded_and_restored_through_a_proxy(self):
         self.grid.mcomp("write", "0x1000", "--text", "before")
-        page, folder = self.open("--write"), self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-"))
+        page, folder = self.open("--write", is_proxied=True), self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-"))
         page.wait("!document.getElementById('take').disabled")
         page.run("document.getElementById('take').click()")
         self.wait_for_snapshots(page, 1)

@@ -3,7 +3,7 @@
 import { grid, isLive, list, listen, nodesDown, now, repeat } from "./grid.js";
 import { $, clock, el, messageOf, plural, setText, visible } from "./text.js";
 
-const INTERVAL_MS = 15000, RETRY_MS = 3000;
+const INTERVAL_MS = 15000, RETRY_MS = 3000, EXPIRY_MS = 60000;
 
 /** The last run of `mcomp doctor`. `findings` is null while there is no current result; `error` then has the reason, if the run failed.
  *  @type {{findings: {state: string, check: string, text: string}[] | null, error: string, ms: number}} */
@@ -63,7 +63,7 @@ export function followHealth() {
     return doctor.findings ? INTERVAL_MS : RETRY_MS;
   });
   listen(() => {
-    if (outage !== nodesDown().join()) {
+    if (outage !== nodesDown().join() || (doctor.findings && now() - doctor.ms > EXPIRY_MS)) { // findings expire while the page is hidden
       outage = nodesDown().join();
       Object.assign(doctor, { findings: null, error: "" });
       wake();

@@ -52,10 +52,10 @@ export function followHistory(oldest, changed) {
     return 5000;
   });
   return repeat("history", async () => {
-    const { items } = await list("history", { seconds: String(Math.ceil((now() - oldest()) / 1000)) }, true), end_ms = now();
-    activity = { end_ms, step_ms: items.step_ms, values: items.activity };
+    const { items } = await list("history", { seconds: String(Math.ceil((now() - oldest()) / 1000)) }, true), ms = now();
+    activity = { end_ms: ms + items.end_ms, step_ms: items.step_ms, values: items.activity };
     recorded = items.events.map((/** @type {any} */ event) => (
-      { text: event.text, is_outage: event.outage, from_ms: end_ms - event.from_age_ms, to_ms: end_ms - event.to_age_ms }));
+      { text: event.text, is_outage: event.outage, from_ms: ms - event.from_age_ms, to_ms: ms - event.to_age_ms }));
     changed();
     return 3000;
   });
@@ -66,13 +66,14 @@ export function followHistory(oldest, changed) {
  *             xOf: (ms: number) => number}} Track */
 
 /** @param {Track} track */
-function drawActivity({ context, css, top, bottom, xOf }) {
+function drawActivity({ context, css, right, top, bottom, xOf }) {
   const { end_ms, step_ms, values } = activity, highest = Math.max(1, ...values.map(Number));
   context.fillStyle = css("strong");
   context.beginPath();
   values.forEach((value, i) => {
-    const from = Math.floor(xOf(end_ms - (i + 1) * step_ms)), to = Math.ceil(xOf(end_ms - i * step_ms)), high = 1 + Number(value) / highest * (bottom - top);
-    if (value !== null)
+    const from = Math.floor(xOf(end_ms - (i + 1) * step_ms)), to = Math.min(right, Math.ceil(xOf(end_ms - i * step_ms)));
+    const high = 1 + Number(value) / highest * (bottom - top);
+    if (value !== null && from < to)
       context.rect(from, bottom - high, to - from, high);
   });
   context.globalAlpha = 0.55;

@@ -61,7 +61,7 @@ function drawLegend() {
     changed: grid.newest_round ? "written since the newest snapshot" : "ever written (no snapshot is known)" };
   const name = grid.moment && !grid.base ? "written since then" : names[/** @type {keyof typeof names} */ (by)];
   legend.replaceChildren(unknown, el("b", { className: grid.moment ? "" : "wide" }, name),
-    swatch("var(--never)", by === "time" && !grid.moment ? "never" : "none", "wide"), ends[0], scale, ends[1],
+    swatch("var(--never)", by === "time" && !grid.moment ? "never" : "none", "wide"), el("span", { className: "scale" }, ends[0], scale, ends[1]),
     el("span", { className: "wide" }, "■ = ", el("b", {}, bytes(squareBytes()))));
 }
 

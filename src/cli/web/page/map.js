@@ -300,10 +300,10 @@ function drawNodeNames() {
     context.fillText(`node ${node}`, x, y - 8);
     context.font = `12px ${colours.css.sans}`;
     context.textAlign = "right";
-    const is_up = !state || state.state === "up";
+    const is_up = !state || state.state === "up", reason = state?.state === "restoring" ? "not serving" : state?.state; // or its memory is lost
     context.fillStyle = is_up ? colours.css.muted : colours.css.bad;
     if (state && (!is_up || (wide > 130 && !state.partial)))
-      context.fillText(is_up ? `${count(state.operations)} ops/s` : `▲ ${wide > 150 ? state.state : ""}`, x + wide, y - 8);
+      context.fillText(is_up ? `${count(state.operations)} ops/s` : `▲ ${wide > 150 ? reason : ""}`, x + wide, y - 8);
   }
 }
 
