@@ -297,6 +297,20 @@ class Answers(unittest.TestCase):
             status, body, _ = web.ask("/api/regions?at=" + re.sub("000001", "000009", name))
             self.assertEqual(status, 503, body)
 
+    def test_queues_and_logs_of_the_past(self) -> None:
+        with Grid(segment_size="8MiB", snapd=True) as grid, Web(grid) as web:
+            def add(value: str) -> None:
+                grid.mcomp("jobs", "put", "mails", value)
+                grid.mcomp("log", "append", "mails", value)
+            add("before")
+            name = take(grid)["take_snapshot"]["file"]
+            add("after")
+            for kind in ("jobs", "log"):
+                self.assertEqual([row["value"] for row in web.json("rows", kind=kind, name="mails", at=name)["rows"]], ["before"])
+                self.assertEqual(len(web.json("rows", kind=kind, name="mails")["rows"]), 2)
+            self.assertAlmostEqual(web.json("moment", at=name)["time_ms"], web.json("snapshots")[0]["header"]["cut_utc_ns"] / 1e6, delta=2)
+            self.assertEqual(web.json("journal"), {"start_ms": 0})
+
     def test_two_moments(self):
         markup = "<b>\u202e"
         with Grid(nodes=2, segment_size="4MiB", snapd=True) as grid, Web(grid) as web:

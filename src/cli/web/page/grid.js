@@ -3,7 +3,7 @@
 import { dateTime, messageOf } from "./text.js";
 
 const SECONDS_KEPT = 300, LIVE_MS = 10000, RETRY_MS = 2000;
-const OLDER_MS = 5000; // a moment whose data is this much older than its time gets a warning
+const OLDER_MS = 3000; // a moment whose data is this much older than its time gets a warning
 const tokenKey = () => `token ${location.pathname}`; // a proxy may offer several grids under different paths
 
 /** Moves the token from the address to the tab's storage, so that it survives a reload. Returns false if the address has none. */
