@@ -7,6 +7,8 @@ if(NOT MCOMP_PYTHON)
   message(FATAL_ERROR "the tests need Python, which was not found. On Debian: apt-get install python3 (or -DMCOMP_TESTS=OFF)")
 endif()
 
+set(python_environment "PYTHONPATH=${CMAKE_CURRENT_SOURCE_DIR};PYTHONDONTWRITEBYTECODE=1") # for the package test/lib
+
 add_custom_target(unit_tests) # the programs of all
 
 # mcomp_label_by_directory(TEST FILE): labels the test with the file's directory below test/, such as unit/core/txn.

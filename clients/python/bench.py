@@ -15,9 +15,9 @@ import sys
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parents[1] / "test" / "lib")]
+sys.path[:0] = [str(HERE), str(HERE.parents[1] / "test")]
 
-import grid as real  # noqa: E402
+from lib import grid as real  # noqa: E402
 
 import mcomp  # noqa: E402
 

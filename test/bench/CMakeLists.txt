@@ -24,17 +24,17 @@ target_link_libraries(watcher PRIVATE mcomp_base mcomp_flags)
 add_executable(locker locker.c)
 target_link_libraries(locker PRIVATE mcomp_client mcomp_base mcomp_flags)
 # The queue of docs/examples and lists of Redis; used by test/bench/queue.
-add_executable(queuer queuer.c)
-target_link_libraries(queuer PRIVATE mcomp_shared mcomp_flags)
+add_executable(queue_throughput queue_throughput.c)
+target_link_libraries(queue_throughput PRIVATE mcomp_shared mcomp_flags)
 # Gets, puts and adds in a dictionary, and entries of a log; used by test/bench/dict.
-add_executable(dicter dicter.c)
-target_link_libraries(dicter PRIVATE mcomp_client mcomp_base mcomp_flags)
+add_executable(dict_bench dict_bench.c)
+target_link_libraries(dict_bench PRIVATE mcomp_client mcomp_base mcomp_flags)
 
-add_executable(cacher cacher.c)
-target_link_libraries(cacher PRIVATE mcomp_client mcomp_base mcomp_flags m)
+add_executable(cache_hit_rate cache_hit_rate.c)
+target_link_libraries(cache_hit_rate PRIVATE mcomp_client mcomp_base mcomp_flags m)
 # Jobs that are taken and done, one after the other; used by test/bench/dict.
-add_executable(doer doer.c)
-target_link_libraries(doer PRIVATE mcomp_client mcomp_base mcomp_flags)
+add_executable(job_latency job_latency.c)
+target_link_libraries(job_latency PRIVATE mcomp_client mcomp_base mcomp_flags)
 # Writes that a replica of Redis has, too; used by test/bench/copies.
 add_executable(replicated replicated.c)
 target_link_libraries(replicated PRIVATE mcomp_base mcomp_flags)

@@ -27,7 +27,7 @@ def one_client(program: list[str], store: str, kind: str, calls: int, seconds: f
 
 
 def build_folder() -> str:
-    return os.path.abspath(os.path.join(os.path.dirname(tool("dicter")), "..", ".."))
+    return os.path.abspath(os.path.join(os.path.dirname(tool("dict_bench")), "..", ".."))
 
 
 def c_client() -> tuple[list[str], dict[str, str]]:

@@ -11,9 +11,9 @@ import subprocess
 import sys
 
 TOP = os.path.abspath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
-sys.path.insert(0, os.path.join(TOP, "test", "lib"))
-from grid import Grid, Port, program  # noqa: E402
-from waiting import wait_until  # noqa: E402
+sys.path.insert(0, os.path.join(TOP, "test"))
+from lib.grid import Grid, Port, program  # noqa: E402
+from lib.waiting import wait_until  # noqa: E402
 
 READY_S = 30
 

@@ -16,8 +16,8 @@ from typing import Self
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from measure import READY_S, Redis, redis_server  # noqa: E402
-from grid import Port  # noqa: E402
-from waiting import idle, wait_until  # noqa: E402
+from lib.grid import Port  # noqa: E402
+from lib.waiting import idle, wait_until  # noqa: E402
 
 SILENT_MS = 1000  # until a sentinel counts a server as down: as long as the leader of mcomp's council waits
 NAME = "mcomp"

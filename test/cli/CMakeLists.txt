@@ -11,7 +11,7 @@ function(mcomp_cli_test name seconds)
   math(EXPR own_seconds "${seconds} - 30")
   add_test(NAME cli-${name} COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_${name}.py)
   set_tests_properties(cli-${name} PROPERTIES TIMEOUT ${seconds} LABELS cli SKIP_RETURN_CODE 77
-    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=${own_seconds};PYTHONDONTWRITEBYTECODE=1")
+    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=${own_seconds};${python_environment}")
 endfunction()
 
 set(names transfer bench watch lock map top dict dict_files jobs log structures)

@@ -2,15 +2,14 @@
 """mcomp as a process: in pipes and on terminals."""
 import os
 import pty
+import re
 import subprocess
-import sys
 import unittest
 
-TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
-sys.path.insert(0, os.path.join(TOP, "test", "lib"))
-from grid import program  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S  # noqa: E402
+from lib.grid import program
+from lib.waiting import PATIENCE, PATIENCE_S
 
+TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 RUN_S = 2 * PATIENCE_S
 
 
@@ -85,3 +84,10 @@ class Terminal:
             if pipe:
                 pipe.close()
         return seen.decode("utf-8", "replace").replace("\r\n", "\n")
+
+
+def commands():
+    """Names of all commands, from the overview of the help."""
+    text = run("--help").stdout
+    found = re.findall(r"^  ([a-z]+(?: [a-z]+)?)(?: +[A-Z\[].*| {2,}\S.*)$", text.split("Commands:\n")[1].split("\n\n")[0], re.M)
+    return [name for name in found if name != "help"]

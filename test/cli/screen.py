@@ -12,7 +12,7 @@ import time
 import unittest
 
 from cli import command_line, environment
-from waiting import PATIENCE_S, wait_for_end
+from lib.waiting import PATIENCE_S, wait_for_end
 
 try:
     import pyte

@@ -7,10 +7,10 @@ import subprocess
 import unittest
 
 from cli import Terminal, run, start
-import case
-from exact import plain
-from grid import Grid, program
-from waiting import PATIENCE_S, wait_for_end, wait_until
+from lib import case
+from lib.exact import plain
+from lib.grid import Grid, program
+from lib.waiting import PATIENCE_S, wait_for_end, wait_until
 
 FIELDS = {"op", "size", "depth", "connections", "threads", "synchronous", "address", "span", "seconds", "operations", "operations_per_second", "bytes",
           "bytes_per_second", "latency_ns", "errors", "errors_by_status", "interrupted", "local_reads_per_second"}

@@ -12,8 +12,8 @@ import tempfile
 import unittest
 
 from cli import run
-import case
-from grid import Grid
+from lib import case
+from lib.grid import Grid
 
 CONFIG = """grid = g
 segment_size = 1MiB

@@ -9,15 +9,8 @@ import subprocess
 import tempfile
 import unittest
 
-from cli import environment, run
-import case
-
-
-def commands():
-    """Names of all commands, from the overview of the help."""
-    text = run("--help").stdout
-    found = re.findall(r"^  ([a-z]+(?: [a-z]+)?)(?: +[A-Z\[].*| {2,}\S.*)$", text.split("Commands:\n")[1].split("\n\n")[0], re.M)
-    return [name for name in found if name != "help"]
+from cli import commands, environment, run
+from lib import case
 
 
 def complete(*words):

@@ -9,8 +9,8 @@ import tempfile
 import unittest
 
 from cli import run
-import case
-from grid import Grid
+from lib import case
+from lib.grid import Grid
 
 GOOD = 'grid = g\nsegment_size = 1MiB\nnodes = 1\nnode 0 { address = "a:1" }\n'
 

@@ -8,8 +8,8 @@ import subprocess
 import unittest
 
 from cli import run
-import case
-from grid import Grid
+from lib import case
+from lib.grid import Grid
 
 
 class Dict(unittest.TestCase):

@@ -8,9 +8,9 @@ import subprocess
 import unittest
 
 from cli import run, start
-import case
-from grid import Grid
-from waiting import wait_until
+from lib import case
+from lib.grid import Grid
+from lib.waiting import wait_until
 
 MANY = 20000
 TYPES = [

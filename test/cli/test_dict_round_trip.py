@@ -15,8 +15,8 @@ import struct
 import unittest
 
 from cli import run
-import case
-from grid import Grid
+from lib import case
+from lib.grid import Grid
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or 1)
 ENTRIES = 1500

@@ -10,11 +10,11 @@ import subprocess
 import unittest
 
 from cli import run
-import case
-from grid import Grid
-from pairs import Pairs
-from twofold import Twofold
-from waiting import idle, wait_until
+from lib import case
+from lib.grid import Grid
+from lib.pairs import Pairs
+from lib.twofold import Twofold
+from lib.waiting import idle, wait_until
 
 MADV_COLLAPSE = 25  # of Linux 6.1
 

@@ -5,9 +5,9 @@ import os
 import unittest
 
 from cli import TOP, run
+from lib import case
+from lib.grid import Grid
 from screen import Screen
-import case
-from grid import Grid
 
 K = 1 << 20
 GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")

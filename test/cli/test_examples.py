@@ -13,11 +13,10 @@ import subprocess
 import termios
 import unittest
 
-from cli import TOP, environment, run
-import case
-from grid import Grid, neighbours, program
-from test_completion import commands
-from waiting import wait_for_end
+from cli import TOP, commands, environment, run
+from lib import case
+from lib.grid import Grid, neighbours, program
+from lib.waiting import wait_for_end
 
 GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
 PAGES = os.path.join(TOP, "docs", "man")

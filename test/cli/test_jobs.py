@@ -9,9 +9,8 @@ import subprocess
 import unittest
 
 from cli import run, start
-import case
-from grid import Grid, program
-import wire
+from lib import case, wire
+from lib.grid import Grid, program
 
 
 class Jobs(unittest.TestCase):

@@ -7,11 +7,10 @@ import shlex
 import unittest
 from collections.abc import Iterator
 
-from cli import run, start
-import case
-from exact import as_strings
-from grid import Grid
-from test_completion import commands
+from cli import commands, run, start
+from lib import case
+from lib.exact import as_strings
+from lib.grid import Grid
 
 GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat", "golden", "snapshot-v1.mcsnap")
 GOLDEN_JSON = os.path.join(os.path.dirname(GOLDEN), "json-0.1.json")

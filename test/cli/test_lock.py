@@ -10,10 +10,10 @@ import subprocess
 import unittest
 
 from cli import run, start
-import case
-from grid import Grid, program
-from pairs import Cable
-from waiting import wait_until
+from lib import case
+from lib.grid import Grid, program
+from lib.pairs import Cable
+from lib.waiting import wait_until
 
 
 class Case(unittest.TestCase):

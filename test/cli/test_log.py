@@ -10,8 +10,8 @@ import subprocess
 import unittest
 
 from cli import run, start
-import case
-from grid import Grid
+from lib import case
+from lib.grid import Grid
 
 
 class Log(unittest.TestCase):

@@ -8,8 +8,8 @@ import subprocess
 import unittest
 
 from cli import TOP, environment, run
-import case
-from grid import program
+from lib import case
+from lib.grid import program
 
 FOLDER = os.path.join(TOP, "docs", "man")
 PAGES = {"mcomp.1": ("--help",), "mcomp-status.1": ("status", "--help"), "mcomp-read.1": ("read", "--help"), "mcomp-write.1": ("write", "--help"),

@@ -9,9 +9,9 @@ import unittest
 import zlib
 
 from cli import run
+from lib import case
+from lib.grid import Grid
 from screen import Screen
-import case
-from grid import Grid
 
 K = 1 << 20
 PAGE = 4096

@@ -9,10 +9,10 @@ import socket
 import unittest
 
 from cli import TOP, Terminal, run, start
-import case
-from exact import plain
-from grid import Grid, Port
-from waiting import idle
+from lib import case
+from lib.exact import plain
+from lib.grid import Grid, Port
+from lib.waiting import idle
 
 GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
 K = 1 << 20

@@ -14,12 +14,12 @@ import threading
 import unittest
 
 from cli import RUN_S, TOP, Terminal, run, start
-import case
-from exact import plain
-from grid import Grid
-from snapshots import SCHEMA, Exchange, File, directory, files, late, take
-from waiting import wait_until
-from wire import decode, encode, frame, take_varint
+from lib import case
+from lib.exact import plain
+from lib.grid import Grid
+from lib.snapshots import SCHEMA, Exchange, File, directory, files, late, take
+from lib.waiting import wait_until
+from lib.wire import decode, encode, frame, take_varint
 
 GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
 GOLDEN_NAME = "demo-00001200-20260203T101112Z.mcsnap"

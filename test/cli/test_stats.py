@@ -5,8 +5,8 @@ import json
 import unittest
 
 from cli import run
-import case
-from grid import Grid
+from lib import case
+from lib.grid import Grid
 
 K = 1 << 20
 

@@ -9,11 +9,10 @@ import unittest
 from typing import Any
 
 from cli import run, start
-import case
-from grid import Grid, neighbours
-from snapshots import take
-from waiting import wait_until
-import wire
+from lib import case, wire
+from lib.grid import Grid, neighbours
+from lib.snapshots import take
+from lib.waiting import wait_until
 
 MIB = 1 << 20
 FULL = 4

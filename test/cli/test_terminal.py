@@ -9,10 +9,10 @@ import re
 import unittest
 
 from cli import Terminal, run
-import case
-from grid import Grid
+from lib import case
+from lib.grid import Grid
+from lib.wire import Connection
 from screen import Screen
-from wire import Connection
 
 HOSTILE = "a\x1b]0;title\x07\x1b[2J\x7f\x9b2J\u202e\u2066\u2028\bz"
 UNSAFE = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufffd]")

@@ -6,9 +6,9 @@ import signal
 import unittest
 
 from cli import run, start
+from lib import case
+from lib.grid import Grid
 from screen import Screen
-import case
-from grid import Grid
 
 K = 1 << 20
 

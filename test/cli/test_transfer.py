@@ -8,9 +8,9 @@ import signal
 import unittest
 
 from cli import Terminal, run, start
-import case
-from grid import Grid, sanitized
-from waiting import wait_for_end, wait_until
+from lib import case
+from lib.grid import Grid, sanitized
+from lib.waiting import wait_for_end, wait_until
 
 MIB = 1 << 20
 

@@ -11,10 +11,10 @@ import tempfile
 import unittest
 
 from cli import RUN_S, command_line, environment, run
-import case
-from exact import plain
-from grid import Grid
-from waiting import with_growing_time_outs
+from lib import case
+from lib.exact import plain
+from lib.grid import Grid
+from lib.waiting import with_growing_time_outs
 
 TIMEOUT = ("--timeout", "300ms")
 

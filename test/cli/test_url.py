@@ -6,9 +6,9 @@ import unittest
 from unittest import mock
 
 from cli import run
-import case
-from grid import Grid
-from waiting import PATIENCE, PATIENCE_S
+from lib import case
+from lib.grid import Grid
+from lib.waiting import PATIENCE, PATIENCE_S
 
 NOWHERE = "/nowhere/mcomp.cfg"
 

@@ -8,7 +8,7 @@ import tempfile
 import unittest
 
 from cli import TOP, command_line, environment, run, start
-import case
+from lib import case
 
 COMMANDS = ("status", "doctor", "recover", "copies", "read", "dump", "write", "add", "cas", "txn list", "txn", "lock list", "lock", "watch", "top", "map",
             "stats", "load", "save", "bench",

@@ -7,8 +7,8 @@ import signal
 import unittest
 
 from cli import run, start
-import case
-from grid import Grid
+from lib import case
+from lib.grid import Grid
 
 K = 1 << 20
 

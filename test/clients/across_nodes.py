@@ -19,11 +19,11 @@ from typing import Any
 from grid_host import bring_back, lose
 from languages import environment, programs
 
-import case
-from grid import Grid, program
-from journaled import Journaled
-from twofold import Twofold
-from waiting import wait_until
+from lib import case
+from lib.grid import Grid, program
+from lib.journaled import Journaled
+from lib.twofold import Twofold
+from lib.waiting import wait_until
 
 ROUNDS = int(os.environ.get("MCOMP_ROUNDS", "1"))
 FAULTS = int(os.environ.get("MCOMP_FAULTS", "4"))  # in each round

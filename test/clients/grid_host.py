@@ -27,12 +27,12 @@ import os
 import signal
 import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from grid import Grid  # noqa: E402
-from journaled import Journaled  # noqa: E402
-from older import Older  # noqa: E402
-from twofold import HOME, PRIMARY, SECOND, Twofold  # noqa: E402
-from waiting import wait_until  # noqa: E402
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+from lib.grid import Grid  # noqa: E402
+from lib.journaled import Journaled  # noqa: E402
+from lib.older import Older  # noqa: E402
+from lib.twofold import HOME, PRIMARY, SECOND, Twofold  # noqa: E402
+from lib.waiting import wait_until  # noqa: E402
 
 
 def lose(grid, node, name):

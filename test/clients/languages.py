@@ -9,8 +9,8 @@ import sys
 import unittest
 
 TOP = os.path.abspath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
-sys.path.insert(0, os.path.join(TOP, "test", "lib"))
-from grid import program  # noqa: E402
+sys.path.insert(0, os.path.join(TOP, "test"))
+from lib.grid import program  # noqa: E402
 
 BUILD = os.path.abspath(os.path.join(os.path.dirname(program("mcomp")), "..", ".."))
 

@@ -39,9 +39,9 @@ import sys
 import tempfile
 import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-from waiting import PATIENCE_S  # noqa: E402
-from wire import STATUS, decode, encode, frame, take_varint  # noqa: E402
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+from lib.waiting import PATIENCE_S  # noqa: E402
+from lib.wire import STATUS, decode, encode, frame, take_varint  # noqa: E402
 
 K = 65536
 LANES, COMMITTED, NO_SESSION = 16, 1, 4

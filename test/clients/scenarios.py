@@ -18,9 +18,9 @@ import scenario
 from languages import TOP, environment, programs
 from scenario import Failure, Scenario, Step
 
-import case
-from grid import Grid, program
-from waiting import PATIENCE_S, wait_until
+from lib import case
+from lib.grid import Grid, program
+from lib.waiting import PATIENCE_S, wait_until
 
 sys.path.insert(0, f"{TOP}/clients/python")
 import mcomp  # noqa: E402  # pylint: disable=wrong-import-position,wrong-import-order

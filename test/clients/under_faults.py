@@ -19,10 +19,10 @@ from collections.abc import Callable
 from grid_host import bring_back, lose
 from languages import TOP, environment, programs
 
-import case
-from grid import Grid, program
-from twofold import Twofold
-from waiting import wait_until
+from lib import case
+from lib.grid import Grid, program
+from lib.twofold import Twofold
+from lib.waiting import wait_until
 
 ROUNDS = int(os.environ.get("MCOMP_ROUNDS", "1"))
 FAULTS = int(os.environ.get("MCOMP_FAULTS", "3"))  # in each round

@@ -9,7 +9,7 @@ endforeach()
 function(mcomp_docs_test name script)
   add_test(NAME docs-${name} COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/${script})
   set_tests_properties(docs-${name} PROPERTIES TIMEOUT 1800 LABELS docs SKIP_RETURN_CODE 77
-    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=1770;PYTHONDONTWRITEBYTECODE=1")
+    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
 endfunction()
 
 mcomp_docs_test(alerts test_alerts.py)

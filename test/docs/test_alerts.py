@@ -6,14 +6,12 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
 import unittest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "lib"))
-import case  # noqa: E402
+from lib import case
 
+HERE = os.path.dirname(os.path.abspath(__file__))
 RULES = os.path.join(HERE, "..", "..", "docs", "prometheus", "alerts.yaml")
 MINUTES = 120
 BEGIN = 20  # when something happens

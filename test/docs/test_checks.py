@@ -7,10 +7,9 @@ import sys
 import tempfile
 import unittest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "lib"))
-import case  # noqa: E402
+from lib import case
 
+HERE = os.path.dirname(os.path.abspath(__file__))
 NOTHING = "docs" + "/nothing.md"  # in two parts, since this page does not exist
 HELLO = "int main(void) { return 0; }\n"
 OPERATIONS = """## What goes wrong?

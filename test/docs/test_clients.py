@@ -12,12 +12,11 @@ import sys
 import tempfile
 import unittest
 
-TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
-sys.path.insert(0, os.path.join(TOP, "test", "lib"))
-import case  # noqa: E402
-from grid import Grid  # noqa: E402
-from waiting import PATIENCE_S  # noqa: E402
+from lib import case
+from lib.grid import Grid
+from lib.waiting import PATIENCE_S
 
+TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 with open(os.path.join(TOP, "docs", "clients.md"), encoding="utf-8") as _file:
     PAGE = _file.read()
 PORTS = (7100, 7101, 7102)  # of mcomp.cfg, which the page speaks of

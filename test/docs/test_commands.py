@@ -2,17 +2,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Each command of mcomp, mcompd and mcomp-snapd that a page shows exists, and takes the options that it has there."""
 import functools
-import os
 import re
 import subprocess
-import sys
 import unittest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "lib"))
-import case  # noqa: E402
-import check_claims  # noqa: E402
-from grid import program  # noqa: E402
+import check_claims
+from lib import case
+from lib.grid import program
 
 COMMANDS_MIN = 200  # the pages have more; else this test no longer finds them
 CALL = re.compile(r"(?:^|[\s;&|('=])(mcompd|mcomp-snapd|mcomp)((?: +(?!#|&|\||>|<|;|-- )[^\s;|&<>`]+)*)", re.M)

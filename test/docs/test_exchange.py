@@ -3,15 +3,12 @@
 """The exchange in docs/protocol.md is what a node really says: the client's bytes go to a server, and what comes back is compared."""
 import os
 import re
-import sys
 import unittest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "lib"))
-import case  # noqa: E402
-import wire  # noqa: E402
-from grid import Grid  # noqa: E402
+from lib import case, wire
+from lib.grid import Grid
 
+HERE = os.path.dirname(os.path.abspath(__file__))
 PAGE = os.path.join(HERE, "..", "..", "docs", "protocol.md")
 SHOWN = b"docs-exchange"
 NAME = b"docs-%08d" % (os.getpid() % 10**8)  # as long, and no other test's

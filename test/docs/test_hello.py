@@ -3,13 +3,11 @@
 """The programs that docs/guide.md and docs/locks.md show or name work."""
 import os
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-import case  # noqa: E402
-from grid import Grid  # noqa: E402
-from waiting import PATIENCE_S  # noqa: E402
+from lib import case
+from lib.grid import Grid
+from lib.waiting import PATIENCE_S
 
 HELLO = os.path.join(os.environ.get("MCOMP_BUILD", "build/release"), "test", "docs", "docs_hello")
 TRANSFER = os.path.join(os.path.dirname(HELLO), "docs_transfer")

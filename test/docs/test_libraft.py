@@ -4,15 +4,13 @@
 import os
 import re
 import subprocess
-import sys
 import tempfile
 import unittest
 
+from lib import case
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.join(HERE, "..", "..")
-sys.path.insert(0, os.path.join(HERE, "..", "lib"))
-import case  # noqa: E402
-
 VERSIONS = {"0.15.0": False, "0.21.9": False, "0.22.0": True, "0.22.1": True, "0.23.0": False, "1.0.0": False}
 PROJECT = """cmake_minimum_required(VERSION 3.16)
 project(probe C)

@@ -14,13 +14,12 @@ import threading
 import tty
 import unittest
 
+from lib import case
+from lib.grid import Grid, Port, program
+from lib.waiting import PATIENCE, PATIENCE_S
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.join(HERE, "..", "..")
-sys.path.insert(0, os.path.join(HERE, "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, Port, program  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S  # noqa: E402
-
 SETUP = ("scripts/install-deps", "export PATH=")  # the test has its own
 # A reset, a shell that tells of its jobs, and the speed of what was copied.
 NOTICE = re.compile(r" op=reset |^(?:bash|environment): line \d+: +\d+ Killed |^\[\d+\][-+ ]|^[\d.]+ \w+ (?:written at|from \w+ saved to) ")

@@ -5,14 +5,12 @@ import glob
 import os
 import re
 import subprocess
-import sys
 import tempfile
 import unittest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "lib"))
-import case  # noqa: E402
+from lib import case
 
+HERE = os.path.dirname(os.path.abspath(__file__))
 DOCS = os.path.join(HERE, "..", "..", "docs")
 # Logs its call, and fails if it is the one that is to fail.
 STUB = """#!/bin/sh

@@ -2,12 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """The size of a segment is what the formula of docs/operations.md gives."""
 import os
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
-import case  # noqa: E402
-from grid import Grid  # noqa: E402
+from lib import case
+from lib.grid import Grid
 
 KIB, MIB = 1 << 10, 1 << 20
 

@@ -14,12 +14,11 @@ import sys
 import tempfile
 import unittest
 
-TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
-sys.path.insert(0, os.path.join(TOP, "test", "lib"))
-import case  # noqa: E402
-from grid import Grid, Port  # noqa: E402
-from waiting import PATIENCE_S, wait_until  # noqa: E402
+from lib import case
+from lib.grid import Grid, Port
+from lib.waiting import PATIENCE_S, wait_until
 
+TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 BUILD = os.path.abspath(os.environ.get("MCOMP_BUILD", "build/release"))
 
 

@@ -62,11 +62,10 @@ function(mcomp_integration_test name seconds)
   add_test(NAME integration-${name} COMMAND ${MCOMP_PYTHON} ${script})
   mcomp_label_by_directory(integration-${name} ${script})
   set_tests_properties(integration-${name} PROPERTIES TIMEOUT ${seconds} COST 10 SKIP_RETURN_CODE 77
-    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=${own_seconds};PYTHONDONTWRITEBYTECODE=1")
+    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=${own_seconds};${python_environment}")
 endfunction()
 
 mcomp_integration_test(basics 1800 address)
-mcomp_integration_test(changes_below 100)
 mcomp_integration_test(oplog 1800 address thread)
 mcomp_integration_test(concurrency 1800 thread)
 mcomp_integration_test(local 1800)
@@ -137,7 +136,7 @@ function(mcomp_some_integration_tests name file tls)
   add_test(NAME integration-${name} COMMAND ${MCOMP_PYTHON} ${script} ${ARGN})
   mcomp_label_by_directory(integration-${name} ${script})
   set_tests_properties(integration-${name} PROPERTIES TIMEOUT 1800 COST 10
-    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=1770;MCOMP_TEST_TLS=${tls};PYTHONDONTWRITEBYTECODE=1")
+    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=1770;MCOMP_TEST_TLS=${tls};${python_environment}")
 endfunction()
 
 # The same over TLS: those that fill buffers and sockets. MCOMP_TEST_TLS=1 does it with any of these files, but for tests that play a node themselves.

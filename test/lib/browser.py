@@ -7,7 +7,7 @@ import shutil
 import subprocess
 import tempfile
 
-from waiting import PATIENCE_S, wait_until
+from lib.waiting import PATIENCE_S, wait_until
 
 NAMES = ("chromium", "chromium-browser", "google-chrome")
 ERRORS = ("Runtime.exceptionThrown", "Log.entryAdded")

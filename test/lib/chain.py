@@ -7,8 +7,8 @@ import threading
 import time
 from typing import Any
 
-from journaled import Journaled
-from wire import Closed, Connection
+from lib.journaled import Journaled
+from lib.wire import Closed, Connection
 
 DICT_BYTES = 256 << 10
 

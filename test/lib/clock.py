@@ -9,9 +9,11 @@ import random
 import tempfile
 import threading
 
-from grid import PROGRAMS, program
+from lib.grid import PROGRAMS, Grid, program
 
 PROGRAMS["clock_shift"] = "test/integration/libclock_shift.so"
+HOUR_NS = 3600 * 10 ** 9
+DAY_NS = 24 * HOUR_NS
 
 
 class WallClock:
@@ -66,3 +68,25 @@ class SteppingClocks:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+class ClockGrid(Grid):
+    """Its daemons see the time of day that the test wants."""
+
+    def __enter__(self):
+        self.clock = tempfile.NamedTemporaryFile(prefix="mcomp-test-clock-")
+        self.set_clock(0)
+        options = os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"
+        self.environment = {"LD_PRELOAD": program("clock_shift"), "MCOMP_TEST_CLOCK": self.clock.name, "ASAN_OPTIONS": options}
+        return super().__enter__()
+
+    def _clean(self, failed):
+        self.clock.close()
+        return super()._clean(failed)
+
+    def launch_snapd(self, node=0, arguments=(), launcher=(), pass_fds=(), environment=None):
+        return super().launch_snapd(node, arguments, launcher, pass_fds, {**self.environment, **(environment or {})})
+
+    def set_clock(self, shift_ns):
+        """From now on the time of day is so much later than it is."""
+        os.pwrite(self.clock.fileno(), shift_ns.to_bytes(8, "little", signed=True), 0)

@@ -8,7 +8,7 @@ import os
 import tempfile
 from types import TracebackType
 
-from waiting import wait_until
+from lib.waiting import wait_until
 
 ROOT = "/sys/fs/cgroup"
 

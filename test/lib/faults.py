@@ -6,9 +6,9 @@ import signal
 import time
 from collections.abc import Callable
 
-from machines import Machines
-from twofold import HOME, SECOND
-from waiting import idle
+from lib.machines import Machines
+from lib.twofold import HOME, SECOND
+from lib.waiting import idle
 
 LONG_S = 4  # longer than anybody is waited for
 

@@ -17,8 +17,8 @@ import subprocess
 import sys
 import tempfile
 
-from certificates import Authority
-from waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
+from lib.certificates import Authority
+from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
 
 READY_S = END_S = PATIENCE_S
 NO_TAKEOVER = ' takeover = "1h"'  # a slow machine is no reason to let another node lead

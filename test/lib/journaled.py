@@ -12,9 +12,9 @@ import tempfile
 import unittest
 from typing import Any, Sequence
 
-from clock import SteppingClocks, WallClock
-from grid import PROGRAMS, SHARED_MEMORY, Daemon, Grid, program
-from waiting import idle
+from lib.clock import SteppingClocks, WallClock
+from lib.grid import PROGRAMS, SHARED_MEMORY, Daemon, Grid, program
+from lib.waiting import idle
 
 PROGRAMS["weak_disk"] = "test/integration/libweak_disk.so"
 PAGE = 4096

@@ -13,8 +13,8 @@ import os
 import signal
 import subprocess
 
-from network import Network
-from twofold import Twofold
+from lib.network import Network
+from lib.twofold import Twofold
 
 NODES = 3
 DISK_BYTES = 4 << 20

@@ -8,8 +8,8 @@ import struct
 import subprocess
 import tempfile
 
-from grid import SANITIZER_MARKS, program
-from waiting import PATIENCE_S, wait_for_end, wait_until
+from lib.grid import SANITIZER_MARKS, program
+from lib.waiting import PATIENCE_S, wait_for_end, wait_until
 
 PLUGIN = os.path.abspath(os.path.join(os.path.dirname(program("mcomp")), "..", "nbdkit", "nbdkit-mcomp-plugin.so"))
 READ_ONLY, FLUSH, FUA, TRIM, WRITE_ZEROES, MULTI_CONN, FAST_ZERO = 1 << 1, 1 << 2, 1 << 3, 1 << 5, 1 << 6, 1 << 8, 1 << 11

@@ -14,7 +14,7 @@ import os
 import shutil
 import subprocess
 
-from grid import Grid
+from lib.grid import Grid
 
 CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
 OTHER_MACHINE = "02:00:00:00:00:01"

@@ -2,9 +2,9 @@
 """A node that answers as one of an earlier release: it does not know some operations."""
 from __future__ import annotations
 
-import wire
-from grid import Grid
-from relay import Relay
+from lib import wire
+from lib.grid import Grid
+from lib.relay import Relay
 
 
 class Older(Relay):

@@ -4,8 +4,8 @@ import re
 import subprocess
 from typing import Self
 
-from grid import Grid, program
-from waiting import wait_until
+from lib.grid import Grid, program
+from lib.waiting import wait_until
 
 CALLS = 9  # three to each node
 

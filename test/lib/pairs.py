@@ -7,9 +7,9 @@ import socket
 import struct
 import threading
 
-from grid import Daemon, Grid, Port
-from waiting import idle, wait_until
-from wire import SCHEMA, Closed, Connection
+from lib.grid import Daemon, Grid, Port
+from lib.waiting import idle, wait_until
+from lib.wire import SCHEMA, Closed, Connection
 
 os.environ["MCOMP_FEW_NODES"] = "1"
 

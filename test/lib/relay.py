@@ -6,8 +6,8 @@ import socket
 import threading
 from typing import Callable
 
-import wire
-from grid import Grid
+from lib import wire
+from lib.grid import Grid
 
 
 class Relay:

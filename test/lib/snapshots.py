@@ -6,8 +6,8 @@ import select
 import socket
 import time
 
-from waiting import PATIENCE_S, wait_until
-from wire import STATUS_NAME, Closed, decode, encode, frame, take_varint, tls_context, varint
+from lib.waiting import PATIENCE_S, wait_until
+from lib.wire import STATUS_NAME, Closed, decode, encode, frame, take_varint, tls_context, varint
 
 PAGE = 4096
 CHUNK = 262144

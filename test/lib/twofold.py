@@ -4,10 +4,10 @@ import glob
 import os
 import signal
 
-from grid import SHARED_MEMORY, Daemon, Grid, Port
-from pairs import data_of
-from waiting import wait_until
-from wire import Closed, Connection
+from lib.grid import SHARED_MEMORY, Daemon, Grid, Port
+from lib.pairs import data_of
+from lib.waiting import wait_until
+from lib.wire import Closed, Connection
 
 os.environ["MCOMP_FEW_NODES"] = "1"
 

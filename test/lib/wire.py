@@ -8,7 +8,7 @@ import socket
 import ssl
 import struct
 
-from waiting import PATIENCE_S
+from lib.waiting import PATIENCE_S
 
 VARINT, FIXED64, LENGTH, FIXED32 = 0, 1, 2, 5
 

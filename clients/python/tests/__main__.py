@@ -7,7 +7,7 @@ import pathlib
 import sys
 
 import support  # noqa: F401
-import case
+from lib import case
 
 HERE = pathlib.Path(__file__).parent
 

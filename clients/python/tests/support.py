@@ -9,9 +9,9 @@ import sys
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 VECTORS = ROOT / "test" / "compat" / "vectors"
 PACKAGE = ROOT / "clients" / "python"
-sys.path[:0] = [str(PACKAGE), str(ROOT / "test" / "lib"), str(VECTORS)]
+sys.path[:0] = [str(PACKAGE), str(ROOT / "test"), str(VECTORS)]
 
-from waiting import GROWING  # noqa: E402
+from lib.waiting import GROWING  # noqa: E402
 
 
 def patiently(check):

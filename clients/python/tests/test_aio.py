@@ -6,8 +6,8 @@ import random
 import unittest
 
 from support import patiently, stopped
-import grid as real
-from waiting import PATIENCE_S
+from lib import grid as real
+from lib.waiting import PATIENCE_S
 
 import mcomp
 import mcomp.aio

@@ -8,8 +8,8 @@ import sys
 import unittest
 
 import support
-import grid as real
-from waiting import PATIENCE_S
+from lib import grid as real
+from lib.waiting import PATIENCE_S
 
 import numpy as np
 

@@ -10,10 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import support
-import grid as real
-from older import Older
-from pairs import Pairs
-from waiting import PATIENCE_S
+from lib import grid as real
+from lib.older import Older
+from lib.pairs import Pairs
+from lib.waiting import PATIENCE_S
 
 import mcomp
 from mcomp import _wire as wire

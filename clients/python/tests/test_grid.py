@@ -12,8 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from support import patiently, stopped
-import grid as real
-from waiting import PATIENCE_S, wait_until
+from lib import grid as real
+from lib.waiting import PATIENCE_S, wait_until
 
 import numpy as np
 

@@ -8,8 +8,8 @@ import unittest
 from typing import Any
 
 import support
-import grid as real
-from waiting import PATIENCE_S
+from lib import grid as real
+from lib.waiting import PATIENCE_S
 
 import mcomp
 

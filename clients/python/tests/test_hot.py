@@ -10,10 +10,10 @@ import types
 import unittest
 
 from support import PACKAGE
-import case
-import grid as real
-from snapshots import take
-from waiting import PATIENCE_S, wait_until
+from lib import case
+from lib import grid as real
+from lib.snapshots import take
+from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 from mcomp._turns import Turn, Turns

@@ -11,9 +11,9 @@ import unittest
 from unittest import mock
 
 from support import PACKAGE
-import case
-import grid as real
-from waiting import PATIENCE_S, wait_until
+from lib import case
+from lib import grid as real
+from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 

@@ -18,8 +18,8 @@ from typing import Any
 from unittest import mock
 
 import support
-import grid as real
-from waiting import PATIENCE_S, wait_until
+from lib import grid as real
+from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 from mcomp import _leases, aio

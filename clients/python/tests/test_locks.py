@@ -10,9 +10,9 @@ import threading
 import unittest
 
 import support
-import grid as real
-from pairs import Cable
-from waiting import PATIENCE_S, wait_until
+from lib import grid as real
+from lib.pairs import Cable
+from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 

@@ -10,9 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import support
-import grid as real
-from pairs import Pairs
-from waiting import PATIENCE_S, wait_until
+from lib import grid as real
+from lib.pairs import Pairs
+from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 from mcomp import aio

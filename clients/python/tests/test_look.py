@@ -9,8 +9,8 @@ import unittest
 from unittest import mock
 
 import support
-import grid as real
-from waiting import PATIENCE_S, wait_until
+from lib import grid as real
+from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 from mcomp import _watched

@@ -7,10 +7,10 @@ import unittest
 from unittest import mock
 
 import support  # noqa: F401
-import grid as real
+from lib import grid as real
 
 import mcomp
-from waiting import PATIENCE_S
+from lib.waiting import PATIENCE_S
 
 
 def pass_on(source, to):

@@ -11,7 +11,7 @@ import unittest
 import zipfile
 
 from support import PACKAGE, ROOT, VECTORS
-import grid as real
+from lib import grid as real
 
 import mcomp
 

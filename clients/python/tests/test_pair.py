@@ -11,7 +11,7 @@ from support import ROOT
 
 import mcomp
 import mcomp.aio
-from waiting import PATIENCE_S
+from lib.waiting import PATIENCE_S
 
 ADDRESS, BYTES_AT = 0, 64
 

@@ -6,7 +6,7 @@ import sys
 import unittest
 
 from support import PACKAGE, VECTORS
-import grid as real
+from lib import grid as real
 
 # What CPython lacks on Windows. macOS lacks a part of it.
 WITHOUT = """

@@ -15,8 +15,8 @@ import unittest
 from unittest import mock
 
 from support import VECTORS, stopped
-import grid as real
-from waiting import PATIENCE_S, wait_until
+from lib import grid as real
+from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 

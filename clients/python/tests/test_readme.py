@@ -10,8 +10,8 @@ import sys
 import unittest
 
 from support import PACKAGE, VECTORS
-import grid as real
-from waiting import PATIENCE_S
+from lib import grid as real
+from lib.waiting import PATIENCE_S
 
 
 def literal(text):

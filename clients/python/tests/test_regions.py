@@ -9,8 +9,8 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import support  # noqa: F401  finds the others  # pylint: disable=unused-import
-import grid as real
-from waiting import PATIENCE_S
+from lib import grid as real
+from lib.waiting import PATIENCE_S
 
 import numpy as np
 

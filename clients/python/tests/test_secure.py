@@ -18,14 +18,14 @@ from typing import Any
 from unittest import mock
 
 from support import VECTORS
-import grid as real
+from lib import grid as real
 import mcomp
 import mcomp.aio
 import test_vectors
 from mcomp._secure import Identity, SecureSocket
-from certificates import Authority
+from lib.certificates import Authority
 from securing import Nodes
-from waiting import PATIENCE_S
+from lib.waiting import PATIENCE_S
 
 
 class SecureExchanges(test_vectors.Exchanges):

@@ -14,11 +14,11 @@ from typing import TypeVar
 from unittest import mock
 
 import support  # noqa: F401  finds the others  # pylint: disable=unused-import
-import grid as real
-from journaled import Journaled
-from snapshots import LATE
+from lib import grid as real
+from lib.journaled import Journaled
+from lib.snapshots import LATE
 from test_pair import Helper
-from waiting import PATIENCE_S, wait_until
+from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 import mcomp.aio

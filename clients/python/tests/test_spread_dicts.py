@@ -9,9 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import support
-import grid as real
-from waiting import PATIENCE_S
-from wire import Connection
+from lib import grid as real
+from lib.waiting import PATIENCE_S
+from lib.wire import Connection
 
 import mcomp
 from mcomp import aio

@@ -11,10 +11,10 @@ from typing import Any
 from unittest import mock
 
 import support  # noqa: F401
-import grid as real
-import wire
-from relay import Relay
-from waiting import PATIENCE_S
+from lib import grid as real
+from lib import wire
+from lib.relay import Relay
+from lib.waiting import PATIENCE_S
 
 import mcomp
 from mcomp import aio

@@ -15,7 +15,7 @@ from test_pair import Helper
 import mcomp
 import mcomp.aio
 from mcomp import _memory
-from waiting import PATIENCE_S, wait_until
+from lib.waiting import PATIENCE_S, wait_until
 
 NODES, K = 3, 1 << 20
 

@@ -6,8 +6,8 @@ import unittest
 from unittest import mock
 
 import support  # noqa: F401
-import grid as real
-from waiting import PATIENCE_S
+from lib import grid as real
+from lib.waiting import PATIENCE_S
 
 import mcomp
 import mcomp.aio

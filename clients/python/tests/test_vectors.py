@@ -21,7 +21,7 @@ import mcomp.aio
 from mcomp import _calls, _regions, _url, _wire as wire
 from mcomp._engine import Engine, Watcher
 from mcomp._ops import cut
-from waiting import PATIENCE_S
+from lib.waiting import PATIENCE_S
 
 PLAIN = {"adds_once", "retry_reads", "retry_busy", "reports_broken", "keeps_connection", "multi", "status", "multi_splits", "timeouts", "transactions",
          "takes_farewell", "retry_writes"}

@@ -8,11 +8,10 @@ import sys
 import tempfile
 import unittest
 
+from lib import case
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.join(HERE, "..", "..", "..")
-sys.path.insert(0, os.path.join(HERE, "..", "..", "lib"))
-import case  # noqa: E402
-
 SCRIPT = os.path.join(TOP, "scripts", "proto-check")
 ADD = "message FetchAdd {"
 FREED = 'reserved 2;\n  reserved "delta";'

@@ -12,10 +12,9 @@ import sys
 import tempfile
 import unittest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "..", "lib"))
-import case  # noqa: E402
+from lib import case
 
+HERE = os.path.dirname(os.path.abspath(__file__))
 PROTO = os.path.join(HERE, "..", "..", "..", "proto")
 GOLDEN = os.path.join(HERE, "..", "golden", "snapshot-v1.mcsnap")
 MAKE = os.path.join(os.environ.get("MCOMP_BUILD", ""), "test", "compat", "snapshot", "make_snapshot")

@@ -43,8 +43,8 @@ class Secured:
     """Nodes with TLS, and a client's certificate. In a folder that lives as long as this process."""
 
     def __init__(self, grid):
-        sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
-        from certificates import Authority
+        sys.path.append(str(pathlib.Path(__file__).resolve().parents[2]))
+        from lib.certificates import Authority
         self.folder = tempfile.TemporaryDirectory(prefix="mcomp-player-")
         authority = Authority(pathlib.Path(self.folder.name) / "tls", grid)
         self.nodes = securing.Nodes(authority)

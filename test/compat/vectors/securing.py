@@ -8,7 +8,7 @@ import threading
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from certificates import Authority, Certificate
+    from lib.certificates import Authority, Certificate
 
 
 def server_context(shown: Certificate, trusted: str) -> ssl.SSLContext:

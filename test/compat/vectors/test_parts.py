@@ -4,18 +4,15 @@
 import json
 import pathlib
 import subprocess
-import sys
 import unittest
 
+import stock
+from google.protobuf import json_format
+from lib import case
+from lib.grid import program
+from lib.waiting import PATIENCE_S
+
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parents[1] / "lib")]
-
-import case  # noqa: E402
-import stock  # noqa: E402
-from google.protobuf import json_format  # noqa: E402
-from grid import program  # noqa: E402
-from waiting import PATIENCE_S  # noqa: E402
-
 MCOMP, SNAPSHOT = stock.load()
 # Words by which our errors name the part of a snapshot file that is damaged.
 DAMAGE = {"magic": ("not a snapshot",), "trailer": ("trailer", "no snapshot is shorter", "a header alone has"), "version": ("has format 2",),

@@ -8,22 +8,19 @@ import json
 import os
 import pathlib
 import subprocess
-import sys
 import tempfile
 import unittest
 
+import player
+import playing
+import stock
+from lib import case
+from lib.certificates import Authority
+from lib.grid import Grid, program
+from lib.waiting import PATIENCE_S
+from securing import Nodes
+
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parents[1] / "lib")]
-
-import case  # noqa: E402
-import player  # noqa: E402
-import playing  # noqa: E402
-import stock  # noqa: E402
-from certificates import Authority  # noqa: E402
-from grid import Grid, program  # noqa: E402
-from securing import Nodes  # noqa: E402
-from waiting import PATIENCE_S  # noqa: E402
-
 HAVE = {"adds_once", "retry_reads", "retry_busy", "reports_broken", "keeps_connection", "multi", "status", "multi_splits", "pipelining", "timeouts",
         "transactions", "takes_farewell"}
 PLAYS = ("exchanges.json", "transactions.json")

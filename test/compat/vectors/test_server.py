@@ -4,18 +4,15 @@
 import json
 import pathlib
 import socket
-import sys
 import unittest
 import uuid
 
+import stock
+from lib import case
+from lib.grid import Grid
+from lib.waiting import PATIENCE_S
+
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parents[1] / "lib")]
-
-import case  # noqa: E402
-import stock  # noqa: E402
-from grid import Grid  # noqa: E402
-from waiting import PATIENCE_S  # noqa: E402
-
 MCOMP, _ = stock.load()
 NAME = uuid.uuid4().hex[:len("vectors")]  # others may have a grid "vectors" on this machine
 

@@ -25,9 +25,9 @@ import threading
 from collections.abc import Callable, Iterator
 
 sys.dont_write_bytecode = True
-sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[2]))
 
-from certificates import Authority, Certificate  # noqa: E402
+from lib.certificates import Authority, Certificate  # noqa: E402
 from securing import server_context  # noqa: E402
 
 GRID = "vectors"

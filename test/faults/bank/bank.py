@@ -19,13 +19,12 @@ import subprocess
 import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-from grid import Grid, program  # noqa: E402
-import network  # noqa: E402
-from snapshots import COLLECT, IDLE, Exchange, directory, status, take  # noqa: E402
-from waiting import PATIENCE_S, idle, wait_until  # noqa: E402
-from wire import Closed, Connection  # noqa: E402
-import tellers  # noqa: E402
+from faults.bank import tellers
+from lib import network
+from lib.grid import Grid, program
+from lib.snapshots import COLLECT, IDLE, Exchange, directory, status, take
+from lib.waiting import PATIENCE_S, idle, wait_until
+from lib.wire import Closed, Connection
 
 MIB = 1 << 20
 ROUNDS_MORE = 20  # what there is to be seen in a round is up to the machine

@@ -9,11 +9,11 @@ import struct
 import subprocess
 import time
 
-from faults import Faults
-from grid import PROGRAMS, Grid, program
-from machines import Machines
-from snapshots import Exchange, directory
-from waiting import PATIENCE_S, idle, wait_for_end, wait_until
+from lib.faults import Faults
+from lib.grid import PROGRAMS, Grid, program
+from lib.machines import Machines
+from lib.snapshots import Exchange, directory
+from lib.waiting import PATIENCE_S, idle, wait_for_end, wait_until
 
 PROGRAMS["bank"] = "test/faults/bank/bank"
 PROGRAMS["teller"] = "test/faults/bank/teller"

@@ -2,14 +2,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Every snapshot shows the state that the whole grid had at one instant, under load and whatever is killed. And the checker that says so can say no."""
 import os
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import bank  # noqa: E402
-import case  # noqa: E402
-from grid import sanitized  # noqa: E402
-from waiting import wait_until  # noqa: E402
+import bank
+from lib import case
+from lib.grid import sanitized
+from lib.waiting import wait_until
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or "1")
 CLIENTS = 8 if sanitized() else 16

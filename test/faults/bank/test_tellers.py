@@ -3,14 +3,11 @@
 """Transactions make no money and lose none, whoever is killed: the sum is exact in each snapshot and at the end. And the auditor who says so can say no."""
 import os
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-import network  # noqa: E402
-import tellers  # noqa: E402
-from grid import program  # noqa: E402
+import tellers
+from lib import case, network
+from lib.grid import program
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or "1")
 

@@ -13,13 +13,12 @@ import threading
 import time
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from certificates import Authority  # noqa: E402
-from grid import SANITIZER_MARKS, Port, program  # noqa: E402
-from pairs import Cable  # noqa: E402
-from waiting import PATIENCE_S, idle, wait_for_end, wait_until  # noqa: E402
-from wire import Connection, frame, request  # noqa: E402
+from lib import case
+from lib.certificates import Authority
+from lib.grid import SANITIZER_MARKS, Port, program
+from lib.pairs import Cable
+from lib.waiting import PATIENCE_S, idle, wait_for_end, wait_until
+from lib.wire import Connection, frame, request
 
 MAY_MOUNT = subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode == 0
 

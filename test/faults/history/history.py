@@ -13,14 +13,13 @@ import subprocess
 import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-from faults import Faults  # noqa: E402
-from grid import PROGRAMS, Grid, program  # noqa: E402
-from journaled import Journaled  # noqa: E402
-from machines import Machines  # noqa: E402
-import network  # noqa: E402
-from snapshots import Exchange, directory  # noqa: E402
-from waiting import PATIENCE_S, idle, wait_for_end, wait_until  # noqa: E402
+from lib import network
+from lib.faults import Faults
+from lib.grid import PROGRAMS, Grid, program
+from lib.journaled import Journaled
+from lib.machines import Machines
+from lib.snapshots import Exchange, directory
+from lib.waiting import PATIENCE_S, idle, wait_for_end, wait_until
 
 PROGRAMS["history"] = "test/faults/history/history"
 CHECKER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "checker")

@@ -3,12 +3,10 @@
 """There is an order in which all that clients did can have happened, whoever was killed meanwhile. And the checker that says so can say no."""
 import os
 import shutil
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-import history  # noqa: E402
+import history
+from lib import case
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or "1")
 

@@ -5,15 +5,13 @@ import contextlib
 import os
 import random
 import signal
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Daemon  # noqa: E402
-from twofold import HOME, SECOND, Twofold  # noqa: E402
-from waiting import idle, wait_until  # noqa: E402
-from wire import Closed, Connection, Malformed  # noqa: E402
+from lib import case
+from lib.grid import Daemon
+from lib.twofold import HOME, SECOND, Twofold
+from lib.waiting import idle, wait_until
+from lib.wire import Closed, Connection, Malformed
 
 K = 1 << 20
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1, 1 << 40))

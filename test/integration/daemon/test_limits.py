@@ -3,15 +3,13 @@
 """Servers and snapshot processes in control groups with a limit of memory (MemoryMax= of a unit) that has room for what they do usually, and not for more."""
 import os
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from control import MemoryGroup, NoGroups  # noqa: E402
-from grid import Grid, program, sanitized  # noqa: E402
-from twofold import HOME, SECOND, Twofold  # noqa: E402
-from waiting import PATIENCE, wait_until  # noqa: E402
+from lib import case
+from lib.control import MemoryGroup, NoGroups
+from lib.grid import Grid, program, sanitized
+from lib.twofold import HOME, SECOND, Twofold
+from lib.waiting import PATIENCE, wait_until
 
 MIB = 1 << 20
 TOO_SMALL = 150 * MIB  # the segment and what belongs to it take 90, and 64 are kept free

@@ -3,17 +3,14 @@
 """Names of nodes that come to stand for other machines, as those of containers do, and names with several addresses. The processes have a file of hosts of
 their own, for which the test needs root."""
 import json
-import os
 import re
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, program  # noqa: E402
-from snapshots import status, take  # noqa: E402
-from waiting import PATIENCE_S, wait_until  # noqa: E402
+from lib import case
+from lib.grid import Grid, program
+from lib.snapshots import status, take
+from lib.waiting import PATIENCE_S, wait_until
 
 OWN_HOSTS = ("unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"')
 

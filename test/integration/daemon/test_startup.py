@@ -11,11 +11,10 @@ import sys
 import time
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import SHARED_MEMORY, Daemon, Grid, Port, program  # noqa: E402
-from waiting import PATIENCE_S, wait_until  # noqa: E402
-from wire import Closed, Connection, request  # noqa: E402
+from lib import case
+from lib.grid import SHARED_MEMORY, Daemon, Grid, Port, program
+from lib.waiting import PATIENCE_S, wait_until
+from lib.wire import Closed, Connection, request
 
 MIB = 1 << 20
 LOG_LINE = re.compile(r'^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z (debug|info|warn|error) +role=mcompd-\d+ mod=\w+ op=[\w-]+( [\w.-]+=\S+)* msg="([^"\\]|\\.)*"$')

@@ -9,11 +9,10 @@ import subprocess
 import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import SHARED_MEMORY, Grid, Port, program  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
-from wire import Connection  # noqa: E402
+from lib import case
+from lib.grid import SHARED_MEMORY, Grid, Port, program
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from lib.wire import Connection
 
 NOBODY = 65534
 AS_NOBODY = ("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups")

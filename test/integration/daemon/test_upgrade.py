@@ -13,18 +13,15 @@ import shutil
 import signal
 import struct
 import subprocess
-import sys
 import tempfile
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "txn"))
-import case  # noqa: E402
-from grid import SHARED_MEMORY, Grid, program, sanitized  # noqa: E402
-from older import Older  # noqa: E402
-from snapshots import take  # noqa: E402
-from test_transfers import K, NODES, operations, prepared, words  # noqa: E402
-from waiting import wait_until  # noqa: E402
+from lib import case
+from lib.accounts import K, NODES, balances, operation_count, prepared_transactions
+from lib.grid import SHARED_MEMORY, Grid, program, sanitized
+from lib.older import Older
+from lib.snapshots import take
+from lib.waiting import wait_until
 
 TOP = os.path.abspath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", ".."))
 RELEASE = "4b86369"
@@ -89,8 +86,8 @@ class Load:
     def wait(self, node: int) -> None:
         """Until the node has done something more."""
         assert self.clients
-        seen = operations(self.grid, node)
-        wait_until(lambda: self.clients.poll() is not None or operations(self.grid, node) > seen + 50)
+        seen = operation_count(self.grid, node)
+        wait_until(lambda: self.clients.poll() is not None or operation_count(self.grid, node) > seen + 50)
         assert self.clients.poll() is None, self.clients.communicate()[1]
 
     def __exit__(self, *_: object) -> None:
@@ -100,8 +97,8 @@ class Load:
 
     def check(self, test: unittest.TestCase) -> None:
         """After the end of the clients."""
-        wait_until(lambda: prepared(self.grid) == [])
-        accounts = [words(self.grid, node)[1:] for node in range(NODES)]
+        wait_until(lambda: prepared_transactions(self.grid) == [])
+        accounts = [balances(self.grid, node)[1:] for node in range(NODES)]
         test.assertTrue(any(map(any, accounts)))
         test.assertEqual(sum(map(sum, accounts)) % (1 << 64), 0, "money was made or lost")
         for node in range(NODES):

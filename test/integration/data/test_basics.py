@@ -4,14 +4,12 @@
 import json
 import os
 import socket
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid  # noqa: E402
-from waiting import wait_until, with_growing_time_outs  # noqa: E402
-from wire import Connection, frame, encode, request, varint  # noqa: E402
+from lib import case
+from lib.grid import Grid
+from lib.waiting import wait_until, with_growing_time_outs
+from lib.wire import Connection, encode, frame, request, varint
 
 K = 1 << 20
 WORD = 1 << 64

@@ -3,12 +3,10 @@
 """Many threads and processes on the same bytes: no torn read, no lost step of a counter."""
 import os
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, program  # noqa: E402
+from lib import case
+from lib.grid import Grid, program
 
 K = 8 << 20
 PROCESSES = 2

@@ -10,16 +10,14 @@ import select
 import signal
 import statistics
 import subprocess
-import sys
 import time
 import unittest
 from typing import Any, ClassVar
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, program  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
-from wire import Closed, Connection  # noqa: E402
+from lib import case
+from lib.grid import Grid, program
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from lib.wire import Closed, Connection
 
 HERE, ELSEWHERE = "127.0.0.1", "127.0.0.2"  # where clients come from
 FULL = 6

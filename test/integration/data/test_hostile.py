@@ -2,21 +2,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """Clients that send rubbish, too much, too slowly or nothing: they lose their connection at most, and nobody else notices."""
 import contextlib
-import os
 import random
 import resource
 import select
 import signal
 import socket
-import sys
 import time
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, sanitized  # noqa: E402
-from waiting import PATIENCE_S, cpu_seconds, idle, own_memory_bytes, wait_until  # noqa: E402
-from wire import Closed, Connection, encode, frame, request, varint  # noqa: E402
+from lib import case
+from lib.grid import Grid, sanitized
+from lib.waiting import PATIENCE_S, cpu_seconds, idle, own_memory_bytes, wait_until
+from lib.wire import Closed, Connection, frame, request, varint
 
 MIB = 1 << 20
 SMALL_ANSWER = {"data": b"\0" * 8}

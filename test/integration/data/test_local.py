@@ -4,90 +4,25 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import json
 import os
 import random
 import shutil
 import signal
-import sys
 import unittest
 from collections.abc import Iterator
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "recovery"))
-import case  # noqa: E402
-from grid import SHARED_MEMORY, Grid, sanitized  # noqa: E402
-from snapshots import directory, take  # noqa: E402
-from test_lost import lose, start_anew  # noqa: E402
-from waiting import PATIENCE_S, wait_until  # noqa: E402
-from wire import Connection  # noqa: E402
+from lib import case
+from lib.c_client import DEADLINE_EXCEEDED, INVALID_ARGUMENT, OK, OUT_OF_RANGE, UNAVAILABLE, WORD, Client
+from lib.grid import SHARED_MEMORY, Grid, sanitized
+from lib.memory_loss import lose_memory, start_on_new_machine
+from lib.snapshots import directory, take
+from lib.waiting import wait_until
+from lib.wire import Connection
 
-LIBRARY = os.path.join(os.environ.get("MCOMP_BUILD", "build/release"), "src/client/libmcomp.so")
-PATIENT_MS = PATIENCE_S * 1000
 SHORT_MS = 50  # for what is to fail
-OK, INVALID_ARGUMENT, DEADLINE_EXCEEDED, OUT_OF_RANGE, UNAVAILABLE = 0, 3, 4, 11, 14
-WORD = 8
 K = 1 << 20
-
-
-class Options(ctypes.Structure):
-    """struct mcomp_options"""
-
-    _fields_ = (("client_name", ctypes.c_char_p), ("timeout_ms", ctypes.c_uint32), ("connect_timeout_ms", ctypes.c_uint32), ("max_sessions", ctypes.c_uint32),
-                ("same_memory", ctypes.c_uint16), ("remote_only", ctypes.c_uint16))
-
-
-class Range(ctypes.Structure):
-    """struct mcomp_range"""
-
-    _fields_ = (("kind", ctypes.c_int), ("address", ctypes.c_uint64), ("length", ctypes.c_size_t), ("buffer", ctypes.c_void_p))
-
-
-READ, WRITE = 1, 2  # enum mcomp_range_kind
-
-
-class Client:
-    """A handle of libmcomp."""
-
-    def __init__(self, grid: Grid, **options: Any) -> None:
-        self.library = ctypes.CDLL(LIBRARY)
-        self.handle = ctypes.c_void_p()
-        self.status = self.library.mcomp_open(ctypes.byref(self.handle), grid.config.encode(), ctypes.byref(Options(**options)), None)
-
-    def __enter__(self) -> Client:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.library.mcomp_close(self.handle)
-
-    def read(self, address: int, length: int = WORD, timeout_ms: int = PATIENT_MS) -> bytes | int:
-        """The bytes, or the status of the failure."""
-        buffer = ctypes.create_string_buffer(length)
-        status = self.library.mcomp_read(self.handle, ctypes.c_uint64(address), buffer, ctypes.c_size_t(length), timeout_ms, None)
-        return buffer.raw if status == OK else int(status)
-
-    def read_many(self, places: list[tuple[int, int]], timeout_ms: int = PATIENT_MS, write: bytes = b"") -> list[bytes] | int:
-        """The bytes at these addresses and of these lengths, or the status of the failure. write: to the first of them in the same call."""
-        buffers = [ctypes.create_string_buffer(length) for _, length in places]
-        ranges = [Range(READ, address, length, ctypes.addressof(buffer)) for (address, length), buffer in zip(places, buffers)]
-        if write:
-            ranges.append(Range(WRITE, places[0][0], len(write), ctypes.cast(write, ctypes.c_void_p)))
-        status = self.library.mcomp_multi(self.handle, (Range * len(ranges))(*ranges), ctypes.c_size_t(len(ranges)), timeout_ms, None)
-        return [buffer.raw for buffer in buffers] if status == OK else int(status)
-
-    def write(self, address: int, data: bytes) -> int:
-        """Its status."""
-        return int(self.library.mcomp_write(self.handle, ctypes.c_uint64(address), data, ctypes.c_size_t(len(data)), PATIENT_MS, None))
-
-    def uses_unix(self, node: int = 0) -> bool:
-        """Does it ask that node through a Unix socket?"""
-        return bool(self.library.mcomp_node_uses_unix(self.handle, node))
-
-    def is_local(self, node: int = 0) -> bool:
-        """Does it read that node's memory itself?"""
-        return bool(self.library.mcomp_node_is_local(self.handle, node))
 
 
 def reads(grid: Grid) -> int:
@@ -292,7 +227,7 @@ class Local(unittest.TestCase):
             grid.mcomp("snapshot", "restore", "--yes", file)
             self.assertEqual(client.read(K), b"saved up")
             self.assertTrue(client.is_local(1))
-            lose(grid, 0, 1)
+            lose_memory(grid, 0, 1)
             self.assertEqual(client.read(K, timeout_ms=SHORT_MS), UNAVAILABLE)
             grid.start()
             self.assertEqual(client.read(K), b"saved up")
@@ -304,9 +239,9 @@ class Local(unittest.TestCase):
         grid.mcomp("write", K, stdin=b"saved up")
         self.assertEqual(take(grid)["status"], "OK")
         grid.mcomp("write", 0, stdin=b"later on")  # else it would come back by itself
-        lose(grid, 1)
+        lose_memory(grid, 1)
         grid.kill(0)
-        start_anew(grid, 1)
+        start_on_new_machine(grid, 1)
         with Client(grid) as client:
             self.assertEqual(client.read(K), bytes(WORD))
             self.assertTrue(client.is_local(1))

@@ -3,54 +3,16 @@
 """kill -9 of a server under write load: every acknowledged write is there afterwards, and nothing is torn."""
 import os
 import random
-import re
-import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, program, sanitized  # noqa: E402
-from wire import Connection  # noqa: E402
+from lib import case
+from lib.grid import Grid, sanitized
+from lib.hammer import LANE_BYTES, NEVER, Hammer
+from lib.wire import Connection
 
 ROUNDS = case.scale(50 if sanitized() else 100, least=5)
 ACKNOWLEDGED_MAX = 60 if sanitized() else 500  # of one round, before the kill
 WRITERS = (6, 4)  # threads of each process
-LANE_BYTES = 4 << 20
-NEVER = 1 << 62
-
-
-class Hammer:
-    """A process of writers that knows what must stand in the grid."""
-
-    def __init__(self, grid, base, threads, seed):
-        # A call that lasts this long after the server died ends the round of its thread; slow builds need the time for calls that succeed.
-        timeout_ms = 2000 if sanitized() else 200
-        self.process = subprocess.Popen([program("hammer"), "records", grid.config, str(base), str(threads), str(seed), str(timeout_ms)],
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        if self.process.poll() is None:
-            self.process.kill()
-        self.process.communicate()
-
-    def say(self, command):
-        self.process.stdin.write(command + "\n")
-        self.process.stdin.flush()
-
-    def answer(self):
-        line = self.process.stdout.readline()
-        if not line:
-            raise AssertionError(f"the writers ended with {self.process.wait()}: {self.process.stderr.read()}")
-        return {key: int(value) for key, value in re.findall(r"(\w+)=(\d+)", line)}
-
-    def finish(self):
-        error = self.process.communicate()[1]
-        if self.process.returncode != 0:
-            raise AssertionError(f"the writers ended with {self.process.returncode}: {error}")
 
 
 class Restart(unittest.TestCase):

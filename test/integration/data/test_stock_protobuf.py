@@ -10,10 +10,9 @@ import sys
 import tempfile
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid  # noqa: E402
-from waiting import PATIENCE_S  # noqa: E402
+from lib import case
+from lib.grid import Grid
+from lib.waiting import PATIENCE_S
 
 PROTO = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..", "proto")
 

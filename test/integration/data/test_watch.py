@@ -2,20 +2,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """MapQuery and Watch on the wire: who was written to, and who is told of it."""
 import itertools
-import os
 import select
 import signal
-import sys
 import threading
 import time
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid  # noqa: E402
-from snapshots import take  # noqa: E402
-from txn import Session, said, write  # noqa: E402
-from wire import Closed, Connection  # noqa: E402
+from lib import case
+from lib.grid import Grid
+from lib.snapshots import take
+from lib.txn import Session, said, write
+from lib.wire import Closed, Connection
 
 K = 1 << 20
 PAGE = 4096

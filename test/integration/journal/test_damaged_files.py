@@ -11,18 +11,16 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 import unittest
 import urllib.request
 import zlib
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, Port  # noqa: E402
-from journaled import Journaled  # noqa: E402
-from snapshots import take  # noqa: E402
-from waiting import wait_until  # noqa: E402
-from wire import Connection  # noqa: E402
+from lib import case
+from lib.grid import Grid, Port
+from lib.journaled import Journaled
+from lib.snapshots import take
+from lib.waiting import wait_until
+from lib.wire import Connection
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or 1)
 ROUNDS = case.scale(40, least=10)

@@ -13,25 +13,19 @@ import random
 import re
 import signal
 import subprocess
-import sys
 import unittest
 import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "txn"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "monitor"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "locks"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "data"))
-import case  # noqa: E402
-from grid import Port, program, sanitized  # noqa: E402
-from journaled import Journaled  # noqa: E402
-from snapshots import take  # noqa: E402
-from test_locks import Program  # noqa: E402
-from test_metrics import ELSEWHERE  # noqa: E402
-from test_restart import LANE_BYTES, NEVER, Hammer  # noqa: E402
-from test_transfers import operations, prepared, words  # noqa: E402
-from waiting import idle, wait_until  # noqa: E402
-from wire import Closed, Connection  # noqa: E402
+from lib import case
+from lib.accounts import balances, operation_count, prepared_transactions
+from lib.grid import Port, program, sanitized
+from lib.hammer import LANE_BYTES, NEVER, Hammer
+from lib.journaled import Journaled
+from lib.lock_holder import LockHolder
+from lib.metrics import CONDITIONAL_METRICS
+from lib.snapshots import take
+from lib.waiting import idle, wait_until
+from lib.wire import Closed, Connection
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1, 1 << 40))
 ROUNDS = case.scale(12, least=3)
@@ -82,8 +76,8 @@ class Cuts(unittest.TestCase):
                 try:
                     while cuts < CUTS and clients.poll() is None:
                         which = self.chance.sample(range(NODES), self.chance.randrange(1, NODES + 1))
-                        seen = operations(grid, which[0])
-                        wait_until(lambda: clients.poll() is not None or operations(grid, which[0]) > seen + 50)  # pylint: disable=cell-var-from-loop
+                        seen = operation_count(grid, which[0])
+                        wait_until(lambda: clients.poll() is not None or operation_count(grid, which[0]) > seen + 50)  # pylint: disable=cell-var-from-loop
                         grid.cut_power(*which)
                         grid.come_back(*which)
                         cuts += 1
@@ -94,8 +88,8 @@ class Cuts(unittest.TestCase):
             done = {key: int(value) for key, value in re.findall(r"(\w+)=(\d+)", out)}
             print(f"{cuts} cuts: {out.strip()}", flush=True)
             self.assertGreater(done["transfers"], 0)
-            wait_until(lambda: prepared(grid) == [])
-            accounts = [words(grid, node) for node in range(NODES)]
+            wait_until(lambda: prepared_transactions(grid) == [])
+            accounts = [balances(grid, node) for node in range(NODES)]
             self.assertEqual(sum(sum(node[1:]) for node in accounts) % (1 << 64), 0, "money was made or lost")
             adds = sum(node[0] for node in accounts)
             self.assertGreaterEqual(adds, done["adds"], "an add that was acknowledged is lost")
@@ -106,7 +100,7 @@ class More(unittest.TestCase):
     """What a node has besides bytes."""
 
     def test_lock_outlives_a_power_cut(self) -> None:
-        with Journaled(nodes=2) as grid, Program(grid) as holder, Program(grid) as other:
+        with Journaled(nodes=2) as grid, LockHolder(grid) as holder, LockHolder(grid) as other:
             holder.call("take 64")
             grid.cut_power(0, 1)
             grid.start()
@@ -409,7 +403,7 @@ class Starts(unittest.TestCase):
             self.assertGreater(status["journal_syncs"], 0)
             with urllib.request.urlopen(f"http://127.0.0.1:{port.number}/metrics") as answer:
                 figures = dict(line.rsplit(" ", 1) for line in answer.read().decode().splitlines() if line[0] != "#")
-            named = {name for name in ELSEWHERE if "journal" in name}
+            named = {name for name in CONDITIONAL_METRICS if "journal" in name}
             self.assertEqual({name for name in figures if "journal" in name}, named)
             self.assertEqual((figures["mcomp_journal_whole"], figures["mcomp_journal_failed"]), ("1", "0"))
             with open(f"{grid.disk}/broken", "wb"):
@@ -457,7 +451,7 @@ class Starts(unittest.TestCase):
 
     def test_clients_learn_why_a_broken_disk_takes_nothing(self) -> None:
         """Also those that have waited for it, and each kind of change. What was on the disk before can be read, and locks stay."""
-        with Journaled(segment_size="2MiB") as grid, Program(grid) as holder, Connection(grid.port()) as waiting:
+        with Journaled(segment_size="2MiB") as grid, LockHolder(grid) as holder, Connection(grid.port()) as waiting:
             def refused(*command: str | int) -> None:
                 done = grid.mcomp(*command, "--timeout", "1s", check=False)
                 self.assertEqual((done.returncode, b"cannot write its journal" in done.stderr), (1, True), (command, done.stderr))

@@ -11,20 +11,17 @@ import os
 import random
 import signal
 import subprocess
-import sys
 import time
 import unittest
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "txn"))
-import case  # noqa: E402
-from chain import Chain  # noqa: E402
-from grid import program  # noqa: E402
-from journaled import Journaled  # noqa: E402
-from snapshots import take  # noqa: E402
-from test_transfers import prepared, words  # noqa: E402
-from waiting import idle, wait_until  # noqa: E402
+from lib import case
+from lib.accounts import balances, prepared_transactions
+from lib.chain import Chain
+from lib.grid import program
+from lib.journaled import Journaled
+from lib.snapshots import take
+from lib.waiting import idle, wait_until
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1, 1 << 40))
 ROUNDS = int(os.environ.get("MCOMP_TEST_ROUNDS") or 0)
@@ -105,8 +102,8 @@ class OneInstant(unittest.TestCase):
         """The numbers of the chain, once all nodes serve."""
         for node in range(NODES):
             grid.mcomp("read", node * K, 1)
-        wait_until(lambda: prepared(grid) == [])
-        accounts = [words(grid, node) for node in range(NODES)]
+        wait_until(lambda: prepared_transactions(grid) == [])
+        accounts = [balances(grid, node) for node in range(NODES)]
         self.assertEqual(sum(sum(node[1:]) for node in accounts) % (1 << 64), 0, "half a transaction is there")
         chain = Chain(grid, K)
         numbers = chain.read()
@@ -206,8 +203,8 @@ class OneInstant(unittest.TestCase):
             self.lose_one(grid)
             grid.mcomp("read", K, 1)
             self.load.end()
-            wait_until(lambda: prepared(grid) == [])
-            self.assertEqual(sum(sum(words(grid, node)[1:]) for node in range(NODES)) % (1 << 64), 0, "half a transaction is there")
+            wait_until(lambda: prepared_transactions(grid) == [])
+            self.assertEqual(sum(sum(balances(grid, node)[1:]) for node in range(NODES)) % (1 << 64), 0, "half a transaction is there")
 
     def test_journal_is_one_of_the_choices(self) -> None:
         with Powered() as grid:
@@ -217,8 +214,8 @@ class OneInstant(unittest.TestCase):
             self.assertTrue(grid.standing()[1]["has_journal"])
             self.assertIn(b"node 1 gets all that its journal has", grid.mcomp("recover", check=False).stdout)
             self.assertIn(b"3 of 3 nodes serve", grid.mcomp("recover", "--yes", "journal").stdout)
-            wait_until(lambda: prepared(grid) == [])
-            self.assertEqual(sum(sum(words(grid, node)[1:]) for node in range(NODES)) % (1 << 64), 0, "half a transaction is there")
+            wait_until(lambda: prepared_transactions(grid) == [])
+            self.assertEqual(sum(sum(balances(grid, node)[1:]) for node in range(NODES)) % (1 << 64), 0, "half a transaction is there")
 
     def test_lost_journal_leaves_the_choice_to_people(self) -> None:
         with Powered() as grid:

@@ -9,20 +9,17 @@ import random
 import signal
 import struct
 import subprocess
-import sys
 import threading
 import time
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "txn"))
-import case  # noqa: E402
-from grid import neighbours, program  # noqa: E402
-from journaled import Journaled  # noqa: E402
-from snapshots import File, take  # noqa: E402
-from test_transfers import ACCOUNTS, LINE  # noqa: E402
-from waiting import wait_for_end, wait_until  # noqa: E402
-from wire import Closed, Connection  # noqa: E402
+from lib import case
+from lib.accounts import ACCOUNTS, LINE
+from lib.grid import neighbours, program
+from lib.journaled import Journaled
+from lib.snapshots import File, take
+from lib.waiting import wait_for_end, wait_until
+from lib.wire import Closed, Connection
 
 K = 8 << 20
 MOMENTS = 10

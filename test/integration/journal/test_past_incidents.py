@@ -10,19 +10,16 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import time
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "recovery"))
-import case  # noqa: E402
-from clock import WallClock  # noqa: E402
-from grid import program  # noqa: E402
-from journaled import Journaled  # noqa: E402
-from snapshots import take  # noqa: E402
-from test_restore_running import Restorer  # noqa: E402
-from waiting import PATIENCE, wait_until  # noqa: E402
+from lib import case
+from lib.clock import WallClock
+from lib.grid import program
+from lib.journaled import Journaled
+from lib.restorer import Restorer
+from lib.snapshots import take
+from lib.waiting import PATIENCE, wait_until
 
 LAX = 'journal = "1s" on_loss = "ask"'
 

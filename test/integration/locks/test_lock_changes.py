@@ -22,20 +22,17 @@ import os
 import select
 import signal
 import subprocess
-import sys
 import unittest
 from collections.abc import Callable
 from typing import Self
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "recovery"))
-import case  # noqa: E402
-from grid import Grid, program  # noqa: E402
-from pairs import Pairs  # noqa: E402
-from snapshots import directory, take  # noqa: E402
-from test_lost import lose  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until  # noqa: E402
-from wire import Connection  # noqa: E402
+from lib import case
+from lib.grid import Grid, program
+from lib.memory_loss import lose_memory
+from lib.pairs import Pairs
+from lib.snapshots import directory, take
+from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
+from lib.wire import Connection
 
 K = 1 << 20
 MONEY = b"1000EURO"
@@ -249,7 +246,7 @@ class OtherBytes(Commands):
     def test_power_cut(self) -> None:
         with Grid(snapd=True) as grid:
             _, line = self.prepare(grid)
-            lose(grid, 0)
+            lose_memory(grid, 0)
             grid.start()
             grid.start_snapd()
             self.check(grid, line)
@@ -280,7 +277,7 @@ class OtherBytes(Commands):
         """The last node has the names. A second holder of the lock "leader" must not come up with the new ones."""
         with Grid(nodes=2) as grid:
             line = self.line_up(grid, "leader", 2)
-            lose(grid, 1)
+            lose_memory(grid, 1)
             grid.start(1)
             self.assertIn("names of all regions and locks", grid.servers[1].log())
             wait_until(lambda: b"lost its memory" in grid.mcomp("recover", check=False).stdout)

@@ -7,18 +7,16 @@ import json
 import os
 import signal
 import socket
-import subprocess
-import sys
 import unittest
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, program  # noqa: E402
-from snapshots import crc32c  # noqa: E402
-from txn import Session, said, write  # noqa: E402
-from waiting import wait_until  # noqa: E402
-from wire import Connection  # noqa: E402
+from lib import case
+from lib.grid import Grid
+from lib.lock_holder import LockHolder
+from lib.snapshots import crc32c
+from lib.txn import Session, said, write
+from lib.waiting import wait_until
+from lib.wire import Connection
 
 K = 1 << 20
 FOR_EVER = (1 << 32) - 1
@@ -223,32 +221,6 @@ class Restart(unittest.TestCase):
                     owner.connection.close()
 
 
-class Program:
-    """lock_steps: a holder that uses the library."""
-
-    def __init__(self, grid: Grid) -> None:
-        self.process = subprocess.Popen([program("lock_steps"), grid.config], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-
-    def __enter__(self) -> Program:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.process.kill()
-        self.process.communicate()
-
-    def send(self, line: str) -> None:
-        assert self.process.stdin
-        print(line, file=self.process.stdin, flush=True)
-
-    def answer(self) -> str:
-        assert self.process.stdout
-        return self.process.stdout.readline().strip()
-
-    def call(self, line: str) -> str:
-        self.send(line)
-        return self.answer()
-
-
 class Library(unittest.TestCase):
     grid: Grid
 
@@ -257,7 +229,7 @@ class Library(unittest.TestCase):
         cls.grid = cls.enterClassContext(Grid())
 
     def test_a_killed_holder_makes_room(self) -> None:
-        with Program(self.grid) as holder, Program(self.grid) as other:
+        with LockHolder(self.grid) as holder, LockHolder(self.grid) as other:
             first = holder.call("take killed")
             self.assertEqual((first[:6], other.call("take killed now")), ("taken ", "DEADLINE_EXCEEDED"))
             other.send("take killed")
@@ -267,7 +239,7 @@ class Library(unittest.TestCase):
             self.assertEqual(other.call("write 0x8000 mine"), "OK")
 
     def test_a_holder_that_wakes_up_late_writes_nothing(self) -> None:
-        with Program(self.grid) as holder, Program(self.grid) as other:
+        with LockHolder(self.grid) as holder, LockHolder(self.grid) as other:
             self.assertEqual(holder.call("take stopped short")[:6], "taken ")
             holder.process.send_signal(signal.SIGSTOP)
             self.assertEqual(other.call("take stopped")[:6], "taken ")
@@ -284,7 +256,7 @@ class Library(unittest.TestCase):
         return sum(one["count"] for one in operations if one["operation"] == "keep-owner")
 
     def test_a_shorter_lease_is_kept_for_all_locks(self) -> None:
-        with Program(self.grid) as holder, Program(self.grid) as other:
+        with LockHolder(self.grid) as holder, LockHolder(self.grid) as other:
             number = holder.call("take 256").split()[1]
             other.send("take 256")
             wait_until(lambda: self.list(256)["waiting"])
@@ -294,12 +266,12 @@ class Library(unittest.TestCase):
             self.assertEqual((self.list(256)["waiting"], self.list(256)["number"]), (1, int(number)))
 
     def test_who_waits_for_too_many_is_told_and_can_release(self) -> None:
-        with Program(self.grid) as holder:
+        with LockHolder(self.grid) as holder:
             self.assertRegex(holder.call("many 512 17000"), "^616 refused: .*16384 locks and waiting requests on this node.*release some")
             self.assertEqual(holder.call("take 512")[:6], "taken ")
 
     def test_a_lock_outlives_the_server(self) -> None:
-        with Program(self.grid) as holder, Program(self.grid) as other:
+        with LockHolder(self.grid) as holder, LockHolder(self.grid) as other:
             holder.call("take 64")
             self.grid.kill()
             self.grid.start()
@@ -309,7 +281,7 @@ class Library(unittest.TestCase):
             self.assertEqual(other.answer()[:6], "taken ")
 
     def test_a_holder_that_cannot_reach_the_node_gives_up(self) -> None:
-        with Program(self.grid) as holder, Program(self.grid) as other:
+        with LockHolder(self.grid) as holder, LockHolder(self.grid) as other:
             self.assertEqual(holder.call("take 192 short")[:6], "taken ")
             self.grid.servers[0].kill(signal.SIGSTOP)
             try:
@@ -319,7 +291,7 @@ class Library(unittest.TestCase):
             self.assertEqual(other.call("take 192")[:6], "taken ")
 
     def test_a_transaction_waits_for_its_compares(self) -> None:
-        with Program(self.grid) as worker:
+        with LockHolder(self.grid) as worker:
             worker.send("next 0xc000 job")
             self.grid.kill()  # it asks the next server as well
             self.grid.start()
@@ -328,7 +300,7 @@ class Library(unittest.TestCase):
             self.assertEqual(self.grid.mcomp("read", 0xc000, 3).stdout, b"xxx")
 
     def test_a_restore_takes_all_locks_back(self) -> None:
-        with Program(self.grid) as holder, Program(self.grid) as other, Connection(self.grid.port()) as node:
+        with LockHolder(self.grid) as holder, LockHolder(self.grid) as other, Connection(self.grid.port()) as node:
             holder.call("take 128")
             held = node.call("read", address=0, length=4096)["read"]["data"]
             zeros = K - len(held)

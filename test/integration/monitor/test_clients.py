@@ -10,19 +10,17 @@ import re
 import signal
 import socket
 import subprocess
-import sys
 import threading
 import unittest
 import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, Port, program  # noqa: E402
-from pairs import Pairs  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
-from wire import Closed, Connection, tls_context  # noqa: E402
+from lib import case
+from lib.grid import Grid, Port, program
+from lib.pairs import Pairs
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from lib.wire import Closed, Connection, tls_context
 
 MIB = 1 << 20
 OWNER = bytes(range(16))

@@ -9,17 +9,15 @@ import os
 import re
 import signal
 import socket
-import sys
 import unittest
 import urllib.error
 import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, Port  # noqa: E402
-from snapshots import directory, take  # noqa: E402
-from waiting import PATIENCE_S, wait_until  # noqa: E402
-import wire  # noqa: E402
+from lib import case, wire
+from lib.grid import Grid, Port
+from lib.metrics import CONDITIONAL_METRICS
+from lib.snapshots import directory, take
+from lib.waiting import PATIENCE_S, wait_until
 
 PTRACE_SEIZE, PTRACE_INTERRUPT, PTRACE_DETACH, WALL = 0x4206, 0x4207, 17, 0x40000000
 SAMPLE = re.compile(r'([a-z_]+)(?:\{((?:[a-z]+="[^"]*",?)*)\})? (\S+)')
@@ -31,15 +29,6 @@ DOCS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", ".."
 def is_stopped(pid):
     with open(f"/proc/{pid}/stat", encoding="utf-8") as file:
         return file.read().rpartition(")")[2].split()[0] == "T"
-
-ELSEWHERE = {"mcomp_certificate_remaining_seconds",  # of a grid with a section security, as the next three are
-             "mcomp_user_connections", "mcomp_user_operations_total", "mcomp_user_bytes_total",
-             "mcomp_serves", "mcomp_copies", "mcomp_copy_filled_bytes",  # with copies = 2
-             "mcomp_journal_whole", "mcomp_journal_failed", "mcomp_journal_late", "mcomp_journal_bytes", "mcomp_journal_used_bytes",  # test_journal.py has them
-             "mcomp_journal_syncs_total", "mcomp_journal_sync_seconds_total", "mcomp_journal_slow_syncs_total", "mcomp_journal_unmarked_seconds",
-             "mcomp_structure_entries", "mcomp_structure_used_bytes", "mcomp_structure_room_bytes",  # class Structures has these and the next
-             "mcomp_structure_dropped_total",
-             "mcomp_structure_refused_total", "mcomp_structure_damaged", "mcomp_queue_jobs", "mcomp_region_info"}
 
 
 class Scraped(unittest.TestCase):
@@ -240,7 +229,7 @@ class Snapshots(Scraped):
             with open(os.path.join(DOCS, path), encoding="utf-8") as file:
                 named = set(re.findall(r"\bmcomp_[a-z_]+[a-z]", file.read()))
             self.assertGreater(len(named), 10, path)
-            self.assertEqual(named - there - ELSEWHERE, set(), path)
+            self.assertEqual(named - there - CONDITIONAL_METRICS, set(), path)
 
 
 class Structures(Scraped):

@@ -6,17 +6,15 @@ import re
 import resource
 import shutil
 import signal
-import sys
 import tempfile
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid  # noqa: E402
-from txn import Session, add, compare, read, said, write  # noqa: E402
-from twofold import HOME, SECOND, Twofold  # noqa: E402
-from waiting import wait_until  # noqa: E402
-from wire import Connection, request  # noqa: E402
+from lib import case
+from lib.grid import Grid
+from lib.twofold import HOME, SECOND, Twofold
+from lib.txn import Session, add, compare, read, said, write
+from lib.waiting import wait_until
+from lib.wire import Connection, request
 
 LINE = re.compile(r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z client=(?P<client>\S+) op=(?P<op>[\w-]+) addr=0x(?P<addr>[0-9a-f]+) len=(?P<len>\d+) "
                   r"status=(?P<status>[A-Z_]+)$")

@@ -8,59 +8,19 @@ import os
 import re
 import ssl
 import stat
-import subprocess
-import sys
 import tempfile
 import unittest
 import urllib.parse
 
-sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", folder) for folder in ("lib", "../clients/python")]
-import case  # noqa: E402
-import mcomp  # noqa: E402
-from certificates import Authority  # noqa: E402
-from grid import Grid, Port, program  # noqa: E402
-from snapshots import take  # noqa: E402
-from waiting import PATIENCE_S, wait_until  # noqa: E402
+from lib import case
+from lib.certificates import Authority
+from lib.grid import Grid
+from lib.python_client import mcomp
+from lib.snapshots import take
+from lib.waiting import PATIENCE_S, wait_until
+from lib.web import Web
 
 PAGE, NEVER, UNKNOWN = 4096, 254, 255
-
-
-class Web:
-    """mcomp web of a grid, and what it answers."""
-
-    def __init__(self, grid, *options, host="127.0.0.1", environment=None, port=None):
-        self.port, self.owns_port = port or Port(), not port
-        self.process = subprocess.Popen([program("mcomp"), "--config", grid.config, "web", "--listen", f"{host}:{self.port.number}", *options],
-                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env={**os.environ, **(environment or {})})
-        self.address = self.process.stdout.readline().strip()
-        self.token = self.address.partition("#token=")[2]
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.process.terminate()
-        _, problem = self.process.communicate()
-        if self.owns_port:
-            self.port.close()
-        assert self.process.returncode == 0, (self.process.returncode, problem)
-
-    def ask(self, path, method="GET", **headers):
-        """Status, body and headers."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.port.number)
-        headers = {"X-Mcomp-Token": self.token, **{name.replace("_", "-"): value for name, value in headers.items()}}
-        with contextlib.closing(connection):
-            connection.request(method, path, headers={name: value for name, value in headers.items() if value is not None})
-            response = connection.getresponse()
-            return response.status, response.read(), response.headers
-
-    def get(self, path, **values):
-        status, body, _ = self.ask(f"/api/{path}?{urllib.parse.urlencode(values)}")
-        assert status == 200, (status, body)
-        return body
-
-    def json(self, path, **values):
-        return json.loads(self.get(path, **values))
 
 
 class Who(unittest.TestCase):

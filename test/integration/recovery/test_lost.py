@@ -12,47 +12,22 @@ import socket
 import socketserver
 import struct
 import subprocess
-import sys
-import tempfile
 import threading
 import unittest
 import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "snapshot"))
-import case  # noqa: E402
-from grid import SHARED_MEMORY, Grid, Port, program  # noqa: E402
-from snapshots import COLLECT, Exchange, directory, files, status, take  # noqa: E402
-from test_clock import DAY_NS, ClockGrid  # noqa: E402
-from waiting import wait_until, with_growing_time_outs  # noqa: E402
-from wire import Connection, frame, take_varint  # noqa: E402
+from lib import case
+from lib.clock import DAY_NS, ClockGrid
+from lib.grid import Grid, Port, program
+from lib.memory_loss import lose_memory, start_on_new_machine
+from lib.snapshots import COLLECT, Exchange, directory, files, status, take
+from lib.waiting import wait_until, with_growing_time_outs
+from lib.wire import Connection, frame, take_varint
 
 K = 1 << 20
 NODES = 3
 SERVES, LOST = 0, 4
 ACCOUNTS, LINE = 64, 64
-
-
-def lose(grid: Grid, *nodes: int) -> None:
-    """All of these at once lose power."""
-    for node in nodes:
-        grid.servers[node].kill(9)
-        if node in grid.snapds:
-            grid.snapds[node].kill(9)
-    for node in nodes:
-        grid.servers[node].wait()
-        if node in grid.snapds:
-            grid.snapds.pop(node).wait()
-        for name in glob.glob(f"{SHARED_MEMORY}/mcomp.{grid.name}.{node}*"):
-            os.unlink(name)
-
-
-def start_anew(grid: Grid, node: int) -> None:
-    """On a new machine, with empty disks: all folders are beside mcomp.cfg."""
-    config = grid.config
-    grid.config = shutil.copy(config, tempfile.mkdtemp(dir=grid.directory))
-    grid.start(node)
-    grid.config = config
 
 
 def image(grid: Grid) -> bytes:
@@ -125,7 +100,7 @@ class All(Losing):
             self.snapshot(grid)
             self.fill(grid, b"behind it")
             for order in ((2, 0, 1), (1, 2, 0)):
-                lose(grid, *range(NODES))
+                lose_memory(grid, *range(NODES))
                 for node in order[:-1]:
                     grid.start(node)
                     wait_until(lambda: "waits for node" in refusal(grid, node))  # pylint: disable=cell-var-from-loop
@@ -134,7 +109,7 @@ class All(Losing):
                 self.assertEqual(image(grid), expected)
             grid.start_snapd()
             self.snapshot(grid)  # its round is above all that were there
-            lose(grid, *range(NODES))
+            lose_memory(grid, *range(NODES))
             grid.start()
             self.assertEqual(image(grid), expected)
 
@@ -145,18 +120,18 @@ class All(Losing):
             self.snapshot(grid)
             self.fill(grid, b"later")
             for node in (1, 0):
-                lose(grid, node)
+                lose_memory(grid, node)
                 grid.start(node)
                 wait_until(lambda: "mcomp recover" in refusal(grid, node))  # pylint: disable=cell-var-from-loop
             grid.mcomp("write", 2 * K, "--text", "newest")
-            lose(grid, 2)
+            lose_memory(grid, 2)
             grid.start(2)
             self.assertEqual(image(grid), expected)
 
     def test_without_a_snapshot_it_begins_with_zeros_and_says_so(self) -> None:
         with Grid(nodes=2, segment_size=K) as grid:
             self.fill(grid, b"gone")
-            lose(grid, 0, 1)
+            lose_memory(grid, 0, 1)
             grid.start()
             self.assertEqual(image(grid), bytes(2 * K))
             self.assertIn("have no snapshot, and get zeros", grid.servers[0].log())
@@ -174,7 +149,7 @@ class All(Losing):
             with open(file, "r+b") as content:  # a byte of a page, which only reading finds
                 content.seek(4096 + 200)
                 content.write(b"\xff")
-            lose(grid, 0, 1)
+            lose_memory(grid, 0, 1)
             grid.start()
             self.assertEqual(image(grid), expected)
 
@@ -185,7 +160,7 @@ class All(Losing):
             os.rename(file, file + ".aside")
             with open(file, "wb") as content:
                 content.write(b"no snapshot")
-            lose(grid, 0, 1)
+            lose_memory(grid, 0, 1)
             grid.start()
             wait_until(lambda: "no snapshot of node 0 can be used" in refusal(grid, 1))
             self.assertEqual([state(grid, 0), state(grid, 1)], [LOST, LOST])
@@ -204,7 +179,7 @@ class All(Losing):
                 with open(note, encoding="utf-8") as content:
                     return "snapshots 1" in content.read()
             wait_until(is_noted)
-            lose(grid, 0, 1)
+            lose_memory(grid, 0, 1)
             os.rename(directory(grid), grid.path("aside"))
             grid.start()
             wait_until(lambda: "is its disk mounted" in refusal(grid, 0))
@@ -220,13 +195,13 @@ class All(Losing):
             with Exchange(grid) as client:
                 client.send("take_snapshot")
                 wait_until(lambda: status(grid)["phase"] == COLLECT)
-                lose(grid, *range(NODES))
+                lose_memory(grid, *range(NODES))
             for victims in ((0,), (1,), (0, 1, 2), (2, 1)):  # the one that restores, others, all
                 grid.start(*[node for node in range(NODES) if grid.servers[node].process.poll() is not None])
                 wait_until(lambda: "op=begin" in grid.servers[0].log() or state(grid, 0) == SERVES)
-                lose(grid, *victims)
+                lose_memory(grid, *victims)
                 if SERVES in [state(grid, node) for node in range(NODES) if node not in victims]:
-                    lose(grid, *[node for node in range(NODES) if node not in victims])  # too late: others have their bytes already
+                    lose_memory(grid, *[node for node in range(NODES) if node not in victims])  # too late: others have their bytes already
             grid.start(*[node for node in range(NODES) if grid.servers[node].process.poll() is not None])
             self.assertEqual(image(grid), expected)
 
@@ -238,16 +213,16 @@ class All(Losing):
             self.snapshot(grid)
             grid.mcomp("snapshot", "restore", "--yes", file)
             for _ in range(2):
-                lose(grid, 0, 1)
+                lose_memory(grid, 0, 1)
                 grid.start()
                 self.assertEqual(image(grid), wanted)
             grid.start_snapd()
             later = self.fill(grid, b"later!")
             newest = self.snapshot(grid)
-            lose(grid, 0, 1)
+            lose_memory(grid, 0, 1)
             grid.start()
             self.assertEqual(image(grid), later)
-            lose(grid, 0, 1)
+            lose_memory(grid, 0, 1)
             os.unlink(newest)
             os.unlink(file)
             grid.start()
@@ -259,7 +234,7 @@ class All(Losing):
             file = self.snapshot(grid)
             self.snapshot(grid)
             grid.mcomp("snapshot", "restore", "--yes", file)
-            lose(grid, 0)
+            lose_memory(grid, 0)
             shutil.rmtree(directory(grid))
             grid.start()
             grid.mcomp("recover", "--yes", "empty", check=False)  # unless it has begun with zeros by itself, not having seen that there were snapshots
@@ -267,7 +242,7 @@ class All(Losing):
             grid.start_snapd()
             expected = self.fill(grid, b"later")
             self.snapshot(grid)
-            lose(grid, 0)
+            lose_memory(grid, 0)
             grid.start()
             self.assertEqual(image(grid), expected)
 
@@ -281,13 +256,13 @@ class All(Losing):
             shutil.move(away, grid.path("away"))
             for name in files(directory(grid))[0][1:]:
                 os.unlink(os.path.join(directory(grid), name))
-            lose(grid, *range(NODES))
+            lose_memory(grid, *range(NODES))
             grid.start()
             self.assertEqual(image(grid), expected)
             expected = self.fill(grid, b"newer")
             grid.start_snapd()
             self.snapshot(grid)
-            lose(grid, *range(NODES))
+            lose_memory(grid, *range(NODES))
             shutil.move(grid.path("away"), away)
             grid.start()
             self.assertEqual(image(grid), expected)
@@ -299,7 +274,7 @@ class All(Losing):
             grid.set_clock(-3 * DAY_NS)
             expected = self.fill(grid, b"new")
             self.snapshot(grid)
-            lose(grid, 0, 1)
+            lose_memory(grid, 0, 1)
             grid.set_clock(5 * DAY_NS)
             grid.start()
             self.assertEqual(image(grid), expected)
@@ -309,14 +284,14 @@ class All(Losing):
         if way == 1:  # while a snapshot is taken
             with Exchange(grid) as client:
                 client.send("take_snapshot")
-                lose(grid, *range(NODES))
+                lose_memory(grid, *range(NODES))
         elif way == 2:  # one after another
             for node in range(NODES - 1):
-                lose(grid, node)
+                lose_memory(grid, node)
                 grid.start(node)
-            lose(grid, NODES - 1)
+            lose_memory(grid, NODES - 1)
         else:
-            lose(grid, *range(NODES))
+            lose_memory(grid, *range(NODES))
 
     def test_money_is_neither_made_nor_lost(self) -> None:
         with Grid(nodes=NODES, segment_size=K, snapd=True) as grid:
@@ -332,7 +307,7 @@ class All(Losing):
                     clients.wait()
                 if seed % 4 == 3:  # again, in the middle of the restore or behind it
                     grid.start()
-                    lose(grid, *range(NODES))
+                    lose_memory(grid, *range(NODES))
                 grid.start(*[node for node in range(NODES) if grid.servers[node].process.poll() is not None])
                 grid.start_snapd()
                 content = image(grid)
@@ -347,7 +322,7 @@ class Some(Losing):
         self.fill(grid, b"saved")
         self.snapshot(grid)
         self.fill(grid, b"later")
-        lose(grid, 1)
+        lose_memory(grid, 1)
         grid.start(1)
 
     def texts(self, grid: Grid) -> list[bytes]:
@@ -386,7 +361,7 @@ class Some(Losing):
         with Grid(nodes=2, segment_size=K) as grid:
             port = Port()
             self.addCleanup(port.close)
-            lose(grid, 1)
+            lose_memory(grid, 1)
             grid.servers[1] = grid.launch(1, arguments=[f"--metrics-port={port.number}"])
             grid.servers[1].wait_notice("READY=1")
             with urllib.request.urlopen(f"http://127.0.0.1:{port.number}/metrics") as answer:
@@ -413,7 +388,7 @@ class Some(Losing):
         with Grid(nodes=NODES, segment_size=K, snapd=True) as grid:
             self.fill(grid, b"saved")
             self.snapshot(grid)
-            lose(grid, 0, 1, 2)
+            lose_memory(grid, 0, 1, 2)
             grid.start(0, 1)
             explained = grid.mcomp("recover", "--timeout", "5s", check=False).stdout.decode()
             self.assertIn("  snapshot  nodes 0, 1 get the data of the snapshot\n  empty     nodes 0, 1 start with zeros\n", explained)
@@ -440,7 +415,7 @@ class Some(Losing):
                 self.fill(grid, text)
                 kept.append(self.snapshot(grid))
                 grid.mcomp("write", 0, "--text", "later")
-                lose(grid, 1)
+                lose_memory(grid, 1)
                 grid.start(1)
                 grid.mcomp("recover", "--yes", "empty")  # the worst choice: nothing of it is in the grid any more
                 grid.start_snapd(1)
@@ -485,7 +460,7 @@ class Unchanged(Losing):
             for nodes in ((1,), (0,), (2, 1), (1,)):
                 for node in nodes:
                     grid.mcomp("write", node * K, "--text", "gone")
-                lose(grid, *nodes)
+                lose_memory(grid, *nodes)
                 grid.start(*nodes)
                 self.assertEqual(image(grid), expected)
                 self.assertEqual(grid.mcomp("status").returncode, 0)
@@ -494,7 +469,7 @@ class Unchanged(Losing):
                              r"(?m)^hint +memory +node (1 lost its own, and got its part of a snapshot at |0 lost its own, .*likewise for nodes? 1)")
             self.assertNotIn(b"no node has lost its own", grid.mcomp("doctor", check=False).stdout)
             grid.mcomp("write", 0, "--text", "later")
-            lose(grid, 1)
+            lose_memory(grid, 1)
             grid.start(1)
             self.assert_asks(grid, 1)
 
@@ -503,7 +478,7 @@ class Unchanged(Losing):
         with Grid(nodes=2, segment_size=K, snapd=True) as grid:
             expected = self.saved(grid)
             for _ in range(case.scale(8)):
-                lose(grid, 1)
+                lose_memory(grid, 1)
                 grid.start(1)
                 grid.mcomp("recover", "--yes", "snapshot")
                 self.assertEqual(image(grid), expected)
@@ -513,7 +488,7 @@ class Unchanged(Losing):
             grid.mcomp("region", "create", "old", 64)
             self.snapshot(grid)
             grid.mcomp("region", "create", "new", 64)
-            lose(grid, 0)
+            lose_memory(grid, 0)
             grid.start(0)
             self.assert_asks(grid, 0)
 
@@ -524,7 +499,7 @@ class Unchanged(Losing):
             self.fill(grid, b"a mistake")
             self.snapshot(grid)
             grid.mcomp("snapshot", "restore", "--yes", file)
-            lose(grid, 1)
+            lose_memory(grid, 1)
             grid.start(1)
             self.assert_asks(grid, 1)  # node 0 does not know that it has the same bytes
             grid.mcomp("recover", "--yes", "snapshot")
@@ -540,7 +515,7 @@ class Unchanged(Losing):
                 data = content.read().replace(b"saved", b"sa?ed")
                 content.seek(0)
                 content.write(data)
-            lose(grid, 1)
+            lose_memory(grid, 1)
             grid.start(1)
             self.assert_asks(grid, 1)
             self.assertEqual(grid.mcomp("read", 100, 5).stdout, b"saved")
@@ -552,11 +527,11 @@ class Unchanged(Losing):
             self.snapshot(grid)
             expected = self.fill(grid, b"saved")
             file = self.snapshot(grid)
-            lose(grid, 0)
+            lose_memory(grid, 0)
             grid.start(0)
             self.assertEqual(image(grid), expected)
             os.truncate(file, os.path.getsize(file) // 2)
-            lose(grid, 1)
+            lose_memory(grid, 1)
             grid.start(1)
             self.assert_asks(grid, 1)
             self.assertIn(b"lost on node 0, too: up to 256 pages, 1 MiB", grid.mcomp("recover", check=False).stdout)
@@ -564,7 +539,7 @@ class Unchanged(Losing):
     def test_a_node_that_cannot_tell_may_have_changed(self) -> None:
         with Grid(nodes=NODES, segment_size=K, snapd=True) as grid, FirstRelease(grid.port(2)) as old:
             self.saved(grid)
-            lose(grid, 1)
+            lose_memory(grid, 1)
             with open(grid.config, encoding="utf-8") as file:
                 config = file.read()
             with open(grid.config, "w", encoding="utf-8") as file:
@@ -579,7 +554,7 @@ class Unchanged(Losing):
             expected = self.saved(grid)
             port = Port()
             self.addCleanup(port.close)
-            lose(grid, 1)
+            lose_memory(grid, 1)
             grid.kill(0)
             with open(grid.config, encoding="utf-8") as file:
                 config = file.read()
@@ -604,10 +579,10 @@ class Unchanged(Losing):
             expected = image(grid)
             self.snapshot(grid)
             for victims in ((), (1,), (2,)) * case.scale(2):  # it alone, one that waits for its bytes, or one that has all
-                lose(grid, 1)
+                lose_memory(grid, 1)
                 grid.start(1)
                 wait_until(lambda: "op=begin" in grid.servers[0].log() or state(grid, 1) == SERVES)
-                lose(grid, *victims)
+                lose_memory(grid, *victims)
                 grid.kill(0)
                 grid.start(0, *victims)
                 self.assertTrue(image(grid) == expected)
@@ -676,7 +651,7 @@ class Folder(Losing):
             grid.start(0)  # which writes the note anew
             expected = self.fill(grid, b"later")
             self.snapshot(grid)
-            lose(grid, 0)
+            lose_memory(grid, 0)
             grid.start(0)
             self.assertEqual(image(grid), expected)
 
@@ -684,7 +659,7 @@ class Folder(Losing):
         with Grid(nodes=2, segment_size=K, start=False) as grid:
             self.with_state(grid, grid.path("state"))
             grid.start()
-            lose(grid, 1)
+            lose_memory(grid, 1)
             with open(glob.glob(grid.path("state/*.1.memory"))[0], "w", encoding="utf-8") as note:
                 note.write("?")
             grid.start(1)
@@ -702,13 +677,13 @@ class NewMachine(Losing):
         with Grid(nodes=NODES, segment_size=K, snapd=True) as grid:
             expected = self.fill(grid, b"saved")
             self.snapshot(grid)
-            lose(grid, 1)
-            start_anew(grid, 1)
+            lose_memory(grid, 1)
+            start_on_new_machine(grid, 1)
             self.assertIn("has a snapshot of", grid.servers[1].log())
             self.assertEqual(image(grid), expected)
             grid.mcomp("write", 0, "--text", "later")
-            lose(grid, 1)
-            start_anew(grid, 1)
+            lose_memory(grid, 1)
+            start_on_new_machine(grid, 1)
             wait_until(lambda: "mcomp recover" in refusal(grid, 1))
             grid.mcomp("recover", "--yes", "snapshot")
             self.assertEqual(image(grid), b"later" + expected[5:])
@@ -717,15 +692,15 @@ class NewMachine(Losing):
         with Grid(nodes=NODES, segment_size=K, snapd=True) as grid:
             expected = self.fill(grid, b"saved")
             self.snapshot(grid)
-            lose(grid, *range(NODES))
-            start_anew(grid, 0)
+            lose_memory(grid, *range(NODES))
+            start_on_new_machine(grid, 0)
             self.assertEqual(state(grid, 0), SERVES)  # it cannot know
             grid.start(1, 2)
             wait_until(lambda: image(grid) == expected)
-            lose(grid, 2)
+            lose_memory(grid, 2)
             grid.kill(0)
             grid.kill(1)
-            start_anew(grid, 2)
+            start_on_new_machine(grid, 2)
             grid.start(0, 1)
             wait_until(lambda: image(grid) == expected)
 
@@ -733,9 +708,9 @@ class NewMachine(Losing):
         with ClockGrid(nodes=2, segment_size=K, snapd=True) as grid:
             expected = self.fill(grid, b"saved")
             self.snapshot(grid)
-            lose(grid, 0, 1)
+            lose_memory(grid, 0, 1)
             grid.set_clock(-3 * DAY_NS)
-            start_anew(grid, 1)
+            start_on_new_machine(grid, 1)
             grid.start(0)
             wait_until(lambda: image(grid) == expected)
 
@@ -744,8 +719,8 @@ class NewMachine(Losing):
             self.fill(grid, b"saved")
             file = self.snapshot(grid)
             grid.kill(0)
-            lose(grid, 1)
-            start_anew(grid, 1)
+            lose_memory(grid, 1)
+            start_on_new_machine(grid, 1)
             grid.mcomp("write", K, "--text", "later")
             grid.start(0)
             wait_until(lambda: b"node 1 began with zeros at" in grid.mcomp("doctor", check=False).stdout)
@@ -757,7 +732,7 @@ class NewMachine(Losing):
         with Grid(nodes=1, segment_size=K, snapd=True) as grid:
             expected = self.fill(grid, b"saved")
             self.snapshot(grid)
-            lose(grid, 0)
+            lose_memory(grid, 0)
             shutil.rmtree(grid.path("state"))
             grid.start()
             self.assertEqual(image(grid), expected)
@@ -777,7 +752,7 @@ class NewMachine(Losing):
                 self.assertEqual(image(grid)[K:], bytes(K))
                 self.assertNotIn(b"began with zeros", grid.mcomp("doctor", check=False).stdout)
                 grid.kill(1)
-            start_anew(grid, 1)
+            start_on_new_machine(grid, 1)
             self.assertEqual(image(grid)[K:], bytes(K), "the memory is there")
 
 

@@ -4,15 +4,13 @@
 import os
 import random
 import shutil
-import sys
 import tempfile
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid  # noqa: E402
-from snapshots import File, directory, take  # noqa: E402
-from wire import Connection  # noqa: E402
+from lib import case
+from lib.grid import Grid
+from lib.snapshots import File, directory, take
+from lib.wire import Connection
 
 MIB = 1 << 20
 K = MIB + 5 * 4096

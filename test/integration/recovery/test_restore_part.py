@@ -5,11 +5,9 @@ from __future__ import annotations
 
 import importlib.util
 import json
-import os
 import random
 import resource
 import subprocess
-import sys
 import threading
 import time
 import unittest
@@ -17,17 +15,15 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..", "clients", "python"))
-import case  # noqa: E402
-from grid import Grid, program  # noqa: E402
-from journaled import Journaled  # noqa: E402
-from snapshots import CHUNK, Exchange, take  # noqa: E402
-from waiting import wait_until  # noqa: E402
+from lib import case
+from lib.grid import Grid, program
+from lib.journaled import Journaled
+from lib.snapshots import CHUNK, Exchange, take
+from lib.waiting import wait_until
 
 HAS_CLIENT = bool(importlib.util.find_spec("google") and importlib.util.find_spec("google.protobuf"))
 if HAS_CLIENT:
-    import mcomp
+    from lib.python_client import mcomp
 
 MIB = 1 << 20
 

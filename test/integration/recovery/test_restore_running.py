@@ -10,18 +10,17 @@ import shutil
 import signal
 import struct
 import subprocess
-import sys
 import tempfile
 import threading
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, program  # noqa: E402
-from snapshots import FROZEN, Exchange, crc32c, directory, late, take  # noqa: E402
-from txn import Session, said, write  # noqa: E402
-from waiting import PATIENCE, wait_for_end, wait_until, with_growing_time_outs  # noqa: E402
-from wire import Connection  # noqa: E402
+from lib import case
+from lib.grid import Grid, program
+from lib.restorer import Restorer
+from lib.snapshots import FROZEN, Exchange, directory, late, take
+from lib.txn import Session, said, write
+from lib.waiting import PATIENCE, wait_for_end, wait_until, with_growing_time_outs
+from lib.wire import Connection
 
 MIB = 1 << 20
 K = MIB + 5 * 4096
@@ -49,35 +48,6 @@ def identity(file):
     with open(file, "rb") as content:
         trailer = content.read()[-64:]
     return struct.unpack_from("<I", trailer, 12)[0] << 32 | struct.unpack_from("<I", trailer, 32)[0]
-
-
-class Restorer:
-    """A client that restores by hand: any step, right or wrong."""
-
-    def __init__(self, grid, number, file=0):
-        self.nodes = [Connection(grid.port(node)) for node in range(grid.nodes)]
-        self.k, self.number, self.file = grid.segment_size, number, file
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.close()
-
-    def close(self):
-        for node in self.nodes:
-            node.close()
-
-    def begin(self, node):
-        return self.nodes[node].call("restore_begin", restore_id=self.number, file=self.file, round=7)
-
-    def data(self, node, address, data=b"", zeros=0, crc=None):
-        if crc is None:
-            crc = crc32c(address.to_bytes(8, "little") + zeros.to_bytes(8, "little") + data)
-        return self.nodes[node].call("restore_data", restore_id=self.number, address=address, zeros=zeros, crc32c=crc, data=data)
-
-    def end(self, node, phase):
-        return self.nodes[node].call("restore_end", restore_id=self.number, phase=phase)
 
 
 class Running(unittest.TestCase):

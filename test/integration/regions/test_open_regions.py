@@ -5,20 +5,16 @@ as the region is there, both go on by themselves; once it is gone, calls on it s
 from __future__ import annotations
 
 import json
-import os
 import signal
 import subprocess
-import sys
 import unittest
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "recovery"))
-import case  # noqa: E402
-from grid import Grid, program  # noqa: E402
-from pairs import Pairs  # noqa: E402
-from test_lost import lose  # noqa: E402
-from waiting import PATIENCE, wait_until  # noqa: E402
+from lib import case
+from lib.grid import Grid, program
+from lib.memory_loss import lose_memory
+from lib.pairs import Pairs
+from lib.waiting import PATIENCE, wait_until
 
 K = 1 << 20
 LENGTH = K + 8192  # on both nodes
@@ -94,7 +90,7 @@ class OpenRegions(unittest.TestCase):
             for node in range(2):
                 grid.servers[node].kill(signal.SIGHUP)
             self.check_use()
-            lose(grid, 0, 1)  # all machines, which come back with the snapshot
+            lose_memory(grid, 0, 1)  # all machines, which come back with the snapshot
             grid.start()
             grid.start_snapd()
             self.assertEqual(self.call("read"), "OK price")
@@ -106,7 +102,7 @@ class OpenRegions(unittest.TestCase):
             self.check_gone(b"users")
             self.use(grid, "users")
             self.check_use()
-            lose(grid, 1)  # only the node with the directory
+            lose_memory(grid, 1)  # only the node with the directory
             grid.start(1)
             wait_until(lambda: b"node 1 lost its memory" in grid.mcomp("recover", check=False).stdout)
             grid.mcomp("recover", "--yes", "snapshot")

@@ -7,17 +7,13 @@ import json
 import os
 import pathlib
 import subprocess
-import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-import txn  # noqa: E402
-import wire  # noqa: E402
-from grid import Grid, Port, program  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
+from lib import case, txn, wire
+from lib.grid import Grid, Port, program
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 KIB, MIB = 1 << 10, 1 << 20
 K = MIB
@@ -271,7 +267,6 @@ class Rights(Regions):
                               capture_output=True, text=True, timeout=2 * PATIENCE_S, check=False)
         self.assertEqual(done.returncode, 1)
         self.assertIn("you may not read the directory of regions, which has the names", done.stderr)
-
 
 
 class Shapes(Regions):

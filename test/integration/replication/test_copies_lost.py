@@ -8,13 +8,11 @@ import json
 import os
 import random
 import signal
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from twofold import HOME, PRIMARY, SECOND, Twofold  # noqa: E402
-from waiting import wait_until  # noqa: E402
+from lib import case
+from lib.twofold import HOME, PRIMARY, SECOND, Twofold
+from lib.waiting import wait_until
 
 K = 1 << 20
 LOST = 4  # StatusResult.restore_state

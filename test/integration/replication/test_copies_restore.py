@@ -3,14 +3,12 @@
 """A snapshot is restored into a grid with two copies of each byte: both get it, whichever processes serve the nodes meanwhile."""
 import os
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import program  # noqa: E402
-from twofold import HOME, SECOND, Twofold  # noqa: E402
-from waiting import PATIENCE, wait_until  # noqa: E402
+from lib import case
+from lib.grid import program
+from lib.twofold import HOME, SECOND, Twofold
+from lib.waiting import PATIENCE, wait_until
 
 K = 1 << 20
 BIG = 16 << 20

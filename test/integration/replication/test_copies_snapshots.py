@@ -5,17 +5,14 @@ import json
 import os
 import random
 import signal
-import sys
 import time
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "faults", "bank"))
-import case  # noqa: E402
-from bank import Clients  # noqa: E402
-from snapshots import directory  # noqa: E402
-from twofold import HOME, SECOND, Twofold  # noqa: E402
-from waiting import wait_until  # noqa: E402
+from faults.bank.bank import Clients
+from lib import case
+from lib.snapshots import directory
+from lib.twofold import HOME, SECOND, Twofold
+from lib.waiting import wait_until
 
 K = 1 << 20
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1, 1 << 40))

@@ -16,13 +16,12 @@ import typing
 import unittest
 import unittest.mock
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from certificates import Authority  # noqa: E402
-from grid import SANITIZER_MARKS, Port, program  # noqa: E402
-from pairs import Cable  # noqa: E402
-from waiting import PATIENCE_S, idle, wait_until  # noqa: E402
-from wire import SCHEMA, Closed, Connection, request  # noqa: E402
+from lib import case
+from lib.certificates import Authority
+from lib.grid import SANITIZER_MARKS, Port, program
+from lib.pairs import Cable
+from lib.waiting import PATIENCE_S, idle, wait_until
+from lib.wire import SCHEMA, Closed, Connection, request
 
 SCHEMA["Request"][41] = ("ask", "Ask")  # proto/copies.proto
 SCHEMA["Response"][41] = ("ask", "AskResult")

@@ -1,15 +1,12 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """What clients see when a node changes from one process to the other: a pause, and nothing else. docs/replication.md"""
-import os
 import signal
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from outage import Clients  # noqa: E402
-from twofold import Twofold  # noqa: E402
+from lib import case
+from lib.outage import Clients
+from lib.twofold import Twofold
 
 TURNS = case.scale(2)
 

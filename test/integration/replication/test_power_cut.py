@@ -12,16 +12,14 @@ import os
 import random
 import shutil
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from clock import SteppingClocks  # noqa: E402
-from grid import program  # noqa: E402
-from snapshots import File  # noqa: E402
-from twofold import Twofold  # noqa: E402
-from waiting import PATIENCE, idle, wait_until  # noqa: E402
+from lib import case
+from lib.clock import SteppingClocks
+from lib.grid import program
+from lib.snapshots import File
+from lib.twofold import Twofold
+from lib.waiting import PATIENCE, idle, wait_until
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1, 1 << 40))
 ROUNDS = 20

@@ -8,15 +8,13 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import PROGRAMS, Port, program  # noqa: E402
-from pairs import BACKUP, WAITING, Pairs  # noqa: E402
-from waiting import PATIENCE_S, wait_for_end, wait_until  # noqa: E402
-from wire import Closed, Connection, Malformed  # noqa: E402
+from lib import case
+from lib.grid import PROGRAMS, Port, program
+from lib.pairs import BACKUP, WAITING, Pairs
+from lib.waiting import PATIENCE_S, wait_for_end, wait_until
+from lib.wire import Closed, Connection, Malformed
 
 assert "hammer" in PROGRAMS
 K = 1 << 20

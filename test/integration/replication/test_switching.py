@@ -7,18 +7,15 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import unittest
 import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "data"))
-import case  # noqa: E402
-from grid import Port, program, sanitized  # noqa: E402
-from pairs import Pairs  # noqa: E402
-from test_local import Client  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
-from wire import Connection  # noqa: E402
+from lib import case
+from lib.c_client import Client
+from lib.grid import Port, program, sanitized
+from lib.pairs import Pairs
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from lib.wire import Connection
 
 K = 1 << 20
 

@@ -11,18 +11,15 @@ import pathlib
 import re
 import signal
 import subprocess
-import sys
 import unittest
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-import wire  # noqa: E402
-from grid import Daemon, Grid, program  # noqa: E402
-from pairs import Pairs  # noqa: E402
-from snapshots import Exchange, take  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
+from lib import case, wire
+from lib.grid import Daemon, Grid, program
+from lib.pairs import Pairs
+from lib.snapshots import Exchange, take
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 PROTO = pathlib.Path(__file__).resolve().parents[3] / "proto"
 MIB = 1 << 20

@@ -15,13 +15,12 @@ import sys
 import threading
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from certificates import Authority, Certificate  # noqa: E402
-from grid import Grid, Port, program  # noqa: E402
-from snapshots import take  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
-from wire import STATUS, Closed, Connection, decode, encode, frame, take_varint, tls_context  # noqa: E402
+from lib import case
+from lib.certificates import Authority, Certificate
+from lib.grid import Grid, Port, program
+from lib.snapshots import take
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from lib.wire import STATUS, Closed, Connection, decode, encode, frame, take_varint, tls_context
 
 GUESTS_MAX = 512  # of src/net/daemon/tls_accept.h
 RESERVED = 8     # connections above max_connections, for administrators

@@ -7,45 +7,18 @@ import itertools
 import json
 import os
 import signal
-import sys
-import tempfile
 import time
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import PROGRAMS, SHARED_MEMORY, Grid, program  # noqa: E402
-from snapshots import FROZEN, Exchange, directory, files, late, status, take  # noqa: E402
-from waiting import PATIENCE_S, wait_until  # noqa: E402
-from wire import Closed, Connection  # noqa: E402
+from lib import case
+from lib.clock import DAY_NS, HOUR_NS, ClockGrid
+from lib.grid import SHARED_MEMORY
+from lib.snapshots import FROZEN, Exchange, directory, files, late, status, take
+from lib.waiting import PATIENCE_S, wait_until
+from lib.wire import Closed, Connection
 
-PROGRAMS["clock_shift"] = "test/integration/libclock_shift.so"
 K = 64 << 10
-HOUR_NS = 3600 * 10 ** 9
-DAY_NS = 24 * HOUR_NS
 LEASE_MS = 10000
-
-
-class ClockGrid(Grid):
-    """Its daemons see the time of day that the test wants."""
-
-    def __enter__(self):
-        self.clock = tempfile.NamedTemporaryFile(prefix="mcomp-test-clock-")
-        self.set_clock(0)
-        options = os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"
-        self.environment = {"LD_PRELOAD": program("clock_shift"), "MCOMP_TEST_CLOCK": self.clock.name, "ASAN_OPTIONS": options}
-        return super().__enter__()
-
-    def _clean(self, failed):
-        self.clock.close()
-        return super()._clean(failed)
-
-    def launch_snapd(self, node=0, arguments=(), launcher=(), pass_fds=(), environment=None):
-        return super().launch_snapd(node, arguments, launcher, pass_fds, {**self.environment, **(environment or {})})
-
-    def set_clock(self, shift_ns):
-        """From now on the time of day is so much later than it is."""
-        os.pwrite(self.clock.fileno(), shift_ns.to_bytes(8, "little", signed=True), 0)
 
 
 class Clock(unittest.TestCase):

@@ -12,12 +12,11 @@ import sys
 import threading
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, program  # noqa: E402
-from snapshots import SCHEMA, Exchange, File, crc32c, files, status, take  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S, wait_until  # noqa: E402
-from wire import Connection, decode, encode, frame, take_varint  # noqa: E402
+from lib import case
+from lib.grid import Grid, program
+from lib.snapshots import SCHEMA, Exchange, File, crc32c, files, status, take
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from lib.wire import Connection, decode, encode, frame, take_varint
 
 K = 3 << 20
 COPYING, KEPT, SHARED, UNWANTED = 1, 2, 3, 4

@@ -12,17 +12,15 @@ import random
 import shutil
 import signal
 import subprocess
-import sys
 import unittest
 from collections.abc import Iterator
 from pathlib import Path
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import SHARED_MEMORY, Grid, neighbours, program  # noqa: E402
-from snapshots import HEADER_BYTES, TRAILER_BYTES, directory, take  # noqa: E402
-from waiting import wait_for_end, wait_until  # noqa: E402
-from wire import Connection  # noqa: E402
+from lib import case
+from lib.grid import SHARED_MEMORY, Grid, neighbours, program
+from lib.snapshots import HEADER_BYTES, TRAILER_BYTES, directory, take
+from lib.waiting import wait_for_end, wait_until
+from lib.wire import Connection
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED", "1"))
 ROUNDS = int(os.environ.get("MCOMP_TEST_ROUNDS", "1"))

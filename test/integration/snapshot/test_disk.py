@@ -8,15 +8,13 @@ import random
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, program  # noqa: E402
-from snapshots import CHUNK, HEADER_BYTES, TRAILER_BYTES, directory, files, status, take  # noqa: E402
-from wire import Connection, take_varint  # noqa: E402
+from lib import case
+from lib.grid import Grid, program
+from lib.snapshots import CHUNK, HEADER_BYTES, TRAILER_BYTES, directory, files, status, take
+from lib.wire import Connection, take_varint
 
 K = 2 * CHUNK + 3 * 4096
 MAY_MOUNT = subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode == 0

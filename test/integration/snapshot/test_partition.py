@@ -6,14 +6,11 @@ import random
 import sys
 import unittest
 
-LIB = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib")
-sys.path[:0] = [LIB, os.path.join(LIB, "..", "faults", "bank")]
-import bank  # noqa: E402
-import case  # noqa: E402
-import network  # noqa: E402
-from snapshots import Exchange, File, begin_collection, directory, files, late, status, take  # noqa: E402
-from waiting import wait_until  # noqa: E402
-from wire import Connection  # noqa: E402
+from faults.bank import bank
+from lib import case, network
+from lib.snapshots import Exchange, File, begin_collection, directory, files, late, status, take
+from lib.waiting import wait_until
+from lib.wire import Connection
 
 K = 1 << 20
 WHY_NOT = network.enter()

@@ -8,16 +8,14 @@ import shutil
 import signal
 import stat
 import subprocess
-import sys
 import tempfile
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, neighbours, program  # noqa: E402
-from snapshots import directory, take  # noqa: E402
-from waiting import PATIENCE_S, wait_for_end  # noqa: E402
-from wire import Connection  # noqa: E402
+from lib import case
+from lib.grid import Grid, neighbours, program
+from lib.snapshots import directory, take
+from lib.waiting import PATIENCE_S, wait_for_end
+from lib.wire import Connection
 
 K = 1 << 20
 NODES = 3

@@ -13,13 +13,12 @@ import sys
 import threading
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, program, sanitized  # noqa: E402
-from snapshots import BUSY, COLLECT, FROZEN, IDLE, OLD, SCHEMA, ZSTD  # noqa: E402
-from snapshots import Exchange, File, begin_collection, directory, encode_chunk, files, late, status, take, take_on  # noqa: E402
-from waiting import PATIENCE_S, idle, own_memory_bytes, wait_until  # noqa: E402
-from wire import Closed, Connection, decode, encode, frame, take_varint, varint  # noqa: E402
+from lib import case
+from lib.grid import Grid, program, sanitized
+from lib.snapshots import (BUSY, COLLECT, FROZEN, IDLE, OLD, SCHEMA, ZSTD, Exchange, File, begin_collection, directory, encode_chunk, files, late, status,
+                           take, take_on)
+from lib.waiting import PATIENCE_S, idle, own_memory_bytes, wait_until
+from lib.wire import Closed, Connection, decode, encode, frame, take_varint, varint
 
 MIB = 1 << 20
 K = 2 * MIB + 3 * 4096  # the last window of a segment is not a full one

@@ -5,15 +5,13 @@ import itertools
 import os
 import random
 import signal
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid  # noqa: E402
-from snapshots import FROZEN, Exchange, File, begin_collection, directory, files, late, status, take  # noqa: E402
-from waiting import wait_until  # noqa: E402
-from wire import Connection  # noqa: E402
+from lib import case
+from lib.grid import Grid
+from lib.snapshots import FROZEN, Exchange, File, begin_collection, directory, files, late, status, take
+from lib.waiting import wait_until
+from lib.wire import Connection
 
 K = 2 << 20
 

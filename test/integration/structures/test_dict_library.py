@@ -6,15 +6,12 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-import wire  # noqa: E402
-from grid import Grid, program, sanitized  # noqa: E402
-from relay import Relay  # noqa: E402
-from waiting import PATIENCE_S  # noqa: E402
+from lib import case, wire
+from lib.grid import Grid, program, sanitized
+from lib.relay import Relay
+from lib.waiting import PATIENCE_S
 
 MIB = 1 << 20
 

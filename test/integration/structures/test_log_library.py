@@ -3,15 +3,12 @@
 """Logs of events in the C library: each call, regions that grow or move, and a reader that waits while servers are killed."""
 from __future__ import annotations
 
-import os
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, program  # noqa: E402
-from waiting import PATIENCE_S  # noqa: E402
+from lib import case
+from lib.grid import Grid, program
+from lib.waiting import PATIENCE_S
 
 MIB = 1 << 20
 

@@ -3,19 +3,14 @@
 """Logs of events at the level of the protocol: appending, reading, those who wait, what is overwritten, and servers that are killed."""
 from __future__ import annotations
 
-import os
-import sys
 import threading
 import time
 import unittest
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-import txn  # noqa: E402
-import wire  # noqa: E402
-from grid import Grid  # noqa: E402
-from journaled import Journaled  # noqa: E402
+from lib import case, txn, wire
+from lib.grid import Grid
+from lib.journaled import Journaled
 
 KIB, MIB = 1 << 10, 1 << 20
 COMMITTED = 1

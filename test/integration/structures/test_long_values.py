@@ -5,19 +5,15 @@ from __future__ import annotations
 
 import os
 import random
-import sys
 import threading
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-import txn  # noqa: E402
-import wire  # noqa: E402
-from grid import Grid  # noqa: E402
-from pairs import Pairs  # noqa: E402
-from snapshots import directory, take  # noqa: E402
-from test_dictionaries import ABORTED, ABSENT, COMMITTED, FULL, KIB, MIB, PRESENT, TYPE, VERSION, Dictionaries  # noqa: E402
-from waiting import wait_until  # noqa: E402
+from lib import case, txn, wire
+from lib.dictionaries import ABORTED, ABSENT, COMMITTED, FULL, KIB, MIB, PRESENT, TYPE, VERSION, DictionaryTestCase
+from lib.grid import Grid
+from lib.pairs import Pairs
+from lib.snapshots import directory, take
+from lib.waiting import wait_until
 
 KEYS = [b"ana", b"bo", b"carl", b"dora", b"emil"]
 LONGEST = MIB
@@ -28,7 +24,7 @@ def value_of(rng: random.Random, most: int = 200 * KIB) -> dict[str, bytes]:
     return {rng.choice(["data", "text", "json"]): rng.randbytes(16).hex().encode() * (length // 32 + 1)}
 
 
-class Long(Dictionaries):
+class Long(DictionaryTestCase):
     def used(self, cache: bool = False) -> tuple[int, int]:
         state = self.make(cache, count=True)["dict"]
         return state["entries"], state["used_bytes"]

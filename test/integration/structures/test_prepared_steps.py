@@ -4,17 +4,13 @@
 from __future__ import annotations
 
 import os
-import sys
 import unittest
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-import txn  # noqa: E402
-import wire  # noqa: E402
-from grid import Grid  # noqa: E402
-from pairs import Pairs  # noqa: E402
-from waiting import wait_until  # noqa: E402
+from lib import case, txn, wire
+from lib.grid import Grid
+from lib.pairs import Pairs
+from lib.waiting import wait_until
 
 KIB, MIB = 1 << 10, 1 << 20
 SIZE = 8 * MIB

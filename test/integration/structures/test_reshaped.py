@@ -7,13 +7,11 @@ from __future__ import annotations
 
 import json
 import os
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid  # noqa: E402
-from snapshots import take  # noqa: E402
+from lib import case
+from lib.grid import Grid
+from lib.snapshots import take
 
 MIB = 1 << 20
 ENTRIES = int(os.environ.get("MCOMP_ENTRIES", "10000"))

@@ -3,23 +3,19 @@
 """Expiry, delays, leases and limiters go by elapsed time, and log entries by the wall clock, whenever and however far the wall clock is stepped."""
 from __future__ import annotations
 
-import os
 import struct
-import sys
 import time
 import unittest
 from collections.abc import Callable
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-import wire  # noqa: E402
-from clock import WallClock  # noqa: E402
-from grid import Grid, program  # noqa: E402
-from journaled import Journaled  # noqa: E402
-from pairs import Pairs  # noqa: E402
-from snapshots import take  # noqa: E402
-from waiting import wait_until  # noqa: E402
+from lib import case, wire
+from lib.clock import WallClock
+from lib.grid import Grid, program
+from lib.journaled import Journaled
+from lib.pairs import Pairs
+from lib.snapshots import take
+from lib.waiting import wait_until
 
 MIB = 1 << 20
 DICT, QUEUE, LOG = ({"address": index * MIB, "length": MIB} for index in range(3))

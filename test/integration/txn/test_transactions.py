@@ -5,17 +5,15 @@ import itertools
 import os
 import random
 import signal
-import sys
 import threading
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid  # noqa: E402
-from snapshots import FROZEN, Exchange, late  # noqa: E402
-from txn import Session, add, compare, read, said, word, write  # noqa: E402
-from waiting import wait_until  # noqa: E402
-from wire import Closed, Connection, request  # noqa: E402
+from lib import case
+from lib.grid import Grid
+from lib.snapshots import FROZEN, Exchange, late
+from lib.txn import Session, add, compare, read, said, word, write
+from lib.waiting import wait_until
+from lib.wire import Closed, Connection, request
 
 K = 1 << 20
 NOBODY = {"session": 0, "lane": 0, "generation": 1, "sequence": 1}  # at a node that does not run

@@ -3,15 +3,13 @@
 """Clients that break the rules of transactions in order to do harm: nothing stays locked for ever, and no more memory is used than is allowed."""
 import os
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, program, sanitized  # noqa: E402
-from txn import Session, add, read, said, word, write  # noqa: E402
-from waiting import PATIENCE, own_memory_bytes, wait_until  # noqa: E402
-from wire import Connection, request  # noqa: E402
+from lib import case
+from lib.grid import Grid, program, sanitized
+from lib.txn import Session, add, read, said, word, write
+from lib.waiting import PATIENCE, own_memory_bytes, wait_until
+from lib.wire import Connection, request
 
 K = MIB = 1 << 20
 

@@ -5,33 +5,18 @@ import json
 import os
 import random
 import re
-import struct
 import subprocess
-import sys
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from exact import plain  # noqa: E402
-from grid import Grid, program, sanitized  # noqa: E402
-from waiting import wait_until  # noqa: E402
+from lib import case
+from lib.accounts import K, NODES, balances, operation_count, prepared_transactions
+from lib.exact import plain
+from lib.grid import Grid, program, sanitized
+from lib.waiting import wait_until
 
-K = 1 << 20
-NODES = 3
 THREADS = 8
 OPERATIONS = case.scale(4000 if not sanitized() else 400, least=100)
 KILLS = case.scale(12, least=2)
-ACCOUNTS, LINE = 64, 64
-
-
-def words(grid, node):
-    """The number at the beginning of each account's line."""
-    data = grid.mcomp("read", node * K, ACCOUNTS * LINE, "--raw").stdout
-    return [struct.unpack_from("<Q", data, i * LINE)[0] for i in range(ACCOUNTS)]
-
-
-def prepared(grid):
-    return json.loads(grid.mcomp("txn", "list", "--json").stdout)
 
 
 class Transfers(unittest.TestCase):
@@ -45,8 +30,8 @@ class Transfers(unittest.TestCase):
             try:
                 while kills < KILLS and clients.poll() is None:
                     node = chance.randrange(NODES)
-                    seen = operations(grid, node)
-                    wait_until(lambda: clients.poll() is not None or operations(grid, node) > seen + 50)
+                    seen = operation_count(grid, node)
+                    wait_until(lambda: clients.poll() is not None or operation_count(grid, node) > seen + 50)
                     grid.kill(node)
                     grid.start(node)
                     kills += 1
@@ -60,8 +45,8 @@ class Transfers(unittest.TestCase):
             print(f"MCOMP_TEST_SEED={seed}, {kills} kills: {out.strip()}", flush=True)
             self.assertGreater(done["transfers"], 0)
             self.assertGreater(kills, 0)
-            wait_until(lambda: prepared(grid) == [])
-            accounts = [words(grid, node) for node in range(NODES)]
+            wait_until(lambda: prepared_transactions(grid) == [])
+            accounts = [balances(grid, node) for node in range(NODES)]
             self.assertEqual(sum(sum(node[1:]) for node in accounts) % (1 << 64), 0, "money was made or lost")
             adds = sum(node[0] for node in accounts)
             self.assertGreaterEqual(adds, done["adds"], "an add that was acknowledged is lost")
@@ -85,7 +70,7 @@ class Transfers(unittest.TestCase):
             self.assertEqual(grid.mcomp("read", 0, 2).stdout, b"\xaa\xbb")
             grid.mcomp("write", 0, stdin=b"\xef\xbb\xbf\0\r\n")
             self.assertEqual(grid.mcomp("read", 0, 6).stdout, b"\xef\xbb\xbf\0\r\n", "bytes are no text")
-            wait_until(lambda: prepared(grid) == [])
+            wait_until(lambda: prepared_transactions(grid) == [])
             told = json.loads(grid.mcomp("txn", "--json", f"compare 0x1000 fb, compare {K} 06, read 0 2", check=False).stdout)
             self.assertEqual(told["outcome"], "compare failed")
             self.assertEqual(plain(told["items"][1]), {"item": "compare", "address": K, "length": 1, "result": "differed", "found": "05"})
@@ -93,12 +78,6 @@ class Transfers(unittest.TestCase):
             told = json.loads(grid.mcomp("txn", "--json", f"compare {K} 05, read 0x1000 2, add 8 -1").stdout)
             self.assertEqual((told["outcome"], told["attempts"]), ("committed", 1))
             self.assertEqual([item.get("data") or item.get("before") or item.get("result") for item in told["items"]], ["held", "fbff", "0"])
-
-
-def operations(grid, node):
-    """Answered by this node, as it says itself; 0 while it is away."""
-    status = json.loads(grid.mcomp("status", "--json", check=False).stdout)
-    return status[node].get("operations", 0)
 
 
 if __name__ == "__main__":

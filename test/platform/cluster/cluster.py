@@ -14,7 +14,7 @@ import sys
 import tempfile
 
 from engine import run
-from waiting import PATIENCE, PATIENCE_S, wait_until
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 TOP = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
 NODES = 3

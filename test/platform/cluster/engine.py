@@ -12,10 +12,10 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
 import built  # noqa: E402
-import network  # noqa: E402
-from waiting import PATIENCE_S, wait_until  # noqa: E402
+from lib import network  # noqa: E402
+from lib.waiting import PATIENCE_S, wait_until  # noqa: E402
 
 BASE = "debian:bookworm-slim"
 OF = "MCOMP_CLUSTER_OF"  # in the environment: "release" for an image with the programs of that build, instead of compiling in the image

@@ -9,8 +9,8 @@ import unittest
 import cluster as containers
 from cluster import K, MIB, NODES, SERVERS, SNAPDS, Cluster, docker, inspect
 from engine import run
-from waiting import PATIENCE, PATIENCE_S, wait_until
-from wire import Closed, Connection, Malformed
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from lib.wire import Closed, Connection, Malformed
 
 BLOCK = 4096
 ROUNDS = 50

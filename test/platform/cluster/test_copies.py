@@ -7,7 +7,7 @@ import unittest
 
 import cluster as containers
 from cluster import K, MIB, NODES, Cluster, docker
-from waiting import PATIENCE_S, wait_until
+from lib.waiting import PATIENCE_S, wait_until
 
 FILES = ("compose.yaml", "compose.copies.yaml", "compose.security.yaml", "compose.copies.security.yaml")
 WRITES = 2

@@ -10,7 +10,7 @@ import unittest
 import cluster as containers
 from cluster import TOP, docker, inspect
 from engine import run
-from waiting import PATIENCE_S, wait_until
+from lib.waiting import PATIENCE_S, wait_until
 
 CONFIG = """grid = "one"
 segment_size = "64MiB"

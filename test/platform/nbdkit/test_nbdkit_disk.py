@@ -6,20 +6,18 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import threading
 import unittest
 
-TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..")
-sys.path.insert(0, os.path.join(TOP, "test", "lib"))
-import case  # noqa: E402
-from grid import Grid  # noqa: E402
-from nbd import (DISCONNECT, FAST_ZERO, FLUSH, FUA, MULTI_CONN, PLUGIN, READ_ONLY, TRIM, WITH_FAST_ZERO, WITH_FUA, WRITE, WRITE_ZEROES,  # noqa: E402
+from lib import case
+from lib.grid import Grid
+from lib.nbd import (DISCONNECT, FAST_ZERO, FLUSH, FUA, MULTI_CONN, PLUGIN, READ_ONLY, TRIM, WITH_FAST_ZERO, WITH_FUA, WRITE, WRITE_ZEROES,
                  Disk, Nbdkit, missing, plain_environment)
-from snapshots import directory, files  # noqa: E402
-from twofold import Twofold  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S, wait_until, with_growing_time_outs  # noqa: E402
+from lib.snapshots import directory, files
+from lib.twofold import Twofold
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until, with_growing_time_outs
 
+TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..")
 K = 4100 * 1024  # not a multiple of what disks are divided by
 PIECE = 64 * 1024
 

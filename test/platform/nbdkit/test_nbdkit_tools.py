@@ -4,16 +4,14 @@
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
 import unittest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "lib"))
-import case  # noqa: E402
-from grid import Grid, Port, program  # noqa: E402
-from nbd import PLUGIN, Nbdkit, missing  # noqa: E402
-from snapshots import directory, take  # noqa: E402
-from waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until  # noqa: E402
+from lib import case
+from lib.grid import Grid, Port, program
+from lib.nbd import PLUGIN, Nbdkit, missing
+from lib.snapshots import directory, take
+from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
 
 K = 4100 * 1024  # 60 KiB do not divide it, so that blocks of fio lie on two nodes
 BLOCK = 60 * 1024

@@ -5,7 +5,6 @@ import contextlib
 import http.client
 import http.server
 import os
-import sys
 import tempfile
 import threading
 import time
@@ -13,15 +12,13 @@ import unittest
 import unittest.mock
 from collections.abc import Iterator
 
-sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", folder) for folder in ("lib", "integration/monitor", "../clients/python")]
-import browser  # noqa: E402
-import case  # noqa: E402
-import mcomp  # noqa: E402
-from grid import Grid, Port  # noqa: E402
-from test_web import Web  # noqa: E402
-from journaled import Journaled  # noqa: E402
-from snapshots import take  # noqa: E402
-from waiting import PATIENCE_S, idle, wait_until  # noqa: E402
+from lib import browser, case
+from lib.grid import Grid, Port
+from lib.journaled import Journaled
+from lib.python_client import mcomp
+from lib.snapshots import take
+from lib.waiting import PATIENCE_S, idle, wait_until
+from lib.web import Web
 
 TEXT = "document.getElementById('{}').textContent"
 BODY = TEXT.format("body")

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""usage: queuer.py mcomp PROCESSES SECONDS
-       queuer.py redis PORT PROCESSES SECONDS
+"""usage: queue_throughput.py mcomp PROCESSES SECONDS
+       queue_throughput.py redis PORT PROCESSES SECONDS
 
-queuer.c in Python, with redis-py beside mcomp."""
+queue_throughput.c in Python, with redis-py beside mcomp."""
 from __future__ import annotations
 
 import json

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* usage: queuer mcomp PROCESSES SECONDS
- *        queuer redis PORT PROCESSES SECONDS
+/* usage: queue_throughput mcomp PROCESSES SECONDS
+ *        queue_throughput redis PORT PROCESSES SECONDS
  *
  * Each of so many processes puts a job, takes one, and notes that it is done, over and over, and waits for each answer. mcomp: with the queue "jobs" in the
  * grid of $MCOMP_CONFIG. redis: with LPUSH, LMOVE to a list of the worker's, and LREM from there.
@@ -32,7 +32,7 @@ static struct {
 
 static _Noreturn void fail(const char *what, const char *why)
 {
-    fprintf(stderr, "queuer: %s: %s\n", what, why);
+    fprintf(stderr, "queue_throughput: %s: %s\n", what, why);
     _Exit(1);
 }
 
@@ -122,7 +122,7 @@ int main(int argc, char **argv)
     unsigned long count = argc > 3 ? strtoul(argv[argc - 2], NULL, 10) : 0;
     double seconds = argc > 3 ? strtod(argv[argc - 1], NULL) : 0;
     if (!(redis || (argc == 4 && strcmp(argv[1], "mcomp") == 0)) || count < 1 || count > PROCESSES_MAX || !(seconds > 0 && seconds < 3600)) {
-        fprintf(stderr, "usage: queuer mcomp PROCESSES SECONDS | redis PORT PROCESSES SECONDS\n");
+        fprintf(stderr, "usage: queue_throughput mcomp PROCESSES SECONDS | redis PORT PROCESSES SECONDS\n");
         return 2;
     }
     shared = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);

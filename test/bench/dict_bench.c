@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* usage: dicter get|put|add|append CONNECTIONS DEPTH SECONDS
- *        dicter fill ENTRIES
+/* usage: dict_bench get|put|add|append CONNECTIONS DEPTH SECONDS
+ *        dict_bench fill ENTRIES
  *
  * Gets, puts or adds in the grid of $MCOMP_CONFIG, with so many requests under way on each of so many connections, in one thread; 1 and 1: with calls that
  * return when done. There are 100,000 keys of 16 bytes with values of 100 bytes, as redis-benchmark makes them. append: adds such values to a log. Prints one
@@ -48,7 +48,7 @@ static void check(enum mcomp_status status, const struct mcomp_error *why)
 {
     if (status == MCOMP_OK)
         return;
-    fprintf(stderr, "dicter: %s\n", why->text);
+    fprintf(stderr, "dict_bench: %s\n", why->text);
     exit(1);
 }
 
@@ -205,7 +205,7 @@ int main(int argc, char **argv)
     unsigned long connections = argc == 5 ? strtoul(argv[2], NULL, 10) : 0, depth = argc == 5 ? strtoul(argv[3], NULL, 10) : 0;
     double seconds = argc == 5 ? strtod(argv[4], NULL) : 0;
     if (!fills && (kind == KINDS || connections < 1 || connections > CONNECTIONS_MAX || depth < 1 || depth > 1024 || !(seconds > 0 && seconds < 3600))) {
-        fprintf(stderr, "usage: dicter get|put|add|append CONNECTIONS DEPTH SECONDS | fill ENTRIES\n");
+        fprintf(stderr, "usage: dict_bench get|put|add|append CONNECTIONS DEPTH SECONDS | fill ENTRIES\n");
         return 2;
     }
     memset(text, 'x', sizeof text);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* usage: cacher BYTES EXPONENT SCANS [PORT]
+/* usage: cache_hit_rate BYTES EXPONENT SCANS [PORT]
  *
  * Uses a cache of so many bytes as programs do: gets a key, and puts it if it is missing. The cache is a new one in the grid of $MCOMP_CONFIG, or the Redis at
  * this port. Of 200,000 keys of 16 bytes with values of 100 bytes, the k-th most popular one is wanted with a probability in proportion to 1 / k^EXPONENT.
@@ -38,7 +38,7 @@ struct want {
 
 static _Noreturn void fail(const char *why)
 {
-    fprintf(stderr, "cacher: %s\n", why);
+    fprintf(stderr, "cache_hit_rate: %s\n", why);
     exit(1);
 }
 
@@ -185,7 +185,7 @@ int main(int argc, char **argv)
     struct want wants[DEPTH];
     uint64_t bytes = argc >= 4 ? strtoull(argv[1], NULL, 10) : 0, found = 0, gets = 0;
     if (bytes == 0) {
-        fprintf(stderr, "usage: cacher BYTES EXPONENT SCANS [PORT]\n");
+        fprintf(stderr, "usage: cache_hit_rate BYTES EXPONENT SCANS [PORT]\n");
         return 2;
     }
     prepare(strtod(argv[2], NULL));

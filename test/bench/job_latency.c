@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* usage: doer SECONDS [PORT [together]]
+/* usage: job_latency SECONDS [PORT [together]]
  *
  * Takes jobs from a queue and notes that they are done, one after the other, as a worker does: with mcomp_jobs_next() in the grid of $MCOMP_CONFIG, or with
  * LMOVE and LREM in the Redis at this port, each waiting for its answer; together: LREM of one job and LMOVE of the next are sent at once. A new job is put
@@ -31,7 +31,7 @@ static int redis = -1;
 
 static _Noreturn void fail(const char *why)
 {
-    fprintf(stderr, "doer: %s\n", why);
+    fprintf(stderr, "job_latency: %s\n", why);
     exit(1);
 }
 
@@ -114,7 +114,7 @@ int main(int argc, char **argv)
     static struct histogram took;
     double seconds = argc > 1 ? strtod(argv[1], NULL) : 0;
     if (!(seconds > 0 && seconds < 3600)) {
-        fprintf(stderr, "usage: doer SECONDS [PORT [together]]\n");
+        fprintf(stderr, "usage: job_latency SECONDS [PORT [together]]\n");
         return 2;
     }
     memset(text, 'x', VALUE_BYTES);

@@ -1,0 +1,64 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Base class for tests of dictionaries at the protocol level."""
+from __future__ import annotations
+
+import unittest
+from typing import Any
+
+from lib import wire
+from lib.grid import Grid
+
+KIB, MIB = 1 << 10, 1 << 20
+COMMITTED, ABORTED, STALE = 1, 3, 5
+PRESENT, ABSENT, VERSION, FULL, TYPE, RANGE = 1, 2, 3, 4, 7, 8
+
+
+class DictionaryTestCase(unittest.TestCase):
+    def open(self, length: int = MIB, cache: bool = False, **options: Any) -> None:
+        self.grid = self.enterContext(Grid(nodes=1, segment_size=4 * MIB, **options))
+        self.part: dict[str, int] = {"address": 64 * KIB, "length": length}
+        self.connect()
+        self.part["id"] = self.make(cache)["id"]
+
+    def connect(self) -> None:
+        self.connection = self.enterContext(wire.Connection(self.grid.port(0)))
+
+    def make(self, cache: bool = False, **more: Any) -> dict[str, Any]:
+        return self.ask("open_part", part=self.part, dict={"cache": cache}, **more)
+
+    def ask(self, operation: str, **fields: Any) -> dict[str, Any]:
+        answer = self.connection.call(operation, **fields)
+        self.assertEqual(answer["status"], "OK", answer)
+        result: dict[str, Any] = answer[operation if operation in answer else "transaction"]
+        return result
+
+    def step(self, kind: str, key: bytes, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
+        """The result of the transaction."""
+        return self.ask("execute_steps", **({"id": txn_id} if txn_id else {}), items={"steps": [{"part": self.part, kind: {"key": key, **fields}}]})
+
+    def done(self, kind: str, key: bytes, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
+        result = self.step(kind, key, txn_id, **fields)
+        self.assertEqual(result["outcome"], COMMITTED, result)
+        found: dict[str, Any] = result["steps"][0]
+        return found
+
+    def refusal(self, kind: str, key: bytes, **fields: Any) -> int:
+        result = self.step(kind, key, **fields)
+        self.assertEqual((result["outcome"], result["reason"], result["steps"]), (ABORTED, 2, []))
+        found: int = result["refusal"]
+        return found
+
+    def get(self, key: bytes) -> Any:
+        entry = self.ask("dict_get", part=self.part, key=key).get("entry")
+        return entry and entry["value"]
+
+    def scan(self) -> dict[bytes, Any]:
+        found: list[Any] = []
+        result = self.ask("dict_scan", part=self.part)
+        found += result["entries"]
+        while result["next"]:
+            result = self.ask("dict_scan", part=self.part, **{"from": result["next"]})
+            found += result["entries"]
+        keys = [entry["key"] for entry in found]
+        self.assertEqual(len(keys), len(set(keys)))
+        return {entry["key"]: entry["value"] for entry in found}

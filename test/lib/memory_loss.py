@@ -1,0 +1,32 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Simulates the loss of a node's memory, and of its machine."""
+from __future__ import annotations
+
+import glob
+import os
+import shutil
+import tempfile
+
+from lib.grid import SHARED_MEMORY, Grid
+
+
+def lose_memory(grid: Grid, *nodes: int) -> None:
+    """All of these at once lose power."""
+    for node in nodes:
+        grid.servers[node].kill(9)
+        if node in grid.snapds:
+            grid.snapds[node].kill(9)
+    for node in nodes:
+        grid.servers[node].wait()
+        if node in grid.snapds:
+            grid.snapds.pop(node).wait()
+        for name in glob.glob(f"{SHARED_MEMORY}/mcomp.{grid.name}.{node}*"):
+            os.unlink(name)
+
+
+def start_on_new_machine(grid: Grid, node: int) -> None:
+    """On a new machine, with empty disks: all folders are beside mcomp.cfg."""
+    config = grid.config
+    grid.config = shutil.copy(config, tempfile.mkdtemp(dir=grid.directory))
+    grid.start(node)
+    grid.config = config
