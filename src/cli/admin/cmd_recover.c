@@ -172,7 +172,7 @@ static void explain_state(const struct scene *scene)
     if (scene->serving)
         printf("%s %s\n", list_nodes(scene, STANDING_SERVES, list), scene->serving > 1 ? "have their data and serve it" : "has its data and serves it");
     if (scene->holder == scene->count) {
-        printf("no node has a snapshot\n");
+        printf("no node has a usable snapshot\n");
         return;
     }
     uint64_t cut_ns = scene->nodes[scene->holder].recovery.saved_cut_ns;
@@ -202,8 +202,9 @@ static void explain_choices(const struct scene *scene)
     if (scene->holder < scene->count) {
         printf("  rewind    all nodes go back to the snapshot, so all data is from one moment.");
         if (scene->serving)
-            printf(" Newer writes are\n            lost on %s, too: %s%" PRIu64 " pages, %s", list_nodes(scene, STANDING_SERVES, serving),
-                   scene->changed_less ? "up to " : "", scene->changed_pages, units_format_bytes(scene->changed_pages * MCOMP_PAGE_BYTES, size));
+            printf(" Newer writes are\n            lost on %s, too: %s%" PRIu64 " page%s, %s", list_nodes(scene, STANDING_SERVES, serving),
+                   scene->changed_less ? "up to " : "", scene->changed_pages, scene->changed_pages == 1 ? "" : "s",
+                   units_format_bytes(scene->changed_pages * MCOMP_PAGE_BYTES, size));
         printf("\n  snapshot  %s get%s the data of the snapshot%s\n", lost, several ? "" : "s",
                scene->serving ? ", the others keep theirs. The data is from two\n            moments, so related data on different nodes may not match" : "");
     }
@@ -333,7 +334,8 @@ static enum cli_exit carry_out(struct scene *scene, unsigned choice)
     else if (actor < scene->count)
         file = scene->nodes[actor].recovery.saved_file;
     if (actor == scene->count)
-        return cli_quit(scene->cli, CLI_FAILED, "no node has a usable snapshot: 'mcomp recover empty' lets the nodes start with zeros");
+        return cli_quit(scene->cli, CLI_FAILED, "no node has a usable snapshot: 'mcomp snapshot restore FILE' restores any intact file, and 'mcomp recover "
+                        "empty' lets the nodes start with zeros");
     uint32_t timeout_ms = cli_other_timeout_ms(scene->cli, CLI_TIMEOUT_DEFAULT_MS);
     if (mcomp_node_recover(scene->grid, actor, (enum mcomp_recover_choice)choice, file, timeout_ms, &error) != MCOMP_OK ||
         await(scene, actor, &error) != MCOMP_OK)

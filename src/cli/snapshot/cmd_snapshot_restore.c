@@ -226,7 +226,7 @@ static enum cli_exit run_part(const struct cli *cli, const struct restore_settin
     enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &wanted, &argument, &reader);
     if (code != CLI_DONE)
         return code;
-    const struct restore_part part = {grid, reader, argument.name, wanted.at, wanted.length, settings->yes};
+    const struct restore_part part = {grid, reader, argument.name, settings->file, wanted.at, wanted.length, settings->yes};
     code = restore_part(cli, &part);
     snapshot_reader_close(reader);
     snapshot_argument_close(&argument);

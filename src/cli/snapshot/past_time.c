@@ -316,10 +316,14 @@ static enum mcomp_status resolve_shown(const struct civil_time *time, time_t sho
     time_t instants[2];
     size_t count = find_instants(time, shown, instants);
     *utc_ns = instant_ns(time, count ? instants[0] : shown - local_offset_s(shown + DAY_S));
+    if (*utc_ns > now_ns && !time->has_date) /* the caller tries yesterday */
+        return MCOMP_OK;
+    if (count == 0 && time->zone_name[0]) {
+        *utc_ns = 0;
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not the local zone at that time: write an offset such as +01:00", time->zone_name);
+    }
     if (*utc_ns > now_ns)
         return MCOMP_OK;
-    if (count == 0 && time->zone_name[0])
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not the local zone at that time: write an offset such as +01:00", time->zone_name);
     if (count == 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "local clocks never showed this time on that day, because they were set forward: add an offset, or Z");
     if (count == 2 && instant_ns(time, instants[1]) <= now_ns)

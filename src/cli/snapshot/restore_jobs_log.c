@@ -291,8 +291,9 @@ static enum cli_exit check_successor(struct restore *restore, const struct dict 
         return code;
     if (live->head_status != MCOMP_OK || live->dict.id == head->id || live->dict.is_log != head->is_log || !live->dict.attempts != !head->attempts ||
         live->dict.first < DICT_TABLE_AT)
-        return cli_quit(restore->cli, CLI_FAILED, "%s is there, and cannot go back alone: jobs that are done would run again, and readers of logs would miss "
-                        "events. Look at it with 'mcomp serve %s', or drop the region first", name, restore->part->name);
+        return cli_quit(restore->cli, CLI_FAILED, "%s still exists, and cannot be restored in place: %s. Drop the region first, or look at the old one with: "
+                        "mcomp serve '%s'", name, restore->is_log ? "its readers would miss entries" : "finished jobs would run again",
+                        restore->part->argument);
     if (restore->is_log)
         return CLI_DONE;
     code = check(restore, mcomp_jobs_open(restore->part->grid, name + strlen(restore->prefix), &options, &jobs, timeout_of(restore), &restore->error));

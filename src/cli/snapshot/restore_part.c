@@ -32,10 +32,14 @@ static enum cli_exit look_for_region(const struct cli *cli, const struct restore
     struct live_region live = {.head_status = MCOMP_NOT_FOUND};
     struct mcomp_error error;
     enum mcomp_status status = mcomp_region_open(part->grid, info->name, &region, cli_timeout_ms(cli), &error);
+    uint64_t live_bytes = status == MCOMP_OK ? mcomp_region_info(region)->bytes : 0;
     mcomp_region_close(region);
     *dropped = status == MCOMP_NOT_FOUND;
     if (status != MCOMP_OK)
         return *dropped ? CLI_DONE : cli_fail(cli, &error, false);
+    if (live_bytes < info->bytes && part->length == ARG_ALL)
+        return cli_quit(cli, CLI_FAILED, "region %s has %" PRIu64 " bytes now, and had %" PRIu64 ": run 'mcomp region grow %s %" PRIu64 "' or drop it first, "
+                        "or give a length", info->name, live_bytes, info->bytes, info->name, info->bytes);
     enum cli_exit code = is_queue_or_log(info) ? restore_find_live(cli, part->grid, info->name, &live) : CLI_DONE;
     if (live.head_status == MCOMP_OK)
         return cli_quit(cli, CLI_FAILED, "%s holds a queue or log now, and held none in the snapshot: choose a later one, or drop the region first",

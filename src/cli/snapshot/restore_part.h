@@ -10,6 +10,7 @@ struct restore_part {
     struct mcomp *grid;             /* borrowed */
     struct snapshot_reader *reader; /* borrowed */
     const char *name;               /* of the snapshot, for people */
+    const char *argument;           /* the snapshot as the user named it: a path, "newest" or @TIME */
     struct arg_place at;
     uint64_t length;                /* ARG_ALL: to the end of the region or grid */
     bool yes;                       /* do not ask */

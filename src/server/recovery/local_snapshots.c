@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define ABANDONED "a restore has abandoned the earlier snapshots"
+
 static const char *name_of(const char *path)
 {
     const char *slash = strrchr(path, '/');
@@ -38,7 +40,8 @@ static void take(const struct config *config, const struct snapshot_entry *entry
     snapshot_reader_close(reader);
     bool chosen = back->file && snapshot_identity_of_copies(saved->identity) == snapshot_identity_of_copies(back->file);
     if (entry->round <= back->round && !chosen) {
-        snprintf(saved->problem, sizeof saved->problem, "%.150s shows what was replaced since by the restore of another snapshot", entry->name);
+        if (!strstr(saved->problem, ABANDONED)) /* name the newest one */
+            snprintf(saved->problem, sizeof saved->problem, ABANDONED "; 'mcomp snapshot restore %.150s' uses it anyway", entry->name);
         return;
     }
     saved->round = entry->round;

@@ -343,8 +343,8 @@ static void obey(struct recovery *recovery, struct mcomp *grid, const struct ask
             decision.node, asking->problem);
         break;
     case DECIDE_APART:
-        say(recovery, "all nodes lost their memory, and their journals have no moment of the last seconds in common: a node was down before. You must decide: "
-            "run 'mcomp recover'");
+        say(recovery, "all nodes lost their memory, and their journals have no moment of the last seconds in common, as when a node was down before or lost "
+            "its journal. You must decide: run 'mcomp recover'");
         break;
     case DECIDE_MARK:
         go_back_to_mark(recovery, grid, asking, decision.time_ns);

@@ -8,6 +8,7 @@ import contextlib
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import time
@@ -183,6 +184,38 @@ class Incidents(unittest.TestCase):
                 self.assertEqual(restore.begin(0)["status"], "OK")
                 self.assertEqual(restore.data(0, 0, b"new".ljust(4096))["status"], "OK")
                 self.assertEqual(grid.read(grid.now()), "old")
+
+    def test_refused_restores_name_a_command_that_works(self) -> None:
+        def remedy(moment: str, name: str, command: str) -> list[str]:
+            refusal = grid.mcomp("snapshot", "restore", "--yes", moment, name, check=False).stderr.decode()
+            return shlex.split(re.search(command, refusal)[1])
+
+        with Journaled(segment_size="8MiB", snapd=True) as grid:
+            grid.mcomp("jobs", "put", "mails", "old")
+            grid.mcomp("region", "create", "note", "8KiB")
+            grid.mcomp("write", "note+4096", "--text", "old")
+            moment = f"@{time.time():.6f}"
+            self.assertEqual(remedy(moment, "jobs/mails", "mcomp (serve .*)"), ["serve", moment])
+            grid.mcomp("region", "drop", "note")
+            grid.mcomp("region", "create", "note", "4KiB")
+            grid.mcomp(*remedy(moment, "note", "'mcomp (region grow .*)'"))
+            grid.mcomp("snapshot", "restore", "--yes", moment, "note")
+            self.assertEqual(grid.mcomp("read", "note+4096", 3, "--raw").stdout, b"old")
+
+    def test_recover_names_the_newest_abandoned_snapshot(self) -> None:
+        with ClockedGrid(1) as grid:
+            for text in ("one", "two"):
+                grid.store(text)
+                self.assertEqual(take(grid)["status"], "OK")
+            grid.mcomp("snapshot", "restore", "--yes", f"@{grid.store('end'):.6f}")
+            grid.cut_all_power()
+            os.unlink(grid.journal())
+            self.assertEqual(grid.run("--salvage-journal").returncode, 0)
+            grid.start()
+            grid.start_snapd()
+            advice = wait_until(lambda: re.search(r"'mcomp snapshot restore (\S+)' uses it", grid.mcomp("recover", check=False).stdout.decode()))
+            grid.mcomp("snapshot", "restore", "--yes", advice[1])
+            self.assertEqual(grid.mcomp("read", 0, 3, "--raw").stdout, b"two")
 
     def test_journal_is_switched_on_without_the_snapshot_processes(self) -> None:
         with ClockedGrid(2, root="") as grid:

@@ -152,6 +152,7 @@ static void nonsense_is_refused(void **state)
     refuse("-5", "not a valid duration");
     refuse("2026-12-23 12:00:01", "still to come");
     refuse("1798027201", "still to come");
+    refuse("Wed Dec 23 12:30:00 CET 2026", "CET is not the local zone"); /* half an hour ago, but in the future if the zone is ignored */
 }
 
 int main(void)
