@@ -19,43 +19,43 @@ import weakref
 from collections.abc import AsyncIterator, Coroutine, Generator, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
-from . import _calls as calls
-from . import _epochs as epochs
-from . import _locks as locks
-from . import _regions as named
-from . import _restore as restoring
-from . import _snapshots as snapshots
-from ._aio_jobs import AsyncQueues
-from ._calls import Call, Committed, Data, Swap
-from ._connection import Connection
-from ._dicts import AsyncDictionaries
-from ._discover import Unknown, discover
-from ._engine import Engine, Watcher
-from ._grid import Options, Where, _grids
-from ._hooks import Hook, Telling
-from ._leases import has_jobs, is_failing, return_jobs
-from ._locker import Locker
-from ._locks import Lock, LockState
-from ._logs import AsyncLogs
-from ._look import Diagnosis, OperationStats, WriteMap
-from ._ops import Op, Why
-from ._places import LookUp
-from ._portable import roomy_folder
-from ._regions import RegionInfo
-from ._restore import Restored
-from ._snapshots import SnapshotFile, SnapshotList, Wanted
-from ._status import NodeStatus, PreparedTransaction
-from ._steps import TransactionItems
-from ._transact import inherit
-from ._turns import Turns
-from ._url import File, Url, is_url, parse
-from ._watched import PASSES, Change, Watched
+from ._data import calls
+from ._data import epochs
+from ._data import locks
+from ._data import regions as named
+from ._snapshots import restore as restoring
+from ._snapshots import files as snapshots
+from ._structures.aio_jobs import AsyncQueues
+from ._data.calls import Call, Committed, Data, Swap
+from ._conn.connection import Connection
+from ._structures.dicts import AsyncDictionaries
+from ._client.discover import Unknown, discover
+from ._conn.engine import Engine, Watcher
+from ._client.grid import Options, Where, _grids
+from ._base.hooks import Hook, Telling
+from ._structures.leases import has_jobs, is_failing, return_jobs
+from ._client.locker import Locker
+from ._data.locks import Lock, LockState
+from ._structures.logs import AsyncLogs
+from ._base.diagnostics import Diagnosis, OperationStats, WriteMap
+from ._conn.ops import Op, Why
+from ._conn.endpoints import LookUp
+from ._base.portable import roomy_folder
+from ._data.regions import RegionInfo
+from ._snapshots.restore import Restored
+from ._snapshots.files import SnapshotFile, SnapshotList, Wanted
+from ._base.status import NodeStatus, PreparedTransaction
+from ._structures.transaction import TransactionItems
+from ._txn.transact import inherit
+from ._conn.line_locks import Turns
+from ._base.url import File, Url, is_url, parse
+from ._data.watch_state import PASSES, Change, Watched
 from .config import Config
 from .snapshot import Snapshot
 from .errors import Closed, Error, FailedPrecondition, NotFound, Outcome, Span, Status, TimedOut, Unavailable
 
 if TYPE_CHECKING:
-    from ._more_arrays import AsyncGridArray
+    from ._arrays.variants import AsyncGridArray
 
 T = TypeVar("T")
 AGAIN_S = 0.5  # an exception from a signal handler may make the event loop lose a call that it was to make
@@ -545,7 +545,7 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
             await matrix[3].write(1.5)
             column = await matrix[:, 7].read()
         """
-        from ._more_arrays import AsyncGridArray
+        from ._arrays.variants import AsyncGridArray
         return AsyncGridArray(self, address, shape, dtype)
 
     async def _write_end(self, places: Sequence[tuple[int, memoryview]]) -> None:
@@ -701,7 +701,7 @@ class Region(named.Named):
 
     def array(self) -> AsyncGridArray:
         """As :meth:`mcomp.Region.array`."""
-        from ._more_arrays import AsyncGridArray
+        from ._arrays.variants import AsyncGridArray
         info = self.info
         return AsyncGridArray(self.grid, info.address, info.shape if info.dtype else info.length, info.dtype or "u1", self)
 

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Any, Callable, NoReturn
 
 from google.protobuf.message import DecodeError
 
-from . import _wire as wire
-from ._calls import Data, view_of
-from ._portable import read_at
-from ._regions import RegionInfo, read_directory
+from ._base import wire
+from ._data.calls import Data, view_of
+from ._base.portable import read_at
+from ._data.regions import RegionInfo, read_directory
 from .errors import DataLoss, NotFound, OutOfRange
 
 if TYPE_CHECKING:
-    from ._more_arrays import SnapshotArray
+    from ._arrays.variants import SnapshotArray
 
 Record = wire.MESSAGES["mcomp.snapshot.v1.Record"]
 PAGE_BYTES, WINDOW_BYTES = 4096, 262144
@@ -283,7 +283,7 @@ class Snapshot:
     def array(self, address: int | str, shape: int | Sequence[int] | None = None, dtype: Any = None) -> SnapshotArray:
         """The bytes from the address on as an array in C order, which cannot be written to; or, by its name, the array that a region held. What is read of it
         is read from the file. Needs numpy. Raises :class:`mcomp.OutOfRange`, :class:`mcomp.NotFound`."""
-        from ._more_arrays import SnapshotArray
+        from ._arrays.variants import SnapshotArray
         if isinstance(address, str):
             info = read_directory(self.size, self.header.segment_size, self.read).find(address).info
             address, shape, dtype = info.address, shape or (info.shape if info.dtype else info.length), dtype or info.dtype

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ._hooks import CallInfo, Hook
+from ._base.hooks import CallInfo, Hook
 from ._version import VERSION
 from .errors import Error
 

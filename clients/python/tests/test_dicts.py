@@ -16,10 +16,10 @@ from lib.pairs import Pairs
 from lib.waiting import PATIENCE_S
 
 import mcomp
-from mcomp import _wire as wire
+from mcomp._base import wire
 from mcomp import aio
-from mcomp._dicts import Entries
-from mcomp._values import encode
+from mcomp._structures.dicts import Entries
+from mcomp._structures.values import encode
 
 PAGE = support.ROOT / "docs" / "dictionaries.md"
 MIB = 1 << 20

@@ -18,7 +18,7 @@ from lib.waiting import PATIENCE_S, wait_until
 import numpy as np
 
 import mcomp
-from mcomp import _grid
+from mcomp._client import grid as _grid
 
 K = 1 << 16
 

@@ -16,7 +16,7 @@ from lib.snapshots import take
 from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
-from mcomp._turns import Turn, Turns
+from mcomp._conn.line_locks import Turn, Turns
 
 K = 1 << 20
 ACCOUNTS = [i % 3 * K + 64 * i for i in range(20)]

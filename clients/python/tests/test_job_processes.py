@@ -22,7 +22,8 @@ from lib import grid as real
 from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
-from mcomp import _leases, aio
+from mcomp._structures import leases as _leases
+from mcomp import aio
 
 MIB = 1 << 20
 DAY_S = 86400
@@ -254,7 +255,7 @@ class Workers(unittest.TestCase):
                 return await grid.log("async-events").read().__anext__()
         for name in ("busy", "async-busy"):
             self.grid.jobs(name).put("x")
-        self.enterContext(mock.patch("mcomp._waits.REQUEST_WAIT_S", 0.1))
+        self.enterContext(mock.patch("mcomp._structures.waits.REQUEST_WAIT_S", 0.1))
         logs = self.enterContext(self.assertLogs("mcomp", logging.WARNING))
         with ThreadPoolExecutor(6) as pool:
             workers = [pool.submit(work, name) for name in ("idle", "busy")]

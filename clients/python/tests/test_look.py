@@ -13,7 +13,7 @@ from lib import grid as real
 from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
-from mcomp import _watched
+from mcomp._data import watch_state as _watched
 
 K = 5 << 20  # more than the 1024 pages of one request
 

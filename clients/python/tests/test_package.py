@@ -167,7 +167,7 @@ class Package(unittest.TestCase):
         with zipfile.ZipFile(wheel) as file:
             names = file.namelist()
             about = email.message_from_bytes(file.read(next(name for name in names if name.endswith("/METADATA"))))
-        wanted = {f"mcomp/{path.name}" for path in (PACKAGE / "mcomp").iterdir() if path.is_file()}
+        wanted = {path.relative_to(PACKAGE).as_posix() for path in (PACKAGE / "mcomp").rglob("*") if path.is_file() and path.parent.name != "__pycache__"}
         self.assertEqual({name for name in names if name.startswith("mcomp/")}, wanted)
         self.assertTrue(any(name.endswith("/LICENSE") for name in names), names)
         self.assertEqual((about["Name"], about["Version"], about["Description-Content-Type"]), ("mcomp", mcomp.__version__, "text/markdown"))
@@ -179,7 +179,7 @@ class Package(unittest.TestCase):
         python = self.folder / "venv" / "bin" / "python"
         run(sys.executable, "-m", "venv", "--system-site-packages", "--without-pip", self.folder / "venv")
         run(python, "-m", "pip", "install", "--no-index", "--no-deps", "--no-build-isolation", self.sources() / "clients/python")
-        program = "import mcomp.aio, mcomp._array; print(mcomp.__file__, mcomp.__version__)"
+        program = "import mcomp.aio, mcomp._arrays.array; print(mcomp.__file__, mcomp.__version__)"
         found = run(python, "-c", program, cwd=self.folder)
         self.assertTrue(found.startswith(str(self.folder / "venv")), found)
         if shutil.which("mypy"):

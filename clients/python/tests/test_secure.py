@@ -22,7 +22,7 @@ from lib import grid as real
 import mcomp
 import mcomp.aio
 import test_vectors
-from mcomp._secure import Identity, SecureSocket
+from mcomp._conn.tls import Identity, SecureSocket
 from lib.certificates import Authority
 from securing import Nodes
 from lib.waiting import PATIENCE_S

@@ -22,7 +22,9 @@ from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 import mcomp.aio
-from mcomp import _exchange, _regions, _restore, _snapshot_writer, _wire as wire
+from mcomp._snapshots import exchange as _exchange, restore as _restore, writer as _snapshot_writer
+from mcomp._data import regions as _regions
+from mcomp._base import wire
 from mcomp.errors import Status
 
 K = 1 << 20

@@ -15,8 +15,8 @@ from lib.wire import Connection
 
 import mcomp
 from mcomp import aio
-from mcomp._parts import Place
-from mcomp._regions import RegionInfo
+from mcomp._structures.parts import Place
+from mcomp._data.regions import RegionInfo
 
 MIB = 1 << 20
 

@@ -66,7 +66,7 @@ class Threads(unittest.TestCase):
         for number in range(30):
             self.result(one.put(str(number), number))
         clock = mock.Mock(monotonic=itertools.count(0, PATIENCE_S / 10).__next__)  # each request seems to take a tenth of the time-out
-        with mock.patch("mcomp._regions.time", clock), mock.patch.object(grid, "_run", wraps=grid._run) as run:
+        with mock.patch("mcomp._data.regions.time", clock), mock.patch.object(grid, "_run", wraps=grid._run) as run:
             self.result(one.clear())
         self.assertGreater(min(call.args[1] for call in run.call_args_list), PATIENCE_S / 2)
         self.assertEqual([self.result(one.get(str(number))) for number in range(30)], [None] * 30)

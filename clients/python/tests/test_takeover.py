@@ -14,7 +14,7 @@ from test_pair import Helper
 
 import mcomp
 import mcomp.aio
-from mcomp import _memory
+from mcomp._arrays import mapped_segment as _memory
 from lib.waiting import PATIENCE_S, wait_until
 
 NODES, K = 3, 1 << 20

@@ -18,9 +18,10 @@ import stock
 
 import mcomp
 import mcomp.aio
-from mcomp import _calls, _regions, _url, _wire as wire
-from mcomp._engine import Engine, Watcher
-from mcomp._ops import cut
+from mcomp._data import calls as _calls, regions as _regions
+from mcomp._base import url as _url, wire
+from mcomp._conn.engine import Engine, Watcher
+from mcomp._conn.ops import cut
 from lib.waiting import PATIENCE_S
 
 PLAIN = {"adds_once", "retry_reads", "retry_busy", "reports_broken", "keeps_connection", "multi", "status", "multi_splits", "timeouts", "transactions",

@@ -1,0 +1,44 @@
+# SPDX-License-Identifier: Apache-2.0
+"""One record of an array that was opened with ``views=True``."""
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+
+if TYPE_CHECKING:
+    from .array import GridArray
+
+
+class Record(np.void):
+    """A numpy record that has been read from the grid. Assigning to a field also writes that field to the grid."""
+
+    _source: tuple[GridArray, tuple[int, ...]] | None = None  # the array and the record's index in it; None in copies that numpy makes
+
+    @classmethod
+    def attach(cls, content: np.ndarray[Any, Any], view: GridArray) -> Iterator[Record]:
+        """Yield the records in `content`, which was read from `view` and has at most one dimension."""
+        for number, record in enumerate(content.view(np.dtype((cls, content.dtype))).reshape(-1)):
+            record._source = view, (number,) if content.ndim else ()
+            yield record
+
+    def _field_name(self, key: Any) -> Any:
+        return self.dtype.names[key] if self.dtype.names and isinstance(key, (int, np.integer)) else key
+
+    def __getitem__(self, key: Any) -> Any:
+        found = np.void.__getitem__(self, key)
+        if self._source is None or not isinstance(found, (np.ndarray, np.void)) or not isinstance(key, (str, int, np.integer)):
+            return found
+        view, index = self._source
+        return view[(*index, self._field_name(key))]  # a nested array or record, which the caller may assign to
+
+    def __setitem__(self, key: Any, value: Any) -> None:
+        if self._source is not None:
+            view, index = self._source
+            view[(*index, self._field_name(key))] = value
+        np.void.__setitem__(self, key, value)
+
+    def __reduce__(self) -> Any:
+        """Pickle it as a plain record."""
+        return np.asarray(self).view(np.dtype((np.void, self.dtype)))[()].__reduce__()

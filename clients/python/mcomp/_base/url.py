@@ -1,0 +1,176 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Connection strings: ``mcomp://HOST:PORT,HOST:PORT/GRID?timeout=10s``."""
+from __future__ import annotations
+
+import os
+import re
+from typing import Any, NamedTuple, NoReturn, Union
+
+from ..config import _NAME, NODES_MAX, PATH_BYTES_MAX, parse_endpoint
+from ..errors import FailedPrecondition, InvalidArgument
+
+SCHEME = "mcomp://"
+File = Union[str, "os.PathLike[str]", None]
+Files = tuple[File, File, File]  # the CA's certificate, our own, our key
+_TIMES = ("timeout", "connect_timeout")
+_BYTES_MAX = {"client_name": 64, "ca": PATH_BYTES_MAX, "cert": PATH_BYTES_MAX, "key": PATH_BYTES_MAX}
+_OPTIONS = (*_TIMES, *_BYTES_MAX)
+_UNITS_MS = {"ms": 1, "s": 1000, "min": 60000, "h": 3600000}
+_TIME_MS_MAX = 86400000  # 24h
+
+
+class Url(NamedTuple):
+    """What a connection string says."""
+
+    addresses: tuple[str, ...]
+    grid: str = ""
+    timeout: float | None = None  #: seconds
+    connect_timeout: float | None = None
+    client_name: str | None = None
+    ca: str | None = None
+    cert: str | None = None
+    key: str | None = None
+
+    def files(self, given: Files) -> Files:
+        """Those, and where there are none, its own."""
+        ca, cert, key = given
+        return (ca or self.ca, *((cert, key) if cert or key else (self.cert, self.key)))
+
+    def options(self, given: dict[str, Any]) -> dict[str, Any]:
+        """Those, and what this says besides."""
+        own = {"timeout": self.timeout, "connect_timeout": self.connect_timeout, "client_name": self.client_name}
+        return {**given, **{name: value for name, value in own.items() if given.get(name) is None}}
+
+    def check_name(self, grid: str) -> None:
+        """Of the grid that the nodes belong to. Raises FailedPrecondition."""
+        if self.grid and self.grid != grid:
+            raise FailedPrecondition(f'the connection string names grid "{self.grid}", and the nodes belong to grid "{grid}"')
+
+
+def is_url(config: Any) -> bool:
+    """Whether this is meant as a connection string, valid or not, rather than a path."""
+    return isinstance(config, str) and re.match("[^/]*://", config) is not None
+
+
+def find(config: Any) -> Url | None:
+    """That of a grid's configuration: None stands for ``$MCOMP_URL`` if that is set. Raises InvalidArgument."""
+    if config is None and os.environ.get("MCOMP_URL"):
+        return parse(os.environ["MCOMP_URL"], "MCOMP_URL")
+    return parse(config) if is_url(config) else None
+
+
+def parse(text: str, name: str = "connection string") -> Url:
+    """Errors never quote it, since it may have a password by mistake. name: where it comes from, for them. Raises InvalidArgument."""
+    try:
+        return _parse(text)
+    except InvalidArgument as error:
+        raise InvalidArgument(f"{name}: {error}") from None
+
+
+def _fail(text: str) -> NoReturn:
+    raise InvalidArgument(text)
+
+
+def _decode(text: str) -> str:
+    return re.sub(b"%(..)", lambda match: bytes.fromhex(match[1].decode()), text.encode()).decode()
+
+
+def _check_text(text: str) -> None:
+    if "@" in text:
+        _fail("it has a user or a password: mcomp uses certificates, whose files are named in ca, cert and key. In the name of a file, write @ as %40")
+    if re.search("[^!-~]|#", text):
+        _fail("write spaces, # and characters outside ASCII as percent-encoded UTF-8, such as %20")
+    if re.search("%(?![0-9A-Fa-f]{2})", text):
+        _fail("a % without two hexadecimal digits behind it: write % itself as %25")
+    try:
+        decoded = _decode(text)
+    except UnicodeDecodeError:
+        decoded = "\0"
+    if re.search("[\0-\x1f\x7f-\x9f]", decoded):
+        _fail("its percent-encoded bytes are not text: write UTF-8 without control characters")
+
+
+def _addresses(text: str) -> tuple[str, ...]:
+    found: dict[str, int] = {}
+    for number, one in enumerate(text.split(","), 1):
+        if number > NODES_MAX:
+            _fail(f"it has more than {NODES_MAX} addresses")
+        try:
+            address = str(parse_endpoint(one))
+        except ValueError:
+            _fail(f"address {number} is not valid: write HOST:PORT, or [IPv6]:PORT")
+        if found.setdefault(address, number) != number:
+            _fail(f"address {number} is the same as address {found[address]}")
+    return tuple(found)
+
+
+def _strip_scheme(text: str) -> str:
+    """Returns what follows the scheme. Ignores white space around the text, and one pair of quotes, which ``docker run --env-file`` keeps."""
+    text = text.strip(" \t\r\n")
+    if len(text) >= 2 and text[0] in "\"'" and text[-1] == text[0]:
+        text = text[1:-1]
+    scheme = re.search(SCHEME, text, re.IGNORECASE | re.ASCII)
+    if not scheme:
+        _fail("write mcomp://HOST:PORT")
+    if scheme.start():
+        _fail("remove what stands before mcomp://, such as a quote, a space or an invisible character")
+    return text[scheme.end():]
+
+
+def _parse(text: str) -> Url:
+    text = _strip_scheme(text)
+    _check_text(text)
+    front, _, rest = text.partition("?")
+    where, _, grid = front.partition("/")
+    addresses, grid = _addresses(_decode(where)), _decode(grid.removesuffix("/") or grid)
+    if grid and not _NAME.fullmatch(grid):
+        _fail("the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, without a dot in front")
+    options: dict[str, Any] = {}
+    for number, one in enumerate((rest.removesuffix("&") or rest).split("&") if rest else (), 1):
+        match = re.fullmatch("([A-Za-z0-9_-]{1,32})=(.+)", one)
+        if not match:
+            _fail(f"option {number} is not NAME=VALUE")
+        name = match[1]
+        if name not in _OPTIONS:
+            _fail(f'unknown option "{name}": {_remedy(name)}')
+        if name in options:
+            _fail(f"{name} is given twice")
+        options[name] = _value(name, _decode(match[2]))
+    if ("cert" in options) != ("key" in options):
+        _fail("cert and key belong together: give both")
+    if "cert" in options and "ca" not in options:
+        _fail("cert and key need ca, the file with the certificate of the grid's authority")
+    return Url(addresses, grid, **options)
+
+
+def _value(name: str, text: str) -> str | float:
+    if name in _TIMES:
+        match = re.fullmatch("([0-9]+)(ms|s|min|h)", text)
+        time_ms = int(match[1][-20:]) * _UNITS_MS[match[2]] if match and len(match[1].lstrip("0")) <= 8 else 0
+        if not 0 < time_ms <= _TIME_MS_MAX:
+            _fail(f"{name} is not a time from 1ms to 24h: write it as in 500ms, 10s or 2min")
+        return time_ms / 1000
+    if len(text.encode()) > _BYTES_MAX[name]:
+        _fail(f"{name} is longer than {_BYTES_MAX[name]} bytes")
+    return text
+
+
+def _distance(a: str, b: str) -> int:
+    """Insertions, deletions, replacements and swaps of neighbours that make b out of a."""
+    rows = [list(range(len(b) + 1))]
+    for i, letter in enumerate(a, 1):
+        row = [i]
+        for j, other in enumerate(b, 1):
+            row.append(min(rows[-1][j - 1] + (letter != other), rows[-1][j] + 1, row[-1] + 1))
+            if i > 1 and j > 1 and (letter, a[i - 2]) == (b[j - 2], other):
+                row[j] = min(row[j], rows[-2][j - 2] + 1)
+        rows.append(row)
+    return rows[-1][-1]
+
+
+def _remedy(name: str) -> str:
+    """For an unknown option: the nearest one, if that is near enough."""
+    nearest = min(_OPTIONS, key=lambda known: _distance(name, known))
+    if _distance(name, nearest) <= max(1, (len(name) + 2) // 3):
+        return f"did you mean {nearest}?"
+    return f"write {', '.join(_OPTIONS[:-1])} or {_OPTIONS[-1]}"

@@ -1,0 +1,784 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The blocking interface."""
+from __future__ import annotations
+
+import copy
+import math
+import os
+import queue
+import socket
+import sys
+import threading
+import time
+import weakref
+from collections import deque
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Any, Callable, TypeVar, Union
+
+from .._data import calls
+from .._data import regions as named
+from .handles import Region, Transaction
+from .._data.calls import Call, Data, Swap
+from .._conn.connection import Connection
+from .._structures.dicts import Dictionaries
+from .._structures.jobs import Queues
+from .._conn.engine import Engine, Watcher
+from .._data import locks
+from .._base.hooks import SILENCE, Hook, Silence, Telling, hooks
+from .._structures.leases import is_failing, return_jobs
+from .._data.locks import Lock, LockState, check_options
+from .._structures.logs import Logs
+from .._base.diagnostics import Diagnosis, OperationStats, WriteMap
+from .._conn.ops import Op
+from .._conn.endpoints import Places
+from .._base.portable import POLLIN, POLLOUT, call_after_fork, new_poll, roomy_folder
+from .._data.regions import RegionInfo
+from .._data.fast_path import INTERRUPTED, ask, check_fork, exchange, execute
+from .._base.status import NodeStatus, PreparedTransaction
+from .._txn.transact import inherit
+from .._conn.line_locks import HELD_S, Turn, Turns
+from .._base.url import File, Files, Url, find, is_url
+from .._version import VERSION
+from ..config import Config
+from ..errors import Closed, InvalidArgument, NotFound, TimedOut
+
+if TYPE_CHECKING:
+    from .._arrays.array import GridArray
+    from .locker import Locker
+    from .._snapshots.restore import Restored
+    from .._conn.tls import Identity
+    from .._snapshots.files import SnapshotFile, SnapshotList, Wanted
+    from .watch import Watch
+    from ..snapshot import Snapshot
+
+T = TypeVar("T")
+Where = Union[Config, str, "os.PathLike[str]", None]
+TIMEOUT_S, CONNECT_TIMEOUT_S, SESSIONS_MAX = 10.0, 2.0, 64
+POLL_S_MAX = 3600  # of one wait; the caller then waits again
+OF_ITS_OWN = ("_closed", "_locker", "_watches", "_sessions", "_idle", "_unmade", "_patient", "_lost", "_waiting", "_lock",
+              "_turns")  # of a grid in each process
+LOOK_AGAIN_S = 0.5  # who was to tell a waiting thread may have been interrupted just then
+
+
+def name_of(text: str) -> str:
+    """At most 64 bytes of it."""
+    return text.encode(errors="replace")[:64].decode(errors="ignore")
+
+
+def program_name() -> str:
+    """Of the running script, or of the package that runs as one."""
+    path = sys.argv[0] if getattr(sys, "argv", None) else ""
+    if os.path.basename(path) == "__main__.py":
+        path = os.path.dirname(os.path.abspath(path))
+    return os.path.basename(path) if path not in ("", "-c", "-m", "-") else "python"
+
+
+class Options:
+    """What both interfaces are made with."""
+
+    def __init__(self, config: Where, timeout: float | None, connect_timeout: float | None, client_name: str | None, files: Files,
+                 same_memory: bool = False, retry_writes: bool = False, told: Iterable[Hook] = ()) -> None:
+        url = find(config)
+        if url is not None:
+            from .discover import learn
+            given = url.options({"timeout": timeout, "connect_timeout": connect_timeout, "client_name": client_name})
+            timeout, connect_timeout, client_name = given.values()
+            files = url.files(files)
+            config = learn(url, files, given)
+        connect_timeout = CONNECT_TIMEOUT_S if connect_timeout is None else connect_timeout
+        if not connect_timeout > 0:
+            raise InvalidArgument(f"connect_timeout {connect_timeout} is not a number of seconds above 0")
+        self.config = config if isinstance(config, Config) else Config.load(config)
+        self.timeout = self.seconds(TIMEOUT_S if timeout is None else timeout)
+        self.connect_timeout = connect_timeout
+        self.client_name, self.program = name_of(client_name or f"python-mcomp/{VERSION}"), name_of(client_name or program_name())
+        self.places: dict[int, Places] = {}  # this and the next three: all engines' own
+        self.region_epochs: dict[int, int] = {}
+        self.hellos: dict[int, tuple[int, int]] = {}
+        self.first_memory: dict[int, int] | None = {} if same_memory else None
+        self.retry_writes = retry_writes
+        self.end = named.End(self.config) if self.config.segment_size else None
+        self.hooks = (*hooks, *told)
+        self.identity: Identity | None = None
+        if self.config.ca is not None or any(files):
+            from .._conn.tls import Identity  # takes time to load
+            self.identity = Identity(self.config, *files)
+
+    def __getstate__(self) -> dict[str, Any]:
+        """In another process there are its own hooks, which need not be able to travel, and names may stand for other addresses."""
+        return {name: value for name, value in vars(self).items() if name not in ("hooks", "places")}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        self.hooks = tuple(hooks)
+        self.places = {}
+
+    def telling(self, operation: str, ranges: Sequence[tuple[int, int]] = ()) -> Telling | Silence:
+        """Tells hooks of what is done in a ``with`` block."""
+        return Telling(self.hooks, self.config, operation, list(ranges)) if self.hooks else SILENCE
+
+    def seconds(self, timeout: float | None) -> float:
+        """Of a call that was given this time-out."""
+        if timeout is None:
+            return self.timeout
+        if not timeout >= 0:
+            raise InvalidArgument(f"timeout {timeout} is not a number of seconds from 0 on; math.inf means none")
+        return timeout
+
+    def engine(self, watcher: Watcher, turns: Turns) -> Engine:
+        """A new one."""
+        engine = Engine(self.config, watcher, self.connect_timeout, self.client_name, turns, self.identity)
+        engine.places, engine.region_epochs = self.places, self.region_epochs
+        engine.program = self.program
+        engine.hellos, engine.first_memory, engine.retry_writes, engine.hooks = self.hellos, self.first_memory, self.retry_writes, self.hooks
+        engine.end = self.end
+        return engine
+
+
+class _Session(Watcher):
+    """An engine that the calling thread drives."""
+
+    def __init__(self, options: Options, turns: Turns) -> None:
+        self.options = options
+        self.engine = options.engine(self, turns)
+        self._begin()
+
+    def _begin(self) -> None:
+        self.poll = new_poll()
+        self.connections: dict[int, Connection] = {}
+        self.op: Op | None = None  # that is waited for
+
+    def watch(self, conn: Connection, sock: socket.socket, write: bool) -> None:
+        self.connections[sock.fileno()] = conn
+        self.poll.register(sock, POLLIN | POLLOUT if write else POLLIN)
+
+    def forget(self, conn: Connection, sock: socket.socket) -> None:
+        if self.connections.pop(sock.fileno(), None) is not None:
+            self.poll.unregister(sock)
+
+    def wait(self, seconds: float) -> list[tuple[int, int]]:
+        """For something to happen, at most so long."""
+        if seconds > POLL_S_MAX:
+            seconds = POLL_S_MAX
+        events: list[tuple[int, int]] = self.poll.poll(math.ceil(seconds * 1000) if seconds > 0 else 0)
+        self.engine.now = time.monotonic()
+        return events
+
+    def run(self, call: Call[T], timeout: float) -> Op:
+        """Begin it, and return when it is done."""
+        engine = self.engine
+        engine.steady = False
+        engine.tick()
+        if call.move:
+            op = exchange(engine, *call.move, timeout, self.wait)
+        elif call.question:
+            op = ask(engine, call.question, call.start, timeout, self.wait)
+        else:
+            op = execute(engine, call.plan, call.start, timeout, self.wait) if call.plan else call.start(engine, timeout)
+        engine.flush()
+        while not op.done:
+            check_fork(engine)
+            self.op = op
+            self.turn(math.inf)
+        self.op, engine.steady = None, True
+        return op
+
+    def turn(self, seconds: float) -> list[tuple[int, int]]:
+        """Wait for something to happen, at most so long, and do what it asks for. Returns what has happened, as select.poll() does."""
+        engine = self.engine
+        engine.steady = True
+        events = self.wait(min(engine.next_time() - engine.now, seconds))
+        engine.steady = False
+        for fd, event in events:  # before the time-outs: an answer that has come counts
+            conn = self.connections.get(fd)
+            if conn is not None:
+                conn.on_event(bool(event & ~POLLOUT), bool(event & POLLOUT))
+        engine.do_due()
+        engine.flush()
+        return events
+
+    def settle(self) -> None:
+        """A call has ended, perhaps by an exception from anywhere, such as the user's Ctrl-C. Make the session good for others. May be called again, if it
+        was interrupted."""
+        engine, op = self.engine, self.op
+        if not engine.steady:  # in the middle of something: make new connections, and go on with what the nodes know of us
+            engine.drop()
+            self._begin()
+            new = self.options.engine(self, engine.turns)
+            inherit(new, engine)
+            self.engine = new
+        elif op is not None:  # it was waited for: that can be given up in order, and the connections live
+            self.op, engine.steady = None, False
+            engine.tick()
+            op.cancel(INTERRUPTED)
+            engine.flush()
+            engine.steady = True
+
+
+_grids: weakref.WeakSet[Any] = weakref.WeakSet()  # of both interfaces
+
+
+def _after_fork() -> None:
+    for grid in list(_grids):
+        grid._forget()
+
+
+call_after_fork(_after_fork)
+
+
+class Grid(Dictionaries, Queues, Logs):
+    """The memory of N machines as one array of bytes.
+
+    ``config`` is the path of an mcomp.cfg, a :class:`Config`, a connection string such as ``mcomp://10.0.0.1:7100/GRID?timeout=5s``, or None for
+    ``$MCOMP_URL``, ``$MCOMP_CONFIG``, ``./mcomp.cfg`` or ``/etc/mcomp/mcomp.cfg``. A connection string makes it ask the nodes at once; otherwise connections
+    are made when they are first needed. Use it in a ``with`` block, or call :meth:`close`.
+
+    **Threads**: any number may use it at once. Each call under way has connections of its own, at most ``max_sessions`` at a time; more calls wait. Those that
+    wait for others, as ``commit(wait=...)`` and ``watch_lock(seen=...)`` do, do not count. A process that is forked makes its own.
+
+    **Time-outs** are seconds from the call to the return, ``math.inf`` for none; ``timeout`` is that of calls that give none, by default 10,
+    ``connect_timeout`` that of one attempt to connect, by default 2. **Errors** are subclasses of :class:`Error`, which tells what is done, not done, or
+    unknown.
+
+    **Secured grids** (section ``security`` of mcomp.cfg) need a certificate of yours: ``cert`` and ``key`` are the paths of its files, by default
+    ``$MCOMP_CERT`` and ``$MCOMP_KEY``, else ``GRID.crt`` and ``GRID.key`` in ``~/.config/mcomp``. ``ca`` is that of the CA's certificate, by default
+    ``$MCOMP_CA``, else what mcomp.cfg says. Renewed files are taken for new connections.
+
+    ``same_memory``: a node that lost its memory since this grid first reached it, and so all that was written there, is refused with
+    :class:`FailedPrecondition`. By default it is used, with its zeros.
+
+    ``retry_writes``: :meth:`write` and :meth:`multi` send again what was not answered when a connection is lost. What others wrote there in the meantime is
+    then overwritten, so use it for bytes that only you write. :meth:`write_atomic` needs no such option.
+
+    ``hooks``: a :class:`Hook` each, which is told of calls and connections, besides those in ``mcomp.hooks``.
+
+    **Atomicity**: what goes to one node in one request happens at one instant. That is each range that lies on one node and is at most
+    ``config.max_message`` bytes long; longer ones are split, and each piece is atomic by itself. The methods with ``atomic`` in their names, and
+    transactions, are atomic on any nodes.
+    """
+
+    _watches: set[weakref.ref[Watch]]
+    _locker: Locker | None
+
+    def __init__(self, config: Where = None, *, timeout: float | None = None, connect_timeout: float | None = None,
+                 max_sessions: int = SESSIONS_MAX, client_name: str | None = None, ca: File = None, cert: File = None, key: File = None,
+                 same_memory: bool = False, retry_writes: bool = False, hooks: Iterable[Hook] = ()) -> None:
+        if max_sessions < 1:
+            raise InvalidArgument(f"max_sessions {max_sessions} is less than 1")
+        self._options = Options(config, timeout, connect_timeout, client_name, (ca, cert, key), same_memory, retry_writes, hooks)
+        self.config = self._options.config  #: name, size, nodes
+        self._max_sessions = max_sessions
+        self._begin()
+
+    @classmethod
+    def connect(cls, *addresses: str, ca: File = None, cert: File = None, key: File = None, **options: Any) -> Grid:
+        """A grid without a mcomp.cfg, by the address of one of its nodes::
+
+            grid = mcomp.Grid.connect("10.0.0.1:7100")
+
+        The node tells name and size of the grid, and where its mcomp.cfg has the others. If they have other addresses from here, give those of all nodes in
+        their order. Addresses of some nodes are asked together, and the first answer counts. The options are those of the class. A secured grid needs
+        ``ca``, ``cert`` and ``key``, or ``$MCOMP_CA``, ``$MCOMP_CERT`` and ``$MCOMP_KEY``. A connection string may stand in place of the addresses.
+        """
+        from .discover import learn
+        if len(addresses) == 1 and is_url(addresses[0]):
+            return cls(addresses[0], ca=ca, cert=cert, key=key, **options)
+        files = (ca or os.environ.get("MCOMP_CA"), cert, key)
+        return cls(learn(Url(addresses), files, options), ca=files[0], cert=cert, key=key, **options)
+
+    @classmethod
+    def _from_options(cls, options: Options) -> Grid:
+        """Returns a grid with connections of its own. The options may be those of either interface."""
+        grid = cls.__new__(cls)
+        grid.__setstate__({"_options": options, "config": options.config, "_max_sessions": 1})
+        return grid
+
+    def __enter__(self) -> Grid:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __repr__(self) -> str:
+        return f"<mcomp.Grid {self.config.grid}: {self.config.nodes} nodes of {self.config.segment_size} bytes>"
+
+    @property
+    def size(self) -> int:
+        """Bytes of the whole array."""
+        return self.config.size
+
+    # ---- bytes ----
+
+    def read(self, address: int, length: int, *, timeout: float | None = None) -> bytes:
+        """The bytes at [address, address+length)."""
+        return self._run(calls.read(self.config, address, length), timeout)
+
+    def readinto(self, address: int, buffer: Data, *, timeout: float | None = None) -> None:
+        """Fill a buffer (a bytearray, a numpy array, …) with the bytes at the address, without a copy. Its content is undefined when this raises."""
+        self._run(calls.move(self.config, address, calls.view_of(buffer, True), False), timeout)
+
+    def write(self, address: int, data: Data, *, timeout: float | None = None) -> None:
+        """Write the bytes of data. On return they are in the nodes' memory, and survive the death of the servers' processes.
+
+        A write that was sent and not answered is not repeated, except with ``retry_writes``: its range is in the error's ``unknown``.
+        """
+        self._run(calls.move(self.config, address, calls.view_of(data), True), timeout)
+
+    def multi(self, reads: Iterable[tuple[int, int]] = (), writes: Iterable[tuple[int, Data]] = (), *, timeout: float | None = None) -> list[bytes]:
+        """Several ranges in one call: reads are (address, length), writes (address, data). Returns what was read.
+
+        There is one request for each node, as far as ``max_message`` and 1024 ranges allow. Each request is atomic, and its reads show the state before
+        its writes. Written ranges must not overlap.
+        """
+        return self._run(calls.read_and_write(self.config, reads, writes), timeout)
+
+    # ---- 64-bit numbers ----
+
+    def fetch_add(self, address: int, delta: int, *, timeout: float | None = None) -> int:
+        """Add to the 64-bit little-endian integer at the address, modulo 2^64, and return its value before (0 … 2^64-1). Atomic, and done once, also
+        when a connection or server is lost meanwhile. The 8 bytes lie on one node, and need not be aligned."""
+        return self._run(calls.fetch_add(self.config, address, delta), timeout)
+
+    def compare_and_swap(self, address: int, expected: int, desired: int, *, timeout: float | None = None) -> Swap:
+        """If the 64-bit little-endian integer at the address is the expected one, store the desired one. The result is true if so, and has the value that
+        was found. Otherwise as :meth:`fetch_add`."""
+        return self._run(calls.compare_and_swap(self.config, address, expected, desired), timeout)
+
+    # ---- transactions ----
+
+    def transaction(self) -> Transaction:
+        """A new, empty transaction::
+
+            before = grid.transaction().compare(a, 100).add(a, -40).add(b, 40).commit().adds
+        """
+        return Transaction(self)
+
+    def read_atomic(self, address: int, length: int, *, timeout: float | None = None) -> bytes:
+        """A range as it was at one instant, on however many nodes it lies, at most ``max_message`` bytes on each."""
+        return self._run(calls.read_atomic(self.config, address, length), timeout)
+
+    def write_atomic(self, address: int, data: Data, *, timeout: float | None = None) -> None:
+        """Write a range at one instant, on however many nodes it lies, at most ``max_message`` bytes on each. Unlike :meth:`write` it is repeated when a
+        connection is lost, and takes effect once."""
+        self._run(calls.write_atomic(self.config, address, data), timeout)
+
+    def mcas(self, words: Iterable[tuple[int, int, int]], *, timeout: float | None = None) -> bool:
+        """Compare-and-swap of several 64-bit numbers, (address, expected, desired) each, on any nodes, at one instant. Returns whether it swapped."""
+        return self._run(calls.mcas(self.config, words), timeout)
+
+    # ---- nodes ----
+
+    def status(self, node: int, *, timeout: float | None = None) -> NodeStatus:
+        """What a node says of itself."""
+        return self._run(calls.status(self.config, node), timeout)
+
+    def prepared(self, node: int, *, timeout: float | None = None) -> list[PreparedTransaction]:
+        """The transactions that a node has prepared and that are not decided there, the oldest 100."""
+        return self._run(calls.prepared(self.config, node), timeout)
+
+    def stats(self, node: int, *, timeout: float | None = None) -> list[OperationStats]:
+        """What a node's server has done since it started, and how long that took."""
+        return self._run(calls.stats(self.config, node), timeout)
+
+    def diagnose(self, node: int, *, timeout: float | None = None) -> Diagnosis:
+        """What usually goes wrong, as a node sees it. It tries to reach all others, and needs a second for that if one is away."""
+        return self._run(calls.diagnose(self.config, node), timeout)
+
+    # ---- what was written, and what changes ----
+
+    def map(self, address: int, length: int, cell_bytes: int, *, since_round: int = 0, timeout: float | None = None) -> WriteMap:
+        """Which memory was written to, when and how often: a cell for each ``cell_bytes`` of the range, which lies on one node. All three are multiples of
+        4096. ``since_round``: of a snapshot, from which ``pages_changed`` counts."""
+        return self._run(calls.write_map(self.config, address, length, cell_bytes, since_round), timeout)
+
+    def watch(self, address: int, length: int) -> Watch:
+        """Tell each change of the bytes at [address, address+length), at most 16 MiB, as long as this is iterated over::
+
+            for change in grid.watch(4096, 8):
+                print(change.kind, change.after)
+
+        Writers are not slowed down. Raises :class:`InvalidArgument`, :class:`OutOfRange`.
+        """
+        from .watch import Watch
+        return Watch(self, address, length)
+
+    # ---- locks ----
+
+    def lock(self, place: str | int, *, shared: bool = False, wait: bool = True, name: str | None = None, lease: float | None = None,
+             lost: Callable[[Lock], None] | None = None, timeout: float = math.inf) -> Lock:
+        """Take a lock, and wait in line for it. It frees itself when its holder is gone::
+
+            with grid.lock("billing") as lock:
+                grid.transaction().fence(lock).add(total, 5).commit()
+
+        ``place``: a name, NAME+OFFSET of a region, or an address that is a multiple of 8. ``shared``: with others that share it. ``wait``: False raises
+        :class:`TimedOut` at once if others have it. ``name``: what others are told of us, by default "HOST PID". ``lease``: seconds, 1 to 30, after which the
+        node frees our locks there if it hears nothing of us; by default 10. ``lost``: called in another thread if the lock is lost.
+        """
+        end: float | None = None
+        while True:
+            address = self.find_lock(place)
+            check_options(name, lease)
+            end = time.monotonic() + self._options.seconds(timeout) if end is None else end
+            locker, ticket = self._get_locker(), locks.Ticket(address, shared, wait, name, lease, lost)
+            with self._options.telling("lock", [(address, 8)]):
+                try:
+                    locker.take(ticket, end - time.monotonic())
+                    return Lock(self, ticket)
+                except BaseException as error:  # perhaps from a signal handler
+                    locker.leave(ticket)
+                    if not (isinstance(error, NotFound) and isinstance(place, str)):  # else the name may lead elsewhere now
+                        raise
+
+    def election(self, place: str | int, *, name: str | None = None, timeout: float = math.inf, **options: Any) -> Lock:
+        """Wait until we lead: who holds the lock does. The options are those of :meth:`lock`. :meth:`watch_lock` tells who leads."""
+        return self.lock(place, name=name, timeout=timeout, **options)
+
+    def membership(self, place: str | int, *, name: str | None = None, timeout: float = math.inf, **options: Any) -> Lock:
+        """Join a group, until the lock is released or we are gone: who shares the lock is a member. :meth:`watch_lock` tells who is."""
+        return self.lock(place, shared=True, name=name, timeout=timeout, **options)
+
+    def watch_lock(self, place: str | int, *, seen: LockState | None = None, wait: float = 60.0, timeout: float | None = None) -> LockState:
+        """Who has a lock: the leader, or the members. ``seen``: wait until it is another state than this, at most 60 s."""
+        return self._run(locks.watch(self.config, self.find_lock(place), seen.version if seen else 0, wait if seen else 0), timeout)
+
+    def find_lock(self, place: str | int, *, timeout: float | None = None) -> int:
+        """The address of a lock. If there is no region of that name, one of 64 bytes is created."""
+        return self._steps(locks.find(self.config, place), timeout)
+
+    def _get_locker(self) -> Locker:
+        if self._locker is None:
+            from .locker import Locker
+            with self._lock:
+                if self._closed:
+                    raise Closed("the grid is closed")
+                self._locker = self._locker or Locker(self._options)
+        return self._locker
+
+    # ---- snapshots ----
+
+    def take_snapshot(self, *, timeout: float | None = None) -> SnapshotFile:
+        """Have a snapshot of the current state taken, and wait until the file is on disk, in the folder of the node that is told. The time-out is how long the
+        snapshot processes may be silent, not how long they take."""
+        from .._snapshots import exchange, files  # they need asyncio
+        with self._options.telling("take_snapshot"):
+            return exchange.run_blocking(files.take(self._options, self._options.seconds(timeout)))
+
+    def snapshots(self, *, timeout: float | None = None) -> SnapshotList:
+        """The snapshot files that the nodes have, the newest first."""
+        from .._snapshots import exchange, files
+        with self._options.telling("snapshots"):
+            return exchange.run_blocking(files.listing(self._options, self._options.seconds(timeout)))
+
+    def fetch_snapshot(self, file: Wanted, path: str | os.PathLike[str] = ".", *, timeout: float | None = None) -> str:
+        """Copy a file that :meth:`snapshots` lists, by itself or by its name, from a node to this path, or into this folder. Returns the path. If the grid
+        has a journal, a ``datetime`` names the data of that moment."""
+        from .._snapshots import exchange, files
+        name, path = files.place(file, path, self.config.grid)
+        with self._options.telling("fetch_snapshot"):
+            exchange.run_blocking(files.fetch(self._options, name, path, self._options.seconds(timeout)))
+        return path
+
+    def restore_snapshot(self, snapshot: Snapshot | Wanted | os.PathLike[str], *, timeout: float | None = None) -> Restored:
+        """Replace all bytes of the grid by those of a snapshot, which is verified first; the rest of a larger grid becomes zero. The snapshot is the path of a
+        file, or what :meth:`fetch_snapshot` takes, which is fetched first. In a grid of another shape, regions keep their names; if there is no room for
+        the names, a RuntimeWarning says so.
+
+        All nodes must be up. Until it is done, they answer others with :class:`Unavailable`, and take no snapshots. If it fails in the middle, the error says
+        so, and they go on refusing until it is called again. The time-out is that of each step, not of the whole.
+        """
+        from .._snapshots import restore as restoring
+        from ..snapshot import Snapshot
+        if not isinstance(snapshot, (Snapshot, str, os.PathLike)):
+            import tempfile  # takes time to load
+            with tempfile.TemporaryDirectory(prefix="mcomp-", dir=roomy_folder()) as folder:
+                return self.restore_snapshot(self.fetch_snapshot(snapshot, folder, timeout=timeout), timeout=timeout)
+        if not isinstance(snapshot, Snapshot):
+            with Snapshot(snapshot) as opened:
+                return self.restore_snapshot(opened, timeout=timeout)
+        restoring.check_fits(snapshot, self.config)
+        with copy.copy(self) as own:  # whose connections end with it: that opens nodes that were only closed
+            nodes = [own.status(node, timeout=timeout) for node in range(self.config.nodes)]
+            if not restoring.unfinished(snapshot, nodes):
+                snapshot.verify()
+            return own._run(restoring.restore(snapshot, nodes), timeout)
+
+    # ---- numpy ----
+
+    def array(self, address: int, shape: int | Sequence[int], dtype: Any = "u1", *, views: bool = False) -> GridArray:
+        """The bytes from the address on as an array in C order, whose slices read and write the grid. ``views``: slices are views, as in numpy, not copies.
+        Needs numpy."""
+        from .._arrays.array import GridArray
+        return GridArray(self, address, shape, dtype, views)
+
+    def _write_end(self, places: Sequence[tuple[int, memoryview]]) -> None:
+        """An array that reaches into the last bytes of the grid is about to be written to."""
+        assert self._options.end is not None
+        if self._steps(self._options.end.write(places), None):
+            with copy.copy(self) as own:  # on whose connection the node is told
+                own.status(self.config.nodes - 1)
+
+    # ---- regions ----
+
+    def region(self, name: str, *, timeout: float | None = None) -> Region:
+        """The region of this name. Raises :class:`NotFound`, with the nearest name there is. Here and below, the time-out is that of each request."""
+        return Region(self, self._steps(named.look_up(self.config, name), timeout))
+
+    def regions(self, *, timeout: float | None = None) -> list[RegionInfo]:
+        """All regions in the order of their addresses."""
+        return self._steps(named.names(self.config), timeout)
+
+    def create_region(self, name: str, length: int | None = None, *, dtype: Any = None, shape: int | Sequence[int] | None = None,
+                      alignment: int | None = None, node: int | None = None, at: int | None = None, exist_ok: bool = False,
+                      timeout: float | None = None) -> Region:
+        """Give a name to ``length`` bytes that are zero and have none, or to as many as an array of this type and shape takes.
+
+        ``node``: keep it on this one. ``at``: name the bytes that are there, whatever they are; they stay, also when the region is dropped.
+        ``exist_ok``: if there is such a region, with the same length, type and shape, that is the one. Raises :class:`AlreadyExists`,
+        :class:`ResourceExhausted` if there is no room, :class:`InvalidArgument`.
+        """
+        wanted = named.wish(self.config, name, length, dtype, shape, alignment, node, at)
+        return Region(self, self._steps(named.create(self.config, wanted, node, exist_ok), timeout))
+
+    def grow_region(self, name: str, length: int, *, timeout: float | None = None) -> Region:
+        """Make it ``length`` bytes long, if those behind it are free. Of an array, the first dimension grows. Raises :class:`ResourceExhausted`."""
+        return Region(self, self._steps(named.grow(self.config, name, length), timeout))
+
+    def drop_region(self, name: str, *, timeout: float | None = None) -> None:
+        """Remove it, and overwrite its bytes with zeros unless it was created with ``at``."""
+        self._steps(named.drop(self.config, name), timeout)
+
+    def _steps(self, steps: named.Steps[T], timeout: float | None) -> T:
+        return named.run(steps, self._run, self._options.seconds(timeout), for_all=False)
+
+    def _steps_within(self, steps: named.Steps[T], timeout: float | None) -> T:
+        """All of them within the time-out."""
+        return named.run(steps, self._run, self._options.seconds(timeout), for_all=True)
+
+    # ---- sessions ----
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Pickled or copied it is a grid of the same configuration, with connections of its own."""
+        return {name: value for name, value in vars(self).items() if name not in OF_ITS_OWN}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        self._begin()
+
+    def __del__(self) -> None:
+        if "_idle" in vars(self):  # else it was never made
+            self.close()
+
+    def close(self) -> None:
+        """Give back the jobs that were taken and not ended, and close the connections. Calls of other threads end first; later ones, and those that watch or
+        wait for a job, raise :class:`Closed`."""
+        self._closed = True
+        return_jobs(self, is_failing())
+        locker = self._locker
+        if locker is not None:
+            locker.close()
+        for known in list(self._watches):
+            watch = known()
+            if watch is not None:
+                watch._end()
+        while self._idle or self._patient:
+            held: list[_Session | None] = []
+            try:
+                _move(self._idle or self._patient, held)
+                for session in held:
+                    if session is not None:
+                        session.engine.close()
+            finally:
+                self._discard(held)
+        self._serve()
+
+    def _forget(self) -> None:
+        """In the child of a fork: close the sockets, of which the parent takes no notice, and begin anew."""
+        for session in self._sessions:
+            session.engine.forget()
+        closed, watches = self._closed, self._watches
+        if self._locker is not None:
+            self._locker.forget()
+        for known in list(watches):
+            watch = known()
+            if watch is not None:
+                watch._forget()
+        self._begin()
+        self._closed, self._watches = closed, watches
+
+    def _begin(self) -> None:
+        """Without any session. An exception may come from a signal handler at any time, and threads take turns at any time. So what a call holds is always
+        in one of these lists or in one of its own, between which it is moved at one stroke."""
+        self._closed = False
+        self._watches = set()
+        self._locker = None
+        self._sessions: set[_Session] = set()  # all that there are
+        self._idle: list[_Session | None] = []  # of these; the last used is the last
+        self._unmade: list[_Session | None] = [None] * self._max_sessions  # that there may be besides
+        self._patient: list[_Session | None] = []  # others that are idle, for calls that wait for others: they hold up nobody, so there is no limit
+        self._lost: list[_Held] = []  # those of calls that ended, and were interrupted again while they gave back what they held
+        self._waiting: deque[_Waiting] = deque()  # calls, in the order in which they came
+        self._lock = threading.RLock()  # for those who serve the waiting
+        self._turns = Turns()
+        _grids.add(self)
+
+    def _serve(self) -> None:
+        """Give what is free to the calls that wait."""
+        while self._waiting and (self._idle or self._unmade or self._closed):
+            with self._lock:
+                if not self._waiting:
+                    return
+                first = self._waiting[0]
+                if not (first.over or first.held or self._closed or _move(self._idle, first.held) or _move(self._unmade, first.held)):
+                    return
+                first.bell.put(None)
+                self._waiting.popleft()
+
+    def _take(self, held: _Held, call: Call[Any], timeout: float) -> float:
+        """Hold a session, or None for one that is to be made. Returns how many of the call's seconds are left."""
+        if self._closed:
+            raise Closed("the grid is closed", spans=call.not_done())
+        if self._lost:
+            self._find()
+        if held.waits:
+            if not _move(self._patient, held):
+                held.append(None)
+            return timeout
+        if not self._waiting and (_move(self._idle, held) or _move(self._unmade, held)):
+            return timeout
+        until = time.monotonic() + timeout
+        waiting = _Waiting(held)
+        try:
+            self._waiting.append(waiting)
+            self._serve()
+            while not held:
+                left = until - time.monotonic()
+                if self._closed:
+                    raise Closed("the grid is closed", spans=call.not_done())
+                if left <= 0:
+                    raise TimedOut(f"all {self._max_sessions} sessions of this grid were busy (see max_sessions)", spans=call.not_done())
+                _wait(waiting.bell, min(left, LOOK_AGAIN_S))
+                self._serve()
+        finally:
+            waiting.over = True
+            with self._lock:  # so that it is given nothing any more
+                if waiting in self._waiting:
+                    self._waiting.remove(waiting)
+        return max(0.0, until - time.monotonic())
+
+    def _wait_for_turn(self, turn: Turn, bell: queue.SimpleQueue[None], call: Call[Any], timeout: float) -> float:
+        """Before a transaction takes a session, of which those that wait need none. Returns how many of its seconds are left."""
+        if self._turns.enter(turn):
+            return timeout
+        until = time.monotonic() + timeout
+        while not self._closed and not self._turns.has_come(turn):
+            left = until - time.monotonic()
+            if left <= 0:
+                raise TimedOut(f"timed out after {timeout:.6g} s waiting for earlier transactions of this grid object on the same bytes", spans=call.not_done())
+            _wait(bell, min(left, HELD_S))
+        return max(0.0, until - time.monotonic())
+
+    def _give(self, held: _Held) -> None:
+        """What a call held is free for others. May be called again, if it was interrupted."""
+        if held:
+            session = held[0]
+            if session is not None:
+                session.settle()
+            if not held.waits:
+                _move(held, self._idle if session is not None else self._unmade)
+            elif session is not None and len(self._patient) < self._max_sessions:
+                _move(held, self._patient)
+            else:
+                if session is not None:
+                    session.engine.close()
+                    self._sessions.discard(session)
+                held.clear()
+            if self._closed:
+                self.close()
+        if self._waiting:
+            self._serve()
+
+    def _find(self) -> None:
+        """Give back what interrupted calls could not."""
+        with self._lock:
+            while self._lost:
+                self._give(self._lost[0])
+                self._lost.pop(0)
+
+    def _discard(self, held: list[_Session | None]) -> None:
+        """Close its sockets. Another may be made instead."""
+        for session in held:
+            if session is not None:
+                session.engine.drop()
+                self._sessions.discard(session)
+                held[0] = None
+
+    def _run(self, call: Call[T], timeout: float | None) -> T:
+        if self._options.hooks and not call.is_told:
+            with Telling.of(self._options.hooks, self.config, call):
+                return self._run(call, timeout)
+        held = _HeldLong() if call.waits else _Held()
+        turn = None
+        try:
+            left = self._options.seconds(timeout)
+            if call.plan is not None and call.plan.takes_turns:
+                bell: queue.SimpleQueue[None] = queue.SimpleQueue()
+                turn = call.plan.turn = Turn(call.plan, lambda: bell.put(None))
+                left = self._wait_for_turn(turn, bell, call, left)
+            left = self._take(held, call, left)
+            session = held[0]
+            if session is None:
+                held[0] = session = _Session(self._options, self._turns)
+                self._sessions.add(session)
+            op = session.run(call, left)
+        finally:
+            try:
+                self._give(held)
+            except BaseException:  # again, in here
+                self._lost.append(held)
+                raise
+            finally:
+                if turn is not None and not turn.over:
+                    turn.over = True  # in nobody's way any more, even if the next line is interrupted
+                    self._turns.leave(turn)
+        return call.value(op)
+
+
+class _Held(list["_Session | None"]):
+    """What a call holds: a session, None for one that is to be made, or nothing yet."""
+
+    __slots__ = ()
+    waits = False
+
+
+class _HeldLong(_Held):
+    """The same for a call that waits for others, perhaps long."""
+
+    waits = True
+
+
+class _Waiting:
+    """A call that waits for a session."""
+
+    def __init__(self, held: list[_Session | None]) -> None:
+        self.held = held
+        self.over = False
+        self.bell: queue.SimpleQueue[None] = queue.SimpleQueue()
+
+
+def _wait(bell: queue.SimpleQueue[None], seconds: float) -> None:
+    """Until it rings, at most so long."""
+    try:
+        bell.get(timeout=seconds)
+    except queue.Empty:
+        pass
+
+
+def _move(source: list[_Session | None], to: list[_Session | None]) -> bool:
+    """Move the last to another list, if there is one. It is never in none, and never in both: this is one call, which nothing can come between."""
+    try:
+        to.extend(map(list.pop, (source,)))
+    except IndexError:
+        return False
+    return True
+

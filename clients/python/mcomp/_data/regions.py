@@ -1,0 +1,576 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Names for ranges of the grid, by a directory in its last bytes: docs/regions.md describes it.
+
+What needs the grid is a generator of calls, so that whoever runs them may block or await."""
+from __future__ import annotations
+
+import dataclasses
+import math
+import re
+import struct
+import time
+from collections.abc import Awaitable, Generator, Sequence
+from typing import Any, Callable, NamedTuple, TypeVar
+
+from .calls import Call, Items, new_region_epoch, read
+from ..config import Config
+from ..errors import (AlreadyExists, CompareFailed, DataLoss, Error, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, PermissionDenied,
+                     ResourceExhausted, Status)
+
+T = TypeVar("T")
+Steps = Generator[Call[Any], Any, T]
+PAGE_BYTES, ENTRY_BYTES, ID_BYTES, PLACES_MAX, DIMENSIONS_MAX = 4096, 256, 12, 1008, 8
+HEADER = struct.Struct("<8sIIQQI4x")
+ENTRY = struct.Struct("<QIIQQQQ24sI4x64s8Q48x")
+MAGIC, VERSION = b"mcompdir", 1
+IN_USE, DROPPED = 1, 2
+IN_PLACE, ONE_NODE = 1, 2
+DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX = "dict/", "jobs/", "log/"  # of regions that hold dictionaries, queues of jobs and logs; they stay on one node
+NAME = re.compile(r"[A-Za-z][A-Za-z0-9._/-]{0,63}")
+PART_ALIGNMENT = 64 << 10  # that all clients give the regions of dictionaries, or more
+LATER_PART = re.compile(r"dict-(?:[1-9]\d?|1\d\d|2[0-4]\d|25[0-5])/(.+)")  # of a dictionary on several nodes, whose first part is "dict/NAME"
+TYPE = re.compile(r"[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[A-Za-z0-9]+\])?)")
+LOOK_BYTES = 1 << 20  # read at once to see what is in use
+ZEROS = bytes(LOOK_BYTES)
+
+
+@dataclasses.dataclass(frozen=True)
+class RegionInfo:
+    """A region as the directory has it."""
+
+    name: str
+    address: int  #: of its first byte
+    length: int  #: bytes
+    dtype: str | None = None  #: of the array that it holds, as numpy writes it, "<f8"; None: it holds none
+    shape: tuple[int, ...] = ()
+    id: int = 0  #: never used twice in a grid
+    alignment: int = 64
+    created_ns: int = 0  #: since 1970, by its creator's clock
+    in_place: bool = False  #: it was created with ``at``
+    one_node: bool = False  #: it was created with ``node``
+    place: int = dataclasses.field(default=0, compare=False, repr=False)  #: of its entry in the directory
+
+    @property
+    def end(self) -> int:
+        """Address behind its last byte."""
+        return self.address + self.length
+
+    def is_same(self, other: RegionInfo) -> bool:
+        """It may have grown meanwhile. After a restore, another region may have got the same id."""
+        return (self.id, self.name, self.address, self.created_ns) == (other.id, other.name, other.address, other.created_ns)
+
+
+class Entry(NamedTuple):
+    """A place of the directory that is not free."""
+
+    place: int
+    state: int
+    info: RegionInfo
+
+    def encode(self) -> bytes:
+        """As it stands in the grid."""
+        one = self.info
+        flags = IN_PLACE * one.in_place | ONE_NODE * one.one_node
+        return ENTRY.pack(one.id, self.state, flags, one.address, one.length, one.alignment, one.created_ns, (one.dtype or "").encode(), len(one.shape),
+                          one.name.encode(), *one.shape, *[0] * (DIMENSIONS_MAX - len(one.shape)))
+
+
+def check_name(name: str) -> str:
+    """Raises InvalidArgument."""
+    if not NAME.fullmatch(name):
+        raise InvalidArgument(f"{name!r} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/', beginning with a letter")
+    return name
+
+
+def type_bytes(dtype: str) -> int:
+    """Of an element; 0: this is no type."""
+    match = TYPE.fullmatch(dtype) if len(dtype) <= 24 else None
+    plain, letters, times = match.groups() if match else (None, None, None)
+    found = int(plain or times or 0) or 4 * int(letters or 0)
+    return found if found < 1 << 33 else 0
+
+
+def new_pages(segment_size: int) -> int:
+    """Of a new directory."""
+    return min(max(segment_size // 16 // PAGE_BYTES, 2), PLACES_MAX * ENTRY_BYTES // PAGE_BYTES + 1)
+
+
+class Directory:
+    """What the header says, and once decode() was called, the entries in the order of their addresses."""
+
+    def __init__(self, size: int, segment_size: int, header: bytes) -> None:
+        magic, version, self.places, self.generation, self.next_id, self.used = HEADER.unpack(header)
+        if magic != MAGIC:
+            raise NotFound("the grid has no regions yet")
+        if version != VERSION:
+            raise FailedPrecondition(f"the grid's directory of regions has format {version}, and this package knows only format {VERSION}: update it")
+        if not self.places or self.used > self.places or not self.next_id or self.places * ENTRY_BYTES + PAGE_BYTES > segment_size:
+            raise DataLoss("the directory of regions is damaged: a program wrote over its header, the last 4096 bytes of the grid")
+        self.segment_size = segment_size
+        self.header = header
+        self.top = size - PAGE_BYTES  # address of the header
+        self.begin = (self.top - self.places * ENTRY_BYTES) // PAGE_BYTES * PAGE_BYTES
+        self.entries: list[Entry] = []
+
+    def address_of(self, place: int) -> int:
+        """Of its entry."""
+        return self.top - (place + 1) * ENTRY_BYTES
+
+    def decode(self, data: bytes) -> Directory:
+        """The entries of all places that were ever used, the last place first."""
+        found = (self.decode_entry(place, data[len(data) - (place + 1) * ENTRY_BYTES:][:ENTRY_BYTES]) for place in range(self.used))
+        self.entries = sorted((entry for entry in found if entry), key=lambda entry: entry.info.address)
+        return self
+
+    def decode_entry(self, place: int, data: bytes) -> Entry | None:
+        """What stands in a place; None: it is free. Raises DataLoss."""
+        one, state, flags, address, length, alignment, created_ns, dtype, dimensions, name, *shape = ENTRY.unpack(data)
+        if not one and not state:
+            return None
+        text, kind = (field.rstrip(b"\0").decode("latin-1") for field in (name, dtype))
+        known = tuple(shape[:dimensions])
+        is_whole = one and state in (IN_USE, DROPPED) and length and address + length <= self.begin and NAME.fullmatch(text)
+        if not is_whole or dimensions > DIMENSIONS_MAX or (length != type_bytes(kind) * math.prod(known) if kind else dimensions):
+            raise DataLoss(f"entry {place} of the directory of regions is damaged: a program wrote over it")
+        return Entry(place, state, RegionInfo(text, address, length, kind or None, known, one, alignment, created_ns, bool(flags & IN_PLACE),
+                                              bool(flags & ONE_NODE), place))
+
+    def regions(self) -> list[RegionInfo]:
+        """Those that have a name."""
+        return [entry.info for entry in self.entries if entry.state == IN_USE]
+
+    def find(self, name: str) -> Entry:
+        """Raises NotFound, with the nearest name there is."""
+        for entry in self.entries:
+            if entry.state == IN_USE and entry.info.name == name:
+                return entry
+        import difflib  # takes time to load
+        near = difflib.get_close_matches(name, [info.name for info in self.regions()], 1)
+        raise NotFound(f"there is no region {name!r}" + (f": did you mean {near[0]}?" if near else ""))
+
+    def free_place(self) -> int | None:
+        """For another entry; None: all are taken."""
+        taken = {entry.place for entry in self.entries}
+        return next((place for place in range(self.places) if place not in taken), None)
+
+    def choose(self, length: int, alignment: int, node: int | None, used: Sequence[tuple[int, int]] = ()) -> int | None:
+        """Where it goes: on one node, or, if that cannot be, anywhere. used: (from, to) of bytes without a name that are in use."""
+        taken = sorted([(entry.info.address, entry.info.end) for entry in self.entries] + list(used))
+        k = self.segment_size
+        ranges = [(first, min(first + k, self.begin)) for first in range(0, self.begin, k) if node is None or node == first // k]
+        for first, end in ranges + ([(0, self.begin)] if node is None else []):
+            at = -(-first // alignment) * alignment
+            for begins, ends in taken:
+                if begins < at + length and ends > at:
+                    at = -(-ends // alignment) * alignment
+            if at + length <= end:
+                return at
+        return None
+
+
+def read_directory(size: int, segment_size: int, read_bytes: Callable[[int, int], bytes]) -> Directory:
+    """Of bytes that do not change."""
+    directory = Directory(size, segment_size, read_bytes(size - PAGE_BYTES, HEADER.size))
+    return directory.decode(read_bytes(directory.address_of(directory.used - 1), directory.used * ENTRY_BYTES))
+
+
+def moved(old: Directory, size: int, segment_size: int) -> list[tuple[int, bytes]]:
+    """What changes if the bytes of the directory's grid become the first ones of a grid of another shape: the directory has to go to the end of that one."""
+    top, places, usual = size - PAGE_BYTES, old.places, new_pages(segment_size)
+    if size - usual * PAGE_BYTES >= old.begin:  # no region is there
+        places = max(places, (usual - 1) * PAGE_BYTES // ENTRY_BYTES)
+    places = min(places, (segment_size - PAGE_BYTES) // ENTRY_BYTES)
+    if places < old.used:
+        raise FailedPrecondition(f"the directory of regions has {old.used} entries, and a node of this grid has room for only {places}")
+    if size == old.top + PAGE_BYTES and places == old.places:
+        return []
+    begin = (top - places * ENTRY_BYTES) // PAGE_BYTES * PAGE_BYTES
+    data = bytearray(size - begin)
+    for entry in old.entries:
+        at = top - (entry.place + 1) * ENTRY_BYTES - begin
+        data[at:at + ENTRY_BYTES] = entry.encode()
+    data[top - begin:top - begin + HEADER.size] = HEADER.pack(MAGIC, VERSION, places, old.generation + 1, old.next_id, old.used)
+    return [(old.begin, bytes(max(0, min(begin, old.top + PAGE_BYTES) - old.begin))), (begin, bytes(data))]
+
+
+# ---- in a running grid ----
+
+def load(config: Config) -> Steps[Directory]:
+    """The directory as it was at one instant. Raises NotFound: there is none."""
+    piece = config.max_message // ENTRY_BYTES * ENTRY_BYTES
+    try:
+        while True:
+            directory = Directory(config.size, config.segment_size, (yield read(config, config.size - PAGE_BYTES, HEADER.size)))
+            data = b""
+            for at in range(directory.address_of(directory.used - 1), directory.top, piece):
+                data += yield read(config, at, min(piece, directory.top - at))
+            if (yield read(config, directory.top, HEADER.size)) == directory.header:
+                return directory.decode(data)
+    except PermissionDenied as error:
+        raise PermissionDenied(f"you may not read the directory of regions, which has the names: {error}", node=error.node) from error
+
+
+class End:
+    """What an array that was made for an address, and takes the place of the directory, has found there. A disk that takes the whole grid does the same."""
+
+    def __init__(self, config: Config) -> None:
+        self.config = config
+        self.begin = config.size - new_pages(config.segment_size) * PAGE_BYTES
+        self.is_own = False  #: nodes let no directory be made, since an array has bytes there. Only a restore can bring one
+        self.is_known = False  #: it is to be looked at again only if bytes there are written
+
+    def write(self, places: Sequence[tuple[int, memoryview]]) -> Steps[bool]:
+        """The array is about to be written to. True: it is the first time, and nodes have to be told. Raises FailedPrecondition: names would be overwritten."""
+        reaches = any(address + len(data) > self.begin for address, data in places)
+        if (self.is_own or self.is_known) and not reaches:
+            return False
+        try:
+            directory = yield from load(self.config)
+        except NotFound:
+            if self.is_own:
+                return False
+            self.is_own = any(data[at:at + LOOK_BYTES] != ZEROS[:len(data) - at] for _, data in places for at in range(0, len(data), LOOK_BYTES))
+            return self.is_own  # who writes only zeros may be making room
+        except Error:  # perhaps the last node does not answer: the others can be written to
+            self.is_known = True
+            return False
+        self.is_known = True
+        if reaches and directory.regions():
+            raise FailedPrecondition(f"the grid has the names of its regions and locks from {self.begin:#x} on, and this would overwrite them: let the array "
+                                     "end there, or create it as a region")
+        return False
+
+
+def store(config: Config, directory: Directory, *entries: Entry) -> Steps[bool]:
+    """Put entries into their places, all at the same instant; state 0: free it. False: another client was faster, and nothing was done."""
+    header = HEADER.pack(MAGIC, VERSION, directory.places, directory.generation + 1, max(directory.next_id, *(entry.info.id + 1 for entry in entries)),
+                         max(directory.used, *(entry.place + 1 for entry in entries)))
+    items = Items(config).compare(directory.top, directory.header).write(directory.top, header)
+    for entry in entries:
+        items.write(directory.address_of(entry.place), entry.encode() if entry.state else bytes(ENTRY_BYTES))
+    try:
+        yield items._commit(0)
+    except CompareFailed:
+        return False
+    return True
+
+
+def find_used(config: Config, begin: int, end: int) -> Steps[int]:
+    """The first byte that is not zero, or the end."""
+    while begin < end:
+        data = yield read(config, begin, min(LOOK_BYTES, end - begin))
+        if data != ZEROS[:len(data)]:
+            return begin + len(data) - len(data.lstrip(b"\0"))
+        begin += len(data)
+    return end
+
+
+def find_unused(config: Config, begin: int, end: int, length: int) -> Steps[int]:
+    """The first of as many pages of zeros in a row as so many bytes fill, or the end. Shorter gaps are of no use to whoever needs these bytes."""
+    found = begin = -(-begin // PAGE_BYTES) * PAGE_BYTES
+    while begin < end:
+        data = yield read(config, begin, min(LOOK_BYTES, end - begin))
+        for at in range(0, len(data), PAGE_BYTES):
+            if data[at:at + PAGE_BYTES] != ZEROS[:min(PAGE_BYTES, len(data) - at)]:
+                found = begin + at + PAGE_BYTES
+            elif begin + at + PAGE_BYTES - found >= length // PAGE_BYTES * PAGE_BYTES:
+                return found
+        begin += len(data)
+    return end
+
+
+def renew(config: Config, begin: int, end: int) -> Steps[None]:
+    """These bytes change hands: have their nodes begin new epochs (_epochs.py). Before a region gets them, before it is looked whether they are zero, and after
+    one has lost them. When it is done, nobody writes there any more for a region that is gone."""
+    for node, _, _ in config.by_node(begin, end - begin):
+        try:
+            yield new_region_epoch(config, node)
+        except Error as error:
+            if error.status is not Status.UNIMPLEMENTED:  # by a node that is older
+                raise
+
+
+def make(config: Config) -> Steps[None]:
+    """A directory, where there is none. Somebody else may do so at the same time."""
+    pages = new_pages(config.segment_size)
+    begin, top = config.size - pages * PAGE_BYTES, config.size - PAGE_BYTES
+    if config.segment_size < pages * PAGE_BYTES:
+        raise FailedPrecondition("the grid has no room for a directory of regions: its nodes need a segment_size of 8 KiB or more")
+    used = yield from find_used(config, begin, config.size)
+    if used < config.size:
+        try:
+            yield from load(config)
+        except NotFound:
+            raise FailedPrecondition(f"the directory of regions needs the grid from {begin:#x} on, and the byte at {used:#x} there is not zero: move "
+                                     "what is in use, and overwrite it with zeros") from None
+        return
+    header = HEADER.pack(MAGIC, VERSION, (pages - 1) * PAGE_BYTES // ENTRY_BYTES, 1, 1, 0)
+    try:
+        yield Items(config).compare(top, bytes(HEADER.size)).write(top, header)._commit(0)
+    except CompareFailed:
+        pass
+
+
+def clear_dropped(config: Config, directory: Directory, only: int | None = None) -> Steps[None]:
+    """Finish what somebody began: overwrite the bytes of dropped regions, or of the one with this id, with zeros, and free their places."""
+    piece = min(LOOK_BYTES, config.max_message // 2)
+    for entry in directory.entries:
+        if entry.state != DROPPED or only not in (None, entry.info.id):
+            continue
+        at, end = entry.info.address, entry.info.end
+        yield from renew(config, at, end)
+        try:
+            while (at := (yield from find_used(config, at, end))) < end:
+                length = min(piece, end - at, config.segment_size - at % config.segment_size)
+                yield Items(config).compare(directory.address_of(entry.place), entry.encode()[:ID_BYTES]).write(at, ZEROS[:length])._commit(0)
+                at += length
+        except CompareFailed:  # somebody else has finished it
+            continue
+        while True:
+            now = yield from load(config)
+            mine = [one for one in now.entries if one.info.id == entry.info.id]
+            if not mine or (yield from store(config, now, mine[0]._replace(state=0))):
+                break
+
+
+def create(config: Config, wanted: RegionInfo, node: int | None, exist_ok: bool, beside: RegionInfo | None = None) -> Steps[RegionInfo]:
+    """A new region, or the one that there is. beside: another one that has to be there, else :class:`NotFound`."""
+    used: list[tuple[int, int]] = []
+    while True:
+        try:
+            directory = yield from load(config)
+        except NotFound:
+            yield from make(config)
+            continue
+        if beside is not None and not any(info.is_same(beside) for info in directory.regions()):
+            raise NotFound(f"region {beside.name} was dropped")
+        for info in directory.regions():
+            if info.name == wanted.name:
+                if exist_ok and (info.length, info.dtype, info.shape) == (wanted.length, wanted.dtype, wanted.shape):
+                    return info
+                raise AlreadyExists(f"region {info.name} exists already" + (", with another size, type or shape" if exist_ok else ""))
+        place, address = directory.free_place(), wanted.address if wanted.in_place else None
+        if wanted.in_place:
+            taken = [entry for entry in directory.entries if entry.info.address < wanted.end and entry.info.end > wanted.address]
+            if wanted.end > directory.begin:
+                raise OutOfRange(f"a region may take the bytes up to {directory.begin:#x}: behind them is the directory, and the end of the grid")
+            if any(entry.state == IN_USE for entry in taken):
+                raise AlreadyExists(f"region {taken[0].info.name} has bytes of this range")
+            address = None if taken else address
+        elif place is not None:
+            address = directory.choose(wanted.length, wanted.alignment, node, used)
+        if address is None or place is None:
+            if not any(entry.state == DROPPED for entry in directory.entries):
+                hint = " (bytes that are not zero count as in use, also where they have no name)" if used else ""
+                raise ResourceExhausted("the directory of regions is full: drop one that is not needed, or keep several things in one region"
+                                        if place is None else
+                                        f"there are no {wanted.length} bytes in a row that are free{hint}: drop a region that is not needed")
+            yield from clear_dropped(config, directory)
+            continue
+        yield from renew(config, address, address + wanted.length)
+        if not wanted.in_place:
+            at = yield from find_used(config, address, address + wanted.length)
+            if at < address + wanted.length:
+                used.append((at // PAGE_BYTES * PAGE_BYTES, (yield from find_unused(config, at + 1, directory.begin, wanted.length))))
+                continue
+        info = dataclasses.replace(wanted, address=address, id=directory.next_id, created_ns=time.time_ns(), place=place)
+        if (yield from store(config, directory, Entry(place, IN_USE, info))):
+            return info
+
+
+def grow(config: Config, name: str, length: int) -> Steps[RegionInfo]:
+    """To so many bytes."""
+    while True:
+        directory = yield from load(config)
+        entry = directory.find(name)
+        info = entry.info
+        if length == info.length:
+            yield from tell_log(config, info)
+            return info
+        row = info.length // info.shape[0] if info.shape else 0 if info.dtype else 1
+        if length < info.length or not row or length % row:
+            raise InvalidArgument(f"region {name} has {info.length} bytes and cannot have {length}: only more" + (f", in rows of {row}" if row > 1 else ""))
+        others = [other for other in directory.entries if other.info.address >= info.end]
+        limit = min([other.info.address for other in others] + [directory.begin])
+        border = (info.address // config.segment_size + 1) * config.segment_size
+        if info.one_node or (info.end <= border < limit and (yield from holds_structure(config, info))):
+            limit = min(limit, border)
+        if info.address + length > limit and others and others[0].state == DROPPED:
+            yield from clear_dropped(config, directory, others[0].info.id)
+            continue
+        if info.address + length <= limit:
+            yield from renew(config, info.end, info.address + length)
+            limit = yield from find_used(config, info.end, info.address + length)
+        if info.address + length > limit:
+            raise ResourceExhausted(f"region {name} cannot have more than {limit - info.address} bytes where it is, since those behind it are in use "
+                                    "or on another node")
+        info = dataclasses.replace(info, length=length, shape=(length // row, *info.shape[1:]) if info.dtype else ())
+        if (yield from store(config, directory, entry._replace(info=info))):
+            yield from tell_log(config, info)
+            return info
+
+
+def holds_structure(config: Config, info: RegionInfo) -> Steps[bool]:
+    """Does it hold a dictionary, a queue or a log? Programs may have chosen such a name for data of their own."""
+    if info.dtype or info.length < 5 or not (info.name.startswith((DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX)) or whole_of(info.name)):
+        return False
+    head: bytes = yield read(config, info.address, 5)
+    return head == b"mcomp"
+
+
+def tell_log(config: Config, info: RegionInfo) -> Steps[None]:
+    """The region has its new length. A log is never full, so no program would look how long it is, but its node has this done when it has a new epoch."""
+    if info.name.startswith(LOG_PREFIX):
+        yield from renew(config, info.address, info.address + 1)
+
+
+def whole_of(name: str) -> str | None:
+    """If this is a later part of a dictionary on several nodes: the name of its first part."""
+    found = LATER_PART.fullmatch(name)
+    return DICT_PREFIX + found[1] if found else None
+
+
+def part_of(info: RegionInfo) -> str | None:
+    """The same for a region that exists: programs may have chosen such a name for data of their own, and that is no part."""
+    return whole_of(info.name) if info.one_node and not info.in_place and info.dtype is None and info.alignment >= PART_ALIGNMENT else None
+
+
+def drop(config: Config, name: str) -> Steps[None]:
+    """Its name is free at once. A dictionary on several nodes goes with all its parts."""
+    while True:
+        directory = yield from load(config)
+        there = {entry.info.name: entry for entry in directory.entries if entry.state == IN_USE}
+        if name in there and part_of(there[name].info) in there:
+            raise FailedPrecondition(f"region {name} is a part of the dictionary in {whole_of(name)}: drop that")
+        dropped = [entry for entry in there.values() if name in (entry.info.name, part_of(entry.info))] or [directory.find(name)]
+        if (yield from store(config, directory, *(entry._replace(state=0 if entry.info.in_place else DROPPED) for entry in dropped))):
+            break
+    for entry in dropped:
+        if entry.info.in_place:
+            yield from renew(config, entry.info.address, entry.info.end)
+        else:
+            yield from clear_dropped(config, (yield from load(config)), entry.info.id)
+
+
+def wish(config: Config, name: str, length: int | None, dtype: Any, shape: int | Sequence[int] | None, alignment: int | None, node: int | None,
+         at: int | None) -> RegionInfo:
+    """What the user asks for. Raises InvalidArgument."""
+    check_name(name)
+    kind: str | None = None
+    sizes: tuple[int, ...] = ()
+    if dtype is not None or shape is not None:
+        kind = dtype if isinstance(dtype, str) and type_bytes(dtype) else _type_of(dtype)
+        sizes = (shape,) if isinstance(shape, int) else tuple(int(one) for one in shape or ())
+        taken = type_bytes(kind) * math.prod(sizes)
+        if len(sizes) > DIMENSIONS_MAX or any(one < 1 for one in sizes) or length not in (None, taken):
+            raise InvalidArgument(f"an array of shape {sizes} takes {taken} bytes; a region has at most {DIMENSIONS_MAX} dimensions, and none of length 0")
+        length = taken
+    if not length or length < 0:
+        raise InvalidArgument("a region needs a length, or type and shape of an array")
+    alignment = alignment or (1 if at is not None else PAGE_BYTES if length >= PAGE_BYTES else 64)
+    if alignment < 1 or alignment & (alignment - 1):
+        raise InvalidArgument(f"the alignment of {alignment} is not a power of 2")
+    if node is not None and not 0 <= node < config.nodes:
+        raise InvalidArgument(f"there is no node {node}: the grid has {config.nodes}")
+    if at is not None and (at < 0 or at % alignment):
+        raise InvalidArgument(f"{at} is no address that is a multiple of {alignment}")
+    if at is not None and node is not None and {at // config.segment_size, (at + length - 1) // config.segment_size} != {node}:
+        raise InvalidArgument(f"the {length} bytes at {at:#x} do not all lie on node {node}")
+    return RegionInfo(name, at or 0, length, kind, sizes, alignment=alignment, in_place=at is not None, one_node=node is not None)
+
+
+def _type_of(dtype: Any) -> str:
+    """As numpy writes it."""
+    import numpy as np
+    if isinstance(dtype, str) and re.search(r"\d{10}", dtype):  # numpy keeps the last 32 bits of a longer number
+        raise InvalidArgument(f"elements of {dtype!r} are too long for an array")
+    found = np.dtype(float if dtype is None else dtype)
+    if found.names or not type_bytes(found.str):
+        raise InvalidArgument(f"a region cannot name the type {found}: keep its bytes in a region, and read them as grid.array(region.address, ...)")
+    return found.str
+
+
+class Named:
+    """What regions of both interfaces have in common."""
+
+    grid: Any
+
+    def __init__(self, info: RegionInfo) -> None:
+        self.info = info  #: name, address, length, type and shape
+        self.epochs: dict[int, int] = {}  # of each node, when the directory was seen to have the region (_epochs.py)
+
+    def __repr__(self) -> str:
+        return f"<mcomp.Region {self.info.name}: {self.info.length} bytes at {self.info.address:#x}>"
+
+    def __len__(self) -> int:
+        return self.info.length
+
+    def address(self, offset: int = 0, length: int = 0) -> int:
+        """Of a part of it, for calls that take addresses, such as a transaction on several regions, which should ``fence()`` each of them. Raises
+        :class:`OutOfRange`."""
+        if not 0 <= offset <= offset + length <= self.info.length:
+            raise OutOfRange(f"{length} bytes from byte {offset} on do not lie in region {self.info.name}, which has {self.info.length} bytes")
+        return self.info.address + offset
+
+    def _rest(self, offset: int, length: int | None) -> int:
+        return max(0, self.info.length - offset) if length is None else length
+
+    @property
+    def fences(self) -> tuple[tuple[int, bytes], ...]:
+        """Bytes that differ when it is gone, as (address, bytes)."""
+        entry, at = Entry(self.info.place, IN_USE, self.info).encode(), self.grid.config.size - PAGE_BYTES - (self.info.place + 1) * ENTRY_BYTES
+        return (at, entry[:24]), (at + 40, entry[40:48])  # id, state, flags and address; time of creation
+
+    def _renew(self, now: RegionInfo) -> None:
+        if now.id != self.info.id:
+            raise NotFound(f"region {now.name} was dropped, and there is another of that name")
+        self.info = now
+
+
+def look_up(config: Config, name: str) -> Steps[RegionInfo]:
+    """The region of this name."""
+    return (yield from load(config)).find(check_name(name)).info
+
+
+def names(config: Config) -> Steps[list[RegionInfo]]:
+    """Of all regions; a grid without a directory has none."""
+    try:
+        return (yield from load(config)).regions()
+    except NotFound:
+        return []
+
+
+async def run_async(steps: Steps[T], do: Callable[[Call[Any], float], Awaitable[Any]], seconds: float, for_all: bool) -> T:
+    """As run()."""
+    end = time.monotonic() + seconds
+    try:
+        call = next(steps)
+        while True:
+            try:
+                found = await do(call, seconds)
+            except Exception as error:  # pylint: disable=broad-except
+                call = steps.throw(error)
+            else:
+                call = steps.send(found)
+            if for_all:
+                seconds = max(0.0, end - time.monotonic())
+    except StopIteration as stop:
+        return stop.value  # type: ignore[no-any-return]
+
+
+def run(steps: Steps[T], do: Callable[[Call[Any], float], Any], seconds: float, for_all: bool) -> T:
+    """Do all calls of a generator, one after the other. The time-out is that of each, or for all of them together."""
+    end = time.monotonic() + seconds
+    try:
+        call = next(steps)
+        while True:
+            try:
+                found = do(call, seconds)
+            except Exception as error:  # pylint: disable=broad-except
+                call = steps.throw(error)
+            else:
+                call = steps.send(found)
+            if for_all:
+                seconds = max(0.0, end - time.monotonic())
+    except StopIteration as stop:
+        return stop.value  # type: ignore[no-any-return]

@@ -1,0 +1,285 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Queues of jobs (docs/jobs.md). A node executes each step; what needs the grid is a generator of calls, so that both interfaces share it."""
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from .._data import regions
+from .._base import wire
+from .._base.hooks import logger, tell_failure
+from .leases import DONE, UNUSED, Ending, Lease
+from .parts import JOB_LOST, NO_JOB, Part, Refused
+from .._data.regions import JOBS_PREFIX, Steps
+from .waits import OUTAGE, Wait, back_off
+from .values import decode, encode
+from ..errors import Error, FailedPrecondition, InvalidArgument
+
+ATTEMPTS, LEASE_S, PAUSE_S = 5, 30.0, 10.0  # unless the program says otherwise
+FAILED = 3  # enum JobPhase
+
+
+class JobCounts(NamedTuple):
+    """How many jobs a queue has."""
+
+    waiting: int  #: can be taken now
+    delayed: int  #: later
+    taken: int  #: a worker has them
+    failed: int  #: were taken as often as allowed
+
+
+def milliseconds(seconds: float, what: str) -> int:
+    """A delay or a lease."""
+    if not 0 <= seconds < math.inf:
+        raise InvalidArgument(f"{what} {seconds} is no number of seconds")
+    return math.ceil(seconds * 1000)
+
+
+class Jobs(Part):
+    """What both interfaces do."""
+
+    def __init__(self, grid: Any, name: str, size: int | str | None, attempts: int, lease: float, pause: float) -> None:
+        super().__init__(grid, JOBS_PREFIX, name, size, {"jobs": {"attempts": attempts}})
+        self.lease = lease or LEASE_S  # as for the node
+        self.lease_ms, self.pause_ms = milliseconds(lease, "lease"), milliseconds(pause, "pause")
+
+    def check(self, found: Any) -> Any:
+        if not found.HasField("jobs"):
+            raise FailedPrecondition(f"{self.region} holds no queue of jobs")
+        return found.jobs
+
+    def put(self, value: Any, delay: float) -> Steps[int]:
+        """The number of the new job."""
+        number: int = (yield from self.step("job_put", {"value": encode(value), "delay_ms": milliseconds(delay, "delay")})).number
+        return number
+
+    def take(self, wait: float) -> Steps[Any]:
+        """A message Job; None: there is none."""
+        try:
+            return (yield from self.step("job_take", {"lease_ms": self.lease_ms}, wait)).jobs[0]
+        except Refused as error:
+            if error.refusal != NO_JOB:
+                raise
+            return None
+
+    def change(self, kind: str, number: int, token: int, fields: dict[str, Any]) -> Steps[bool]:
+        """Renews, removes or returns a job. Returns false if the token is no longer valid."""
+        try:
+            yield from self.step(kind, {"number": number, "token": token, **fields})
+        except Refused as error:
+            if error.refusal != JOB_LOST:
+                raise
+            return False
+        return True
+
+    def counts(self) -> Steps[JobCounts]:
+        """Of all jobs."""
+        state = yield from self.open(True)
+        return JobCounts(state.waiting, state.delayed, state.taken, state.failed)
+
+    def failed_page(self, position: int) -> Steps[tuple[list[Any], int]]:
+        """Returns the failed jobs of one page, as Job messages, and the position of the next page, which is 0 after the last."""
+        page = yield from self.look(wire.JOB_SCAN, {"from": position})
+        return [job for job in page.jobs if job.phase == FAILED], page.next
+
+
+def recover_take(lease: Lease, waiting: Wait, error: BaseException) -> float:
+    """Cleans up after a take that raised an exception. Returns the seconds to sleep before the next one, or raises the exception."""
+    was_cancelled = lease.is_cancelled  # by the lease's thread, because the event loop was blocked or the grid is being closed
+    lease.hand_over(UNUSED)
+    if not isinstance(error, Error):
+        raise error
+    if was_cancelled and isinstance(error, OUTAGE):
+        lease.check_open()
+        return 0.0
+    return waiting.retry_pause(error)
+
+
+class BaseJob:
+    """What a worker knows of a job. A failed job has no lease."""
+
+    def __init__(self, grid: Any, steps: Jobs, job: Any, lease: Lease | None = None) -> None:
+        self._grid, self._steps, self._lease = grid, steps, lease
+        self.number: int = job.number  #: from 1 on, in the order in which jobs were put
+        self.attempts: int = job.attempts  #: so often was it taken, this time included
+        self.token: int = job.token
+        self.data: Any = decode(job.value)  #: what was put
+        self._ended = False  # it was done, or given back
+        self._block_pid = os.getpid()  # of the process that entered its `with` block
+        if lease is not None:
+            lease.hold(self)
+
+    def __repr__(self) -> str:
+        return f"<mcomp job {self.number} of {self._steps.name}>"
+
+    def __getstate__(self) -> dict[str, Any]:
+        """A copy can end the job, but only the original keeps the lease."""
+        return {**vars(self), "_lease": None}
+
+    def _mark_ended(self) -> None:
+        self._ended = True
+        if self._lease is not None:
+            self._lease.forget()
+
+    def _end(self, ending: Ending) -> Steps[bool]:
+        """Removes or returns the job. Returns false if it was no longer ours. If this is interrupted, the caller must call _hand_over()."""
+        if self._lease is not None:
+            self._lease.ending = ending
+        found = yield from self._steps.change(ending.kind, self.number, self.token, ending.fields)
+        self._mark_ended()
+        return found
+
+    def _hand_over(self, ending: Ending) -> None:
+        """Lets the lease's thread end the job, unless that has been done."""
+        if not self._ended and self._lease is not None:
+            self._ended = True
+            self._lease.hand_over(ending)
+
+    def _block_ending(self, error: BaseException | None) -> Ending | None:
+        """Returns how the job ends with its `with` block, or None if there is nothing to do. Logs the failure of the block."""
+        if self._block_pid != os.getpid():
+            return None
+        if isinstance(error, Exception):
+            tell_failure(f"{self!r} failed at attempt {self.attempts}", error)
+        if self._ended:
+            return None
+        if error is None:
+            return DONE
+        return Ending("job_retry", {"delay_ms": self._steps.pause_ms}) if isinstance(error, Exception) else UNUSED
+
+    def _suppresses(self, error: BaseException | None) -> bool:
+        """Returns whether the exception of a `with` block ends there. A child that was forked in the block must not go on as a worker."""
+        return isinstance(error, Exception) and self._block_pid == os.getpid()
+
+    def _block_wait(self, ending: Ending) -> tuple[Wait, float | None]:
+        """Returns how long the end of a `with` block waits for a node that is down, and the timeout of each request. A program that exits does not wait."""
+        if ending is UNUSED:
+            return Wait(0, self._steps.region), self._grid._options.connect_timeout
+        return Wait(math.inf, self._steps.region), None
+
+    def _warn_if_lost(self, found: bool, ending: Ending, waiting: Wait) -> None:
+        if ending is DONE and not found:
+            cause = "its node was away" if waiting.had_outage else "its lease had ended"
+            logger().warning("%r was done, but %s, so another worker may do it again", self, cause)
+
+
+def retry_ending(delay: float) -> Ending:
+    """Returns the step of Job.retry()."""
+    return Ending("job_retry", {"delay_ms": milliseconds(delay, "delay")})
+
+
+# ---- for threads ----
+
+class Job(BaseJob):
+    """A job that this program has taken. At the end of a ``with`` block it is done. After an exception, which is logged and ends there, it is tried again
+    later."""
+
+    def _finish(self, ending: Ending, waiting: Wait, timeout: float | None = None) -> bool:
+        try:
+            while True:
+                try:
+                    found: bool = self._grid._steps_within(self._end(ending), timeout)
+                    return found
+                except Error as error:
+                    back_off(waiting.retry_pause(error))
+        finally:
+            self._hand_over(ending)
+
+    def done(self) -> bool:
+        """Remove it. False: the lease had ended, and the job was given to another worker. After a timeout or an interrupt, the library keeps trying in the
+        background."""
+        return self._finish(DONE, Wait(0, self._steps.region))
+
+    def retry(self, delay: float = 0) -> bool:
+        """Give it back, to be taken again after so many seconds. A failed job begins anew. Otherwise as done()."""
+        return self._finish(retry_ending(delay), Wait(0, self._steps.region))
+
+    def __enter__(self) -> Job:
+        self._block_pid = os.getpid()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: Any) -> bool:
+        ending = self._block_ending(error)
+        if ending is not None:
+            waiting, timeout = self._block_wait(ending)
+            try:
+                self._warn_if_lost(self._finish(ending, waiting, timeout), ending, waiting)
+            except Error:
+                if ending is not UNUSED:  # otherwise it would replace the exit or the interrupt
+                    raise
+        return self._suppresses(error)
+
+
+class Queue:
+    """Jobs in the grid, made by :meth:`mcomp.Grid.jobs`. Any number of programs may put and take them."""
+
+    def __init__(self, grid: Any, steps: Jobs) -> None:
+        self._grid, self._steps = grid, steps
+
+    def __repr__(self) -> str:
+        return f"<mcomp.Queue {self._steps.name}>"
+
+    def put(self, value: Any, *, delay: float = 0) -> int:
+        """Add a job, which can be taken after so many seconds. Values are as in dictionaries. Returns its number."""
+        number: int = self._grid._steps_within(self._steps.put(value, delay), None)
+        return number
+
+    def take(self, wait: float = 0) -> Job | None:
+        """The next job. None: there was none for so many seconds. If the node is down, it is waited for during that time, too."""
+        waiting = Wait(max(wait, 0), self._steps.region)
+        while True:
+            lease = Lease(self._steps)
+            try:
+                job = self._take_once(lease, waiting.request_seconds())
+                if job is not None or waiting.is_over():
+                    return job
+            except BaseException as error:  # pylint: disable=broad-except
+                back_off(recover_take(lease, waiting, error))
+
+    def _take_once(self, lease: Lease, wait: float) -> Job | None:
+        grid = self._grid
+        found = regions.run(self._steps.take(wait), lambda call, timeout: grid._run(lease.track(call), timeout), wait + grid._options.timeout, for_all=True)
+        if found is not None:
+            return Job(grid, self._steps, found, lease)
+        lease.forget()
+        return None
+
+    def __iter__(self) -> Iterator[Job]:
+        """Jobs for ever: waits for the next one, also while the node is down."""
+        while True:
+            job = self.take(math.inf)
+            assert job is not None
+            yield job
+            del job  # otherwise its lease would be renewed while we wait for the next
+
+    def counts(self) -> JobCounts:
+        """How many there are."""
+        found: JobCounts = self._grid._steps_within(self._steps.counts(), None)
+        return found
+
+    def failed(self) -> list[Job]:
+        """Those that have failed: call retry() or done() of each."""
+        jobs, position = self._grid._steps_within(self._steps.failed_page(0), None)
+        while position:
+            page, position = self._grid._steps_within(self._steps.failed_page(position), None)
+            jobs += page
+        return sorted((Job(self._grid, self._steps, job) for job in jobs), key=lambda job: job.number)
+
+
+class Queues:
+    """The part of :class:`mcomp.Grid` that makes them."""
+
+    def jobs(self, name: str, size: int | str | None = None, *, attempts: int = ATTEMPTS, lease: float = LEASE_S, pause: float = PAUSE_S) -> Queue:
+        """The queue of this name, which is made when it is first used::
+
+            mails = grid.jobs("mails")
+            mails.put({"to": "ana"})
+            for job in mails:
+                with job:
+                    send(job.data)
+
+        ``size``: as for :meth:`dict`. ``attempts``: after so many, a job has failed; only for a new queue. ``lease``: seconds after which a job is free when
+        its worker has died. ``pause``: seconds before a job is tried again whose worker raised an exception."""
+        return Queue(self, Jobs(self, name, size, attempts, lease, pause))

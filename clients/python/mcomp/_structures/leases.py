@@ -1,0 +1,317 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Leases of the jobs that this process holds, for both interfaces.
+
+A lease is tracked from before its take is sent until its job has ended, so that no exception can leave a job without an owner. One thread for each queue in use
+renews the leases, and finishes what the program could not: it returns a job that arrived for an interrupted take, and repeats an interrupted done() or retry().
+The thread has its own connections, so it depends neither on an event loop nor on a free session."""
+from __future__ import annotations
+
+import atexit
+import math
+import os
+import queue
+import sys
+import threading
+import time
+import weakref
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from .._base import wire
+from .._data.calls import Call, result
+from .._txn.coordinator import Reason, Says
+from .._conn.ops import Piece, PlainOp
+from .parts import StepPlan
+from .._base.portable import call_after_fork
+from .waits import OUTAGE
+from ..errors import Closed, Error, Outcome
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
+
+    from .._conn.engine import Engine
+    from .._client.grid import Grid
+    from .jobs import BaseJob, Jobs
+
+RENEWALS = 3  # in a lease, at least
+RENEWAL_MAX_S = 10.0  # after a restart, a node keeps the earlier leases for 15 s
+RETRY_S = 1.0  # until a failed request is repeated
+
+
+class Ending(NamedTuple):
+    """The step that ends a lease, without number and token."""
+
+    kind: str
+    fields: dict[str, Any]
+
+
+DONE = Ending("job_done", {})
+UNUSED = Ending("job_retry", {"unused": True})  # the attempt does not count
+
+
+class _CancelOp(PlainOp):
+    """Sends a Decide that aborts a transaction, or a Resolve that asks for its answer. The value is the TransactionResult."""
+
+    def __init__(self, engine: Engine, timeout: float, node: int, kind: int, name: bytes) -> None:
+        super().__init__(engine, timeout)
+        self.name = name
+        self.add_piece(node, kind)
+
+    def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
+        if piece.kind == wire.DECIDE:
+            return wire.decide_request(piece.id, timeout_ms, self.name, False, False)
+        return wire.resolve_request(piece.id, timeout_ms, self.name, True)
+
+    def take(self, piece: Piece, answer: wire.Answer) -> bool:
+        if answer.kind != wire.TRANSACTION_RESULT:
+            return False
+        self.value = answer.full.transaction
+        return True
+
+    def note(self, piece: Piece, outcome: Outcome) -> None:
+        pass
+
+
+class Lease:
+    """One take, and the job that it brings. `loop`: the event loop that awaits the take, if any."""
+
+    number = token = 0  # of the job; 0 while none is known
+    plan: StepPlan | None = None  # the take, while its outcome is unknown
+    job: weakref.ref[BaseJob] | None = None  # set when the program gets the job. The lease of a job that it has dropped is not renewed
+    ending: Ending | None = None  # how the program wants the job to end
+    is_handed_over = False  # the thread has to send the ending
+    is_cancelled = False  # the take was cancelled at the node
+    pinged_at = math.inf  # monotonic time of a ping that the event loop has not answered yet
+    renewer: _Renewer | None = None
+
+    def __init__(self, steps: Jobs, loop: AbstractEventLoop | None = None) -> None:
+        self.steps, self.loop = steps, loop
+        self.pid = os.getpid()
+        self.renewed_at = time.monotonic()
+
+    def check_open(self) -> None:
+        """Raises Closed if the program must not get more jobs."""
+        if _state.is_exiting and threading.current_thread() is not threading.main_thread():
+            raise SystemExit  # ends a daemon thread without a traceback
+        if self.steps.grid._closed:
+            raise Closed("the grid is closed")
+
+    def track(self, call: Call[Any]) -> Call[Any]:
+        """Must see each call of the take before it is run. Returns the call."""
+        if isinstance(call.plan, StepPlan):
+            call.plan.takes_late_answer = True
+            self.plan = call.plan
+            _register(self)
+            self.check_open()
+        return call
+
+    def hold(self, job: BaseJob) -> None:
+        """Records that the take has brought this job. Raises Closed."""
+        self.number, self.token, self.renewed_at = job.number, job.token, time.monotonic()
+        self.plan = None
+        self.check_open()
+        self.job = weakref.ref(job)
+
+    def forget(self) -> None:
+        """Stops tracking: there is no job, or it has ended."""
+        if self.renewer is not None:
+            self.renewer.leases.discard(self)
+
+    def hand_over(self, ending: Ending) -> None:
+        """Lets the thread end the job, if there is one. Does not block. Does nothing in a forked child."""
+        plan = self.plan
+        if self.pid != os.getpid():
+            return
+        if not self.number and (plan is None or not plan.name):
+            self.forget()
+            return
+        self.ending, self.is_handed_over = ending, True
+        if not _state.is_exiting:
+            _register(self).alarm.put(None)
+
+    def pong(self) -> None:
+        """Called by the event loop, to show that it runs."""
+        self.pinged_at = math.inf
+
+    # ---- blocking requests, on the thread's own grid ----
+
+    def resolve(self, own: Grid, timeout: float) -> None:
+        """Cancels the take at its node. If it was executed already, sets number and token."""
+        plan = self.plan
+        if plan is None or self.number:
+            return
+        plan.is_abandoned = self.is_cancelled = True
+        share, name = plan.share, plan.name
+
+        def send(kind: int) -> Any:
+            return own._run(Call((), lambda engine, seconds: _CancelOp(engine, seconds, share.node, kind, name).begin(), result), timeout)
+        if share.found is None and name and send(wire.DECIDE).outcome != Says.ABORTED:  # a Resolve alone would wait for the take's own connection
+            outcome = send(wire.RESOLVE)
+            if outcome.outcome == Says.COMMITTED:
+                share.take(Says.COMMITTED, Reason.NONE, outcome)
+        if share.found is not None:  # the caller's connection may have brought it meanwhile
+            self.token = share.found.jobs[0].token
+            self.number = share.found.jobs[0].number
+
+    def end(self, own: Grid, ending: Ending, timeout: float) -> None:
+        """Ends the job, if there is one."""
+        self.resolve(own, timeout)
+        if self.number:
+            own._steps_within(self.steps.change(ending.kind, self.number, self.token, ending.fields), timeout)
+        self.forget()
+
+    def renew(self, own: Grid) -> None:
+        """Extends the lease, or forgets it if the job is lost."""
+        now = time.monotonic()
+        if not own._steps_within(self.steps.change("job_keep", self.number, self.token, {"lease_ms": self.steps.lease_ms}), None):
+            self.forget()
+        self.renewed_at = now
+
+
+def _open_own_grid(steps: Jobs) -> Grid:
+    from .._client.grid import Grid  # it imports this module
+    return Grid._from_options(steps.grid._options)
+
+
+class _Renewer:
+    """The thread for the leases of one queue, grid object and lease time. It exits when it has none."""
+
+    def __init__(self, key: tuple[int, str, int], steps: Jobs) -> None:
+        self.key, self.steps = key, steps
+        self.interval = min(steps.lease / RENEWALS, RENEWAL_MAX_S) / 2  # of checks; a lease is renewed at the first that finds it this old
+        self.leases: set[Lease] = set()
+        self.alarm: queue.SimpleQueue[None] = queue.SimpleQueue()
+        threading.Thread(target=self._run, name="mcomp-jobs", daemon=True).start()
+
+    def _run(self) -> None:
+        pause = self.interval
+        with _open_own_grid(self.steps) as own:
+            while self._sleep(pause):
+                pause = self.interval
+                for lease in list(self.leases):
+                    try:
+                        if lease in self.leases:
+                            self._check(lease, own)
+                    except Error as error:
+                        pause = min(pause, RETRY_S)
+                        if lease.is_handed_over and (not isinstance(error, OUTAGE) or self.steps.grid._closed):
+                            lease.forget()  # the job is free when its lease ends
+
+    def _sleep(self, seconds: float) -> bool:
+        """Returns false if the thread is to exit."""
+        try:
+            self.alarm.get(timeout=seconds)
+        except queue.Empty:
+            pass
+        with _state.lock:
+            if not self.leases and _state.renewers.get(self.key) is self:
+                del _state.renewers[self.key]
+            return bool(self.leases)
+
+    def _check(self, lease: Lease, own: Grid) -> None:
+        now, timeout = time.monotonic(), own._options.timeout
+        if lease.is_handed_over and lease.ending is not None:
+            lease.end(own, lease.ending, timeout)
+            return
+        if not lease.number and self._is_loop_blocked(lease, now):  # a job would wait in the socket until its lease has ended
+            lease.resolve(own, timeout)
+        if lease.job is not None and lease.job() is None:
+            if now > lease.renewed_at + self.steps.lease:  # until then, close() can still return the job
+                lease.forget()
+        elif lease.number and now >= lease.renewed_at + self.interval:
+            lease.renew(own)
+
+    def _is_loop_blocked(self, lease: Lease, now: float) -> bool:
+        if lease.loop is not None and lease.pinged_at == math.inf:
+            lease.pinged_at = now
+            try:
+                lease.loop.call_soon_threadsafe(lease.pong)
+            except RuntimeError:  # the loop was closed without cancelling the take
+                lease.hand_over(UNUSED)
+        return now >= lease.pinged_at + self.interval
+
+    def return_jobs(self, has_failed: bool) -> None:
+        """Ends all leases in the calling thread. Gives up at the first error: those jobs are free when their leases end."""
+        leases = sorted(list(self.leases), key=lambda lease: lease.number)  # takes first, or they would get the jobs that are returned
+        self.leases.difference_update(leases)
+        self.alarm.put(None)
+        held = Ending("job_retry", {"delay_ms": self.steps.pause_ms}) if has_failed else UNUSED
+        with _open_own_grid(self.steps) as own:
+            try:
+                for lease in leases:
+                    lease.end(own, lease.ending or (UNUSED if lease.job is None else held), own._options.connect_timeout)
+            except Error:
+                pass
+
+
+class _ProcessState:
+    """What belongs to one process. A forked child starts without leases."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Starts without leases."""
+        self.lock = threading.RLock()  # held to add a lease, and to add or remove a renewer
+        self.renewers: dict[tuple[int, str, int], _Renewer] = {}
+        self.is_exiting = False
+        self.has_finalizer = False
+
+
+def _register(lease: Lease) -> _Renewer:
+    steps = lease.steps
+    key = id(steps.grid), steps.name, steps.lease_ms
+    with _state.lock:
+        renewer = _state.renewers.get(key)
+        if renewer is None:
+            renewer = _state.renewers[key] = _Renewer(key, steps)
+            _add_finalizer()
+        lease.renewer = renewer
+        renewer.leases.add(lease)
+    return renewer
+
+
+def is_failing() -> bool:
+    """Returns whether the caller runs because of an exception other than an exit, an interrupt or a cancellation."""
+    return isinstance(sys.exc_info()[1], Exception)
+
+
+def has_jobs(grid: object) -> bool:
+    """Returns whether return_jobs() has anything to do."""
+    return any(renewer.steps.grid is grid and renewer.leases for renewer in list(_state.renewers.values()))
+
+
+def return_jobs(grid: object, has_failed: bool) -> None:
+    """Cancels the takes of a grid object that is being closed, and returns its jobs. Blocks.
+
+    If `has_failed`, the attempts count. Otherwise a job that crashes its worker would be tried for ever."""
+    for renewer in list(_state.renewers.values()):
+        if renewer.steps.grid is grid:
+            renewer.return_jobs(has_failed)
+
+
+def _return_all_jobs(has_failed: bool) -> None:
+    _state.is_exiting = True
+    for renewer in list(_state.renewers.values()):
+        renewer.return_jobs(has_failed)
+
+
+def _on_exit() -> None:
+    _return_all_jobs(isinstance(getattr(sys, "last_value", None), Exception))
+
+
+def _on_child_exit() -> None:
+    if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):  # others may still work on their jobs
+        _return_all_jobs(is_failing())
+
+
+def _add_finalizer() -> None:
+    """Forked children of multiprocessing exit without running the handlers of atexit, so they get one of its own."""
+    util = sys.modules.get("multiprocessing.util")
+    if util is not None and not _state.has_finalizer and sys.modules["multiprocessing"].parent_process() is not None:
+        _state.has_finalizer = True
+        util.Finalize(None, _on_child_exit, exitpriority=0)
+
+
+_state = _ProcessState()
+call_after_fork(_state.reset)
+atexit.register(_on_exit)

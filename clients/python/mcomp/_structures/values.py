@@ -1,0 +1,98 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Conversion between Python objects and the values of dictionaries, queues and logs.
+
+Encoding refuses what another client could not read unchanged. Decoding never fails, so a malformed value cannot stop a scan or a worker."""
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from .._base import wire
+from ..errors import InvalidArgument
+
+VALUE_BYTES_MAX = 1 << 20
+JSON_DEPTH_MAX = 512  # nested arrays and objects; all clients have this limit
+TOO_DEEP = f"the value has more than {JSON_DEPTH_MAX} levels of nesting: flatten it"
+CONTAINERS = (dict, list, tuple)
+TAGS = {"data": b"\x0a", "text": b"\x12", "json": b"\x2a"}  # protobuf tags of a Value's length-delimited fields
+Value = wire.MESSAGES["mcomp.v1.Value"]
+_dump_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
+
+
+def _check_length(content: bytes) -> bytes:
+    if len(content) > VALUE_BYTES_MAX:
+        raise InvalidArgument(f"a value of {len(content)} bytes: values have up to 1 MiB. Store it in parts, or in a region")
+    return content
+
+
+def _check_structure(value: Any) -> None:
+    """Refuse deep nesting, and keys that the json module would silently turn into strings. The value must have no cycles."""
+    level: list[Any] = [value] if isinstance(value, CONTAINERS) else []
+    for _ in range(JSON_DEPTH_MAX):
+        below = []
+        for members in level:
+            if isinstance(members, dict):
+                for key in members:
+                    if not isinstance(key, str):
+                        raise TypeError(f"the key {key!r} within the value is not a str, and JSON has no other keys: convert it with str()")
+                members = members.values()
+            for member in members:
+                if isinstance(member, CONTAINERS):
+                    below.append(member)
+        if not below:
+            return
+        level = below
+    raise InvalidArgument(TOO_DEEP)
+
+
+def _encode_json(value: Any) -> bytes:
+    try:
+        text = _check_length(_dump_json(value).encode())
+    except RecursionError:
+        raise InvalidArgument(TOO_DEEP) from None
+    _check_structure(value)
+    return text
+
+
+def encode(value: Any) -> dict[str, Any]:
+    """Return the field of a Value message. Raises TypeError or ValueError."""
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        return {"data": _check_length(bytes(value))}
+    if isinstance(value, str):
+        return {"text": _check_length(value.encode())}
+    if isinstance(value, float):
+        return {"real": value}
+    if isinstance(value, int) and not isinstance(value, bool):
+        if not -(1 << 63) <= value < 1 << 63:
+            raise InvalidArgument(f"{value} does not fit into 64 bits: store it as a str")
+        return {"integer": value}
+    return {"json": _encode_json(value)}
+
+
+def pack(value: Any) -> bytes:
+    """Return a serialized Value message. Raises as encode()."""
+    if type(value) is bytes:  # pylint: disable=unidiomatic-typecheck  # fast path
+        return wire.field(TAGS["data"], _check_length(value))
+    (kind, content), = encode(value).items()
+    return wire.field(TAGS[kind], content) if kind in TAGS else Value(**{kind: content}).SerializeToString()  # type: ignore[no-any-return]
+
+
+def decode_text(content: bytes) -> str | bytes:
+    """Return the text, or the bytes themselves if they are not UTF-8."""
+    try:
+        return content.decode()
+    except UnicodeDecodeError:
+        return content
+
+
+def decode(value: Any) -> Any:
+    """Return the object in a Value message. Malformed text or JSON, which clients up to 0.3 could store, is returned as bytes."""
+    kind = value.WhichOneof("value")
+    if kind == "text":
+        return decode_text(value.text)
+    if kind != "json":
+        return getattr(value, kind)
+    try:
+        return json.loads(value.json.decode())
+    except (ValueError, RecursionError):
+        return value.json

@@ -1,0 +1,46 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Long waits of workers and log readers, which consist of many requests and outlast outages."""
+from __future__ import annotations
+
+import threading
+import time
+
+from .._base.hooks import logger
+from ..errors import Conflict, Error, InvalidArgument, TimedOut, Unavailable
+
+REQUEST_WAIT_S = 20.0  # longest time that a node waits in one request
+RETRY_PAUSE_S = 0.2  # before a request is repeated during an outage
+OUTAGE = (TimedOut, Unavailable, Conflict)  # errors that end when a node is back. Conflict: a transaction that waits for another node locks the data
+
+
+def back_off(seconds: float) -> None:
+    """Blocks the thread before a retry. A node that is down sends no event that could be waited for."""
+    threading.Event().wait(seconds)
+
+
+class Wait:
+    """A wait of `seconds`, which may be math.inf. `subject` names the queue or log in messages."""
+
+    def __init__(self, seconds: float, subject: str) -> None:
+        if not seconds >= 0:
+            raise InvalidArgument(f"wait {seconds} is not a number of seconds from 0 on")
+        self.end = time.monotonic() + seconds
+        self.subject = subject
+        self.had_outage = False
+
+    def request_seconds(self) -> float:
+        """Returns how long the node may wait in the next request."""
+        return max(0.0, min(self.end - time.monotonic(), REQUEST_WAIT_S))
+
+    def is_over(self) -> bool:
+        """Returns whether the time is up."""
+        return time.monotonic() >= self.end
+
+    def retry_pause(self, error: Error) -> float:
+        """Returns the seconds to sleep before a failed request is repeated. Raises the error unless it is an outage and time is left."""
+        if not isinstance(error, OUTAGE) or self.is_over():
+            raise error
+        if not self.had_outage:
+            self.had_outage = True
+            logger().warning("waiting for the node of %s: %s", self.subject, error)
+        return RETRY_PAUSE_S

@@ -1,0 +1,2 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Transactions: splitting them by node, and the commit protocol."""
