@@ -15,21 +15,21 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
-from ._client.handles import Region, Transaction
-from ._data.calls import Committed, Swap
-from ._structures.dicts import Allowance, Dictionary, Limiter
-from ._client.grid import Grid
-from ._base.hooks import CallInfo, Hook, hooks
-from ._structures.jobs import Job, JobCounts, Queue
-from ._data.locks import Lock, LockHolder, LockState
-from ._structures.logs import Log, LogEntry, LogState
 from ._base.diagnostics import Diagnosis, Latency, MapCell, OperationStats, PeerState, WriteMap
+from ._base.hooks import CallInfo, Hook, hooks
 from ._base.status import ConnectedUser, NodeStatus, OperationCount, PreparedTransaction, RestoreState
-from ._version import VERSION
+from ._client.grid import Grid
+from ._client.handles import Region, Transaction
 from ._client.watch import Watch
-from ._data.watch_state import Change, ChangeKind
-from .config import Config, Endpoint
+from ._data.calls import Committed, Swap
+from ._data.locks import Lock, LockHolder, LockState
 from ._data.regions import RegionInfo
+from ._data.watch_state import Change, ChangeKind
+from ._structures.dicts import Allowance, Dictionary, Limiter
+from ._structures.jobs import Job, JobCounts, Queue
+from ._structures.logs import Log, LogEntry, LogState
+from ._version import VERSION
+from .config import Config, Endpoint
 from .snapshot import Snapshot, SnapshotHeader
 from .errors import (Aborted, AlreadyExists, Closed, CompareFailed, ConfigError, Conflict, DataLoss, Error, FailedPrecondition, InvalidArgument,
                      KeyNotFound, Mismatch, NotFound, Outcome, OutOfRange, PermissionDenied, ProtocolError, ReadOnly, ResourceExhausted, Span, Status,
@@ -39,8 +39,8 @@ if TYPE_CHECKING:
     from . import aio as aio, telemetry as telemetry
     from ._arrays.array import GridArray as GridArray
     from ._arrays.variants import SnapshotArray as SnapshotArray
-    from ._snapshots.restore import Restored as Restored
     from ._snapshots.files import SnapshotFile as SnapshotFile, SnapshotList as SnapshotList
+    from ._snapshots.restore import Restored as Restored
 
 __version__ = VERSION
 __all__ = [
@@ -51,8 +51,9 @@ __all__ = [
     "ReadOnly", "Region", "RegionInfo", "ResourceExhausted", "RestoreState", "Snapshot", "SnapshotHeader", "Span", "Status", "StepRefused", "Swap",
     "TimedOut", "Transaction", "Unauthenticated", "Unavailable", "Watch", "WriteMap"]
 
-_LAZY = {"aio": "mcomp.aio", "telemetry": "mcomp.telemetry", "GridArray": "mcomp._arrays.array", "Restored": "mcomp._snapshots.restore", "SnapshotArray": "mcomp._arrays.variants",
-         "SnapshotFile": "mcomp._snapshots.files", "SnapshotList": "mcomp._snapshots.files"}  # they need asyncio and numpy, which take time to load
+_LAZY = {"aio": "mcomp.aio", "telemetry": "mcomp.telemetry", "GridArray": "mcomp._arrays.array", "SnapshotArray": "mcomp._arrays.variants",
+         "Restored": "mcomp._snapshots.restore", "SnapshotFile": "mcomp._snapshots.files",
+         "SnapshotList": "mcomp._snapshots.files"}  # they need asyncio and numpy, which take time to load
 
 
 def __getattr__(name: str) -> Any:

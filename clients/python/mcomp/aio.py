@@ -19,40 +19,41 @@ import weakref
 from collections.abc import AsyncIterator, Coroutine, Generator, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
+from ._base.diagnostics import Diagnosis, OperationStats, WriteMap
+from ._base.hooks import Hook, Telling
+from ._base.portable import roomy_folder
+from ._base.status import NodeStatus, PreparedTransaction
+from ._base.url import File, Url, is_url, parse
+from ._client.discover import Unknown, discover
+from ._client.grid import Grid as BlockingGrid
+from ._client.locker import Locker
+from ._client.options import Options, Where, _grids
+from ._conn.connection import Connection
+from ._conn.endpoints import LookUp
+from ._conn.engine import Engine, Watcher
+from ._conn.line_locks import Turns
+from ._conn.ops import Op, Why
 from ._data import calls
 from ._data import epochs
 from ._data import locks
 from ._data import regions as named
-from ._snapshots import restore as restoring
-from ._snapshots import files as snapshots
-from ._structures.aio_jobs import AsyncQueues
 from ._data.calls import Call, Committed, Data, Swap
-from ._conn.connection import Connection
-from ._structures.dicts import AsyncDictionaries
-from ._client.discover import Unknown, discover
-from ._conn.engine import Engine, Watcher
-from ._client.grid import Options, Where, _grids
-from ._base.hooks import Hook, Telling
-from ._structures.leases import has_jobs, is_failing, return_jobs
-from ._client.locker import Locker
 from ._data.locks import Lock, LockState
-from ._structures.logs import AsyncLogs
-from ._base.diagnostics import Diagnosis, OperationStats, WriteMap
-from ._conn.ops import Op, Why
-from ._conn.endpoints import LookUp
-from ._base.portable import roomy_folder
 from ._data.regions import RegionInfo
-from ._snapshots.restore import Restored
+from ._data.watch_state import PASSES, Change, Watched
+from ._snapshots import files as snapshots
+from ._snapshots import restore as restoring
 from ._snapshots.files import SnapshotFile, SnapshotList, Wanted
-from ._base.status import NodeStatus, PreparedTransaction
+from ._snapshots.restore import Restored
+from ._structures.aio_jobs import AsyncQueues
+from ._structures.dicts import AsyncDictionaries
+from ._structures.leases import has_jobs, is_failing, return_jobs
+from ._structures.logs import AsyncLogs
 from ._structures.transaction import TransactionItems
 from ._txn.transact import inherit
-from ._conn.line_locks import Turns
-from ._base.url import File, Url, is_url, parse
-from ._data.watch_state import PASSES, Change, Watched
 from .config import Config
-from .snapshot import Snapshot
 from .errors import Closed, Error, FailedPrecondition, NotFound, Outcome, Span, Status, TimedOut, Unavailable
+from .snapshot import Snapshot
 
 if TYPE_CHECKING:
     from ._arrays.variants import AsyncGridArray
@@ -579,6 +580,10 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
     async def drop_region(self, name: str, *, timeout: float | None = None) -> None:
         """As :meth:`mcomp.Grid.drop_region`."""
         await self._steps(named.drop(self.config, name), timeout)
+
+    def _open_blocking_copy(self) -> BlockingGrid:
+        """Returns a blocking grid with the same options and its own connections, for a background thread."""
+        return BlockingGrid._from_options(self._options)
 
     async def _steps(self, steps: named.Steps[T], timeout: float | None) -> T:
         return await named.run_async(steps, self._run, self._options.seconds(timeout), for_all=False)

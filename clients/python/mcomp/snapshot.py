@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, Callable, NoReturn
 from google.protobuf.message import DecodeError
 
 from ._base import wire
-from ._data.calls import Data, view_of
 from ._base.portable import read_at
+from ._data.calls import Data, view_of
 from ._data.regions import RegionInfo, read_directory
 from .errors import DataLoss, NotFound, OutOfRange
 

@@ -18,7 +18,7 @@ from lib.waiting import PATIENCE_S, wait_until
 import numpy as np
 
 import mcomp
-from mcomp._client import grid as _grid
+from mcomp._client.session import _Session
 
 K = 1 << 16
 
@@ -337,13 +337,13 @@ class Failures(unittest.TestCase):
             if armed.is_set():
                 armed.clear()
                 raise Interrupted
-        armed, wait = threading.Event(), _grid._Session.wait
+        armed, wait = threading.Event(), _Session.wait
 
         def signal_and_wait(session, seconds):
             if armed.is_set():  # from another thread, it could come between two waits
                 signal.raise_signal(signal.SIGUSR1)
             return wait(session, seconds)
-        self.enterContext(mock.patch.object(_grid._Session, "wait", signal_and_wait))
+        self.enterContext(mock.patch.object(_Session, "wait", signal_and_wait))
         self.grid.write(0, b"hello")
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, interrupt))
         accepted = self.grid.status(0).connections_accepted

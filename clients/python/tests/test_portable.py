@@ -92,7 +92,8 @@ class Portable(unittest.TestCase):
             self.assertEqual(self.run_program(USE, servers.config, VECTORS / "snapshot" / "one_page.mcsnap"), "done\n")
 
     def test_keep_alive_as_macos_names_it(self):
-        program = "import socket; del socket.TCP_KEEPIDLE; socket.TCP_KEEPALIVE = 16; import mcomp._conn.connection as c; print((6, 16, 30) in c.SOCKET_OPTIONS)"
+        program = "import socket; del socket.TCP_KEEPIDLE; socket.TCP_KEEPALIVE = 16\n"
+        program += "import mcomp._conn.connection as c; print((6, 16, 30) in c.SOCKET_OPTIONS)"
         self.assertEqual(self.run_program(program), "True\n")
 
     def test_event_loop_that_cannot_wait_for_sockets(self):

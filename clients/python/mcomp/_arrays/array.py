@@ -8,18 +8,18 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from .._data.calls import move, multi
-from .chained_assignment import is_forgotten
 from .._data.epochs import transfer
-from .strided import Moves, Strided, as_tuple
 from ..errors import FailedPrecondition
+from .chained_assignment import is_forgotten
+from .strided import Moves, Strided, as_tuple
 
 import numpy as np  # behind _strided, which says what to do without it
 
 from .record import Record
 
 if TYPE_CHECKING:
-    from .._client.handles import Region
     from .._client.grid import Grid
+    from .._client.handles import Region
 
 LOOP_BYTES = 1 << 20  # a loop over an array reads about so much at a time
 #: Functions of numpy that change their first argument, and those that look at its form only.

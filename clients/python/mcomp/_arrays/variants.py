@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from .array import GridArray, check_out, takes_end
 from .._data.calls import move, multi
 from .._data.epochs import transfer
+from .array import GridArray, check_out, takes_end
 from .strided import Moves, Strided
 
 import numpy as np

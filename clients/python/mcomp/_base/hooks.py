@@ -11,8 +11,8 @@ from ..config import Config
 if TYPE_CHECKING:
     import logging
 
-    from .._data.calls import Call
     from .._conn.connection import Connection
+    from .._data.calls import Call
 
 
 class CallInfo:

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from .._base import wire
-from .._data.calls import Call, result
-from .._conn.ops import Piece, PlainOp, Why
 from .._base.url import Files, Url
+from .._conn.ops import Piece, PlainOp, Why
+from .._data.calls import Call, result
 from ..config import MESSAGE_BYTES_MAX, Config, Endpoint, parse_endpoint
 from ..errors import InvalidArgument, Outcome, Status, Unauthenticated
 

@@ -6,224 +6,47 @@ import copy
 import math
 import os
 import queue
-import socket
-import sys
 import threading
 import time
 import weakref
 from collections import deque
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Callable, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
+from .._base.diagnostics import Diagnosis, OperationStats, WriteMap
+from .._base.hooks import Hook, Telling
+from .._base.portable import roomy_folder
+from .._base.status import NodeStatus, PreparedTransaction
+from .._base.url import File, Url, is_url
+from .._conn.line_locks import HELD_S, Turn, Turns
 from .._data import calls
+from .._data import locks
 from .._data import regions as named
-from .handles import Region, Transaction
 from .._data.calls import Call, Data, Swap
-from .._conn.connection import Connection
+from .._data.locks import Lock, LockState, check_options
+from .._data.regions import RegionInfo
 from .._structures.dicts import Dictionaries
 from .._structures.jobs import Queues
-from .._conn.engine import Engine, Watcher
-from .._data import locks
-from .._base.hooks import SILENCE, Hook, Silence, Telling, hooks
 from .._structures.leases import is_failing, return_jobs
-from .._data.locks import Lock, LockState, check_options
 from .._structures.logs import Logs
-from .._base.diagnostics import Diagnosis, OperationStats, WriteMap
-from .._conn.ops import Op
-from .._conn.endpoints import Places
-from .._base.portable import POLLIN, POLLOUT, call_after_fork, new_poll, roomy_folder
-from .._data.regions import RegionInfo
-from .._data.fast_path import INTERRUPTED, ask, check_fork, exchange, execute
-from .._base.status import NodeStatus, PreparedTransaction
-from .._txn.transact import inherit
-from .._conn.line_locks import HELD_S, Turn, Turns
-from .._base.url import File, Files, Url, find, is_url
-from .._version import VERSION
-from ..config import Config
 from ..errors import Closed, InvalidArgument, NotFound, TimedOut
+from .handles import Region, Transaction
+from .options import Options, Where, _grids
+from .session import _Session, _move
 
 if TYPE_CHECKING:
     from .._arrays.array import GridArray
-    from .locker import Locker
-    from .._snapshots.restore import Restored
-    from .._conn.tls import Identity
     from .._snapshots.files import SnapshotFile, SnapshotList, Wanted
-    from .watch import Watch
+    from .._snapshots.restore import Restored
     from ..snapshot import Snapshot
+    from .locker import Locker
+    from .watch import Watch
 
 T = TypeVar("T")
-Where = Union[Config, str, "os.PathLike[str]", None]
-TIMEOUT_S, CONNECT_TIMEOUT_S, SESSIONS_MAX = 10.0, 2.0, 64
-POLL_S_MAX = 3600  # of one wait; the caller then waits again
+SESSIONS_MAX = 64
 OF_ITS_OWN = ("_closed", "_locker", "_watches", "_sessions", "_idle", "_unmade", "_patient", "_lost", "_waiting", "_lock",
               "_turns")  # of a grid in each process
 LOOK_AGAIN_S = 0.5  # who was to tell a waiting thread may have been interrupted just then
-
-
-def name_of(text: str) -> str:
-    """At most 64 bytes of it."""
-    return text.encode(errors="replace")[:64].decode(errors="ignore")
-
-
-def program_name() -> str:
-    """Of the running script, or of the package that runs as one."""
-    path = sys.argv[0] if getattr(sys, "argv", None) else ""
-    if os.path.basename(path) == "__main__.py":
-        path = os.path.dirname(os.path.abspath(path))
-    return os.path.basename(path) if path not in ("", "-c", "-m", "-") else "python"
-
-
-class Options:
-    """What both interfaces are made with."""
-
-    def __init__(self, config: Where, timeout: float | None, connect_timeout: float | None, client_name: str | None, files: Files,
-                 same_memory: bool = False, retry_writes: bool = False, told: Iterable[Hook] = ()) -> None:
-        url = find(config)
-        if url is not None:
-            from .discover import learn
-            given = url.options({"timeout": timeout, "connect_timeout": connect_timeout, "client_name": client_name})
-            timeout, connect_timeout, client_name = given.values()
-            files = url.files(files)
-            config = learn(url, files, given)
-        connect_timeout = CONNECT_TIMEOUT_S if connect_timeout is None else connect_timeout
-        if not connect_timeout > 0:
-            raise InvalidArgument(f"connect_timeout {connect_timeout} is not a number of seconds above 0")
-        self.config = config if isinstance(config, Config) else Config.load(config)
-        self.timeout = self.seconds(TIMEOUT_S if timeout is None else timeout)
-        self.connect_timeout = connect_timeout
-        self.client_name, self.program = name_of(client_name or f"python-mcomp/{VERSION}"), name_of(client_name or program_name())
-        self.places: dict[int, Places] = {}  # this and the next three: all engines' own
-        self.region_epochs: dict[int, int] = {}
-        self.hellos: dict[int, tuple[int, int]] = {}
-        self.first_memory: dict[int, int] | None = {} if same_memory else None
-        self.retry_writes = retry_writes
-        self.end = named.End(self.config) if self.config.segment_size else None
-        self.hooks = (*hooks, *told)
-        self.identity: Identity | None = None
-        if self.config.ca is not None or any(files):
-            from .._conn.tls import Identity  # takes time to load
-            self.identity = Identity(self.config, *files)
-
-    def __getstate__(self) -> dict[str, Any]:
-        """In another process there are its own hooks, which need not be able to travel, and names may stand for other addresses."""
-        return {name: value for name, value in vars(self).items() if name not in ("hooks", "places")}
-
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        vars(self).update(state)
-        self.hooks = tuple(hooks)
-        self.places = {}
-
-    def telling(self, operation: str, ranges: Sequence[tuple[int, int]] = ()) -> Telling | Silence:
-        """Tells hooks of what is done in a ``with`` block."""
-        return Telling(self.hooks, self.config, operation, list(ranges)) if self.hooks else SILENCE
-
-    def seconds(self, timeout: float | None) -> float:
-        """Of a call that was given this time-out."""
-        if timeout is None:
-            return self.timeout
-        if not timeout >= 0:
-            raise InvalidArgument(f"timeout {timeout} is not a number of seconds from 0 on; math.inf means none")
-        return timeout
-
-    def engine(self, watcher: Watcher, turns: Turns) -> Engine:
-        """A new one."""
-        engine = Engine(self.config, watcher, self.connect_timeout, self.client_name, turns, self.identity)
-        engine.places, engine.region_epochs = self.places, self.region_epochs
-        engine.program = self.program
-        engine.hellos, engine.first_memory, engine.retry_writes, engine.hooks = self.hellos, self.first_memory, self.retry_writes, self.hooks
-        engine.end = self.end
-        return engine
-
-
-class _Session(Watcher):
-    """An engine that the calling thread drives."""
-
-    def __init__(self, options: Options, turns: Turns) -> None:
-        self.options = options
-        self.engine = options.engine(self, turns)
-        self._begin()
-
-    def _begin(self) -> None:
-        self.poll = new_poll()
-        self.connections: dict[int, Connection] = {}
-        self.op: Op | None = None  # that is waited for
-
-    def watch(self, conn: Connection, sock: socket.socket, write: bool) -> None:
-        self.connections[sock.fileno()] = conn
-        self.poll.register(sock, POLLIN | POLLOUT if write else POLLIN)
-
-    def forget(self, conn: Connection, sock: socket.socket) -> None:
-        if self.connections.pop(sock.fileno(), None) is not None:
-            self.poll.unregister(sock)
-
-    def wait(self, seconds: float) -> list[tuple[int, int]]:
-        """For something to happen, at most so long."""
-        if seconds > POLL_S_MAX:
-            seconds = POLL_S_MAX
-        events: list[tuple[int, int]] = self.poll.poll(math.ceil(seconds * 1000) if seconds > 0 else 0)
-        self.engine.now = time.monotonic()
-        return events
-
-    def run(self, call: Call[T], timeout: float) -> Op:
-        """Begin it, and return when it is done."""
-        engine = self.engine
-        engine.steady = False
-        engine.tick()
-        if call.move:
-            op = exchange(engine, *call.move, timeout, self.wait)
-        elif call.question:
-            op = ask(engine, call.question, call.start, timeout, self.wait)
-        else:
-            op = execute(engine, call.plan, call.start, timeout, self.wait) if call.plan else call.start(engine, timeout)
-        engine.flush()
-        while not op.done:
-            check_fork(engine)
-            self.op = op
-            self.turn(math.inf)
-        self.op, engine.steady = None, True
-        return op
-
-    def turn(self, seconds: float) -> list[tuple[int, int]]:
-        """Wait for something to happen, at most so long, and do what it asks for. Returns what has happened, as select.poll() does."""
-        engine = self.engine
-        engine.steady = True
-        events = self.wait(min(engine.next_time() - engine.now, seconds))
-        engine.steady = False
-        for fd, event in events:  # before the time-outs: an answer that has come counts
-            conn = self.connections.get(fd)
-            if conn is not None:
-                conn.on_event(bool(event & ~POLLOUT), bool(event & POLLOUT))
-        engine.do_due()
-        engine.flush()
-        return events
-
-    def settle(self) -> None:
-        """A call has ended, perhaps by an exception from anywhere, such as the user's Ctrl-C. Make the session good for others. May be called again, if it
-        was interrupted."""
-        engine, op = self.engine, self.op
-        if not engine.steady:  # in the middle of something: make new connections, and go on with what the nodes know of us
-            engine.drop()
-            self._begin()
-            new = self.options.engine(self, engine.turns)
-            inherit(new, engine)
-            self.engine = new
-        elif op is not None:  # it was waited for: that can be given up in order, and the connections live
-            self.op, engine.steady = None, False
-            engine.tick()
-            op.cancel(INTERRUPTED)
-            engine.flush()
-            engine.steady = True
-
-
-_grids: weakref.WeakSet[Any] = weakref.WeakSet()  # of both interfaces
-
-
-def _after_fork() -> None:
-    for grid in list(_grids):
-        grid._forget()
-
-
-call_after_fork(_after_fork)
 
 
 class Grid(Dictionaries, Queues, Logs):
@@ -292,6 +115,10 @@ class Grid(Dictionaries, Queues, Logs):
         grid = cls.__new__(cls)
         grid.__setstate__({"_options": options, "config": options.config, "_max_sessions": 1})
         return grid
+
+    def _open_blocking_copy(self) -> Grid:
+        """Returns a blocking grid with the same options and its own connections, for a background thread."""
+        return Grid._from_options(self._options)
 
     def __enter__(self) -> Grid:
         return self
@@ -772,13 +599,3 @@ def _wait(bell: queue.SimpleQueue[None], seconds: float) -> None:
         bell.get(timeout=seconds)
     except queue.Empty:
         pass
-
-
-def _move(source: list[_Session | None], to: list[_Session | None]) -> bool:
-    """Move the last to another list, if there is one. It is never in none, and never in both: this is one call, which nothing can come between."""
-    try:
-        to.extend(map(list.pop, (source,)))
-    except IndexError:
-        return False
-    return True
-

@@ -18,18 +18,17 @@ from typing import TYPE_CHECKING, Any, Callable
 
 from .._base import wire
 from .._base.hooks import logger
-from .._data.locks import ASKS, HELD, LEFT, Ticket
-from .._conn.ops import Piece, PlainOp
-from .grid import _move
 from .._base.portable import now_asleep as now
-from .watch import BellSession
 from .._conn.line_locks import Turns
+from .._conn.ops import Piece, PlainOp
+from .._data.locks import ASKS, HELD, LEFT, Ticket
 from ..errors import Closed, Error, Outcome, TimedOut
+from .session import BellSession, _move
 
 if TYPE_CHECKING:
     from .._conn.connection import Connection
     from .._conn.engine import Engine
-    from .grid import Options
+    from .options import Options
 
 LEASE_S = 10.0  # until the first answer
 RENEWALS = 3  # in a lease

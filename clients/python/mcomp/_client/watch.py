@@ -3,60 +3,19 @@
 from __future__ import annotations
 
 import math
-import socket
 import threading
 import time
 import weakref
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from .grid import Grid, Options, _Session
-from .._base.portable import POLLIN
-from .._conn.line_locks import Turns
 from .._data.watch_state import PASSES, Change, Watched
 from ..errors import Closed, Error, InvalidArgument, TimedOut
+from .session import BellSession
 
 if TYPE_CHECKING:
+    from .grid import Grid
     from .handles import Region
-
-
-class BellSession(_Session):
-    """A session whose wait others can end."""
-
-    def __init__(self, options: Options, turns: Turns) -> None:
-        self.bell, self.rope = socket.socketpair()
-        self.bell.setblocking(False)
-        self.rope.setblocking(False)
-        super().__init__(options, turns)
-
-    def _begin(self) -> None:
-        super()._begin()
-        self.poll.register(self.bell, POLLIN)
-
-    def ring(self) -> None:
-        """End the wait, from any thread."""
-        try:
-            self.rope.send(b"!")
-        except OSError:  # it was closed, or rung often enough
-            pass
-
-    def turn(self, seconds: float) -> list[tuple[int, int]]:
-        events = super().turn(seconds)
-        if any(fd == self.bell.fileno() for fd, _ in events):
-            self.bell.recv(4096)
-        return events
-
-    def close(self) -> None:
-        """All that it has."""
-        self.engine.close()
-        self.bell.close()
-        self.rope.close()
-
-    def abandon(self) -> None:
-        """In the child of a fork."""
-        self.engine.forget()
-        self.bell.close()
-        self.rope.close()
 
 
 class Watch:

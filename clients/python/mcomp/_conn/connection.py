@@ -14,19 +14,19 @@ from typing import TYPE_CHECKING, Any
 
 from .._base import wire
 from .._base.hooks import connection_lost, connection_made
-from .unix_socket import connect
-from .ops import GHOST, SENT, WAITING, Piece, Why, cut, system_error
-from .endpoints import LookUp
 from .._base.portable import CONNECTING_CODES, Socket, error_text
-from .receive import Receiver
 from .._version import VERSION
 from ..errors import Outcome, Status, Unauthenticated
+from .endpoints import LookUp
+from .ops import GHOST, SENT, WAITING, Piece, Why, cut, system_error
+from .receive import Receiver
+from .unix_socket import connect
 
 if TYPE_CHECKING:
+    from .._txn.sessions import Session
     from .engine import Engine
     from .failover_probe import Scout
     from .tls import SecureSocket
-    from .._txn.sessions import Session
 
 DOWN, RESOLVING, CONNECTING, SECURING, HELLO, READY = range(6)
 PROTOCOL_VERSION = 1

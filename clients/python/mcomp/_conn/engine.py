@@ -12,19 +12,19 @@ import time
 from collections import deque
 from typing import TYPE_CHECKING, Any
 
+from ..config import Config, parse_endpoint
+from ..errors import Status
 from .connection import Connection
-from .ops import Op, Why
 from .endpoints import LookUp, Places
 from .failover_probe import Scout
 from .line_locks import Turn, Turns
-from ..config import Config, parse_endpoint
-from ..errors import Status
+from .ops import Op, Why
 
 if TYPE_CHECKING:
     from .._base.hooks import Hook
     from .._data.regions import End
-    from .tls import Identity
     from .._txn.transact import Run
+    from .tls import Identity
 
 RECEIVE_BYTES = 256 * 1024
 BACKOFF_FIRST_S, BACKOFF_LAST_S = 0.010, 1.0

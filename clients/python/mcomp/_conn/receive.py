@@ -8,8 +8,8 @@ import itertools
 from typing import TYPE_CHECKING, Any
 
 from .._base import wire
-from .ops import DIRECT_BYTES, SENT, Piece, Why, system_error
 from ..errors import Status
+from .ops import DIRECT_BYTES, SENT, Piece, Why, system_error
 
 if TYPE_CHECKING:
     from .._base.portable import Socket

@@ -11,10 +11,10 @@ import time
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from .ops import Untrusted
 from .._base.portable import Socket
 from ..config import DEFAULT_CA
 from ..errors import Unauthenticated
+from .ops import Untrusted
 
 if TYPE_CHECKING:
     from .._base.url import File

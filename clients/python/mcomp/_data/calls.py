@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, Callable, Generic, NamedTuple, TypeVar, U
 from .._base import diagnostics as look
 from .._base import wire
 from .._base.diagnostics import Diagnosis, OperationStats, WriteMap
+from .._base.status import NodeStatus, PreparedTransaction
 from .._conn.ops import NO_EPOCHS, Epochs, MultiOp, NodeOp, Op, Question, RangeOp
 from .._txn.plan import ADD, COMPARE, READ, WRITE, AddPlan, Item, Plan, check_range, check_word, find_overlap
-from .._base.status import NodeStatus, PreparedTransaction
 from .._txn.transact import Run
 from ..config import Config
 from ..errors import CompareFailed, InvalidArgument, Outcome, OutOfRange, Span

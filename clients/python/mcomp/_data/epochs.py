@@ -8,17 +8,17 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
-from . import calls
-from .calls import Call, Items, Swap, move, multi, read, read_and_write, status
+from .._base.wire import WORD_BYTES
 from .._conn.ops import Epochs
 from .._txn.plan import WAIT_MAX_S
-from .regions import ENTRY_BYTES, HEADER, IN_USE, PAGE_BYTES, Directory, Steps, load
-from .._base.wire import WORD_BYTES
 from ..errors import Aborted, CompareFailed, Error, NotFound, Status, TimedOut, make_error
+from . import calls
+from .calls import Call, Items, Swap, move, multi, read, read_and_write, status
+from .regions import ENTRY_BYTES, HEADER, IN_USE, PAGE_BYTES, Directory, Steps, load
 
 if TYPE_CHECKING:
-    from .regions import Named
     from ..config import Config
+    from .regions import Named
 
 T = TypeVar("T")
 Places = Sequence[tuple[int, memoryview]]  # address, and the bytes that are written or read there

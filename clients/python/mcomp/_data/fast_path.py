@@ -6,12 +6,12 @@ from __future__ import annotations
 
 from typing import Any, Callable
 
-from .._txn import sessions
 from .._base import wire
 from .._conn.connection import BUFFERS_MAX, Connection, milliseconds
-from .._txn.coordinator import REPEAT_S, Reason, Says
 from .._conn.engine import Engine
 from .._conn.ops import Epochs, Op, Question, RangeOp, WAITING, Why
+from .._txn import sessions
+from .._txn.coordinator import REPEAT_S, Reason, Says
 from .._txn.plan import Plan
 from .._txn.transact import vote_end
 from ..errors import Closed, Status

@@ -7,14 +7,14 @@ import operator
 import weakref
 from typing import TYPE_CHECKING, Any, Callable
 
-from . import regions as named
 from .._base import wire
-from .calls import Call, result
+from .._base.portable import now_asleep as now
 from .._conn.ops import NodeOp
 from .._txn.plan import check_word
-from .._base.portable import now_asleep as now
 from ..config import Config, _size
 from ..errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, ResourceExhausted
+from . import regions as named
+from .calls import Call, result
 
 if TYPE_CHECKING:
     from .._client.locker import Locker, Post

@@ -12,8 +12,8 @@ import time
 from collections.abc import Awaitable, Generator, Sequence
 from typing import Any, Callable, NamedTuple, TypeVar
 
-from .calls import Call, Items, new_region_epoch, read
 from ..config import Config
+from .calls import Call, Items, new_region_epoch, read
 from ..errors import (AlreadyExists, CompareFailed, DataLoss, Error, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, PermissionDenied,
                      ResourceExhausted, Status)
 

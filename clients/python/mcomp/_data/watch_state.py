@@ -11,11 +11,11 @@ from collections import deque
 from typing import TYPE_CHECKING, Any, Callable, Union
 
 from .._base import wire
-from .epochs import confirm
 from .._conn.ops import Op, Piece, PlainOp
 from .._txn.plan import check_range
 from ..config import PAGE_BYTES, Config
 from ..errors import Aborted, Error, InvalidArgument, Outcome, ResourceExhausted, TimedOut, Unavailable
+from .epochs import confirm
 
 if TYPE_CHECKING:
     from .._conn.engine import Engine

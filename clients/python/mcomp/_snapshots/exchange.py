@@ -10,13 +10,13 @@ from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from .._base import wire
-from .._conn.ops import Untrusted
 from .._base.portable import error_text
+from .._conn.ops import Untrusted
 from ..config import Endpoint
 from ..errors import Error, FailedPrecondition, PermissionDenied, Status, make_error
 
 if TYPE_CHECKING:
-    from .._client.grid import Options
+    from .._client.options import Options
 
 T = TypeVar("T")
 ANSWER_BYTES_MAX = 8 << 20

@@ -10,13 +10,13 @@ import os
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Callable, TypeVar, Union
 
-from .exchange import Exchange
-from .writer import SnapshotWriter
 from ..errors import Error, InvalidArgument, NotFound, ProtocolError, Status, TimedOut, Unavailable
 from ..snapshot import SnapshotHeader
+from .exchange import Exchange
+from .writer import SnapshotWriter
 
 if TYPE_CHECKING:
-    from .._client.grid import Options
+    from .._client.options import Options
 
 T = TypeVar("T")
 LOOK_S = 1.0  # between two looks whether the leader is still there

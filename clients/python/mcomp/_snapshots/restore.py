@@ -10,11 +10,11 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from .._data import regions
 from .._base import wire
-from .._data.calls import Call, result
-from .._conn.ops import Piece, PlainOp, Why
 from .._base.status import NodeStatus, RestoreState
+from .._conn.ops import Piece, PlainOp, Why
+from .._data import regions
+from .._data.calls import Call, result
 from ..config import PAGE_BYTES, Config
 from ..errors import DataLoss, Error, FailedPrecondition, NotFound, Outcome, OutOfRange, Status
 from ..snapshot import Snapshot

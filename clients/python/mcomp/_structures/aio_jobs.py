@@ -6,13 +6,16 @@ import asyncio
 import math
 import os
 from collections.abc import AsyncIterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .._data import regions
+from ..errors import Error
 from .jobs import ATTEMPTS, LEASE_S, PAUSE_S, BaseJob, JobCounts, Jobs, recover_take, retry_ending
 from .leases import DONE, UNUSED, Ending, Lease
 from .waits import Wait
-from ..errors import Error
+
+if TYPE_CHECKING:
+    from ..aio import Grid
 
 
 class AsyncJob(BaseJob):
@@ -57,7 +60,8 @@ class AsyncQueue:
     """As :class:`mcomp.Queue`, with coroutines, and for ``async for``."""
 
     def __init__(self, grid: Any, steps: Jobs) -> None:
-        self._grid, self._steps = grid, steps
+        self._grid: Grid = grid
+        self._steps = steps
 
     async def put(self, value: Any, *, delay: float = 0) -> int:
         """As :meth:`mcomp.Queue.put`."""

@@ -9,10 +9,10 @@ from collections.abc import ItemsView, ValuesView
 from typing import Any, NamedTuple
 
 from .._base import wire
-from .parts import RANGE, Part, Refused, milliseconds
 from .._data.regions import DICT_PREFIX, Steps
-from .values import decode, decode_text, encode, pack
 from ..errors import FailedPrecondition, InvalidArgument, KeyNotFound
+from .parts import RANGE, Part, Refused, milliseconds
+from .values import decode, decode_text, encode, pack
 
 MISSING: Any = object()
 KEY_MOST = 1024  # bytes

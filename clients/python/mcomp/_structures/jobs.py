@@ -7,15 +7,15 @@ import os
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from .._data import regions
 from .._base import wire
 from .._base.hooks import logger, tell_failure
+from .._data import regions
+from .._data.regions import JOBS_PREFIX, Steps
+from ..errors import Error, FailedPrecondition, InvalidArgument
 from .leases import DONE, UNUSED, Ending, Lease
 from .parts import JOB_LOST, NO_JOB, Part, Refused
-from .._data.regions import JOBS_PREFIX, Steps
-from .waits import OUTAGE, Wait, back_off
 from .values import decode, encode
-from ..errors import Error, FailedPrecondition, InvalidArgument
+from .waits import OUTAGE, Wait, back_off
 
 ATTEMPTS, LEASE_S, PAUSE_S = 5, 30.0, 10.0  # unless the program says otherwise
 FAILED = 3  # enum JobPhase

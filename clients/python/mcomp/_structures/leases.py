@@ -17,19 +17,19 @@ import weakref
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .._base import wire
+from .._base.portable import call_after_fork
+from .._conn.ops import Piece, PlainOp
 from .._data.calls import Call, result
 from .._txn.coordinator import Reason, Says
-from .._conn.ops import Piece, PlainOp
-from .parts import StepPlan
-from .._base.portable import call_after_fork
-from .waits import OUTAGE
 from ..errors import Closed, Error, Outcome
+from .parts import StepPlan
+from .waits import OUTAGE
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
 
-    from .._conn.engine import Engine
     from .._client.grid import Grid
+    from .._conn.engine import Engine
     from .jobs import BaseJob, Jobs
 
 RENEWALS = 3  # in a lease, at least
@@ -167,11 +167,6 @@ class Lease:
         self.renewed_at = now
 
 
-def _open_own_grid(steps: Jobs) -> Grid:
-    from .._client.grid import Grid  # it imports this module
-    return Grid._from_options(steps.grid._options)
-
-
 class _Renewer:
     """The thread for the leases of one queue, grid object and lease time. It exits when it has none."""
 
@@ -184,7 +179,7 @@ class _Renewer:
 
     def _run(self) -> None:
         pause = self.interval
-        with _open_own_grid(self.steps) as own:
+        with self.steps.grid._open_blocking_copy() as own:
             while self._sleep(pause):
                 pause = self.interval
                 for lease in list(self.leases):
@@ -235,7 +230,7 @@ class _Renewer:
         self.leases.difference_update(leases)
         self.alarm.put(None)
         held = Ending("job_retry", {"delay_ms": self.steps.pause_ms}) if has_failed else UNUSED
-        with _open_own_grid(self.steps) as own:
+        with self.steps.grid._open_blocking_copy() as own:
             try:
                 for lease in leases:
                     lease.end(own, lease.ending or (UNUSED if lease.job is None else held), own._options.connect_timeout)

@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Any, NamedTuple
 
 from .._base import wire
-from .parts import Part
 from .._data.regions import LOG_PREFIX, Steps
-from .waits import Wait, back_off
-from .values import decode, encode
 from ..errors import Error, FailedPrecondition, InvalidArgument, OutOfRange
+from .parts import Part
+from .values import decode, encode
+from .waits import Wait, back_off
 
 
 class LogEntry(NamedTuple):

@@ -10,14 +10,14 @@ import time
 import zlib
 from typing import TYPE_CHECKING, Any, Union
 
-from .._data import regions
 from .._base import wire
-from .._data.calls import Call, result, run_plan
-from .._txn.coordinator import Reason, Says
-from .._data.epochs import are_old, confirm
 from .._conn.ops import NO_EPOCHS, Epochs, NodeOp, Question
-from .._txn.plan import Plan, Share
+from .._data import regions
+from .._data.calls import Call, result, run_plan
+from .._data.epochs import are_old, confirm
 from .._data.regions import Named, RegionInfo, Steps
+from .._txn.coordinator import Reason, Says
+from .._txn.plan import Plan, Share
 from ..errors import Aborted, AlreadyExists, Error, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, ResourceExhausted, Status, make_error
 
 if TYPE_CHECKING:

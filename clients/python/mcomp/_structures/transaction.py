@@ -7,27 +7,27 @@ import functools
 import zlib
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple, TypeVar, Union, cast, overload
 
-from .._data import calls
 from .._base import wire
+from .._data import calls
 from .._data.calls import Committed
-from .._txn.coordinator import Reason, Says
-from .dicts import AsyncDictionary, Dictionary
 from .._data.epochs import execute
+from .._data.regions import Steps
+from .._txn.coordinator import Reason, Says
+from .._txn.plan import Item, Plan, Share, compare_failed
+from ..errors import Error, InvalidArgument, NotFound, Outcome, StepRefused
+from .dicts import AsyncDictionary, Dictionary
 from .jobs import milliseconds as delay_ms
 from .parts import FULL, JOB_LOST, RANGE, TYPE, Part, Place, Step, StepResult, milliseconds
-from .._txn.plan import Item, Plan, Share, compare_failed
-from .._data.regions import Steps
 from .values import decode, encode
-from ..errors import Error, InvalidArgument, NotFound, Outcome, StepRefused
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from .._data.regions import Named
+    from ..config import Config
     from .aio_jobs import AsyncJob, AsyncQueue
     from .jobs import BaseJob, Job, Queue
     from .logs import AsyncLog, Log
-    from .._data.regions import Named
-    from ..config import Config
 
     AnyDictionary = Union[Dictionary, AsyncDictionary]
     AnyQueue = Union[Queue, AsyncQueue]

@@ -10,10 +10,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 from .._base import wire
-from .coordinator import Reason, Says
 from .._conn.ops import NO_EPOCHS, Epochs
 from ..config import Config
 from ..errors import CompareFailed, Error, InvalidArgument, Mismatch, Outcome, OutOfRange, Span
+from .coordinator import Reason, Says
 
 if TYPE_CHECKING:
     from .._conn.line_locks import Turn

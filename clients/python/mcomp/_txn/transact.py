@@ -15,13 +15,13 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
-from . import sessions
 from .._base import wire
-from .coordinator import REPEAT_S, VOTE_S, VOTES, Coordinator, Message, Phase, Reason, Result, Says, State, pause
-from .._conn.ops import WAITING, Op, Piece, Why, explain, failure
-from .plan import Plan, Share
 from .._conn.line_locks import HELD_S, Turn
+from .._conn.ops import WAITING, Op, Piece, Why, explain, failure
 from ..errors import Error, Outcome, Status
+from . import sessions
+from .coordinator import REPEAT_S, VOTE_S, VOTES, Coordinator, Message, Phase, Reason, Result, Says, State, pause
+from .plan import Plan, Share
 
 if TYPE_CHECKING:
     from .._conn.connection import Connection
