@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // JSON for stored values. Unlike JSON.stringify() and JSON.parse(), these functions keep large integers exact, and refuse what JSON cannot represent.
 import {randomUUID} from "node:crypto";
+import {types} from "node:util";
 import {fail} from "./directory.js";
 
 const DEPTH_MAX = 512;      // nested arrays and objects; all clients have this limit
@@ -12,7 +13,7 @@ const NEEDS_ESCAPE = /["\\\p{Cc}\p{Surrogate}]/u;
 const REMEDIES: Readonly<Record<string, string>> = {
     Map: "convert it with Object.fromEntries()",
     Set: "convert it with Array.from()",
-    Date: "convert it with toISOString() or getTime()",
+    Date: "it is an invalid date, so check how it was created, or use null",
     Uint8Array: "store bytes as a value of their own, or convert them to base64",
     Undefined: "use null",
 };
@@ -47,12 +48,14 @@ function unsupported(value: unknown): TypeError {
     return new TypeError(`a value of type ${name} cannot be stored as JSON: ${REMEDIES[name] ?? "convert it to a plain object, array, string or number"}`);
 }
 
-/** Applies an object's toJSON(). Dates and Buffers are left alone, because they would come back as another type. */
+/** Applies an object's toJSON(). Buffers and invalid Dates are left alone, because they would come back as an object and as null. */
 function applyToJSON(value: unknown, key: string | number): unknown {
     if (typeof value !== "object" || value === null)
         return value;
     const {toJSON} = value as {toJSON?: unknown};
-    return typeof toJSON !== "function" || ArrayBuffer.isView(value) || typeName(value) === "Date" ? value : toJSON.call(value, String(key));
+    if (typeof toJSON !== "function" || ArrayBuffer.isView(value) || (types.isDate(value) && Number.isNaN(value.getTime())))
+        return value;
+    return toJSON.call(value, String(key));
 }
 
 function formatObject(value: object, depth: number): string {

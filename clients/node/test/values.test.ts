@@ -18,7 +18,7 @@ describe("values", () => {
                 return this.#secret;
             }
         }
-        for (const value of [new Map([[1, 2]]), new Set([1]), new Date(0), /x/, new Error("x"), Promise.resolve(), new Float64Array(1), new ArrayBuffer(1),
+        for (const value of [new Map([[1, 2]]), new Set([1]), new Date(NaN), /x/, new Error("x"), Promise.resolve(), new Float64Array(1), new ArrayBuffer(1),
             new Hidden(), runInNewContext("new Map()"), () => 1, Symbol("x")]) {
             for (const outer of [value, [value], {a: {b: value}}])
                 assert.throws(() => encode(outer), TypeError);
@@ -28,6 +28,13 @@ describe("values", () => {
         for (const value of [[undefined], new Array(1), {a: Buffer.from("x")}, [new Uint8Array(1)], cycle])
             assert.throws(() => encode(value), TypeError);
         assert.throws(() => encode({a: new Map()}), /Map.*Object\.fromEntries/);
+    });
+
+    test("have a Date as its ISO text", () => {
+        const text = "1970-01-01T00:00:01.500Z";
+        for (const date of [new Date(1500), runInNewContext("new Date(1500)")])
+            assert.deepEqual([date, [date], {at: date}].map(roundTrip), [text, [text], {at: text}]);
+        assert.throws(() => encode({at: new Date("soon")}), /invalid date/);
     });
 
     test("are refused as soon as they are too long", () => {
