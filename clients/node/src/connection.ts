@@ -9,7 +9,7 @@ import {decodeResponse, encodeRequest, FRAME_OVERHEAD, FrameReader, type FrameSi
 import {type HelloResult, type Response, Status} from "./gen/mcomp_pb.js";
 import {Numbered} from "./lists.js";
 import {Outbox} from "./outbox.js";
-import {MessagePiece, type Piece, Queue, ReadPiece} from "./piece.js";
+import {type Frame, MessagePiece, type Piece, Queue, ReadPiece} from "./piece.js";
 import type {Places} from "./places.js";
 import {Scout, type Watched} from "./scout.js";
 import {SessionPool} from "./sessions.js";
@@ -393,14 +393,12 @@ export class Connection implements FrameSink, Watched {
         if (this.state === "ready" && time < this.resumeAt)
             this.setTimer(this.resumeAt, () => this.plan());
         for (let piece; outbox.isOpen() && (piece = this.nextPiece(time));) {
-            const {head, data} = piece.encode(piece.id, toTimeout(piece.deadline - time));
-            if (head.length > this.maxFrame) {
-                this.refuseLong(piece, head.length);
+            const frame = this.encodeOrRefuse(piece, time);
+            if (!frame)
                 continue;
-            }
-            outbox.put(head);
-            if (data)
-                outbox.put(data);
+            outbox.put(frame.head);
+            if (frame.data)
+                outbox.put(frame.data);
             this.latest = piece;
         }
         this.isCrowded = this.underWay.size > 1;
@@ -409,13 +407,22 @@ export class Connection implements FrameSink, Watched {
         outbox.flush();
     }
 
-    /** The request is not sent after all: the node would close the connection, which all calls share. */
-    private refuseLong(piece: Piece, bytes: number): void {
+    /** Returns the piece's frame. Fails only this piece if the frame cannot be encoded, or is so long that the node would close the shared connection. */
+    private encodeOrRefuse(piece: Piece, time: number): Frame | undefined {
+        let text: string;
+        try {
+            const frame = piece.encode(piece.id, toTimeout(piece.deadline - time)), bytes = frame.head.length;
+            if (bytes <= this.maxFrame)
+                return frame;
+            text = `the request has ${bytes} bytes, and server.max_message is ${this.hello!.maxMessage}: use shorter keys and values, or fewer at a time`;
+        } catch (error) { // no caller is on the stack, so it would end the process
+            text = `an argument is out of range or has the wrong type: ${(error as Error).message}`;
+        }
         this.underWay.remove(piece);
         this.underWayBytes -= piece.bytes;
         piece.state = "idle";
-        piece.owner.pieceFailed(piece, true, {status: "INVALID_ARGUMENT",
-            text: `the request has ${bytes} bytes, and server.max_message is ${this.hello!.maxMessage}: use shorter keys and values, or fewer at a time`});
+        piece.owner.pieceFailed(piece, true, {status: "INVALID_ARGUMENT", text});
+        return undefined;
     }
 
     /** Whose request was sent in part. */

@@ -29,6 +29,17 @@ describe("limits", () => {
         assert.deepEqual([await one.count(), await two.add("n"), conn.epoch], [0, 1, epoch]);
     }));
 
+    test("a number that the protocol cannot hold fails only its call", shared(async (grid) => {
+        const counts = grid.dict("counts"), limiter = grid.limiter("limiter", 10), mails = grid.jobs("mails");
+        for (const call of [() => limiter.allow("a", 1.5), () => limiter.allow("a", -1), () => limiter.allow("a", NaN),
+            () => grid.limiter("limiter", 2 ** 32).allow("a"), () => counts.set("a", 1, {expireMs: 2 ** 64}), () => mails.put(1, {delayMs: 2 ** 64}),
+            () => grid.transaction().add(counts, "n").put(mails, 1, {delayMs: 2 ** 64}).commit()]) {
+            const error = await failure(call());
+            assert.deepEqual([error.status, error.isOutcomeUnknown], ["INVALID_ARGUMENT", false], String(call));
+        }
+        assert.deepEqual([await counts.add("n"), (await mails.counts()).delayed, (await limiter.allow("a")).left], [1, 0, 9]);
+    }));
+
     test("a value is read that is longer than the client's max_message", shared(async (grid) => {
         const value = Buffer.alloc(MIB, 7), config = {...grid.config, maxMessage: MIB / 4};
         const small = Reflect.construct(Grid, [config, {timeoutMs: PATIENCE, connectTimeoutMs: PATIENCE}]) as Grid;
