@@ -151,9 +151,9 @@ export class Jobs extends Structure implements LeaseUser {
         return this.change({case: "jobRetry", value}, options);
     }
 
-    giveBack(lease: Lease): Promise<boolean> {
+    giveBack(lease: Lease, hasFailed: boolean): Promise<boolean> {
         const options = {timeoutMs: END, isLast: true};
-        return lease.isDone ? this.done(lease, options) : this.retry(lease, 0, true, options);
+        return lease.isDone ? this.done(lease, options) : this.retry(lease, hasFailed ? this.pauseMs : 0, !hasFailed, options);
     }
 
     async counts(options: CallOptions): Promise<JobCounts> {

@@ -13,6 +13,11 @@ const TABLE_SLOTS = 256; // allocated at a time
 const TARGET_AGE = 10000; // ms: after this, the thread is sent a node's addresses and the certificate again
 const NEVER = (1n << 64n) - 1n;
 
+/** Returns true if an exit code reports a failure. Codes above 128 are the usual ones after a signal. */
+export function isFailureCode(code: number): boolean {
+    return code !== 0 && code <= 128;
+}
+
 /** The queue of a lease. */
 export interface SlotQueue {
     readonly context: Context;
@@ -34,7 +39,7 @@ class LeaseThread {
     private lastId = 0n;
     private used = 0;
     private isRunning = false;
-    private readonly onExit = (code: number) => this.giveBackAll(code === 0 || code > 128); // above 128: the usual codes after a signal
+    private readonly onExit = (code: number) => this.giveBackAll(!isFailureCode(code));
 
     constructor() {
         const warn = (error: unknown) => {

@@ -2,7 +2,7 @@
 // Leases of the jobs that this program has.
 import {callAt, type Context, now} from "./context.js";
 import type {Spot} from "./home.js";
-import {forgetGrid, Slot, type SlotQueue} from "./lease_thread.js";
+import {forgetGrid, isFailureCode, Slot, type SlotQueue} from "./lease_thread.js";
 import type {TxnName} from "./packer.js";
 
 const RENEWALS = 3; // in a lease
@@ -19,12 +19,13 @@ export function renewalMsOf(leaseMs: number): number {
 export interface LeaseUser extends SlotQueue {
     /** Returns whether the job is still the worker's. */
     keep(lease: Lease): Promise<boolean>;
-    /** Give the job back at once, as if it had not been taken, or remove it if it is done. */
-    giveBack(lease: Lease): Promise<boolean>;
+    /** Gives the job back, or removes it if it is done. The attempt counts only if `hasFailed` is set. */
+    giveBack(lease: Lease, hasFailed: boolean): Promise<boolean>;
 }
 
 const held = new Set<Lease>();
-const onExit = () => void Promise.all([...held].map((lease) => lease.giveBack())); // the process goes on until that is done
+const isFailing = () => isFailureCode(Number(process.exitCode ?? 0));
+const onExit = () => void Promise.all([...held].map((lease) => lease.giveBack(isFailing()))); // the process goes on until that is done
 const forgotten = new FinalizationRegistry<Lease>((lease) => lease.end());
 
 /** Follows a take, and extends the lease of its job. It does not refer to the job, so that one that the program has forgotten is free when its lease ends. */
@@ -120,15 +121,15 @@ export class Lease {
         this.over.abort();
     }
 
-    /** The program ends, or does not want the job. */
-    giveBack(): Promise<unknown> {
+    /** The program ends, or does not want the job. If `hasFailed` is set, the attempt counts. */
+    giveBack(hasFailed = false): Promise<unknown> {
         clearTimeout(this.timer);
-        return this.giving ??= this.user.giveBack(this).catch(() => {}).finally(() => this.end()); // else it is free when its lease ends
+        return this.giving ??= this.user.giveBack(this, hasFailed).catch(() => {}).finally(() => this.end()); // else it is free when its lease ends
     }
 }
 
 /** A grid is about to be closed. */
 export async function giveJobsBack(context: Context): Promise<void> {
-    await Promise.all([...held].filter((lease) => lease.context === context).map((lease) => lease.giveBack()));
+    await Promise.all([...held].filter((lease) => lease.context === context).map((lease) => lease.giveBack(isFailing())));
     forgetGrid(context);
 }

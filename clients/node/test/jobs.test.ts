@@ -206,6 +206,16 @@ describe("queues of jobs", () => {
         assert.deepEqual(await counts("process.exit(1)"), {...NONE, taken: 1});
     }));
 
+    test("count the attempt of a program that has set a failing exit code", shared(async (grid, servers) => {
+        const mails = grid.jobs("mails"), prelude = "const job = await grid.jobs('mails', {leaseMs: 86400000, pauseMs: 0}).take(); process.exitCode = 1;";
+        for (const code of ["", "await grid.close()"]) {
+            await mails.put("poison");
+            await once(start(servers.config, prelude + code), "close");
+            const job = await take(mails);
+            assert.deepEqual([job.attempts, await job.done()], [2, true], code);
+        }
+    }));
+
     test("spend no attempt when a loop is left because of its signal", shared(async (grid) => {
         const mails = grid.jobs("mails", {pauseMs: DAY}), end = new AbortController();
         await mails.put("x");

@@ -39,6 +39,7 @@ EXITS = {
     "a closed grid": "with mcomp.Grid(**OPTIONS) as grid:\n    job = take(grid)",
     "a dropped job": "take(mcomp.Grid(**OPTIONS))",
     "sys.exit() in the block": "with take(mcomp.Grid(**OPTIONS)):\n    sys.exit()",
+    "sys.exit() with the code of a signal": "with take(mcomp.Grid(**OPTIONS)):\n    sys.exit(143)",
     "asyncio": "async def main():\n    async with mcomp.aio.Grid(**OPTIONS) as grid:\n        job = await take(grid)\nasyncio.run(main())",
     "asyncio with an open grid": "async def main():\n    return await take(mcomp.aio.Grid(**OPTIONS))\njob = asyncio.run(main())",
     "a child of multiprocessing": "multiprocessing.get_context('fork').Process(target=lambda: take(mcomp.Grid(**OPTIONS))).start()",
@@ -49,7 +50,14 @@ EXITS = {
         while not any(one.plan and one.plan.name for one in list(job._lease.renewer.leases)):
             grid.status(0)""",
 }
-CRASHES = ("job = take(mcomp.Grid(**OPTIONS))\n1 / 0", "with mcomp.Grid(**OPTIONS) as grid:\n    job = take(grid)\n    1 / 0")
+CRASHES = (
+    "job = take(mcomp.Grid(**OPTIONS))\n1 / 0",
+    "with mcomp.Grid(**OPTIONS) as grid:\n    job = take(grid)\n    1 / 0",
+    "def values():\n    with take(mcomp.Grid(**OPTIONS)) as job:\n        yield job.data\nfor value in values():\n    1 / 0",
+    "with take(mcomp.Grid(**OPTIONS)):\n    sys.exit('ZeroDivisionError')",
+    "with mcomp.Grid(**OPTIONS) as grid:\n    job = take(grid)\n    print('ZeroDivisionError', file=sys.stderr)\n    sys.exit(2)",
+    "async def main():\n    async with await take(mcomp.aio.Grid(**OPTIONS)):\n        sys.exit('ZeroDivisionError')\nasyncio.run(main())",
+)
 
 
 def is_take_sent() -> bool:
@@ -85,7 +93,7 @@ class Workers(unittest.TestCase):
             with self.subTest(how):
                 self.work.put(how)
                 done = self.run_program(text)
-                self.assertEqual((done.returncode, done.stderr, self.work.counts()), (0, "", (1, 0, 0, 0)))
+                self.assertEqual((done.returncode, done.stderr, self.work.counts()), (143 if "143" in text else 0, "", (1, 0, 0, 0)))
                 self.assertEqual(self.finish_next(), 1)
 
     def test_a_crash_counts_as_an_attempt(self) -> None:
@@ -94,6 +102,11 @@ class Workers(unittest.TestCase):
             self.assertIn("ZeroDivisionError", self.run_program(text).stderr)
             self.assertEqual(self.work.counts(), (1, 0, 0, 0))
             self.assertEqual(self.finish_next(), 2)
+
+    def test_a_grid_that_outlives_the_module_sys_closes_quietly(self) -> None:
+        self.work.put("x")
+        done = self.run_program("grid = mcomp.Grid(**OPTIONS)\njob = take(grid)\nsys.excepthook = lambda *_: None\n1 / 0")
+        self.assertEqual((done.returncode, done.stderr), (1, ""))
 
     def test_a_forked_child_leaves_the_job_and_the_lock_to_its_parent(self) -> None:
         for end in ("sys.exit()", "pass", "1 / 0", "grid.close()"):

@@ -33,6 +33,15 @@ class Threads(unittest.TestCase):
         """Of a call of either interface."""
         return found
 
+    def test_numbers_that_the_protocol_cannot_hold_are_refused(self) -> None:
+        grid, seconds = self.connect(), 2**64 / 1000
+        for call in (lambda: grid.dict("d").put("a", 1, expire=seconds), lambda: grid.jobs("q").put(1, delay=seconds),
+                     lambda: grid.jobs("q", attempts=2**32).put(1), lambda: grid.jobs("q", lease=2**32 / 1000).take(),
+                     lambda: grid.limiter("l", 1, per=seconds).allow("a"), lambda: grid.limiter("l", 2**32).allow("a"),
+                     lambda: grid.limiter("l", 1).allow("a", -1)):
+            with self.assertRaises(mcomp.InvalidArgument):
+                self.result(call())
+
     def lose_answer(self, change: Any) -> None:
         """Before the client sends the step again, the node has forgotten the session, and the dictionary is gone."""
         other, lost = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)), []

@@ -27,7 +27,7 @@ from .._data.locks import Lock, LockState, check_options
 from .._data.regions import RegionInfo
 from .._structures.dicts import Dictionaries
 from .._structures.jobs import Queues
-from .._structures.leases import is_failing, return_jobs
+from .._structures.leases import has_jobs, is_failing, return_jobs
 from .._structures.logs import Logs
 from ..errors import Closed, InvalidArgument, NotFound, TimedOut
 from .handles import Region, Transaction
@@ -400,7 +400,8 @@ class Grid(Dictionaries, Queues, Logs):
         """Give back the jobs that were taken and not ended, and close the connections. Calls of other threads end first; later ones, and those that watch or
         wait for a job, raise :class:`Closed`."""
         self._closed = True
-        return_jobs(self, is_failing())
+        if has_jobs(self):
+            return_jobs(self, is_failing())
         locker = self._locker
         if locker is not None:
             locker.close()

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from .._data import regions
 from ..errors import Error
-from .jobs import ATTEMPTS, LEASE_S, PAUSE_S, BaseJob, JobCounts, Jobs, recover_take, retry_ending
-from .leases import DONE, UNUSED, Ending, Lease
+from .jobs import ATTEMPTS, LEASE_S, PAUSE_S, BaseJob, JobCounts, Jobs, is_exit, recover_take, retry_ending
+from .leases import DONE, Ending, Lease
 from .waits import Wait
 
 if TYPE_CHECKING:
@@ -47,11 +47,11 @@ class AsyncJob(BaseJob):
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, _: Any) -> bool:
         ending = self._block_ending(error)
         if ending is not None:
-            waiting, timeout = self._block_wait(ending)
+            waiting, timeout = self._block_wait(error)
             try:
                 self._warn_if_lost(await self._finish(ending, waiting, timeout), ending, waiting)
             except Error:
-                if ending is not UNUSED:  # otherwise it would replace the cancellation
+                if not is_exit(error):  # otherwise it would replace the cancellation
                     raise
         return self._suppresses(error)
 

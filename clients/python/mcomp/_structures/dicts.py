@@ -11,11 +11,12 @@ from typing import Any, NamedTuple
 from .._base import wire
 from .._data.regions import DICT_PREFIX, Steps
 from ..errors import FailedPrecondition, InvalidArgument, KeyNotFound
-from .parts import RANGE, Part, Refused, milliseconds
+from .parts import RANGE, Part, Refused, check_integer, milliseconds
 from .values import decode, decode_text, encode, pack
 
 MISSING: Any = object()
 KEY_MOST = 1024  # bytes
+LIMIT_MAX = (1 << 32) - 1  # of a limiter
 SPREAD_NAME_MOST = 55  # characters
 
 
@@ -154,6 +155,8 @@ class Entries(Part):
 
     def allow(self, key: Any, count: int, limit: int, per: float, strict: bool) -> Steps[Allowance]:
         """Count it, if the limit allows."""
+        check_integer(limit, "limit", LIMIT_MAX)
+        check_integer(count, "count", LIMIT_MAX)
         try:
             found = yield from self._change("dict_allow_strict" if strict else "dict_allow", key, count=count, limit=limit, period_ms=milliseconds(per))
         except Refused:

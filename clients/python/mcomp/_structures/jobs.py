@@ -12,12 +12,13 @@ from .._base.hooks import logger, tell_failure
 from .._data import regions
 from .._data.regions import JOBS_PREFIX, Steps
 from ..errors import Error, FailedPrecondition, InvalidArgument
-from .leases import DONE, UNUSED, Ending, Lease
-from .parts import JOB_LOST, NO_JOB, Part, Refused
+from .leases import DONE, UNUSED, Ending, Lease, is_failure
+from .parts import JOB_LOST, NO_JOB, SECONDS_MAX, Part, Refused, check_integer
 from .values import decode, encode
 from .waits import OUTAGE, Wait, back_off
 
 ATTEMPTS, LEASE_S, PAUSE_S = 5, 30.0, 10.0  # unless the program says otherwise
+ATTEMPTS_MAX, LEASE_MAX_S = 10000, 86400
 FAILED = 3  # enum JobPhase
 
 
@@ -32,8 +33,8 @@ class JobCounts(NamedTuple):
 
 def milliseconds(seconds: float, what: str) -> int:
     """A delay or a lease."""
-    if not 0 <= seconds < math.inf:
-        raise InvalidArgument(f"{what} {seconds} is no number of seconds")
+    if not 0 <= seconds <= SECONDS_MAX:
+        raise InvalidArgument(f"{what} {seconds} is not a valid duration: use seconds from 0 to {SECONDS_MAX}")
     return math.ceil(seconds * 1000)
 
 
@@ -41,9 +42,11 @@ class Jobs(Part):
     """What both interfaces do."""
 
     def __init__(self, grid: Any, name: str, size: int | str | None, attempts: int, lease: float, pause: float) -> None:
-        super().__init__(grid, JOBS_PREFIX, name, size, {"jobs": {"attempts": attempts}})
+        super().__init__(grid, JOBS_PREFIX, name, size, {"jobs": {"attempts": check_integer(attempts, "attempts", ATTEMPTS_MAX)}})
         self.lease = lease or LEASE_S  # as for the node
         self.lease_ms, self.pause_ms = milliseconds(lease, "lease"), milliseconds(pause, "pause")
+        if lease > LEASE_MAX_S:
+            raise InvalidArgument(f"lease {lease} is too long: use seconds from 1 to {LEASE_MAX_S}")
 
     def check(self, found: Any) -> Any:
         if not found.HasField("jobs"):
@@ -97,6 +100,11 @@ def recover_take(lease: Lease, waiting: Wait, error: BaseException) -> float:
     return waiting.retry_pause(error)
 
 
+def is_exit(error: BaseException | None) -> bool:
+    """Returns whether an exception ends the worker and not only its job: an exit, an interrupt, a cancellation, or the closing of a generator."""
+    return error is not None and not isinstance(error, Exception)
+
+
 class BaseJob:
     """What a worker knows of a job. A failed job has no lease."""
 
@@ -147,15 +155,17 @@ class BaseJob:
             return None
         if error is None:
             return DONE
-        return Ending("job_retry", {"delay_ms": self._steps.pause_ms}) if isinstance(error, Exception) else UNUSED
+        if is_failure(error) or isinstance(error, GeneratorExit):  # a generator cannot see whether its consumer has failed
+            return Ending("job_retry", {"delay_ms": self._steps.pause_ms})
+        return UNUSED
 
     def _suppresses(self, error: BaseException | None) -> bool:
         """Returns whether the exception of a `with` block ends there. A child that was forked in the block must not go on as a worker."""
         return isinstance(error, Exception) and self._block_pid == os.getpid()
 
-    def _block_wait(self, ending: Ending) -> tuple[Wait, float | None]:
+    def _block_wait(self, error: BaseException | None) -> tuple[Wait, float | None]:
         """Returns how long the end of a `with` block waits for a node that is down, and the timeout of each request. A program that exits does not wait."""
-        if ending is UNUSED:
+        if is_exit(error):
             return Wait(0, self._steps.region), self._grid._options.connect_timeout
         return Wait(math.inf, self._steps.region), None
 
@@ -203,11 +213,11 @@ class Job(BaseJob):
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: Any) -> bool:
         ending = self._block_ending(error)
         if ending is not None:
-            waiting, timeout = self._block_wait(ending)
+            waiting, timeout = self._block_wait(error)
             try:
                 self._warn_if_lost(self._finish(ending, waiting, timeout), ending, waiting)
             except Error:
-                if ending is not UNUSED:  # otherwise it would replace the exit or the interrupt
+                if not is_exit(error):  # otherwise it would replace the exit or the interrupt
                     raise
         return self._suppresses(error)
 

@@ -265,9 +265,16 @@ def _register(lease: Lease) -> _Renewer:
     return renewer
 
 
+def is_failure(error: BaseException | None) -> bool:
+    """Returns whether an exception counts as a failed attempt. An interrupt, a cancellation, and an exit with 0 or the code of a signal do not."""
+    if isinstance(error, SystemExit):
+        return 0 < error.code % 256 <= 128 if isinstance(error.code, int) else error.code is not None
+    return isinstance(error, Exception)
+
+
 def is_failing() -> bool:
-    """Returns whether the caller runs because of an exception other than an exit, an interrupt or a cancellation."""
-    return isinstance(sys.exc_info()[1], Exception)
+    """Returns whether the caller runs because of an exception that counts as a failed attempt."""
+    return is_failure(sys.exc_info()[1])
 
 
 def has_jobs(grid: object) -> bool:

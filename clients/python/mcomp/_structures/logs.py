@@ -59,7 +59,7 @@ class _Reader:
     """The position of one read(). The node compares the time of the entry there, to detect a log that was replaced or restored."""
 
     def __init__(self, events: Events, after: int, wait: float | None) -> None:
-        if after < 0:
+        if not 0 <= after < 1 << 64:
             raise InvalidArgument(f"after {after}: use the number of an entry, or 0 for the oldest")
         self.events, self.seconds = events, math.inf if wait is None else wait
         self.wait = Wait(self.seconds, events.region)

@@ -28,6 +28,7 @@ KIB, MIB = 1 << 10, 1 << 20
 ALIGNMENT, LENGTH_LEAST, LENGTH_MOST = 64 * KIB, MIB, 256 * MIB  # of a region whose size the user does not give
 OF_FREE = 16  # it gets this part of what is free on its node,
 GROWTH = 4  # and has room to become so many times as long, if that can be
+SECONDS_MAX = (1 << 42) / 1000  # of expiry times, periods and delays, as on the nodes
 UNITS = {"": 1, "KiB": KIB, "MiB": MIB, "GiB": 1 << 30, "TiB": 1 << 40}
 FULL, NO_JOB, JOB_LOST, TYPE, RANGE = 4, 5, 6, 7, 8  # enum Refusal
 Step, StepResult = wire.MESSAGES["mcomp.v1.Step"], wire.MESSAGES["mcomp.v1.StepResult"]
@@ -54,9 +55,16 @@ def milliseconds(seconds: float | None) -> int:
     """0: no end."""
     if seconds is None:
         return 0
-    if not 0 < seconds < math.inf:
-        raise InvalidArgument(f"{seconds} is no number of seconds after which an entry can end")
+    if not 0 < seconds <= SECONDS_MAX:
+        raise InvalidArgument(f"{seconds} is not a valid duration: use seconds above 0, up to {SECONDS_MAX}")
     return math.ceil(seconds * 1000)
+
+
+def check_integer(value: int, what: str, maximum: int) -> int:
+    """Returns the value. Raises InvalidArgument if it is out of range."""
+    if not 0 <= value <= maximum:
+        raise InvalidArgument(f"{what} {value} is out of range: use a positive integer up to {maximum}")
+    return value
 
 
 # ---- requests ----
