@@ -36,7 +36,7 @@ func encodeAny(value any) (*pbValue, *Error) {
 			return nil, failf(InvalidArgument, "the json.RawMessage cannot be stored: %v", err)
 		}
 		return &pbValue{Value: &pbValue_Json{Json: v}}, nil
-	case json.Marshaler, encoding.TextMarshaler:
+	case json.Number, json.Marshaler, encoding.TextMarshaler:
 		return encodeJSON(value)
 	case []byte:
 		data := new(struct {
@@ -172,20 +172,20 @@ func unfit(op, key string, value *pbValue, into any, err error) error {
 	if err == nil {
 		return nil
 	}
-	name := "value of a limiter"
+	name := "the value of a limiter"
 	switch value.GetValue().(type) {
 	case *pbValue_Json:
-		name = "JSON text"
+		name = "a JSON text"
 	case *pbValue_Data:
-		name = "[]byte"
+		name = "a []byte"
 	case *pbValue_Text:
-		name = "string"
+		name = "a string"
 	case *pbValue_Integer:
-		name = "integer"
+		name = "an integer"
 	case *pbValue_Real:
-		name = "float"
+		name = "a float"
 	}
-	fail := failf(InvalidArgument, "%q has a %s, which does not fit into a %T: %v", key, name, into, err)
+	fail := failf(InvalidArgument, "%q has %s, which does not fit into a %T: %v", key, name, into, err)
 	fail.Err = err
 	return fail.of(op, nil, nil)
 }

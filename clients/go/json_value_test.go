@@ -42,6 +42,7 @@ func TestJSONEncoding(t *testing.T) {
 		{[]any{big.NewInt(7), time.Unix(0, 0).UTC(), struct{}{}, nil, (*cart)(nil)}, `[7,"1970-01-01T00:00:00Z",{},null,null]`},
 		{json.RawMessage(`"\ud83d\ude00 \\ud800"`), `"\ud83d\ude00 \\ud800"`},
 		{(*[]byte)(nil), "null"},
+		{json.Number("123456789012345678901234567890"), "123456789012345678901234567890"},
 	} {
 		if encoded, err := encodeValue(c.value); err != nil || string(encoded.GetJson()) != c.json {
 			t.Errorf("%#v is stored as %s (%v)", c.value, encoded.GetJson(), err)
