@@ -40,6 +40,7 @@ class Dict(unittest.TestCase):
         self.assertEqual([self.told("add", "one", "n"), self.told("add", "one", "n", "--", -5), self.told("add", "one", "r", 0.5)], ["1\n", "-4\n", "0.5\n"])
         self.refused(1, "not a number", "add", "one", "ana")
         self.refused(2, "is no number", "add", "one", "n", "many")
+        self.refused(2, "64 bits", "add", "one", "large", 1 << 63)
         self.refused(2, "--type", "put", "one", "n", "many", "--type", "integer")
         self.refused(2, "--type", "put", "one", "n", "{", "--type", "json")
         self.told("put", "one", "j", "[1]", "--type", "json", "--expire", "1h")

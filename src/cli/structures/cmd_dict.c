@@ -131,6 +131,9 @@ static enum cli_exit run_add(const struct cli *cli, struct mcomp *grid, const vo
     struct mcomp_value delta = mcomp_integer(0), sum = {0};
     struct mcomp_error error;
     if (!value_parse_integer(settings->text, &delta.integer)) {
+        const char *digits = settings->text + (*settings->text == '-' || *settings->text == '+');
+        if (*digits && !digits[strspn(digits, "0123456789")])
+            return cli_quit(cli, CLI_USAGE, "'%s' does not fit into 64 bits: to add it as a real, write %s.0", settings->text, settings->text);
         delta = mcomp_real(0);
         if (!value_parse_real(settings->text, &delta.real))
             return cli_quit(cli, CLI_USAGE, "'%s' is no number: write 5 or -0.5", settings->text);
