@@ -279,7 +279,7 @@ static enum mcomp_status find_first(const struct mcomp_dict *dict, struct found 
     if (status == MCOMP_OK)
         status = open_part(dict, !dict->must_exist, first, opening, end_ns, error);
     if (status == MCOMP_NOT_FOUND)
-        return refuse(error, MCOMP_NOT_FOUND, "there is no %s %s yet", kind, name);
+        return refuse(error, MCOMP_NOT_FOUND, "there is no %s %s", kind, name);
     if (status != MCOMP_OK)
         return status;
     if (opening->found != dict->home.kind)
