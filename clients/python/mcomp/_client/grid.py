@@ -400,8 +400,7 @@ class Grid(Dictionaries, Queues, Logs):
         """Give back the jobs that were taken and not ended, and close the connections. Calls of other threads end first; later ones, and those that watch or
         wait for a job, raise :class:`Closed`."""
         self._closed = True
-        if has_jobs(self):
-            return_jobs(self, is_failing())
+        return_jobs(self, has_jobs(self) and is_failing())  # is_failing() needs the module sys, which may be gone when __del__ runs
         locker = self._locker
         if locker is not None:
             locker.close()
