@@ -9,25 +9,25 @@
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/segment.h"
 
-#define LEAD_BYTES (UINT64_C(64) << 20) /* of records that clients may be ahead */
+#define LEAD_BYTES (UINT64_C(64) << 20) /* how far clients' records may exceed those of this thread */
 
 struct journal_base {
     struct segment *segment; /* borrowed */
     void (*recorded)(void *arg);
     void *arg;
     uint32_t stripes;
-    _Atomic uint32_t looked_at; /* of them */
+    _Atomic uint32_t visited; /* stripes that the current job has visited */
     _Atomic bool stopping;
     pthread_t thread;
-    pthread_mutex_t lock;       /* guards what follows */
+    pthread_mutex_t lock;       /* guards the fields below */
     pthread_cond_t changed;
     enum journal_job job;
     bool done;
     uint64_t end;
 };
 
-/** Clients make no more records than this thread, but for a lead: so it is known how long the journal gets until the base is complete. */
-static void share(struct segment *segment, uint64_t begin, uint64_t own, bool *held)
+/** Throttles clients to the rate of this thread, plus LEAD_BYTES. This bounds how much the journal grows before the base is complete. */
+static void throttle_clients(struct segment *segment, uint64_t begin, uint64_t own, bool *held)
 {
     uint64_t all = segment_changes_end(segment) - begin, others = all > own ? all - own : 0;
     bool hold = others > own + (*held ? LEAD_BYTES / 2 : LEAD_BYTES);
@@ -36,7 +36,7 @@ static void share(struct segment *segment, uint64_t begin, uint64_t own, bool *h
     *held = hold;
 }
 
-static void record(struct journal_base *base, enum journal_job job)
+static void run_job(struct journal_base *base, enum journal_job job)
 {
     struct segment *segment = base->segment;
     uint64_t begin = segment_changes_end(segment), own = 0, stripe_bytes = segment_size(segment) / base->stripes;
@@ -44,11 +44,11 @@ static void record(struct journal_base *base, enum journal_job job)
     for (uint32_t stripe = 0; stripe < base->stripes; stripe++) {
         if (job == JOURNAL_JOB_BASE && atomic_load(&base->stopping))
             break;
-        atomic_store_explicit(&base->looked_at, stripe, memory_order_relaxed);
+        atomic_store_explicit(&base->visited, stripe, memory_order_relaxed);
         if (!(job == JOURNAL_JOB_GAP ? segment_journal_fill(segment, stripe) : segment_journal_fill_base(segment, stripe)))
             continue;
         own += stripe_bytes;
-        share(segment, begin, own, &held);
+        throttle_clients(segment, begin, own, &held);
     }
     if (held)
         segment_changes_hold(segment, false);
@@ -66,13 +66,13 @@ static void *base_main(void *arg)
         if (base->job != JOURNAL_JOB_NONE && !base->done) {
             enum journal_job job = base->job;
             pthread_mutex_unlock(&base->lock);
-            record(base, job);
+            run_job(base, job);
             pthread_mutex_lock(&base->lock);
             base->done = job == JOURNAL_JOB_GAP || !atomic_load(&base->stopping);
             base->end = segment_changes_end(base->segment);
             pthread_mutex_unlock(&base->lock);
             base->recorded(base->arg);
-            if (!prefaulted) /* not before clients are served */
+            if (!prefaulted) /* deferred until now, so that it does not delay startup */
                 segment_changes_prefault(base->segment);
             prefaulted = true;
             pthread_mutex_lock(&base->lock);
@@ -91,7 +91,7 @@ void journal_base_begin(struct journal_base *base, enum journal_job job)
     pthread_mutex_lock(&base->lock);
     base->job = job;
     base->done = false;
-    atomic_store(&base->looked_at, 0);
+    atomic_store(&base->visited, 0);
     pthread_cond_signal(&base->changed);
     pthread_mutex_unlock(&base->lock);
 }
@@ -107,7 +107,7 @@ bool journal_base_is_recorded(struct journal_base *base, uint64_t *end)
 
 uint32_t journal_base_percent(const struct journal_base *base)
 {
-    return (uint32_t)((uint64_t)atomic_load_explicit(&base->looked_at, memory_order_relaxed) * 100 / base->stripes);
+    return (uint32_t)((uint64_t)atomic_load_explicit(&base->visited, memory_order_relaxed) * 100 / base->stripes);
 }
 
 enum mcomp_status journal_base_start(struct journal_base **out, struct segment *segment, void (*recorded)(void *arg), void *arg, struct err *err)

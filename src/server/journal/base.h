@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A thread that records what a node's journal needs beside the changes: the contents of the whole segment, from which a replay can begin, or what the journal
- *  lacks after the server was killed. Clients go on meanwhile. */
+/** A background thread that records stripes of the segment for the journal, while clients continue to write. It records either a base, which is a checkpoint
+ *  of the whole segment, or a gap, which has the changes that the journal missed when the server was killed. */
 #ifndef SERVER_JOURNAL_BASE_H
 #define SERVER_JOURNAL_BASE_H
 
@@ -14,23 +14,23 @@ struct segment;
 
 enum journal_job {
     JOURNAL_JOB_NONE,
-    JOURNAL_JOB_GAP, /* what the journal lacks */
-    JOURNAL_JOB_BASE /* all that was ever written */
+    JOURNAL_JOB_GAP, /* record the stripes that the journal lacks */
+    JOURNAL_JOB_BASE /* record every stripe that was ever written */
 };
 
-/** The segment is borrowed. recorded: the job is done; on the thread. Errors: RESOURCE_EXHAUSTED, those of pthread_create(3). */
+/** Starts the thread, which calls `recorded` after each job. The segment is borrowed. Errors: RESOURCE_EXHAUSTED; those of pthread_create(3). */
 MUST_CHECK enum mcomp_status journal_base_start(struct journal_base **base, struct segment *segment, void (*recorded)(void *arg), void *arg, struct err *err);
 
-/** Ends a new base; a gap is filled first, unless changes are not recorded any more. NULL is allowed. */
+/** Stops and frees the thread. Abandons an unfinished base, but completes a gap while changes are still recorded. Accepts NULL. */
 void journal_base_stop(struct journal_base *base);
 
-/** Changes are being recorded, and the last job is done. */
+/** Starts a job. Recording must be on, and the previous job must be complete. */
 void journal_base_begin(struct journal_base *base, enum journal_job job);
 
-/** Is the job done? Then *end is the position behind its last record. */
+/** Returns true if the job is complete, and then sets *end to the position after its last record. */
 bool journal_base_is_recorded(struct journal_base *base, uint64_t *end);
 
-/** How much of the segment it has looked at, in percent. Any thread. */
+/** Returns the job's progress in percent of the segment. Any thread. */
 uint32_t journal_base_percent(const struct journal_base *base);
 
 #endif

@@ -21,7 +21,7 @@
 
 _Static_assert(JOURNAL_SEGMENT_BYTES == SEGMENT_SHAPE_BYTES, "the journal's header has a segment's shape");
 
-/** *file: NULL if there is none. */
+/** Opens the node's journal. Sets *file to NULL if there is none. */
 static enum mcomp_status open_file(struct journal **file, const struct config *config, uint32_t node, struct err *err)
 {
     char name[JOURNAL_NAME_BYTES];
@@ -33,29 +33,29 @@ static enum mcomp_status open_file(struct journal **file, const struct config *c
     return code;
 }
 
-/** Is there everything that was ever said, until it was written last? */
-static bool is_whole(const struct journal *file)
+/** Returns true if the journal has a complete base and is not marked as outdated. */
+static bool is_complete(const struct journal *file)
 {
     return file && journal_facts(file)->base.offset != 0 && !journal_facts(file)->ended;
 }
 
-/* ---- no journal any more ---- */
+/* ---- switching the journal off ---- */
 
-/** The setting says off. The memory may have had a journal, and that must not be taken for the newest data later. */
-static enum mcomp_status leave(struct node_journal *own, const struct config *config, uint32_t node, const struct segment_found *found, struct state_note *note,
-                               struct err *err)
+/** Starts without a journal. Marks an existing one as outdated, so that it is never replayed, but refuses if it holds the only copy of the data. */
+static enum mcomp_status disable_journal(struct node_journal *self, const struct config *config, uint32_t node, const struct segment_found *found,
+                                         struct state_note *note, struct err *err)
 {
     struct journal *file;
-    bool is_there = found->exists && (found->journal || !found->lost); /* else a server made it that waited for a decision about the journal */
-    bool id_is_unknown = !is_there && note->found != NOTE_WHOLE; /* then any journal may have the node's data */
+    bool has_memory = found->exists && (found->journal || !found->lost); /* a placeholder for lost memory does not count */
+    bool id_is_unknown = !has_memory && note->found != NOTE_WHOLE; /* then any journal may have the node's data */
     uint64_t id = found->journal ? found->journal : note->note.journal;
     if (!id && !id_is_unknown)
         return MCOMP_OK;
     enum mcomp_status code = open_file(&file, config, node, err);
     bool same = code == MCOMP_OK && file && (id_is_unknown || journal_facts(file)->id == id);
-    if (!is_there && (code == MCOMP_DATA_LOSS || (code != MCOMP_OK && id)))
+    if (!has_memory && (code == MCOMP_DATA_LOSS || (code != MCOMP_OK && id)))
         return code;
-    if (same && !is_there && is_whole(file)) {
+    if (same && !has_memory && is_complete(file)) {
         journal_close(file);
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "node %" PRIu32 " lost its memory, and its data is in the journal in %s: set journal as it was before, or move the journal away to do "
@@ -77,14 +77,14 @@ static enum mcomp_status leave(struct node_journal *own, const struct config *co
                  config->journal.directory);
     if (code == MCOMP_OK)
         journal_close(file);
-    own->ends = found->journal != 0;
+    self->ends = found->journal != 0;
     state_note_set_journal(note, 0);
     return MCOMP_OK;
 }
 
-/* ---- coming back ---- */
+/* ---- replay ---- */
 
-/** Apply all that there is to read. */
+/** Applies all remaining records of the journal to the segment. */
 static enum mcomp_status apply_all(struct segment *segment, struct journal *file, struct err *err)
 {
     struct journal_block block;
@@ -101,7 +101,7 @@ static enum mcomp_status apply_all(struct segment *segment, struct journal *file
     }
 }
 
-/** Apply all up to the mark. What the journal has behind it will be undone there, by what its gap gets. */
+/** Applies the records up to the mark. Stripes that later records changed are flagged, so that the next gap undoes those changes in the journal. */
 static enum mcomp_status apply_until(struct segment *segment, struct journal *file, const struct config *config, uint32_t node,
                                      const struct journal_mark *mark, struct err *err)
 {
@@ -124,32 +124,32 @@ static enum mcomp_status apply_until(struct segment *segment, struct journal *fi
     return code;
 }
 
-static enum mcomp_status fill(struct node_journal *own, struct segment *segment, const struct config *config, uint32_t node, const struct journal_mark *mark,
-                              struct err *err)
+static enum mcomp_status fill_segment(struct node_journal *self, struct segment *segment, const struct config *config, uint32_t node,
+                                      const struct journal_mark *mark, struct err *err)
 {
-    const struct journal_facts *facts = journal_facts(own->file);
+    const struct journal_facts *facts = journal_facts(self->file);
     char when[CLOCK_TEXT_BYTES];
     enum mcomp_status code = segment_check_shape(segment, facts->segment, err);
     if (code == MCOMP_OK)
-        code = mark ? apply_until(segment, own->file, config, node, mark, err) : apply_all(segment, own->file, err);
+        code = mark ? apply_until(segment, self->file, config, node, mark, err) : apply_all(segment, self->file, err);
     if (code != MCOMP_OK)
         return code;
     if (mark)
         log_line(LOG_WARN, "journal", "replay", "", "all nodes go back to %s: later changes are missing, as journal = \"1s\" allows",
-                 clock_format_utc(journal_mark_to_utc(own->file, mark->last_ns), when));
+                 clock_format_utc(journal_mark_to_utc(self->file, mark->last_ns), when));
     else if (facts->lags)
         log_line(LOG_WARN, "journal", "replay", "", "changes of the last second before the power cut may be missing, as journal = \"1s\" allows");
     if (mark || facts->lags)
         segment_replay_lacks(segment);
-    segment_replay_end(segment, &(struct segment_journal){.id = facts->id, .last = journal_synced(own->file)});
+    segment_replay_end(segment, &(struct segment_journal){.id = facts->id, .last = journal_synced(self->file)});
     return MCOMP_OK;
 }
 
-/** mark: up to there; NULL: all. Killed in here, the memory can only be removed, and the journal is as it was. */
-static enum mcomp_status replay(struct node_journal *own, const struct config *config, const struct segment_options *options, const struct journal_mark *mark,
+/** Rebuilds the segment up to `mark`, or to the end if it is NULL. A crash leaves the journal unchanged, and the next server starts over. */
+static enum mcomp_status replay(struct node_journal *self, const struct config *config, const struct segment_options *options, const struct journal_mark *mark,
                                 struct err *err)
 {
-    const struct journal_facts *facts = journal_facts(own->file);
+    const struct journal_facts *facts = journal_facts(self->file);
     struct segment_options follows = *options;
     struct segment *segment;
     uint64_t begin_ns = clock_mono_ns(), longest = facts->redo_bytes > options->redo_bytes ? facts->redo_bytes : options->redo_bytes;
@@ -161,68 +161,69 @@ static enum mcomp_status replay(struct node_journal *own, const struct config *c
     enum mcomp_status code = segment_open(&segment, &follows, err);
     if (code != MCOMP_OK)
         return code;
-    code = fill(own, segment, config, options->node, mark, err);
+    code = fill_segment(self, segment, config, options->node, mark, err);
     segment_close(segment);
     if (code != MCOMP_OK) {
-        struct err ignored; /* the next server will remove it */
+        struct err ignored; /* on failure, the next server removes the segment */
         (void)!segment_remove(options->grid, options->node, &ignored);
         return err_wrap(err, code, "node %" PRIu32 " lost its memory, and cannot make it anew from its journal", options->node);
     }
-    snprintf(keys, sizeof keys, "bytes=%" PRIu64 " took_ms=%" PRIu64, journal_bytes(own->file) - journal_room(own->file),
+    snprintf(keys, sizeof keys, "bytes=%" PRIu64 " took_ms=%" PRIu64, journal_bytes(self->file) - journal_room(self->file),
              (clock_mono_ns() - begin_ns) / 1000000);
     log_line(LOG_INFO, "journal", "replay", keys, "the node has %s again", mark ? "its data of that moment" : "all its data");
     return MCOMP_OK;
 }
 
-/* ---- a new one ---- */
+/* ---- creating and resuming ---- */
 
-static enum mcomp_status make(struct node_journal *own, const struct config *config, const struct segment_options *options, struct err *err)
+static enum mcomp_status create_journal(struct node_journal *self, const struct config *config, const struct segment_options *options, struct err *err)
 {
     struct journal_facts facts = {.redo_bytes = options->redo_bytes};
     char name[JOURNAL_NAME_BYTES];
     journal_name(name, config->grid, options->node);
-    journal_close(own->file);
-    own->file = NULL;
+    journal_close(self->file);
+    self->file = NULL;
     while (facts.id == 0)
         if (getrandom(&facts.id, sizeof facts.id, 0) != (ssize_t)sizeof facts.id)
             return err_sys(err, errno, "get a random number");
-    enum mcomp_status code = journal_remove(config->journal.directory, name, err); /* first: there may not be room for two */
+    enum mcomp_status code = journal_remove(config->journal.directory, name, err); /* first, because the disk may not have space for two */
     if (code == MCOMP_OK)
-        code = journal_create(&own->file, config->journal.directory, name, config->journal.bytes, &facts, err);
-    own->is_new = code == MCOMP_OK;
+        code = journal_create(&self->file, config->journal.directory, name, config->journal.bytes, &facts, err);
+    self->is_new = code == MCOMP_OK;
     return code;
 }
 
-/** Go on where the last server was when it was killed, or where the replay has ended. */
-static enum mcomp_status go_on(struct node_journal *own, const struct config *config, const struct segment_options *options, uint64_t last, struct err *err)
+/** Resumes writing after block `last`, and applies the current journal_size and max_message. */
+static enum mcomp_status resume_journal(struct node_journal *self, const struct config *config, const struct segment_options *options, uint64_t last,
+                                        struct err *err)
 {
-    struct journal_facts facts = *journal_facts(own->file);
-    enum mcomp_status code = journal_resume(own->file, last, err);
+    struct journal_facts facts = *journal_facts(self->file);
+    enum mcomp_status code = journal_resume(self->file, last, err);
     if (code == MCOMP_OK)
-        code = journal_resize(own->file, config->journal.bytes, err);
+        code = journal_resize(self->file, config->journal.bytes, err);
     if (code == MCOMP_OK && facts.redo_bytes < options->redo_bytes) {
         facts.redo_bytes = options->redo_bytes;
-        code = journal_note(own->file, &facts, err);
+        code = journal_note(self->file, &facts, err);
     }
     return code;
 }
 
-/* ---- what is there ---- */
+/* ---- choosing between memory and journal ---- */
 
-static enum mcomp_status refuse_other(const struct config *config, uint32_t node, const char *than, struct err *err)
+static enum mcomp_status fail_foreign(const struct config *config, uint32_t node, const char *owner, struct err *err)
 {
     return err_set(err, MCOMP_FAILED_PRECONDITION, "the journal in %s belongs to other data than %s of node %" PRIu32 ": move it away if it is not needed",
-                   config->journal.directory, than, node);
+                   config->journal.directory, owner, node);
 }
 
-static enum mcomp_status refuse_bypassed(const struct config *config, uint32_t node, struct err *err)
+static enum mcomp_status fail_bypassed(const struct config *config, uint32_t node, struct err *err)
 {
     return err_set(err, MCOMP_FAILED_PRECONDITION,
                    "node %" PRIu32 " lost its memory, and the journal in %s is outdated: the node has run without it since. Move the journal away to recover "
                    "from a snapshot, or run 'mcompd --salvage-journal' to use its old data", node, config->journal.directory);
 }
 
-static enum mcomp_status refuse_missing(const struct config *config, uint32_t node, bool memory, struct err *err)
+static enum mcomp_status fail_missing(const struct config *config, uint32_t node, bool memory, struct err *err)
 {
     if (memory)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
@@ -233,85 +234,85 @@ static enum mcomp_status refuse_missing(const struct config *config, uint32_t no
                    "and run 'mcomp recover'", node, config->journal.directory);
 }
 
-/** The memory is there. */
-static enum mcomp_status find_for_memory(struct node_journal *own, const struct config *config, const struct segment_options *options,
+/** Resumes or creates the journal for a segment that survived. */
+static enum mcomp_status open_with_memory(struct node_journal *self, const struct config *config, const struct segment_options *options,
                                          const struct segment_found *found, const struct state_note *note, struct err *err)
 {
     if (!found->journal)
-        return is_whole(own->file) ? refuse_other(config, options->node, "the memory", err) : make(own, config, options, err);
-    if (!own->file && note->found == NOTE_WHOLE && !note->note.journal) /* mcompd --salvage-journal has set it aside */
-        return make(own, config, options, err);
-    if (!own->file)
-        return refuse_missing(config, options->node, true, err);
-    if (journal_facts(own->file)->id != found->journal)
-        return refuse_other(config, options->node, "the memory", err);
-    if (!is_whole(own->file))
-        return make(own, config, options, err);
-    enum mcomp_status code = go_on(own, config, options, found->journal_last, err);
-    if (code != MCOMP_OK || journal_writer_has_room(own->file, config->segment_size, feed_room(config)))
+        return is_complete(self->file) ? fail_foreign(config, options->node, "the memory", err) : create_journal(self, config, options, err);
+    if (!self->file && note->found == NOTE_WHOLE && !note->note.journal) /* mcompd --salvage-journal has set it aside */
+        return create_journal(self, config, options, err);
+    if (!self->file)
+        return fail_missing(config, options->node, true, err);
+    if (journal_facts(self->file)->id != found->journal)
+        return fail_foreign(config, options->node, "the memory", err);
+    if (!is_complete(self->file))
+        return create_journal(self, config, options, err);
+    enum mcomp_status code = resume_journal(self, config, options, found->journal_last, err);
+    if (code != MCOMP_OK || journal_writer_has_room(self->file, config->segment_size, feed_room(config)))
         return code;
     log_line(LOG_WARN, "journal", "create", "", "there is no room for new data in the journal, since servers were ended again and again: it is made anew");
-    own->is_urgent = true;
-    return make(own, config, options, err);
+    self->is_urgent = true;
+    return create_journal(self, config, options, err);
 }
 
-/** The journal may lack what other nodes know of: its end is decided with them. */
-static enum mcomp_status wait_for_others(struct node_journal *own, const struct config *config, uint32_t node, struct state_note *note,
-                                         struct journal_recovery *back, struct err *err)
+/** Defers the replay of a journal that may lack changes that other nodes have seen (common_mark.h). */
+static enum mcomp_status defer_replay(struct node_journal *self, const struct config *config, uint32_t node, struct state_note *note,
+                                         struct journal_recovery *recovery, struct err *err)
 {
     log_line(LOG_WARN, "journal", "replay", "",
              "this node lost its memory (a reboot, or /dev/shm was emptied): how far its journal counts depends on the other nodes");
-    state_note_set_journal(note, journal_facts(own->file)->id);
-    journal_close(own->file);
-    own->file = NULL;
+    state_note_set_journal(note, journal_facts(self->file)->id);
+    journal_close(self->file);
+    self->file = NULL;
     note->is_missed = true;
-    return journal_recovery_wait(back, config, node, err);
+    return journal_recovery_wait(recovery, config, node, err);
 }
 
-/** The memory is gone, or there was none, or it was made in place of lost memory and is of no use. */
-static enum mcomp_status find_alone(struct node_journal *own, const struct config *config, const struct segment_options *options,
-                                    const struct segment_found *found, struct state_note *note, struct journal_recovery *back, struct err *err)
+/** Replays or creates the journal for a node without a usable segment. */
+static enum mcomp_status open_without_memory(struct node_journal *self, const struct config *config, const struct segment_options *options,
+                                    const struct segment_found *found, struct state_note *note, struct journal_recovery *recovery, struct err *err)
 {
     struct journal_mark mark;
-    uint64_t noted = note->note.journal;
-    enum journal_recovery_end end = journal_recovery_take(back, &mark);
-    if (!own->file && noted)
-        return refuse_missing(config, options->node, false, err);
-    if (!is_whole(own->file))
-        return make(own, config, options, err);
-    if (noted && noted != journal_facts(own->file)->id)
-        return refuse_other(config, options->node, "the last memory", err);
-    if (!noted && note->found == NOTE_WHOLE)
-        return refuse_bypassed(config, options->node, err);
-    if (end == JOURNAL_RECOVERY_UNDECIDED && config->nodes > 1 && journal_facts(own->file)->lags)
-        return wait_for_others(own, config, options->node, note, back, err);
+    uint64_t recorded_id = note->note.journal;
+    enum journal_recovery_end end = journal_recovery_take(recovery, &mark);
+    if (!self->file && recorded_id)
+        return fail_missing(config, options->node, false, err);
+    if (!is_complete(self->file))
+        return create_journal(self, config, options, err);
+    if (recorded_id && recorded_id != journal_facts(self->file)->id)
+        return fail_foreign(config, options->node, "the last memory", err);
+    if (!recorded_id && note->found == NOTE_WHOLE)
+        return fail_bypassed(config, options->node, err);
+    if (end == JOURNAL_RECOVERY_UNDECIDED && config->nodes > 1 && journal_facts(self->file)->lags)
+        return defer_replay(self, config, options->node, note, recovery, err);
     enum mcomp_status code = found->exists ? segment_remove(options->grid, options->node, err) : MCOMP_OK;
     if (code == MCOMP_OK)
-        code = replay(own, config, options, end == JOURNAL_RECOVERY_MARK ? &mark : NULL, err);
-    own->came_back = code == MCOMP_OK;
-    return code == MCOMP_OK ? go_on(own, config, options, journal_synced(own->file), err) : code;
+        code = replay(self, config, options, end == JOURNAL_RECOVERY_MARK ? &mark : NULL, err);
+    self->came_back = code == MCOMP_OK;
+    return code == MCOMP_OK ? resume_journal(self, config, options, journal_synced(self->file), err) : code;
 }
 
-static enum mcomp_status find_with_journal(struct node_journal *own, const struct config *config, const struct segment_options *options,
-                                           const struct segment_found *found, struct state_note *note, struct journal_recovery *back, struct err *err)
+static enum mcomp_status open_enabled(struct node_journal *self, const struct config *config, const struct segment_options *options,
+                                           const struct segment_found *found, struct state_note *note, struct journal_recovery *recovery, struct err *err)
 {
     char name[JOURNAL_NAME_BYTES];
     if (journal_filesystem_is_volatile(config->journal.directory))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in memory (tmpfs), which a power cut empties: set journal_directory to a folder on a disk",
                        config->journal.directory);
-    enum mcomp_status code = open_file(&own->file, config, options->node, err);
-    if (code == MCOMP_OK && own->file && journal_facts(own->file)->id == note->note.journal)
-        code = journal_expect_position(own->file, note->note.journal_position, err);
+    enum mcomp_status code = open_file(&self->file, config, options->node, err);
+    if (code == MCOMP_OK && self->file && journal_facts(self->file)->id == note->note.journal)
+        code = journal_expect_position(self->file, note->note.journal_position, err);
     if (code != MCOMP_OK)
         return code;
-    bool alone = !found->exists || (found->lost && !found->journal && is_whole(own->file));
-    code = alone ? find_alone(own, config, options, found, note, back, err) : find_for_memory(own, config, options, found, note, err);
-    if (code != MCOMP_OK || !own->file)
+    bool alone = !found->exists || (found->lost && !found->journal && is_complete(self->file));
+    code = alone ? open_without_memory(self, config, options, found, note, recovery, err) : open_with_memory(self, config, options, found, note, err);
+    if (code != MCOMP_OK || !self->file)
         return code;
-    state_note_set_journal(note, journal_facts(own->file)->id);
-    own->warning = journal_filesystem_warning(config->journal.directory, journal_name(name, config->grid, options->node));
-    if (own->warning)
-        log_line(LOG_WARN, "journal", "open", "", "%s", own->warning);
+    state_note_set_journal(note, journal_facts(self->file)->id);
+    self->warning = journal_filesystem_warning(config->journal.directory, journal_name(name, config->grid, options->node));
+    if (self->warning)
+        log_line(LOG_WARN, "journal", "open", "", "%s", self->warning);
     return MCOMP_OK;
 }
 
@@ -322,22 +323,22 @@ static enum mcomp_status add_remedy(enum mcomp_status code, struct err *err)
     return code;
 }
 
-enum mcomp_status node_journal_find(struct node_journal *own, const struct config *config, const struct segment_options *options, struct state_note *note,
-                                    struct journal_recovery *back, struct err *err)
+enum mcomp_status node_journal_find(struct node_journal *self, const struct config *config, const struct segment_options *options, struct state_note *note,
+                                    struct journal_recovery *recovery, struct err *err)
 {
     struct segment_found found;
     enum mcomp_status code = segment_find(options->grid, options->node, &found, err);
-    if (code == MCOMP_OK && found.exists && found.replaying) { /* the last server did not come to its end */
+    if (code == MCOMP_OK && found.exists && found.replaying) { /* an interrupted replay */
         code = segment_remove(options->grid, options->node, err);
         found = (struct segment_found){0};
     }
     if (code != MCOMP_OK)
         return code;
     if (config->journal.mode == CONFIG_JOURNAL_OFF)
-        return add_remedy(leave(own, config, options->node, &found, note, err), err);
-    code = find_with_journal(own, config, options, &found, note, back, err);
+        return add_remedy(disable_journal(self, config, options->node, &found, note, err), err);
+    code = open_enabled(self, config, options, &found, note, recovery, err);
     if (code != MCOMP_OK)
-        node_journal_close(own);
+        node_journal_close(self);
     return add_remedy(code, err);
 }
 
@@ -348,48 +349,48 @@ enum mcomp_status node_journal_retire(const struct config *config, uint32_t node
     enum mcomp_status code = segment_find(config->grid, node, &found, err);
     if (code != MCOMP_OK || found.journal) /* segment_open() refuses such memory, so its journal stays valid */
         return code;
-    return add_remedy(leave(&none, config, node, &found, note, err), err);
+    return add_remedy(disable_journal(&none, config, node, &found, note, err), err);
 }
 
-/* ---- life ---- */
+/* ---- opening and closing ---- */
 
-enum mcomp_status node_journal_open(struct node_journal *own, const struct config *config, struct segment *segment, struct feed *feed,
+enum mcomp_status node_journal_open(struct node_journal *self, const struct config *config, struct segment *segment, struct feed *feed,
                                     struct state_note *note, struct err *err)
 {
-    struct journal_facts facts = *journal_facts(own->file);
+    struct journal_facts facts = *journal_facts(self->file);
     struct journal_writer_options options = {.lax = config->journal.mode == CONFIG_JOURNAL_1S,
                                              .segment = segment,
                                              .feed = feed,
-                                             .journal = own->file,
-                                             .is_new = own->is_new,
+                                             .journal = self->file,
+                                             .is_new = self->is_new,
                                              .room = feed_room(config)};
-    if (own->is_new)
+    if (self->is_new)
         segment_get_shape(segment, facts.segment);
-    facts.lags |= options.lax; /* before the first reply */
+    facts.lags |= options.lax; /* must be durable before the first reply */
     bool knows_start = facts.start[0].base.offset == facts.base.offset && facts.start[0].base.position == facts.base.position;
-    if (!knows_start) /* an older version has made the base */
-        journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = facts.base_end, .since_ns = journal_now(own->file)});
-    enum mcomp_status code = journal_note(own->file, &facts, err); /* in any case: this repairs a damaged or outdated header page */
+    if (!knows_start) /* the base was written by a development version */
+        journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = facts.base_end, .since_ns = journal_now(self->file)});
+    enum mcomp_status code = journal_note(self->file, &facts, err); /* in any case: this repairs a damaged or outdated header page */
     if (code != MCOMP_OK)
         return code;
-    if (own->is_new) {
+    if (self->is_new) {
         segment_journal_begin(segment, facts.id);
     } else {
-        (void)segment_journal_resume(segment, journal_next(own->file)->position);
+        (void)segment_journal_resume(segment, journal_next(self->file)->position);
     }
-    own->file = NULL;
-    code = journal_writer_open(&own->writer, &options, err);
-    return code == MCOMP_OK ? journal_progress_start(&own->progress, own->writer, note, err) : code;
+    self->file = NULL;
+    code = journal_writer_open(&self->writer, &options, err);
+    return code == MCOMP_OK ? journal_progress_start(&self->progress, self->writer, note, err) : code;
 }
 
-void node_journal_close(struct node_journal *own)
+void node_journal_close(struct node_journal *self)
 {
-    journal_progress_stop(own->progress);
-    own->progress = NULL;
-    journal_writer_free(own->writer);
-    own->writer = NULL;
-    journal_close(own->file);
-    own->file = NULL;
+    journal_progress_stop(self->progress);
+    self->progress = NULL;
+    journal_writer_free(self->writer);
+    self->writer = NULL;
+    journal_close(self->file);
+    self->file = NULL;
 }
 
 enum mcomp_status node_journal_remove(const struct config *config, uint32_t node, struct err *err)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The journal of a node, from the start of its server to the end: which data is the newest, and how memory is made anew. */
+/** Opens a node's journal at startup: decides whether the memory or the journal has the newest data, and replays the journal if the memory is gone. */
 #ifndef SERVER_JOURNAL_STARTUP_H
 #define SERVER_JOURNAL_STARTUP_H
 
@@ -15,38 +15,37 @@ struct journal_progress;
 struct journal_recovery;
 struct state_note;
 
-/** Zeroed: there is none. */
+/** A server's journal. All zero if it has none. */
 struct node_journal {
-    struct journal *file;          /* owned, until the writer has it */
+    struct journal *file;          /* owned until it is passed to the writer */
     struct journal_writer *writer; /* owned */
     struct journal_progress *progress; /* owned */
     const char *warning;           /* from journal_filesystem_warning() */
-    bool is_new;                   /* nothing is in it yet */
-    bool is_urgent;                /* it was in use until now, so it must protect the memory before the node serves */
-    bool came_back;                /* the memory was made from it */
-    bool ends;                     /* there was one, and is to be none any more */
+    bool is_new;                   /* the journal is empty */
+    bool is_urgent;                /* it replaces a journal that was in use, so its first base must be durable before the node serves */
+    bool came_back;                /* the memory was rebuilt from the journal */
+    bool ends;                     /* the segment had a journal, which is now switched off */
 };
 
-/** Before the node's memory is opened. If the memory is gone, and a complete journal is there, the memory is made anew from it, which may take long. Then
- *  segment_open() finds what a killed server could have left. options: how the server opens it. back: of this process; if it waits afterwards, the server runs
- *  without a journal, and the memory counts as lost.
- *  Errors: FAILED_PRECONDITION what is there does not fit together, and only a person can tell what counts; ABORTED the process was asked to end; those of the
- *  disk, DATA_LOSS. All name the remedy. */
-MUST_CHECK enum mcomp_status node_journal_find(struct node_journal *own, const struct config *config, const struct segment_options *options,
-                                               struct state_note *note, struct journal_recovery *back, struct err *err);
+/** Opens or creates the journal. Call it before segment_open(), with the same options. If the memory is gone and the journal is complete, rebuilds the
+ *  segment, which may take long; segment_open() then treats it like that of a killed server. If `recovery` is waiting afterwards, the server must run without a
+ *  journal, with its memory counted as lost.
+ *  Errors, each with a remedy: FAILED_PRECONDITION if memory, journal and state file disagree; DATA_LOSS; ABORTED on a shutdown signal; those of the disk. */
+MUST_CHECK enum mcomp_status node_journal_find(struct node_journal *self, const struct config *config, const struct segment_options *options,
+                                               struct state_note *note, struct journal_recovery *recovery, struct err *err);
 
 /** For the home process of a grid with two copies, which runs without a journal. Marks a leftover journal as outdated.
  *  Errors: FAILED_PRECONDITION or DATA_LOSS, the memory is gone and the journal may have the node's data. */
 MUST_CHECK enum mcomp_status node_journal_retire(const struct config *config, uint32_t node, struct state_note *note, struct err *err);
 
-/** The segment is open, and not in use yet: record all changes from now on. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status node_journal_open(struct node_journal *own, const struct config *config, struct segment *segment, struct feed *feed,
+/** Starts recording all changes to the segment, which must be open and not yet in use. Errors: RESOURCE_EXHAUSTED; those of the disk. */
+MUST_CHECK enum mcomp_status node_journal_open(struct node_journal *self, const struct config *config, struct segment *segment, struct feed *feed,
                                                struct state_note *note, struct err *err);
 
-/** Safe on a half-started one, and on a zeroed one. */
-void node_journal_close(struct node_journal *own);
+/** Releases the journal. Safe on a zeroed or partly initialised one. */
+void node_journal_close(struct node_journal *self);
 
-/** Delete it, with all data. Errors: those of unlink(2). */
+/** Deletes the node's journal. Errors: those of unlink(2). */
 MUST_CHECK enum mcomp_status node_journal_remove(const struct config *config, uint32_t node, struct err *err);
 
 #endif

@@ -21,109 +21,111 @@
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/segment.h"
 
-#define REST_NS UINT64_C(1000000000)   /* at most, between two looks whether there is something to write */
-#define HALF_NS UINT64_C(1000000)      /* the same while a record is not whole yet */
-#define TURNS 100u                     /* that others get first to make it whole */
-#define SILENT_NS UINT64_C(10000000000) /* a sync that takes so long counts as a failure, */
-#define SILENT_STOP_NS UINT64_C(3000000000) /* and so long while the server stops */
-#define LAX_NS UINT64_C(900000000)     /* lax: that replies may be ahead of the disk. Less than a second, since the clock for it is coarse */
-#define GATHER_NS UINT64_C(250000000)  /* lax: between two syncs, */
-#define GATHER_BYTES (UINT64_C(8) << 20) /* unless there are so many records, */
-#define GLANCE_NS UINT64_C(50000000)   /* which is looked at so often */
-#define UPKEEP_NS UINT64_C(1000000000) /* between checks of the file, and between updates of the durable position in its header */
-#define MARKS 8u /* that wait for a block */
-#define PARTS 8u  /* of the file: each has a base, */
-#define SPARSE 4u /* unless the parts are shorter than so many times the segment */
-#define WAYS 3u /* bases for which there is room when one begins: it, what clients write meanwhile, and one that was interrupted */
+#define IDLE_NS UINT64_C(1000000000)   /* longest sleep while idle */
+#define PARTIAL_NS UINT64_C(1000000)      /* sleep while a record is still being written */
+#define YIELDS 100u                     /* yields before that sleep */
+#define HANG_NS UINT64_C(10000000000) /* a sync that takes this long counts as failed */
+#define HANG_STOP_NS UINT64_C(3000000000) /* that limit during shutdown */
+#define ASYNC_LEAD_NS UINT64_C(900000000)     /* async mode: how far replies may lead the disk; below 1 s because their clock is coarse */
+#define GATHER_NS UINT64_C(250000000)  /* async mode: interval between syncs */
+#define GATHER_BYTES (UINT64_C(8) << 20) /* async mode: pending bytes that trigger an early sync */
+#define POLL_NS UINT64_C(50000000)   /* async mode: interval for checking the pending bytes */
+#define UPKEEP_NS UINT64_C(1000000000) /* interval for checking the file, and for updating the durable position in its header */
+#define QUEUED_MARKS 8u /* capacity of the queue of unwritten marks */
+#define BASES_PER_RING 8u  /* a large journal gets a new base after each such fraction of the file */
+#define BASE_DISTANCE 4u /* minimum distance between such bases, in segment sizes */
+#define RESERVED_BASES 3u /* free space when a base starts, in bases: itself, concurrent writes, and one interrupted base */
 
 struct journal_writer {
-    _Atomic bool refuses;     /* first: journal_writer_refuses() */
+    _Atomic bool refuses;     /* must be first, for journal_writer_refuses() */
     struct receiver receiver;
     struct journal_writer_options options;
     struct journal_base *base; /* owned */
     pthread_t thread;
     bool started;
-    /* The thread's own. */
-    enum journal_job job;      /* what is being recorded beside the changes */
-    struct journal_place begin; /* BASE: where it begins */
-    bool paused;               /* the node serves no clients, as during a restore */
-    uint64_t awaited;          /* of the first base: all that was sent without it is before this position; 0: not known yet */
+    /* Used only by the writer thread. */
+    enum journal_job job;      /* current job of the base thread */
+    struct journal_place begin; /* where the base in progress starts */
+    bool paused;               /* the node is not serving clients, as during a restore */
+    uint64_t awaited;          /* position from which replies wait for a new journal, or 0 before its first base */
     uint64_t verified_ns, noted_ns; /* when the file was last checked, and when its header last got the durable position; monotonic */
-    /* Of all threads. */
-    _Atomic uint64_t noted_position; /* journal_noted_position() */
-    _Atomic bool sleeps, news, is_whole;
-    _Atomic bool hurried;      /* lax: something waits all the same */
-    _Atomic bool stopping, quits, given_up; /* the server stops; no thread changes the segment any more; nothing waits any more */
-    _Atomic uint64_t began_ns; /* of the write or sync under way; 0: none is */
+    /* Shared between threads. */
+    _Atomic uint64_t noted_position; /* copy of journal_noted_position() */
+    _Atomic bool sleeps, job_done, is_whole;
+    _Atomic bool expedited;      /* async mode: a reply is waiting, so sync now */
+    _Atomic bool stopping;     /* the server is shutting down */
+    _Atomic bool quits;        /* no thread changes the segment any more */
+    _Atomic bool given_up;     /* the disk failed during shutdown, and waiting replies were dropped */
+    _Atomic uint64_t began_ns; /* start of the write or sync in progress, or 0 */
     _Atomic uint64_t syncs, sync_ns, slow_syncs, used;
-    pthread_mutex_t lock;      /* guards what follows, and the sleep */
-    pthread_cond_t work;       /* there is something to write */
-    pthread_cond_t changed;    /* it is whole, fails or has ended */
-    struct err problem;        /* MCOMP_OK: there is none */
+    pthread_mutex_t lock;      /* guards the fields below */
+    pthread_cond_t work;       /* signalled when there are records to write */
+    pthread_cond_t changed;    /* signalled when the journal becomes complete or fails, or the thread exits */
+    struct err problem;        /* the current failure, or MCOMP_OK */
     bool ended;
-    struct journal_mark last_mark; /* that was noted, with those before it at which the data was the same */
-    struct journal_mark marks[MARKS]; /* that are not in the file yet, the oldest first */
+    struct journal_mark last_mark; /* the newest mark, merged with earlier ones at the same position */
+    struct journal_mark marks[QUEUED_MARKS]; /* marks not yet written, oldest first */
     uint32_t mark_count;
-    uint64_t newest_mark_ns;   /* no mark, in the file or not, has a later time */
+    uint64_t newest_mark_ns;   /* time of the newest mark, written or not */
     struct timeline mark_timeline;
     uint64_t marked_ns;        /* when a mark was last written, monotonic */
-    uint64_t marks_from;       /* marks before this position mean nothing: changes were recorded in another order */
+    uint64_t marks_from;       /* marks before this position are invalid, because they are inside a gap */
 };
 
 /* ---- sleeping ---- */
 
-static void wake(struct journal_writer *writer)
+static void wake_thread(struct journal_writer *writer)
 {
     pthread_mutex_lock(&writer->lock);
     pthread_cond_signal(&writer->work);
     pthread_mutex_unlock(&writer->lock);
 }
 
-/** The thread says that it sleeps, and then looks for records. Whoever waits has made them, and then looks whether it sleeps. */
-static void hurry_cb(struct receiver *receiver, bool spins)
+/** Wakes the thread for a waiting reply. No wakeup is lost: the thread sets `sleeps` before it checks for records, and callers do the reverse. */
+static void expedite_cb(struct receiver *receiver, bool spins)
 {
     struct journal_writer *writer = (void *)((char *)receiver - offsetof(struct journal_writer, receiver));
     (void)spins;
     if (writer->options.lax)
-        atomic_store(&writer->hurried, true);
+        atomic_store(&writer->expedited, true);
     if (atomic_load(&writer->sleeps) && segment_changes_end(writer->options.segment) != atomic_load(&receiver->taken))
-        wake(writer);
+        wake_thread(writer);
 }
 
 static void recorded_cb(void *arg)
 {
     struct journal_writer *writer = arg;
-    atomic_store(&writer->news, true);
-    wake(writer);
+    atomic_store(&writer->job_done, true);
+    wake_thread(writer);
 }
 
 static bool has_work(struct journal_writer *writer)
 {
     uint64_t bytes = segment_changes_end(writer->options.segment) - atomic_load(&writer->receiver.taken);
-    bool gathers = writer->options.lax && writer->job == JOURNAL_JOB_NONE && !atomic_load(&writer->hurried);
-    return atomic_load(&writer->news) || atomic_load(&writer->quits) || bytes > (gathers ? GATHER_BYTES : 0);
+    bool gathers = writer->options.lax && writer->job == JOURNAL_JOB_NONE && !atomic_load(&writer->expedited);
+    return atomic_load(&writer->job_done) || atomic_load(&writer->quits) || bytes > (gathers ? GATHER_BYTES : 0);
 }
 
-/** At most so long. any: not if there is something to do. */
-static void rest(struct journal_writer *writer, uint64_t ns, bool any)
+/** Sleeps for at most `ns`. If `wakes_for_work` is set, pending or new work ends the sleep. */
+static void sleep_for(struct journal_writer *writer, uint64_t ns, bool wakes_for_work)
 {
     uint64_t until_ns = clock_mono_ns() + ns;
     const struct timespec until = {.tv_sec = (time_t)(until_ns / 1000000000u), .tv_nsec = (long)(until_ns % 1000000000u)};
     pthread_mutex_lock(&writer->lock);
-    atomic_store(&writer->sleeps, any);
-    if (!any || !has_work(writer))
+    atomic_store(&writer->sleeps, wakes_for_work);
+    if (!wakes_for_work || !has_work(writer))
         (void)pthread_cond_timedwait(&writer->work, &writer->lock, &until);
     atomic_store(&writer->sleeps, false);
     pthread_mutex_unlock(&writer->lock);
 }
 
-/** lax: nothing wakes the thread for a change. */
-static void gather(struct journal_writer *writer)
+/** In asynchronous mode, waits for records to accumulate. It polls, because changes do not wake the thread. */
+static void gather_records(struct journal_writer *writer)
 {
     uint64_t until_ns = clock_mono_ns() + GATHER_NS;
     while (writer->job == JOURNAL_JOB_NONE && !has_work(writer) && clock_mono_ns() < until_ns)
-        rest(writer, GLANCE_NS, true);
-    atomic_store(&writer->hurried, false);
+        sleep_for(writer, POLL_NS, true);
+    atomic_store(&writer->expedited, false);
 }
 
 /* ---- marks ---- */
@@ -137,7 +139,7 @@ static void queue_mark_locked(struct journal_writer *writer, uint64_t time_ns)
     if (newest && newest->position == position) {
         *newest = *last;
     } else {
-        if (writer->mark_count == MARKS) /* the disk is late */
+        if (writer->mark_count == QUEUED_MARKS) /* the disk is behind: drop the oldest mark */
             memmove(&writer->marks[0], &writer->marks[1], --writer->mark_count * sizeof writer->marks[0]);
         writer->marks[writer->mark_count++] = *last;
     }
@@ -173,27 +175,27 @@ uint64_t journal_writer_mark_utc(struct journal_writer *writer, uint64_t time_ns
     return timeline_to_utc(&writer->mark_timeline, time_ns);
 }
 
-/** Have the next block tell of marks up to its end. Returns whether there are any. */
-static bool put_marks(struct journal_writer *writer, uint64_t end)
+/** Adds the queued marks up to position `end` to the next block. Returns true if it added any. */
+static bool attach_marks(struct journal_writer *writer, uint64_t end)
 {
-    uint32_t put = 0, gone = 0;
+    uint32_t put = 0, dequeued = 0;
     pthread_mutex_lock(&writer->lock);
-    for (; gone < writer->mark_count && put < JOURNAL_MARKS && writer->marks[gone].position <= end; gone++) {
-        if (writer->marks[gone].position < writer->marks_from)
+    for (; dequeued < writer->mark_count && put < JOURNAL_MARKS && writer->marks[dequeued].position <= end; dequeued++) {
+        if (writer->marks[dequeued].position < writer->marks_from)
             continue;
-        journal_add_mark(writer->options.journal, &writer->marks[gone]);
+        journal_add_mark(writer->options.journal, &writer->marks[dequeued]);
         put++;
     }
     if (put)
         journal_set_mark_timeline(writer->options.journal, &writer->mark_timeline);
-    writer->mark_count -= gone;
-    memmove(&writer->marks[0], &writer->marks[gone], writer->mark_count * sizeof writer->marks[0]);
+    writer->mark_count -= dequeued;
+    memmove(&writer->marks[0], &writer->marks[dequeued], writer->mark_count * sizeof writer->marks[0]);
     writer->marked_ns = put ? clock_mono_ns() : writer->marked_ns;
     pthread_mutex_unlock(&writer->lock);
     return put > 0;
 }
 
-/** Nothing changes, and so no block was written that could tell of them. lax: after a power cut, the whole grid goes back to the newest that all have. */
+/** Returns true if an idle node should write an empty block for its marks. Asynchronous mode does so at once, because a power cut rolls back to a mark. */
 static bool marks_are_due(struct journal_writer *writer, uint64_t now_ns)
 {
     uint64_t pause_ns = writer->options.lax ? 0 : JOURNAL_MARK_NS / 2;
@@ -211,9 +213,9 @@ static void set_marks_from(struct journal_writer *writer, uint64_t position)
     pthread_mutex_unlock(&writer->lock);
 }
 
-/* ---- the disk ---- */
+/* ---- writing ---- */
 
-static void fail(struct journal_writer *writer, const struct err *err)
+static void report_failure(struct journal_writer *writer, const struct err *err)
 {
     pthread_mutex_lock(&writer->lock);
     bool is_new = writer->problem.code == MCOMP_OK;
@@ -225,7 +227,7 @@ static void fail(struct journal_writer *writer, const struct err *err)
         log_line(LOG_ERROR, "journal", "write", "", "%s: changes are refused until the disk takes them", err->text);
 }
 
-static void succeed(struct journal_writer *writer)
+static void clear_failure(struct journal_writer *writer)
 {
     if (!atomic_load_explicit(&writer->refuses, memory_order_relaxed))
         return;
@@ -247,8 +249,8 @@ static enum mcomp_status sync_file(struct journal_writer *writer, struct err *er
     return code;
 }
 
-/** Append all records that there are. *end: behind the last one. */
-static enum mcomp_status append(struct journal_writer *writer, uint64_t *end, struct err *err)
+/** Appends all pending records, and sets *end to the position after the last one. */
+static enum mcomp_status append_records(struct journal_writer *writer, uint64_t *end, struct err *err)
 {
     struct segment *segment = writer->options.segment;
     uint64_t until = segment_changes_end(segment), gap_end;
@@ -260,7 +262,7 @@ static enum mcomp_status append(struct journal_writer *writer, uint64_t *end, st
         size_t bytes = segment_changes_get(segment, *end, JOURNAL_BLOCK_BYTES, &records);
         if (bytes == 0)
             break;
-        (void)put_marks(writer, *end + bytes);
+        (void)attach_marks(writer, *end + bytes);
         code = journal_append(writer->options.journal, flags, records, bytes, err);
         *end += bytes;
     }
@@ -272,15 +274,15 @@ static enum mcomp_status append(struct journal_writer *writer, uint64_t *end, st
     return code;
 }
 
-/** All that was said before this time is on the disk. */
-static void allow(struct journal_writer *writer, uint64_t time_ns)
+/** In asynchronous mode, lets replies run ahead of the disk. Every change acknowledged before `time_ns` must be durable. */
+static void extend_async_lead(struct journal_writer *writer, uint64_t time_ns)
 {
     if (writer->options.lax)
-        atomic_store(&writer->receiver.lax_until_ns, time_ns + LAX_NS);
+        atomic_store(&writer->receiver.lax_until_ns, time_ns + ASYNC_LEAD_NS);
 }
 
-/** The journal has all that was ever said: with the same data, the node can continue as the same. If this cannot be noted, it will only seem to be another. */
-static void note_no_lag(struct journal_writer *writer)
+/** Records in the header that no acknowledged change is missing. If that fails, a replay merely assigns a new segment id without need. */
+static void clear_lag_flag(struct journal_writer *writer)
 {
     struct journal_facts facts = *journal_facts(writer->options.journal);
     struct err err;
@@ -291,21 +293,21 @@ static void note_no_lag(struct journal_writer *writer)
         log_err(LOG_WARN, "journal", "write", "", &err);
 }
 
-/** Returns whether there was something to write, and the disk has it. */
-static bool write_some(struct journal_writer *writer)
+/** Appends, syncs and confirms the pending records. Returns true if anything became durable. */
+static bool write_pending(struct journal_writer *writer)
 {
     struct err err;
     enum journal_job job = writer->job;
     uint64_t end, taken = atomic_load(&writer->receiver.taken), now_ns = clock_mono_ns(), all = segment_changes_end(writer->options.segment);
-    atomic_store(&writer->news, false);
+    atomic_store(&writer->job_done, false);
     bool marks = all == taken && marks_are_due(writer, now_ns);
     if (all == taken && job != JOURNAL_JOB_GAP && !marks) {
-        allow(writer, now_ns);
+        extend_async_lead(writer, now_ns);
         return false;
     }
     atomic_store(&writer->began_ns, now_ns);
-    enum mcomp_status code = append(writer, &end, &err);
-    if (code == MCOMP_OK && marks && end == taken && put_marks(writer, end))
+    enum mcomp_status code = append_records(writer, &end, &err);
+    if (code == MCOMP_OK && marks && end == taken && attach_marks(writer, end))
         code = journal_append(writer->options.journal, 0, NULL, 0, &err);
     bool any = end != taken || writer->job != job || marks;
     if (code == MCOMP_OK && any)
@@ -313,7 +315,7 @@ static bool write_some(struct journal_writer *writer)
     atomic_store(&writer->began_ns, 0);
     if (code != MCOMP_OK) {
         writer->job = job;
-        fail(writer, &err);
+        report_failure(writer, &err);
         return false;
     }
     if (!any)
@@ -321,13 +323,13 @@ static bool write_some(struct journal_writer *writer)
     segment_journal_set_last(writer->options.segment, journal_synced(writer->options.journal));
     atomic_store(&writer->receiver.taken, end);
     if (job == JOURNAL_JOB_GAP && writer->job != job && !writer->options.lax)
-        note_no_lag(writer);
-    if (writer->job != JOURNAL_JOB_GAP) { /* a replay does not end in a gap */
+        clear_lag_flag(writer);
+    if (writer->job != JOURNAL_JOB_GAP) { /* a replay never stops inside a gap */
         atomic_store(&writer->receiver.has, end);
         if (end >= all)
-            allow(writer, now_ns);
+            extend_async_lead(writer, now_ns);
     }
-    succeed(writer);
+    clear_failure(writer);
     feed_advance(writer->options.feed, &writer->receiver);
     return true;
 }
@@ -347,13 +349,13 @@ static bool verify_file(struct journal_writer *writer)
         return true;
     if (code == MCOMP_DATA_LOSS)
         err_append(&err, ", so only the memory has the data. Stop the server, run 'mcompd --salvage-journal', and start it again");
-    fail(writer, &err);
+    report_failure(writer, &err);
     return false;
 }
 
 /** Copies the durable position to the header, so that the loss of any block before it is recognised as damage. If changes are refused although no record
  *  waits, this write also finds out whether the disk works again. A failure is left for the next block to report. */
-static void note_position(struct journal_writer *writer, bool at_once)
+static void record_position(struct journal_writer *writer, bool at_once)
 {
     struct journal *journal = writer->options.journal;
     struct err err;
@@ -367,7 +369,7 @@ static void note_position(struct journal_writer *writer, bool at_once)
         atomic_store(&writer->began_ns, 0);
         if (code != MCOMP_OK)
             return;
-        succeed(writer);
+        clear_failure(writer);
     }
     atomic_store(&writer->noted_position, journal_noted_position(journal));
 }
@@ -384,7 +386,7 @@ static uint64_t used(const struct journal *journal)
     return journal_bytes(journal) - journal_room(journal);
 }
 
-static void become_whole(struct journal_writer *writer)
+static void set_complete(struct journal_writer *writer)
 {
     char keys[64];
     snprintf(keys, sizeof keys, "bytes=%" PRIu64, used(writer->options.journal));
@@ -395,8 +397,8 @@ static void become_whole(struct journal_writer *writer)
     pthread_mutex_unlock(&writer->lock);
 }
 
-/** A base is being made. If all of it is on the disk, a replay can begin there. */
-static void end_base(struct journal_writer *writer)
+/** Makes the base in progress the start of a replay, once all of it is durable. */
+static void finish_base(struct journal_writer *writer)
 {
     struct journal *journal = writer->options.journal;
     struct journal_facts facts = *journal_facts(journal);
@@ -404,7 +406,7 @@ static void end_base(struct journal_writer *writer)
     uint64_t end, taken = atomic_load(&writer->receiver.taken);
     if (!journal_base_is_recorded(writer->base, &end) || taken < end)
         return;
-    if (!atomic_load(&writer->is_whole)) { /* what was said without the journal is to be in it, too */
+    if (!atomic_load(&writer->is_whole)) { /* a first base must also cover the changes that were acknowledged without waiting */
         if (writer->awaited == 0)
             writer->awaited = feed_await(writer->options.feed, &writer->receiver);
         end = writer->awaited > end ? writer->awaited : end;
@@ -416,42 +418,42 @@ static void end_base(struct journal_writer *writer)
     uint64_t now_ns = journal_now(journal);
     journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = end, .since_ns = now_ns, .served_ns = writer->paused ? 0 : now_ns});
     if (journal_note(journal, &facts, &err) != MCOMP_OK) {
-        fail(writer, &err);
+        report_failure(writer, &err);
         return;
     }
-    succeed(writer);
+    clear_failure(writer);
     writer->job = JOURNAL_JOB_NONE;
     if (!atomic_load(&writer->is_whole))
-        become_whole(writer);
+        set_complete(writer);
 }
 
-/** Beside the data there is what clients are ahead, and what they have recorded meanwhile. */
-static uint64_t room_for(uint32_t bases, uint64_t segment_size, uint64_t room)
+/** Returns the space for this many bases, plus the lead of clients and the records pending in the feed. */
+static uint64_t space_for_bases(uint32_t bases, uint64_t segment_size, uint64_t room)
 {
     return bases * (segment_size + segment_size / 64) + 2 * room;
 }
 
 bool journal_writer_has_room(const struct journal *journal, uint64_t segment_size, uint64_t room)
 {
-    return journal_room(journal) >= room_for(WAYS - 1, segment_size, room);
+    return journal_room(journal) >= space_for_bases(RESERVED_BASES - 1, segment_size, room);
 }
 
-/** So that a journal with more room than is needed always reaches far back: the past can be made only from a base that is still there. */
+/** Returns the distance between bases. The past can be rebuilt only from a surviving base, so a large journal needs several. */
 static uint64_t bytes_between_bases(const struct journal *journal, uint64_t segment_size)
 {
-    uint64_t part = journal_bytes(journal) / PARTS, least = SPARSE * segment_size;
+    uint64_t part = journal_bytes(journal) / BASES_PER_RING, least = BASE_DISTANCE * segment_size;
     return part > least ? part : least;
 }
 
-/** Begin one in time: what lies before it is free only when it is complete. */
-static void look_for_room(struct journal_writer *writer)
+/** Finishes the base in progress, or starts a new one before space runs out. Older blocks are freed only when a base is complete. */
+static void manage_bases(struct journal_writer *writer)
 {
     struct journal *journal = writer->options.journal;
-    uint64_t size = segment_size(writer->options.segment), needed = room_for(WAYS, size, writer->options.room);
+    uint64_t size = segment_size(writer->options.segment), needed = space_for_bases(RESERVED_BASES, size, writer->options.room);
     bool has_room = journal_room(journal) >= needed && used(journal) < bytes_between_bases(journal, size);
     atomic_store_explicit(&writer->used, used(journal), memory_order_relaxed);
     if (writer->job == JOURNAL_JOB_BASE)
-        end_base(writer);
+        finish_base(writer);
     if (writer->job != JOURNAL_JOB_NONE || atomic_load(&writer->stopping) || (atomic_load(&writer->is_whole) && has_room))
         return;
     writer->begin = *journal_next(journal);
@@ -468,16 +470,16 @@ static void check_paused(struct journal_writer *writer)
     journal_set_paused(writer->options.journal, writer->paused);
 }
 
-/** If the disk fails, the next block reports that, and this is tried again. */
-static void note_times(struct journal_writer *writer)
+/** Updates the times in the header. A failure is retried later, and reported by the next block. */
+static void record_times(struct journal_writer *writer)
 {
     struct err ignored;
     if (!atomic_load(&writer->refuses))
         (void)!journal_note_times(writer->options.journal, &ignored);
 }
 
-/** A base that is under way is given up. */
-static bool is_over(struct journal_writer *writer)
+/** Returns true if the thread should exit. An unfinished base does not keep it running. */
+static bool should_exit(struct journal_writer *writer)
 {
     if (!atomic_load(&writer->quits))
         return false;
@@ -489,32 +491,32 @@ static void *writer_main(void *arg)
 {
     struct journal_writer *writer = arg;
     (void)pthread_setname_np(pthread_self(), "journal");
-    priority_prompt(); /* clients wait for it */
-    for (uint32_t turns = 0; !is_over(writer);) {
+    priority_prompt(); /* clients wait for this thread */
+    for (uint32_t yields = 0; !should_exit(writer);) {
         if (writer->options.lax)
-            gather(writer);
+            gather_records(writer);
         check_paused(writer);
-        bool has_file = verify_file(writer), wrote = has_file && write_some(writer);
+        bool has_file = verify_file(writer), wrote = has_file && write_pending(writer);
         if (has_file) {
-            note_position(writer, false);
-            note_times(writer);
+            record_position(writer, false);
+            record_times(writer);
         }
         if (!atomic_load(&writer->refuses))
-            look_for_room(writer);
+            manage_bases(writer);
         if (atomic_load(&writer->refuses))
-            rest(writer, REST_NS, false);
+            sleep_for(writer, IDLE_NS, false);
         else if (wrote)
-            turns = 0;
+            yields = 0;
         else if (segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.taken))
-            rest(writer, writer->options.lax || writer->job != JOURNAL_JOB_NONE ? HALF_NS : REST_NS, true);
-        else if (++turns < TURNS) /* a record is not whole yet */
+            sleep_for(writer, writer->options.lax || writer->job != JOURNAL_JOB_NONE ? PARTIAL_NS : IDLE_NS, true);
+        else if (++yields < YIELDS) /* another thread is still writing a record */
             sched_yield();
         else
-            rest(writer, HALF_NS, false);
+            sleep_for(writer, PARTIAL_NS, false);
     }
     if (!atomic_load(&writer->given_up) && !atomic_load(&writer->refuses)) {
-        note_no_lag(writer);
-        note_position(writer, true);
+        clear_lag_flag(writer);
+        record_position(writer, true);
     }
     pthread_mutex_lock(&writer->lock);
     writer->ended = true;
@@ -523,9 +525,9 @@ static void *writer_main(void *arg)
     return NULL;
 }
 
-/* ---- when the disk does not answer ---- */
+/* ---- failure detection and status ---- */
 
-static void give_up(struct journal_writer *writer)
+static void drop_waiting_replies(struct journal_writer *writer)
 {
     if (atomic_exchange(&writer->given_up, true))
         return;
@@ -540,14 +542,14 @@ void journal_writer_look(struct journal_writer *writer)
 {
     uint64_t began_ns = atomic_load(&writer->began_ns), now_ns = clock_mono_ns();
     bool stopping = atomic_load(&writer->stopping);
-    uint64_t silent_ns = began_ns && now_ns > began_ns ? now_ns - began_ns : 0;
-    if (silent_ns > (stopping ? SILENT_STOP_NS : SILENT_NS) && !atomic_load(&writer->refuses)) {
+    uint64_t elapsed_ns = began_ns && now_ns > began_ns ? now_ns - began_ns : 0;
+    if (elapsed_ns > (stopping ? HANG_STOP_NS : HANG_NS) && !atomic_load(&writer->refuses)) {
         struct err err;
-        err_set(&err, MCOMP_UNAVAILABLE, "the disk of the journal has not answered for %" PRIu64 " s", silent_ns / 1000000000u);
-        fail(writer, &err);
+        err_set(&err, MCOMP_UNAVAILABLE, "the disk of the journal has not answered for %" PRIu64 " s", elapsed_ns / 1000000000u);
+        report_failure(writer, &err);
     }
     if (stopping && atomic_load(&writer->refuses))
-        give_up(writer);
+        drop_waiting_replies(writer);
 }
 
 void journal_writer_get_status(struct journal_writer *writer, struct journal_writer_status *status)
@@ -559,7 +561,7 @@ void journal_writer_get_status(struct journal_writer *writer, struct journal_wri
     pthread_mutex_unlock(&writer->lock);
     status->state = fails ? JOURNAL_STATE_FAILS : atomic_load(&writer->is_whole) ? JOURNAL_STATE_WHOLE : JOURNAL_STATE_FIRST;
     uint64_t lax_until_ns = atomic_load(&writer->receiver.lax_until_ns);
-    status->late = status->state == JOURNAL_STATE_WHOLE && lax_until_ns != 0 && clock_coarse_ns() >= lax_until_ns; /* the clock of replies */
+    status->late = status->state == JOURNAL_STATE_WHOLE && lax_until_ns != 0 && clock_coarse_ns() >= lax_until_ns; /* the clock that replies use */
     status->percent = journal_base_percent(writer->base);
     status->bytes = journal_bytes(writer->options.journal);
     status->used = atomic_load(&writer->used);
@@ -568,7 +570,7 @@ void journal_writer_get_status(struct journal_writer *writer, struct journal_wri
     status->slow_syncs = atomic_load(&writer->slow_syncs);
 }
 
-/* ---- life ---- */
+/* ---- starting and stopping ---- */
 
 enum mcomp_status journal_writer_open(struct journal_writer **out, const struct journal_writer_options *options, struct err *err)
 {
@@ -578,10 +580,10 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
     }
     writer->options = *options;
-    writer->receiver.hurry = hurry_cb;
+    writer->receiver.hurry = expedite_cb;
     writer->receiver.needs_all = true;
     atomic_store(&writer->receiver.answered, UINT64_MAX);
-    atomic_store(&writer->receiver.lax_until_ns, options->lax); /* not yet: what the last server has said is not on the disk */
+    atomic_store(&writer->receiver.lax_until_ns, options->lax); /* already expired: the previous server's last changes are not durable yet */
     atomic_store(&writer->is_whole, !options->is_new);
     writer->job = options->is_new ? JOURNAL_JOB_NONE : JOURNAL_JOB_GAP;
     writer->marks_from = options->is_new ? 0 : UINT64_MAX;
@@ -627,11 +629,11 @@ void journal_writer_begin_stop(struct journal_writer *writer)
         atomic_store(&writer->stopping, true);
 }
 
-/** Returns whether the thread has ended. */
-static bool wait_for_end(struct journal_writer *writer)
+/** Waits for the thread to exit. Returns false on timeout. */
+static bool wait_for_exit(struct journal_writer *writer)
 {
-    for (uint32_t i = 0; i < 2 * SILENT_NS / REST_NS; i++) {
-        uint64_t until_ns = clock_mono_ns() + REST_NS;
+    for (uint32_t i = 0; i < 2 * HANG_NS / IDLE_NS; i++) {
+        uint64_t until_ns = clock_mono_ns() + IDLE_NS;
         const struct timespec until = {.tv_sec = (time_t)(until_ns / 1000000000u), .tv_nsec = (long)(until_ns % 1000000000u)};
         pthread_mutex_lock(&writer->lock);
         if (!writer->ended)
@@ -651,13 +653,13 @@ bool journal_writer_stop(struct journal_writer *writer)
         return true;
     atomic_store(&writer->stopping, true);
     atomic_store(&writer->quits, true);
-    wake(writer);
-    if (writer->started && !wait_for_end(writer))
+    wake_thread(writer);
+    if (writer->started && !wait_for_exit(writer))
         return false;
     if (writer->started)
         pthread_join(writer->thread, NULL);
     writer->started = false;
-    feed_abandon(writer->options.feed, &writer->receiver); /* the other thread may wait for room */
+    feed_abandon(writer->options.feed, &writer->receiver); /* the base thread may be waiting for space */
     journal_base_stop(writer->base);
     writer->base = NULL;
     return true;

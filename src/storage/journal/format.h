@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The format of a journal's file, version 1: two pages that each may be the header, then blocks. Integers are little-endian. Private to journal/ and its
- *  tests. */
+/** On-disk format of a journal, version 1: two header pages, followed by blocks. Integers are little-endian. Private to this directory and its tests. */
 #ifndef STORAGE_JOURNAL_FORMAT_H
 #define STORAGE_JOURNAL_FORMAT_H
 
@@ -9,7 +8,7 @@
 
 #include "storage/journal/journal.h"
 
-#define JOURNAL_PAGE 4096u /* blocks are multiples of it */
+#define JOURNAL_PAGE 4096u /* block lengths are multiples of this */
 #define JOURNAL_FIRST (2 * JOURNAL_PAGE) /* offset of the first block */
 #define JOURNAL_FORMAT 1u
 #define JOURNAL_HEADER_MAGIC UINT64_C(0x0a314c4e524a434d) /* the bytes "MCJRNL1\n" */
@@ -21,27 +20,27 @@ struct journal_stored_start {
     uint32_t unused;
 };
 
-/** More of a journal_stored_start. */
+/** Fields of a base that were added after version 0.3.0. */
 struct journal_stored_moments {
     uint64_t served_ns, first_mark_ns;
 };
 
 /** Relates the steady times in the file to wall clocks. All zero in files of version 0.3.0, whose times are wall times. */
 struct journal_clocks {
-    uint64_t boot_id;       /* of the boot for which origin_ns is valid */
-    uint64_t origin_ns;     /* of the steady clock that stamps blocks and bases */
-    struct timeline blocks; /* of this node's wall clock */
-    struct timeline marks;  /* of the wall clocks of the leaders that made the marks */
+    uint64_t boot_id;       /* id of the boot for which origin_ns is valid */
+    uint64_t origin_ns;     /* origin of the steady clock that stamps blocks and bases */
+    struct timeline blocks; /* steps of this node's wall clock */
+    struct timeline marks;  /* steps of the wall clocks of the leaders that created the marks */
 };
 
 /** Stored in both of the first two pages. An update writes and syncs one page after the other, so a power cut can tear only one, and either page alone is
  *  current after a completed update. If both are valid, the higher sequence wins. Version 0.3.0 updated only the older page, and left file_bytes zero. */
 struct journal_header {
     uint64_t magic;
-    uint32_t checksum; /* CRC-32C of all that follows in the page */
+    uint32_t checksum; /* CRC-32C of the rest of the page */
     uint32_t format;
-    uint64_t needs;    /* bits: what a program must know of to use the file. None has a meaning yet */
-    uint64_t sequence; /* grows by 1 with each change */
+    uint64_t needs;    /* feature bits that a reader must understand; none are defined yet */
+    uint64_t sequence; /* incremented by each update */
     uint64_t id;
     uint64_t bytes_id;
     uint64_t redo_bytes;
@@ -54,37 +53,37 @@ struct journal_header {
     uint32_t padding;
     uint64_t file_bytes;      /* size of the file; a shorter file was truncated */
     uint64_t synced_position; /* all records before this position were durable; blocks that end earlier are damaged, not torn */
-    uint64_t synced_ns;       /* when the last of these records was written, since 1970; only for messages */
+    uint64_t synced_ns;       /* when the last of these records was written; only for messages */
     uint8_t unused[392];
     uint8_t segment[JOURNAL_SEGMENT_BYTES];
-    struct journal_stored_start start[JOURNAL_STARTS]; /* zero in files of versions that did not know it */
+    struct journal_stored_start start[JOURNAL_STARTS]; /* all zero in files from development versions */
     struct journal_stored_moments moments[JOURNAL_STARTS];
     struct journal_clocks clocks;
     uint8_t unused_too[112];
 };
 _Static_assert(sizeof(struct journal_header) == JOURNAL_PAGE && offsetof(struct journal_header, segment) == 512, "format");
 
-/** Records follow, then zeros up to `length`. */
+/** The header of a block. It is followed by records, and padded with zeros to `length`. */
 struct journal_block_header {
     uint64_t magic;
-    uint32_t checksum; /* CRC-32C of all that follows in the block */
-    uint32_t before;   /* checksum of the block before it */
-    uint32_t length;   /* of the block, a multiple of JOURNAL_PAGE */
-    uint32_t bytes;    /* of records */
-    uint32_t flags;    /* enum journal_flags. A program that does not know one refuses the journal */
+    uint32_t checksum; /* CRC-32C of the rest of the block */
+    uint32_t before;   /* checksum of the previous block */
+    uint32_t length;   /* length of the block, a multiple of JOURNAL_PAGE */
+    uint32_t bytes;    /* length of the records */
+    uint32_t flags;    /* enum journal_flags; readers refuse a journal with unknown flags */
     uint32_t reserved;
-    uint64_t id;       /* of the journal. Clients do not know it, so their data cannot look like a block */
+    uint64_t id;       /* id of the journal; clients do not know it, so their data cannot imitate a block */
     uint64_t position;
-    uint64_t promised; /* all before this position was on the disk when the block was written, with FULL if there was a FILL */
-    uint64_t time_ns;  /* steady time at which it was written; never less than that of the block before it */
-    struct journal_mark mark[JOURNAL_MARKS]; /* zero in files of versions that did not know it */
+    uint64_t promised; /* durable position when the block was written; never inside an unfinished gap */
+    uint64_t time_ns;  /* steady time of the write; never less than in the previous block */
+    struct journal_mark mark[JOURNAL_MARKS]; /* unused entries are zero */
     uint64_t newest_mark_ns; /* time of the newest mark up to this block; zero in files of version 0.3.0 */
-    uint32_t paused;         /* 1 if the node served no clients, as during a restore */
+    uint32_t paused;         /* 1 if the node was not serving clients, as during a restore */
     uint32_t unused;
 };
 _Static_assert(sizeof(struct journal_block_header) == 128, "format");
 
 #define JOURNAL_FLAGS_KNOWN (JOURNAL_FILL | JOURNAL_FULL | JOURNAL_WRAP)
-#define JOURNAL_CHECKED_FROM 12u /* offset behind the checksum, in the header and in a block */
+#define JOURNAL_CHECKED_FROM 12u /* offset of the first checksummed byte, in the header and in a block */
 
 #endif

@@ -19,14 +19,29 @@
 #include "storage/journal/filesystem.h"
 #include "storage/journal/internal.h"
 
-#define AHEAD_PAGES 256u /* zeros that are written at once */
-#define AHEAD_BLOCK_BYTES (64u << 10) /* for blocks up to this length */
+#define AHEAD_PAGES 256u /* pages that are zeroed at once ahead of the cursor */
+#define AHEAD_BLOCK_BYTES (64u << 10) /* only blocks up to this length trigger that */
 
 static const uint8_t zeros[JOURNAL_PAGE];
 
-/* ---- writing bytes ---- */
+/* ---- file I/O ---- */
 
-/** Write all. False: errno says why not. */
+bool journal_pread(int fd, void *to, size_t bytes, uint64_t offset)
+{
+    for (size_t done = 0; done < bytes;) {
+        ssize_t n = pread(fd, (uint8_t *)to + done, bytes - done, (off_t)(offset + done));
+        if (n < 0 && errno == EINTR)
+            continue;
+        if (n <= 0) {
+            errno = n < 0 ? errno : EIO;
+            return false;
+        }
+        done += (size_t)n;
+    }
+    return true;
+}
+
+/** Writes all parts, advancing them as it goes. Returns false and sets errno on failure. */
 static bool write_parts(int fd, struct iovec *parts, int count, uint64_t offset)
 {
     while (count > 0) {
@@ -54,15 +69,15 @@ static bool write_parts(int fd, struct iovec *parts, int count, uint64_t offset)
     return true;
 }
 
-/** The same for whole pages of the file. Nothing reads them but a replay, so they go to the disk without pages of the kernel's cache, which it would have to
- *  get and fill first. Only blocks with one very long record are not worth the memory for that. */
+/** Like write_parts(), for whole pages. Uses direct I/O, because only a replay reads them, and filling the page cache takes time. Blocks that are too large
+ *  for the staging buffer go through the cache. */
 static bool write_pages(struct journal *journal, struct iovec *parts, int count, size_t bytes, uint64_t offset)
 {
     struct iovec staged = {journal->staging, 0};
     if (journal->direct < 0 || bytes > JOURNAL_STAGING)
         return write_parts(journal->fd, parts, count, offset);
     for (int i = 0; i < count; i++) {
-        if (parts[i].iov_len == 0) /* it may be nowhere */
+        if (parts[i].iov_len == 0) /* iov_base may be NULL */
             continue;
         memcpy(journal->staging + staged.iov_len, parts[i].iov_base, parts[i].iov_len);
         staged.iov_len += parts[i].iov_len;
@@ -72,7 +87,7 @@ static bool write_pages(struct journal *journal, struct iovec *parts, int count,
         return true;
     if (errno != EINVAL)
         return false;
-    close(journal->direct); /* it wants something else of such writes */
+    close(journal->direct); /* the file system has stricter alignment rules */
     journal->direct = -1;
     return write_parts(journal->fd, parts, count, offset);
 }
@@ -93,7 +108,7 @@ static uint32_t header_checksum(const struct journal_header *header)
     return crc32c(0, (const uint8_t *)header + JOURNAL_CHECKED_FROM, sizeof *header - JOURNAL_CHECKED_FROM);
 }
 
-static void make_header(struct journal_header *header, const struct journal_facts *facts, uint64_t sequence)
+static void encode_header(struct journal_header *header, const struct journal_facts *facts, uint64_t sequence)
 {
     memset(header, 0, sizeof *header);
     header->magic = JOURNAL_HEADER_MAGIC;
@@ -120,7 +135,7 @@ static void make_header(struct journal_header *header, const struct journal_fact
     memcpy(header->segment, facts->segment, sizeof header->segment);
 }
 
-static void take_facts(struct journal *journal)
+static void decode_header(struct journal *journal)
 {
     const struct journal_header *header = &journal->header;
     struct journal_facts *facts = &journal->facts;
@@ -156,7 +171,7 @@ static enum mcomp_status write_header(struct journal *journal, const struct jour
     const struct journal_header *old = &journal->header;
     bool advances = journal->promised > old->synced_position;
     struct journal_header header;
-    make_header(&header, facts, sequence);
+    encode_header(&header, facts, sequence);
     header.clocks = journal->clocks;
     header.file_bytes = journal->bytes;
     header.synced_position = advances ? journal->promised : old->synced_position;
@@ -170,16 +185,16 @@ static enum mcomp_status write_header(struct journal *journal, const struct jour
     }
     if (!written)
         return err_sys(err, errno, "write the header of %s", journal->path);
-    take_facts(journal);
+    decode_header(journal);
     return MCOMP_OK;
 }
 
-static bool is_header(const struct journal_header *header)
+static bool is_valid_header(const struct journal_header *header)
 {
     return header->magic == JOURNAL_HEADER_MAGIC && header->checksum == header_checksum(header);
 }
 
-static bool is_block_place(const struct journal *journal, uint64_t offset)
+static bool is_block_offset(const struct journal *journal, uint64_t offset)
 {
     return offset >= JOURNAL_FIRST && offset % JOURNAL_PAGE == 0 && offset <= journal->bytes - JOURNAL_PAGE;
 }
@@ -197,7 +212,7 @@ enum mcomp_status journal_read_header(struct journal *journal, struct err *err)
     const struct journal_header *header = &journal->header;
     if (!journal_pread(journal->fd, pages, sizeof pages, 0))
         return err_sys(err, errno, "read the journal %s", journal->path);
-    bool valid[2] = {is_header(&pages[0]), is_header(&pages[1])};
+    bool valid[2] = {is_valid_header(&pages[0]), is_valid_header(&pages[1])};
     if (!valid[0] && !valid[1])
         return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged", journal->path);
     journal->header_page = !valid[0] || (valid[1] && pages[1].sequence > pages[0].sequence);
@@ -205,7 +220,7 @@ enum mcomp_status journal_read_header(struct journal *journal, struct err *err)
     if (header->format != JOURNAL_FORMAT || header->needs)
         return err_set(err, MCOMP_UNIMPLEMENTED, "%s was written by a later version of mcomp (format %" PRIu32 ", needs %" PRIx64 ")", journal->path,
                        header->format, header->needs);
-    take_facts(journal);
+    decode_header(journal);
     if (journal->allows_damage)
         return MCOMP_OK;
     if (!valid[!journal->header_page] && !journal->is_past && may_be_outdated(header, &pages[!journal->header_page]))
@@ -213,7 +228,7 @@ enum mcomp_status journal_read_header(struct journal *journal, struct err *err)
     if (!journal->is_past && journal->bytes < header->file_bytes)
         return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged: it was truncated from %" PRIu64 " to %" PRIu64 " bytes", journal->path,
                        header->file_bytes, journal->bytes);
-    if (header->id == 0 || (header->base_offset != 0 && !is_block_place(journal, header->base_offset)))
+    if (header->id == 0 || (header->base_offset != 0 && !is_block_offset(journal, header->base_offset)))
         return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged, or the file was truncated", journal->path);
     return MCOMP_OK;
 }
@@ -256,7 +271,7 @@ enum mcomp_status journal_verify_file(const struct journal *journal, struct err 
 
 enum mcomp_status journal_note(struct journal *journal, const struct journal_facts *facts, struct err *err)
 {
-    MC_ASSERT(facts->id == journal->facts.id && (facts->base.offset == 0 || is_block_place(journal, facts->base.offset)));
+    MC_ASSERT(facts->id == journal->facts.id && (facts->base.offset == 0 || is_block_offset(journal, facts->base.offset)));
     return write_header(journal, facts, journal->header.sequence + 1, err);
 }
 
@@ -271,18 +286,18 @@ const struct journal_facts *journal_facts(const struct journal *journal)
     return &journal->facts;
 }
 
-/* ---- room ---- */
+/* ---- space ---- */
 
-/** Offset of the first block that is kept. */
-static uint64_t kept_from(const struct journal *journal)
+/** Returns the offset of the first retained block. */
+static uint64_t retained_offset(const struct journal *journal)
 {
     return journal->facts.base.offset ? journal->facts.base.offset : JOURNAL_FIRST;
 }
 
-/** A page stays free behind each block: for the one that says that the next is at the beginning of the file, and so that a full ring does not look empty. */
-static bool fits(const struct journal *journal, uint64_t offset, uint64_t length)
+/** Returns true if a block fits with a page to spare. That page holds a WRAP block, and keeps a full ring from looking empty. */
+static bool block_fits(const struct journal *journal, uint64_t offset, uint64_t length)
 {
-    uint64_t kept = kept_from(journal), limit = offset >= kept ? journal->bytes : kept;
+    uint64_t kept = retained_offset(journal), limit = offset >= kept ? journal->bytes : kept;
     return length + JOURNAL_PAGE <= limit - offset;
 }
 
@@ -293,37 +308,37 @@ uint64_t journal_bytes(const struct journal *journal)
 
 uint64_t journal_room(const struct journal *journal)
 {
-    uint64_t kept = kept_from(journal), at = journal->tip.next.offset;
+    uint64_t kept = retained_offset(journal), at = journal->tip.next.offset;
     uint64_t room = at >= kept ? journal->bytes - at + kept - JOURNAL_FIRST : kept - at;
     return room > 2 * JOURNAL_PAGE ? room - 2 * JOURNAL_PAGE : 0;
 }
 
-static enum mcomp_status refuse_full(const char *path, uint64_t bytes, uint64_t free, struct err *err)
+static enum mcomp_status fail_disk_full(const char *path, uint64_t bytes, uint64_t free, struct err *err)
 {
     return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s needs %" PRIu64 " bytes, and its disk has only %" PRIu64 " free: make room, or set another "
                    "journal_directory or journal_size", path, bytes, free);
 }
 
-/** Allocate the bytes of a file, which has `had` of them. If there is no room, others on that disk notice nothing. */
-static enum mcomp_status allocate(int fd, const char *path, uint64_t had, uint64_t bytes, struct err *err)
+/** Extends the file from `old_bytes` to `bytes`. Checks the free space first, so that a failure does not fill the disk for other programs. */
+static enum mcomp_status allocate_file(int fd, const char *path, uint64_t old_bytes, uint64_t bytes, struct err *err)
 {
     struct statvfs space;
     int failed;
-    if (fstatvfs(fd, &space) == 0 && (uint64_t)space.f_bavail * space.f_frsize < bytes - had)
-        return refuse_full(path, bytes - had, (uint64_t)space.f_bavail * space.f_frsize, err);
+    if (fstatvfs(fd, &space) == 0 && (uint64_t)space.f_bavail * space.f_frsize < bytes - old_bytes)
+        return fail_disk_full(path, bytes - old_bytes, (uint64_t)space.f_bavail * space.f_frsize, err);
     do
         failed = posix_fallocate(fd, 0, (off_t)bytes);
     while (failed == EINTR);
     if (failed == 0)
         return MCOMP_OK;
     if (failed == ENOSPC && fstatvfs(fd, &space) == 0)
-        return refuse_full(path, bytes - had, (uint64_t)space.f_bavail * space.f_frsize, err);
+        return fail_disk_full(path, bytes - old_bytes, (uint64_t)space.f_bavail * space.f_frsize, err);
     return err_sys(err, failed, "allocate %" PRIu64 " bytes for %s", bytes, path);
 }
 
-static enum mcomp_status grow(struct journal *journal, uint64_t bytes, struct err *err)
+static enum mcomp_status grow_file(struct journal *journal, uint64_t bytes, struct err *err)
 {
-    enum mcomp_status code = allocate(journal->fd, journal->path, journal->bytes, bytes, err);
+    enum mcomp_status code = allocate_file(journal->fd, journal->path, journal->bytes, bytes, err);
     if (code != MCOMP_OK)
         return code;
     if (!sync_file(journal->fd)) /* the header must never claim more than the file has */
@@ -333,7 +348,7 @@ static enum mcomp_status grow(struct journal *journal, uint64_t bytes, struct er
 }
 
 /** The records from the newest base on lie before `bytes`. Bases from an earlier lap of the ring depend on the end of the file, and are dropped with it. */
-static enum mcomp_status shrink(struct journal *journal, uint64_t bytes, struct err *err)
+static enum mcomp_status shrink_file(struct journal *journal, uint64_t bytes, struct err *err)
 {
     struct journal_facts facts = journal->facts;
     uint32_t kept = 1;
@@ -352,11 +367,11 @@ enum mcomp_status journal_resize(struct journal *journal, uint64_t bytes, struct
     bytes = bytes / JOURNAL_PAGE * JOURNAL_PAGE;
     MC_ASSERT(bytes >= JOURNAL_BYTES_MIN);
     if (bytes > journal->bytes)
-        return grow(journal, bytes, err);
-    bool wrapped = journal->tip.next.offset < kept_from(journal);
+        return grow_file(journal, bytes, err);
+    bool wrapped = journal->tip.next.offset < retained_offset(journal);
     if (bytes == journal->bytes || wrapped || journal->tip.next.offset + JOURNAL_PAGE > bytes)
         return MCOMP_OK; /* a later start may find the ring in a better position */
-    return shrink(journal, bytes, err);
+    return shrink_file(journal, bytes, err);
 }
 
 /* ---- writing ---- */
@@ -388,7 +403,7 @@ static bool link_block(struct journal *journal, struct journal_block_header *blo
     return true;
 }
 
-/** There is room for it. */
+/** Builds a block from the records and the pending marks, and writes it. There must be space for it. */
 static bool write_block(struct journal *journal, uint32_t flags, const uint8_t *records, size_t bytes, size_t length)
 {
     struct journal_block_header block = {.magic = JOURNAL_BLOCK_MAGIC,
@@ -410,28 +425,28 @@ static bool write_block(struct journal *journal, uint32_t flags, const uint8_t *
 }
 
 /** Drops the blocks since the last sync, and their marks. */
-static void void_unsynced(struct journal *journal)
+static void discard_unsynced(struct journal *journal)
 {
     journal->tip = journal->synced;
     journal->marks = 0;
     journal->last_mark = (struct journal_mark){0};
 }
 
-/** What was written since the last sync is void. */
-static enum mcomp_status fail(struct journal *journal, const char *what, struct err *err)
+/** Rolls the cursor back to the last sync, and returns the error in errno. */
+static enum mcomp_status fail_write(struct journal *journal, const char *what, struct err *err)
 {
     int reason = errno;
-    void_unsynced(journal);
+    discard_unsynced(journal);
     return err_sys(err, reason, "%s the journal %s", what, journal->path);
 }
 
-/** To sync bytes in a place that was never written takes file systems twice as long, since they have to note that. So the place of many short blocks is written
- *  with the first of them. */
+/** Writes zeros ahead of the cursor. Syncing an unwritten extent also updates file system metadata and takes twice as long, so this pays that cost once for
+ *  many short blocks. */
 static bool write_ahead(struct journal *journal, size_t length)
 {
     struct iovec parts[AHEAD_PAGES];
     uint64_t from = journal->tip.next.offset, until = from + sizeof zeros * AHEAD_PAGES;
-    if (from <= journal->fresh || length > AHEAD_BLOCK_BYTES || from < kept_from(journal) || until > journal->bytes) {
+    if (from <= journal->fresh || length > AHEAD_BLOCK_BYTES || from < retained_offset(journal) || until > journal->bytes) {
         journal->fresh = from > journal->fresh ? from : journal->fresh;
         return true;
     }
@@ -446,20 +461,21 @@ enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const 
     size_t length = (sizeof(struct journal_block_header) + bytes + JOURNAL_PAGE - 1) / JOURNAL_PAGE * JOURNAL_PAGE;
     MC_ASSERT(length <= UINT32_MAX && !(flags & JOURNAL_WRAP));
     journal->buffer_end = journal->buffer_at;
-    bool wrap = !fits(journal, journal->tip.next.offset, length);
-    if (wrap && (journal->tip.next.offset < kept_from(journal) || kept_from(journal) == JOURNAL_FIRST || !fits(journal, JOURNAL_FIRST, length))) {
+    bool wrap = !block_fits(journal, journal->tip.next.offset, length);
+    if (wrap &&
+        (journal->tip.next.offset < retained_offset(journal) || retained_offset(journal) == JOURNAL_FIRST || !block_fits(journal, JOURNAL_FIRST, length))) {
         journal->marks = 0;
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
     }
     (void)journal_now(journal);
-    if (journal->clocks_changed && journal_note(journal, &journal->facts, err) != MCOMP_OK) { /* first: else the block would seem to be of another time */
-        void_unsynced(journal);
+    if (journal->clocks_changed && journal_note(journal, &journal->facts, err) != MCOMP_OK) { /* before the block, whose time depends on the timeline */
+        discard_unsynced(journal);
         return err->code;
     }
     if (wrap && !write_block(journal, JOURNAL_WRAP, NULL, 0, JOURNAL_PAGE))
-        return fail(journal, "write to", err);
+        return fail_write(journal, "write to", err);
     if (!write_block(journal, flags, records, bytes, length) || !write_ahead(journal, length))
-        return fail(journal, "write to", err);
+        return fail_write(journal, "write to", err);
     return MCOMP_OK;
 }
 
@@ -467,9 +483,9 @@ enum mcomp_status journal_append_copy(struct journal *journal, const struct jour
 {
     struct journal_block_header copy = *block;
     copy.length = (uint32_t)((sizeof copy + copy.bytes + JOURNAL_PAGE - 1) / JOURNAL_PAGE * JOURNAL_PAGE);
-    if (!fits(journal, journal->tip.next.offset, copy.length))
+    if (!block_fits(journal, journal->tip.next.offset, copy.length))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
-    return link_block(journal, &copy, (const uint8_t *)(block + 1)) ? MCOMP_OK : fail(journal, "write to", err);
+    return link_block(journal, &copy, (const uint8_t *)(block + 1)) ? MCOMP_OK : fail_write(journal, "write to", err);
 }
 
 void journal_add_mark(struct journal *journal, const struct journal_mark *mark)
@@ -482,7 +498,7 @@ void journal_add_mark(struct journal *journal, const struct journal_mark *mark)
 enum mcomp_status journal_sync(struct journal *journal, struct err *err)
 {
     if (!sync_file(journal->fd))
-        return fail(journal, "sync", err);
+        return fail_write(journal, "sync", err);
     journal->synced = journal->tip;
     if (!journal->tip.fills)
         journal->promised = journal->tip.next.position;
@@ -499,7 +515,7 @@ uint64_t journal_synced(const struct journal *journal)
     return journal->synced.last;
 }
 
-/* ---- life ---- */
+/* ---- opening and closing ---- */
 
 const char *journal_name(char name[JOURNAL_NAME_BYTES], const char *grid, uint32_t node)
 {
@@ -508,7 +524,7 @@ const char *journal_name(char name[JOURNAL_NAME_BYTES], const char *grid, uint32
     return name;
 }
 
-static enum mcomp_status make(struct journal **out, const char *folder, const char *name, const char *suffix, int flags, struct err *err)
+static enum mcomp_status open_file(struct journal **out, const char *folder, const char *name, const char *suffix, int flags, struct err *err)
 {
     struct journal *journal = calloc(1, sizeof *journal);
     *out = NULL;
@@ -531,8 +547,8 @@ static enum mcomp_status make(struct journal **out, const char *folder, const ch
     return MCOMP_OK;
 }
 
-/** One process at a time. */
-static enum mcomp_status lock(const struct journal *journal, struct err *err)
+/** Locks the file against other writers. */
+static enum mcomp_status lock_file(const struct journal *journal, struct err *err)
 {
     if (flock(journal->fd, LOCK_EX | LOCK_NB) == 0)
         return MCOMP_OK;
@@ -548,8 +564,8 @@ void journal_begin(struct journal *journal)
     journal->promised = journal->facts.base_end;
 }
 
-/** Give it its name, which another one may have. */
-static enum mcomp_status give_name(struct journal *journal, const char *folder, const char *name, struct err *err)
+/** Renames the new file to its final name, replacing any old journal. */
+static enum mcomp_status publish_file(struct journal *journal, const char *folder, const char *name, struct err *err)
 {
     char path[JOURNAL_PATH_BYTES];
     snprintf(path, sizeof path, "%s/%s", folder, name);
@@ -566,22 +582,22 @@ enum mcomp_status journal_create(struct journal **out, const char *folder, const
     *out = NULL;
     if (!durable_file_make_folder(folder))
         return err_sys(err, errno, "make the folder %s", folder);
-    enum mcomp_status code = make(&journal, folder, name, ".new", O_CREAT, err);
+    enum mcomp_status code = open_file(&journal, folder, name, ".new", O_CREAT, err);
     if (code != MCOMP_OK)
         return code;
     journal->bytes = bytes / JOURNAL_PAGE * JOURNAL_PAGE;
-    code = lock(journal, err);
+    code = lock_file(journal, err);
     if (code == MCOMP_OK && ftruncate(journal->fd, 0) != 0)
         code = err_sys(err, errno, "empty %s", journal->path);
     if (code == MCOMP_OK) {
         journal_filesystem_disable_cow(journal->fd);
-        code = allocate(journal->fd, journal->path, 0, journal->bytes, err);
+        code = allocate_file(journal->fd, journal->path, 0, journal->bytes, err);
     }
     (void)journal_now(journal);
     if (code == MCOMP_OK)
         code = write_header(journal, facts, 1, err);
     if (code == MCOMP_OK)
-        code = give_name(journal, folder, name, err);
+        code = publish_file(journal, folder, name, err);
     if (code != MCOMP_OK) {
         (void)unlink(journal->path);
         journal_close(journal);
@@ -592,16 +608,16 @@ enum mcomp_status journal_create(struct journal **out, const char *folder, const
     return MCOMP_OK;
 }
 
-/** damage: NULL refuses a damaged file. */
+/** Opens a journal. If `damage` is NULL, a damaged file is an error. */
 static enum mcomp_status open_existing(struct journal **out, const char *folder, const char *name, struct err *damage, struct err *err)
 {
     struct journal *journal;
     struct stat st;
     *out = NULL;
-    enum mcomp_status code = make(&journal, folder, name, "", 0, err);
+    enum mcomp_status code = open_file(&journal, folder, name, "", 0, err);
     if (code != MCOMP_OK)
         return code;
-    code = lock(journal, err);
+    code = lock_file(journal, err);
     if (code == MCOMP_OK && fstat(journal->fd, &st) != 0)
         code = err_sys(err, errno, "look at the journal %s", journal->path);
     if (code == MCOMP_OK && (uint64_t)st.st_size < JOURNAL_FIRST + JOURNAL_PAGE)
@@ -619,7 +635,7 @@ static enum mcomp_status open_existing(struct journal **out, const char *folder,
         journal_close(journal);
         return code;
     }
-    /* What the kernel could not write may still be in its memory. */
+    /* The page cache may hold data that the kernel failed to write. Drop it. */
     (void)sync_file(journal->fd);
     (void)posix_fadvise(journal->fd, 0, 0, POSIX_FADV_DONTNEED);
     journal_begin(journal);

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The journal of a node: a file with the records of all changes to its segment, in order. Knows nothing of what is in a record.
+/** A node's journal: a file with the records of all changes to its segment, in order. Records are opaque to this module.
  *
- *  The file is a ring of blocks, allocated when it is made. Each block names the checksum of the one before it, so that an old block, which a power cut has
- *  left behind a torn one, is never taken for the next. A replay begins at the newest base: the contents of the whole segment, written as records. All from
- *  there on is kept; room for new blocks is what lies before it.
+ *  The file is a preallocated ring of blocks. Each block includes the checksum of its predecessor, so a stale block that follows a torn one after a power cut
+ *  is never mistaken for the next block. A replay starts at the newest base, which is a checkpoint of the whole segment, written as records. Everything from
+ *  that base on is retained; the rest of the ring is free.
  *
- *  Times are steady times (base/steady_clock.h), so they keep their order when a wall clock is stepped. Blocks and bases have the time of this node, marks that
- *  of their leader. The header has a timeline for each.
+ *  Timestamps are steady times (base/steady_clock.h), so they keep their order when a wall clock is stepped. Blocks and bases use this node's clock, and marks
+ *  use their leader's. The header has a timeline for each.
  *
  *  Blocking file I/O; one thread at a time. */
 #ifndef STORAGE_JOURNAL_JOURNAL_H
@@ -22,77 +22,77 @@
 
 #define JOURNAL_SUFFIX ".mcjournal"
 #define JOURNAL_NAME_BYTES (GRID_NAME_BYTES_MAX + 32u)
-#define JOURNAL_BYTES_MIN (UINT64_C(1) << 20) /* of a file */
-#define JOURNAL_BLOCK_BYTES (UINT64_C(1) << 20) /* of records that are worth a block; a single one may be longer */
+#define JOURNAL_BYTES_MIN (UINT64_C(1) << 20) /* minimum file size */
+#define JOURNAL_BLOCK_BYTES (UINT64_C(1) << 20) /* target size of the records in a block; a single record may be longer */
 #define JOURNAL_SEGMENT_BYTES 512u
 
 struct journal;
 
-/** Where a block is, or goes. Position: bytes of all records before it, since the journal was made. */
+/** The location of a block, in the file and in the stream of records. */
 struct journal_place {
-    uint64_t offset; /* in the file; 0: nowhere */
-    uint64_t position;
-    uint32_t before; /* checksum of the block before it */
+    uint64_t offset; /* offset in the file, or 0 for no block */
+    uint64_t position; /* total size of all earlier records, since the journal was created */
+    uint32_t before; /* checksum of the previous block */
 };
 
-/** A place at which a replay can begin. */
+/** A base at which a replay can start. */
 struct journal_start {
-    struct journal_place base; /* where it begins; offset 0: there is none */
-    uint64_t end;              /* position behind the base */
-    uint64_t since_ns;         /* when it was whole: the data of all times from then on can be made from here */
-    uint64_t served_ns;        /* the first time from then on at which the node served clients; 0 if there was none before the next base */
-    uint64_t first_mark_ns;    /* the first mark that is known to follow it; 0 if there is none */
+    struct journal_place base; /* first block of the base; its offset is 0 in an unused entry */
+    uint64_t end;              /* position after the base's last record */
+    uint64_t since_ns;         /* when the base was completed; it can be used to rebuild any later time */
+    uint64_t served_ns;        /* first time after that at which the node served clients, or 0 if it never did before the next base */
+    uint64_t first_mark_ns;    /* time of the first mark known to follow the base, or 0 */
 };
 #define JOURNAL_STARTS 16u
 
-/** All nodes were held at these moments, between which nothing changed here. */
+/** A point that the journals of all nodes have in common. Consecutive marks are merged if this node did not change between them. */
 struct journal_mark {
-    uint64_t first_ns, last_ns; /* by the steady clock of the process that held them; 0: there is none */
-    uint64_t position;          /* what is recorded from here on came later */
+    uint64_t first_ns, last_ns; /* times of the first and last merged mark, by the leader's steady clock; 0 in an unused entry */
+    uint64_t position;          /* records from this position on are newer than the mark */
 };
-#define JOURNAL_MARKS 2u /* in one block */
-#define JOURNAL_MARK_NS UINT64_C(4000000000) /* so long a mark may not be in the file yet, if nothing changes */
+#define JOURNAL_MARKS 2u /* maximum number of marks in a block */
+#define JOURNAL_MARK_NS UINT64_C(4000000000) /* longest delay before an idle node writes a mark to the file */
 
-/** What the file's header says. */
+/** The decoded contents of the file's header. */
 struct journal_facts {
-    uint64_t id;         /* of the journal: random, not 0 */
-    uint64_t bytes_id;   /* of the memory that the data belongs to */
-    uint64_t redo_bytes; /* no write in it is longer */
-    struct journal_place base; /* a replay begins there. offset 0: there is no whole base yet */
-    uint64_t base_end;   /* position behind the base: a replay that ends before it lacks data */
-    bool ended;          /* changes were made later that are not in it */
-    bool lags;           /* the last second of what was said may not be in it */
-    struct journal_start start[JOURNAL_STARTS]; /* for the past: the newest base first, and those before it, which may be overwritten by now */
-    uint8_t segment[JOURNAL_SEGMENT_BYTES]; /* the fixed part of the segment's header, which tells what places in records mean */
+    uint64_t id;         /* random, nonzero id of the journal */
+    uint64_t bytes_id;   /* id of the segment data that the journal belongs to */
+    uint64_t redo_bytes; /* length of the longest possible write */
+    struct journal_place base; /* where a replay starts; the offset is 0 until the first base is complete */
+    uint64_t base_end;   /* position after the base's last record; a replay that stops earlier is incomplete */
+    bool ended;          /* the journal is outdated, because the node has run without it */
+    bool lags;           /* acknowledged changes may be missing at the end */
+    struct journal_start start[JOURNAL_STARTS]; /* recent bases for reading the past, newest first; older ones may be overwritten */
+    uint8_t segment[JOURNAL_SEGMENT_BYTES]; /* fixed part of the segment's header, needed to interpret offsets in records */
 };
 
-/** What the journal of a node is called. Returns name. */
+/** Formats the file name of a node's journal into `name`, and returns it. */
 const char *journal_name(char name[JOURNAL_NAME_BYTES], const char *grid, uint32_t node);
 
-/** Make a file, also in place of an old one, in a folder that is made if it is missing. bytes: of the file, at least JOURNAL_BYTES_MIN. It is on the disk when
- *  this returns. Errors: RESOURCE_EXHAUSTED, with how much is missing; those of open(2) and the like, with the path. */
+/** Creates a durable journal of `bytes` (at least JOURNAL_BYTES_MIN), replacing any existing file. Creates the directory if necessary.
+ *  Errors: RESOURCE_EXHAUSTED, with the space needed; those of open(2) and other file calls, with the path. */
 MUST_CHECK enum mcomp_status journal_create(struct journal **journal, const char *folder, const char *name, uint64_t bytes, const struct journal_facts *facts,
                                             struct err *err);
 
-/** The next thing to be read is the base, if there is one.
+/** Opens and locks a journal, and positions it at its newest base, if it has one.
  *  Errors: NOT_FOUND; those of open(2); FAILED_PRECONDITION  another process has it open
  *                                       DATA_LOSS            its header is damaged, or the file is truncated
- *                                       UNIMPLEMENTED        a later version has written it */
+ *                                       UNIMPLEMENTED        it was written by a later version */
 MUST_CHECK enum mcomp_status journal_open(struct journal **journal, const char *folder, const char *name, struct err *err);
 
-/** NULL is allowed. */
+/** Closes and frees the journal. Accepts NULL. */
 void journal_close(struct journal *journal);
 
-/** OK also if there was none. */
+/** Deletes the journal. Succeeds if it does not exist. */
 MUST_CHECK enum mcomp_status journal_remove(const char *folder, const char *name, struct err *err);
 
 const struct journal_facts *journal_facts(const struct journal *journal);
 
-/** Change what the header says, but for the id. What lies before the base is free from now on. It is on the disk when this returns; after an error, either may
- *  be true. Errors: those of write(2) and fsync(2). */
+/** Writes and syncs a new header with the same id. This frees the space before its base. After an error, the disk may have the old or the new header.
+ *  Errors: those of write(2) and fsync(2). */
 MUST_CHECK enum mcomp_status journal_note(struct journal *journal, const struct journal_facts *facts, struct err *err);
 
-/** Returns the position that the header calls durable. journal_note() advances it to journal_durable_position(). */
+/** Returns the durable position recorded in the header. journal_note() advances it to journal_durable_position(). */
 uint64_t journal_noted_position(const struct journal *journal);
 
 /** Returns the position that a replay would reach after a power cut. */
@@ -105,47 +105,47 @@ MUST_CHECK enum mcomp_status journal_expect_position(struct journal *journal, ui
 /** Checks that the next server would find this file. Errors: DATA_LOSS, it was deleted, replaced, truncated or overwritten; those of stat(2) and read(2). */
 MUST_CHECK enum mcomp_status journal_verify_file(const struct journal *journal, struct err *err);
 
-/** There is a new base, which was whole at this time. */
+/** Inserts a newly completed base at the front of the list of bases, dropping the oldest. */
 void journal_facts_start(struct journal_facts *facts, const struct journal_start *start);
 
-/** Make the file longer, or shorter if what is kept allows that now. Older bases whose records are cut off are forgotten. Errors: as of journal_create(). */
+/** Grows the file, or shrinks it if the retained blocks fit. Drops older bases whose records are cut off. Errors: as journal_create(). */
 MUST_CHECK enum mcomp_status journal_resize(struct journal *journal, uint64_t bytes, struct err *err);
 
 /* ---- reading ---- */
 
 enum journal_flags {
-    JOURNAL_FILL = 1, /* the memory had changes that the journal lacks. They come from here on, in another order */
-    JOURNAL_FULL = 2, /* at the end of this block it has them all */
-    JOURNAL_WRAP = 4  /* private: the next block is at the beginning of the file */
+    JOURNAL_FILL = 1, /* starts a gap: records that re-create changes which the journal missed, not in their original order */
+    JOURNAL_FULL = 2, /* ends the gap: the journal is complete again after this block */
+    JOURNAL_WRAP = 4  /* internal: the next block is at the start of the ring */
 };
 
 struct journal_block {
     uint64_t position;
-    uint64_t time_ns;       /* when it was written */
-    const uint8_t *records; /* whole ones, at a multiple of 8 bytes; good until the next call */
-    size_t bytes;           /* may be 0 */
-    bool fills;             /* between FILL and FULL, with both */
-    bool paused;            /* the node served no clients, as during a restore */
-    struct journal_mark mark[JOURNAL_MARKS]; /* of positions up to the end of this block */
+    uint64_t time_ns;       /* when the block was written */
+    const uint8_t *records; /* complete records, 8-byte aligned; valid until the next call */
+    size_t bytes;           /* length of `records`; may be 0 */
+    bool fills;             /* the block is part of a gap, from FILL to FULL inclusive */
+    bool paused;            /* the node was not serving clients, as during a restore */
+    struct journal_mark mark[JOURNAL_MARKS]; /* marks at positions up to the end of this block */
 };
 
-/** Read the next block. *end: there is none. This is normal behind the last block that was synced: it may be torn, or never have been written. A replay never
- *  ends between FILL and FULL: if there is no FULL, the block before FILL is the last. New blocks are appended behind the last one that was read.
- *  Errors: DATA_LOSS, if a block is damaged that was there; OUT_OF_RANGE, if it was overwritten, which only journal_open_past() allows; those of read(2). */
+/** Reads the next block, or sets *end if there is none. A torn block after the last sync counts as the end. A replay never stops inside a gap: without FULL,
+ *  the block before FILL is the last. journal_append() continues after the last block read.
+ *  Errors: DATA_LOSS if a durable block is damaged; OUT_OF_RANGE if it was overwritten (only with journal_open_past()); those of read(2). */
 MUST_CHECK enum mcomp_status journal_read(struct journal *journal, struct journal_block *block, bool *end, struct err *err);
 
 /* ---- the past ----
- * For another process, while a server writes to the journal. */
+ * These functions may be used by another process while a server writes to the journal. */
 
-/** Sets *since_ns to the wall time from which on every moment can be read. by_marks: the grid has several nodes.
- *  Errors: NOT_FOUND, there is no journal, or no such time yet; as of journal_open(). */
+/** Sets *since_ns to the wall time from which every point in time can be read. Set `by_marks` if the grid has several nodes.
+ *  Errors: NOT_FOUND if there is no journal, or no such time yet; as journal_open(). */
 MUST_CHECK enum mcomp_status journal_get_past(const char *folder, const char *name, bool by_marks, uint64_t *since_ns, struct err *err);
 
-/** A time that a user asked for, in terms of the journal. */
+/** A wall time from a request, translated to the steady time of the journal. */
 struct journal_time {
     uint64_t steady_ns;
     uint64_t shift_ns; /* subtract it from a steady time near this one to get the wall time */
-    bool is_future;    /* by the clock of this machine */
+    bool is_future;    /* the time is in the future by this machine's clock */
     bool has_steps;    /* the wall clock was stepped at some time */
     bool just_stepped; /* this machine's clock was stepped so recently that the marks may not show it yet */
 };
@@ -154,40 +154,39 @@ struct journal_time {
 MUST_CHECK enum mcomp_status journal_find_time(const char *folder, const char *name, bool by_marks, struct timeline_query query, struct journal_time *time,
                                                struct err *err);
 
-/** Open it for journal_read(), from the newest base before this time to the last block that was written until then. The facts say where the base is. Nothing
- *  else may be done with it. Errors: as of journal_get_past(); OUT_OF_RANGE  it does not reach back so far. */
+/** Opens the journal read-only. journal_read() then returns the blocks from the newest base before `until_ns` up to that time, and journal_facts() describes
+ *  that base. Errors: as journal_get_past(); OUT_OF_RANGE if the journal does not reach back that far. */
 MUST_CHECK enum mcomp_status journal_open_past(struct journal **journal, const char *folder, const char *name, uint64_t until_ns, struct err *err);
 
-/** The same up to a mark: the last one until this time that is in the journal. In *found, last_ns is at most until_ns. The last block that journal_read() gives
- *  ends at the mark. *is_final is false if a better mark may still be on its way to the file. Errors: also OUT_OF_RANGE, there is none. */
+/** Like journal_open_past(), but stops at the last mark at or before `until_ns`, and returns it in *found, with last_ns clamped to `until_ns`. *is_final is
+ *  false if a closer mark may not have reached the file yet. Errors: also OUT_OF_RANGE if there is no such mark. */
 MUST_CHECK enum mcomp_status journal_open_mark(struct journal **journal, const char *folder, const char *name, uint64_t until_ns, struct journal_mark *found,
                                                bool *is_final, struct err *err);
 
-/** A mark, and how much time had changes behind it. */
+/** A mark, with the amount of later work that a return to it would lose. */
 struct journal_marked {
     struct journal_mark mark;
-    uint64_t later_ns; /* for how long the node served from then to the last change; 0: there was none */
+    uint64_t later_ns; /* time that the node served from the mark to its last change, or 0 if nothing changed */
 };
 #define JOURNAL_MARKED 16u
 
-/** The newest marks that the journal has, the newest first; *count: at most JOURNAL_MARKED, 0: there is none. *age_ns: from the oldest base that was read to
- *  the last change. Reads on from one of the last bases.
- *  Errors: as of journal_get_past(), journal_read(). */
+/** Lists up to JOURNAL_MARKED of the newest marks, newest first. Sets *age_ns to the time from the oldest base that was read to the last change. Reads the
+ *  journal from one of its recent bases to the end. Errors: as journal_get_past() and journal_read(). */
 MUST_CHECK enum mcomp_status journal_get_marks(const char *folder, const char *name, struct journal_marked marks[JOURNAL_MARKED], uint32_t *count,
                                                uint64_t *age_ns, struct err *err);
 
-/** The same as journal_open_past(), up to this mark, which journal_get_marks() has given. */
+/** Like journal_open_past(), but stops at a mark that journal_get_marks() returned. */
 MUST_CHECK enum mcomp_status journal_open_marked(struct journal **journal, const char *folder, const char *name, const struct journal_mark *mark,
                                                  struct err *err);
 
 /* ---- writing ---- */
 
-/** After a kill: the block at this offset was the last one that was synced (journal_synced); 0: there was none. What can be read behind it does not count,
- *  since the kernel may show data that is not on the disk. The next block is to have the flag FILL. Errors: DATA_LOSS, if it is not there; those of read(2). */
+/** Resumes writing after a crash of the server. `last` is the previous server's journal_synced(), or 0. Later blocks are ignored, because the page cache may
+ *  show data that never reached the disk. The next block must have the flag FILL. Errors: DATA_LOSS if the block is missing; those of read(2). */
 MUST_CHECK enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct err *err);
 
-/** Write a block. flags: of enum journal_flags. It counts when it is synced.
- *  Errors: RESOURCE_EXHAUSTED without sys_errno, if there is no room: nothing was done; those of write(2), as of journal_sync(). */
+/** Appends a block with the given journal_flags. The block is durable only after journal_sync().
+ *  Errors: RESOURCE_EXHAUSTED without sys_errno if the ring is full, in which case nothing is written; those of write(2), handled as in journal_sync(). */
 MUST_CHECK enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const uint8_t *records, size_t bytes, struct err *err);
 
 /** Returns the steady time, which stamps new blocks. Call it only after journal_create() or journal_resume(). */
@@ -199,7 +198,7 @@ uint64_t journal_to_utc(const struct journal *journal, uint64_t steady_ns);
 /** Returns what the leader's wall clock showed at a mark. */
 uint64_t journal_mark_to_utc(const struct journal *journal, uint64_t steady_ns);
 
-/** Sets whether the node serves no clients while the next blocks are written. */
+/** Sets the `paused` flag for the blocks that follow. */
 void journal_set_paused(struct journal *journal, bool paused);
 
 /** Copies the timeline of the marks, and returns a time that no mark in the journal exceeds. */
@@ -212,18 +211,20 @@ void journal_set_mark_timeline(struct journal *journal, const struct timeline *t
  *  synced. Errors: as journal_note(). */
 MUST_CHECK enum mcomp_status journal_note_times(struct journal *journal, struct err *err);
 
-/** The next block that is written is to have this mark, too. At most JOURNAL_MARKS. */
+/** Adds a mark to the next block. A block holds at most JOURNAL_MARKS. */
 void journal_add_mark(struct journal *journal, const struct journal_mark *mark);
 
-/** All blocks are on the disk when this returns. After an error here or in journal_append(), those since the last sync are void, since the kernel may have
- *  dropped them: append their records again. */
+/** Makes all appended blocks durable. After an error here or in journal_append(), the kernel may have dropped the blocks since the last successful sync, so
+ *  the caller must append their records again. */
 MUST_CHECK enum mcomp_status journal_sync(struct journal *journal, struct err *err);
 
-/** Where the next block goes, and the last one that was synced, for journal_resume(). */
+/** Returns the location of the next block. */
 const struct journal_place *journal_next(const struct journal *journal);
+
+/** Returns the offset of the last synced block, for journal_resume(). */
 uint64_t journal_synced(const struct journal *journal);
 
-/** Bytes of the file: for blocks in all, and that are free. Up to one block more may be lost at the end of the file. */
+/** Return the total and the free size of the ring. Up to one block of the free space may be lost when the ring wraps. */
 uint64_t journal_bytes(const struct journal *journal);
 uint64_t journal_room(const struct journal *journal);
 

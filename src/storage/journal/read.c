@@ -10,65 +10,50 @@
 #include "base/crc32c.h"
 #include "storage/journal/internal.h"
 
-#define READ_BYTES (UINT64_C(8) << 20)  /* at once, unless a block is longer */
-#define AHEAD_BYTES (UINT64_C(8) << 20) /* that the disk reads while those before are used */
-#define LOOK_BYTES (UINT64_C(4) << 20)  /* searched after an invalid block, besides the length of the longest record */
+#define READ_BYTES (UINT64_C(8) << 20)  /* size of a read, unless a block is longer */
+#define AHEAD_BYTES (UINT64_C(8) << 20) /* read-ahead that is requested from the kernel */
+#define SEARCH_BYTES (UINT64_C(4) << 20)  /* searched after an invalid block, besides the length of the longest record */
 
-/* ---- bytes ---- */
+/* ---- blocks ---- */
 
-bool journal_pread(int fd, void *to, size_t bytes, uint64_t offset)
-{
-    for (size_t done = 0; done < bytes;) {
-        ssize_t n = pread(fd, (uint8_t *)to + done, bytes - done, (off_t)(offset + done));
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n <= 0) {
-            errno = n < 0 ? errno : EIO;
-            return false;
-        }
-        done += (size_t)n;
-    }
-    return true;
-}
-
-/** So many bytes of the file, which has them. */
-static enum mcomp_status load(struct journal *journal, uint64_t offset, uint64_t bytes, const uint8_t **at, struct err *err)
+/** Points *at to a range of the file, reading it into the buffer if necessary. The range must be within the file. */
+static enum mcomp_status read_range(struct journal *journal, uint64_t offset, uint64_t bytes, const uint8_t **at, struct err *err)
 {
     if (offset >= journal->buffer_at && offset + bytes <= journal->buffer_end) {
         *at = journal->buffer + (offset - journal->buffer_at);
         return MCOMP_OK;
     }
-    uint64_t wanted = bytes > READ_BYTES ? bytes : READ_BYTES, rest = journal->bytes - offset;
-    wanted = wanted < rest ? wanted : rest;
+    uint64_t length = bytes > READ_BYTES ? bytes : READ_BYTES, rest = journal->bytes - offset;
+    length = length < rest ? length : rest;
     journal->buffer_at = journal->buffer_end = 0;
-    if (wanted > journal->buffer_bytes) {
-        uint8_t *larger = aligned_alloc(JOURNAL_PAGE, wanted);
+    if (length > journal->buffer_bytes) {
+        uint8_t *larger = aligned_alloc(JOURNAL_PAGE, length);
         if (!larger)
-            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a block of %" PRIu64 " bytes of the journal %s", wanted, journal->path);
+            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a block of %" PRIu64 " bytes of the journal %s", length, journal->path);
         free(journal->buffer);
         journal->buffer = larger;
-        journal->buffer_bytes = wanted;
+        journal->buffer_bytes = length;
     }
-    if (!journal_pread(journal->fd, journal->buffer, wanted, offset)) {
-        wanted = bytes; /* a bad sector further on must not hide these bytes */
-        if (!journal_pread(journal->fd, journal->buffer, wanted, offset))
+    if (!journal_pread(journal->fd, journal->buffer, length, offset)) {
+        length = bytes; /* a bad sector further on must not hide these bytes */
+        if (!journal_pread(journal->fd, journal->buffer, length, offset))
             return err_sys(err, errno, "read the journal %s", journal->path);
     }
-    (void)posix_fadvise(journal->fd, (off_t)(offset + wanted), AHEAD_BYTES, POSIX_FADV_WILLNEED);
+    (void)posix_fadvise(journal->fd, (off_t)(offset + length), AHEAD_BYTES, POSIX_FADV_WILLNEED);
     journal->buffer_at = offset;
-    journal->buffer_end = offset + wanted;
+    journal->buffer_end = offset + length;
     *at = journal->buffer;
     return MCOMP_OK;
 }
 
-/** The beginning of a block at this offset, if there is any of this journal. NULL: there is none. */
+/** Sets *found to the header of one of this journal's blocks at `offset`, or NULL. Does not verify the checksum. */
 static enum mcomp_status find_block(struct journal *journal, uint64_t offset, const struct journal_block_header **found, struct err *err)
 {
     const uint8_t *at;
     *found = NULL;
     if (offset > journal->bytes - JOURNAL_PAGE)
         return MCOMP_OK;
-    enum mcomp_status code = load(journal, offset, JOURNAL_PAGE, &at, err);
+    enum mcomp_status code = read_range(journal, offset, JOURNAL_PAGE, &at, err);
     const struct journal_block_header *block = (const void *)at;
     if (code == MCOMP_OK && block->magic == JOURNAL_BLOCK_MAGIC && block->id == journal->facts.id && block->length % JOURNAL_PAGE == 0 &&
         block->length <= journal->bytes - offset && block->length >= sizeof *block && block->bytes <= block->length - sizeof *block)
@@ -76,7 +61,7 @@ static enum mcomp_status find_block(struct journal *journal, uint64_t offset, co
     return code;
 }
 
-/** The whole block at this offset. NULL: there is none, or it is torn. */
+/** Sets *found to the block at `offset` if its checksum is valid, else to NULL. */
 static enum mcomp_status load_block(struct journal *journal, uint64_t offset, const struct journal_block_header **found, struct err *err)
 {
     const uint8_t *at;
@@ -84,7 +69,7 @@ static enum mcomp_status load_block(struct journal *journal, uint64_t offset, co
     if (code != MCOMP_OK || !*found)
         return code;
     uint32_t length = (*found)->length;
-    code = load(journal, offset, length, &at, err);
+    code = read_range(journal, offset, length, &at, err);
     *found = (const void *)at;
     if (code != MCOMP_OK || (*found)->length != length || (*found)->checksum != crc32c(0, at + JOURNAL_CHECKED_FROM, length - JOURNAL_CHECKED_FROM))
         *found = NULL;
@@ -109,7 +94,7 @@ enum mcomp_status journal_load(struct journal *journal, const struct journal_pla
     return MCOMP_OK;
 }
 
-static enum mcomp_status refuse_damage(const struct journal *journal, const struct journal_place *place, struct err *err)
+static enum mcomp_status fail_damaged(const struct journal *journal, const struct journal_place *place, struct err *err)
 {
     char time[CLOCK_TEXT_BYTES] = "its base";
     if (journal->last_ns)
@@ -123,7 +108,7 @@ static enum mcomp_status check_truncation(struct journal *journal, const struct 
 {
     const uint8_t *page;
     *truncated = place->offset > journal->bytes - JOURNAL_PAGE;
-    enum mcomp_status code = *truncated ? MCOMP_OK : load(journal, place->offset, JOURNAL_PAGE, &page, err);
+    enum mcomp_status code = *truncated ? MCOMP_OK : read_range(journal, place->offset, JOURNAL_PAGE, &page, err);
     if (code != MCOMP_OK || *truncated)
         return code;
     const struct journal_block_header *block = (const void *)page;
@@ -136,7 +121,7 @@ static enum mcomp_status check_truncation(struct journal *journal, const struct 
  *  calls durable. Blocks that shared a sync promise nothing about each other, so each one that is found extends the search. */
 static enum mcomp_status find_later_blocks(struct journal *journal, const struct journal_place *place, uint64_t *durable, struct err *err)
 {
-    const uint64_t window = LOOK_BYTES + 2 * journal->facts.redo_bytes, ring = journal->bytes - JOURNAL_FIRST;
+    const uint64_t window = SEARCH_BYTES + 2 * journal->facts.redo_bytes, ring = journal->bytes - JOURNAL_FIRST;
     uint64_t until = window;
     for (uint64_t distance = 0; distance < until && distance < ring; distance += JOURNAL_PAGE) {
         const struct journal_block_header *block;
@@ -159,7 +144,7 @@ static enum mcomp_status find_later_blocks(struct journal *journal, const struct
 
 /** There is no valid block at `place`, so the replay would end at the tip. Returns OK if that can be the torn tail of a power cut, and DATA_LOSS if the
  *  header, a later block or the caller's expectation shows that more had been durable. */
-static enum mcomp_status look_for_damage(struct journal *journal, const struct journal_place *place, struct err *err)
+static enum mcomp_status check_for_damage(struct journal *journal, const struct journal_place *place, struct err *err)
 {
     const struct journal_header *header = &journal->header;
     uint64_t durable = header->synced_position > header->base_end ? header->synced_position : header->base_end;
@@ -174,10 +159,10 @@ static enum mcomp_status look_for_damage(struct journal *journal, const struct j
         code = find_later_blocks(journal, place, &durable, err);
     if (code != MCOMP_OK)
         return code;
-    return truncated || durable > journal->tip.next.position ? refuse_damage(journal, place, err) : MCOMP_OK;
+    return truncated || durable > journal->tip.next.position ? fail_damaged(journal, place, err) : MCOMP_OK;
 }
 
-/** Does a FULL follow? */
+/** Sets *found if the gap that starts at `place` is closed by a FULL block. */
 static enum mcomp_status find_full(struct journal *journal, struct journal_place place, bool *found, struct err *err)
 {
     uint64_t read = journal->read;
@@ -188,14 +173,14 @@ static enum mcomp_status find_full(struct journal *journal, struct journal_place
         if (code != MCOMP_OK)
             return code;
         if (!block)
-            return look_for_damage(journal, &place, err);
+            return check_for_damage(journal, &place, err);
         *found = block->flags & JOURNAL_FULL;
         if (*found)
             return MCOMP_OK;
         place = journal_behind(&place, block);
         read += block->length;
-        if (read > journal->bytes) /* in a circle */
-            return refuse_damage(journal, &place, err);
+        if (read > journal->bytes) /* the chain has a cycle */
+            return fail_damaged(journal, &place, err);
     }
 }
 
@@ -206,19 +191,19 @@ static enum mcomp_status read_next(struct journal *journal, struct journal_block
         *end = true;
         enum mcomp_status code = journal_load(journal, &journal->tip.next, &block, err);
         if (code == MCOMP_OK && !block)
-            code = look_for_damage(journal, &journal->tip.next, err);
+            code = check_for_damage(journal, &journal->tip.next, err);
         if (code != MCOMP_OK || !block)
             return code;
         if (block->flags & JOURNAL_FILL && !journal->tip.fills) {
             code = find_full(journal, journal->tip.next, &journal->tip.fills, err);
             if (code == MCOMP_OK && journal->tip.fills)
-                code = journal_load(journal, &journal->tip.next, &block, err); /* again: others were read since */
+                code = journal_load(journal, &journal->tip.next, &block, err); /* find_full() has replaced the buffer */
             if (code != MCOMP_OK || !journal->tip.fills)
                 return code;
         }
         journal->read += block ? block->length : 0;
         if (!block || journal->read > journal->bytes)
-            return refuse_damage(journal, &journal->tip.next, err);
+            return fail_damaged(journal, &journal->tip.next, err);
         journal->tip = (struct journal_tip){.next = journal_behind(&journal->tip.next, block),
                                             .last = journal->tip.next.offset,
                                             .fills = journal->tip.fills && !(block->flags & JOURNAL_FULL)};

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Bases from which the past can be made. A server goes on writing meanwhile, and may write over them: what is left of a journal is known only by looking. */
+/* Finds the base and the end of a replay for a past time or a mark. A running server may overwrite old bases, so each one is checked before it is used. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -56,7 +56,7 @@ static enum mcomp_status open_reader(struct journal **out, const char *folder, c
     while (code == MCOMP_OK && *count < JOURNAL_STARTS && journal->facts.start[*count].base.offset) {
         bool intact;
         code = check_start(journal, *count, &intact, err);
-        if (code != MCOMP_OK || !intact) /* overwritten, and so are those before it */
+        if (code != MCOMP_OK || !intact) /* this base and all older ones are overwritten */
             break;
         ++*count;
     }
@@ -81,7 +81,7 @@ static void rewind_to(struct journal *journal, const struct journal_start *start
 }
 
 /** Passes the journal to the caller, or closes it after an error. */
-static enum mcomp_status hand_over(struct journal **out, struct journal *journal, enum mcomp_status code)
+static enum mcomp_status return_reader(struct journal **out, struct journal *journal, enum mcomp_status code)
 {
     *out = code == MCOMP_OK ? journal : NULL;
     if (code != MCOMP_OK)
@@ -97,7 +97,7 @@ static const struct timeline *timeline_of(const struct journal *journal, bool by
 }
 
 /** Returns the first moment that can be read from one of `count` bases, or 0. Version 0.3.0 did not record first marks. */
-static uint64_t first_moment(const struct journal *journal, uint32_t count, bool by_marks)
+static uint64_t first_readable_time(const struct journal *journal, uint32_t count, bool by_marks)
 {
     uint64_t first_ns = 0;
     while (count > 0 && !first_ns) {
@@ -107,8 +107,8 @@ static uint64_t first_moment(const struct journal *journal, uint32_t count, bool
     return first_ns;
 }
 
-/** There is nothing from so early. Since when, and is that because the journal began then? */
-static enum mcomp_status refuse_early(const struct journal *journal, uint32_t count, uint64_t since_utc_ns, struct err *err)
+/** Fails a request for a time before the oldest base. Suggests a larger journal only if older bases have been overwritten. */
+static enum mcomp_status fail_too_early(const struct journal *journal, uint32_t count, uint64_t since_utc_ns, struct err *err)
 {
     char since[CLOCK_TEXT_BYTES];
     clock_format_utc(since_utc_ns + 999999999u, since);
@@ -125,7 +125,7 @@ enum mcomp_status journal_get_past(const char *folder, const char *name, bool by
     if (code != MCOMP_OK)
         return code;
     (void)journal_now(journal); /* the server may not have noticed a step yet */
-    uint64_t first_ns = journal->facts.ended ? 0 : first_moment(journal, count, by_marks);
+    uint64_t first_ns = journal->facts.ended ? 0 : first_readable_time(journal, count, by_marks);
     *since_ns = first_ns ? timeline_resolves_since(timeline_of(journal, by_marks), first_ns, clock_utc_ns()) : 0;
     if (!*since_ns)
         code = err_set(err, MCOMP_NOT_FOUND, "the journal %s has no readable period that reaches to the present", journal->path);
@@ -142,9 +142,9 @@ enum mcomp_status journal_find_time(const char *folder, const char *name, bool b
     if (code != MCOMP_OK)
         return code;
     const struct timeline *timeline = timeline_of(journal, by_marks);
-    const struct timeline_span *own = journal->clocks.blocks.span;
+    const struct timeline_span *local = journal->clocks.blocks.span;
     uint64_t now_ns = journal_now(journal), now_utc_ns = clock_utc_ns(); /* the server may not have noticed a step yet */
-    *time = (struct journal_time){.just_stepped = own[1].from_ns && own[1].shift_ns != own[0].shift_ns && now_ns < own[1].until_ns + JOURNAL_MARK_NS};
+    *time = (struct journal_time){.just_stepped = local[1].from_ns && local[1].shift_ns != local[0].shift_ns && now_ns < local[1].until_ns + JOURNAL_MARK_NS};
     code = timeline_resolve(timeline, query, now_utc_ns, &time->steady_ns, err);
     time->shift_ns = time->steady_ns - query.utc_ns;
     time->is_future = query.utc_ns > now_utc_ns + TIMELINE_AHEAD_NS && time->shift_ns == timeline->span[0].shift_ns;
@@ -160,19 +160,19 @@ enum mcomp_status journal_open_past(struct journal **out, const char *folder, co
     uint32_t count, i = 0;
     enum mcomp_status code = open_reader(&journal, folder, name, &count, err);
     if (code != MCOMP_OK)
-        return hand_over(out, journal, code);
+        return return_reader(out, journal, code);
     while (i < count && journal->facts.start[i].since_ns > until_ns)
         i++;
     if (i == count)
-        return hand_over(out, journal, refuse_early(journal, count, journal_to_utc(journal, journal->facts.start[count - 1].since_ns), err));
+        return return_reader(out, journal, fail_too_early(journal, count, journal_to_utc(journal, journal->facts.start[count - 1].since_ns), err));
     rewind_to(journal, &journal->facts.start[i]);
     journal->until_ns = until_ns;
-    return hand_over(out, journal, MCOMP_OK);
+    return return_reader(out, journal, MCOMP_OK);
 }
 
 /* ---- marks ---- */
 
-/** The last mark until this time behind the base. Reads on until a later one, which sets *has_later, or to the end. */
+/** Finds the last mark after the base that is not later than `until_ns`. Stops at the end, or at a later mark, which sets *has_later. */
 static enum mcomp_status find_mark(struct journal *journal, uint64_t until_ns, struct journal_mark *found, bool *has_later, struct err *err)
 {
     struct journal_block block;
@@ -191,11 +191,11 @@ static enum mcomp_status find_mark(struct journal *journal, uint64_t until_ns, s
     }
 }
 
-static enum mcomp_status refuse_unmarked(const struct journal *journal, uint32_t count, uint64_t until_ns, struct err *err)
+static enum mcomp_status fail_no_mark(const struct journal *journal, uint32_t count, uint64_t until_ns, struct err *err)
 {
-    uint64_t first_ns = first_moment(journal, count, true);
+    uint64_t first_ns = first_readable_time(journal, count, true);
     if (first_ns > until_ns)
-        return refuse_early(journal, count, timeline_to_utc(&journal->clocks.marks, first_ns), err);
+        return fail_too_early(journal, count, timeline_to_utc(&journal->clocks.marks, first_ns), err);
     return err_set(err, MCOMP_OUT_OF_RANGE, "the journals of all nodes have no moment in common up to this time: the snapshot processes were not all there. "
                    "Choose a later time");
 }
@@ -217,41 +217,41 @@ enum mcomp_status journal_open_mark(struct journal **out, const char *folder, co
         code = find_mark(journal, until_ns, found, is_final, err);
     }
     if (code == MCOMP_OK && !found->first_ns)
-        code = refuse_unmarked(journal, count, until_ns, err);
+        code = fail_no_mark(journal, count, until_ns, err);
     if (code == MCOMP_OK) {
         *is_final |= found->last_ns >= until_ns;
         found->last_ns = found->last_ns < until_ns ? found->last_ns : until_ns;
         rewind_to(journal, start);
         journal->until_position = found->position;
     }
-    return hand_over(out, journal, code);
+    return return_reader(out, journal, code);
 }
 
-/* ---- coming back to a mark ---- */
+/* ---- rolling back to a mark ---- */
 
-/** The marks behind the base, the oldest first, in a ring. */
-struct marked_ring {
+/** A ring buffer of the newest marks after a base. */
+struct mark_ring {
     struct journal_marked at[JOURNAL_MARKED];
-    uint64_t written_ns[JOURNAL_MARKED]; /* when the block with the mark was */
-    uint64_t count;                      /* of all that there were */
+    uint64_t written_ns[JOURNAL_MARKED]; /* when the block with each mark was written */
+    uint64_t count;                      /* number of marks added, including overwritten ones */
 };
 
-static void note_mark(struct marked_ring *ring, const struct journal_mark *mark, uint64_t written_ns)
+static void add_mark(struct mark_ring *ring, const struct journal_mark *mark, uint64_t written_ns)
 {
     const struct journal_marked *last = ring->count ? &ring->at[(ring->count - 1) % JOURNAL_MARKED] : NULL;
-    ring->count += !last || last->mark.position != mark->position; /* else it tells more of the same moment */
+    ring->count += !last || last->mark.position != mark->position; /* a mark at the same position replaces the previous entry */
     uint64_t at = (ring->count - 1) % JOURNAL_MARKED;
     ring->at[at].mark = *mark;
     ring->written_ns[at] = written_ns;
 }
 
-/** *changed_ns: when the last change was written, but for what only completes the journal. Times count from the base, and only while the node served: what a
- *  restore writes, and the downtime before it, is nothing that clients could lose. */
-static enum mcomp_status read_marks(struct journal *journal, struct marked_ring *ring, uint64_t *changed_ns, struct err *err)
+/** Collects the marks after the base, and sets *changed_ns to the time of the last client change. Times count from the base, and only while the node was
+ *  serving, because clients lose nothing that a restore wrote. */
+static enum mcomp_status read_marks(struct journal *journal, struct mark_ring *ring, uint64_t *changed_ns, struct err *err)
 {
     struct journal_block block, previous = {.paused = true};
     uint64_t served_ns = 0;
-    *ring = (struct marked_ring){0};
+    *ring = (struct mark_ring){0};
     *changed_ns = 0;
     for (bool end = false;; previous = block) {
         enum mcomp_status code = journal_read(journal, &block, &end, err);
@@ -263,12 +263,12 @@ static enum mcomp_status read_marks(struct journal *journal, struct marked_ring 
             *changed_ns = served_ns;
         for (uint32_t i = 0; i < JOURNAL_MARKS; i++)
             if (block.mark[i].first_ns && block.mark[i].position >= journal->facts.base_end)
-                note_mark(ring, &block.mark[i], served_ns);
+                add_mark(ring, &block.mark[i], served_ns);
     }
 }
 
-/** The newest first. */
-static uint32_t take_marks(const struct marked_ring *ring, uint64_t changed_ns, struct journal_marked marks[JOURNAL_MARKED])
+/** Copies the marks from the ring, newest first, and returns their number. */
+static uint32_t copy_marks(const struct mark_ring *ring, uint64_t changed_ns, struct journal_marked marks[JOURNAL_MARKED])
 {
     uint32_t count = 0;
     for (uint64_t i = ring->count; i > 0 && count < JOURNAL_MARKED; i--, count++) {
@@ -282,16 +282,24 @@ static uint32_t take_marks(const struct marked_ring *ring, uint64_t changed_ns, 
 enum mcomp_status journal_get_marks(const char *folder, const char *name, struct journal_marked marks[JOURNAL_MARKED], uint32_t *count, uint64_t *age_ns,
                                     struct err *err)
 {
-    struct marked_ring ring = {0};
+    struct mark_ring ring = {0};
     struct journal *journal;
     uint32_t bases;
     *age_ns = 0;
     enum mcomp_status code = open_reader(&journal, folder, name, &bases, err);
     for (uint32_t i = 0; code == MCOMP_OK && i < bases && ring.count < JOURNAL_MARKED; i++) {
+        struct mark_ring from_base;
+        uint64_t changed_ns;
         rewind_to(journal, &journal->facts.start[i]);
-        code = read_marks(journal, &ring, age_ns, err);
+        code = read_marks(journal, &from_base, &changed_ns, err);
+        if (code == MCOMP_DATA_LOSS && i > 0) { /* damage before the newest base does not affect a replay */
+            code = MCOMP_OK;
+            break;
+        }
+        ring = from_base;
+        *age_ns = changed_ns;
     }
-    *count = code == MCOMP_OK ? take_marks(&ring, *age_ns, marks) : 0;
+    *count = code == MCOMP_OK ? copy_marks(&ring, *age_ns, marks) : 0;
     journal_close(journal);
     return code;
 }
@@ -302,12 +310,12 @@ enum mcomp_status journal_open_marked(struct journal **out, const char *folder, 
     uint32_t count, i = 0;
     enum mcomp_status code = open_reader(&journal, folder, name, &count, err);
     if (code != MCOMP_OK)
-        return hand_over(out, journal, code);
+        return return_reader(out, journal, code);
     while (i < count && journal->facts.start[i].end > mark->position)
         i++;
     if (i == count)
-        return hand_over(out, journal, err_set(err, MCOMP_OUT_OF_RANGE, "the journal %s has no base before the mark any more", journal->path));
+        return return_reader(out, journal, err_set(err, MCOMP_OUT_OF_RANGE, "the journal %s has no base before the mark any more", journal->path));
     rewind_to(journal, &journal->facts.start[i]);
     journal->until_position = mark->position;
-    return hand_over(out, journal, MCOMP_OK);
+    return return_reader(out, journal, MCOMP_OK);
 }
