@@ -6,6 +6,7 @@ import ctypes
 import http.client
 import json
 import os
+import pathlib
 import re
 import signal
 import socket
@@ -63,6 +64,13 @@ class Scraped(unittest.TestCase):
             self.assertNotIn((name, labels), found)
             found[name, labels] = float(value)
         return found
+
+
+def is_io_thread(task):
+    try:
+        return (task / "comm").read_text() == "io\n"
+    except OSError:  # it has exited
+        return False
 
 
 class Metrics(Scraped):
@@ -124,7 +132,7 @@ class Metrics(Scraped):
             self.assertIn(b" 200 OK", client.recv(100))
 
     def test_one_thread_that_hangs_is_told(self):
-        """By the means of debuggers the threads between the first and that of the metrics are stopped, the I/O thread among them."""
+        """By the means of debuggers the I/O thread is stopped."""
         if os.environ.get("MCOMP_SANITIZE") == "thread":
             self.skipTest("the thread of ThreadSanitizer would be stopped, too")
         self.grid.kill(0, signal.SIGTERM)
@@ -133,7 +141,7 @@ class Metrics(Scraped):
         server = self.grid.servers[0]
         server.wait_notice("WATCHDOG=1")
         ptrace = ctypes.CDLL(None, use_errno=True).ptrace
-        threads = sorted(map(int, os.listdir(f"/proc/{server.pid}/task")))[1:-1]
+        threads = wait_until(lambda: [int(task.name) for task in pathlib.Path(f"/proc/{server.pid}/task").iterdir() if is_io_thread(task)])
         for thread in threads:
             if ptrace(PTRACE_SEIZE, thread, None, None) or ptrace(PTRACE_INTERRUPT, thread, None, None):
                 self.skipTest("other processes may not be traced here")
