@@ -9,7 +9,7 @@ import {setImmediate as turn} from "node:timers/promises";
 import {setFlagsFromString} from "node:v8";
 import {runInNewContext} from "node:vm";
 import type {Grid, Job, Queue} from "../src/index.js";
-import {Jobs} from "../src/jobs.js";
+import {Jobs} from "../src/structures/jobs.js";
 import {failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20, NONE = {waiting: 0, delayed: 0, taken: 0, failed: 0}, DAY = 86400000;
@@ -33,7 +33,7 @@ bePatient(Jobs, PATIENCE);
 /** Another process with a client: `grid` is open there. */
 function start(config: string, code: string): ChildProcess {
     const program = `const {Grid} = require(${JSON.stringify(require.resolve("../src/index.js"))});
-        (${String(bePatient)})(require(${JSON.stringify(require.resolve("../src/jobs.js"))}).Jobs, ${PATIENCE});
+        (${String(bePatient)})(require(${JSON.stringify(require.resolve("../src/structures/jobs.js"))}).Jobs, ${PATIENCE});
         Grid.open({config: ${JSON.stringify(config)}, timeoutMs: ${PATIENCE}, connectTimeoutMs: ${PATIENCE}}).then(async (grid) => {${code}});`;
     return spawn(process.execPath, ["--eval", program], {stdio: ["pipe", "pipe", "inherit"]});
 }

@@ -2,11 +2,11 @@
 // The lists of what is under way, beside those of the language; and the turns that transactions take.
 import assert from "node:assert/strict";
 import {test} from "node:test";
-import {type Timed, TimedList} from "../src/clock.js";
-import {hold, letGo, now} from "../src/context.js";
-import {List, type Listed, Numbered} from "../src/lists.js";
-import type {Share} from "../src/plan.js";
-import {Place, Turns} from "../src/turns.js";
+import {type Timed, TimedList} from "../src/base/clock.js";
+import {hold, letGo, now} from "../src/base/context.js";
+import {List, type Listed, Numbered} from "../src/base/lists.js";
+import type {Share} from "../src/txn/plan.js";
+import {Place, Turns} from "../src/txn/line_locks.js";
 
 class Item implements Listed<Item> {
     next: Item | undefined;

@@ -5,7 +5,7 @@ import type {Socket} from "node:net";
 import {Writable} from "node:stream";
 import {test} from "node:test";
 import {setImmediate} from "node:timers/promises";
-import {Outbox} from "../src/outbox.js";
+import {Outbox} from "../src/conn/outbox.js";
 
 test("short requests wait for a socket that is full", async () => {
     let taken = "", isFull = false, goOn: (() => void) | undefined, rooms = 0;

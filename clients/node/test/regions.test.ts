@@ -2,7 +2,7 @@
 // Names for memory: the directory by the vectors, and regions on real servers.
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
-import {Directory, encodeEntry, ENTRY_BYTES, type Entry, findType, HEADER_BYTES, isName, PAGE, State, typeBytes} from "../src/directory.js";
+import {Directory, encodeEntry, ENTRY_BYTES, type Entry, findType, HEADER_BYTES, isName, PAGE, State, typeBytes} from "../src/regions/directory.js";
 import {Grid, McompError, type Region} from "../src/index.js";
 import {failure, TestGrid, unhex, vectors} from "./lib.js";
 

@@ -9,12 +9,12 @@ import {type AddressInfo, createServer} from "node:net";
 import {tmpdir} from "node:os";
 import {join} from "node:path";
 import {test} from "node:test";
-import {crc32c} from "../src/crc32c.js";
+import {crc32c} from "../src/base/crc32c.js";
 import {type RestoreData, RestoreEnd_Phase as Phase} from "../src/gen/mcomp_pb.js";
 import {ChunkSchema, Compression, HeaderSchema, RequestSchema, ResponseSchema, Status} from "../src/gen/snapshot_pb.js";
 import {type Endpoint, Grid, McompError, SnapshotFile, type SnapshotInfo} from "../src/index.js";
-import {Restore} from "../src/restore.js";
-import {SnapshotWriter} from "../src/writer.js";
+import {Restore} from "../src/snapshots/restore.js";
+import {SnapshotWriter} from "../src/snapshots/writer.js";
 import {failure, LATE, PATIENCE, SOURCE, TestGrid} from "./lib.js";
 
 const MIB = 1 << 20, PAGE = 4096, zeros = (pages: number) => Buffer.alloc(pages * PAGE);

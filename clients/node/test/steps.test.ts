@@ -4,10 +4,10 @@ import {create, fromBinary, type MessageInitShape, toBinary} from "@bufbuild/pro
 import {BinaryWriter} from "@bufbuild/protobuf/wire";
 import assert from "node:assert/strict";
 import {test} from "node:test";
-import {encodeRequest, type Op} from "../src/frame.js";
+import {encodeRequest, type Op} from "../src/wire/frame.js";
 import {DictPutSchema, ExecuteSchema, RequestSchema, ResponseSchema, Status} from "../src/gen/mcomp_pb.js";
-import {encodeExecute} from "../src/items.js";
-import {decodeAnswer, encodeGet, encodePut} from "../src/steps.js";
+import {encodeExecute} from "../src/wire/items.js";
+import {decodeAnswer, encodeGet, encodePut} from "../src/wire/steps.js";
 
 const part = {address: 1n << 40n, length: 1n << 20n, id: (1n << 63n) + 5n}, id = {session: 4000000000, lane: 15, generation: 1n << 62n, sequence: 1n << 50n};
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import {runInNewContext} from "node:vm";
-import {decode, encode} from "../src/values.js";
+import {decode, encode} from "../src/structures/values.js";
 
 function roundTrip(value: unknown): unknown {
     return decode({$typeName: "mcomp.v1.Value", value: encode(value)});

@@ -8,14 +8,14 @@ import {existsSync} from "node:fs";
 import {dirname, join, resolve} from "node:path";
 import {describe, test} from "node:test";
 import {promisify} from "node:util";
-import {formatEndpoint} from "../src/config.js";
-import {decodeResponse, encodeRange, FrameReader, getVarint} from "../src/frame.js";
+import {formatEndpoint} from "../src/base/config.js";
+import {decodeResponse, encodeRange, FrameReader, getVarint} from "../src/wire/frame.js";
 import {type Request, RequestSchema, ResponseSchema} from "../src/gen/mcomp_pb.js";
 import {HeaderSchema} from "../src/gen/snapshot_pb.js";
 import {loadConfig, McompError, SnapshotFile} from "../src/index.js";
-import {firstPartOf, partOf, regionOfPart} from "../src/parts.js";
-import {splitRange} from "../src/split.js";
-import {parseUrl} from "../src/url.js";
+import {firstPartOf, partOf, regionOfPart} from "../src/structures/parts.js";
+import {splitRange} from "../src/base/split.js";
+import {parseUrl} from "../src/base/url.js";
 import {SOURCE, unhex, vectors} from "./lib.js";
 
 function hasStatus(status: string, ...words: string[]): (error: unknown) => true {

@@ -1,0 +1,407 @@
+// SPDX-License-Identifier: Apache-2.0
+// mcomp.cfg, as far as a client needs it. docs/configuration.md describes the file.
+import {existsSync} from "node:fs";
+import {readFile} from "node:fs/promises";
+import {isIPv4, isIPv6} from "node:net";
+import {resolve} from "node:path";
+import {McompError} from "./errors.js";
+import {folderOf} from "./platform.js";
+
+/** Where a node's server listens. */
+export interface Endpoint {
+    /** Address or name; no brackets around an IPv6 address. */
+    readonly host: string;
+    readonly port: number;
+}
+
+/** What a configuration file says of a grid to its clients. */
+export interface GridConfig {
+    /** Name of the grid. */
+    readonly grid: string;
+    /** k: bytes of each node, a multiple of 4096. */
+    readonly segmentSize: bigint;
+    /** One for each node, in order. */
+    readonly nodes: readonly Endpoint[];
+    /** Where the nodes' snapshot processes listen; undefined: the node has none. */
+    readonly snapshotAddresses?: readonly (Endpoint | undefined)[];
+    /** Where the nodes' second servers listen, if the grid keeps two copies of each byte; undefined: the node has none. */
+    readonly secondAddresses?: readonly (Endpoint | undefined)[];
+    /** Where the snapshot processes beside these second servers listen; undefined: the node has none. */
+    readonly secondSnapshotAddresses?: readonly (Endpoint | undefined)[];
+    /** Most bytes of data in one request. A node may state less, which is obeyed. */
+    readonly maxMessage: number;
+    /** File with the certificate of the grid's authority. With it all connections have TLS; without it none has. */
+    readonly ca?: string;
+}
+
+const PAGE = 4096n, NODES_MAX = 256, GRID_MAX = (1n << 63n) - 1n;
+const MESSAGE_MIN = 4096n, MESSAGE_MAX = 1n << 30n, MESSAGE_DEFAULT = 4n << 20n;
+const FILE_BYTES_MAX = 1 << 20, PATH_BYTES_MAX = 4095;
+const DEFAULT_CA = "tls/ca.crt";
+
+/** What clients read, outside of sections and in them. Everything else is the servers', and is ignored. */
+const OURS = new Map([["", ["grid", "segment_size", "nodes"]], ["server", ["max_message"]], ["security", ["ca"]],
+    ["node", ["address", "second_address", "snapshot_address", "second_snapshot_address"]]]);
+
+/** Of all programs. */
+const SECTIONS = ["node", "server", "snapshot", "oplog", "security", "user"];
+
+/** What is wrong, and on which line. */
+class Mistake extends Error {
+    constructor(readonly line: number, text: string) {
+        super(text);
+    }
+}
+
+// ---- grammar ----
+
+interface Token {
+    readonly kind: "word" | "string" | "=" | "{" | "}";
+    readonly text: string;
+    readonly line: number;
+}
+
+// Each character is a byte of the file, so that comments may be in any encoding. "\xC2\xA0" is a no-break space.
+const BLANKS = /(?:[ \t\r\n]|\xC2\xA0|#[^\n]*|\/\/[^\n]*|\/\*[^]*?\*\/)+/y;
+const STRING = /"(?:[^"\\\r\n]|\\[^\r\n])*"|'(?:[^'\\\r\n]|\\[^\r\n])*'/y;
+const WORD = /(?:(?!\/\*)[A-Za-z0-9_\-.:/%[\]~@])+/y;
+const CONTROL = /[\0-\x08\x0A-\x1F\x7F-\x9F]/;
+const INVISIBLE = /(?! )[\p{Z}\p{Cf}\p{Default_Ignorable_Code_Point}\u2800]/gu;
+
+/** Escapes the characters that show as a blank or not at all, so that a message does not quote a value that looks right. */
+function reveal(text: string): string {
+    return text.replace(INVISIBLE, (character) => {
+        const digits = character.codePointAt(0)!.toString(16);
+        return digits.length > 4 ? `\\U${digits.padStart(8, "0")}` : `\\u${digits.padStart(4, "0")}`;
+    });
+}
+
+function decode(bytes: string): string | undefined {
+    try {
+        return new TextDecoder("utf-8", {fatal: true, ignoreBOM: true}).decode(Buffer.from(bytes, "latin1"));
+    } catch {
+        return undefined;
+    }
+}
+
+function scan(text: string): Token[] {
+    const tokens: Token[] = [];
+    let at = text.startsWith("\xEF\xBB\xBF") ? 3 : 0, line = 1;
+    const take = (form: RegExp) => {
+        form.lastIndex = at;
+        const found = form.exec(text)?.[0];
+        at += found?.length ?? 0;
+        return found;
+    };
+    while (at < text.length) {
+        const blanks = take(BLANKS), c = text[at];
+        line += blanks?.match(/\n/g)?.length ?? 0;
+        if (blanks)
+            continue;
+        if (c === "=" || c === "{" || c === "}") {
+            tokens.push({kind: c, text: c, line});
+            at++;
+            continue;
+        }
+        const string = take(STRING), word = string ? undefined : take(WORD);
+        if (!string && !word)
+            throw new Mistake(line, explain(text.slice(at, at + 4)));
+        tokens.push(string ? {kind: "string", text: unquote(string, line), line} : {kind: "word", text: word!, line});
+    }
+    return tokens;
+}
+
+function unquote(string: string, line: number): string {
+    const inside = string.slice(1, -1), escapes = inside.match(/\\[^]/g) ?? [];
+    if (escapes.some((escape) => escape[1] !== "\\" && escape[1] !== string[0]))
+        throw new Mistake(line, "unknown escape in a string: write \\\\ for a backslash, and a backslash before the quote that is to stand in it");
+    if (inside.includes("${"))
+        throw new Mistake(line, "variables like ${NAME} are not replaced: write the value itself, so that the file means the same on each machine");
+    const value = decode(inside.replace(/\\([^])/g, "$1"));
+    if (value === undefined || CONTROL.test(value))
+        throw new Mistake(line, "a string holds a byte that is not text: write plain UTF-8 text");
+    return value;
+}
+
+/** What is wrong with a text that no token begins with. */
+function explain(text: string): string {
+    if (text.startsWith("/*"))
+        return "the comment that begins here is not closed: put */ at its end";
+    if (text[0] === '"' || text[0] === "'")
+        return "string not closed: put a quote at its end, on the same line";
+    if (text[0] === "\0")
+        return "byte \\x00 is not text: if the file is in UTF-16, save it as UTF-8";
+    const character = [1, 2, 3, 4].map((bytes) => decode(text.slice(0, bytes))).find((one) => one !== undefined);
+    if (!character || CONTROL.test(character))
+        return `byte \\x${text.charCodeAt(0).toString(16).padStart(2, "0")} is not text: mcomp.cfg is plain UTF-8 text`;
+    if (/[\p{C}\p{Z}]/u.test(character) || reveal(character) !== character)
+        return `unexpected character U+${character.codePointAt(0)!.toString(16).toUpperCase().padStart(4, "0")}, which cannot be seen: `
+            + "remove it, or type a space in its place";
+    if (/[\u2018-\u201F\u00AB\u00BB`]/.test(character))
+        return `unexpected character ${character}: write plain quotes, as in "64MiB"`;
+    return `unexpected character ${character}: write KEY = VALUE or NAME { ... }, and a value with other characters in quotes`;
+}
+
+interface Setting {
+    readonly value: string;
+    readonly line: number;
+}
+
+/** Settings by their names, such as "grid", "node 0 address", "server max_message"; and "node 0" and "security" for the sections themselves. Only what is
+ *  for clients. */
+type Settings = Map<string, Setting>;
+
+function add(settings: Settings, name: string, value: string, line: number): void {
+    const first = settings.get(name);
+    if (first)
+        throw new Mistake(line, `${name} is given twice, first on line ${first.line}: keep one of them`);
+    settings.set(name, {value, line});
+}
+
+/** What is unknown is the servers', unless it is ours but for the case of letters. */
+function isOurs(name: Token, known: readonly string[]): boolean {
+    const small = name.text.toLowerCase();
+    if (name.text !== small && known.includes(small))
+        throw new Mistake(name.line, `unknown name ${name.text}: did you mean ${small}?`);
+    return known.includes(name.text);
+}
+
+/** The section as Settings have it; "?" for one of the servers'. */
+function openSection(settings: Settings, name: Token, title: Token | undefined, line: number): string {
+    if (!isOurs(name, ["node", "server", "security"]))
+        return "?";
+    if (name.text === "security" && !settings.has("security"))
+        add(settings, "security", "", line);
+    if (name.text !== "node")
+        return name.text;
+    const number = title && parseCount(title.text);
+    if (number === undefined || number >= NODES_MAX)
+        throw new Mistake(line, `${JSON.stringify(title?.text ?? "")} is not a node's number: write node I with I from 0 to N-1 (at most ${NODES_MAX - 1}), `
+            + "as in node 0 { ... }");
+    add(settings, `node ${number}`, "", line);
+    return `node ${number}`;
+}
+
+const isValue = (token: Token | undefined): token is Token => token?.kind === "word" || token?.kind === "string";
+
+const isSection = (token: Token): boolean => token.kind === "word" && SECTIONS.includes(token.text);
+
+/** Whether a value that may be on a later line is missing: here is the next setting or section, or the end of this one. */
+function isLeftOut(here: Token, second: Token | undefined, third: Token | undefined): boolean {
+    if (!isValue(here) || (here.kind === "word" && (second?.kind === "=" || second?.kind === "{")))
+        return true;
+    return isSection(here) && isValue(second) && !isSection(second) && third?.kind === "{";
+}
+
+function readSettings(text: string): Settings {
+    const settings: Settings = new Map(), tokens = scan(text);
+    if (tokens.length === 0)
+        throw new Mistake(1, 'the file is empty: it needs grid, segment_size, nodes and a section node I { address = "HOST:PORT" } for each node');
+    let section = "", opened = 0; // name and line
+    for (let i = 0; i < tokens.length;) {
+        const name = tokens[i]!, second = tokens[i + 1], third = tokens[i + 2];
+        const opening = second?.kind === "{" ? second : isValue(second) && third?.kind === "{" ? third : undefined;
+        if (name.kind === "}" && opened) {
+            section = "";
+            opened = 0;
+            i++;
+        } else if (name.kind === "}") {
+            throw new Mistake(name.line, "} closes nothing: remove it, or write the NAME { that it belongs to");
+        } else if (name.kind === "string") {
+            throw new Mistake(name.line, 'a string may only follow "=": write keys and section names without quotes, and one value for each key');
+        } else if (name.kind !== "word") {
+            throw new Mistake(name.line, `unexpected ${name.text}: write KEY = VALUE, or NAME { ... }`);
+        } else if (second?.kind === "=" && third && third.line > second.line && isLeftOut(third, tokens[i + 3], tokens[i + 4])) {
+            throw new Mistake(name.line, `${name.text} has no value: write ${name.text} = VALUE`);
+        } else if (second?.kind === "=" && isValue(third)) {
+            if (isOurs(name, OURS.get(section.split(" ")[0]!) ?? []))
+                add(settings, `${section} ${name.text}`.trim(), third.text, third.line);
+            i += 3;
+        } else if (second?.kind === "=" && third) {
+            throw new Mistake(third.line, `unexpected ${third.text}: write ${name.text} = VALUE`);
+        } else if (opening) {
+            if (opened)
+                throw new Mistake(opening.line, `a section begins inside the one of line ${opened}: close that with } first (sections do not nest)`);
+            section = openSection(settings, name, opening === third ? second : undefined, opening.line);
+            opened = opening.line;
+            i += opening === third ? 3 : 2;
+        } else if (!second || second.kind === "=") {
+            throw new Mistake(name.line, `the file ends in the middle of a setting: write ${name.text} = VALUE`);
+        } else {
+            throw new Mistake(name.line, `${name.text} needs a value: write ${name.text.replace(/^\[|[\]:]+$/g, "")} = VALUE, or NAME { ... }; `
+                + "a value with spaces needs quotes");
+        }
+    }
+    if (opened)
+        throw new Mistake(opened, "the section that begins here is not closed: put } at its end");
+    return settings;
+}
+
+// ---- values ----
+
+const UNITS = new Map([["", 1n], ["b", 1n]]);
+[..."kmgtpe"].forEach((letter, i) => {
+    UNITS.set(letter, 1024n ** BigInt(i + 1)).set(`${letter}ib`, 1024n ** BigInt(i + 1)).set(`${letter}b`, 1000n ** BigInt(i + 1));
+});
+
+function parseCount(text: string): number | undefined {
+    return /^(?:\+?[0-9]+|0x[0-9a-f]+)$/i.test(text) ? Number(text) : undefined;
+}
+
+/** "1.5GiB" in bytes. undefined: it is no whole number of them. */
+export function parseSize(text: string): bigint | undefined {
+    const [, whole, fraction = "", unit] = /^(0x[0-9a-f]+|[0-9]+)(?:\.([0-9]+))?((?:[ \t]*[a-z]+)?)$/i.exec(text) ?? [];
+    const factor = UNITS.get(unit?.trim().toLowerCase() ?? "?"), scale = 10n ** BigInt(fraction.length);
+    if (!whole || !factor || (fraction && /x/i.test(whole)))
+        return undefined;
+    const scaled = (BigInt(whole) * scale + BigInt(fraction || 0)) * factor;
+    return scaled % scale === 0n ? scaled / scale : undefined;
+}
+
+const LABEL = /^[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?$/;
+
+function parseHost(text: string): string | undefined {
+    const name = text.toLowerCase().replace(/(.)\.$/, "$1"), labels = name.split(".");
+    const numeric = /^[0-9]+$/.test(labels[labels.length - 1]!);
+    return name.length <= 253 && labels.every((label) => LABEL.test(label)) && (!numeric || isIPv4(name)) ? name : undefined;
+}
+
+/** As inet_ntop(3) writes it, so that equal ones are equal: in its shortest form, the last four bytes like those of IPv4 where only zeros, or
+ *  zeros and ffff, are before them. */
+function parseIPv6(text: string): string | undefined {
+    const [, address, zone = ""] = /^([^%]*)(%[^[\]/ \t]{1,62})?$/.exec(text) ?? [];
+    if (!address || !isIPv6(address))
+        return undefined;
+    const host = new URL(`http://[${address}]/`).hostname.slice(1, -1);
+    const [, front, high, low] = /^::(ffff:)?([0-9a-f]+):([0-9a-f]+)$/.exec(host) ?? [];
+    if (!high || !low)
+        return host + zone;
+    const bytes = [high, low].flatMap((part) => [parseInt(part, 16) >> 8, parseInt(part, 16) & 255]);
+    return `::${front ?? ""}${bytes.join(".")}${zone}`;
+}
+
+/** "[::1]:7100" → {host: "::1", port: 7100}. */
+export function toEndpoint(text: string): Endpoint | undefined {
+    const [, ipv6, other, port] = /^(?:\[([^\]]*)\]|([^:[\]]*)):0*([0-9]{1,5})$/.exec(text) ?? [];
+    const ascii = /^[\0-\x7F]*$/.test(text);
+    const host = !ascii ? undefined : ipv6 === undefined ? parseHost(other ?? "") : parseIPv6(ipv6);
+    return !host || !port || Number(port) < 1 || Number(port) > 65535 ? undefined : {host, port: Number(port)};
+}
+
+function parseEndpoint({value, line}: Setting, name: string): Endpoint {
+    const endpoint = toEndpoint(value);
+    if (!endpoint)
+        throw new Mistake(line, `${name} = ${JSON.stringify(value)} is no address: `
+            + "write HOST:PORT, as in 192.0.2.1:7100, node1.example:7100 or [2001:db8::1]:7100");
+    if (endpoint.host === "0.0.0.0" || endpoint.host.split("%")[0] === "::")
+        throw new Mistake(line, `${name} = ${JSON.stringify(value)} names no machine: write the address at which the others reach this node`);
+    return endpoint;
+}
+
+/** "[::1]:7100". */
+export function formatEndpoint({host, port}: Endpoint): string {
+    return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
+}
+
+function readNodes(settings: Settings, count: number, countLine: number): Required<Pick<GridConfig,
+    "nodes" | "snapshotAddresses" | "secondAddresses" | "secondSnapshotAddresses">> {
+    const nodes: Endpoint[] = [], names = new Map<string, string>();
+    const others = () => new Array<Endpoint | undefined>(count).fill(undefined);
+    const snapshotAddresses = others(), secondAddresses = others(), secondSnapshotAddresses = others();
+    const lists = {address: nodes, second_address: secondAddresses, snapshot_address: snapshotAddresses, second_snapshot_address: secondSnapshotAddresses};
+    for (const [name, {line}] of settings) {
+        if (/^node [0-9]+$/.test(name) && Number(name.slice(5)) >= count)
+            throw new Mistake(line, `${name} is outside a grid of ${count} nodes, which are numbered from 0: correct its number, or nodes`);
+    }
+    for (let i = 0; i < count; i++) {
+        const section = settings.get(`node ${i}`);
+        if (!section)
+            throw new Mistake(countLine, `nodes = ${count}, but there is no node ${i}: add node ${i} { address = "HOST:PORT" }, or correct nodes`);
+        if (!settings.has(`node ${i} address`))
+            throw new Mistake(section.line, `node ${i} has no address: add address = "HOST:PORT"`);
+        for (const [key, list] of Object.entries(lists)) {
+            const name = `node ${i} ${key}`, setting = settings.get(name);
+            if (!setting)
+                continue;
+            const endpoint = parseEndpoint(setting, name), text = formatEndpoint(endpoint), other = names.get(text);
+            if (other)
+                throw new Mistake(setting.line, `${name} = ${text} is already ${other}: give each a host or a port of its own`);
+            names.set(text, name);
+            list[i] = endpoint;
+        }
+    }
+    return {nodes, snapshotAddresses, secondAddresses, secondSnapshotAddresses};
+}
+
+/** The path that `security.ca` means; absolute, since programs may go to another folder. */
+function readCA(settings: Settings, file: string): string {
+    const given = settings.get("security ca"), value = given?.value ?? DEFAULT_CA;
+    if (given && (/^(?:$|[~$])/.test(value) || Buffer.byteLength(value) > PATH_BYTES_MAX))
+        throw new Mistake(given.line, `security.ca = ${JSON.stringify(value.slice(0, 80))} is no path of a file: write the whole path, or one from the `
+            + `folder of this file, such as "${DEFAULT_CA}"`);
+    const folder = /^\/(?:dev|proc)\//.test(file) ? "" : folderOf(file); // nothing lies beside a pipe
+    return resolve(folder, value);
+}
+
+function interpret(settings: Settings, lines: number, file: string): GridConfig {
+    const [grid, segmentSize, nodes] = OURS.get("")!.map((name) => {
+        const setting = settings.get(name);
+        if (!setting)
+            throw new Mistake(lines, `${name} is missing: a grid needs grid, segment_size, nodes, and node I { address = "HOST:PORT" } for each node`);
+        return setting;
+    }) as [Setting, Setting, Setting];
+    const fail = ({line, value}: Setting, name: string, text: string) => new Mistake(line, `${name} = ${JSON.stringify(value)} ${text}`);
+    if (!/^[A-Za-z0-9_-][A-Za-z0-9._-]{0,63}$/.test(grid.value))
+        throw fail(grid, "grid", "is no name for a grid: write 1 to 64 letters, digits and . _ - without a dot in front");
+    const size = parseSize(segmentSize.value), count = parseCount(nodes.value);
+    if (!count || count > NODES_MAX)
+        throw fail(nodes, "nodes", `is no number of nodes: write 1 to ${NODES_MAX}`);
+    if (!size || size % PAGE !== 0n)
+        throw fail(segmentSize, "segment_size", `is no multiple of ${PAGE} bytes: write it as in 4096, 64MiB or 1.5GiB`);
+    if (size * BigInt(count) > GRID_MAX)
+        throw fail(segmentSize, "segment_size", `is too much: ${count} nodes have more than 2^63-1 bytes together`);
+    const given = settings.get("server max_message"), most = given ? parseSize(given.value) : MESSAGE_DEFAULT;
+    if (!most || most < MESSAGE_MIN || most > MESSAGE_MAX)
+        throw fail(given!, "server max_message", "is no size from 4KiB to 1GiB");
+    return {grid: grid.value, segmentSize: size, ...readNodes(settings, count, nodes.line), maxMessage: Number(most < size ? most : size),
+        ...(settings.has("security") ? {ca: readCA(settings, file)} : {})};
+}
+
+/** Read the text of a configuration file, or its bytes. `file`: its name, for errors. What concerns the servers alone is ignored, whatever it is.
+ *  Errors: McompError INVALID_ARGUMENT, with file, line and remedy of the first mistake. */
+export function parseConfig(text: string | Uint8Array, file = "mcomp.cfg"): GridConfig {
+    let bytes = Buffer.from(text as string).toString("latin1");
+    try {
+        if (/^(?:\xFF\xFE|\xFE\xFF)/.test(bytes))
+            throw new Mistake(1, "the file is in UTF-16: save it as UTF-8 (in Notepad: Save As, Encoding: UTF-8)");
+        if (!bytes.includes("\n"))
+            bytes = bytes.replace(/\r/g, "\n"); // lines as old Macs end them
+        return interpret(readSettings(bytes), bytes.replace(/\n$/, "").split("\n").length, file);
+    } catch (error) {
+        if (error instanceof Mistake)
+            throw new McompError({status: "INVALID_ARGUMENT", text: reveal(`${file}:${error.line}: ${error.message}`)});
+        throw error;
+    }
+}
+
+function usualPath(): string {
+    return process.env["MCOMP_CONFIG"] || (!existsSync("mcomp.cfg") && existsSync("/etc/mcomp/mcomp.cfg") ? "/etc/mcomp/mcomp.cfg" : "mcomp.cfg");
+}
+
+/** Read a configuration file; without a path `$MCOMP_CONFIG`, else `./mcomp.cfg`, else `/etc/mcomp/mcomp.cfg`.
+ *  Errors: as {@link parseConfig}; McompError NOT_FOUND when it cannot be read. */
+export async function loadConfig(path?: string): Promise<GridConfig> {
+    const usual = path === undefined && !process.env["MCOMP_CONFIG"];
+    path ??= usualPath();
+    let bytes: Buffer;
+    try {
+        bytes = await readFile(path);
+    } catch (error) {
+        const where = usual ? "looked at $MCOMP_CONFIG (not set), ./mcomp.cfg and /etc/mcomp/mcomp.cfg; " : "";
+        throw new McompError({status: "NOT_FOUND", cause: error,
+            text: `cannot read the configuration: ${(error as Error).message}; ${where}name an existing file in Grid.open({config}) or $MCOMP_CONFIG`});
+    }
+    if (bytes.length > FILE_BYTES_MAX)
+        throw new McompError({status: "INVALID_ARGUMENT", text: `${path} has more than ${FILE_BYTES_MAX} bytes: is this a mcomp.cfg?`});
+    return parseConfig(bytes, path);
+}

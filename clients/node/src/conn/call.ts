@@ -1,0 +1,248 @@
+// SPDX-License-Identifier: Apache-2.0
+// Calls: what a user awaits, with its time-out and AbortSignal; and those that consist of plain pieces.
+import type {Timed} from "../base/clock.js";
+import {type Context, hold, letGo, now} from "../base/context.js";
+import {type Failure, McompError, MEMORY_GONE, type Outcome, type Why} from "../base/errors.js";
+import {type CallInfo, isTraced, trace} from "../base/hooks.js";
+import {withJSON} from "../base/json.js";
+import {append} from "../base/lists.js";
+import {MultiPiece, type Piece, type PieceOwner, ReadPiece} from "./piece.js";
+import {type CallRange, type Note, sumUp} from "../base/ranges.js";
+
+/** Options of each call. */
+export interface CallOptions {
+    /** Milliseconds until the call is given up; Infinity: never. Default: that of the grid. */
+    timeoutMs?: number | undefined;
+    /** Ends the call when it fires. */
+    signal?: AbortSignal | undefined;
+}
+
+/** Errors: RangeError. */
+export function checkTimeout(timeoutMs: number, what = "timeoutMs"): number {
+    if (typeof timeoutMs !== "number" || !(timeoutMs > 0))
+        throw new RangeError(`${what} = ${String(timeoutMs)} is no time: give milliseconds, more than 0, or Infinity`);
+    return timeoutMs;
+}
+
+/** Something that a signal ends. */
+export interface Abortable {
+    abort(): void;
+}
+
+/** What is under way that a signal ends. It has one listener for all of that: with one for each, many calls would take long to leave. */
+const endedBy = new WeakMap<AbortSignal, Set<Abortable>>();
+
+function onAbort({target}: Event): void {
+    for (const one of endedBy.get(target as AbortSignal) ?? [])
+        one.abort();
+}
+
+/** Have something ended by a signal that has not fired yet. */
+export function listen(signal: AbortSignal, one: Abortable): void {
+    let all = endedBy.get(signal);
+    if (!all) {
+        endedBy.set(signal, all = new Set());
+        signal.addEventListener("abort", onAbort);
+    }
+    all.add(one);
+}
+
+export function stopListening(signal: AbortSignal, one: Abortable): void {
+    const all = endedBy.get(signal);
+    if (!all?.delete(one) || all.size > 0)
+        return;
+    endedBy.delete(signal);
+    signal.removeEventListener("abort", onAbort);
+}
+
+/** The error is made two steps later. By then the promise of the call follows this one, so that the stack leads to the caller. */
+function failing(failure: Failure): Promise<never> {
+    return Promise.resolve().then().then(() => {
+        throw new McompError(failure);
+    });
+}
+
+/** Something that a user awaits. While it is under way it keeps the process alive. */
+export abstract class Call<Result> implements Timed<Call<unknown>> {
+    next: Call<unknown> | undefined = undefined; // of the grid's
+    previous: Call<unknown> | undefined = undefined;
+    readonly timeoutMs: number;
+    /** On the clock of now(). */
+    readonly deadline: number;
+    wakeAt = Infinity;
+    private readonly signal: AbortSignal | undefined;
+    private resolve!: (result: Result | Promise<never>) => void;
+
+    /** operation: its name for those who trace calls; undefined: it is a part of another. */
+    constructor(protected readonly context: Context, options: CallOptions, defaultMs: number, private readonly operation?: string) {
+        this.timeoutMs = checkTimeout(options.timeoutMs ?? defaultMs);
+        this.deadline = now() + this.timeoutMs;
+        this.signal = options.signal;
+    }
+
+    /** Do it. Errors: McompError. */
+    run(): Promise<Result> {
+        return this.operation && isTraced() ? trace(this.describe(this.operation), () => this.make()) : this.make();
+    }
+
+    private describe(operation: string): CallInfo {
+        const {grid, nodes} = this.context.config, {ranges, on} = this.touches(), [node, other] = new Set(on), one = other === undefined ? node : undefined;
+        return withJSON({grid, operation, ranges: ranges.map(({address, length}) => ({address, length: BigInt(length)})), node: one,
+            address: one === undefined ? undefined : nodes[one]});
+    }
+
+    /** What it is about, and the numbers of the nodes. */
+    protected touches(): {ranges: readonly {address: bigint; length: bigint | number}[]; on: readonly number[]} {
+        return {ranges: [], on: []};
+    }
+
+    private make(): Promise<Result> {
+        return new Promise((resolve) => {
+            this.resolve = resolve;
+            this.context.calls.add(this as Call<unknown>);
+            hold();
+            this.wakeBy(this.deadline);
+            if (this.signal?.aborted) {
+                this.abort();
+                return;
+            }
+            if (this.signal)
+                listen(this.signal, this);
+            this.begin();
+        });
+    }
+
+    /** Its signal fires, or has fired. */
+    abort(): void {
+        this.cancel({status: "CANCELLED", text: "the call was cancelled by its AbortSignal", cause: this.signal?.reason as unknown});
+    }
+
+    /** Have onTime() called at this time, and not at the one that was given before. */
+    protected wakeBy(at: number): void {
+        this.wakeAt = at;
+        this.context.calls.wakeBy(at);
+    }
+
+    wake(): void {
+        this.onTime();
+    }
+
+    isUnderWay(): boolean {
+        return this.context.calls.has(this as Call<unknown>);
+    }
+
+    /** To be called once it has succeeded. */
+    protected succeed(result: Result): void {
+        this.end();
+        this.resolve(result);
+    }
+
+    protected fail(failure: Failure): void {
+        this.end();
+        this.resolve(failing(failure));
+    }
+
+    private end(): void {
+        if (this.signal)
+            stopListening(this.signal, this);
+        if (this.isUnderWay())
+            letGo();
+        this.context.calls.remove(this as Call<unknown>);
+    }
+
+    protected abstract begin(): void;
+    /** Its time is over. */
+    protected abstract onTime(): void;
+    /** It is under way, and shall end for this reason. */
+    abstract cancel(why: Why): void;
+}
+
+/** A call that consists of pieces on one or more nodes. */
+export class PlainCall extends Call<void> implements PieceOwner {
+    private pieces: Piece[] = []; // that have not ended. Usually there is one, for which a Set would take longer
+    private readonly notes: Note[] = [];
+    private failure: Why | undefined;
+
+    /** ranges: as the user gave them, for an error. */
+    constructor(context: Context, options: CallOptions, defaultMs: number, private readonly ranges: readonly CallRange[], operation?: string) {
+        super(context, options, defaultMs, operation);
+    }
+
+    protected override touches(): ReturnType<Call<void>["touches"]> {
+        return {ranges: this.ranges, on: this.pieces.map((piece) => piece.conn!.node)};
+    }
+
+    /** Before run(): a part of it. */
+    add(node: number, piece: Piece): void {
+        piece.conn ??= this.context.conn(node);
+        piece.deadline = this.deadline;
+        this.pieces = append(this.pieces, piece);
+    }
+
+    protected begin(): void {
+        for (const piece of this.pieces)
+            piece.conn!.append(piece);
+        this.finishIfDone();
+    }
+
+    pieceCut(first: Piece): void {
+        this.pieces.push(first);
+    }
+
+    pieceDone(piece: Piece): void {
+        const {pieces} = this, at = pieces.indexOf(piece);
+        if (at === pieces.length - 1)
+            pieces.pop();
+        else if (at >= 0)
+            pieces.splice(at, 1);
+        this.finishIfDone();
+    }
+
+    pieceFailed(piece: Piece, notDone: boolean, why: Why): void {
+        this.blame(piece, why);
+        this.note(piece, notDone && !piece.sentBefore);
+        this.pieceDone(piece);
+    }
+
+    private blame(piece: Piece, why: Why): void {
+        const {node, title} = piece.conn!;
+        this.failure ??= why === MEMORY_GONE ? why : {...why, node, text: `${title}: ${why.text}`}; // for that no node is to blame
+    }
+
+    private note(piece: Piece, notDone: boolean): void {
+        const changed: Outcome = notDone ? "notDone" : "unknown";
+        if (piece instanceof MultiPiece)
+            this.notes.push(...piece.parts.map(({at, length, write}) => ({at, length, outcome: write ? changed : "notDone"} as const)));
+        else
+            this.notes.push({at: piece.at, length: piece.bytes, outcome: piece instanceof ReadPiece ? "notDone" : changed});
+    }
+
+    protected onTime(): void {
+        for (const piece of this.pieces)
+            this.blame(piece, piece.conn!.explainWaiting(piece, this.timeoutMs));
+        this.giveUp();
+    }
+
+    cancel(why: Why): void {
+        this.failure ??= why;
+        this.giveUp();
+    }
+
+    private giveUp(): void {
+        for (const piece of this.pieces) {
+            this.note(piece, piece.state !== "sent" && !piece.sentBefore);
+            piece.conn!.abandon(piece);
+        }
+        this.pieces.length = 0;
+        this.finishIfDone();
+    }
+
+    private finishIfDone(): void {
+        if (this.pieces.length > 0 || !this.isUnderWay())
+            return;
+        if (this.failure)
+            this.fail({...this.failure, ranges: sumUp(this.ranges, this.notes)});
+        else
+            this.succeed();
+    }
+}

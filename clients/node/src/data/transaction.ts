@@ -1,0 +1,232 @@
+// SPDX-License-Identifier: Apache-2.0
+// The builder of transactions.
+import type {CallOptions} from "../conn/call.js";
+import type {Context} from "../base/context.js";
+import {Dictionary, type Key, type SetOptions} from "../structures/dictionary.js";
+import {CompareFailed, McompError, MEMORY_GONE, type Why} from "../base/errors.js";
+import type {DelayOptions, Job, Queue} from "../structures/jobs.js";
+import type {Log} from "../structures/logs.js";
+import type {Lock} from "./locks.js";
+import {type CompareResult, type Items, Plan} from "../txn/plan.js";
+import type {Place, Region} from "../regions/region.js";
+import {type CommitOptions, Run} from "../txn/run.js";
+import {checkRange, checkWord, type Integer, toBigInt, toLength, toWord, WORD_BYTES} from "../base/split.js";
+import {commitTogether, type RefusedStep, type StepItem, type TogetherResult} from "../structures/step_transaction.js";
+
+/** What became of a transaction. */
+export type CommitResult = {
+    readonly committed: true;
+    /** One for each read, in the order in which they were added: the bytes before the writes and adds. */
+    readonly reads: Buffer[];
+    /** One for each add: the value before it. */
+    readonly befores: bigint[];
+    /** Of a transaction that changes dictionaries or queues, one for each change: what the method of this name returns there. */
+    readonly steps?: unknown[];
+} | {
+    /** A compare found other bytes, or a dictionary or queue refused a change; nothing was changed. */
+    readonly committed: false;
+    /** One for each compare. */
+    readonly compares: CompareResult[];
+    /** What a dictionary or queue refused, and why; absent: a compare failed. */
+    readonly refused?: RefusedStep;
+};
+
+/** The 8 bytes of a word, little-endian. */
+export function wordBytes(word: bigint): Buffer {
+    const bytes = Buffer.allocUnsafe(WORD_BYTES);
+    bytes.writeBigUInt64LE(word);
+    return bytes;
+}
+
+/** Errors: TypeError; McompError INVALID_ARGUMENT: its memory was taken away. */
+export function checkBytes(data: Uint8Array, what = "data"): Uint8Array {
+    if (!(data instanceof Uint8Array))
+        throw new TypeError(`${what} is ${data === null ? "null" : typeof data}: give a Buffer or another Uint8Array`);
+    if (data.length === 0 && !isThere(data))
+        throw new McompError(MEMORY_GONE);
+    return data;
+}
+
+/** Without its memory an array is as long as an empty one, but refuses to be looked at. */
+function isThere(data: Uint8Array): boolean {
+    try {
+        data.at(0);
+        return true;
+    } catch {
+        return false;
+    }
+}
+
+/** A minitransaction: compares, reads, writes and adds anywhere in the grid, all or nothing, at one instant.
+ *
+ *  If each compare finds the bytes that it expects, all reads are taken and all writes and adds are made; else nothing is. Reads show the state before the
+ *  writes and adds. Nobody ever sees a part of it, and the death of a client or of a server changes none of this.
+ *
+ *  Items lie anywhere, and may span nodes, but for the words of adds. At most 1024 ranges and `maxMessage` bytes lie on one node. Bytes that are given are
+ *  copied when the commit begins: leave them as they are until then. A transaction may be committed again and again.
+ *
+ *  ```ts
+ *  const {committed} = await grid.transaction().compareWord(from, 100n).add(from, -40n).add(to, 40n).commit();
+ *  ```
+ *
+ *  Errors of all items: McompError OUT_OF_RANGE, and INVALID_ARGUMENT for a word that spans two nodes, or a dictionary, queue, job or log of
+ *  another grid. The item was not added then. */
+export class Transaction {
+    private readonly items: {readonly [Kind in keyof Items]: Items[Kind][number][]} = {compares: [], reads: [], writes: [], adds: []};
+    private readonly steps: StepItem[] = [];
+    private readonly fences: {readonly compare: number; readonly why: Why}[] = []; // why: what is wrong when that compare differs
+
+    private readonly places: Place[] = []; // in the region, with addresses
+
+    /** @internal Use {@link Grid.transaction} or {@link Region.transaction}. region: items get offsets into it. */
+    constructor(private readonly context: Context, private readonly defaultMs: number, private readonly region?: Region) {}
+
+    /** The address in the grid of the next item of a kind. */
+    private place(kind: keyof Items, address: Integer, length: number): bigint {
+        const at = this.region ? this.region.address(address, length) : toBigInt(address, "address"), what = `${kind}[${this.items[kind].length}]: `;
+        if (kind === "adds")
+            checkWord(this.context, at, what);
+        else
+            checkRange(this.context, at, length, what);
+        if (this.region)
+            this.places.push({address: at, length});
+        return at;
+    }
+
+    /** The bytes at address must be these. */
+    compare(address: Integer, expected: Uint8Array): this {
+        const {length} = checkBytes(expected, "expected");
+        this.items.compares.push({address: this.place("compares", address, length), length, expected});
+        return this;
+    }
+
+    /** The 64-bit little-endian integer at address must have this value; negative ones in two's complement. */
+    compareWord(address: Integer, expected: Integer): this {
+        return this.compare(address, wordBytes(toWord(expected, "expected")));
+    }
+
+    /** Let the commit fail with ABORTED if the lock is lost: a holder that does not know it yet changes nothing. Do not release the lock before the commit is
+     *  at its end. Or with NOT_FOUND if the region is gone, whose bytes may be another's by now. */
+    fence(held: Lock | Region): this {
+        const why: Why = "guarded" in held ? {status: "ABORTED", text: `the lock at 0x${held.address.toString(16)} is lost; nothing was changed`}
+            : {status: "NOT_FOUND", text: `region ${held.info.name} was dropped, or an older snapshot was restored; nothing was changed`};
+        for (const {address, bytes} of "guarded" in held ? [held.guarded] : held.fences) {
+            this.fences.push({compare: this.items.compares.length, why});
+            this.items.compares.push({address, length: bytes.length, expected: bytes});
+        }
+        return this;
+    }
+
+    /** Read bytes; they are in `reads` of the result. */
+    read(address: Integer, length: Integer): this {
+        const bytes = toLength(length);
+        this.items.reads.push({address: this.place("reads", address, bytes), length: bytes});
+        return this;
+    }
+
+    /** Write bytes. */
+    write(address: Integer, data: Uint8Array): this {
+        const {length} = checkBytes(data);
+        this.items.writes.push({address: this.place("writes", address, length), length, data});
+        return this;
+    }
+
+    /** Store a 64-bit little-endian integer. */
+    writeWord(address: Integer, value: Integer): this {
+        return this.write(address, wordBytes(toWord(value, "value")));
+    }
+
+    /** Add to the 64-bit little-endian integer at address, modulo 2^64; its value before is in `befores` of the result. The word need not be aligned, but
+     *  lies on one node. */
+    add(address: Integer, delta: Integer): this;
+    /** Add to a number in a dictionary, as {@link Dictionary.add}; the sum is in `steps` of the result. */
+    add<K extends Key>(dictionary: Dictionary<unknown, K>, key: K, delta?: Integer, options?: Pick<SetOptions, "expireMs">): this;
+    add(where: Integer | Dictionary<unknown, Key>, what: Key | Integer, by: Integer = 1, options: Pick<SetOptions, "expireMs"> = {}): this {
+        if (where instanceof Dictionary)
+            return this.step(where.adding(what as Key, by, options));
+        const address = where, delta = what as Integer;
+        this.items.adds.push({address: this.place("adds", address, WORD_BYTES), length: WORD_BYTES, delta: toWord(delta, "delta")});
+        return this;
+    }
+
+    // ---- dictionaries, queues and logs: the methods are named as theirs ----
+
+    private step(item: StepItem): this {
+        if (!item.structure.belongsTo(this.context))
+            throw new McompError({status: "INVALID_ARGUMENT",
+                text: `${item.structure.name} was opened with another Grid, whose name or node addresses differ: open it with that of the transaction`});
+        this.steps.push(item);
+        return this;
+    }
+
+    /** Store a value in a dictionary. If `ifAbsent` or `ifPresent` does not hold, nothing of the transaction happens. */
+    set<Value, K extends Key>(dictionary: Dictionary<Value, K>, key: K, value: Value, options: Omit<SetOptions, keyof CallOptions> = {}): this {
+        return this.step(dictionary.setting(key, value, options));
+    }
+
+    /** Remove a key from a dictionary, if it is there. */
+    delete<K extends Key>(dictionary: Dictionary<unknown, K>, key: K): this {
+        return this.step(dictionary.deleting(key));
+    }
+
+    /** Add a job to a queue; its number is in `steps` of the result. */
+    put<Value>(queue: Queue<Value>, value: Value, options: Pick<DelayOptions, "delayMs"> = {}): this {
+        return this.step(queue.putting(value, options));
+    }
+
+    /** End a job of this program. If it is another worker's by now, nothing of the transaction happens. */
+    done(job: Job): this {
+        return this.step(job.ending(undefined));
+    }
+
+    /** Give a job back, under the same condition. */
+    retry(job: Job, {delayMs = 0}: Pick<DelayOptions, "delayMs"> = {}): this {
+        return this.step(job.ending(delayMs));
+    }
+
+    /** Add an entry to a log; its number is in `steps` of the result. */
+    append<Value>(log: Log<Value>, value: Value): this {
+        return this.step(log.appending(value));
+    }
+
+    /** Commit. A failed compare is a result, not an error; look at `committed`, or use {@link commitOrThrow}. A lost lock is an error.
+     *
+     *  Errors: McompError ABORTED (a lock of a {@link fence} is lost, or others were in the way at each attempt), INVALID_ARGUMENT (writes and adds overlap,
+     *  or a node's share is too large),
+     *  DEADLINE_EXCEEDED, UNAVAILABLE and others. Unless `isOutcomeUnknown`, nothing was changed, and will not be; else it may have been committed, or may
+     *  yet be, as a whole. */
+    async commit(options: CommitOptions = {}): Promise<CommitResult> {
+        return await (this.region ? this.region.change(this.places, options, (within) => this.commitNow(within)) : this.commitNow(options));
+    }
+
+    /** Commit, where compares should hold: if one fails, that is an error, as in the other languages.
+     *  Errors: {@link CompareFailed}; and as {@link commit}. */
+    async commitOrThrow(options: CommitOptions = {}): Promise<Extract<CommitResult, {committed: true}>> {
+        const result = await this.commit(options);
+        if (result.committed)
+            return result;
+        const found = result.compares.map(({result: became, found: bytes}, compare) => ({became, compare, found: bytes}));
+        throw new CompareFailed(found.filter(({became}) => became === "differed").map(({compare, found: bytes}) => ({compare, found: bytes})),
+            result.refused?.text);
+    }
+
+    private async commitNow(options: CommitOptions): Promise<CommitResult> {
+        if (this.steps.length > 0)
+            return this.resultOf(await commitTogether(this.items, [...this.steps], this.context, options, this.defaultMs));
+        const plan = new Plan(this.items, this.context);
+        return this.resultOf({plan, committed: await new Run(this.context, plan, options, this.defaultMs).run()});
+    }
+
+    /** Errors: that of a fence which has not held. */
+    private resultOf({plan, committed, steps, refused}: TogetherResult): CommitResult {
+        const {reads, befores} = plan;
+        if (committed)
+            return steps ? {committed, reads, befores, steps} : {committed, reads, befores};
+        const compares = plan.compares();
+        for (const {compare, why} of this.fences) {
+            if (compares[compare]!.result === "differed")
+                throw new McompError({...why, ranges: plan.changes("notDone")});
+        }
+        return {committed, compares, ...(refused && {refused})};
+    }
+}

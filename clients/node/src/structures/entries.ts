@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+// A dictionary as its steps see it.
+import type {CallOptions} from "../conn/call.js";
+import {fail} from "../regions/directory.js";
+import type {DictionaryOptions} from "./dictionary.js";
+import type {DictScanResult, OpenPartResult} from "../gen/mcomp_pb.js";
+import type {Access} from "./backing_regions.js";
+import {PARTS_MAX} from "./parts.js";
+import {Structure} from "./structure.js";
+
+const PREFIX = "dict/"; // of the regions' names
+const NAME_MAX = 55;    // characters, on several nodes: so that the names of all its regions fit
+
+/** On how many nodes a new one is. */
+function countNodes({grid}: Access, name: string, nodes: number | "all"): number {
+    const all = grid.config.nodes.length;
+    if (nodes !== "all" && !(Number.isInteger(nodes) && nodes >= 1 && nodes <= Math.min(all, PARTS_MAX)))
+        throw fail("INVALID_ARGUMENT", `nodes = ${nodes}: ${name} can be on 1 to ${Math.min(all, PARTS_MAX)} nodes of this grid`);
+    const count = nodes === "all" ? Math.min(all, PARTS_MAX) : nodes;
+    if (count > 1 && name.length > NAME_MAX)
+        throw fail("INVALID_ARGUMENT", `the name of a dictionary on several nodes has up to ${NAME_MAX} characters`);
+    return count;
+}
+
+export class Entries extends Structure {
+    readonly binary: boolean;
+    readonly expireMs: number | undefined;
+
+    constructor(access: Access, name: string, private readonly cache: boolean, {keys = "text", expireMs, size, nodes = 1}: DictionaryOptions) {
+        const parts = countNodes(access, name, nodes);
+        super(access, name, PREFIX + name, size, {dict: {cache, parts}}, parts);
+        this.binary = keys === "bytes";
+        this.expireMs = expireMs;
+    }
+
+    protected override check({dict}: OpenPartResult): void {
+        if (!dict)
+            throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no dictionary`);
+        if ((dict.options?.cache ?? false) !== this.cache)
+            throw fail("FAILED_PRECONDITION", this.cache ? `${this.name} is a dictionary and no cache: open it with grid.dict()`
+                : `${this.name} is a cache: open it with grid.cache()`);
+    }
+
+    async count(options: CallOptions): Promise<number> {
+        return (await this.find(options, true)).reduce((sum, {dict}) => sum + Number(dict!.entries), 0);
+    }
+
+    /** All entries, some at a time. */
+    async *scan(onlyKeys: boolean, options: CallOptions): AsyncGenerator<DictScanResult["entries"], void, undefined> {
+        for (let number = 0, from = 0n; ;) {
+            const found = await this.lookAt<DictScanResult>(number, (part) => ({case: "dictScan", value: {part, from, onlyKeys}}), "dictScan", options);
+            if (!found)
+                return;
+            yield found.entries;
+            from = found.next;
+            if (from === 0n)
+                number++;
+        }
+    }
+}

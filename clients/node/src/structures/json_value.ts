@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+// JSON for stored values. Unlike JSON.stringify() and JSON.parse(), these functions keep large integers exact, and refuse what JSON cannot represent.
+import {randomUUID} from "node:crypto";
+import {types} from "node:util";
+import {fail} from "../regions/directory.js";
+
+const DEPTH_MAX = 512;      // nested arrays and objects; all clients have this limit
+const LENGTH_MAX = 1 << 20; // no value is longer, so serialization can stop there
+const SURROGATE = /\p{Surrogate}/u; // with the u flag, this matches only unpaired ones
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+const NEEDS_ESCAPE = /["\\\p{Cc}\p{Surrogate}]/u;
+
+const REMEDIES: Readonly<Record<string, string>> = {
+    Map: "convert it with Object.fromEntries()",
+    Set: "convert it with Array.from()",
+    Date: "it is an invalid date, so check how it was created, or use null",
+    Uint8Array: "store bytes as a value of their own, or convert them to base64",
+    Undefined: "use null",
+};
+
+/** Returns the text. Errors: INVALID_ARGUMENT if it has an unpaired surrogate, which UTF-8 cannot represent. */
+export function checkWellFormed(text: string, what: string): string {
+    if (SURROGATE.test(text))
+        throw fail("INVALID_ARGUMENT", `${what} has an unpaired surrogate, as if it was cut within a character: repair it with toWellFormed()`);
+    return text;
+}
+
+function quote(text: string): string {
+    return NEEDS_ESCAPE.test(text) ? JSON.stringify(checkWellFormed(text, "a string within the value")) : `"${text}"`;
+}
+
+/** Numbers that are not safe integers get a fraction or an exponent, so that all languages read them as floating point. */
+function formatNumber(value: number): string {
+    if (!Number.isFinite(value))
+        throw fail("INVALID_ARGUMENT", `JSON cannot represent ${value}: store it as a value of its own, or use null or a string`);
+    if (Object.is(value, -0))
+        return "-0.0";
+    return Math.abs(value) > Number.MAX_SAFE_INTEGER ? value.toExponential() : String(value);
+}
+
+/** "Object", "Map", "Date" and so on. Unlike instanceof, it also works for objects from another realm, such as a test sandbox. */
+function typeName(value: unknown): string {
+    return Object.prototype.toString.call(value).slice("[object ".length, -1);
+}
+
+function unsupported(value: unknown): TypeError {
+    const name = typeName(value);
+    return new TypeError(`a value of type ${name} cannot be stored as JSON: ${REMEDIES[name] ?? "convert it to a plain object, array, string or number"}`);
+}
+
+/** Applies an object's toJSON(). Buffers and invalid Dates are left alone, because they would come back as an object and as null. */
+function applyToJSON(value: unknown, key: string | number): unknown {
+    if (typeof value !== "object" || value === null)
+        return value;
+    const {toJSON} = value as {toJSON?: unknown};
+    if (typeof toJSON !== "function" || ArrayBuffer.isView(value) || (types.isDate(value) && Number.isNaN(value.getTime())))
+        return value;
+    return toJSON.call(value, String(key));
+}
+
+function formatObject(value: object, depth: number): string {
+    if (depth === DEPTH_MAX)
+        throw new TypeError(`the value contains itself, or has more than ${DEPTH_MAX} levels of nesting: flatten it`);
+    let text = "";
+    if (Array.isArray(value)) {
+        for (let i = 0; i < value.length && text.length <= LENGTH_MAX; i++)
+            text += (i ? "," : "") + format(applyToJSON(value[i], i), depth + 1);
+        return `[${text}]`;
+    }
+    if (typeName(value) !== "Object")
+        throw unsupported(value);
+    const keys = Object.keys(value), prototype = Object.getPrototypeOf(value) as object | null;
+    if (keys.length === 0 && prototype && Object.getPrototypeOf(prototype))
+        throw new TypeError("an instance of a class has no public fields, and would be stored as {}: give the class a method toJSON()");
+    for (const key of keys) {
+        const member = applyToJSON((value as Record<string, unknown>)[key], key);
+        if (member !== undefined) // a missing property also reads as undefined
+            text += `${text && ","}${quote(key)}:${format(member, depth + 1)}`;
+        if (text.length > LENGTH_MAX)
+            break;
+    }
+    return `{${text}}`;
+}
+
+function format(value: unknown, depth: number): string {
+    switch (typeof value) {
+        case "string": return quote(value);
+        case "number": return formatNumber(value);
+        case "bigint":
+        case "boolean": return String(value);
+        case "object": return value === null ? "null" : formatObject(value, depth);
+        default: throw unsupported(value);
+    }
+}
+
+/** Errors: TypeError; McompError INVALID_ARGUMENT. */
+export function stringifyValue(value: unknown): string {
+    const text = format(applyToJSON(value, ""), 0);
+    if (text.length > LENGTH_MAX)
+        throw fail("INVALID_ARGUMENT", "the value is too long as JSON: values have up to 1 MiB. Store it in parts, or in a region");
+    return text;
+}
+
+/** Integers beyond 2^53 become bigints. Errors: SyntaxError; RangeError if it is nested too deeply. */
+export function parseValue(text: string): unknown {
+    const parsed: unknown = JSON.parse(text);
+    if (!/\d{16}/.test(text))
+        return parsed;
+    // Before Node 21, a reviver cannot see a number's digits. So pass them as strings with a prefix that no real string has.
+    const prefix = randomUUID();
+    const marked = text.replace(STRING_OR_NUMBER, (token) => /^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${prefix}${token}"` : token);
+    if (marked.length === text.length)
+        return parsed;
+    return JSON.parse(marked, (_key, value: unknown) => typeof value === "string" && value.startsWith(prefix) ? BigInt(value.slice(prefix.length)) : value);
+}
