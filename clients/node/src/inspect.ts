@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // What console.log() shows of an object: what its user knows of it, in a line, not all that it consists of.
 import {inspect, type InspectOptions} from "node:util";
-import {Dictionary, Limiter} from "./structures/dictionary.js";
-import {Grid} from "./grid.js";
-import {Queue} from "./structures/jobs.js";
 import {Lock} from "./data/locks.js";
-import {Region} from "./regions/region.js";
-import {SnapshotFile} from "./snapshots/snapshot.js";
 import {Transaction} from "./data/transaction.js";
 import {Watch} from "./data/watch.js";
+import {Grid} from "./grid.js";
+import {Region} from "./regions/region.js";
+import {SnapshotFile} from "./snapshots/snapshot.js";
+import {Dictionary, Limiter} from "./structures/dictionary.js";
+import {Queue} from "./structures/jobs.js";
 
 function show<Kind extends object>(Class: {readonly prototype: Kind; readonly name: string}, known: (one: Kind) => object): void {
     const value = function (this: Kind, _depth: number, options: InspectOptions) {

@@ -126,3 +126,11 @@ const NOTHING_DONE = new Set<StatusName>(["INVALID_ARGUMENT", "DEADLINE_EXCEEDED
 export function nothingWasDone(status: StatusName): boolean {
     return NOTHING_DONE.has(status);
 }
+
+export function fail(status: StatusName, text: string): McompError {
+    return new McompError({status, text});
+}
+
+export function hasStatus(error: unknown, status: string): error is McompError {
+    return error instanceof McompError && error.status === status;
+}

@@ -117,3 +117,7 @@ export function findOverlap(ranges: readonly {address: bigint; length: number}[]
     }
     return undefined;
 }
+
+export function roundUp(value: bigint, unit: bigint): bigint {
+    return (value + unit - 1n) / unit * unit;
+}

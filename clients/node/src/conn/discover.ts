@@ -3,13 +3,13 @@
 // them.
 import {resolve} from "node:path";
 import {isDeepStrictEqual} from "node:util";
-import {PlainCall} from "./call.js";
 import {type Endpoint, type GridConfig, toEndpoint} from "../base/config.js";
 import type {Context} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
-import type {Op} from "../wire/frame.js";
-import {MessagePiece, type Piece} from "./piece.js";
 import type {ConnectionString} from "../base/url.js";
+import type {Op} from "../wire/frame.js";
+import {PlainCall} from "./call.js";
+import {MessagePiece, type Piece} from "./piece.js";
 
 const NODES_MAX = 256, MESSAGE_MAX = 1 << 30;
 

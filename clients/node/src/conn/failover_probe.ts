@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Finding out that a connection is of no use any more though nothing says so: the network was away, and TCP sends again only after a pause; or the node has two
 // server processes, since its bytes have two copies, and the other one serves now.
-import type {Connection} from "./connection.js";
 import {callAt, now} from "../base/context.js";
 import type {Why} from "../base/errors.js";
+import type {Connection} from "./connection.js";
 import {MessagePiece, type PieceOwner} from "./piece.js";
 
 const SILENT = 400;     // ms without an answer: then the node is asked for a sign of life; after as long again, the other process whether it serves

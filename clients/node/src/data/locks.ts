@@ -3,15 +3,15 @@
 // which it has locks, or waits for one; all requests about them go there, in order.
 import {randomBytes} from "node:crypto";
 import {hostname, uptime} from "node:os";
-import {Call, type CallOptions} from "../conn/call.js";
-import {Connection} from "../conn/connection.js";
 import {callAt, type Context, now} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
-import type {Op} from "../wire/frame.js";
-import type {HoldersResult, Response, TakeResult} from "../gen/mcomp_pb.js";
 import {withJSON} from "../base/json.js";
-import {type Frame, MessagePiece, type PieceOwner} from "../conn/piece.js";
 import {checkWord, type Integer, nodeOf, type Shape, toBigInt, WORD_BYTES} from "../base/split.js";
+import {Call, type CallOptions} from "../conn/call.js";
+import {Connection} from "../conn/connection.js";
+import {type Frame, MessagePiece, type PieceOwner} from "../conn/piece.js";
+import type {HoldersResult, Response, TakeResult} from "../gen/mcomp_pb.js";
+import type {Op} from "../wire/frame.js";
 
 const LEASE = 10000, LEASE_MIN = 1000, LEASE_MAX = 30000; // ms
 const RENEWALS = 3;       // in a lease

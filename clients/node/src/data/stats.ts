@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // What nodes tell of their memory and their work.
 import {McompError} from "../base/errors.js";
-import type {DiagnoseResult, ListTransactionsResult, MapResult, PeerState as PeerMessage, StatsResult} from "../gen/mcomp_pb.js";
 import {forJSON, withJSON} from "../base/json.js";
 import {checkRange, type Integer, nodeOf, type Shape, toBigInt} from "../base/split.js";
+import type {DiagnoseResult, ListTransactionsResult, MapResult, PeerState as PeerMessage, StatsResult} from "../gen/mcomp_pb.js";
 
 /** What a message says, without what the protobuf library adds to it. */
 export type Fields<Message> = Omit<Message, "$typeName" | "$unknown">;

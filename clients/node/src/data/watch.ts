@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // Watching a range: one request is under way for each part of it, of at most 1024 pages on one node. Its answer waits until all that it changes has been told;
 // then the next one is sent, with the versions seen by then. So nothing piles up, and a lost connection loses nothing.
-import {type Abortable, type CallOptions, checkTimeout, listen, stopListening} from "../conn/call.js";
-import {Connection} from "../conn/connection.js";
 import {callAt, type Context, hold, letGo, now} from "../base/context.js";
 import {McompError, type StatusName, type Why} from "../base/errors.js";
-import {encodeRequest} from "../wire/frame.js";
-import type {Response, WatchedPage, WatchResult} from "../gen/mcomp_pb.js";
 import {withJSON} from "../base/json.js";
-import {type Frame, Piece, type PieceOwner} from "../conn/piece.js";
-import type {Region} from "../regions/region.js";
 import {checkRange, splitRange} from "../base/split.js";
+import {type Abortable, type CallOptions, checkTimeout, listen, stopListening} from "../conn/call.js";
+import {Connection} from "../conn/connection.js";
+import {type Frame, Piece, type PieceOwner} from "../conn/piece.js";
+import type {Response, WatchedPage, WatchResult} from "../gen/mcomp_pb.js";
+import type {Region} from "../regions/region.js";
+import {encodeRequest} from "../wire/frame.js";
 
 const PAGE = 4096;
 const BYTES_MAX = 16 << 20;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The directory of regions as bytes, from its description: docs/regions.md. No I/O.
-import {McompError, type StatusName} from "../base/errors.js";
+import {fail} from "../base/errors.js";
+import {roundUp} from "../base/split.js";
 import {distance} from "../base/suggest.js";
 
 export const PAGE = 4096n, HEADER_BYTES = 40, ENTRY_BYTES = 256, ID_BYTES = 12;
@@ -44,10 +45,6 @@ export interface Span {
     readonly to: bigint;
 }
 
-export function fail(status: StatusName, text: string): McompError {
-    return new McompError({status, text});
-}
-
 export function isName(name: string): boolean {
     return NAME.test(name);
 }
@@ -79,10 +76,6 @@ export function arrayBytes(type: string, shape: readonly bigint[]): bigint {
 
 export function endOf({address, length}: {readonly address: bigint; readonly length: bigint}): bigint {
     return address + length;
-}
-
-export function roundUp(value: bigint, unit: bigint): bigint {
-    return (value + unit - 1n) / unit * unit;
 }
 
 export function encodeEntry(entry: Entry): Buffer {

@@ -1,21 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 // A region that was opened. It uses its bytes only as long as they are its own: see epochs.ts.
-import {type CallOptions, checkTimeout} from "../conn/call.js";
 import {type Context, now} from "../base/context.js";
-import {Directory, encodeEntry, type Entry, ENTRY_BYTES, fail, HEADER_BYTES, PAGE, type RegionInfo} from "./directory.js";
 import {Epochs} from "../base/epochs.js";
-import {McompError} from "../base/errors.js";
-import type {Grid, SwapResult} from "../grid.js";
+import {fail, hasStatus, McompError} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
-import {ReadPiece, WritePiece} from "../conn/piece.js";
-import type {CommitOptions} from "../txn/run.js";
 import {type Integer, nodeOf, splitRange, toBigInt, toLength, WORD_BYTES} from "../base/split.js";
+import {type CallOptions, checkTimeout} from "../conn/call.js";
+import {ReadPiece, WritePiece} from "../conn/piece.js";
 import {checkBytes, Transaction} from "../data/transaction.js";
 import type {Watch} from "../data/watch.js";
-
-export function hasStatus(error: unknown, status: string): error is McompError {
-    return error instanceof McompError && error.status === status;
-}
+import type {Grid, SwapResult} from "../grid.js";
+import type {CommitOptions} from "../txn/run.js";
+import {Directory, encodeEntry, type Entry, ENTRY_BYTES, HEADER_BYTES, PAGE, type RegionInfo} from "./directory.js";
 
 export function infoOf({place: _place, state: _state, ...info}: Entry): RegionInfo {
     return withJSON(info);

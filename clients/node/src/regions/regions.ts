@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // Names for ranges of the grid: the directory, read and changed through the calls that everybody has.
-import type {CallOptions} from "../conn/call.js";
-import {crc32} from "../base/crc32.js";
-import {arrayBytes, Directory, encodeEntry, endOf, type Entry, ENTRY_BYTES, fail, findType, HEADER_BYTES, ID_BYTES, isName, PAGE, type RegionInfo, roundUp,
-    type Span, State} from "./directory.js";
-import {McompError} from "../base/errors.js";
 import type {Context} from "../base/context.js";
+import {crc32} from "../base/crc32.js";
+import {fail, hasStatus, McompError} from "../base/errors.js";
+import {type Integer, roundUp, toBigInt, toLength} from "../base/split.js";
+import type {CallOptions} from "../conn/call.js";
 import type {Grid} from "../grid.js";
 import {wholeOf} from "../structures/parts.js";
-import {hasStatus, infoOf, Region} from "./region.js";
-import {type Integer, toBigInt, toLength} from "../base/split.js";
+import {arrayBytes, Directory, encodeEntry, endOf, type Entry, ENTRY_BYTES, findType, HEADER_BYTES, ID_BYTES, isName, PAGE, type RegionInfo, type Span,
+    State} from "./directory.js";
+import {infoOf, Region} from "./region.js";
 
 /** A region to be created by {@link Grid.createRegion}. */
 export interface NewRegion {

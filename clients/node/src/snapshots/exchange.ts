@@ -5,12 +5,12 @@ import {BinaryWriter} from "@bufbuild/protobuf/wire";
 import {connect, type Socket} from "node:net";
 import {setTimeout as pause} from "node:timers/promises";
 import type {TLSSocket} from "node:tls";
-import {Call, type CallOptions} from "../conn/call.js";
 import {type Endpoint, formatEndpoint} from "../base/config.js";
 import {type Context, now} from "../base/context.js";
 import {McompError, statusName, type Why} from "../base/errors.js";
-import {FrameReader, type FrameSink} from "../wire/frame.js";
+import {Call, type CallOptions} from "../conn/call.js";
 import {RequestSchema, type Response, ResponseSchema, Status} from "../gen/snapshot_pb.js";
+import {FrameReader, type FrameSink} from "../wire/frame.js";
 
 const ANSWER_BYTES_MAX = 8 << 20;
 const EACH = 1000;      // ms for each of a node's two processes to say whether it acts for the node

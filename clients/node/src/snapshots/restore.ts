@@ -3,12 +3,11 @@
 import {randomBytes} from "node:crypto";
 import type {GridConfig} from "../base/config.js";
 import {crc32c} from "../base/crc32c.js";
-import {Directory, ENTRY_BYTES, HEADER_BYTES, PAGE as DIRECTORY_PAGE, type Patch} from "../regions/directory.js";
-import {McompError} from "../base/errors.js";
-import type {Op} from "../wire/frame.js";
-import {type Response, RestoreEnd_Phase as Phase, RestoreState, type StatusResult} from "../gen/mcomp_pb.js";
+import {hasStatus, McompError} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
-import {hasStatus} from "../regions/region.js";
+import {type Response, RestoreEnd_Phase as Phase, RestoreState, type StatusResult} from "../gen/mcomp_pb.js";
+import {Directory, ENTRY_BYTES, HEADER_BYTES, PAGE as DIRECTORY_PAGE, type Patch} from "../regions/directory.js";
+import type {Op} from "../wire/frame.js";
 import {PAGE, type SnapshotFile} from "./snapshot.js";
 
 const PARTS_OF_NODE = 6, PARTS_MAX = 96; // under way

@@ -3,12 +3,12 @@
 import {stat} from "node:fs/promises";
 import {basename, join} from "node:path";
 import {setTimeout as sleep} from "node:timers/promises";
-import type {CallOptions} from "../conn/call.js";
 import type {Context} from "../base/context.js";
 import {McompError} from "../base/errors.js";
-import {Exchange} from "./exchange.js";
-import {type Header, type PullResult, Status} from "../gen/snapshot_pb.js";
 import {withJSON} from "../base/json.js";
+import type {CallOptions} from "../conn/call.js";
+import {type Header, type PullResult, Status} from "../gen/snapshot_pb.js";
+import {Exchange} from "./exchange.js";
 import {headerOf, type SnapshotHeader} from "./snapshot.js";
 import {SnapshotWriter} from "./writer.js";
 

@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // Where a dictionary, a queue or a log is: its regions are found, made, and made longer. All have one, except for dictionaries on several nodes.
 import {create} from "@bufbuild/protobuf";
-import type {CallOptions} from "../conn/call.js";
 import type {Context} from "../base/context.js";
-import {fail, type RegionInfo, roundUp} from "../regions/directory.js";
-import {McompError} from "../base/errors.js";
-import type {Op} from "../wire/frame.js";
+import {fail, hasStatus, McompError} from "../base/errors.js";
+import {type Integer, nodeOf, roundUp, toBigInt} from "../base/split.js";
+import type {CallOptions} from "../conn/call.js";
 import {type OpenPartResult, type Part, PartSchema, type Response} from "../gen/mcomp_pb.js";
 import type {Grid} from "../grid.js";
+import type {RegionInfo} from "../regions/directory.js";
+import type {Region} from "../regions/region.js";
+import type {Op} from "../wire/frame.js";
 import {numberOfPart, partOf, regionOfPart, wholeOf} from "./parts.js";
-import {hasStatus, type Region} from "../regions/region.js";
-import {type Integer, nodeOf, toBigInt} from "../base/split.js";
 
 const LENGTH_LEAST = 1n << 20n, BLOCK_BYTES = 1n << 16n;
 

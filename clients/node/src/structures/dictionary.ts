@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Dictionaries, caches and limiters. A node executes each operation on an entry at one instant: docs/dictionaries.md.
 import {create} from "@bufbuild/protobuf";
+import {fail} from "../base/errors.js";
+import type {Integer} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
-import {fail} from "../regions/directory.js";
-import type {Entries} from "./entries.js";
 import {type DictGetResult, type DictPut, DictAddSchema, DictAllowSchema, DictRemoveSchema, DictRenewSchema, Refusal,
     type StepResult} from "../gen/mcomp_pb.js";
-import type {Integer} from "../base/split.js";
-import {Refused, type StepOf} from "./structure.js";
+import type {Entries} from "./entries.js";
 import type {StepItem} from "./step_transaction.js";
+import {Refused, type StepOf} from "./structure.js";
 import {decode, decodeText, encode, encodeText} from "./values.js";
 
 /** Of a dictionary: text, or bytes if it is opened with `keys: "bytes"`. */

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // A dictionary as its steps see it.
+import {fail} from "../base/errors.js";
 import type {CallOptions} from "../conn/call.js";
-import {fail} from "../regions/directory.js";
-import type {DictionaryOptions} from "./dictionary.js";
 import type {DictScanResult, OpenPartResult} from "../gen/mcomp_pb.js";
 import type {Access} from "./backing_regions.js";
+import type {DictionaryOptions} from "./dictionary.js";
 import {PARTS_MAX} from "./parts.js";
 import {Structure} from "./structure.js";
 

@@ -1,19 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 // Queues of jobs: docs/jobs.md. A node executes each step at one instant.
 import {create} from "@bufbuild/protobuf";
-import {type CallOptions, checkTimeout} from "../conn/call.js";
 import {type Context, now} from "../base/context.js";
-import {fail} from "../regions/directory.js";
+import {fail, hasStatus} from "../base/errors.js";
+import type {Integer} from "../base/split.js";
+import {type CallOptions, checkTimeout} from "../conn/call.js";
 import {type Job as Found, JobDoneSchema, JobKeepSchema, JobPhase, JobPutSchema, JobRetrySchema, type JobScanResult, JobTakeSchema, type OpenPartResult,
     Refusal, type StepResult} from "../gen/mcomp_pb.js";
 import type {Access} from "./backing_regions.js";
 import {Lease, type LeaseUser, renewalMsOf} from "./leases.js";
-import {hasStatus} from "../regions/region.js";
-import type {Integer} from "../base/split.js";
-import {Refused, type StepOf, type StepOptions, Structure} from "./structure.js";
-import type {StepItem} from "./step_transaction.js";
-import {decode, encode} from "./values.js";
 import {pauseForRetry, requestWaitMs} from "./long_poll.js";
+import type {StepItem} from "./step_transaction.js";
+import {Refused, type StepOf, type StepOptions, Structure} from "./structure.js";
+import {decode, encode} from "./values.js";
 
 const PREFIX = "jobs/"; // of the regions' names
 const FAREWELL = 10000; // ms: to finish a job, or to give it back, after the signal of its worker has fired

@@ -2,7 +2,7 @@
 // JSON for stored values. Unlike JSON.stringify() and JSON.parse(), these functions keep large integers exact, and refuse what JSON cannot represent.
 import {randomUUID} from "node:crypto";
 import {types} from "node:util";
-import {fail} from "../regions/directory.js";
+import {fail} from "../base/errors.js";
 
 const DEPTH_MAX = 512;      // nested arrays and objects; all clients have this limit
 const LENGTH_MAX = 1 << 20; // no value is longer, so serialization can stop there

@@ -5,9 +5,9 @@
 // it renews the lease on a connection of its own. It also resolves an overdue take, whose job would wait in the socket until its lease has ended.
 import {Worker} from "node:worker_threads";
 import {type Context, now} from "../base/context.js";
+import type {TxnName} from "../wire/packer.js";
 import type {Spot} from "./backing_regions.js";
 import {SLOT_WORDS, SOURCE, WORDS} from "./lease_thread_source.js";
-import type {TxnName} from "../wire/packer.js";
 
 const TABLE_SLOTS = 256; // allocated at a time
 const TARGET_AGE = 10000; // ms: after this, the thread is sent a node's addresses and the certificate again

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Leases of the jobs that this program has.
 import {callAt, type Context, now} from "../base/context.js";
+import type {TxnName} from "../wire/packer.js";
 import type {Spot} from "./backing_regions.js";
 import {forgetGrid, isFailureCode, Slot, type SlotQueue} from "./lease_thread.js";
-import type {TxnName} from "../wire/packer.js";
 
 const RENEWALS = 3; // in a lease
 const RENEWAL_MOST = 10000; // ms: after a restart, a node gives jobs of others away after 15 s

@@ -1,17 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // Logs of events: docs/logs.md.
 import {create} from "@bufbuild/protobuf";
-import {type CallOptions, checkTimeout} from "../conn/call.js";
 import {now} from "../base/context.js";
-import {fail} from "../regions/directory.js";
+import {fail, hasStatus} from "../base/errors.js";
+import type {Integer} from "../base/split.js";
+import {type CallOptions, checkTimeout} from "../conn/call.js";
 import {LogAppendSchema, type LogReadResult, type LogState as Found, type OpenPartResult} from "../gen/mcomp_pb.js";
 import type {Access} from "./backing_regions.js";
-import {hasStatus} from "../regions/region.js";
-import type {Integer} from "../base/split.js";
-import {Structure} from "./structure.js";
-import type {StepItem} from "./step_transaction.js";
-import {decode, encode} from "./values.js";
 import {pauseForRetry, requestWaitMs} from "./long_poll.js";
+import type {StepItem} from "./step_transaction.js";
+import {Structure} from "./structure.js";
+import {decode, encode} from "./values.js";
 
 const PREFIX = "log/"; // of the regions' names
 

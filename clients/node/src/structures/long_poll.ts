@@ -2,7 +2,7 @@
 // Long waits of workers and log readers, which consist of many requests and outlast outages.
 import {setTimeout as sleep} from "node:timers/promises";
 import {now} from "../base/context.js";
-import {hasStatus} from "../regions/region.js";
+import {hasStatus} from "../base/errors.js";
 
 const REQUEST_WAIT = 20000; // ms: longest time that a node waits in one request
 const RETRY_PAUSE = 200; // ms: before a request is repeated during an outage

@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Transactions that change dictionaries and queues of jobs, too.
 import {create, fromBinary} from "@bufbuild/protobuf";
-import type {CallOptions} from "../conn/call.js";
 import type {Context} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
-import {McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
+import {hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
+import type {CallOptions} from "../conn/call.js";
 import {Refusal, StepSchema, type StepResult, StepResultSchema, type TransactionResult} from "../gen/mcomp_pb.js";
-import type {Spot} from "./backing_regions.js";
 import {type Items, Plan, Share} from "../txn/plan.js";
-import {hasStatus} from "../regions/region.js";
 import {type CommitOptions, Run} from "../txn/run.js";
+import type {Spot} from "./backing_regions.js";
 import {keyOf, type StepOf, type Structure} from "./structure.js";
 
 /** A change of a dictionary or queue that was refused, and so the whole transaction. */

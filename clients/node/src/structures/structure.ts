@@ -1,17 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // What is asked of a dictionary, a queue or a log, and how it is changed.
 import {fromBinary} from "@bufbuild/protobuf";
-import type {CallOptions} from "../conn/call.js";
-import {fail} from "../regions/directory.js";
-import type {Outcome, RangeOutcome} from "../base/errors.js";
-import type {Op} from "../wire/frame.js";
-import {type Items, type Part, Refusal, type Step, type StepResult, StepResultSchema, type TransactionResult} from "../gen/mcomp_pb.js";
-import {Home, type Kind, type Spot} from "./backing_regions.js";
+import {fail, hasStatus, type Outcome, type RangeOutcome} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
-import type {TxnName} from "../wire/packer.js";
+import type {CallOptions} from "../conn/call.js";
+import {type Items, type Part, Refusal, type Step, type StepResult, StepResultSchema, type TransactionResult} from "../gen/mcomp_pb.js";
 import {Share, Work} from "../txn/plan.js";
-import {hasStatus} from "../regions/region.js";
 import {Run} from "../txn/run.js";
+import type {Op} from "../wire/frame.js";
+import type {TxnName} from "../wire/packer.js";
+import {Home, type Kind, type Spot} from "./backing_regions.js";
 
 export type StepOf = Step["step"];
 

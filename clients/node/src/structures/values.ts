@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Values of dictionaries and jobs, with the types that programs in all languages see.
 import {create} from "@bufbuild/protobuf";
-import {fail} from "../regions/directory.js";
+import {fail} from "../base/errors.js";
 import {type Value as Stored, ValueSchema} from "../gen/mcomp_pb.js";
 import {checkWellFormed, parseValue, stringifyValue} from "./json_value.js";
 

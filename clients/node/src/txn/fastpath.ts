@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // The fast path of a transaction on one node: the node executes it at once, and says so. Whatever else happens is for an attempt, which goes on with the
 // message as if it had sent it.
-import {type Attempt, type AttemptUser, executeEnd, TxnPiece, type TxnOwner} from "./attempt.js";
-import type {Connection} from "../conn/connection.js";
 import {now} from "../base/context.js";
 import type {Why} from "../base/errors.js";
-import type {Op} from "../wire/frame.js";
-import {type TransactionResult, TransactionResult_Outcome as Says} from "../gen/mcomp_pb.js";
+import type {Connection} from "../conn/connection.js";
 import type {Piece} from "../conn/piece.js";
 import type {Lane} from "../conn/sessions.js";
+import {type TransactionResult, TransactionResult_Outcome as Says} from "../gen/mcomp_pb.js";
+import type {Op} from "../wire/frame.js";
+import {type Attempt, type AttemptUser, executeEnd, TxnPiece, type TxnOwner} from "./attempt.js";
 
 export interface FastPathUser extends AttemptUser {
     /** The transaction is committed. The fast path is over. */
