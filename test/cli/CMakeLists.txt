@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-# The command line as its users see it: as a process, in pipes, on terminals, alone and on real grids.
+# Tests of the command line as users run it: in pipes and on terminals, with and without a real grid.
 find_program(MCOMP_PYTHON python3 PATHS /usr/bin NO_DEFAULT_PATH)
 find_program(MCOMP_PYTHON python3)
 if(NOT MCOMP_PYTHON)
   message(FATAL_ERROR "the tests of the command line need Python, which was not found. On Debian: apt-get install python3 (or -DMCOMP_TESTS=OFF)")
 endif()
 
-# mcomp_cli_test(NAME SECONDS): test_NAME.py, run by ctest as cli-NAME. It cleans up shortly before its time is over.
+# mcomp_cli_test(NAME SECONDS): runs test_NAME.py as cli-NAME. The test cleans up shortly before its timeout.
 function(mcomp_cli_test name seconds)
   math(EXPR own_seconds "${seconds} - 30")
   add_test(NAME cli-${name} COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_${name}.py)
@@ -15,10 +15,10 @@ function(mcomp_cli_test name seconds)
 endfunction()
 
 set(names transfer bench watch lock map top dict dict_files jobs log structures)
-if(NOT MCOMP_SANITIZE STREQUAL thread) # the others are about a program with one thread, and servers that the tests of test/integration try harder
+if(NOT MCOMP_SANITIZE STREQUAL thread) # these commands have one thread, and test/integration stresses the servers more
   list(APPEND names usage url unreachable output snapshot stats doctor dump json config cert terminal dict_round_trip)
 endif()
-if(NOT MCOMP_SANITIZE) # the pages and the shells' completion, about commands that the tests above run, too
+if(NOT MCOMP_SANITIZE) # man pages and shell completion use commands that the tests above already run
   list(APPEND names manuals completion examples)
 endif()
 foreach(name ${names})

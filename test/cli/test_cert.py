@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""mcomp cert: a grid's certificates, made and judged without OpenSSL's options."""
+"""mcomp cert: creating, renewing and checking a grid's certificates."""
 from __future__ import annotations
 
 import json
@@ -46,7 +46,7 @@ class Certificates(unittest.TestCase):
     def files(self) -> dict[str, bytes]:
         return {str(path.relative_to(self.folder)): path.read_bytes() for path in self.folder.rglob("*") if path.is_file()}
 
-    def test_three_commands(self) -> None:
+    def test_init_node_and_admin_create_all_files(self) -> None:
         self.cert("init")
         self.cert("node")
         self.cert("admin", "root", "--mine")
@@ -60,10 +60,10 @@ class Certificates(unittest.TestCase):
                 self.assertEqual(os.stat(self.folder / name).st_mode & 0o777, 0o600, name)
             if name.endswith((".crt", ".key")):
                 self.assertEqual(self.files()[name].count(b"-----BEGIN"), 1, name)
-        self.assertEqual(len(self.files()), 11)  # a pair for each, and mcomp.cfg
+        self.assertEqual(len(self.files()), 11)  # five pairs of certificate and key, and mcomp.cfg
 
     @unittest.skipUnless(shutil.which("openssl"), "the command openssl is not installed")
-    def test_other_tools_take_them(self) -> None:
+    def test_openssl_accepts_the_certificates(self) -> None:
         self.cert("init")
         self.cert("node", "1", "--name", "b.example,10.0.0.1,::1")
         self.cert("user", "ana")
@@ -76,7 +76,7 @@ class Certificates(unittest.TestCase):
         for word in ("URI:mcomp://g/node/1", "DNS:g.mcomp", "IP Address:192.0.2.1", "DNS:b.example", "IP Address:10.0.0.1", "IP Address:0:0:0:0:0:0:0:1"):
             self.assertIn(word, text)
 
-    def test_nothing_is_overwritten_untold(self) -> None:
+    def test_nothing_is_overwritten_without_replace(self) -> None:
         self.cert("init")
         self.cert("node")
         self.cert("user", "ana")
@@ -87,7 +87,7 @@ class Certificates(unittest.TestCase):
             self.assertIn("--replace", done.stderr)
         self.cert("node")
         self.assertEqual(self.files(), before)
-        os.unlink(self.folder / "tls/user-ana.crt")  # half a pair is not made whole by another half
+        os.unlink(self.folder / "tls/user-ana.crt")  # a leftover key is not overwritten either
         self.cert("user", "ana", code=1)
         self.assertEqual(self.files(), {name: text for name, text in before.items() if name != "tls/user-ana.crt"})
         self.cert("user", "ana", "--replace")
@@ -101,20 +101,20 @@ class Certificates(unittest.TestCase):
         old, before = self.list(), self.files()
         os.rename(self.folder / "tls/user-ana.key", self.folder / "elsewhere")
         self.cert("renew")
-        self.assertEqual([who for who, one in self.list().items() if one["serial"] != old[who]["serial"]], ["user ana"])
+        self.assertEqual([user for user, one in self.list().items() if one["serial"] != old[user]["serial"]], ["user ana"])
         os.rename(self.folder / "elsewhere", self.folder / "tls/user-ana.key")
         self.assertGreater(self.list()["user ana"]["not_after"], old["user ana"]["not_after"])
         self.cert("renew", "node-1")
         self.cert("renew", "ca")
         new = self.list()
         self.assertEqual([one["problem"] for one in new.values()], [""] * 5)
-        self.assertEqual([who for who, one in new.items() if one["serial"] != old[who]["serial"]], ["authority", "node 1", "user ana"])
+        self.assertEqual([user for user, one in new.items() if one["serial"] != old[user]["serial"]], ["authority", "node 1", "user ana"])
         self.assertEqual({name for name, text in self.files().items() if before[name] != text}, {"tls/ca.crt", "tls/node-1.crt", "tls/user-ana.crt"})
         self.cert("renew", "user-bo", code=1)
         self.cert("renew", "--all")
         self.assertFalse({one["serial"] for one in self.list().values()} & {one["serial"] for one in new.values()})
 
-    def test_strangers_are_not_renewed(self) -> None:
+    def test_certificates_of_another_ca_are_not_renewed(self) -> None:
         self.cert("init")
         self.cert("user", "ana")
         self.cert("init", "--replace")
@@ -125,7 +125,7 @@ class Certificates(unittest.TestCase):
         self.assertIn("not issued by this authority", self.cert("renew", "--all").stdout)
         self.assertEqual(self.files()["tls/user-ana.crt"], before["tls/user-ana.crt"])
 
-    def test_a_certificate_of_another_grid_is_called_that(self) -> None:
+    def test_certificate_of_another_grid_is_reported(self) -> None:
         self.cert("init")
         self.write(CONFIG.replace("grid = g", "grid = other"))
         self.cert("init", "--replace")
@@ -134,16 +134,16 @@ class Certificates(unittest.TestCase):
         self.cert("init", "--replace")
         self.assertIn("make one for this grid with 'mcomp cert user ana'", str(self.list()["user ana"]["problem"]))
 
-    def test_nobody_outlives_the_authority(self) -> None:
+    def test_no_certificate_outlives_the_ca(self) -> None:
         self.cert("init", "--days", "100")
         self.cert("user", "ana")
         found = self.list()
         self.assertEqual(found["user ana"]["not_after"], found["authority"]["not_after"])
-        self.cert("renew")  # the authority is in its last year
+        self.cert("renew")  # renews the CA, which expires within a year
         self.cert("renew", "user-ana")
         self.assertGreater(self.list()["user ana"]["not_after"], found["authority"]["not_after"])
 
-    def test_wrong_names(self) -> None:
+    def test_invalid_names(self) -> None:
         self.assertIn("mcomp cert init", self.cert("node", code=1).stderr)
         self.cert("init")
         for arguments in (("node", "3"), ("node", "-1"), ("node", "x"), ("user", "a/b"), ("user", ".a"), ("user", "a" * 65), ("admin", ""), ("user", "a b"),
@@ -159,7 +159,7 @@ class Certificates(unittest.TestCase):
                                              *(f"k{i}" for i in range(3))})
         self.assertEqual(list(self.list()), ["authority", "node 0", "node 1", "node 2"])
 
-    def test_advice(self) -> None:
+    def test_output_suggests_the_next_step(self) -> None:
         self.assertIn("Next: mcomp cert node", self.cert("init").stdout)
         self.assertNotIn("may do nothing yet", self.cert("user", "ana").stdout)
         self.assertIn('user "bo" { read = "all" }', self.cert("user", "bo").stdout)
@@ -168,7 +168,7 @@ class Certificates(unittest.TestCase):
 
 
 class OnAGrid(unittest.TestCase):
-    def test_three_commands_secure_it(self) -> None:
+    def test_three_commands_secure_a_grid(self) -> None:
         with Grid(nodes=3, tls=False, start=False) as grid:
             grid.write_config(security=" ", **{'user "ana"': 'read = all  write = "0..4KiB"'})
             home = {"HOME": grid.path("home"), "XDG_CONFIG_HOME": None, "MCOMP_CERT": None, "MCOMP_KEY": None, "MCOMP_CA": None}

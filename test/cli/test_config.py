@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""mcomp config check, and the configuration as other commands take it."""
+"""mcomp config check, and how other commands read the configuration."""
 import json
 import os
 import re
@@ -26,18 +26,18 @@ class Check(unittest.TestCase):
             file.write(text)
         return path
 
-    def test_json_has_all_that_the_text_has(self):
+    def test_json_has_every_setting_of_the_text_output(self):
         path = self.write(GOOD + "snapshot { compression = zstd takeover = 90s } oplog { reads = on } server { inline_max = 512 }")
-        told = json.loads(run("--json", "config", "check", path).stdout)
+        settings = json.loads(run("--json", "config", "check", path).stdout)
         text = run("config", "check", path).stdout
         self.assertRegex(text, r"(?m)^server\.inline_max +512 B$")
         names = re.findall(r"(?m)^([a-z_]+(?:\.[a-z_]+)?) {2}", text.split("\n\n")[0])
         self.assertIn("snapshot.preserve_limit", names)
         for name in names:
             section, _, key = name.rpartition(".")
-            inside = told[section] if section else told
+            inside = settings[section] if section else settings
             self.assertTrue({key, key + "_ns"} & inside.keys(), name)
-        self.assertEqual((told["snapshot"]["compression"], told["snapshot"]["takeover_ns"], told["oplog"]["reads"]), ("zstd", 90 * 10**9, True))
+        self.assertEqual((settings["snapshot"]["compression"], settings["snapshot"]["takeover_ns"], settings["oplog"]["reads"]), ("zstd", 90 * 10**9, True))
 
     def test_a_file_for_an_earlier_version(self):
         path = self.write("state = x\n" + GOOD + "server { workers = 3 } # comment")
@@ -65,7 +65,7 @@ class Check(unittest.TestCase):
         self.assertIn(warning, done.stderr)
         self.assertEqual(json.loads(run("--json", "config", "check", self.write(GOOD)).stdout)["warnings"], [])
 
-    def test_where_was_looked(self):
+    def test_error_lists_the_searched_locations(self):
         if os.path.exists("/etc/mcomp/mcomp.cfg"):
             self.skipTest("there is an /etc/mcomp/mcomp.cfg")
         for command in (("config", "check"), ("status",)):
@@ -74,7 +74,7 @@ class Check(unittest.TestCase):
 
 
 class OnAGrid(unittest.TestCase):
-    def test_settings_for_servers_do_not_concern_commands(self):
+    def test_invalid_server_settings_do_not_affect_commands(self):
         with Grid() as grid:
             path = grid.path("other.cfg")
             with open(grid.config, encoding="utf-8") as file:
@@ -86,8 +86,8 @@ class OnAGrid(unittest.TestCase):
             done = run("doctor", config=path)
             self.assertRegex(done.stdout, r"(?m)^BAD +configuration +no server would start with this: .*user")
 
-    def test_a_path_that_only_version_0_1_took(self):
-        """Servers start as they did, and tell; who checks the file can still correct it."""
+    def test_path_that_only_version_0_1_accepted(self):
+        """Servers still start, and log the path that they use. `config check` rejects it, so that it gets corrected."""
         with Grid(snapd=True, snapshot='interval = 0 directory = "~/snapshots"') as grid:
             for daemon in (grid.servers[0], grid.snapds[0]):
                 self.assertIn("snapshot.directory is " + grid.path("~/snapshots"), daemon.log())
@@ -108,7 +108,7 @@ class OnAGrid(unittest.TestCase):
                 self.assertIn(done.returncode, (0, 1) if command == "doctor" else (0,), done.stderr)
                 self.assertNotIn("empty", done.stdout + done.stderr)
 
-    def test_the_same_file_in_another_folder(self):
+    def test_same_file_in_another_directory(self):
         with Grid() as grid:
             os.mkdir(grid.path("client"))
             copy = shutil.copy(grid.config, grid.path("client"))

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""mcomp dict load reads all that mcomp dict save writes, in every format. The entries are random; MCOMP_TEST_SEED chooses others."""
+"""mcomp dict load reads everything that mcomp dict save writes, in every format. The entries are random. MCOMP_TEST_SEED changes them."""
 from __future__ import annotations
 
 import base64
@@ -30,19 +30,19 @@ TABLES = {"csv": ",", "csv-semicolon": ";", "tsv": "\t"}
 Entries = dict[bytes, tuple[str, bytes, bool]]  # by key: type, value, and whether the entry expires
 
 
-def random_text(chance: random.Random, least: int = 0) -> bytes:
-    return "".join(chance.choices(PIECES, k=chance.randint(least, 5))).encode()
+def random_text(rng: random.Random, least: int = 0) -> bytes:
+    return "".join(rng.choices(PIECES, k=rng.randint(least, 5))).encode()
 
 
-def random_value(chance: random.Random) -> tuple[str, bytes]:
-    real = chance.choice([0.0, -0.0, 5.0, 5e-324, 1e16, math.inf, -math.inf, math.nan, *struct.unpack("d", chance.randbytes(8))])
-    integer = chance.choice([0, -1, -(1 << 63), (1 << 63) - 1, chance.getrandbits(60)])
-    return chance.choice([("text", random_text(chance)), ("text", chance.randbytes(3)), ("data", chance.randbytes(chance.choice([0, 1, 2, 3, 5000]))),
-                          ("json", chance.choice(JSON_TEXTS).encode()), ("integer", str(integer).encode()), ("real", repr(real).encode())])
+def random_value(rng: random.Random) -> tuple[str, bytes]:
+    real = rng.choice([0.0, -0.0, 5.0, 5e-324, 1e16, math.inf, -math.inf, math.nan, *struct.unpack("d", rng.randbytes(8))])
+    integer = rng.choice([0, -1, -(1 << 63), (1 << 63) - 1, rng.getrandbits(60)])
+    return rng.choice([("text", random_text(rng)), ("text", rng.randbytes(3)), ("data", rng.randbytes(rng.choice([0, 1, 2, 3, 5000]))),
+                          ("json", rng.choice(JSON_TEXTS).encode()), ("integer", str(integer).encode()), ("real", repr(real).encode())])
 
 
 def encode(entries: Entries) -> bytes:
-    """As lines that leave nothing to the reader of JSON: with explicit types, and in base64."""
+    """Encodes entries as unambiguous JSON lines, with explicit types and base64."""
     lines = []
     for key, (kind, value, expires) in entries.items():
         field = {"value": value.decode()} if kind in ("integer", "real") else {"base64": base64.b64encode(value).decode()}
@@ -66,7 +66,7 @@ def decode_line(line: str) -> tuple[bytes, tuple[str, bytes, bool]]:
 class RoundTrip(unittest.TestCase):
     def setUp(self) -> None:
         self.grid = self.enterContext(Grid(nodes=1, segment_size="64MiB"))
-        self.chance = random.Random(SEED)
+        self.rng = random.Random(SEED)
 
     def store(self, name: str, entries: Entries) -> None:
         self.grid.mcomp("dict", "load", name, "-", stdin=encode(entries))
@@ -82,15 +82,15 @@ class RoundTrip(unittest.TestCase):
         return saved
 
     def test_json_keeps_types_values_and_expiry(self) -> None:
-        chance = self.chance
-        entries = {chance.choice([random_text(chance, 1), chance.randbytes(4)]): (*random_value(chance), chance.random() < 0.5) for _ in range(ENTRIES)}
+        rng = self.rng
+        entries = {rng.choice([random_text(rng, 1), rng.randbytes(4)]): (*random_value(rng), rng.random() < 0.5) for _ in range(ENTRIES)}
         entries |= {f"json {number}".encode(): ("json", text.encode(), True) for number, text in enumerate(JSON_TEXTS)}
         self.store("from", entries)
         self.copy("from", "to")
         self.assert_entries("to", entries)
 
     def test_tables_keep_texts_and_have_no_formulas(self) -> None:
-        entries = {random_text(self.chance, 1): ("text", random_text(self.chance), False) for _ in range(ENTRIES)}
+        entries = {random_text(self.rng, 1): ("text", random_text(self.rng), False) for _ in range(ENTRIES)}
         self.store("from", entries)
         for form, separator in TABLES.items():
             saved = self.copy("from", form, "--format", form)
@@ -113,12 +113,12 @@ class RoundTrip(unittest.TestCase):
         self.assertEqual(self.copy("from", "to", "--format", "csv"), b"a,-1e-07\n")
 
     def test_a_table_that_a_spreadsheet_saved_again(self) -> None:
-        """It has dropped the quotes around fields with an apostrophe."""
+        """The spreadsheet has dropped the quotes around fields with an apostrophe."""
         done = self.grid.mcomp("dict", "load", "to", "-", "--format", "csv", stdin=b"ana,'+49 30\r\nbo,'tis\r\n")
         self.assertRegex(done.stderr, b"removed from 1 field: .*--verbatim")
         self.assert_entries("to", {b"ana": ("text", b"+49 30", False), b"bo": ("text", b"'tis", False)})
 
-    def test_bytes_that_are_not_text_make_no_table(self) -> None:
+    def test_binary_values_cannot_be_saved_as_a_table(self) -> None:
         self.store("from", {b"face": ("data", b"\xff\xd8", False)})
         done = run("dict", "save", "from", self.grid.path("faces.csv"), config=self.grid.config)
         self.assertEqual((done.returncode, os.path.exists(self.grid.path("faces.csv"))), (1, False))

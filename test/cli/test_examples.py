@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Every example in the help and in the man pages can be run as it stands."""
+"""Every example in the help and in the man pages runs as written."""
 import fcntl
 import json
 import os
@@ -22,20 +22,20 @@ GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
 PAGES = os.path.join(TOP, "docs", "man")
 TEXTS = {"sessions.jsonl": '{"key": "ana", "value": {"cart": [3, 7]}}\n', "prices.csv": "product,price\napple,0.3\n", "users.json": '{"id": "ana"}\n'}
 SNAPSHOTS = ("snapshots/demo-00000100-20260203T101112Z.mcsnap", "backup/demo-00000100-20260203T101112Z.mcsnap", "yesterday.mcsnap", "today.mcsnap")
-SCREENS = r"\bless\b|mcomp (dump|top(?!.* -n| .*\|)|map --live)"  # they end at q
+SCREENS = r"\bless\b|mcomp (dump|top(?!.* -n| .*\|)|map --live)"  # these quit on q
 INTERRUPTED = (0, 130, -signal.SIGINT)
-NOTHING_THERE = r"mcomp clients end"  # 1: there is no such client
-ENDLESS = r"mcomp (--json )?(watch|web|top(?!.* -n)|log .*--follow)"  # they end at Ctrl-C, if not before
+MAY_FIND_NOTHING = r"mcomp clients end"  # exits with 1 if there is no such client
+ENDLESS = r"mcomp (--json )?(watch|web|top(?!.* -n)|log .*--follow)"  # these may run until Ctrl-C
 
 
-def in_help(command: str) -> list[str]:
-    """Examples of a command."""
+def help_examples(command: str) -> list[str]:
+    """Returns the examples in a command's help."""
     text = run(*command.split(), "--help").stdout
     return [line.strip() for line in text.split("\nExamples:\n")[1].splitlines()]
 
 
-def in_page(name: str) -> list[str]:
-    """Those of a page: what stands behind a prompt."""
+def man_page_examples(name: str) -> list[str]:
+    """Returns the commands that follow a prompt in a man page."""
     with open(os.path.join(PAGES, name), encoding="utf-8") as file:
         lines = re.findall(r"^(?:\.Dl )?\$ (.*)$", file.read(), re.M)
     for roff, plain in ((r"\(dq", '"'), (r"\(rs", "\\"), (r"\-", "-"), (r"\e", "\\")):
@@ -44,42 +44,42 @@ def in_page(name: str) -> list[str]:
 
 
 class Terminal:
-    """A command line for bash on a terminal of its own."""
+    """Runs a bash command line on its own pseudo-terminal."""
 
-    def __init__(self, line: str, folder: str) -> None:
-        """In the folder, where mcomp.cfg is, too."""
+    def __init__(self, line: str, directory: str) -> None:
+        """Runs the line in `directory`, which contains mcomp.cfg."""
         self.master, slave = pty.openpty()
         path = os.pathsep.join([os.path.dirname(program("mcomp")), os.environ["PATH"]])
-        env = environment(PATH=path, HOME=folder, MCOMP_CONFIG=os.path.join(folder, "mcomp.cfg"), MCOMP_NODE="0", LC_ALL="C.UTF-8", LESS="")
-        self.process = subprocess.Popen(["bash", "-c", f"set -o pipefail; {line}"], stdin=slave, stdout=slave, stderr=slave, cwd=folder, env=env,
+        env = environment(PATH=path, HOME=directory, MCOMP_CONFIG=os.path.join(directory, "mcomp.cfg"), MCOMP_NODE="0", LC_ALL="C.UTF-8", LESS="")
+        self.process = subprocess.Popen(["bash", "-c", f"set -o pipefail; {line}"], stdin=slave, stdout=slave, stderr=slave, cwd=directory, env=env,
                                         start_new_session=True, preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0))
         os.close(slave)
         self.seen = ""
 
-    def take(self) -> bool:
-        """Take what it has written. False: nothing within a second, or it has ended."""
+    def read_output(self) -> bool:
+        """Appends pending output to `seen`. Returns false if there is none within a second, or the terminal is closed."""
         if not select.select([self.master], [], [], 1)[0]:
             return False
         try:
             self.seen += os.read(self.master, 65536).decode("utf-8", "replace")
-        except OSError:  # Linux says EIO when the other side is closed
+        except OSError:  # Linux returns EIO once the other side is closed
             return False
         return True
 
     def press(self, keys: str) -> None:
         os.write(self.master, keys.encode())
 
-    def end(self) -> int:
+    def wait(self) -> int:
         while self.process.poll() is None:
-            self.take()
-        while self.take():
+            self.read_output()
+        while self.read_output():
             pass
         os.close(self.master)
         return wait_for_end(self.process)
 
 
-class OfDaemons(unittest.TestCase):
-    def test_in_their_help(self) -> None:
+class DaemonExamples(unittest.TestCase):
+    def test_examples_in_help(self) -> None:
         grid = self.enterContext(Grid(start=False, snapd=True))
         running = []
         for name in ("mcompd", "mcomp-snapd"):
@@ -102,7 +102,7 @@ class OfDaemons(unittest.TestCase):
 
 class Examples(unittest.TestCase):
     def setUp(self) -> None:
-        self.grid = self.enterContext(Grid(nodes=3, segment_size="27MiB", snapd=True))  # 64MiB + 16MiB are in it
+        self.grid = self.enterContext(Grid(nodes=3, segment_size="27MiB", snapd=True))  # large enough for 16 MiB at address 64 MiB
         self.ports = neighbours(3)
         for port in self.ports:
             self.addCleanup(port.close)
@@ -120,11 +120,11 @@ class Examples(unittest.TestCase):
         if shutil.which("zstd"):
             subprocess.run(["zstd", "-q", self.grid.path("data.bin"), "-o", self.grid.path("data.zst")], check=True)
 
-    def attempt(self, line: str) -> None:
-        """Run it to its end, which some reach only when somebody presses keys, or writes to the grid."""
+    def run_example(self, line: str) -> None:
+        """Runs an example until it exits, pressing keys or writing to the grid if it waits for that."""
         terminal = Terminal(line, self.grid.directory)
         while terminal.process.poll() is None:
-            fresh = terminal.take()
+            fresh = terminal.read_output()
             if "[y/N]" in terminal.seen:
                 terminal.press("y\n")
                 terminal.seen = ""
@@ -136,17 +136,17 @@ class Examples(unittest.TestCase):
                 self.grid.mcomp("add", 0x1000, 1)
                 self.grid.mcomp("write", 64, "--hex", "01000000")
                 self.grid.mcomp("add", 0, 1)
-        code = terminal.end()
+        code = terminal.wait()
         ended = INTERRUPTED if re.search(ENDLESS, line) else (0, 128 + signal.SIGPIPE) if "| less" in line else (0,)
-        if re.search(NOTHING_THERE, line):
+        if re.search(MAY_FIND_NOTHING, line):
             ended = (0, 1)
         self.assertIn(code, ended, f"{line}\n{terminal.seen}")
 
-    def name_memory(self, where: str) -> None:
-        """The regions that examples speak of, and no others; on a node whose memory no example writes to."""
+    def create_regions(self, where: str) -> None:
+        """Drops all regions, and creates those that the examples of `where` use, on a node that no example writes to."""
         there = json.loads(self.grid.mcomp("--json", "region", "list").stdout)["regions"]
         for region in there:
-            if not region["part_of"]:  # those go with the first part
+            if not region["part_of"]:  # the other parts are dropped with the first
                 self.grid.mcomp("region", "drop", region["name"])
         if where in ("region show", "region grow", "region drop"):
             self.grid.mcomp("region", "create", "jobs", "1MiB", "--node", 1)
@@ -164,25 +164,25 @@ class Examples(unittest.TestCase):
         elif where == "bench":
             self.grid.mcomp("region", "create", "scratch", "1MiB", "--node", 1)
 
-    def make_certificates(self, where: str) -> None:
-        """Those that examples speak of."""
+    def create_certificates(self, where: str) -> None:
+        """Creates the certificates that the examples of `where` use."""
         if not where.startswith("cert ") or where == "cert init":
             return
-        for folder in ("tls", ".config"):
-            shutil.rmtree(self.grid.path(folder), ignore_errors=True)
+        for directory in ("tls", ".config"):
+            shutil.rmtree(self.grid.path(directory), ignore_errors=True)
         os.makedirs(self.grid.path(".config/mcomp"))
         self.grid.mcomp("cert", "init")
         if where in ("cert renew", "cert list", "cert show"):
             self.grid.mcomp("cert", "user", "ana")
             shutil.copy(self.grid.path("tls/user-ana.crt"), self.grid.path(".config/mcomp/demo.crt"))
 
-    def all_of(self, where: str, lines: list[str]) -> None:
-        """In their order: one may use what another has made."""
+    def run_examples(self, where: str, lines: list[str]) -> None:
+        """Runs the examples in order, since one may use what an earlier one created."""
         self.assertTrue(lines, where)
         self.grid.mcomp("write", 4096, "--hex", "00" * 8)
         self.grid.mcomp("write", "64MiB", "--hex", "00" * 8)
-        self.name_memory(where)
-        self.make_certificates(where)
+        self.create_regions(where)
+        self.create_certificates(where)
         serving: Terminal | None = None
         for line in lines:
             tools = re.findall(r"\b(jq|zstd|less|sha256sum)\b", line)
@@ -192,29 +192,29 @@ class Examples(unittest.TestCase):
             line = re.sub(r"(mcomp web(?: --write)?)(?: --listen \S+)?", rf"\1 --listen 127.0.0.1:{self.ports[1].number}", line)
             with self.subTest(where=where, example=line):
                 if "serve" not in line:
-                    self.attempt(line)
+                    self.run_example(line)
                     continue
                 self.stop(serving)
                 serving = Terminal(line, self.grid.directory)
                 while "Ctrl-C" not in serving.seen and serving.process.poll() is None:
-                    serving.take()
+                    serving.read_output()
         self.stop(serving)
 
     def stop(self, serving: Terminal | None) -> None:
         if serving:
             serving.press("\x03")
-            self.assertIn(serving.end(), INTERRUPTED, serving.seen)
+            self.assertIn(serving.wait(), INTERRUPTED, serving.seen)
 
-    def test_in_help_and_pages(self) -> None:
-        told: set[str] = set()
+    def test_examples_in_help_and_man_pages(self) -> None:
+        in_help_text: set[str] = set()
         for name in commands():
-            lines = in_help(name)
-            self.all_of(name, lines)
-            told |= {line.partition(" #")[0].strip() for line in lines}
+            lines = help_examples(name)
+            self.run_examples(name, lines)
+            in_help_text |= {line.partition(" #")[0].strip() for line in lines}
         for name in sorted(os.listdir(PAGES)):
-            lines = in_page(name) if name.endswith(".1") and name.startswith("mcomp") else []
-            if set(lines) - told:
-                self.all_of(name, lines)
+            lines = man_page_examples(name) if name.endswith(".1") and name.startswith("mcomp") else []
+            if set(lines) - in_help_text:
+                self.run_examples(name, lines)
 
 
 if __name__ == "__main__":

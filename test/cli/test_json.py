@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The JSON of every command: numbers that may need more than 53 bits are there as strings, too."""
+"""The JSON output of every command. Numbers that may need more than 53 bits also appear as strings."""
 import json
 import os
 import shlex
@@ -14,19 +14,19 @@ from lib.grid import Grid
 
 GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat", "golden", "snapshot-v1.mcsnap")
 GOLDEN_JSON = os.path.join(os.path.dirname(GOLDEN), "json-0.1.json")
-WITHOUT = {"dump", "completion", "lock", "serve", "web"}  # no JSON, none, that of another command, and until a signal comes
-# What a number of 32 bits holds, by its meaning.
+NOT_COVERED = {"dump", "completion", "lock", "serve", "web"}  # these print no JSON of their own, or run until a signal
+# Members whose values always fit into 32 bits.
 SMALL = {"node", "nodes", "leader", "errno", "round", "since_round", "restore_round", "page_bytes", "chunk_bytes", "format_version", "keep",
          "now_s", "last_write_s", "pages_written", "pages_changed", "connections", "sessions", "sessions_max", "prepared", "in_doubt", "jobs_waiting",
          "io_threads", "workers", "max_connections", "metrics_port", "attempts", "depth", "threads", "lane", "session", "participants"}
-MAPS = {"latency_ns", "errors_by_status"}  # names and numbers of a run that lasts a day at most
+MAPS = {"latency_ns", "errors_by_status"}  # maps of names to numbers from a run of at most a day
 
 
-def members(value: object, above: str = "") -> Iterator[tuple[str, str, object, dict[str, object]]]:
-    """Each member with a number, or an array of numbers: the object's name, its own, its value, and all members of the object."""
+def integer_members(value: object, above: str = "") -> Iterator[tuple[str, str, object, dict[str, object]]]:
+    """Yields (parent name, name, value, parent object) for each member that is an integer or an array of integers."""
     if isinstance(value, list):
         for item in value:
-            yield from members(item, above)
+            yield from integer_members(item, above)
     elif isinstance(value, dict):
         for key, member in value.items():
             innermost = member
@@ -34,11 +34,11 @@ def members(value: object, above: str = "") -> Iterator[tuple[str, str, object, 
                 innermost = innermost[0]
             if isinstance(innermost, int) and not isinstance(innermost, bool):
                 yield above, key, member, value
-            yield from members(member, key)
+            yield from integer_members(member, key)
 
 
 def shape(value: object, path: str = "") -> set[str]:
-    """Each member with the kind of its value: ".nodes[].address string"."""
+    """Returns the path and type of each member, such as ".nodes[].address string"."""
     if isinstance(value, list):
         return set().union(*(shape(item, f"{path}[]") for item in value))
     if isinstance(value, dict):
@@ -54,22 +54,22 @@ class Json(unittest.TestCase):
         self.grid.mcomp("snapshot", "now")
 
     def documents(self, *arguments: str | int) -> list[object]:
-        """What it prints: a document, or one on each line."""
+        """Runs a command, and returns the JSON documents that it prints, one per line."""
         if arguments[0] == "watch":
-            return self.changes(*arguments)
+            return self.watch_documents(*arguments)
         done = run("--json", *arguments, config=self.grid.config, stdin=b"\1\2\3\4\5\6\7\10")
         self.assertTrue(done.stdout, (arguments, done.stderr))
         return [json.loads(line) for line in done.stdout.splitlines()]
 
-    def changes(self, *arguments: str | int) -> list[object]:
-        """What a command prints that ends at a change of address 0."""
+    def watch_documents(self, *arguments: str | int) -> list[object]:
+        """Changes address 0 until the command exits, and returns the documents that it printed."""
         process = start("--json", *arguments, config=self.grid.config)
         while process.poll() is None:
             self.grid.mcomp("add", 0, 1)
         lines, _ = process.communicate()
         return [json.loads(line) for line in lines.splitlines()]
 
-    def test_no_number_is_changed_by_readers_with_53_bits(self) -> None:
+    def test_large_integers_also_appear_as_strings(self) -> None:
         file = os.path.join(self.grid.directory, "snapshots", next(iter(os.listdir(self.grid.path("snapshots")))))
         calls: tuple[tuple[str | int, ...], ...] = (
             ("status",), ("doctor",), ("read", 64, 8), ("read", 1 << 40, 8), ("write", 64), ("add", 64, -1), ("cas", 64, 1, 2),
@@ -94,15 +94,15 @@ class Json(unittest.TestCase):
             ("region create", "jobs/mails", "1MiB", "--node", 1), ("jobs put", "mails", "x"), ("jobs list", "mails"), ("jobs status", "mails"),
             ("jobs retry", "mails"), ("jobs take", "mails"), ("region show", "jobs/mails"),
             ("region grow", "jobs", "128KiB"), ("region show", "jobs"), ("region drop", "jobs"))
-        self.assertEqual({str(call[0]) for call in calls} | WITHOUT, set(commands()))
+        self.assertEqual({str(call[0]) for call in calls} | NOT_COVERED, set(commands()))
         for command, *operands in calls:
             for document in self.documents(*str(command).split(), *operands):
-                for above, key, value, others in members(document):
+                for above, key, value, others in integer_members(document):
                     if key not in SMALL and above not in MAPS:
                         self.assertEqual(others.get(f"{key}_str"), as_strings(value), (command, above, key))
 
-    def test_programs_for_version_0_1_find_all_members(self) -> None:
-        """The file has what that version printed for these commands on such a grid."""
+    def test_all_members_of_version_0_1_still_exist(self) -> None:
+        """The golden file lists the members that version 0.1 printed for these commands on a grid like this."""
         with open(GOLDEN_JSON, encoding="utf-8") as file:
             golden: dict[str, list[str]] = json.load(file)
         snapshots = self.grid.path("snapshots")
@@ -111,7 +111,7 @@ class Json(unittest.TestCase):
             now = set().union(*(shape(document) for document in self.documents(*words)))
             self.assertLessEqual(set(members_then), now, command)
 
-    def test_an_address_above_what_json_libraries_hold(self) -> None:
+    def test_address_beyond_the_range_of_json_libraries(self) -> None:
         (failed,) = self.documents("add", (1 << 64) - 8, 1)
         assert isinstance(failed, dict)
         self.assertEqual(failed["error"]["spans"][0]["address_str"], str((1 << 64) - 8))

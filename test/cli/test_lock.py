@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""mcomp lock: who runs, who waits, and how it ends."""
+"""mcomp lock: mutual exclusion, waiting, and exit status."""
 from __future__ import annotations
 
 import json
@@ -16,7 +16,7 @@ from lib.pairs import Cable
 from lib.waiting import wait_until
 
 
-class Case(unittest.TestCase):
+class LockTestCase(unittest.TestCase):
     grid: Grid
 
     @classmethod
@@ -27,19 +27,19 @@ class Case(unittest.TestCase):
         return run("lock", *arguments, config=self.grid.config)
 
 
-class Lock(Case):
-    def hold(self, place: str, *options: str) -> subprocess.Popen[bytes]:
-        """Start a command with the lock, which runs until its input ends."""
-        process = start("lock", place, *options, "--", "sh", "-c", "echo running; read line", config=self.grid.config, stdin=subprocess.PIPE)
+class Lock(LockTestCase):
+    def hold(self, location: str, *options: str) -> subprocess.Popen[bytes]:
+        """Starts a command that holds the lock until its input is closed."""
+        process = start("lock", location, *options, "--", "sh", "-c", "echo running; read line", config=self.grid.config, stdin=subprocess.PIPE)
         self.addCleanup(process.communicate)
         assert process.stdout
         self.assertEqual(process.stdout.readline(), b"running\n")
         return process
 
-    def state(self, place: str) -> dict[str, object]:
-        return json.loads(self.grid.mcomp("--json", "lock", "list", place).stdout)
+    def state(self, location: str) -> dict[str, object]:
+        return json.loads(self.grid.mcomp("--json", "lock", "list", location).stdout)
 
-    def test_one_at_a_time(self) -> None:
+    def test_exclusive_lock(self) -> None:
         first = self.hold("one", "--name", "first")
         done = self.lock("one", "--wait", "0", "--", "true")
         self.assertEqual((done.returncode, "held by others" in done.stderr), (4, True), done.stderr)
@@ -50,13 +50,13 @@ class Lock(Case):
         self.assertEqual(second.communicate()[0], b"second\n")
         self.assertEqual((self.state("one")["total"], self.grid.mcomp("lock", "list", "one").stdout), (0, b"free\n"))
 
-    def test_some_share_it(self) -> None:
+    def test_shared_lock(self) -> None:
         for name in ("a", "b"):
             self.hold("some", "--shared", "--name", name)
         state = self.state("some")
         self.assertEqual((state["shared"], [one["name"] for one in state["holders"]]), (True, ["a", "b"]))
 
-    def test_it_ends_as_its_command(self) -> None:
+    def test_exit_status_is_that_of_the_command(self) -> None:
         self.assertEqual([self.lock("ends", "--", "sh", "-c", line).returncode for line in ("exit 7", "kill -9 $$")], [7, 137])
         self.assertEqual([self.lock("ends", "--", name).returncode for name in ("/no/such/program", "/")], [127, 126])
         self.assertEqual((self.lock("ends").returncode, self.lock("ends", "--").returncode), (2, 2))
@@ -65,19 +65,19 @@ class Lock(Case):
         stopped.wait()
         self.assertEqual(stopped.returncode, 128 + signal.SIGTERM)
 
-    def test_what_a_region_holds_is_left_alone(self) -> None:
+    def test_data_region_is_not_used_as_a_lock(self) -> None:
         self.grid.mcomp("region", "create", "data", 8)
         refused = self.lock("data", "--", "true")
         self.assertEqual((refused.returncode, "data.lock" in str(refused.stderr)), (1, True))
         self.assertEqual(self.lock("data+0", "--", "true").returncode, 0)
 
-    def test_a_place_in_a_region_that_is_missing_creates_none(self) -> None:
+    def test_offset_in_a_missing_region_does_not_create_it(self) -> None:
         self.lock("first", "--", "true")
         refused = self.lock("missing+64", "--", "true")
         self.assertEqual((refused.returncode, "there is no region" in str(refused.stderr)), (1, True), refused)
         self.assertNotIn(b"missing", self.grid.mcomp("region", "list", "--json").stdout)
 
-    def test_its_command_can_write_only_while_it_has_the_lock(self) -> None:
+    def test_fence_works_only_while_the_lock_is_held(self) -> None:
         script = 'mcomp txn "$MCOMP_FENCE, add 0x8000 1" && mcomp write "$1" --hex 0000000000000000 && mcomp txn "$MCOMP_FENCE, add 0x8000 1"'
         mcomp = f'mcomp() {{ {program("mcomp")} -c {self.grid.config} "$@"; }}; '
         for options in ((), ("--shared",)):
@@ -86,23 +86,23 @@ class Lock(Case):
     def test_a_command_whose_lock_is_lost_is_stopped(self) -> None:
         holder = self.hold("128", "--lease", "1s")
         self.grid.mcomp("write", 128, "--hex", "00" * 8)
-        self.grid.mcomp("lock", "128", "--", "true")  # the node sees that it was overwritten
+        self.grid.mcomp("lock", "128", "--", "true")  # makes the node notice that the lock word was overwritten
         self.assertEqual(holder.wait(), 1)
 
 
-class Ends(Case):
-    """Whatever ends or stops it, its command never goes on without the lock, nor does what the command has started."""
+class Termination(LockTestCase):
+    """However `mcomp lock` is killed or stopped, neither its command nor that command's children keep running without the lock."""
 
-    def begin(self, place: str, line: str, *options: str) -> tuple[subprocess.Popen[bytes], list[int]]:
-        """Also returns the process with the lock, the command, and one that it has started."""
-        process = start("lock", place, *options, "--", "sh", "-c", f"{line}; sleep 1000 & echo $PPID $$ $!; wait", config=self.grid.config)
+    def start_with_child(self, location: str, line: str, *options: str) -> tuple[subprocess.Popen[bytes], list[int]]:
+        """Starts `mcomp lock`. Returns its process, and the pids of the lock holder, the command, and a child of the command."""
+        process = start("lock", location, *options, "--", "sh", "-c", f"{line}; sleep 1000 & echo $PPID $$ $!; wait", config=self.grid.config)
         self.addCleanup(process.communicate)
         self.addCleanup(process.kill)
         assert process.stdout
         return process, [int(pid) for pid in process.stdout.readline().split()]
 
-    def check_gone(self, pids: list[int]) -> None:
-        """When the lock is free, they are."""
+    def assert_exited(self, pids: list[int]) -> None:
+        """Asserts that the command and its child have exited by the time that the lock is free."""
         self.assertEqual(self.lock("end", "--", "true").returncode, 0)
         for pid in pids[1:]:
             self.assertFalse(os.path.exists(f"/proc/{pid}"), pid)
@@ -110,23 +110,23 @@ class Ends(Case):
     def test_signals(self) -> None:
         for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM, signal.SIGRTMIN):
             with self.subTest(number):
-                process, pids = self.begin("end", "ulimit -c 0")
+                process, pids = self.start_with_child("end", "ulimit -c 0")
                 process.send_signal(number)
                 self.assertEqual(process.wait(), 128 + number)
-                self.check_gone(pids)
+                self.assert_exited(pids)
 
     def test_killed(self) -> None:
-        process, pids = self.begin("end", "trap '' TERM HUP")
+        process, pids = self.start_with_child("end", "trap '' TERM HUP")
         process.kill()
         process.wait()
-        self.check_gone(pids)
-        process, pids = self.begin("end", "trap '' TERM HUP")
+        self.assert_exited(pids)
+        process, pids = self.start_with_child("end", "trap '' TERM HUP")
         os.kill(pids[0], signal.SIGKILL)
         self.assertEqual(process.wait(), 1)
-        self.check_gone(pids)
+        self.assert_exited(pids)
 
     def test_stopped_for_longer_than_its_lease(self) -> None:
-        process, pids = self.begin("end", "true", "--lease", "1s")
+        process, pids = self.start_with_child("end", "true", "--lease", "1s")
         for pid in process.pid, pids[0]:
             for number in signal.SIGTSTP, signal.SIGSTOP:
                 os.kill(pid, number)
@@ -134,9 +134,9 @@ class Ends(Case):
                 os.kill(pid, signal.SIGCONT)
         process.send_signal(signal.SIGTERM)
         self.assertEqual(process.wait(), 128 + signal.SIGTERM)
-        self.check_gone(pids)
+        self.assert_exited(pids)
 
-    def test_its_idle_connection_is_lost(self) -> None:
+    def test_lock_survives_the_loss_of_its_idle_connection(self) -> None:
         cable = Cable(self.grid.port())
         self.addCleanup(cable.close)
         config = self.grid.path("cable.cfg")
@@ -150,12 +150,12 @@ class Ends(Case):
         process.communicate()
         self.assertEqual(process.returncode, 1, "the exit status of read")
 
-    def test_lost_by_one_that_does_not_end(self) -> None:
-        process, pids = self.begin("192", "trap '' TERM", "--lease", "1s")
+    def test_command_that_ignores_sigterm_is_killed_when_the_lock_is_lost(self) -> None:
+        process, pids = self.start_with_child("192", "trap '' TERM", "--lease", "1s")
         self.grid.mcomp("write", 192, "--hex", "00" * 8)
-        self.grid.mcomp("lock", "192", "--", "true")  # the node sees that it was overwritten
+        self.grid.mcomp("lock", "192", "--", "true")  # makes the node notice that the lock word was overwritten
         self.assertEqual(process.wait(), 1)
-        self.check_gone(pids)
+        self.assert_exited(pids)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""What mcomp region and mcomp doctor say of dictionaries, caches, queues and logs: in a running grid, and in a snapshot."""
+"""How mcomp region and mcomp doctor report dictionaries, caches, job queues and event logs, in a running grid and in a snapshot."""
 from __future__ import annotations
 
 import json
@@ -24,7 +24,7 @@ class Structures(unittest.TestCase):
         self.connection: wire.Connection = self.enterContext(wire.Connection(self.grid.port(0)))
 
     def open(self, name: str, at: int, **options: Any) -> dict[str, int]:
-        """A region of 1 MiB with a new structure, as a part."""
+        """Creates a structure in a new region of 1 MiB, and returns the part that addresses it."""
         self.grid.mcomp("region", "create", name, "1MiB", "--at", at)
         part = {"address": at, "length": MIB}
         return part | {"id": self.connection.call("open_part", part=part, **options)["open_part"]["id"]}
@@ -38,7 +38,7 @@ class Structures(unittest.TestCase):
         while self.step(part, dict_put={"key": b"%d" % count, "value": {"data": bytes(1000)}})["refusal"] != FULL:
             count += 1
 
-    def held(self, config: str | None = None) -> dict[str, Any]:
+    def structures(self, config: str | None = None) -> dict[str, Any]:
         done = run("--json", "region", "list", config=config or self.grid.config)
         self.assertEqual(done.returncode, 0, done.stderr)
         return {region["name"]: region["structure"] for region in json.loads(done.stdout)["regions"]}
@@ -50,7 +50,7 @@ class Structures(unittest.TestCase):
                 found.setdefault(finding["check"], []).append((finding["state"], finding["text"]))
         return found
 
-    def test_regions_tell_what_they_hold(self) -> None:
+    def test_region_commands_show_their_structures(self) -> None:
         self.assertEqual(self.findings(), {})
         plain, cache, queue = self.open("dict/plain", 0, dict={}), self.open("dict/pages", MIB, dict={"cache": True}), self.open("jobs/mails", 2 * MIB, jobs={})
         self.grid.mcomp("region", "create", "dict/new", "64KiB")
@@ -60,7 +60,7 @@ class Structures(unittest.TestCase):
             self.step(cache, dict_put={"key": b"%d" % number, "value": {"data": bytes(1000)}})
         for _ in range(2):
             self.step(queue, job_put={"value": {"data": b"x"}})
-        held = self.held()
+        held = self.structures()
         self.assertEqual((held["dict/new"], held["other"]), (None, None))
         self.assertEqual({name: (held[name]["kind"], held[name]["damaged"]) for name in ("dict/plain", "dict/pages", "jobs/mails")},
                          {"dict/plain": ("dictionary", False), "dict/pages": ("cache", False), "jobs/mails": ("queue", False)})
@@ -73,45 +73,45 @@ class Structures(unittest.TestCase):
             self.assertIn(text, run("region", "show", name, config=self.grid.config).stdout)
             self.assertRegex(run("region", "list", config=self.grid.config).stdout, f"(?m)^{name} .* {text}")
         self.assertEqual({check: [state for state, _ in found] for check, found in self.findings().items()}, {"dictionaries": ["ok"], "queues": ["ok"]})
-        self.look_at_the_past(plain, held)
+        self.check_served_snapshot(plain, held)
 
-    def look_at_the_past(self, plain: dict[str, int], held: dict[str, Any]) -> None:
+    def check_served_snapshot(self, plain: dict[str, int], held: dict[str, Any]) -> None:
         take(self.grid)
         self.step(plain, dict_remove={"key": b"a"})
         ports = neighbours(2)  # one for each node
         for port in ports:
             self.addCleanup(port.close)
-        folder, config = self.grid.path("snapshots"), self.grid.path("past.cfg")
-        process = start("serve", os.path.join(folder, max(os.listdir(folder))), "-w", config, "--listen", f"127.0.0.1:{ports[0].number}")
+        directory, config = self.grid.path("snapshots"), self.grid.path("past.cfg")
+        process = start("serve", os.path.join(directory, max(os.listdir(directory))), "-w", config, "--listen", f"127.0.0.1:{ports[0].number}")
         self.addCleanup(process.communicate)
         self.addCleanup(process.kill)
         wait_until(lambda: os.path.exists(config) or process.poll() is not None, what="a snapshot that is served")
         self.assertIsNone(process.poll(), process.poll() is not None and process.communicate())
-        self.assertEqual(self.held(config), held)
-        self.assertEqual(self.held()["dict/plain"]["entries"], 0)
+        self.assertEqual(self.structures(config), held)
+        self.assertEqual(self.structures()["dict/plain"]["entries"], 0)
 
     def test_expired_entries_neither_count_nor_fill_a_dictionary(self) -> None:
         plain = self.open("dict/sessions", 0, dict={})
         self.step(plain, dict_put={"key": b"stays", "value": {"integer": 1}})
         for number in range(50):
             self.step(plain, dict_put={"key": b"%d" % number, "value": {"data": bytes(1000)}, "expire_ms": 1})
-        wait_until(lambda: self.held()["dict/sessions"]["entries"] == 1)
-        self.assertEqual(self.held()["dict/sessions"]["used_bytes"], 48)
+        wait_until(lambda: self.structures()["dict/sessions"]["entries"] == 1)
+        self.assertEqual(self.structures()["dict/sessions"]["used_bytes"], 48)
 
     def test_logs(self) -> None:
         part = self.open("log/orders", 0, log={})
-        self.assertEqual(self.held()["log/orders"]["entries"], 0)
+        self.assertEqual(self.structures()["log/orders"]["entries"], 0)
         for _ in range(20):
             self.step(part, log_append={"value": {"data": bytes(50000)}})
-        held = self.held()["log/orders"]
+        held = self.structures()["log/orders"]
         self.assertEqual((held["kind"], held["entries"], held["dropped"], held["room_bytes"]), ("log", 15, 5, 15 * 65536))
         self.assertIn("15 entries, 98 % full", run("region", "show", "log/orders", config=self.grid.config).stdout)
         self.assertEqual(self.findings(), {"logs": [("ok", "1, undamaged")]})
-        self.grid.mcomp("write", "log/orders+" + str(5 * 65536), "--hex", "ff" * 24)  # its newest block
+        self.grid.mcomp("write", "log/orders+" + str(5 * 65536), "--hex", "ff" * 24)  # damages the newest block
         (state, text), = self.findings()["logs"]
         self.assertEqual((state, "log/orders is damaged at 0x50000" in text), ("bad", True))
 
-    def test_a_dictionary_on_several_nodes_is_one(self) -> None:
+    def test_dictionary_on_several_nodes_is_shown_as_one(self) -> None:
         with Grid(nodes=3, segment_size=4 * MIB) as grid:
             done = json.loads(run("--json", "dict", "create", "one", "3MiB", "--nodes", "all", config=grid.config).stdout)
             self.assertEqual((done["parts"], done["entries"], done["cache"]), (3, 0, False))
@@ -146,7 +146,7 @@ class Structures(unittest.TestCase):
         self.grid.mcomp("write", "jobs/mails+36", "--hex", "ff" * 8)
         found = self.findings()
         self.assertEqual([(state, "is damaged at 0x" in text) for check in ("dictionaries", "queues") for state, text in found[check]], [("bad", True)] * 2)
-        self.assertEqual({name: held["damaged"] for name, held in self.held().items()}, {"dict/one": True, "jobs/mails": True})
+        self.assertEqual({name: held["damaged"] for name, held in self.structures().items()}, {"dict/one": True, "jobs/mails": True})
         self.assertIn("damaged at 0x10000", run("region", "list", config=self.grid.config).stdout)
         self.assertEqual(run("doctor", config=self.grid.config).returncode, 1)
         self.grid.mcomp("write", "jobs/mails", "--text", "other")
@@ -161,8 +161,8 @@ class Structures(unittest.TestCase):
         (state, text), = self.findings()["queues"]
         self.assertEqual((state, "jobs/mails has 1 failed job" in text, "mcomp jobs retry mails" in text), ("hint", True, True))
 
-    def test_a_dictionary_on_two_nodes(self) -> None:
-        """As after a change of segment_size."""
+    def test_region_that_spans_two_nodes_is_reported(self) -> None:
+        """This can happen after a change of segment_size."""
         self.open("dict/wide", 3 * MIB, dict={})
         self.grid.mcomp("region", "drop", "dict/wide")
         self.grid.mcomp("region", "create", "dict/wide", "2MiB", "--at", 3 * MIB)

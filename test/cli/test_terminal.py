@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""What users store, and the names that they choose, never control a terminal."""
+"""Stored data and names chosen by users never send control sequences to a terminal."""
 from __future__ import annotations
 
 import json
@@ -22,8 +22,8 @@ class Terminals(unittest.TestCase):
     def setUp(self) -> None:
         self.grid = self.enterContext(Grid(nodes=1, segment_size="16MiB"))
 
-    def shown(self, *arguments: str) -> str:
-        """Returns what a terminal gets, which must be free of control characters."""
+    def terminal_output(self, *arguments: str) -> str:
+        """Returns a command's output on a terminal, and asserts that it has no control characters."""
         text: str = Terminal(*arguments, config=self.grid.config, stderr=True, columns=400, env={"NO_COLOR": "1"}).finish()
         self.assertNotRegex(text, UNSAFE, arguments)
         return text
@@ -36,35 +36,35 @@ class Terminals(unittest.TestCase):
             self.grid.mcomp("jobs", "put", "q", HOSTILE)
             for command in (("dict", "list", "d"), ("dict", "get", "d", HOSTILE), ("jobs", "list", "q"), ("jobs", "take", "q"), ("log", "list", "l"),
                             ("log", "read", "l")):
-                self.assertIn("]0;title", self.shown(*form, *command))
+                self.assertIn("]0;title", self.terminal_output(*form, *command))
         for table in ("json", "csv", "tsv"):
-            self.assertIn("]0;title", self.shown("dict", "save", "d", "-", "--format", table))
-        self.assertEqual(json.loads(self.shown("--json", "dict", "get", "d", HOSTILE))["value"], HOSTILE)
+            self.assertIn("]0;title", self.terminal_output("dict", "save", "d", "-", "--format", table))
+        self.assertEqual(json.loads(self.terminal_output("--json", "dict", "get", "d", HOSTILE))["value"], HOSTILE)
         self.assertEqual(self.grid.mcomp("dict", "get", "d", HOSTILE).stdout.decode(), HOSTILE + "\n")
 
     def test_text_stays_readable(self) -> None:
         text = "C:\\é\t日本語\nשלום 👩\u200d💻"
         self.grid.mcomp("dict", "put", "d", "k", text)
-        self.assertEqual(self.shown("dict", "get", "d", "k"), text + "\n")
+        self.assertEqual(self.terminal_output("dict", "get", "d", "k"), text + "\n")
 
     def test_bytes_that_are_not_text(self) -> None:
         self.grid.mcomp("dict", "load", "d", "-", stdin=b'{"key": "k", "base64": "mzJK"}')
-        self.assertEqual((self.shown("dict", "get", "d", "k"), self.shown("dict", "list", "d")), ("\\x9b2J\n", "k\t\\x9b2J\n"))
-        self.assertIn("standard output is a terminal", self.shown("save", "0", "8", "-"))
+        self.assertEqual((self.terminal_output("dict", "get", "d", "k"), self.terminal_output("dict", "list", "d")), ("\\x9b2J\n", "k\t\\x9b2J\n"))
+        self.assertIn("standard output is a terminal", self.terminal_output("save", "0", "8", "-"))
 
     def test_names_of_clients_and_holders(self) -> None:
         with Connection(self.grid.port(), hello=False) as connection:
             connection.call("hello", protocol_version=1, client=HOSTILE, program=HOSTILE)
             connection.call("take", address=8, owner=os.urandom(16), ticket=1, lease_ms=30000, name=HOSTILE)
             for form in ((), ("--json",)):
-                self.assertIn("]0;title", self.shown(*form, "clients"))
-                self.assertIn("]0;title", self.shown(*form, "lock", "list", "8"))
+                self.assertIn("]0;title", self.terminal_output(*form, "clients"))
+                self.assertIn("]0;title", self.terminal_output(*form, "lock", "list", "8"))
             connection.call("hello", protocol_version=1, grid=HOSTILE)
         self.assertNotRegex(self.grid.servers[0].log(), UNSAFE)
 
     def test_messages(self) -> None:
         for command in (("dict", "get", HOSTILE, "k"), ("load", "0", HOSTILE), ("snapshot", "verify", HOSTILE), ("lock", "8", "--", HOSTILE)):
-            self.assertIn("]0;title", self.shown(*command))
+            self.assertIn("]0;title", self.terminal_output(*command))
 
     def test_messages_show_invisible_characters(self) -> None:
         self.assertIn('"1\\u00a0KiB"', run("read", "0", "1\u00a0KiB", config=self.grid.config).stderr)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Which grid a command is for: options, MCOMP_URL and files, and in which order they count."""
+"""How a command selects its grid: the precedence of options, MCOMP_URL and configuration files."""
 import os
 import unittest
 from unittest import mock
@@ -15,7 +15,7 @@ NOWHERE = "/nowhere/mcomp.cfg"
 
 class ConnectionStrings(unittest.TestCase):
     def setUp(self):
-        self.enterContext(mock.patch.dict(os.environ))  # a secured grid names its administrator there
+        self.enterContext(mock.patch.dict(os.environ))  # a secured grid puts its administrator's certificate there
 
     def start(self, **options):
         return self.enterContext(Grid(nodes=2, **options))
@@ -25,7 +25,7 @@ class ConnectionStrings(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout
 
-    def test_the_option_then_the_variable_then_files(self):
+    def test_option_overrides_url_variable_which_overrides_files(self):
         grids = [self.start() for _ in range(3)]
         urls = [f"mcomp://127.0.0.1:{grid.port(1)}/{grid.name}?timeout={PATIENCE}&connect_timeout={PATIENCE}" for grid in grids]
         for letter, grid in zip("abc", grids):
@@ -51,22 +51,22 @@ class ConnectionStrings(unittest.TestCase):
         self.assertIn(grid.name, checked.stdout)
 
     def test_without_a_grid(self):
-        """What needs none does not look for one."""
+        """A command that needs no grid does not connect to one."""
         done = run("completion", "bash", env={"MCOMP_URL": "mcomp://127.0.0.1:1"})
         self.assertEqual((done.returncode, done.stderr), (0, ""))
 
     def test_errors(self):
-        def failed(code, text, *arguments, **environment):
+        def assert_fails(code, text, *arguments, **environment):
             done = run(*arguments, env={"MCOMP_CONFIG": NOWHERE, **environment})
             self.assertEqual((done.returncode, done.stdout), (code, ""))
             self.assertIn(text, done.stderr)
             self.assertNotIn("secret", done.stderr)
-        failed(2, "connection string: unknown option \"timout\": did you mean timeout?", "--connect", "mcomp://a:1?timout=secret", "status")
-        failed(2, "MCOMP_URL: it has a user or a password", "status", MCOMP_URL="mcomp://ana:secret@a:1")
-        failed(2, "MCOMP_URL: write mcomp://HOST:PORT", "status", MCOMP_URL="a:1")
-        failed(2, "needs the file mcomp.cfg", "--connect", "mcomp://a:1", "config", "check")
+        assert_fails(2, "connection string: unknown option \"timout\": did you mean timeout?", "--connect", "mcomp://a:1?timout=secret", "status")
+        assert_fails(2, "MCOMP_URL: it has a user or a password", "status", MCOMP_URL="mcomp://ana:secret@a:1")
+        assert_fails(2, "MCOMP_URL: write mcomp://HOST:PORT", "status", MCOMP_URL="a:1")
+        assert_fails(2, "needs the file mcomp.cfg", "--connect", "mcomp://a:1", "config", "check")
         grid = self.start()
-        failed(1, f'names grid "other", and the nodes belong to grid "{grid.name}"', "--timeout", PATIENCE, "status",
+        assert_fails(1, f'names grid "other", and the nodes belong to grid "{grid.name}"', "--timeout", PATIENCE, "status",
                MCOMP_URL=f"mcomp://127.0.0.1:{grid.port()}/other?connect_timeout={PATIENCE_S}s")
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Real processes on this machine. The tests need Python and nothing besides its standard library.
+# Tests with real processes on this machine. They need only Python and its standard library.
 add_executable(hammer data/hammer.c data/hammer_records.c data/hammer_concurrent.c)
 target_link_libraries(hammer PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
@@ -36,7 +36,7 @@ target_link_libraries(lock_steps PRIVATE mcomp_client mcomp_flags)
 add_executable(council_steps replication/council_steps.c)
 target_link_libraries(council_steps PRIVATE mcomp_server mcomp_flags)
 
-# Preloaded into daemons: never instrumented, it is there before any run-time library is.
+# These are preloaded into daemons before any sanitizer runtime, so they are never instrumented.
 foreach(preloaded clock_shift weak_disk)
   add_library(${preloaded} MODULE ../lib/${preloaded}.c)
   target_link_libraries(${preloaded} PRIVATE mcomp_flags)
@@ -45,10 +45,10 @@ foreach(preloaded clock_shift weak_disk)
 endforeach()
 
 # mcomp_integration_test(NAME SECONDS [address] [thread]): test_NAME.py below this directory, run by ctest as integration-NAME. It cleans up shortly before its
-# time is over. It runs with the released code, and under the sanitizers that can find something there which no other test shows them:
-#   address  AddressSanitizer and UBSan: unusual requests, answers, files, settings and errors
-#   thread   ThreadSanitizer: many clients at once, connections that end at any moment, and each thread of docs/architecture.md
-# Machines that stand still, lose each other or their clocks, are in neither: that leads to the same code as the errors above.
+# timeout. It runs in the release build, and under the listed sanitizers. List one if the test exercises code for it that no other test does:
+#   address  AddressSanitizer and UBSan: unusual requests, responses, files, settings and errors
+#   thread   ThreadSanitizer: many clients at once, connections that close at any time, and each thread of docs/architecture.md
+# Tests of stalls, partitions and clock steps need neither: they reach the same code as the errors above.
 function(mcomp_integration_test name seconds)
   set(sanitizer address)
   if(MCOMP_SANITIZE STREQUAL thread)
@@ -129,7 +129,7 @@ mcomp_integration_test(surroundings 1800 address)
 mcomp_integration_test(limits 1800)
 mcomp_integration_test(names 1800 address)
 
-# mcomp_some_integration_tests(NAME FILE TLS WORDS...): of test_FILE.py those tests whose names contain one of the words, as integration-NAME.
+# mcomp_some_integration_tests(NAME FILE TLS WORDS...): runs the tests of test_FILE.py whose names contain one of the words, as integration-NAME.
 function(mcomp_some_integration_tests name file tls)
   list(TRANSFORM ARGN PREPEND "-k")
   file(GLOB_RECURSE script test_${file}.py)
@@ -139,11 +139,10 @@ function(mcomp_some_integration_tests name file tls)
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=1770;MCOMP_TEST_TLS=${tls};${python_environment}")
 endfunction()
 
-# The same over TLS: those that fill buffers and sockets. MCOMP_TEST_TLS=1 does it with any of these files, but for tests that play a node themselves.
+# Tests that fill buffers and sockets also run over TLS. MCOMP_TEST_TLS=1 works with any file, except for tests that impersonate a node.
 mcomp_some_integration_tests(basics_tls basics 1 in_flight largest_message very_long end_of_sending)
 if(MCOMP_SANITIZE STREQUAL thread)
-  # The thread that recovers, and clients that restore while others read; then whatever has many clients, or ends in the middle. One request after the other
-  # is AddressSanitizer's part.
+  # The recovery thread, restores concurrent with reads, and tests with many clients or interrupted operations. Sequential tests are left to AddressSanitizer.
   mcomp_some_integration_tests(lost lost 0 the_newest_snapshot_comes_back)
   mcomp_some_integration_tests(restore_running restore_running 0 Others)
   mcomp_some_integration_tests(basics basics 0 bench in_flight come_together leaves_its_range very_long end_of_sending status)
@@ -152,8 +151,8 @@ if(MCOMP_SANITIZE STREQUAL thread)
   mcomp_some_integration_tests(copies copies 0 .Copies. Interrupted)
   mcomp_some_integration_tests(snapd snapd 0 shows_what_was request_is_answered progress gives_way writers killed stopped takes_over ending_within many_requests
     more_connections clients_that_leave)
-elseif(MCOMP_SANITIZE) # AddressSanitizer: what is damaged, refused or nonsense. The whole files took a fifth of its time, mostly to kill and start processes.
-  mcomp_some_integration_tests(lost lost 0 damaged cannot_be_read each_choice upgrade wrong_use Folder)
+elseif(MCOMP_SANITIZE) # AddressSanitizer: damaged, rejected or malformed input. The other tests of these files mostly kill and start processes.
+  mcomp_some_integration_tests(lost lost 0 damaged cannot_be_read each_choice upgrade wrong_use StateDirectory)
   mcomp_some_integration_tests(restore_running restore_running 0 compressed damaged refused ways_out Hostile)
   mcomp_some_integration_tests(snapd snapd 0 compressed list progress Failures.test_a_ crash Nonsense Requests Process)
 endif()
@@ -163,7 +162,7 @@ foreach(name snapd restart transactions_hostile)
     mcomp_needs_shared_memory(integration-${name})
   endif()
 endforeach()
-# Seconds, roughly: the longest come first, so that none runs alone at the end.
+# Approximate durations in seconds. The longest tests start first, so that none runs alone at the end.
 foreach(cost snapd:200 restore_running:140 restart:80 lost:80 power_cut:60
     transactions:70 stopped:70 hostile:60 basics:60 copies:55 tls:50 metrics:45 startup:40 rights:35
     regions:35 partition:30 disk:30)

@@ -5,14 +5,13 @@ from __future__ import annotations
 import json
 import struct
 
-
 K = 1 << 20
 NODES = 3
 ACCOUNTS, LINE = 64, 64
 
 
 def balances(grid, node):
-    """The number at the beginning of each account's line."""
+    """Returns the balance of each account on the node: the first word of each cache line."""
     data = grid.mcomp("read", node * K, ACCOUNTS * LINE, "--raw").stdout
     return [struct.unpack_from("<Q", data, i * LINE)[0] for i in range(ACCOUNTS)]
 
@@ -22,6 +21,6 @@ def prepared_transactions(grid):
 
 
 def operation_count(grid, node):
-    """Answered by this node, as it says itself; 0 while it is away."""
+    """Returns the number of operations that the node has served, or 0 while it is down."""
     status = json.loads(grid.mcomp("status", "--json", check=False).stdout)
     return status[node].get("operations", 0)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What must hold of any bytes that are given to the reader of mcomp.cfg. */
+/** Invariants of the mcomp.cfg parser that hold for arbitrary input. */
 #ifndef TEST_LIB_ANY_CONFIG_H
 #define TEST_LIB_ANY_CONFIG_H
 
@@ -18,7 +18,7 @@ static void check_endpoint(const struct config_endpoint *endpoint)
     MC_ASSERT(colon && strtoul(colon + 1, NULL, 10) == endpoint->port);
 }
 
-/** What config.h promises of all that servers and clients need. */
+/** Checks the guarantees of config.h for the settings that servers and clients share. */
 static void check_common(const struct config *config)
 {
     MC_ASSERT(config->grid[0] && config->grid[0] != '.' && !strchr(config->grid, '/'));
@@ -55,7 +55,7 @@ static void check_users(const struct config *config)
     }
 }
 
-/** A client reads each file that a server takes, and the same in it. */
+/** Checks that the client's parser accepts every file that the server's accepts, with the same result. */
 static void check_client(const struct config *config, const uint8_t *bytes, size_t count)
 {
     struct config client;
@@ -73,14 +73,15 @@ static void check_client(const struct config *config, const uint8_t *bytes, size
     config_free(&client);
 }
 
-/** No crash; a file that is accepted keeps what config.h promises, one that is refused says where and why. Returns whether it is accepted. */
+/** Parses arbitrary bytes. Checks that an accepted file meets the guarantees of config.h, and that a rejected one gets a message with its location. Returns
+ *  true if the file is accepted. */
 static bool check_any_config(const uint8_t *bytes, size_t count)
 {
     struct config config;
     struct err err = {0};
-    char *said = NULL;
-    size_t said_bytes = 0;
-    FILE *out = open_memstream(&said, &said_bytes);
+    char *output = NULL;
+    size_t output_bytes = 0;
+    FILE *out = open_memstream(&output, &output_bytes);
     MC_ASSERT(out);
     enum mcomp_status status = config_parse(&config, ANY_CONFIG_NAME, (const char *)bytes, count, out, &err);
     if (status == MCOMP_OK) {
@@ -92,12 +93,12 @@ static bool check_any_config(const uint8_t *bytes, size_t count)
     }
     check_client(&config, bytes, count);
     fclose(out);
-    MC_ASSERT(said_bytes > 0);
+    MC_ASSERT(output_bytes > 0);
     if (status != MCOMP_OK) {
         MC_ASSERT(status == MCOMP_INVALID_ARGUMENT && err.code == status && !config.node);
-        MC_ASSERT(strncmp(said, ANY_CONFIG_NAME ":", strlen(ANY_CONFIG_NAME) + 1) == 0 && strncmp(err.text, said, 20) == 0);
+        MC_ASSERT(strncmp(output, ANY_CONFIG_NAME ":", strlen(ANY_CONFIG_NAME) + 1) == 0 && strncmp(err.text, output, 20) == 0);
     }
-    free(said);
+    free(output);
     config_free(&config);
     return status == MCOMP_OK;
 }

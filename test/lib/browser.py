@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A browser without a window, for pages of `mcomp web`. Speaks the DevTools protocol through a pipe."""
+"""A headless browser for the pages of `mcomp web`, driven by the DevTools protocol over a pipe."""
 import base64
 import json
 import os
@@ -14,28 +14,28 @@ ERRORS = ("Runtime.exceptionThrown", "Log.entryAdded")
 
 
 def path():
-    """None: there is none."""
+    """Returns the path of an installed browser, or None."""
     return next(filter(None, map(shutil.which, NAMES)), None)
 
 
 class Browser:
-    """One page. errors: what its scripts and the browser complained about."""
+    """A browser with one page. `errors` collects script exceptions and the browser's log entries."""
 
     def __init__(self, width=1440, height=900, scale=1):
-        self.folder = tempfile.mkdtemp(prefix="mcomp-test-")
+        self.profile_directory = tempfile.mkdtemp(prefix="mcomp-test-")
         to_read, self.to = os.pipe()
         self.out, to_write = os.pipe()
-        self.errors, self.number, self.rest, self.session = [], 0, b"", None
+        self.errors, self.last_id, self.buffer, self.session = [], 0, b"", None
 
-        def give_pipes():  # the browser expects them at these numbers
+        def redirect_pipes():  # the browser expects the pipes on descriptors 3 and 4
             read, write = os.dup(to_read), os.dup(to_write)
             os.dup2(read, 3)
             os.dup2(write, 4)
         self.process = subprocess.Popen(
             [path(), "--headless=new", "--remote-debugging-pipe", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run", "--hide-scrollbars",
-             "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic",  # it asks no other host for anything
-             *(["--no-sandbox"] if os.geteuid() == 0 else []),  # root has to do without
-             "--lang=en-GB", f"--user-data-dir={self.folder}", "about:blank"], preexec_fn=give_pipes, close_fds=False,
+             "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic",  # no traffic to other hosts
+             *(["--no-sandbox"] if os.geteuid() == 0 else []),  # the sandbox does not work as root
+             "--lang=en-GB", f"--user-data-dir={self.profile_directory}", "about:blank"], preexec_fn=redirect_pipes, close_fds=False,
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, env={**os.environ, "TZ": "UTC"})
         os.close(to_read)
         os.close(to_write)
@@ -53,45 +53,45 @@ class Browser:
         self.process.wait(PATIENCE_S)
         os.close(self.to)
         os.close(self.out)
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.profile_directory, ignore_errors=True)
 
     def _receive(self):
-        while b"\0" not in self.rest:
+        while b"\0" not in self.buffer:
             data = os.read(self.out, 1 << 20)
             if not data:
                 raise EOFError("the browser has ended")
-            self.rest += data
-        message, _, self.rest = self.rest.partition(b"\0")
+            self.buffer += data
+        message, _, self.buffer = self.buffer.partition(b"\0")
         return json.loads(message)
 
     def call(self, method, **params):
-        """A command of the DevTools protocol."""
-        self.number += 1
-        message = {"id": self.number, "method": method, "params": params, **({"sessionId": self.session} if self.session else {})}
+        """Sends a DevTools command and returns its result."""
+        self.last_id += 1
+        message = {"id": self.last_id, "method": method, "params": params, **({"sessionId": self.session} if self.session else {})}
         data = json.dumps(message).encode() + b"\0"
         while data:
             data = data[os.write(self.to, data):]
         while True:
-            answer = self._receive()
-            if answer.get("method") in ERRORS:
-                self.errors.append(answer["params"])
-            if answer.get("id") == self.number:
-                if "error" in answer:
-                    raise RuntimeError(f"{method}: {answer['error']['message']}")
-                return answer["result"]
+            response = self._receive()
+            if response.get("method") in ERRORS:
+                self.errors.append(response["params"])
+            if response.get("id") == self.last_id:
+                if "error" in response:
+                    raise RuntimeError(f"{method}: {response['error']['message']}")
+                return response["result"]
 
     def open(self, address):
         self.call("Page.navigate", url=address)
 
     def run(self, script):
-        """The value of an expression in the page."""
-        answer = self.call("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
-        if "exceptionDetails" in answer:
-            raise RuntimeError(answer["exceptionDetails"]["exception"].get("description", "exception"))
-        return answer["result"].get("value")
+        """Evaluates a JavaScript expression in the page and returns its value."""
+        response = self.call("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
+        if "exceptionDetails" in response:
+            raise RuntimeError(response["exceptionDetails"]["exception"].get("description", "exception"))
+        return response["result"].get("value")
 
     def wait(self, script, what=None):
-        """Until an expression is true. It may fail before, while the page is being made."""
+        """Waits until an expression is true. Ignores exceptions, since the page may still be loading."""
         def value():
             try:
                 return self.run(script)
@@ -100,7 +100,7 @@ class Browser:
         return wait_until(value, what=what or script)
 
     def type(self, text):
-        """Keys, one by one, where the focus is."""
+        """Types the text into the focused element, one key at a time."""
         for key in text:
             self.press(key, text=key)
 

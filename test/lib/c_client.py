@@ -10,9 +10,10 @@ from lib.grid import Grid
 from lib.waiting import PATIENCE_S
 
 LIBRARY = os.path.join(os.environ.get("MCOMP_BUILD", "build/release"), "src/client/libmcomp.so")
-PATIENT_MS = PATIENCE_S * 1000
+LONG_TIMEOUT_MS = PATIENCE_S * 1000
 OK, INVALID_ARGUMENT, DEADLINE_EXCEEDED, OUT_OF_RANGE, UNAVAILABLE = 0, 3, 4, 11, 14
 WORD = 8
+READ, WRITE = 1, 2  # enum mcomp_range_kind
 
 
 class Options(ctypes.Structure):
@@ -26,11 +27,10 @@ class Range(ctypes.Structure):
     """struct mcomp_range"""
 
     _fields_ = (("kind", ctypes.c_int), ("address", ctypes.c_uint64), ("length", ctypes.c_size_t), ("buffer", ctypes.c_void_p))
-READ, WRITE = 1, 2  # enum mcomp_range_kind
 
 
 class Client:
-    """A handle of libmcomp."""
+    """A libmcomp client handle."""
 
     def __init__(self, grid: Grid, **options: Any) -> None:
         self.library = ctypes.CDLL(LIBRARY)
@@ -43,29 +43,30 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.library.mcomp_close(self.handle)
 
-    def read(self, address: int, length: int = WORD, timeout_ms: int = PATIENT_MS) -> bytes | int:
-        """The bytes, or the status of the failure."""
+    def read(self, address: int, length: int = WORD, timeout_ms: int = LONG_TIMEOUT_MS) -> bytes | int:
+        """Returns the bytes, or the status code on failure."""
         buffer = ctypes.create_string_buffer(length)
         status = self.library.mcomp_read(self.handle, ctypes.c_uint64(address), buffer, ctypes.c_size_t(length), timeout_ms, None)
         return buffer.raw if status == OK else int(status)
 
-    def read_many(self, places: list[tuple[int, int]], timeout_ms: int = PATIENT_MS, write: bytes = b"") -> list[bytes] | int:
-        """The bytes at these addresses and of these lengths, or the status of the failure. write: to the first of them in the same call."""
-        buffers = [ctypes.create_string_buffer(length) for _, length in places]
-        ranges = [Range(READ, address, length, ctypes.addressof(buffer)) for (address, length), buffer in zip(places, buffers)]
+    def read_many(self, extents: list[tuple[int, int]], timeout_ms: int = LONG_TIMEOUT_MS, write: bytes = b"") -> list[bytes] | int:
+        """Reads (address, length) ranges in one call, and returns their bytes, or the status code on failure. If `write` is given, the same call writes it to
+        the first range."""
+        buffers = [ctypes.create_string_buffer(length) for _, length in extents]
+        ranges = [Range(READ, address, length, ctypes.addressof(buffer)) for (address, length), buffer in zip(extents, buffers)]
         if write:
-            ranges.append(Range(WRITE, places[0][0], len(write), ctypes.cast(write, ctypes.c_void_p)))
+            ranges.append(Range(WRITE, extents[0][0], len(write), ctypes.cast(write, ctypes.c_void_p)))
         status = self.library.mcomp_multi(self.handle, (Range * len(ranges))(*ranges), ctypes.c_size_t(len(ranges)), timeout_ms, None)
         return [buffer.raw for buffer in buffers] if status == OK else int(status)
 
     def write(self, address: int, data: bytes) -> int:
-        """Its status."""
-        return int(self.library.mcomp_write(self.handle, ctypes.c_uint64(address), data, ctypes.c_size_t(len(data)), PATIENT_MS, None))
+        """Writes the bytes and returns the status code."""
+        return int(self.library.mcomp_write(self.handle, ctypes.c_uint64(address), data, ctypes.c_size_t(len(data)), LONG_TIMEOUT_MS, None))
 
     def uses_unix(self, node: int = 0) -> bool:
-        """Does it ask that node through a Unix socket?"""
+        """Returns true if requests to the node go through a Unix socket."""
         return bool(self.library.mcomp_node_uses_unix(self.handle, node))
 
     def is_local(self, node: int = 0) -> bool:
-        """Does it read that node's memory itself?"""
+        """Returns true if the client reads the node's memory directly."""
         return bool(self.library.mcomp_node_is_local(self.handle, node))

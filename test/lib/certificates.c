@@ -22,7 +22,7 @@ static void add_extension(X509 *cert, X509 *issuer, int kind, const char *value)
     X509_EXTENSION_free(extension);
 }
 
-static X509 *make_cert(EVP_PKEY *key, const char *name, long serial, int from_days, int to_days)
+static X509 *create_cert(EVP_PKEY *key, const char *name, long serial, int from_days, int to_days)
 {
     X509 *cert = X509_new();
     X509_NAME *subject = X509_get_subject_name(cert);
@@ -37,7 +37,7 @@ struct authority *authority_make(void)
 {
     struct authority *authority = calloc(1, sizeof *authority);
     authority->key = EVP_EC_gen("P-256");
-    authority->cert = make_cert(authority->key, "test CA", 1, -1, 100);
+    authority->cert = create_cert(authority->key, "test CA", 1, -1, 100);
     X509_set_issuer_name(authority->cert, X509_get_subject_name(authority->cert));
     add_extension(authority->cert, authority->cert, NID_basic_constraints, "critical,CA:TRUE");
     MC_ASSERT(X509_sign(authority->cert, authority->key, EVP_sha256()));
@@ -51,37 +51,37 @@ void authority_free(struct authority *authority)
     free(authority);
 }
 
-static FILE *create(char path[CONFIG_PATH_BYTES], const char *folder, const char *name, const char *end)
+static FILE *create_file(char path[CONFIG_PATH_BYTES], const char *directory, const char *name, const char *suffix)
 {
-    snprintf(path, CONFIG_PATH_BYTES, "%s/%s%s", folder, name, end);
+    snprintf(path, CONFIG_PATH_BYTES, "%s/%s%s", directory, name, suffix);
     FILE *file = fopen(path, "w");
     MC_ASSERT(file);
     return file;
 }
 
-void authority_issue(const struct authority *authority, const char *folder, const char *name, const char *uri, const struct certificate_odd *odd,
+void authority_issue(const struct authority *authority, const char *directory, const char *name, const char *uri, const struct certificate_odd *defects,
                      struct context_files *files)
 {
-    static const struct certificate_odd fine;
+    static const struct certificate_odd no_defects;
     char names[512];
-    odd = odd ? odd : &fine;
-    const struct authority *issuer = odd->issuer ? odd->issuer : authority;
+    defects = defects ? defects : &no_defects;
+    const struct authority *issuer = defects->issuer ? defects->issuer : authority;
     EVP_PKEY *key = EVP_EC_gen("P-256");
-    bool usual = odd->from_days == 0 && odd->to_days == 0;
-    X509 *cert = make_cert(key, name, 0x0a1b, usual ? -1 : odd->from_days, usual ? 1 : odd->to_days);
+    bool default_validity = defects->from_days == 0 && defects->to_days == 0;
+    X509 *cert = create_cert(key, name, 0x0a1b, default_validity ? -1 : defects->from_days, default_validity ? 1 : defects->to_days);
     X509_set_issuer_name(cert, X509_get_subject_name(issuer->cert));
-    snprintf(names, sizeof names, "DNS:localhost%s%s", odd->uri && !*odd->uri ? "" : ",URI:", odd->uri ? odd->uri : uri);
+    snprintf(names, sizeof names, "DNS:localhost%s%s", defects->uri && !*defects->uri ? "" : ",URI:", defects->uri ? defects->uri : uri);
     add_extension(cert, issuer->cert, NID_subject_alt_name, names);
     MC_ASSERT(X509_sign(cert, issuer->key, EVP_sha256()));
 
     memset(files, 0, sizeof *files);
-    FILE *file = create(files->ca, folder, "ca", ".crt");
+    FILE *file = create_file(files->ca, directory, "ca", ".crt");
     PEM_write_X509(file, authority->cert);
     fclose(file);
-    file = create(files->cert, folder, name, ".crt");
+    file = create_file(files->cert, directory, name, ".crt");
     PEM_write_X509(file, cert);
     fclose(file);
-    file = create(files->key, folder, name, ".key");
+    file = create_file(files->key, directory, name, ".key");
     PEM_write_PrivateKey(file, key, NULL, NULL, 0, NULL, NULL);
     fclose(file);
     X509_free(cert);

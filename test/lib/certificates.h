@@ -1,25 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Certificates for tests in C, made in the process. test/lib/certificates.py makes the same for others. */
+/** Creates certificates in process, for C tests. Other tests use test/lib/certificates.py. */
 #ifndef TEST_LIB_CERTIFICATES_H
 #define TEST_LIB_CERTIFICATES_H
 
 #include "net/tls/context.h"
 
-/** What may be wrong with a certificate; zero for what is right. */
+/** Deliberate defects of a certificate. A zeroed struct gives a valid one. */
 struct certificate_odd {
-    const struct authority *issuer; /* another one */
-    const char *uri;                /* another name; "" for none */
-    int from_days, to_days;         /* from now; both 0: from yesterday to tomorrow */
+    const struct authority *issuer; /* sign with this CA instead */
+    const char *uri;                /* use this URI instead; "" for none */
+    int from_days, to_days;         /* validity in days from now; both 0 for yesterday to tomorrow */
 };
 
 struct authority;
 
-/** Make a new authority. */
+/** Creates a certificate authority. */
 struct authority *authority_make(void);
 void authority_free(struct authority *authority);
 
-/** Write ca.crt, NAME.crt and NAME.key to the folder and say in *files where they are. uri: who it is for. */
-void authority_issue(const struct authority *authority, const char *folder, const char *name, const char *uri, const struct certificate_odd *odd,
+/** Issues a certificate for the identity `uri`. Writes ca.crt, NAME.crt and NAME.key to the directory, and stores their paths in *files. */
+void authority_issue(const struct authority *authority, const char *directory, const char *name, const char *uri, const struct certificate_odd *defects,
                      struct context_files *files);
 
 #endif

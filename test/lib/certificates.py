@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Certificates of a grid, for tests: an authority and what it issues, good or wrong on purpose. Needs the command openssl, 3.0 or newer.
+"""A test CA that issues valid or deliberately defective certificates for a grid. Needs the openssl command, 3.0 or newer.
 
-usage: certificates.py FOLDER GRID NODES [admin/NAME | user/NAME]...
+usage: certificates.py DIRECTORY GRID NODES [admin/NAME | user/NAME]...
 
-writes FOLDER/ca.crt, FOLDER/node-0.crt …, FOLDER/user-NAME.crt …, each with its .key beside it: with FOLDER called tls, what `security { }` in the
-mcomp.cfg beside it finds.
-"""
+Writes ca.crt, node-0.crt, ..., user-NAME.crt, ... and their keys to DIRECTORY. If the directory is called tls, `security { }` in an mcomp.cfg next to it finds
+them."""
 import dataclasses
 import datetime
 import os
@@ -42,18 +41,18 @@ NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"
 
 @dataclasses.dataclass(frozen=True)
 class Certificate:
-    """Two PEM files, and the authority's."""
+    """Paths of a certificate, its key and the CA certificate, all in PEM format."""
     cert: str
     key: str
     ca: str
 
     def environment(self) -> dict[str, str]:
-        """What makes a client use it."""
+        """Returns the environment variables that make a client use this certificate."""
         return {"MCOMP_CERT": self.cert, "MCOMP_KEY": self.key, "MCOMP_CA": self.ca}
 
 
 class Authority:
-    """Issues the certificates of one grid, as files in a folder. Two in different folders are strangers to each other, whatever their names."""
+    """A CA that issues one grid's certificates into a directory. CAs in different directories do not trust each other, even with the same name."""
 
     def __init__(self, folder: str | os.PathLike[str], grid: str) -> None:
         self.folder = pathlib.Path(folder).absolute()
@@ -64,34 +63,34 @@ class Authority:
         (self.folder / "issued/index.txt").touch()
         self._openssl(f"{grid} CA", AUTHORITY, "req", "-x509", "-days", "3650", "-extensions", "extensions", *NEW_KEY, "-keyout", self.ca_key, "-out", self.ca)
 
-    def node(self, number: int, **odd: str | int) -> Certificate:
-        """Of a node's server and snapshot process. `odd`: see issue()."""
-        return self.issue(f"node-{number}", f"node/{number}", **odd)
+    def node(self, number: int, **defects: str | int) -> Certificate:
+        """Issues the certificate of a node's server and snapshot process. For `defects`, see issue()."""
+        return self.issue(f"node-{number}", f"node/{number}", **defects)
 
-    def admin(self, name: str, **odd: str | int) -> Certificate:
-        return self.issue(f"admin-{name}", f"admin/{name}", **odd)
+    def admin(self, name: str, **defects: str | int) -> Certificate:
+        return self.issue(f"admin-{name}", f"admin/{name}", **defects)
 
-    def user(self, name: str, **odd: str | int) -> Certificate:
-        return self.issue(f"user-{name}", f"user/{name}", **odd)
+    def user(self, name: str, **defects: str | int) -> Certificate:
+        return self.issue(f"user-{name}", f"user/{name}", **defects)
 
     def certificate(self, file: str) -> Certificate:
-        """One that was issued."""
+        """Returns the paths of a certificate that was issued earlier."""
         return Certificate(str(self.folder / f"{file}.crt"), str(self.folder / f"{file}.key"), self.ca)
 
     def issue(self, file: str, role: str, grid: str = "", names: str | None = None, first_day: int = -1, last_day: int = 365) -> Certificate:
-        """FILE.crt and FILE.key for mcomp://GRID/ROLE, replacing those that are there. What may be wrong with it: another `grid`; other `names` altogether,
-        as OpenSSL writes subjectAltName ("URI:…,DNS:…", "" for none); days, counted from today, on which it becomes and ceases to be valid."""
+        """Writes FILE.crt and FILE.key for mcomp://GRID/ROLE, replacing existing files. To get a defective certificate, pass a different `grid`, your own
+        `names` (a subjectAltName such as "URI:…,DNS:…", or "" for none), or a validity period in days from today."""
         grid = grid or self.grid
         dns = f",DNS:{grid}.mcomp,DNS:localhost" if role.startswith("node/") else ""
         names = f"URI:mcomp://{grid}/{role}{dns}" if names is None else names
         extensions = ISSUED + ("serverAuth, clientAuth" if dns else "clientAuth") + (f"\nsubjectAltName = {names}" if names else "")
-        made = self.certificate(file)
+        issued = self.certificate(file)
         request = str(self.folder / f"{file}.csr")
-        self._openssl(role, extensions, "req", "-new", *NEW_KEY, "-keyout", made.key, "-out", request)
+        self._openssl(role, extensions, "req", "-new", *NEW_KEY, "-keyout", issued.key, "-out", request)
         self._openssl(role, extensions, "ca", "-batch", "-notext", "-rand_serial", "-cert", self.ca, "-keyfile", self.ca_key, "-extensions", "extensions",
-                      "-startdate", _day(first_day), "-enddate", _day(last_day), "-in", request, "-out", made.cert)
+                      "-startdate", _timestamp_in_days(first_day), "-enddate", _timestamp_in_days(last_day), "-in", request, "-out", issued.cert)
         os.unlink(request)
-        return made
+        return issued
 
     def _openssl(self, common_name: str, extensions: str, command: str, *arguments: str) -> None:
         config = self.folder / "issued/openssl.cnf"
@@ -101,7 +100,7 @@ class Authority:
             raise RuntimeError(f"openssl {command} failed:\n{done.stderr}")
 
 
-def _day(days_from_now: int) -> str:
+def _timestamp_in_days(days_from_now: int) -> str:
     return (datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=days_from_now)).strftime("%Y%m%d%H%M%SZ")
 
 

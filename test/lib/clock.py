@@ -44,18 +44,18 @@ class SteppingClocks:
     the real one, so new certificates stay valid."""
 
     def __init__(self, machines: int, seed: int) -> None:
-        self.chance = random.Random(seed)
+        self.rng = random.Random(seed)
         self.clocks = [WallClock(self.choose_offset()) for _ in range(machines)]
         self.closing = threading.Event()
         self.thread = threading.Thread(target=self.step, daemon=True)
         self.thread.start()
 
     def choose_offset(self) -> float:
-        return 3600 + self.chance.choice((.1, 3, 60, 3600)) * self.chance.uniform(-1, 1)
+        return 3600 + self.rng.choice((.1, 3, 60, 3600)) * self.rng.uniform(-1, 1)
 
     def step(self) -> None:
-        while not self.closing.wait(self.chance.random() * .5):
-            self.chance.choice(self.clocks).set(self.choose_offset())
+        while not self.closing.wait(self.rng.random() * .5):
+            self.rng.choice(self.clocks).set(self.choose_offset())
 
     def close(self) -> None:
         self.closing.set()
@@ -71,7 +71,7 @@ class SteppingClocks:
 
 
 class ClockGrid(Grid):
-    """Its daemons see the time of day that the test wants."""
+    """A grid whose daemons see a wall clock that the test controls."""
 
     def __enter__(self):
         self.clock = tempfile.NamedTemporaryFile(prefix="mcomp-test-clock-")
@@ -88,5 +88,5 @@ class ClockGrid(Grid):
         return super().launch_snapd(node, arguments, launcher, pass_fds, {**self.environment, **(environment or {})})
 
     def set_clock(self, shift_ns):
-        """From now on the time of day is so much later than it is."""
+        """Shifts the daemons' wall clock this far ahead of the real one."""
         os.pwrite(self.clock.fileno(), shift_ns.to_bytes(8, "little", signed=True), 0)

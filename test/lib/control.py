@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Control groups with a limit of memory, of version 1 and 2.
+"""Control groups (v1 or v2) with a memory limit.
 
     with MemoryGroup(150 << 20) as group:
         subprocess.run([*group.launcher, "program"])
@@ -14,17 +14,17 @@ ROOT = "/sys/fs/cgroup"
 
 
 class NoGroups(Exception):
-    """This machine lets us make none; the text says why."""
+    """Control groups cannot be created on this machine. The message gives the reason."""
 
 
 class MemoryGroup:
-    """Leave the block when all processes in it have ended, or are about to."""
+    """A temporary control group. Leaving the `with` block waits until all its processes have exited."""
 
     def __init__(self, limit: int) -> None:
-        one = os.path.join(ROOT, "memory")
-        self.version = 1 if os.path.exists(os.path.join(one, "memory.limit_in_bytes")) else 2
+        v1_root = os.path.join(ROOT, "memory")
+        self.version = 1 if os.path.exists(os.path.join(v1_root, "memory.limit_in_bytes")) else 2
         try:
-            self.folder = tempfile.mkdtemp(prefix="mcomp-test-", dir=one if self.version == 1 else ROOT)
+            self.folder = tempfile.mkdtemp(prefix="mcomp-test-", dir=v1_root if self.version == 1 else ROOT)
         except OSError as error:
             raise NoGroups(f"no control group can be made: {error}") from error
         try:
@@ -40,12 +40,12 @@ class MemoryGroup:
             file.write(str(limit))
 
     def usage(self) -> int:
-        """Bytes of memory that its processes have now."""
+        """Returns the group's current memory usage in bytes."""
         with open(os.path.join(self.folder, "memory.usage_in_bytes" if self.version == 1 else "memory.current"), encoding="ascii") as file:
             return int(file.read())
 
     def kills(self) -> int:
-        """How many processes the kernel has ended since there was no memory left in the group."""
+        """Returns the number of the group's processes that the OOM killer has killed."""
         with open(os.path.join(self.folder, "memory.oom_control" if self.version == 1 else "memory.events"), encoding="ascii") as file:
             return int(dict(line.split() for line in file)["oom_kill"])
 

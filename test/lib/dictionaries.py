@@ -18,25 +18,25 @@ class DictionaryTestCase(unittest.TestCase):
         self.grid = self.enterContext(Grid(nodes=1, segment_size=4 * MIB, **options))
         self.part: dict[str, int] = {"address": 64 * KIB, "length": length}
         self.connect()
-        self.part["id"] = self.make(cache)["id"]
+        self.part["id"] = self.open_part(cache)["id"]
 
     def connect(self) -> None:
         self.connection = self.enterContext(wire.Connection(self.grid.port(0)))
 
-    def make(self, cache: bool = False, **more: Any) -> dict[str, Any]:
-        return self.ask("open_part", part=self.part, dict={"cache": cache}, **more)
+    def open_part(self, cache: bool = False, **more: Any) -> dict[str, Any]:
+        return self.call_ok("open_part", part=self.part, dict={"cache": cache}, **more)
 
-    def ask(self, operation: str, **fields: Any) -> dict[str, Any]:
-        answer = self.connection.call(operation, **fields)
-        self.assertEqual(answer["status"], "OK", answer)
-        result: dict[str, Any] = answer[operation if operation in answer else "transaction"]
+    def call_ok(self, operation: str, **fields: Any) -> dict[str, Any]:
+        response = self.connection.call(operation, **fields)
+        self.assertEqual(response["status"], "OK", response)
+        result: dict[str, Any] = response[operation if operation in response else "transaction"]
         return result
 
     def step(self, kind: str, key: bytes, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
-        """The result of the transaction."""
-        return self.ask("execute_steps", **({"id": txn_id} if txn_id else {}), items={"steps": [{"part": self.part, kind: {"key": key, **fields}}]})
+        """Runs a transaction with one step and returns its result."""
+        return self.call_ok("execute_steps", **({"id": txn_id} if txn_id else {}), items={"steps": [{"part": self.part, kind: {"key": key, **fields}}]})
 
-    def done(self, kind: str, key: bytes, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
+    def commit(self, kind: str, key: bytes, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
         result = self.step(kind, key, txn_id, **fields)
         self.assertEqual(result["outcome"], COMMITTED, result)
         found: dict[str, Any] = result["steps"][0]
@@ -49,15 +49,15 @@ class DictionaryTestCase(unittest.TestCase):
         return found
 
     def get(self, key: bytes) -> Any:
-        entry = self.ask("dict_get", part=self.part, key=key).get("entry")
+        entry = self.call_ok("dict_get", part=self.part, key=key).get("entry")
         return entry and entry["value"]
 
     def scan(self) -> dict[bytes, Any]:
         found: list[Any] = []
-        result = self.ask("dict_scan", part=self.part)
+        result = self.call_ok("dict_scan", part=self.part)
         found += result["entries"]
         while result["next"]:
-            result = self.ask("dict_scan", part=self.part, **{"from": result["next"]})
+            result = self.call_ok("dict_scan", part=self.part, **{"from": result["next"]})
             found += result["entries"]
         keys = [entry["key"] for entry in found]
         self.assertEqual(len(keys), len(set(keys)))

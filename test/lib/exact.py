@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-"""64-bit numbers in the JSON of mcomp: each stands there as a number and, with _str behind its name, as a decimal string."""
+"""Helpers for 64-bit numbers in mcomp's JSON, which appear both as a number and as a decimal string in the member NAME_str."""
 
 
 def as_strings(value: object) -> object:
-    """What belongs in the member with _str."""
+    """Returns the value that the _str member should have."""
     return [as_strings(item) for item in value] if isinstance(value, list) else str(value)
 
 
 def plain(document: object) -> object:
-    """The document without these strings, after a look at whether they say the same."""
+    """Checks that each _str member matches its number, and returns the document without these members."""
     if isinstance(document, list):
         return [plain(item) for item in document]
     if not isinstance(document, dict):

@@ -12,10 +12,10 @@ NEVER = 1 << 62
 
 
 class Hammer:
-    """A process of writers that knows what must stand in the grid."""
+    """A `hammer records` process. Its writer threads know what the grid must contain."""
 
     def __init__(self, grid, base, threads, seed):
-        # A call that lasts this long after the server died ends the round of its thread; slow builds need the time for calls that succeed.
+        # A thread stops its round when a call times out after the server died. Slow builds need longer for calls that succeed.
         timeout_ms = 2000 if sanitized() else 200
         self.process = subprocess.Popen([program("hammer"), "records", grid.config, str(base), str(threads), str(seed), str(timeout_ms)],
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A grid whose nodes have journals, on disks that lose what was not synced when the power goes."""
+"""A grid whose nodes have journals, on simulated disks that lose unsynced writes in a power cut."""
 from __future__ import annotations
 
 import glob
@@ -21,15 +21,19 @@ PAGE = 4096
 
 
 class Journaled(Grid):
-    """As Grid. root: settings outside of all sections. longer_ms: that each sync takes, so that power goes in the middle of one more often.
-    clocks: the wall clock of each node. step_clocks: each node gets a clock that is stepped at random."""
+    """A Grid with journals.
+
+    root: top-level settings for mcomp.cfg.
+    longer_ms: added to each sync, so that more power cuts hit one.
+    clocks: the wall clock of each node.
+    step_clocks: give each node a clock that is stepped at random."""
 
     def __init__(self, nodes: int = 1, root: str = 'journal = "always"', seed: int = 1, longer_ms: int = 0, clocks: Sequence[WallClock] = (),
                  step_clocks: bool = False, **options: object) -> None:
         if "address" in os.environ.get("MCOMP_SANITIZE", ""):
             raise unittest.SkipTest("AddressSanitizer has to be loaded before the weak disk")
         self.disk = tempfile.mkdtemp(prefix="mcomp-disk-", dir="/var/tmp")  # /tmp may be in memory
-        self.chance = random.Random(seed)
+        self.rng = random.Random(seed)
         self.root = root
         self.stepping = SteppingClocks(nodes, seed) if step_clocks else None
         self.clocks = self.stepping.clocks if self.stepping else clocks
@@ -68,7 +72,7 @@ class Journaled(Grid):
             os.unlink(path)
 
     def cut_power(self, *nodes: int) -> None:
-        """Of these nodes, all at once: their memory is gone, and so is some of what their journals had not synced."""
+        """Cuts the power of these nodes at once. They lose their memory, and part of their unsynced journal writes."""
         running = {node: self.servers[node] for node in nodes if self.servers[node].process.poll() is None}
         for server in running.values():
             server.kill(signal.SIGKILL)
@@ -79,37 +83,37 @@ class Journaled(Grid):
             self.lose_unsynced(node)
 
     def come_back(self, *nodes: int) -> int:
-        """Start nodes that have lost their memory. Power may go again at any moment. Returns how often it did."""
-        again = 0
-        while self.chance.random() < .4:
+        """Starts nodes that have lost their memory, with random further power cuts during startup. Returns the number of those cuts."""
+        cuts = 0
+        while self.rng.random() < .4:
             for node in nodes:
                 self.servers[node] = self.launch(node)
-            idle(self.chance.random() * .5)
+            idle(self.rng.random() * .5)
             self.cut_power(*nodes)
-            again += 1
+            cuts += 1
         self.start(*nodes)
-        return again
+        return cuts
 
     def lose_unsynced(self, node: int) -> None:
-        """Each page that was written since the last sync is as it was before, or not: a disk writes them in any order."""
+        """Reverts a random half of the pages written since the last sync, since a disk may write them in any order."""
         path = f"{self.disk}/{self.servers[node].pid}"
         if not os.path.exists(path):
             return
         with open(path, "rb") as file:
-            notes = file.read()
+            undo_log = file.read()
         os.unlink(path)
         records, at = [], 0
-        while len(notes) - at >= 16:
-            offset, length = struct.unpack_from("<QQ", notes, at)
-            if len(notes) - at - 16 < length:
-                break  # it was killed before this write
-            records.append((offset, notes[at + 16:at + 16 + length]))
+        while len(undo_log) - at >= 16:
+            offset, length = struct.unpack_from("<QQ", undo_log, at)
+            if len(undo_log) - at - 16 < length:
+                break  # the server was killed before this write
+            records.append((offset, undo_log[at + 16:at + 16 + length]))
             at += 16 + length
         if not records or not os.path.exists(self.journal(node)):
             return
         with open(self.journal(node), "r+b") as file:
             for offset, before in reversed(records):
                 for part in range(0, len(before), PAGE):
-                    if self.chance.random() < .5:
+                    if self.rng.random() < .5:
                         file.seek(offset + part)
                         file.write(before[part:part + PAGE])

@@ -8,7 +8,7 @@ from lib.grid import Grid, program
 
 
 class LockHolder:
-    """lock_steps: a holder that uses the library."""
+    """A lock_steps process, controlled by one command per line."""
 
     def __init__(self, grid: Grid) -> None:
         self.process = subprocess.Popen([program("lock_steps"), grid.config], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)

@@ -1,13 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A grid with copies = 2 on three machines, which are network namespaces here: each can be killed, frozen, and cut off from others.
+"""A grid with copies = 2 on three simulated machines (network namespaces). Each can be killed, frozen or partitioned.
 
-    network.enter()               once, at the start of the test's process, as for network.NetworkGrid
+    network.enter()               once, when the test process starts, as for network.NetworkGrid
     with Machines() as grid:
-        grid.kill_machine(1)      the home process of node 1 and the second one of node 0, with their memory
+        grid.kill_machine(1)      kills node 1's home process and node 0's second process, and deletes their memory
         grid.restart_machine(1)
 
-Clients and tests stand beside the machines, each with a line of its
-own to them. Each member of the council has a small disk of its own where the kernel lets us mount one."""
+Clients and tests run outside the machines, on separate links. If the kernel allows mounts, each council member has its own small disk."""
 import contextlib
 import os
 import signal
@@ -48,7 +47,7 @@ class Machines(Twofold):
     # ---- machines ----
 
     def kill_machine(self, machine: int) -> None:
-        """As when its power fails: the memory is gone, the disk stays."""
+        """Simulates a power cut: the machine loses its memory but keeps its disk."""
         for process in self.processes_of(machine):
             self.processes[process].kill(signal.SIGKILL)
         for node, side in self.processes_of(machine):
@@ -61,7 +60,7 @@ class Machines(Twofold):
     # ---- networks ----
 
     def cut(self, sender: int, receiver: int) -> None:
-        """What one machine sends to another is lost, and nobody is told."""
+        """Silently drops all packets from `sender` to `receiver`."""
         self.network.lose_all(sender, self.network.host(receiver))
 
     def mend(self, sender: int, receiver: int) -> None:
@@ -70,14 +69,14 @@ class Machines(Twofold):
     # ---- disks ----
 
     def _mount_disks(self) -> None:
-        """For the council's files."""
+        """Mounts a small tmpfs for each council member's files, if mounting is allowed."""
         for node in range(self.nodes):
-            folder = self.path(f"state/{self.name}.{node}.council")
-            os.makedirs(folder, mode=0o700)
-            done = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=700", "none", folder], capture_output=True, check=False)
+            directory = self.path(f"state/{self.name}.{node}.council")
+            os.makedirs(directory, mode=0o700)
+            done = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=700", "none", directory], capture_output=True, check=False)
             if done.returncode != 0:
                 return
-            self.disks.append(folder)
+            self.disks.append(directory)
 
     def start_processes(self, *which: tuple[int, int]) -> None:
         if not self.processes:
@@ -85,17 +84,17 @@ class Machines(Twofold):
         super().start_processes(*which)
 
     def fill_disk(self, node: int) -> None:
-        with open(os.path.join(self.disks[node], "somebodys"), "wb", buffering=0) as file, contextlib.suppress(OSError):
+        with open(os.path.join(self.disks[node], "filler"), "wb", buffering=0) as file, contextlib.suppress(OSError):
             while True:
                 file.write(bytes(4096))
 
     def empty_disk(self, node: int) -> None:
-        os.unlink(os.path.join(self.disks[node], "somebodys"))
+        os.unlink(os.path.join(self.disks[node], "filler"))
 
     def _clean(self, failed: bool) -> list[str]:
         try:
             return super()._clean(failed)
         finally:
-            for folder in self.disks:
-                subprocess.run(["umount", "-l", folder], check=False)
+            for directory in self.disks:
+                subprocess.run(["umount", "-l", directory], check=False)
             self.network.close()

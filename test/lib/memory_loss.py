@@ -11,7 +11,7 @@ from lib.grid import SHARED_MEMORY, Grid
 
 
 def lose_memory(grid: Grid, *nodes: int) -> None:
-    """All of these at once lose power."""
+    """Simulates a simultaneous power cut of these nodes: kills their daemons and deletes their memory."""
     for node in nodes:
         grid.servers[node].kill(9)
         if node in grid.snapds:
@@ -25,7 +25,7 @@ def lose_memory(grid: Grid, *nodes: int) -> None:
 
 
 def start_on_new_machine(grid: Grid, node: int) -> None:
-    """On a new machine, with empty disks: all folders are beside mcomp.cfg."""
+    """Starts the node with empty disks, by copying mcomp.cfg to a new directory: all its paths are relative to that file."""
     config = grid.config
     grid.config = shutil.copy(config, tempfile.mkdtemp(dir=grid.directory))
     grid.start(node)

@@ -1,10 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """Metrics that a node exports only with certain settings or data."""
-CONDITIONAL_METRICS = {"mcomp_certificate_remaining_seconds",  # of a grid with a section security, as the next three are
-             "mcomp_user_connections", "mcomp_user_operations_total", "mcomp_user_bytes_total",
-             "mcomp_serves", "mcomp_copies", "mcomp_copy_filled_bytes",  # with copies = 2
-             "mcomp_journal_whole", "mcomp_journal_failed", "mcomp_journal_late", "mcomp_journal_bytes", "mcomp_journal_used_bytes",  # test_journal.py has them
-             "mcomp_journal_syncs_total", "mcomp_journal_sync_seconds_total", "mcomp_journal_slow_syncs_total", "mcomp_journal_unmarked_seconds",
-             "mcomp_structure_entries", "mcomp_structure_used_bytes", "mcomp_structure_room_bytes",  # class Structures has these and the next
-             "mcomp_structure_dropped_total",
-             "mcomp_structure_refused_total", "mcomp_structure_damaged", "mcomp_queue_jobs", "mcomp_region_info"}
+CONDITIONAL_METRICS = {
+    # with a security section
+    "mcomp_certificate_remaining_seconds",
+    "mcomp_user_connections", "mcomp_user_operations_total", "mcomp_user_bytes_total",
+    # with copies = 2
+    "mcomp_serves", "mcomp_copies", "mcomp_copy_filled_bytes",
+    # with a journal; checked by test_journal.py
+    "mcomp_journal_whole", "mcomp_journal_failed", "mcomp_journal_late", "mcomp_journal_bytes", "mcomp_journal_used_bytes",
+    "mcomp_journal_syncs_total", "mcomp_journal_sync_seconds_total", "mcomp_journal_slow_syncs_total", "mcomp_journal_unmarked_seconds",
+    # with dictionaries, job queues or event logs
+    "mcomp_structure_entries", "mcomp_structure_used_bytes", "mcomp_structure_room_bytes",
+    "mcomp_structure_dropped_total",
+    "mcomp_structure_refused_total", "mcomp_structure_damaged", "mcomp_queue_jobs", "mcomp_region_info"}

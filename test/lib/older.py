@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A node that answers as one of an earlier release: it does not know some operations."""
+"""Makes a node behave like an earlier release, which does not support some operations."""
 from __future__ import annotations
 
 from lib import wire
@@ -8,7 +8,7 @@ from lib.relay import Relay
 
 
 class Older(Relay):
-    """Hides these operations from node 0."""
+    """A relay that makes node 0 treat these operations as unknown."""
 
     def __init__(self, grid: Grid, *unknown: str) -> None:
         super().__init__(grid, self._hide)

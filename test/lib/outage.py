@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Clients that never stop, and notice how long nobody answers: test/integration/replication/outage.c."""
+"""Runs clients that send requests continuously and measure outages (test/integration/replication/outage.c)."""
 import re
 import subprocess
 from typing import Self
@@ -7,11 +7,11 @@ from typing import Self
 from lib.grid import Grid, program
 from lib.waiting import wait_until
 
-CALLS = 9  # three to each node
+CALLS = 9  # three per node
 
 
 class Clients:
-    """Of several kinds, all in one process, which ask all nodes in turn."""
+    """An `outage` process: clients of several kinds that send requests to all nodes in turn."""
 
     def __init__(self, grid: Grid) -> None:
         self.unknown = 0
@@ -28,7 +28,7 @@ class Clients:
             raise AssertionError("a client found something wrong")
 
     def tell(self) -> dict[str, tuple[int, int]]:
-        """Since the last time, by kind of client: calls, and the longest one in milliseconds. Writes that end unknown are counted."""
+        """Returns (calls, longest call in ms) for each kind of client since the last report. Adds writes with an unknown outcome to `unknown`."""
         self.process.stdin.write("\n")
         self.process.stdin.flush()
         line = self.process.stdout.readline()
@@ -38,7 +38,7 @@ class Clients:
         return {kind: (int(calls), int(longest)) for kind, calls, longest in re.findall(r"(\w+)=(\d+)/(\d+)", line)}
 
     def wait_until_all_are_served(self) -> int:
-        """The longest call of any kind until each kind has had one from each node, in milliseconds."""
+        """Waits until every node has served every kind of client. Returns the longest call meanwhile, in milliseconds."""
         longest, left = 0, {kind: CALLS for kind in self.tell()}
 
         def are_served() -> bool:

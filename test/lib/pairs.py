@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A grid with copies = 2: each node has a home process and a second one, on this machine. docs/replication.md"""
+"""A grid with copies = 2 on this machine: each node has a home process and a second process. See docs/replication.md."""
 import contextlib
 import os
 import signal
@@ -25,7 +25,7 @@ SCHEMA["RecordsResult"] = {1: ("applied", "uint"), 2: ("follows", "bool"), 3: ("
 
 
 def data_of(path: str) -> bytes:
-    """All that a segment has of its node's bytes, and their counters: the sections of these kinds (docs/segment.md#layout)."""
+    """Returns the data and counter sections of a segment file (docs/segment.md#layout)."""
     with open(path, "rb") as file:
         header = file.read(512)
         found = b""
@@ -38,12 +38,12 @@ def data_of(path: str) -> bytes:
 
 
 class Pairs(Grid):
-    """As Grid, with second processes."""
+    """A Grid with second processes, and a proxy on the replication link of each node."""
 
     def __init__(self, **options) -> None:
         super().__init__(**options)
         self.second_ports: list[Port] = []
-        self.cables: list[Cable] = []  # home processes reach their partners through them
+        self.cables: list[Cable] = []  # each home process reaches its partner through one of these
         self.seconds: dict[int, Daemon] = {}
 
     def second_port(self, node: int = 0) -> int:
@@ -64,7 +64,7 @@ class Pairs(Grid):
             file.write(f"copies = {copies}\n{text}")
 
     def launch_second(self, node: int = 0) -> Daemon:
-        """Start the second process of a node without waiting for anything."""
+        """Starts a node's second process without waiting for it."""
         second = Daemon("mcompd", ["--config", self.config, "--node", str(node), "--second", "--listen", f"127.0.0.1:{self.second_port(node)}"],
                         self.path(f"second-{node}.err"),
                         self.path(f"notify-second-{node}-{len(self.past)}"), self.environment)
@@ -77,7 +77,7 @@ class Pairs(Grid):
             self.seconds[node].wait_notice("READY=1")
 
     def start(self, *nodes: int) -> None:
-        """Start home processes, and second ones that were never started. All nodes at once: wait until each has two copies."""
+        """Starts home processes, and second processes that were never started. Without arguments, starts all nodes and waits until each has two copies."""
         for node in set(nodes or range(self.nodes)) - set(self.seconds):
             self.start_second(node)
         super().start(*nodes)
@@ -85,7 +85,7 @@ class Pairs(Grid):
             self.wait_for_copies()
 
     def status(self, node: int = 0, *, second: bool = False) -> dict:
-        """What a process says of itself; empty: it does not answer."""
+        """Returns a process's status, or {} if it does not respond."""
         try:
             with Connection(self.second_port(node) if second else self.port(node), hello=False, tls=self.tls) as connection:
                 return connection.call("status")["node_status"]
@@ -96,25 +96,25 @@ class Pairs(Grid):
         return self.status(node, second=second).get("copy_role") == PRIMARY
 
     def wait_for_copies(self, *nodes: int) -> None:
-        """Until both processes of a node, or of each, have all of its bytes."""
+        """Waits until these nodes (by default all) have a primary and a backup that is in sync."""
         for node in nodes or range(self.nodes):
             wait_until(lambda node=node: {self.status(node, second=second).get("copy_role") for second in (False, True)} == {PRIMARY, BACKUP},
                        what=f"two copies of node {node}")
 
     def kill_second(self, node: int = 0, number: int = signal.SIGKILL) -> int:
-        """As kill()."""
+        """Like kill(), but for the second process."""
         self.seconds[node].kill(number)
         return self.seconds[node].wait()
 
     def lose(self, node: int = 0, *, second: bool = False) -> None:
-        """A process dies, and its memory with it."""
+        """Kills a process and deletes its memory."""
         (self.kill_second if second else self.kill)(node)
         done = self.run(*(["--second"] if second else []), "--reset", node=node)
         if done.returncode != 0:
             raise AssertionError(done.stderr)
 
     def assert_copies_are_equal(self) -> None:
-        """Fails unless each second process comes to have the bytes of its home process, which nobody changes."""
+        """Waits until each second process has the same bytes as its home process. No client may be writing."""
         for node in range(self.nodes):
             home, second = (f"/dev/shm/mcomp.{self.name}.{node}{end}" for end in ("", ".second"))
             wait_until(lambda home=home, second=second: data_of(home) == data_of(second), what=f"the copies of node {node} to be equal")
@@ -141,7 +141,7 @@ class Pairs(Grid):
 
 
 class Cable:
-    """What lies between the processes of a node: connections through it can be cut, held still, and slow."""
+    """A TCP proxy between a node's processes. It can cut, stall or slow down its connections."""
 
     def __init__(self, target: int) -> None:
         self.target = target
@@ -151,8 +151,8 @@ class Cable:
         self.ends: list[socket.socket] = []
         self.passes = threading.Event()
         self.passes.set()
-        self.first_s = 0.0  # how long the first bytes of each connection take, as if a handshake were slow
-        self.each_s = 0.0   # how long each 64 KiB take
+        self.first_s = 0.0  # delay of each connection's first bytes, to simulate a slow handshake
+        self.each_s = 0.0   # delay for each 64 KiB
         threading.Thread(target=self._accept, daemon=True).start()
 
     def _accept(self) -> None:
@@ -168,9 +168,9 @@ class Cable:
             with self.lock:
                 self.ends += [near, far]
             for source, sink in ((near, far), (far, near)):
-                threading.Thread(target=self._pass, args=(source, sink), daemon=True).start()
+                threading.Thread(target=self._forward, args=(source, sink), daemon=True).start()
 
-    def _pass(self, source: socket.socket, sink: socket.socket) -> None:
+    def _forward(self, source: socket.socket, sink: socket.socket) -> None:
         late_s = self.first_s
         try:
             while data := source.recv(1 << 16):
@@ -185,7 +185,7 @@ class Cable:
         source.close()
 
     def cut(self) -> None:
-        """End all connections, wherever they are in a message."""
+        """Closes all connections, even in the middle of a message."""
         with self.lock:
             ends, self.ends = self.ends, []
         for end in ends:

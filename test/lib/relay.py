@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Stands between clients and a node, and sees or changes each request."""
+"""A proxy between clients and a node that can inspect or rewrite each request."""
 from __future__ import annotations
 
 import socket
@@ -11,8 +11,8 @@ from lib.grid import Grid
 
 
 class Relay:
-    """Stands before node 0 of a running grid. Clients that read mcomp.cfg from now on find the node there. change: gets the body of each request, and returns
-    what the node gets."""
+    """A proxy for node 0 of a running grid. It rewrites mcomp.cfg, so that new clients connect to it. `change` receives each request body and returns the body
+    to forward."""
 
     def __init__(self, grid: Grid, change: Callable[[bytes], bytes]) -> None:
         self.server, self.change = grid.port(0), change
@@ -30,7 +30,7 @@ class Relay:
 
     def __exit__(self, *_: object) -> None:
         self.listener.shutdown(socket.SHUT_RDWR)
-        self.threads[0].join()  # from now on there are no new ones
+        self.threads[0].join()  # no new connections after this
         self.cut()
         for thread in self.threads[1:]:
             thread.join()
@@ -38,11 +38,11 @@ class Relay:
             one.close()
 
     def cut(self) -> None:
-        """End the connections that there are now."""
+        """Closes all current connections."""
         for one in list(self.sockets):
             try:
                 one.shutdown(socket.SHUT_RDWR)
-            except OSError:  # it has ended
+            except OSError:  # already closed
                 pass
 
     def _accept(self) -> None:
@@ -59,7 +59,7 @@ class Relay:
 
     @staticmethod
     def _copy(source: socket.socket, to: socket.socket, change: Callable[[bytes], bytes]) -> None:
-        """Frame by frame."""
+        """Forwards frames from `source` to `to`, passing each through `change`."""
         buffer = bytearray()
         try:
             while data := source.recv(1 << 16):
@@ -70,5 +70,5 @@ class Relay:
                     del buffer[:at + size]
                     size, at = wire.take_varint(buffer, 0)
             to.shutdown(socket.SHUT_WR)
-        except OSError:  # the other side has ended
+        except OSError:  # the peer has closed
             pass

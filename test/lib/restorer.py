@@ -2,13 +2,12 @@
 """Sends the individual requests of a restore."""
 from __future__ import annotations
 
-
 from lib.snapshots import crc32c
 from lib.wire import Connection
 
 
 class Restorer:
-    """A client that restores by hand: any step, right or wrong."""
+    """A client that sends restore requests one by one, in any order, valid or not."""
 
     def __init__(self, grid, number, file=0):
         self.nodes = [Connection(grid.port(node)) for node in range(grid.nodes)]

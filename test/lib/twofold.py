@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A grid whose nodes change from one process to the other: copies = 2, with the council that decides. All on this machine. docs/replication.md"""
+"""A grid with copies = 2 and a council, so that nodes fail over between their two processes. All run on this machine. See docs/replication.md."""
 import glob
 import os
 import signal
@@ -13,12 +13,12 @@ os.environ["MCOMP_FEW_NODES"] = "1"
 
 HOME, SECOND = 0, 1
 PRIMARY, BACKUP = 2, 3  # StatusResult.copy_role
-STATUS_S = 20  # a process may be frozen, or cut off
+STATUS_S = 20  # timeout of a status request: the process may be frozen or partitioned
 
 
 class Twofold(Grid):
-    """Processes are named by (node, side). Machine i has the home process of node i, and the second process of the node before it. own_disks: each machine has
-    its own folder for snapshots and state."""
+    """Processes are identified by (node, side). Machine i runs the home process of node i and the second process of node i - 1. With `own_disks`, each machine
+    has its own directory for snapshots and state."""
 
     def __init__(self, nodes: int = 3, own_disks: bool = False, **options) -> None:
         super().__init__(nodes=nodes, start=False, **options)
@@ -70,14 +70,14 @@ class Twofold(Grid):
         return [(machine, HOME), ((machine - 1) % self.nodes, SECOND)]
 
     def disk(self, machine: int, name: str) -> str:
-        """A file of this machine, if machines have own disks."""
+        """Returns the path of a file on this machine's disk. Only for grids with `own_disks`."""
         return self.path(f"machine{machine}/{name}")
 
     def config_of(self, node: int, side: int) -> str:
         return self.disk(self.machine_of(node, side), "mcomp.cfg") if self.own_disks else self.config
 
     def cut_power(self, *machines: int) -> None:
-        """All at once: their memory is gone, and the disks stay."""
+        """Cuts the power of these machines at once. They lose their memory but keep their disks."""
         which = [process for machine in machines for process in self.processes_of(machine)]
         daemons = [daemon for process in which for daemon in (self.processes[process], self.snapshot_processes.get(process)) if daemon]
         running = [daemon for daemon in daemons if daemon.process.poll() is None]
@@ -94,17 +94,17 @@ class Twofold(Grid):
         return "127.0.0.1", (self.second_ports if side == SECOND else self.ports)[node].number
 
     def launcher_of(self, node: int, side: int) -> list[str]:
-        """What stands before the command line of this process."""
+        """Returns the command prefix with which this process is launched."""
         del node, side
         return self.launcher
 
     def environment_of(self, node: int, side: int) -> dict[str, str] | None:
-        """What is added to the environment of this process."""
+        """Returns extra environment variables for this process."""
         del node, side
         return self.environment
 
     def start_processes(self, *which: tuple[int, int]) -> None:
-        """Without waiting: alone, most of them serve nobody."""
+        """Starts servers without waiting, since most cannot serve until others are up."""
         for node, side in which:
             arguments = ["--config", self.config_of(node, side), "--node", str(node)] + (["--second"] if side == SECOND else [])
             self.processes[node, side] = Daemon("mcompd", arguments, self.path(f"{'second' if side else 'node'}-{node}.err"),
@@ -112,7 +112,7 @@ class Twofold(Grid):
             self.past.append(self.processes[node, side])
 
     def start_snapshot_processes(self, *which: tuple[int, int]) -> None:
-        """And wait until they answer."""
+        """Starts snapshot processes and waits until they are ready."""
         started = []
         for node, side in which:
             arguments = ["--config", self.config_of(node, side), "--node", str(node)] + (["--second"] if side == SECOND else [])
@@ -124,7 +124,7 @@ class Twofold(Grid):
             process.wait_notice("READY=1")
 
     def status(self, node: int, side: int) -> dict:
-        """{}: the process is not there, or changes its role."""
+        """Returns a process's status, or {} if it is down or changing its role."""
         try:
             with Connection(self.address(node, side), hello=False, timeout_s=STATUS_S) as connection:
                 return connection.call("status").get("node_status", {})
@@ -132,12 +132,12 @@ class Twofold(Grid):
             return {}
 
     def primary(self, node: int) -> int:
-        """The side that serves the node, once both processes agree on that, and that the other one is its backup."""
-        def found() -> list[int]:
-            said = [self.status(node, side) for side in (HOME, SECOND)]
-            roles = [one.get("copy_role") for one in said if one.get("copies") == 2]
+        """Waits until the node has a primary and a backup that is in sync, and returns the primary's side."""
+        def find_primary() -> list[int]:
+            statuses = [self.status(node, side) for side in (HOME, SECOND)]
+            roles = [one.get("copy_role") for one in statuses if one.get("copies") == 2]
             return [roles.index(PRIMARY)] if sorted(roles) == [PRIMARY, BACKUP] else []
-        return wait_until(found, what=f"node {node} to have two copies")[0]
+        return wait_until(find_primary, what=f"node {node} to have two copies")[0]
 
     def wait_for_two_copies(self) -> None:
         for node in range(self.nodes):
@@ -147,7 +147,7 @@ class Twofold(Grid):
         return f"{SHARED_MEMORY}/mcomp.{self.name}.{node}{'.second' if side == SECOND else ''}"
 
     def assert_copies_are_equal(self) -> None:
-        """When nobody changes anything."""
+        """Waits until both copies of each node are equal. No client may be writing."""
         for node in range(self.nodes):
             wait_until(lambda node=node: data_of(self.memory(node, HOME)) == data_of(self.memory(node, SECOND)), what=f"the copies of node {node} to be equal")
 

@@ -13,7 +13,7 @@ from lib.grid import Port, program
 
 
 class Web:
-    """mcomp web of a grid, and what it answers."""
+    """An `mcomp web` process for a grid, and an HTTP client for it."""
 
     def __init__(self, grid, *options, host="127.0.0.1", environment=None, port=None):
         self.port, self.owns_port = port or Port(), not port
@@ -33,7 +33,7 @@ class Web:
         assert self.process.returncode == 0, (self.process.returncode, problem)
 
     def ask(self, path, method="GET", **headers):
-        """Status, body and headers."""
+        """Sends a request and returns (status, body, headers)."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port.number)
         headers = {"X-Mcomp-Token": self.token, **{name.replace("_", "-"): value for name, value in headers.items()}}
         with contextlib.closing(connection):

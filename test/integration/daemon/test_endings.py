@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A daemon ends in order on SIGTERM, whatever it is about to do: each timer and thread ends before what it uses."""
+"""Daemons shut down cleanly on SIGTERM in any state: each timer and thread stops before the resources that it uses are freed."""
 import contextlib
 import os
 import random
@@ -15,34 +15,34 @@ from lib.wire import Closed, Connection, Malformed
 
 K = 1 << 20
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1, 1 << 40))
-HOME_S = 10  # a node that its second process serves goes home so long after it has two copies
-DRAIN_S = 5  # a server that ends waits so long for clients that do not read their responses
+FAILBACK_S = 10  # a node fails back to its home process this long after it has two copies again
+DRAIN_S = 5  # at shutdown, a server waits this long for clients that do not read their responses
 
 
-def end(grid: Twofold, daemon: Daemon) -> int:
-    """SIGTERM, and how the daemon ends."""
+def terminate(grid: Twofold, daemon: Daemon) -> int:
+    """Sends SIGTERM and returns the daemon's exit code."""
     daemon.kill(signal.SIGTERM)
     code = daemon.wait()
-    if code == -signal.SIGTERM and "op=" not in daemon.log():  # it had not begun yet
+    if code == -signal.SIGTERM and "op=" not in daemon.log():  # killed before it installed its signal handler
         grid.past.remove(daemon)
         daemon.dispose()
         return 0
     return code
 
 
-def end_slowly(grid: Twofold, node: int, side: int) -> int:
-    """The same for a server with a client that does not read its responses, so that the end takes a while."""
+def terminate_slowly(grid: Twofold, node: int, side: int) -> int:
+    """Like terminate(), but with a client that does not read its responses, which prolongs the shutdown."""
     with contextlib.ExitStack() as stack:
-        with contextlib.suppress(OSError, Closed, Malformed):  # it may serve nobody
+        with contextlib.suppress(OSError, Closed, Malformed):  # the process may not be serving
             client = stack.enter_context(Connection(grid.address(node, side)))
             for _ in range(40):
                 client.send("read", address=node * K, length=K)
-        return end(grid, grid.processes[node, side])
+        return terminate(grid, grid.processes[node, side])
 
 
-class Endings(unittest.TestCase):
-    def test_on_the_way_home(self) -> None:
-        """The second process is about to give its node back while it ends."""
+class Shutdown(unittest.TestCase):
+    def test_sigterm_just_before_failback(self) -> None:
+        """The failback falls due while the second process is shutting down."""
         with Twofold() as grid:
             node, serves = grid.nodes - 1, f"serving node {grid.nodes - 1} "
 
@@ -51,61 +51,61 @@ class Endings(unittest.TestCase):
                 wait_until(lambda: serves in grid.processes[node, SECOND].log(), what="the second process to serve")
                 grid.start_processes((node, HOME))
                 grid.wait_for_two_copies()
-                idle(HOME_S - DRAIN_S / 2)
+                idle(FAILBACK_S - DRAIN_S / 2)
                 second = grid.processes[node, SECOND]
-                self.assertEqual(end_slowly(grid, node, SECOND), 0, second.log())
+                self.assertEqual(terminate_slowly(grid, node, SECOND), 0, second.log())
                 grid.start_processes((node, SECOND))
                 grid.wait_for_two_copies()
                 return "takes over" not in second.log()
 
             wait_until(is_in_time, what="SIGTERM before the node goes home")
 
-    def test_while_the_other_process_takes_over(self) -> None:
-        """The server that does not answer any more is told to end, at some moment of the takeover or after it. The other one serves what was written."""
+    def test_sigterm_to_the_old_primary_during_takeover(self) -> None:
+        """A stalled primary gets SIGTERM during or after the takeover. The new primary serves all that was written."""
         with Twofold() as grid:
-            for turn, moment_s in enumerate((0, 0.1, 0.3, 0.6, 1, 1.5, 2, 4)):
-                with self.subTest(moment_s):
+            for turn, delay_s in enumerate((0, 0.1, 0.3, 0.6, 1, 1.5, 2, 4)):
+                with self.subTest(delay_s):
                     side = grid.primary(0)
-                    late, other = grid.processes[0, side], grid.processes[0, 1 - side]
+                    stalled, other = grid.processes[0, side], grid.processes[0, 1 - side]
                     grid.mcomp("write", 0, "--text", f"turn {turn}")
-                    late.kill(signal.SIGSTOP)
-                    idle(moment_s)
-                    late.kill(signal.SIGTERM)
-                    late.kill(signal.SIGCONT)
-                    self.assertEqual(late.wait(), 0, late.log())
+                    stalled.kill(signal.SIGSTOP)
+                    idle(delay_s)
+                    stalled.kill(signal.SIGTERM)
+                    stalled.kill(signal.SIGCONT)
+                    self.assertEqual(stalled.wait(), 0, stalled.log())
                     self.assertEqual(grid.mcomp("read", 0, 6, "--raw").stdout.decode(), f"turn {turn}")
                     self.assertIsNone(other.process.poll(), other.log())
                     grid.start_processes((0, side))
 
-    def test_of_the_process_that_takes_over(self) -> None:
-        """The one that takes over is told to end, and the one before goes on. Whichever has the newest bytes serves them once both are there."""
+    def test_sigterm_to_the_new_primary_during_takeover(self) -> None:
+        """The backup gets SIGTERM while it takes over, and the old primary resumes. Once both run again, the newest data is served."""
         with Twofold() as grid:
-            for turn, moment_s in enumerate((0.1, 0.3, 0.6, 1, 1.5, 2, 4)):
-                with self.subTest(moment_s):
+            for turn, delay_s in enumerate((0.1, 0.3, 0.6, 1, 1.5, 2, 4)):
+                with self.subTest(delay_s):
                     side = grid.primary(0)
-                    before, heir = grid.processes[0, side], grid.processes[0, 1 - side]
+                    old_primary, successor = grid.processes[0, side], grid.processes[0, 1 - side]
                     grid.mcomp("write", 0, "--text", f"turn {turn}")
-                    before.kill(signal.SIGSTOP)
-                    idle(moment_s)
-                    heir.kill(signal.SIGTERM)
-                    before.kill(signal.SIGCONT)
-                    self.assertEqual(heir.wait(), 0, heir.log())
-                    self.assertIsNone(before.process.poll(), before.log())
+                    old_primary.kill(signal.SIGSTOP)
+                    idle(delay_s)
+                    successor.kill(signal.SIGTERM)
+                    old_primary.kill(signal.SIGCONT)
+                    self.assertEqual(successor.wait(), 0, successor.log())
+                    self.assertIsNone(old_primary.process.poll(), old_primary.log())
                     grid.start_processes((0, 1 - side))
                     self.assertEqual(grid.mcomp("read", 0, 6, "--raw").stdout.decode(), f"turn {turn}")
 
-    def test_at_any_moment(self) -> None:
+    def test_sigterm_at_random_times(self) -> None:
         print(f"MCOMP_TEST_SEED={SEED}", flush=True)
-        chance = random.Random(SEED)
+        rng = random.Random(SEED)
         with Twofold(snapd=True, snapshot='interval = "300ms" keep = 2') as grid:
             for _ in range(case.scale(60, least=6)):
-                node, side = which = chance.randrange(grid.nodes), chance.choice((HOME, SECOND))
-                idle(chance.random() * chance.choice((0.02, 0.2, 2, HOME_S)))
-                if chance.random() < 0.3:
-                    self.assertEqual(end(grid, grid.snapshot_processes[which]), 0, grid.snapshot_processes[which].log())
+                node, side = which = rng.randrange(grid.nodes), rng.choice((HOME, SECOND))
+                idle(rng.random() * rng.choice((0.02, 0.2, 2, FAILBACK_S)))
+                if rng.random() < 0.3:
+                    self.assertEqual(terminate(grid, grid.snapshot_processes[which]), 0, grid.snapshot_processes[which].log())
                     grid.start_snapshot_processes(which)
                 else:
-                    code = end_slowly(grid, node, side) if chance.random() < 0.5 else end(grid, grid.processes[which])
+                    code = terminate_slowly(grid, node, side) if rng.random() < 0.5 else terminate(grid, grid.processes[which])
                     self.assertEqual(code, 0, grid.processes[which].log())
                     grid.start_processes(which)
             grid.wait_for_two_copies()

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Servers and snapshot processes in control groups with a limit of memory (MemoryMax= of a unit) that has room for what they do usually, and not for more."""
+"""Servers and snapshot processes under a cgroup memory limit (systemd's MemoryMax=) that covers only their normal usage."""
 import os
 import subprocess
 import unittest
@@ -12,7 +12,7 @@ from lib.twofold import HOME, SECOND, Twofold
 from lib.waiting import PATIENCE, wait_until
 
 MIB = 1 << 20
-TOO_SMALL = 150 * MIB  # the segment and what belongs to it take 90, and 64 are kept free
+TOO_SMALL = 150 * MIB  # the segment and its metadata need 90 MiB, and 64 MiB are kept free
 ENOUGH = 400 * MIB
 
 
@@ -25,7 +25,7 @@ class MemoryLimit(unittest.TestCase):
         except NoGroups as why:
             self.skipTest(str(why))
 
-    def test_a_snapshot_fails_and_names_the_limit_and_the_server_lives(self) -> None:
+    def test_snapshot_failure_names_the_limit_and_the_server_survives(self) -> None:
         with Grid(segment_size="64MiB", snapd=True, snapshot='interval = 0 preserve_limit = "64MiB"', launcher=self.group.launcher, start=False) as grid:
             grid.start()
             grid.snapds[0] = grid.launch_snapd(launcher=self.group.launcher)
@@ -45,8 +45,8 @@ class MemoryLimit(unittest.TestCase):
                 load.communicate()
             self.assertEqual((grid.servers[0].pid, grid.servers[0].process.poll(), self.group.kills()), (server, None, 0))
 
-    def test_a_snapshot_needs_memory_of_its_own(self) -> None:
-        """There is enough for what server and snapshot process do between snapshots, as in a pod that was measured then."""
+    def test_snapshot_is_refused_without_spare_memory(self) -> None:
+        """The limit covers only the usage between snapshots, as in a pod that was sized while idle."""
         self.group.set_limit(ENOUGH)
         with Grid(segment_size="16MiB", snapd=True, launcher=self.group.launcher, start=False) as grid:
             grid.start()
@@ -61,16 +61,16 @@ class MemoryLimit(unittest.TestCase):
             wait_until(lambda: grid.mcomp("snapshot", "now", check=False).returncode == 0, what="a snapshot with more memory")
             self.assertEqual(self.group.kills(), 0)
 
-    def test_where_memory_runs_out_the_snapshot_process_goes_first(self) -> None:
+    def test_oom_killer_prefers_the_snapshot_process(self) -> None:
         with Grid(snapd=True) as grid:
-            def adjusted(pid: int) -> int:
+            def oom_score_adjustment(pid: int) -> int:
                 with open(f"/proc/{pid}/oom_score_adj", encoding="ascii") as file:
                     return int(file.read())
-            self.assertGreater(adjusted(grid.snapds[0].pid), adjusted(grid.servers[0].pid))
+            self.assertGreater(oom_score_adjustment(grid.snapds[0].pid), oom_score_adjustment(grid.servers[0].pid))
 
 
-class Limited(Twofold):
-    """The second process of node 0 is in a group."""
+class MemoryLimitedGrid(Twofold):
+    """Runs the second process of node 0 in a control group."""
 
     def __init__(self, group: MemoryGroup) -> None:
         super().__init__()
@@ -81,14 +81,14 @@ class Limited(Twofold):
 
 
 @unittest.skipIf(sanitized(), "memory of an instrumented build")
-class TakingOver(unittest.TestCase):
+class Takeover(unittest.TestCase):
     def test_backup_has_the_memory_to_take_over(self) -> None:
-        """Nobody sees that a limit is too small before the day on which the other machine fails."""
+        """A takeover must not need much more memory: otherwise a low limit would go unnoticed until the other machine fails."""
         try:
             group = self.enterContext(MemoryGroup(1 << 30))
         except NoGroups as why:
             self.skipTest(str(why))
-        with Limited(group) as grid:
+        with MemoryLimitedGrid(group) as grid:
             group.set_limit(group.usage() + (32 << 20))
             grid.mcomp("write", 0, "--text", "kept")
             grid.kill_process(0, HOME)
@@ -97,23 +97,23 @@ class TakingOver(unittest.TestCase):
 
 
 @unittest.skipIf(subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode, "needs root, for name spaces of its own (unshare -m)")
-class NoRoom(unittest.TestCase):
-    def test_process_without_memory_for_its_copy_stays(self) -> None:
-        """As after a reboot that forgot the size of /dev/shm. It may be a voter of the council, which needs it now that there is one copy less."""
-        class Small(Twofold):
+class SharedMemoryTooSmall(unittest.TestCase):
+    def test_process_keeps_running_without_space_for_its_copy(self) -> None:
+        """This happens when a reboot resets the size of /dev/shm. The process may be a voter, which the council needs while a copy is missing."""
+        class GridWithLauncher(Twofold):
             launcher_now: tuple[str, ...] = ()
 
             def launcher_of(self, node: int, side: int) -> list[str]:
                 return [*self.launcher_now, *super().launcher_of(node, side)]
 
-        with Small() as grid:
+        with GridWithLauncher() as grid:
             grid.kill_process(0, SECOND)
             grid.launcher_now = ("unshare", "-m", "sh", "-c", 'mount -t tmpfs -o size=1m none /dev/shm && exec "$@"', "sh")
             grid.start_processes((0, SECOND))
             wait_until(lambda: "/dev/shm at least" in grid.status(0, SECOND).get("copy_text", ""), what="the process to say what it lacks")
             pid = str(grid.processes[0, SECOND].pid)
             subprocess.run(["nsenter", "-t", pid, "-m", "mount", "-o", "remount,size=64m", "/dev/shm"], check=True)
-            self.assertEqual(grid.primary(0), HOME)  # with a backup
+            self.assertEqual(grid.primary(0), HOME)  # returns only once the backup is in sync
 
 
 if __name__ == "__main__":

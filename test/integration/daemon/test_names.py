@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Names of nodes that come to stand for other machines, as those of containers do, and names with several addresses. The processes have a file of hosts of
-their own, for which the test needs root."""
+"""Host names that move to other addresses, as in containers, or resolve to several. Needs root, to give the processes their own /etc/hosts."""
 import json
 import re
 import subprocess
@@ -15,8 +14,8 @@ from lib.waiting import PATIENCE_S, wait_until
 OWN_HOSTS = ("unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"')
 
 
-class Named(Grid):
-    """Node i is called ni, and all nodes have the same two ports."""
+class NamedGrid(Grid):
+    """A grid in which node i has the host name n<i>. All nodes use the same two ports."""
 
     def __init__(self, nodes):
         super().__init__(nodes=nodes, snapd=True, start=False)
@@ -37,11 +36,11 @@ class Named(Grid):
         with open(self.config, "w", encoding="utf-8") as file:
             file.write(text)
 
-    def place(self, *last, also=()):
-        """Node i is at 127.0.0.last[i] from now on; also: more lines."""
+    def write_hosts(self, *last, also=()):
+        """Maps node i to 127.0.0.last[i]. `also` has extra lines for the hosts file."""
         self.at = dict(enumerate(last))
         lines = ["127.0.0.1 localhost", *also, *(f"127.0.0.{at} n{node}" for node, at in self.at.items())]
-        with open(self.hosts, "w", encoding="utf-8") as file:  # in place: it is mounted
+        with open(self.hosts, "w", encoding="utf-8") as file:  # rewrite in place, because the file is bind-mounted
             file.write("\n".join(lines) + "\n")
 
     def snapshot_port(self, _node=0):
@@ -62,50 +61,50 @@ class Named(Grid):
         return subprocess.run([*self.within, program("mcomp"), "-c", self.config, *arguments], capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
 
-def missing():
+def lacks_mount_namespaces():
     return subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode != 0
 
 
-@unittest.skipIf(missing(), "needs root, for name spaces of its own (unshare -m)")
-class Names(unittest.TestCase):
-    def test_nodes_that_exchange_their_addresses(self):
-        with Named(3) as grid:
-            grid.place(2, 3, 4)
+@unittest.skipIf(lacks_mount_namespaces(), "needs root, for name spaces of its own (unshare -m)")
+class HostNames(unittest.TestCase):
+    def test_nodes_swap_addresses(self):
+        with NamedGrid(3) as grid:
+            grid.write_hosts(2, 3, 4)
             grid.start_named(0, 1, 2)
             self.assertEqual(take(grid)["status"], "OK")
             for node in (1, 2):
                 grid.kill(node)
                 grid.kill_snapd(node)
-            grid.place(2, 4, 3)
+            grid.write_hosts(2, 4, 3)
             grid.start_named(1, 2)
             for _ in range(3):
-                answer = take(grid)
-                self.assertEqual(answer["status"], "OK", answer["message"])
+                response = take(grid)
+                self.assertEqual(response["status"], "OK", response["message"])
 
-    def test_a_name_that_follows_late(self):
-        with Named(3) as grid:
-            grid.place(2, 3, 4)
+    def test_stale_name_resolution(self):
+        with NamedGrid(3) as grid:
+            grid.write_hosts(2, 3, 4)
             grid.start_named(0, 1, 2)
             self.assertEqual(take(grid)["status"], "OK")
             for node in (1, 2):
                 grid.kill(node)
                 grid.kill_snapd(node)
-            grid.place(2, 4, 3)
+            grid.write_hosts(2, 4, 3)
             grid.start_named(1, 2)
-            grid.place(2, 3, 4)  # what a name service with a long memory still says
-            answer = take(grid)
-            self.assertRegex(answer["message"], "node [12] answers there, not node [12]")
-            grid.place(2, 4, 3)
+            grid.write_hosts(2, 3, 4)  # what a stale DNS cache would return
+            response = take(grid)
+            self.assertRegex(response["message"], "node [12] answers there, not node [12]")
+            grid.write_hosts(2, 4, 3)
             wait_until(lambda: take(grid)["status"] == "OK", what="a snapshot")
             self.assertEqual(status(grid)["last_error"], "")
 
-    def test_a_name_with_an_address_where_nobody_listens(self):
-        with Named(2) as grid:
-            grid.place(2, 3)
+    def test_name_with_an_address_that_has_no_listener(self):
+        with NamedGrid(2) as grid:
+            grid.write_hosts(2, 3)
             grid.start_named(0, 1)
-            grid.place(2, 3, also=("127.0.0.1 n0", "127.0.0.1 n1"))  # which comes first
-            answer = take(grid)
-            self.assertEqual(answer["status"], "OK", answer["message"])
+            grid.write_hosts(2, 3, also=("127.0.0.1 n0", "127.0.0.1 n1"))  # these addresses are tried first
+            response = take(grid)
+            self.assertEqual(response["status"], "OK", response["message"])
             found = [line for line in json.loads(grid.run_named("--json", "doctor").stdout) if line["check"] == "network"]
             self.assertEqual([line["state"] for line in found], ["ok"], found)
 

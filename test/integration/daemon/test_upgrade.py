@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A grid of release 0.1 is upgraded node by node under load, and goes back: every byte stays, and money is neither made nor lost.
+"""Rolling upgrade from release 0.1 and downgrade back, under load. No byte changes, and the sum of all balances stays the same.
 
-The first test has servers of this release leave segments in the format of that one. The second runs the old programs themselves. It takes them from
-$MCOMP_OLD_BUILD, or builds them from the repository's history in build/release-0.1; it is left out where $MCOMP_TEST_SCALE is below 1."""
+One test uses the current server to leave segments in the old format. Another runs the old programs, from $MCOMP_OLD_BUILD or built from the git history into
+build/release-0.1. That build is skipped if $MCOMP_TEST_SCALE is below 1."""
 from __future__ import annotations
 
 import json
@@ -25,35 +25,35 @@ from lib.waiting import wait_until
 
 TOP = os.path.abspath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", ".."))
 RELEASE = "4b86369"
-QUIET, QUIET_BYTES = 64 << 10, 256 << 10  # no client writes there
+QUIET, QUIET_BYTES = 64 << 10, 256 << 10  # a range that no client writes
 THREADS = 4
 
 
-def old_release() -> str:
-    """The folder with the programs of release 0.1."""
-    folder = os.environ.get("MCOMP_OLD_BUILD")
-    if folder:
-        return folder
+def old_release_directory() -> str:
+    """Returns the directory with the programs of release 0.1, building them if necessary."""
+    directory = os.environ.get("MCOMP_OLD_BUILD")
+    if directory:
+        return directory
     if sanitized() or case.scale(100) < 100:
         raise unittest.SkipTest("the programs of release 0.1 are built only where all rounds run")
-    folder = os.path.join(TOP, "build", "release-0.1")
-    if os.path.exists(os.path.join(folder, "done")):
-        return folder
+    directory = os.path.join(TOP, "build", "release-0.1")
+    if os.path.exists(os.path.join(directory, "done")):
+        return directory
     if subprocess.run(["git", "-C", TOP, "cat-file", "-e", f"{RELEASE}^{{commit}}"], capture_output=True, check=False).returncode:
         raise unittest.SkipTest("the repository's history is not here")
-    shutil.rmtree(folder, ignore_errors=True)
+    shutil.rmtree(directory, ignore_errors=True)
     with tempfile.TemporaryDirectory(prefix="mcomp-release-") as source:
         files = subprocess.run(["git", "-C", TOP, "archive", RELEASE], stdout=subprocess.PIPE, check=True).stdout
         subprocess.run(["tar", "-x", "-C", source], input=files, check=True)
-        subprocess.run(["cmake", "-S", source, "-B", folder, "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_C_FLAGS=-O1", "-DMCOMP_TESTS=OFF"],
+        subprocess.run(["cmake", "-S", source, "-B", directory, "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_C_FLAGS=-O1", "-DMCOMP_TESTS=OFF"],
                        stdout=subprocess.DEVNULL, check=True)
-        subprocess.run(["cmake", "--build", folder, "--target", "mcompd", "mcomp-snapd"], stdout=subprocess.DEVNULL, check=True)
-    with open(os.path.join(folder, "done"), "w", encoding="utf-8"):
-        return folder
+        subprocess.run(["cmake", "--build", directory, "--target", "mcompd", "mcomp-snapd"], stdout=subprocess.DEVNULL, check=True)
+    with open(os.path.join(directory, "done"), "w", encoding="utf-8"):
+        return directory
 
 
-def in_place_of(path: str) -> list[str]:
-    """A launcher that runs this program and not the one it is given."""
+def substitute_launcher(path: str) -> list[str]:
+    """Returns a launcher that runs `path` instead of the program that it is given."""
     return ["/bin/sh", "-c", 'shift; exec "$0" "$@"', path]
 
 
@@ -62,12 +62,12 @@ def segment_format(grid: Grid, node: int) -> int:
         return struct.unpack_from("<I", segment.read(12), 8)[0]
 
 
-def identities(grid: Grid) -> list[int]:
+def segment_ids(grid: Grid) -> list[int]:
     return [node["segment_id"] for node in json.loads(grid.mcomp("status", "--json").stdout)]
 
 
 class Load:
-    """Clients that transfer money for as long as the block lasts, and bytes that nobody touches."""
+    """Runs clients that transfer money for the duration of the `with` block, and writes reference bytes that must not change."""
 
     def __init__(self, grid: Grid) -> None:
         self.grid = grid
@@ -84,7 +84,7 @@ class Load:
         return self
 
     def wait(self, node: int) -> None:
-        """Until the node has done something more."""
+        """Waits until the node has served 50 more operations."""
         assert self.clients
         seen = operation_count(self.grid, node)
         wait_until(lambda: self.clients.poll() is not None or operation_count(self.grid, node) > seen + 50)
@@ -96,7 +96,7 @@ class Load:
         self.clients.communicate()
 
     def check(self, test: unittest.TestCase) -> None:
-        """After the end of the clients."""
+        """Checks the balances and the reference bytes. Call it after the clients have stopped."""
         wait_until(lambda: prepared_transactions(self.grid) == [])
         accounts = [balances(self.grid, node)[1:] for node in range(NODES)]
         test.assertTrue(any(map(any, accounts)))
@@ -107,10 +107,10 @@ class Load:
 
 
 class Upgrade(unittest.TestCase):
-    def test_segments_of_the_former_format_are_taken_over_under_load(self) -> None:
+    def test_old_format_segments_are_converted_under_load(self) -> None:
         with Grid(nodes=NODES, segment_size=K) as grid:
             load = Load(grid)
-            before = identities(grid)
+            before = segment_ids(grid)
             with load:
                 for node, end in enumerate((signal.SIGTERM, signal.SIGKILL, signal.SIGKILL)):
                     load.wait(node)
@@ -122,9 +122,9 @@ class Upgrade(unittest.TestCase):
                     self.assertEqual(segment_format(grid, node), 2)
                     load.wait(node)
             load.check(self)
-            self.assertEqual(identities(grid), before)
+            self.assertEqual(segment_ids(grid), before)
 
-    def test_server_without_dictionaries_is_to_be_upgraded(self) -> None:
+    def test_server_without_dictionaries_prompts_an_upgrade(self) -> None:
         with Grid(segment_size="8MiB", tls=False) as grid, Older(grid, "open_part"):
             for command in (("dict", "put", "x", "key", "value"), ("jobs", "put", "x", "value"), ("log", "append", "x", "value")):
                 done = grid.mcomp(*command, check=False)
@@ -132,9 +132,9 @@ class Upgrade(unittest.TestCase):
                 self.assertIn("the server of node 0 is of an earlier release, which has no dictionaries, queues and logs: upgrade it", done.stderr.decode())
             self.assertEqual(json.loads(grid.mcomp("region", "list", "--json").stdout)["regions"], [])
 
-    def test_grid_of_the_first_release_is_upgraded_node_by_node_and_goes_back(self) -> None:
-        release = old_release()
-        server, snapd = in_place_of(f"{release}/src/server/mcompd"), in_place_of(f"{release}/src/snapd/mcomp-snapd")
+    def test_rolling_upgrade_from_release_0_1_and_back(self) -> None:
+        release = old_release_directory()
+        server, snapd = substitute_launcher(f"{release}/src/server/mcompd"), substitute_launcher(f"{release}/src/snapd/mcomp-snapd")
         with Grid(nodes=NODES, segment_size=K, snapd=True, start=False, launcher=server) as grid:
             grid.start()
             for node in range(NODES):
@@ -147,13 +147,13 @@ class Upgrade(unittest.TestCase):
                 for node, end in enumerate((signal.SIGTERM, signal.SIGKILL, signal.SIGKILL)):
                     load.wait(node)
                     self.assertEqual(segment_format(grid, node), 1)
-                    self.refused(grid, node, [], "in use by process")
+                    self.assert_start_refused(grid, node, [], "in use by process")
                     grid.kill(node, end)
                     grid.start(node)
                     self.assertEqual(segment_format(grid, node), 2)
-                    self.refused(grid, node, server, "in use by process")
+                    self.assert_start_refused(grid, node, server, "in use by process")
                     load.wait(node)
-                    self.snapshot(grid)  # with the old snapshot process, which is still attached
+                    self.snapshot(grid)  # uses the old snapshot process, which is still attached
                     grid.kill_snapd(node, signal.SIGTERM)
                     grid.start_snapd(node)
                     self.snapshot(grid)
@@ -161,23 +161,23 @@ class Upgrade(unittest.TestCase):
                 for node in range(NODES):
                     load.wait(node)
                     grid.kill(node, signal.SIGTERM)
-                    self.refused(grid, node, server, "has format version 2, this program uses version 1")
+                    self.assert_start_refused(grid, node, server, "has format version 2, this program uses version 1")
                     self.assertEqual(grid.run("--downgrade", node=node).returncode, 0)
                     grid.start(node)
                     load.wait(node)
-                self.snapshot(grid)  # by new snapshot processes of old servers
+                self.snapshot(grid)  # new snapshot processes with old servers
             load.check(self)
             grid.launcher = []
 
     def snapshot(self, grid: Grid) -> None:
-        answer = take(grid)
-        self.assertEqual(answer["status"], "OK", answer)
+        response = take(grid)
+        self.assertEqual(response["status"], "OK", response)
 
-    def refused(self, grid: Grid, node: int, launcher: list[str], says: str) -> None:
-        """Another server of the node does not start, nor does it delete anything."""
-        done = grid.run("--reset" if says.startswith("in use") else "--log-level=info", node=node, launcher=launcher)
+    def assert_start_refused(self, grid: Grid, node: int, launcher: list[str], message: str) -> None:
+        """Asserts that another server for the node refuses to start or to delete the segment, with this message."""
+        done = grid.run("--reset" if message.startswith("in use") else "--log-level=info", node=node, launcher=launcher)
         self.assertEqual(done.returncode, 1, done.stderr)
-        self.assertIn(says, done.stderr)
+        self.assertIn(message, done.stderr)
 
 
 if __name__ == "__main__":

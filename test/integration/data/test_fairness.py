@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""No user keeps the others from a node: whoever has the most gives way."""
+"""No user can lock others out of a node: when a resource runs out, the user with the largest share is evicted first."""
 from __future__ import annotations
 
 import collections
@@ -19,28 +19,28 @@ from lib.grid import Grid, program
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 from lib.wire import Closed, Connection
 
-HERE, ELSEWHERE = "127.0.0.1", "127.0.0.2"  # where clients come from
+HERE, ELSEWHERE = "127.0.0.1", "127.0.0.2"  # client source addresses
 FULL = 6
 MIB = 1 << 20
-LONG = 256 << 10  # bytes of a long read
+LONG = 256 << 10  # size of a long read in bytes
 PAGE = 4096
-SEEN = [1] * 1024  # versions of pages that were never written; a request can watch so many
-RANGES = 8         # of them, a connection
-CROWD = 316        # connections of all programs in Starving.LOADS
-WATCHED = 65536    # and so many pages all connections of an I/O thread
+SEEN = [1] * 1024  # versions of unwritten pages; also the most pages that one request can watch
+RANGES = 8         # most watch requests per connection
+CROWD = 316        # total connections of the programs in Starvation.LOADS
+WATCHED = 65536    # most watched pages per I/O thread
 SECONDS = float(os.environ.get("MCOMP_FAIRNESS_S") or 3)
-RESERVED = 8  # connections above max_connections
+RESERVED = 8  # connections reserved for administrators beyond max_connections
 
 
-class Users(contextlib.ExitStack):
-    """A grid with users who may do everything to the bytes, and their connections."""
+class UserGrid(contextlib.ExitStack):
+    """A secured grid with users who may read and write everything. Closes their connections on exit."""
 
     def __init__(self, *names: str, **options: Any) -> None:
         super().__init__()
         self.grid = Grid(tls=True, start=False, **options)
         self.names = names
 
-    def __enter__(self) -> Users:
+    def __enter__(self) -> UserGrid:
         super().__enter__()
         self.enter_context(self.grid)
         authority = self.grid.authorities[self.grid.name]
@@ -54,11 +54,11 @@ class Users(contextlib.ExitStack):
         return self.enter_context(Connection(self.grid.port(), hello=hello, tls=True, environment=self.certificates[name]))
 
 
-def serves(client: Connection) -> bool:
+def is_served(client: Connection) -> bool:
     return bool(client.call("read", address=0, length=1)["status"] == "OK")
 
 
-def has_ended(client: Connection) -> bool:
+def is_closed(client: Connection) -> bool:
     client.socket.settimeout(0.01)
     try:
         while True:
@@ -70,55 +70,55 @@ def has_ended(client: Connection) -> bool:
 
 
 class Connections(unittest.TestCase):
-    def check(self, clients: list[Connection], newcomer: Connection) -> None:
-        """The first of the clients has been silent for longest."""
-        self.assertTrue(serves(newcomer))
+    def assert_first_is_evicted(self, clients: list[Connection], newcomer: Connection) -> None:
+        """Asserts that the newcomer is served, and that only clients[0], which has been idle longest, was evicted."""
+        self.assertTrue(is_served(newcomer))
         *_, last = clients[0].until_closed()
         self.assertEqual((last["id"], last["status"]), (0, "RESOURCE_EXHAUSTED"))
         self.assertIn("another user needs this connection", last["message"])
         for client in clients[1:]:
-            self.assertTrue(serves(client))
+            self.assertTrue(is_served(client))
 
-    def test_user_with_most_gives_way(self) -> None:
-        with Users("greedy", "poor", server=f"max_connections = {FULL}") as users:
+    def test_user_with_most_connections_is_evicted(self) -> None:
+        with UserGrid("greedy", "poor", server=f"max_connections = {FULL}") as users:
             clients = [users.connect("greedy") for _ in range(FULL)]
             for client in clients:
-                self.assertTrue(serves(client))
+                self.assertTrue(is_served(client))
             self.assertIn("max_connections", users.connect("greedy", hello=False).receive()["message"])
-            self.check(clients, users.connect("poor"))
-            self.check(clients[1:], users.connect("poor"))
-            self.check(clients[2:], users.connect("poor"))
-            self.assertIn("max_connections", users.connect("poor", hello=False).receive()["message"])  # both have the same
+            self.assert_first_is_evicted(clients, users.connect("poor"))
+            self.assert_first_is_evicted(clients[1:], users.connect("poor"))
+            self.assert_first_is_evicted(clients[2:], users.connect("poor"))
+            self.assertIn("max_connections", users.connect("poor", hello=False).receive()["message"])  # both users now have equally many
 
-    def test_without_security_address_with_most_gives_way(self) -> None:
+    def test_without_security_address_with_most_connections_is_evicted(self) -> None:
         with Grid(tls=False, server=f"max_connections = {FULL}") as grid, contextlib.ExitStack() as stack:
             clients = [stack.enter_context(Connection(grid.port(), tls=False, source=HERE)) for _ in range(FULL)]
             for client in clients:
-                self.assertTrue(serves(client))
-            self.check(clients, stack.enter_context(Connection(grid.port(), tls=False, source=ELSEWHERE)))
+                self.assertTrue(is_served(client))
+            self.assert_first_is_evicted(clients, stack.enter_context(Connection(grid.port(), tls=False, source=ELSEWHERE)))
 
     def test_administrators_have_a_reserve(self) -> None:
-        with Users("greedy", server=f"max_connections = {FULL}") as users:
+        with UserGrid("greedy", server=f"max_connections = {FULL}") as users:
             clients = [users.connect("greedy") for _ in range(FULL)]
-            self.assertTrue(all(serves(users.connect("admin")) for _ in range(RESERVED)))
-            self.assertTrue(all(serves(client) for client in clients))
+            self.assertTrue(all(is_served(users.connect("admin")) for _ in range(RESERVED)))
+            self.assertTrue(all(is_served(client) for client in clients))
 
-    def test_one_that_waits_gives_way_as_well(self) -> None:
-        """All connections wait for something when another user comes."""
-        with Users("greedy", "poor", server=f"max_connections = {FULL}") as users:
+    def test_waiting_connection_is_evicted_too(self) -> None:
+        """All connections have a blocked request when another user connects."""
+        with UserGrid("greedy", "poor", server=f"max_connections = {FULL}") as users:
             clients = [users.connect("greedy") for _ in range(FULL)]
             for client in clients:
                 client.send("take", address=64, owner=os.urandom(16), ticket=1, wait_ms=3600000)
             wait_until(lambda: users.connect("admin").call("status")["node_status"]["connections"] >= FULL, what="all to be there")
-            self.assertTrue(serves(users.connect("poor")))
-            wait_until(lambda: any(has_ended(client) for client in clients), what="one to close")
-            self.assertEqual(sum(has_ended(client) for client in clients), 1)
+            self.assertTrue(is_served(users.connect("poor")))
+            wait_until(lambda: any(is_closed(client) for client in clients), what="one to close")
+            self.assertEqual(sum(is_closed(client) for client in clients), 1)
 
 
 class Watches(unittest.TestCase):
-    def test_user_with_most_gives_way(self) -> None:
-        """One user watches as many pages as an I/O thread takes."""
-        with Users("greedy", "poor", segment_size="4MiB") as users:
+    def test_user_with_most_watches_is_evicted(self) -> None:
+        """One user watches as many pages as an I/O thread allows."""
+        with UserGrid("greedy", "poor", segment_size="4MiB") as users:
             clients = [users.connect("greedy") for _ in range(WATCHED // (RANGES * len(SEEN)))]
             for client in clients:
                 for _ in range(RANGES):
@@ -133,8 +133,8 @@ class Watches(unittest.TestCase):
 
 
 class Buffers(unittest.TestCase):
-    def test_some_are_left_to_others(self) -> None:
-        """Clients from one address ask for much, and read none of it."""
+    def test_one_address_cannot_use_all_buffers(self) -> None:
+        """Clients from one address request large reads and never read the responses."""
         with Grid(tls=False, segment_size="4MiB", server='max_buffers = "16MiB"') as grid, contextlib.ExitStack() as stack:
             for _ in range(40):
                 client = stack.enter_context(Connection(grid.port(), tls=False, source=HERE, receive_buffer=4096))
@@ -146,9 +146,9 @@ class Buffers(unittest.TestCase):
             self.assertEqual(other.call("write", address=0, data=bytes(LONG))["status"], "OK")
 
 
-class Time(unittest.TestCase):
-    def test_short_requests_pass_between_long_ones(self) -> None:
-        """All of them are there before the server looks. What it has sent by the time of the short one's answer tells how many went before that."""
+class Scheduling(unittest.TestCase):
+    def test_short_requests_overtake_long_ones(self) -> None:
+        """All requests arrive while the server is suspended. bytes_out in the status response shows how many long ones were served first."""
         with Grid(segment_size="4MiB") as grid, contextlib.ExitStack() as stack:
             long = [stack.enter_context(Connection(grid.port(), receive_buffer=LONG)) for _ in range(64)]
             short = stack.enter_context(Connection(grid.port(), source="" if grid.tls else ELSEWHERE))
@@ -164,8 +164,8 @@ class Time(unittest.TestCase):
 
 
 @unittest.skipIf("TSAN_OPTIONS" in os.environ, "with ThreadSanitizer, it takes minutes to make 300 connections beside these loads")
-class Starving(unittest.TestCase):
-    """One user asks for all that ordinary calls allow, for $MCOMP_FAIRNESS_S seconds. That others wait for some milliseconds only is printed."""
+class Starvation(unittest.TestCase):
+    """One user generates the heaviest load that ordinary calls allow, for $MCOMP_FAIRNESS_S seconds. The latencies of other users are printed, not checked."""
 
     LOADS: ClassVar = [("--size", "256KiB", "--connections", "16", "--depth", "16"),
                        ("--size", "64", "--connections", "100", "--depth", "16"),
@@ -174,8 +174,8 @@ class Starving(unittest.TestCase):
                        ("--op", "txn", "--connections", "130"),
                        ("--op", "txn2", "--connections", "50")]
 
-    def load(self, users: Users) -> None:
-        """Programs that never pause, and connections that wait for what does not come. The programs give way to the server a little."""
+    def start_load(self, users: UserGrid) -> None:
+        """Starts benchmarks, at a slightly lower priority than the server, and opens connections with requests that block for ever."""
         environment = {**os.environ, **users.certificates["greedy"]}
         for arguments in self.LOADS:
             command = ["nice", "-n", "5", program("mcomp"), "-c", users.grid.config, "--timeout", PATIENCE, "bench", "--span", "4MiB",
@@ -191,41 +191,41 @@ class Starving(unittest.TestCase):
                 client.send("take", address=4 * MIB, owner=number.to_bytes(16, "little"), ticket=ticket, wait_ms=3600000)
 
     def test_others_are_served(self) -> None:
-        with Users("greedy", "poor", nodes=2, segment_size="16MiB", server="max_connections = 1000") as users:
+        with UserGrid("greedy", "poor", nodes=2, segment_size="16MiB", server="max_connections = 1000") as users:
             poor = users.connect("poor")
-            self.load(users)
+            self.start_load(users)
             status = users.connect("admin")
 
-            def has_come() -> bool:
+            def is_fully_loaded() -> bool:
                 now = status.call("status")["node_status"]
                 return bool(now["connections"] > CROWD and now["bytes_in"] > 16 * MIB and now["bytes_out"] > 16 * MIB)
-            wait_until(has_come, what="all that the greedy user wants")
-            place, seen, times = 8 * MIB, [0], collections.defaultdict(list)
+            wait_until(is_fully_loaded, what="all that the greedy user wants")
+            location, seen, times = 8 * MIB, [0], collections.defaultdict(list)
 
-            def ask(op: str, connection: Connection = poor, **fields: Any) -> dict[str, Any]:
+            def timed_call(op: str, connection: Connection = poor, **fields: Any) -> dict[str, Any]:
                 begin = time.monotonic()
-                answer = connection.call(op, **fields)
+                response = connection.call(op, **fields)
                 times[op, connection is poor].append(time.monotonic() - begin)
-                self.assertEqual(answer["status"], "OK", (op, answer))
-                return answer
+                self.assertEqual(response["status"], "OK", (op, response))
+                return response
 
             end, before = time.monotonic() + SECONDS, status.call("status")["node_status"]
             rounds = 0
             while time.monotonic() < end or rounds < 3:
                 rounds += 1
                 for _ in range(20):
-                    ask("read", address=place, length=64)
-                ask("write", address=place, data=rounds.to_bytes(8, "little"))
-                for page in ask("watch", address=place, length=8, seen=seen, wait_ms=60000)["watch"]["pages"]:
+                    timed_call("read", address=location, length=64)
+                timed_call("write", address=location, data=rounds.to_bytes(8, "little"))
+                for page in timed_call("watch", address=location, length=8, seen=seen, wait_ms=60000)["watch"]["pages"]:
                     seen = [page["version"]]
                     self.assertEqual(page["data"], rounds.to_bytes(8, "little"))
-                ask("take", address=place + PAGE, owner=b"poor" * 4, ticket=rounds, wait_ms=1000)
-                ask("release", address=place + PAGE, owner=b"poor" * 4, ticket=rounds)
-                for who in ("poor", "admin"):
+                timed_call("take", address=location + PAGE, owner=b"poor" * 4, ticket=rounds, wait_ms=1000)
+                timed_call("release", address=location + PAGE, owner=b"poor" * 4, ticket=rounds)
+                for user in ("poor", "admin"):
                     begin = time.monotonic()
-                    with users.connect(who) as new:
-                        times[f"connect as {who}", False].append(time.monotonic() - begin)
-                        ask("open_session", new, client=os.urandom(16))
+                    with users.connect(user) as new:
+                        times[f"connect as {user}", False].append(time.monotonic() - begin)
+                        timed_call("open_session", new, client=os.urandom(16))
             after = status.call("status")["node_status"]
             received, sent = (after[name] - before[name] for name in ("bytes_in", "bytes_out"))
             print(f"\nthe node received {received / 1e6:.0f} MB, and sent {sent / 1e6:.0f} MB")

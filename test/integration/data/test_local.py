@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Reads from the memory of nodes on this machine: they show what the server would have answered, and ask it about all else."""
+"""Direct reads from the memory of nodes on this machine. They return what the server would, and everything else goes to the server."""
 from __future__ import annotations
 
 import contextlib
@@ -21,18 +21,18 @@ from lib.snapshots import directory, take
 from lib.waiting import wait_until
 from lib.wire import Connection
 
-SHORT_MS = 50  # for what is to fail
+SHORT_MS = 50  # timeout for calls that are expected to fail
 K = 1 << 20
 
 
-def reads(grid: Grid) -> int:
-    """How many reads node 0 has answered."""
+def read_count(grid: Grid) -> int:
+    """Returns the number of reads that node 0 has served."""
     return int(json.loads(grid.mcomp("status", "--json").stdout)[0]["read"]["count"])
 
 
 @contextlib.contextmanager
 def suspended(grid: Grid) -> Iterator[None]:
-    """All servers stand still."""
+    """Suspends all servers for the duration of the block."""
     for server in grid.servers.values():
         server.kill(signal.SIGSTOP)
     try:
@@ -43,33 +43,33 @@ def suspended(grid: Grid) -> Iterator[None]:
 
 
 @unittest.skipIf(sanitized(), "Python cannot load a library with sanitizers")
-class Local(unittest.TestCase):
-    """One client that reads itself, and mcomp, which writes."""
+class DirectReads(unittest.TestCase):
+    """A library client reads directly, while the mcomp command writes."""
 
     def grid(self, **options: Any) -> Grid:
-        """One that lasts as long as the test."""
+        """Starts a grid that is stopped at the end of the test."""
         return self.enterContext(Grid(**options))
 
-    def test_reads_see_each_write_and_ask_nobody(self) -> None:
-        """Of each length, in a stripe and across several."""
+    def test_reads_see_every_write_without_a_request(self) -> None:
+        """Covers various lengths, within a stripe and across stripes."""
         grid = self.grid(nodes=2)
         with Client(grid) as client:
             self.assertFalse(client.is_local())
             client.read(0)
             self.assertTrue(client.is_local())
-            self.assertFalse(client.is_local(1))  # not reached yet
-            before = reads(grid)
+            self.assertFalse(client.is_local(1))  # not connected yet
+            before = read_count(grid)
             for length in (1, 8, 64, 100, 9000, 300000):
                 for address in (0, 65500, (1 << 20) - length):
                     data = os.urandom(length)
                     grid.mcomp("write", address, stdin=data)
                     self.assertEqual(client.read(address, length), data)
-            self.assertEqual(reads(grid), before)
-            self.assertEqual(client.read((1 << 20) - 4), data[-4:] + bytes(4))  # two nodes
+            self.assertEqual(read_count(grid), before)
+            self.assertEqual(client.read((1 << 20) - 4), data[-4:] + bytes(4))  # spans two nodes
             self.assertEqual(client.read(2 << 20), OUT_OF_RANGE)
 
-    def test_the_right_one_of_several_nodes_is_read(self) -> None:
-        """Of one that is reached first, the only one that is here so far, and of both."""
+    def test_reads_go_to_the_right_node(self) -> None:
+        """Covers each node being mapped first and alone, and then both being mapped."""
         grid, size = self.grid(nodes=2), 1 << 20
         data = os.urandom(2 * size)
         grid.mcomp("write", 0, stdin=data)
@@ -81,32 +81,32 @@ class Local(unittest.TestCase):
                     for address in (0, 4096, size - 64, size - 63, size - 1, size, size + 4096, 2 * size - 64):
                         self.assertEqual(client.read(address, 64), data[address:address + 64])
                 self.assertTrue(client.is_local(0) and client.is_local(1))
-                before = reads(grid)
+                before = read_count(grid)
                 self.assertEqual(client.read(0, 64) + client.read(size - 64, 64), data[:64] + data[size - 64:size])
-                self.assertEqual(reads(grid), before)
+                self.assertEqual(read_count(grid), before)
 
-    def test_many_places_are_read_at_once(self) -> None:
-        """Of two nodes, which are asked only about what is unusual: a range on both, or a long one."""
+    def test_multi_range_read_is_direct(self) -> None:
+        """Only unusual ranges go to the servers: those that span both nodes, and long ones."""
         grid, size = self.grid(nodes=2), 1 << 20
         data = bytearray(os.urandom(2 * size))
         grid.mcomp("write", 0, stdin=bytes(data))
-        places = [(random.randrange(2 * size), random.choice((1, 8, 64, 100, 5000))) for _ in range(5000)]
-        places = [(at, length) for at, length in places if at // size == (at + length - 1) // size]
-        usual = [*places, (size - 1, 1), (size, 8), (65535, 2), (100, 65536), (2 * size - 64, 64)]
+        extents = [(random.randrange(2 * size), random.choice((1, 8, 64, 100, 5000))) for _ in range(5000)]
+        extents = [(at, length) for at, length in extents if at // size == (at + length - 1) // size]
+        usual = [*extents, (size - 1, 1), (size, 8), (65535, 2), (100, 65536), (2 * size - 64, 64)]
         with Client(grid) as client:
-            for first in (0, size):  # one node is here, then both
+            for first in (0, size):  # first one node is mapped, then both
                 client.read(first)
-                for wanted in (usual, [*usual, (size - 4, 8)], [(0, 70000)]):
-                    self.assertEqual(client.read_many(wanted), [data[at:at + length] for at, length in wanted])
+                for requested in (usual, [*usual, (size - 4, 8)], [(0, 70000)]):
+                    self.assertEqual(client.read_many(requested), [data[at:at + length] for at, length in requested])
             self.assertEqual(client.read_many([(0, 8), (2 * size - 7, 8)]), OUT_OF_RANGE)
             self.assertEqual(client.read_many([(0, 8), (100, 8)], write=b"replaced"), [data[:8], data[100:108]])
             data[:8] = b"replaced"
-            with suspended(grid):  # who asks them now gets no answer
+            with suspended(grid):  # a request to the servers would time out now
                 self.assertEqual(client.read_many(usual, SHORT_MS), [data[at:at + length] for at, length in usual])
                 self.assertEqual(client.read_many([(0, 8), (0, 70000)], SHORT_MS), DEADLINE_EXCEEDED)
 
-    def test_many_places_of_the_next_server_are_read_at_once(self) -> None:
-        """Also by a program that reads in no other way."""
+    def test_multi_range_read_is_direct_after_a_restart(self) -> None:
+        """The client must map the memory again even if it makes no other kind of read."""
         grid = self.grid()
         with Client(grid) as client:
             self.assertEqual(client.read_many([(0, 8)]), [bytes(8)])
@@ -119,8 +119,7 @@ class Local(unittest.TestCase):
                 with suspended(grid):
                     self.assertEqual(client.read_many([(0, 8), (4, 4)], SHORT_MS), [data, data[4:]])
 
-    def test_both_settings_switch_it_off(self) -> None:
-        """The environment, and the option of a program."""
+    def test_environment_and_option_disable_direct_reads(self) -> None:
         grid = self.grid()
         with Client(grid, remote_only=1) as client:
             client.read(0)
@@ -134,8 +133,8 @@ class Local(unittest.TestCase):
                     client.read(0)
                     self.assertEqual(client.is_local(), value != "no", value)
 
-    def test_whatever_is_asked_goes_through_a_unix_socket(self) -> None:
-        """Unless that is switched off; and again after the server was restarted."""
+    def test_requests_use_a_unix_socket(self) -> None:
+        """The socket can be disabled, and is used again after a server restart."""
         grid = self.grid(oplog='file = "ops.log"', server="max_connections = 1")
         for name in ("MCOMP_LOCAL", "MCOMP_UNIX"):
             self.addCleanup(os.environ.pop, name, None)
@@ -162,8 +161,8 @@ class Local(unittest.TestCase):
             self.assertTrue(client.uses_unix())
         self.assertTrue(json.loads(grid.mcomp("status", "--json").stdout)[0]["unix_socket"])
 
-    def test_the_unix_socket_is_for_those_who_reached_the_port(self) -> None:
-        """Everybody can see its name, but not the key."""
+    def test_unix_socket_requires_the_key_from_the_tcp_port(self) -> None:
+        """The socket's name is visible to every local user, but its key is not."""
         grid = self.grid()
         with Connection(grid.port(0)) as tcp:
             name, key = [tcp.hello["unix_socket"]], tcp.hello["unix_key"]
@@ -175,8 +174,8 @@ class Local(unittest.TestCase):
             self.assertEqual(client.call("hello", protocol_version=1, unix_key=key)["status"], "OK")
             self.assertEqual(client.call("read", address=0, length=WORD)["read"]["data"], bytes(WORD))
 
-    def test_a_dead_server_answers_nobody_and_the_next_one_is_found(self) -> None:
-        """However it ends, and whether or not its memory is still there."""
+    def test_reads_fail_while_the_server_is_down_and_resume_after_restart(self) -> None:
+        """Covers SIGKILL and SIGTERM, with the memory kept or deleted."""
         grid = self.grid()
         with Client(grid) as client:
             for number in (signal.SIGKILL, signal.SIGTERM):
@@ -195,8 +194,8 @@ class Local(unittest.TestCase):
             self.assertEqual(client.read(0), bytes(WORD))
             self.assertTrue(client.is_local())
 
-    def test_memory_that_was_deleted_is_given_back(self) -> None:
-        """Else the next server might find no room."""
+    def test_deleted_segment_is_unmapped(self) -> None:
+        """Otherwise the next server might run out of shared memory."""
         grid = self.grid()
         path = f"{SHARED_MEMORY}/mcomp.{grid.name}.0"
         with Client(grid) as client:
@@ -205,7 +204,7 @@ class Local(unittest.TestCase):
             grid.kill()
             self.assertEqual(client.read(0, timeout_ms=SHORT_MS), UNAVAILABLE)
             with open("/proc/self/maps", encoding="utf-8") as maps:
-                self.assertIn(path, maps.read())  # the next server may take it over
+                self.assertIn(path, maps.read())  # still mapped, since the next server may attach to it
             os.unlink(path)
             self.assertEqual(client.read(0, timeout_ms=SHORT_MS), UNAVAILABLE)
             with open("/proc/self/maps", encoding="utf-8") as maps:
@@ -215,8 +214,8 @@ class Local(unittest.TestCase):
             self.assertEqual(client.read(0), bytes(WORD))
             self.assertTrue(client.is_local())
 
-    def test_what_is_restored_shows_at_once(self) -> None:
-        """By hand, and after a power cut."""
+    def test_restored_data_is_visible_immediately(self) -> None:
+        """Covers a manual restore, and the automatic one after a power cut."""
         grid = self.grid(nodes=2, snapd=True)
         grid.mcomp("write", K, stdin=b"saved up")
         file = os.path.join(directory(grid), take(grid)["take_snapshot"]["file"])
@@ -233,12 +232,12 @@ class Local(unittest.TestCase):
             self.assertEqual(client.read(K), b"saved up")
             self.assertTrue(client.is_local(1))
 
-    def test_zeros_in_place_of_lost_bytes_are_not_read_for_long(self) -> None:
-        """They are on a new machine, until its server hears of the old one."""
+    def test_zeros_on_a_replacement_machine_are_served_only_briefly(self) -> None:
+        """A new machine serves zeros only until a peer reports that the node had data."""
         grid = self.grid(nodes=2, snapd=True)
         grid.mcomp("write", K, stdin=b"saved up")
         self.assertEqual(take(grid)["status"], "OK")
-        grid.mcomp("write", 0, stdin=b"later on")  # else it would come back by itself
+        grid.mcomp("write", 0, stdin=b"later on")  # prevents an automatic restore
         lose_memory(grid, 1)
         grid.kill(0)
         start_on_new_machine(grid, 1)
@@ -250,8 +249,8 @@ class Local(unittest.TestCase):
             grid.mcomp("recover", "--yes", "snapshot")
             self.assertEqual(client.read(K), b"saved up")
 
-    def test_a_copy_of_the_memory_is_not_taken_for_it(self) -> None:
-        """Another machine may have an object of the same name and content."""
+    def test_copy_of_the_segment_is_not_mistaken_for_it(self) -> None:
+        """Another machine may have a shared memory object with the same name and content."""
         grid = self.grid()
         path = f"{SHARED_MEMORY}/mcomp.{grid.name}.0"
         grid.mcomp("write", 0, stdin=b"12345678")
@@ -263,15 +262,14 @@ class Local(unittest.TestCase):
                 self.assertEqual(client.read(0), b"abcdefgh")
             self.assertFalse(client.is_local())
 
-    def test_a_log_of_all_reads_has_no_gaps(self) -> None:
-        """So with such a log the node answers each read."""
+    def test_logging_reads_disables_direct_reads(self) -> None:
+        """Otherwise the operation log would miss reads."""
         grid = self.grid(oplog='file = "ops.log"  reads = true')
         with Client(grid) as client:
             client.read(0)
             self.assertFalse(client.is_local())
 
-    def test_on_a_secured_grid_only_who_may_read_everything_reads_itself(self) -> None:
-        """The administrator may."""
+    def test_direct_reads_need_the_right_to_read_everything(self) -> None:
         grid = self.grid(tls=True)
         with open(grid.config, encoding="utf-8") as file:
             text = file.read()
@@ -286,7 +284,7 @@ class Local(unittest.TestCase):
             with Client(grid) as client:
                 self.assertEqual(client.read(0), bytes(WORD))
                 self.assertEqual(client.is_local(), local)
-                self.assertFalse(client.uses_unix())  # TLS is for all
+                self.assertFalse(client.uses_unix())  # all users must go through TLS
         os.environ.update(grid.become)
 
 

@@ -28,13 +28,13 @@ SECTOR = 512
 HEAD = 1 << 20  # the part of a journal that these tests write to
 
 
-def damage(content, chance):
+def damage(content, rng):
     """Returns the content with a flipped bit, a lost sector, a zeroed end or a missing end."""
     content = bytearray(content)
-    at = chance.randrange(len(content.rstrip(b"\0")))
-    kind = chance.randrange(4)
+    at = rng.randrange(len(content.rstrip(b"\0")))
+    kind = rng.randrange(4)
     if kind == 0:
-        content[at] ^= 1 << chance.randrange(8)
+        content[at] ^= 1 << rng.randrange(8)
     elif kind == 1:
         at -= at % SECTOR
         content[at:at + SECTOR] = bytes(len(content[at:at + SECTOR]))
@@ -59,7 +59,7 @@ def fingerprint(path):
     return os.path.getsize(path), zlib.crc32(read_head(path))
 
 
-def starts(grid, node=0):
+def try_start(grid, node=0):
     """Starts a server. Returns None if it serves, or its log if it refuses to."""
     server = grid.servers[node] = grid.launch(node)
     try:
@@ -79,14 +79,14 @@ def state_file(grid, node=0):
 
 
 def count(grid, times=0, node=0):
-    """Adds 1 to two counters at once, `times` times, and returns their value."""
-    places = [(node << 20) + offset for offset in (0, 500000)]
+    """Increments two counters atomically, `times` times, and returns their value."""
+    addresses = [(node << 20) + offset for offset in (0, 500000)]
     with Connection(grid.port(node)) as connection:
-        values = {int.from_bytes(connection.call("read", address=place, length=8)["read"]["data"], "little") for place in places}
+        values = {int.from_bytes(connection.call("read", address=address, length=8)["read"]["data"], "little") for address in addresses}
         assert len(values) == 1, f"half of a change is there: {values}"
         value = values.pop()
         for value in range(value + 1, value + 1 + times):  # noqa: B020
-            writes = [{"address": place, "data": value.to_bytes(8, "little")} for place in places]
+            writes = [{"address": address, "data": value.to_bytes(8, "little")} for address in addresses]
             assert connection.call("multi", writes=writes)["status"] == "OK"
     return value
 
@@ -108,17 +108,17 @@ class Journals(unittest.TestCase):
         return done.stdout
 
     def test_random_damage_gives_all_data_or_a_refusal(self):
-        chance, outcomes = random.Random(SEED), {"exact": 0, "salvaged": 0, "lost": 0}
+        rng, outcomes = random.Random(SEED), {"exact": 0, "salvaged": 0, "lost": 0}
         with Journaled() as grid:
             count(grid, 30)
             reboot(grid)
             intact, size = read_head(grid.journal()), os.path.getsize(grid.journal())
             shutil.copy(state_file(grid), grid.path("state.saved"))
             for _ in range(ROUNDS):
-                write_head(grid.journal(), damage(intact, chance), size)
+                write_head(grid.journal(), damage(intact, rng), size)
                 shutil.copy(grid.path("state.saved"), state_file(grid))
                 before = fingerprint(grid.journal())
-                refusal = starts(grid)
+                refusal = try_start(grid)
                 if refusal is None:
                     self.assertEqual(count(grid), 30)
                     outcomes["exact"] += 1
@@ -154,7 +154,7 @@ class Journals(unittest.TestCase):
             self.assertIn("is intact", self.salvage(grid))
             write_head(grid.journal(), read_head(grid.journal()).replace(b"FIRST LOST", b"FIRST L0ST"), os.path.getsize(grid.journal()))
             set_journal(grid, "off")
-            self.assertIn("its data is in the journal", starts(grid))
+            self.assertIn("its data is in the journal", try_start(grid))
             set_journal(grid, "always")
             self.salvage(grid)
             grid.start()
@@ -173,7 +173,7 @@ class Journals(unittest.TestCase):
             grid.kill(1, signal.SIGTERM)
             grid.forget_memory(1)
             os.truncate(grid.journal(1), read_head(grid.journal(1)).index(b"FIRST LOST"))
-            self.assertIn("truncated", starts(grid, 1))
+            self.assertIn("truncated", try_start(grid, 1))
             self.assertIn("mcomp recover", self.salvage(grid, 1))
             grid.start(1)
             self.assertNotEqual(grid.mcomp("read", 1 << 20, 8, "--timeout", "200ms", check=False).returncode, 0)
@@ -190,7 +190,7 @@ class Journals(unittest.TestCase):
                 if not has_memory:
                     grid.forget_memory()
                 write_head(grid.journal(), old, size)
-                self.assertIn("is an old copy", starts(grid))
+                self.assertIn("is an old copy", try_start(grid))
                 self.salvage(grid)
                 grid.start()
                 self.assertEqual(count(grid), 6 if has_memory else 3)
@@ -206,7 +206,7 @@ class Journals(unittest.TestCase):
             reboot(grid)
             os.rename(f"{grid.disk}/away", grid.journal())
             set_journal(grid, "always")
-            self.assertIn("has run without it", starts(grid))
+            self.assertIn("has run without it", try_start(grid))
             self.assertIn("is outdated", self.salvage(grid))
             grid.start()
             self.assertEqual(count(grid), 3)
@@ -222,11 +222,11 @@ class Journals(unittest.TestCase):
                 text = re.sub(r'address = "127.0.0.1:(\d+)"', r'\g<0> second_address = "127.0.0.2:\1"', file.read())
                 file.seek(0)
                 file.write(text)
-            refusal = starts(grid)
+            refusal = try_start(grid)
             set_journal(grid, "always")
             self.assertIn("its data is in the journal", refusal)
 
-    def test_deleted_journal_stops_changes_and_costs_nothing(self):
+    def test_deleted_journal_blocks_changes_without_losing_data(self):
         def findings():
             return [finding["text"] for finding in json.loads(grid.mcomp("--json", "doctor", check=False).stdout) if finding["check"] == "journal"]
 
@@ -253,7 +253,7 @@ class Journals(unittest.TestCase):
             directory = f"/dev/shm/{grid.name}-journal"
             with open(grid.config, "a", encoding="utf-8") as file:
                 file.write(f'journal = "always"\njournal_directory = "{directory}/below"\n')
-            self.assertIn("is in memory (tmpfs)", starts(grid))
+            self.assertIn("is in memory (tmpfs)", try_start(grid))
             self.assertFalse(os.path.exists(directory))
 
     def test_doctor_warns_of_overlayfs(self):
@@ -275,8 +275,8 @@ class Journals(unittest.TestCase):
 
         def alive():
             try:
-                with urllib.request.urlopen(f"http://127.0.0.1:{port.number}/alive") as answer:
-                    return answer.status == 200
+                with urllib.request.urlopen(f"http://127.0.0.1:{port.number}/alive") as response:
+                    return response.status == 200
             except OSError:
                 return False
 
@@ -295,28 +295,28 @@ class Journals(unittest.TestCase):
 
 
 class StateFiles(unittest.TestCase):
-    def damage_state_file(self, grid, chance):
+    def damage_state_file(self, grid, rng):
         with open(state_file(grid), "r+b") as file:
-            content = damage(file.read(), chance)
+            content = damage(file.read(), rng)
             file.seek(0)
             file.write(content)
             file.truncate()
         return content
 
-    def test_memory_or_journal_has_the_data(self):
-        chance = random.Random(SEED)
+    def test_damaged_state_file_is_rebuilt_from_memory_or_journal(self):
+        rng = random.Random(SEED)
         with Journaled() as grid:
             for number in range(1, ROUNDS // 2):
                 self.assertEqual(count(grid, 1), number)
                 grid.stop()
-                if chance.random() < .5:
+                if rng.random() < .5:
                     grid.forget_memory()
-                content = self.damage_state_file(grid, chance)
+                content = self.damage_state_file(grid, rng)
                 grid.start()
                 self.assertEqual(read_head(state_file(grid) + ".damaged"), content)
 
-    def test_abandoned_snapshot_does_not_come_back(self):
-        chance = random.Random(SEED)
+    def test_abandoned_snapshot_is_not_restored(self):
+        rng = random.Random(SEED)
         with Journaled(root="", snapd=True) as grid:
             for _ in range(2):
                 count(grid, 1)
@@ -325,8 +325,8 @@ class StateFiles(unittest.TestCase):
             reboot(grid)
             shutil.copy(state_file(grid), grid.path("state.saved"))
             for _ in range(ROUNDS):
-                content = self.damage_state_file(grid, chance)
-                self.assertIn("is damaged or unreadable", starts(grid))
+                content = self.damage_state_file(grid, rng)
+                self.assertIn("is damaged or unreadable", try_start(grid))
                 self.assertEqual(read_head(state_file(grid)), content)
                 shutil.copy(grid.path("state.saved"), state_file(grid))
             grid.start()

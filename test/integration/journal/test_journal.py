@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Nodes with a journal lose their memory at any moment, on disks that lose what was not synced, and come back by themselves with all that was acknowledged.
-During the random power cuts, their clocks step forward and back.
+"""Nodes with a journal lose power at random times, on disks that drop unsynced writes, and recover every acknowledged change automatically. Their clocks step
+forward and back meanwhile.
 
-MCOMP_TEST_SEED repeats a run; MCOMP_TEST_SCALE makes it longer."""
+MCOMP_TEST_SEED repeats a run. MCOMP_TEST_SCALE sets its length."""
 from __future__ import annotations
 
 import glob
@@ -35,9 +35,9 @@ WRITERS = 4
 NODES = 3
 
 
-class Cuts(unittest.TestCase):
+class PowerCuts(unittest.TestCase):
     def setUp(self) -> None:
-        self.chance = random.Random(SEED)
+        self.rng = random.Random(SEED)
         print(f"MCOMP_TEST_SEED={SEED}", flush=True)
 
     def test_acknowledged_writes_survive_and_none_is_torn(self) -> None:
@@ -48,19 +48,19 @@ class Cuts(unittest.TestCase):
             for number in range(ROUNDS):
                 grid.servers[0].killed = True
                 second.say(f"round {NEVER} 0")
-                first.say(f"round {self.chance.randrange(1, 300)} {grid.servers[0].pid}")
-                answers = [first.answer()]
+                first.say(f"round {self.rng.randrange(1, 300)} {grid.servers[0].pid}")
+                responses = [first.answer()]
                 if number % 4 == 3:
-                    grid.kill(0)  # the memory survives, and the journal gets what it lacks
+                    grid.kill(0)  # the memory survives, and the journal catches up from it
                     grid.start(0)
-                    idle(self.chance.random() * .05)
+                    idle(self.rng.random() * .05)
                 grid.cut_power(0)
-                answers.append(second.answer())
+                responses.append(second.answer())
                 again += grid.come_back(0)
                 for hammer in (first, second):
                     hammer.say("verify")
-                    answers.append(hammer.answer())
-                for counts in answers:
+                    responses.append(hammer.answer())
+                for counts in responses:
                     for key, value in counts.items():
                         total[key] += value
             for hammer in (first, second):
@@ -75,7 +75,7 @@ class Cuts(unittest.TestCase):
                 cuts = 0
                 try:
                     while cuts < CUTS and clients.poll() is None:
-                        which = self.chance.sample(range(NODES), self.chance.randrange(1, NODES + 1))
+                        which = self.rng.sample(range(NODES), self.rng.randrange(1, NODES + 1))
                         seen = operation_count(grid, which[0])
                         wait_until(lambda: clients.poll() is not None or operation_count(grid, which[0]) > seen + 50)  # pylint: disable=cell-var-from-loop
                         grid.cut_power(*which)
@@ -96,15 +96,15 @@ class Cuts(unittest.TestCase):
             self.assertLessEqual(adds, done["adds"] + done["unknown"], "an add happened twice")
 
 
-class More(unittest.TestCase):
-    """What a node has besides bytes."""
+class OtherState(unittest.TestCase):
+    """Locks, structures and restores survive power cuts too."""
 
     def test_lock_outlives_a_power_cut(self) -> None:
         with Journaled(nodes=2) as grid, LockHolder(grid) as holder, LockHolder(grid) as other:
             holder.call("take 64")
             grid.cut_power(0, 1)
             grid.start()
-            wait_until(lambda: json.loads(grid.mcomp("--json", "lock", "list", "64").stdout)["total"] == 1)  # its holder has come back
+            wait_until(lambda: json.loads(grid.mcomp("--json", "lock", "list", "64").stdout)["total"] == 1)  # the holder has reconnected
             other.send("take 64")
             self.assertEqual((holder.call("write 0xa000 after"), holder.call("held"), holder.call("release")), ("OK", "1", "released"))
             self.assertEqual(other.answer()[:6], "taken ")
@@ -121,8 +121,8 @@ class More(unittest.TestCase):
             self.assertEqual(grid.mcomp("dict", "get", "seen", "page").stdout.split(), [b"3" * 50000])
             self.assertEqual(json.loads(grid.mcomp("--json", "jobs", "status", "mails").stdout)["waiting"], 3)
 
-    def test_snapshots_and_restores_go_to_the_journal(self) -> None:
-        with Journaled(nodes=2, snapd=True, longer_ms=100) as grid:  # so that a response that does not wait for the disk is found
+    def test_snapshots_and_restores_are_journaled(self) -> None:
+        with Journaled(nodes=2, snapd=True, longer_ms=100) as grid:  # slow syncs expose a response that does not wait for the disk
             def read() -> list[bytes]:
                 return [grid.mcomp("read", node << 20, 5, "--raw").stdout for node in range(2)]
 
@@ -161,13 +161,13 @@ class More(unittest.TestCase):
             self.assertEqual(read(), later, "a restore at the start is not in the journals")
 
 
-class LastSecond(unittest.TestCase):
-    """journal = "1s": a power cut leaves a prefix of all changes, which lacks no more than what was said in one second."""
+class AsyncJournal(unittest.TestCase):
+    """With journal = "1s", a power cut leaves a prefix of all changes, and loses at most one second of acknowledged ones."""
 
-    FIRST, SECOND, SLOTS, SLOT = 0, 300000, 7, 70000  # places that have nothing in common
+    FIRST, SECOND, SLOTS, SLOT = 0, 300000, 7, 70000  # addresses far apart from each other
 
     def setUp(self) -> None:
-        self.chance = random.Random(SEED)
+        self.rng = random.Random(SEED)
         print(f"MCOMP_TEST_SEED={SEED}", flush=True)
         self.port = Port()
         self.addCleanup(self.port.close)
@@ -175,18 +175,18 @@ class LastSecond(unittest.TestCase):
     def grid(self) -> Journaled:
         return Journaled(root='journal = "1s"', seed=SEED, segment_size="1MiB", server=f"metrics_port = {self.port.number}", step_clocks=True)
 
-    def figure(self, name: str) -> int:
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.port.number}/metrics") as answer:
-            return int(re.findall(rf"^mcomp_journal_{name} (\d+)$", answer.read().decode(), re.MULTILINE)[0])
+    def metric(self, name: str) -> int:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.port.number}/metrics") as response:
+            return int(re.findall(rf"^mcomp_journal_{name} (\d+)$", response.read().decode(), re.MULTILINE)[0])
 
-    def change(self, number: int) -> dict[str, object]:
-        """Three places get this number in one request: two always, and one of the slots."""
+    def request_fields(self, number: int) -> dict[str, object]:
+        """Returns a request that writes this number to three addresses: two fixed ones, and one of the slots."""
         data = number.to_bytes(8, "little")
-        places = (self.FIRST, self.SECOND, self.SLOT * (1 + number % self.SLOTS) + 8)
-        return {"writes": [{"address": place, "data": data} for place in places]}
+        locations = (self.FIRST, self.SECOND, self.SLOT * (1 + number % self.SLOTS) + 8)
+        return {"writes": [{"address": location, "data": data} for location in locations]}
 
-    def last(self, node: Connection) -> int:
-        """How many changes there are. Each of them, and those before, must be whole."""
+    def count_changes(self, node: Connection) -> int:
+        """Returns the number of the last stored change, and asserts that it and all earlier ones are complete."""
         def value(address: int) -> int:
             return int.from_bytes(node.call("read", address=address, length=8)["read"]["data"], "little")
 
@@ -197,8 +197,8 @@ class LastSecond(unittest.TestCase):
             self.assertEqual(value(self.SLOT * (1 + slot) + 8), max(newest, 0), f"a change before number {last} is missing, or a later one is there")
         return last
 
-    def make(self, node: Connection, number: int) -> None:
-        self.assertEqual(node.call("multi", **self.change(number))["status"], "OK")
+    def write_change(self, node: Connection, number: int) -> None:
+        self.assertEqual(node.call("multi", **self.request_fields(number))["status"], "OK")
 
     def test_power_cuts_leave_a_prefix(self) -> None:
         number, lost, ids = 0, 0, set()
@@ -206,26 +206,26 @@ class LastSecond(unittest.TestCase):
             for _ in range(CUTS):
                 with Connection(grid.port()) as node:
                     ids.add(node.hello["segment_id"])
-                    for _ in range(self.chance.randrange(1, 200)):
+                    for _ in range(self.rng.randrange(1, 200)):
                         number += 1
-                        self.make(node, number)
-                    kept, syncs = number, self.figure("syncs_total")
-                    while self.figure("syncs_total") < syncs + 2:  # the second of them began after this change
+                        self.write_change(node, number)
+                    kept, syncs = number, self.metric("syncs_total")
+                    while self.metric("syncs_total") < syncs + 2:  # the second sync started after this change
                         number += 1
-                        self.make(node, number)
-                    for _ in range(self.chance.randrange(200)):
+                        self.write_change(node, number)
+                    for _ in range(self.rng.randrange(200)):
                         number += 1
-                        self.make(node, number)
-                if self.chance.random() < .3:
-                    grid.kill(0)  # the memory survives, and the journal gets what it lacks
+                        self.write_change(node, number)
+                if self.rng.random() < .3:
+                    grid.kill(0)  # the memory survives, and the journal catches up from it
                     grid.start(0)
                     with Connection(grid.port()) as node:
-                        self.assertEqual(self.last(node), number)
-                        self.make(node, number := number + 1)
+                        self.assertEqual(self.count_changes(node), number)
+                        self.write_change(node, number := number + 1)
                 grid.cut_power(0)
                 grid.come_back(0)
                 with Connection(grid.port()) as node:
-                    last = self.last(node)
+                    last = self.count_changes(node)
                 self.assertTrue(kept <= last <= number, f"{last} changes are left of {number}, and {kept} were on the disk")
                 lost += number - last
                 number = last
@@ -237,7 +237,7 @@ class LastSecond(unittest.TestCase):
             grid.forget_memory()
             grid.start()
             with Connection(grid.port()) as node:
-                self.assertEqual((self.last(node), node.hello["segment_id"]), (number, before), "a planned reboot costs nothing")
+                self.assertEqual((self.count_changes(node), node.hello["segment_id"]), (number, before), "a planned reboot costs nothing")
 
     def test_finished_restore_outlives_a_power_cut(self) -> None:
         with Journaled(root='journal = "1s"', seed=SEED, snapd=True) as grid:
@@ -251,70 +251,70 @@ class LastSecond(unittest.TestCase):
                 with Connection(grid.port()) as node:
                     self.assertEqual(node.call("read", address=0, length=3).get("read"), {"data": b"old"})
 
-    def test_clients_wait_for_a_disk_that_is_late(self) -> None:
+    def test_clients_wait_for_a_slow_disk(self) -> None:
         with self.grid() as grid:
             stuck = f"{grid.disk}/stuck"
             with Connection(grid.port()) as node:
-                self.make(node, 1)
+                self.write_change(node, 1)
                 with open(stuck, "wb"):
                     pass
                 sent = 1
 
-                def late() -> bool:
+                def is_late() -> bool:
                     nonlocal sent
                     sent += 1
-                    node.send("multi", sent + 1000, **self.change(sent))
-                    return self.figure("late") == 1
+                    node.send("multi", sent + 1000, **self.request_fields(sent))
+                    return self.metric("late") == 1
 
-                wait_until(late)
-                node.send("multi", 5000, **self.change(sent + 1))
+                wait_until(is_late)
+                node.send("multi", 5000, **self.request_fields(sent + 1))
                 self.assertIn("is late, and clients wait", grid.mcomp("status").stderr.decode())
                 grid.servers[0].killed = True
                 grid.servers[0].kill(signal.SIGKILL)
-                said = [answer["id"] for answer in node.until_closed() if answer["status"] == "OK"]
-            self.assertIn(1002, said, "replies wait for a disk that was not late yet")
-            self.assertNotIn(5000, said, "more than a second can be lost")
+                acknowledged = [response["id"] for response in node.until_closed() if response["status"] == "OK"]
+            self.assertIn(1002, acknowledged, "replies wait for a disk that was not late yet")
+            self.assertNotIn(5000, acknowledged, "more than a second can be lost")
             os.unlink(stuck)
             grid.cut_power(0)
             grid.start()
             with Connection(grid.port()) as node:
-                self.assertLessEqual(self.last(node), sent + 1)
+                self.assertLessEqual(self.count_changes(node), sent + 1)
 
-    def test_nothing_is_lost_after_a_change_to_always(self) -> None:
+    def test_nothing_is_lost_after_switching_to_always(self) -> None:
         with self.grid() as grid:
             with Connection(grid.port()) as node:
-                self.make(node, 1)
+                self.write_change(node, 1)
             grid.kill(0)
             grid.root = 'journal = "always"'
             grid.write_config()
             grid.start(0)
             with Connection(grid.port()) as node:
                 before = node.hello["segment_id"]
-                self.make(node, 2)
+                self.write_change(node, 2)
             grid.cut_power(0)
             grid.start()
             with Connection(grid.port()) as node:
-                self.assertEqual((self.last(node), node.hello["segment_id"]), (2, before))
+                self.assertEqual((self.count_changes(node), node.hello["segment_id"]), (2, before))
 
     def test_broken_disk_refuses_changes(self) -> None:
         with self.grid() as grid, Connection(grid.port()) as node:
-            self.make(node, 1)
+            self.write_change(node, 1)
             with open(f"{grid.disk}/broken", "wb"):
                 pass
             number = 1
 
-            def refused() -> bool:
+            def is_refused() -> bool:
                 nonlocal number
-                answer = node.call("multi", **self.change(number + 1))
-                number += answer["status"] == "OK"
-                return answer["status"] == "RESOURCE_EXHAUSTED"
-            wait_until(refused)
+                response = node.call("multi", **self.request_fields(number + 1))
+                number += response["status"] == "OK"
+                return response["status"] == "RESOURCE_EXHAUSTED"
+            wait_until(is_refused)
             os.unlink(f"{grid.disk}/broken")
-            wait_until(lambda: not refused())
-            self.assertEqual(self.last(node), number)
+            wait_until(lambda: not is_refused())
+            self.assertEqual(self.count_changes(node), number)
 
     def test_snapshots_wait_for_the_disk(self) -> None:
-        """Otherwise the node could come back from before its newest snapshot."""
+        """Otherwise the node could recover to a state older than its newest snapshot."""
         with Journaled(root='journal = "1s"', snapd=True) as grid:
             for text in ("first", "other"):
                 grid.mcomp("write", 100, "--text", text)
@@ -324,19 +324,19 @@ class LastSecond(unittest.TestCase):
                 self.assertEqual(grid.mcomp("read", 100, 5, "--raw").stdout, text.encode())
 
 
-class Starts(unittest.TestCase):
-    """Which data is the newest, and what a server says if it cannot tell."""
+class Startup(unittest.TestCase):
+    """At startup a server picks the newest data, or explains why it cannot."""
 
     def read(self, grid: Journaled, address: int = 100) -> bytes:
         return grid.mcomp("read", address, 5, "--raw").stdout
 
-    def refuse(self, grid: Journaled, *words: str) -> None:
+    def assert_start_refused(self, grid: Journaled, *words: str) -> None:
         done = grid.run()
         self.assertEqual(done.returncode, 1, done.stderr)
         for word in words:
             self.assertIn(word, done.stderr)
 
-    def test_planned_reboot_costs_nothing(self) -> None:
+    def test_planned_reboot_loses_nothing(self) -> None:
         with Journaled() as grid:
             with Connection(grid.port()) as node:
                 before = node.hello["segment_id"]
@@ -350,14 +350,14 @@ class Starts(unittest.TestCase):
                 grid.mcomp("write", 200, "--text", text)
                 self.assertEqual(self.read(grid), b"first")
 
-    def test_missing_disk_is_named(self) -> None:
+    def test_error_names_the_missing_disk(self) -> None:
         with Journaled() as grid:
             grid.mcomp("write", 100, "--text", "saved")
             grid.stop()
             os.rename(grid.journal(), grid.path("elsewhere"))
-            self.refuse(grid, "mount that disk", 'journal = \\"off\\"')
+            self.assert_start_refused(grid, "mount that disk", 'journal = \\"off\\"')
             grid.forget_memory()
-            self.refuse(grid, "lost its memory", "mount that disk", "mcomp recover")
+            self.assert_start_refused(grid, "lost its memory", "mount that disk", "mcomp recover")
             os.rename(grid.path("elsewhere"), grid.journal())
             grid.start()
             self.assertEqual(self.read(grid), b"saved")
@@ -374,7 +374,7 @@ class Starts(unittest.TestCase):
             grid.cut_power(0)
             grid.root = ""
             grid.write_config()
-            self.refuse(grid, "its data is in the journal", "set journal as it was before")
+            self.assert_start_refused(grid, "its data is in the journal", "set journal as it was before")
             grid.root = 'journal = "always"'
             grid.write_config()
             grid.start()
@@ -393,7 +393,7 @@ class Starts(unittest.TestCase):
             grid.start()
             self.assertEqual(self.read(grid), b"newer", "it came back from a journal that was not up to date")
 
-    def test_status_metrics_and_doctor_tell_of_the_journal(self) -> None:
+    def test_status_metrics_and_doctor_report_the_journal(self) -> None:
         port = Port()
         self.addCleanup(port.close)
         with Journaled(server=f"metrics_port = {port.number}") as grid:
@@ -401,17 +401,17 @@ class Starts(unittest.TestCase):
             status = json.loads(grid.mcomp("--json", "status").stdout)[0]
             self.assertEqual((status["journal"], status["journal_text"]), ("whole", ""))
             self.assertGreater(status["journal_syncs"], 0)
-            with urllib.request.urlopen(f"http://127.0.0.1:{port.number}/metrics") as answer:
-                figures = dict(line.rsplit(" ", 1) for line in answer.read().decode().splitlines() if line[0] != "#")
+            with urllib.request.urlopen(f"http://127.0.0.1:{port.number}/metrics") as response:
+                figures = dict(line.rsplit(" ", 1) for line in response.read().decode().splitlines() if line[0] != "#")
             named = {name for name in CONDITIONAL_METRICS if "journal" in name}
             self.assertEqual({name for name in figures if "journal" in name}, named)
             self.assertEqual((figures["mcomp_journal_whole"], figures["mcomp_journal_failed"]), ("1", "0"))
             with open(f"{grid.disk}/broken", "wb"):
                 pass
             grid.mcomp("write", 100, "--text", "later", "--timeout", "1s", check=False)
-            told = grid.mcomp("status")
-            self.assertIn(b"failed", told.stdout)
-            self.assertIn(b"the journal of node 0 takes no changes", told.stderr)
+            reported = grid.mcomp("status")
+            self.assertIn(b"failed", reported.stdout)
+            self.assertIn(b"the journal of node 0 takes no changes", reported.stderr)
             self.assertIn("takes no changes", [finding["text"] for finding in json.loads(grid.mcomp("--json", "doctor", check=False).stdout)
                                                if finding["check"] == "journal"][0])
             os.unlink(f"{grid.disk}/broken")
@@ -434,7 +434,7 @@ class Starts(unittest.TestCase):
             os.unlink(broken)
             wait_until(lambda: grid.mcomp("write", 200, "--text", "works", "--timeout", "1s", check=False).returncode == 0)
             before = self.read(grid)
-            self.assertIn(before, (b"saved", b"wrong"))  # the first such write was made before the disk was known to be broken
+            self.assertIn(before, (b"saved", b"wrong"))  # the first write may have been applied before the disk failure was noticed
             grid.cut_power(0)
             grid.start()
             self.assertEqual((self.read(grid), self.read(grid, 200)), (before, b"works"))
@@ -449,10 +449,10 @@ class Starts(unittest.TestCase):
             grid.start()
             self.assertEqual(self.read(grid), b"later", "the journal did not get what the last server could not write")
 
-    def test_clients_learn_why_a_broken_disk_takes_nothing(self) -> None:
-        """Also those that have waited for it, and each kind of change. What was on the disk before can be read, and locks stay."""
+    def test_clients_are_told_that_the_disk_is_broken(self) -> None:
+        """Covers every kind of change, and requests that were already waiting. Durable data stays readable, and locks stay held."""
         with Journaled(segment_size="2MiB") as grid, LockHolder(grid) as holder, Connection(grid.port()) as waiting:
-            def refused(*command: str | int) -> None:
+            def is_refused(*command: str | int) -> None:
                 done = grid.mcomp(*command, "--timeout", "1s", check=False)
                 self.assertEqual((done.returncode, b"cannot write its journal" in done.stderr), (1, True), (command, done.stderr))
 
@@ -469,20 +469,20 @@ class Starts(unittest.TestCase):
                 pass
             waiting.send("write", address=1800 << 10, data=b"later")
             wait_until(lambda: b"cannot write its journal" in grid.mcomp("write", 1800 << 10, "--text", "x", "--timeout", "1s", check=False).stderr)
-            refused("add", 8, 1)
-            refused("region", "create", "two", 64)
-            refused("dict", "put", "one", "key", "other")
-            refused("read", 1800 << 10, 5)
-            refused("read", 1800 << 10, 50000)
+            is_refused("add", 8, 1)
+            is_refused("region", "create", "two", 64)
+            is_refused("dict", "put", "one", "key", "other")
+            is_refused("read", 1800 << 10, 5)
+            is_refused("read", 1800 << 10, 50000)
             self.assertEqual((self.read(grid), grid.mcomp("dict", "get", "one", "key").stdout), (b"saved", b"value\n"))
             with Connection(grid.port()) as reader:
                 saved, later = {"address": 100, "length": 5}, {"address": 1800 << 10, "length": 5}
                 self.assertEqual(reader.call("multi", reads=[saved])["multi"]["data"], [b"saved"])
                 self.assertIn("cannot write its journal", reader.call("multi", reads=[saved, later])["message"])
                 self.assertIn("cannot write its journal", reader.call("multi", reads=[saved], writes=[{"address": 8, "data": b"x"}])["message"])
-            self.assertRaises(Closed, waiting.receive)  # the node ends the connection, so the client can ask again
+            self.assertRaises(Closed, waiting.receive)  # the node closes the connection, so that the client can retry
             before = renewals()
-            wait_until(lambda: renewals() > before + 6)  # three in each lease
+            wait_until(lambda: renewals() > before + 6)  # three renewals per lease
             self.assertEqual((json.loads(grid.mcomp("--json", "lock", "list", "64").stdout)["total"], holder.call("held")), (1, "1"))
             os.unlink(broken)
             wait_until(lambda: grid.mcomp("add", 8, 1, "--timeout", "1s", check=False).returncode == 0)

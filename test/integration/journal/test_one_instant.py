@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""journal = "1s" on three nodes: after a power cut of all machines, the grid is as it was at one instant, with no half transaction. All the while, the
-clocks of the machines step forward and back.
+"""With journal = "1s" on three nodes, a power cut of all machines leaves the grid as it was at one instant, with no partial transaction. The machines' clocks
+step forward and back meanwhile.
 
-MCOMP_TEST_SEED repeats a run. MCOMP_TEST_ROUNDS=20 makes so many power cuts under load, and also fails if one costs more than two seconds."""
+MCOMP_TEST_SEED repeats a run. MCOMP_TEST_ROUNDS=20 runs 20 power cuts under load, and also fails if one loses more than two seconds."""
 from __future__ import annotations
 
 import json
@@ -26,10 +26,10 @@ from lib.waiting import idle, wait_until
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1, 1 << 40))
 ROUNDS = int(os.environ.get("MCOMP_TEST_ROUNDS") or 0)
 NODES, K = 3, 1 << 20
-MOST_S = 2
+MAX_LOSS_S = 2
 
 
-class Powered(Journaled):
+class PowerCutGrid(Journaled):
     """Three machines, each with a server and a snapshot process."""
 
     def __init__(self, on_loss: str = "ask", **options: object) -> None:
@@ -43,51 +43,51 @@ class Powered(Journaled):
         super().cut_power(*nodes)
 
     def come_back(self, *nodes: int) -> int:
-        """Power may go again while they do, or a server be killed. Returns how often that happened."""
+        """Starts the nodes, with random further power cuts and kills during recovery. Returns the number of those interruptions."""
         again = 0
-        while self.chance.random() < .4:
+        while self.rng.random() < .4:
             self.start(*nodes)
-            idle(self.chance.random() * 2)
-            if self.chance.random() < .5:
+            idle(self.rng.random() * 2)
+            if self.rng.random() < .5:
                 self.cut_power(*nodes)
             else:
                 self.kill(nodes[0])
                 self.start(nodes[0])
-                idle(self.chance.random())
+                idle(self.rng.random())
                 self.cut_power(*nodes)
             again += 1
         self.start(*nodes)
         self.start_snapd(*nodes)
         return again
 
-    def marked(self) -> None:
-        """Wait for a mark that comes after this moment."""
+    def wait_for_mark(self) -> None:
+        """Waits until every journal has a mark that is newer than this call."""
         begin = time.monotonic()
 
-        def is_there() -> bool:
+        def is_marked() -> bool:
             now = time.monotonic()
             return all(node.get("journal_unmarked_ms", 1 << 60) / 1000 < now - begin for node in json.loads(self.mcomp("--json", "status").stdout))
-        wait_until(is_there)
+        wait_until(is_marked)
 
-    def standing(self) -> list[dict[str, Any]]:
-        """What each node says of its memory."""
+    def recovery_states(self) -> list[dict[str, Any]]:
+        """Returns each node's entry in the output of `mcomp recover`."""
         nodes: list[dict[str, Any]] = json.loads(self.mcomp("--json", "recover", "--timeout", "5s", check=False).stdout)["nodes"]
         return nodes
 
 
 class Load:
-    """Clients that make transfers between all nodes and use a chain of numbers, until power goes. There was a mark since they began."""
+    """Runs transfers between all nodes, and a Chain, until the power is cut. The constructor returns after the first mark under load."""
 
-    def __init__(self, grid: Powered) -> None:
+    def __init__(self, grid: PowerCutGrid) -> None:
         self.grid = grid
         self.chain = Chain(grid, K)
         self.transfers = subprocess.Popen([program("transfers"), grid.config, "4", "100000000", str(SEED)], stdout=subprocess.DEVNULL,
                                           stderr=subprocess.DEVNULL)
         self.chain.start()
         wait_until(lambda: len(self.chain.began) > 50)
-        grid.marked()
+        grid.wait_for_mark()
 
-    def end(self) -> None:
+    def stop(self) -> None:
         self.transfers.kill()
         self.transfers.wait()
         self.chain.close()
@@ -96,10 +96,10 @@ class Load:
 class OneInstant(unittest.TestCase):
     def setUp(self) -> None:
         print(f"MCOMP_TEST_SEED={SEED}", flush=True)
-        self.chance = random.Random(SEED)
+        self.rng = random.Random(SEED)
 
-    def check(self, grid: Powered) -> list[int]:
-        """The numbers of the chain, once all nodes serve."""
+    def assert_consistent(self, grid: PowerCutGrid) -> list[int]:
+        """Waits until all nodes serve, asserts that they are at the same instant, and returns the chain's numbers."""
         for node in range(NODES):
             grid.mcomp("read", node * K, 1)
         wait_until(lambda: prepared_transactions(grid) == [])
@@ -112,43 +112,43 @@ class OneInstant(unittest.TestCase):
         return numbers
 
     def test_power_cuts_of_all_machines(self) -> None:
-        with Powered() as grid:
+        with PowerCutGrid() as grid:
             for number in range(ROUNDS or 3):
                 load = Load(grid)
-                grid.marked()
-                idle(self.chance.random() * 2)
+                grid.wait_for_mark()
+                idle(self.rng.random() * 2)
                 cut_ns = time.time_ns()
                 grid.cut_power(*range(NODES))
-                load.end()
+                load.stop()
                 again = grid.come_back(*range(NODES))
-                numbers = self.check(grid)
+                numbers = self.assert_consistent(grid)
                 self.assertGreaterEqual(numbers[2], load.chain.first, "changes from before a mark are lost")
                 lost_s = load.chain.lost_s(numbers[0], cut_ns)
                 print(f"power cut {number + 1}, {again} more while the nodes came back: {numbers} of {load.chain.first + len(load.chain.began) - 1}, "
                       f"{lost_s:.2f} s are lost", flush=True)
                 if ROUNDS:
-                    self.assertLessEqual(lost_s, MOST_S)
+                    self.assertLessEqual(lost_s, MAX_LOSS_S)
             self.assertRegex(grid.mcomp("doctor", check=False).stdout.decode(), r"(?m)^hint +memory +node 0 lost its own, and went back to .* with all nodes")
 
-    def test_power_goes_during_a_snapshot_or_a_restore(self) -> None:
-        with Powered() as grid:
+    def test_power_cut_during_a_snapshot_or_a_restore(self) -> None:
+        with PowerCutGrid() as grid:
             for number, command in enumerate((("now",), ("restore", "--yes", "newest"), ("now",), ("restore", "--yes", "newest"))):
                 load = Load(grid)
                 if number == 0:
                     self.assertEqual(take(grid)["status"], "OK")
                 with subprocess.Popen([program("mcomp"), "-c", grid.config, "snapshot", *command], stdout=subprocess.DEVNULL,
-                                      stderr=subprocess.DEVNULL) as doing:
-                    idle(self.chance.random() / 2)
+                                      stderr=subprocess.DEVNULL) as command_process:
+                    idle(self.rng.random() / 2)
                     grid.cut_power(*range(NODES))
-                    doing.kill()
-                load.end()
+                    command_process.kill()
+                load.stop()
                 again = grid.come_back(*range(NODES))
-                print(f"power cut during 'snapshot {command[0]}', {again} more: {self.check(grid)}", flush=True)
+                print(f"power cut during 'snapshot {command[0]}', {again} more: {self.assert_consistent(grid)}", flush=True)
 
-    def test_snapshot_counts_only_if_it_came_after_the_mark(self) -> None:
-        with Powered(on_loss="empty") as grid:  # which does not apply if all nodes lose their memory
+    def test_snapshot_is_used_only_if_newer_than_the_mark(self) -> None:
+        with PowerCutGrid(on_loss="empty") as grid:  # on_loss does not apply when all nodes lose their memory
             for text in ("first", "other"):
-                grid.marked()
+                grid.wait_for_mark()
                 grid.mcomp("write", K, "--text", text)
                 self.assertEqual(take(grid)["status"], "OK")
                 grid.cut_power(*range(NODES))
@@ -156,30 +156,30 @@ class OneInstant(unittest.TestCase):
                 self.assertEqual(grid.mcomp("read", K, 5, "--raw").stdout, text.encode())
             self.assertEqual(take(grid)["status"], "OK")
             grid.mcomp("write", K, "--text", "later")
-            grid.marked()
-            grid.marked()
+            grid.wait_for_mark()
+            grid.wait_for_mark()
             grid.cut_power(*range(NODES))
             grid.come_back(*range(NODES))
             self.assertEqual(grid.mcomp("read", K, 5, "--raw").stdout, b"later")
 
     def test_all_wait_for_a_missing_node(self) -> None:
-        with Powered() as grid:
+        with PowerCutGrid() as grid:
             load = Load(grid)
             grid.cut_power(*range(NODES))
-            load.end()
+            load.stop()
             grid.start(0, 2)
-            wait_until(lambda: "waits for node 1" in grid.standing()[0].get("recovery", ""))
-            self.assertEqual([node["state"] for node in grid.standing()], ["lost", "silent", "lost"])
+            wait_until(lambda: "waits for node 1" in grid.recovery_states()[0].get("recovery", ""))
+            self.assertEqual([node["state"] for node in grid.recovery_states()], ["lost", "silent", "lost"])
             grid.start(1)
-            self.check(grid)
+            self.assert_consistent(grid)
 
     def test_journal_that_is_needed_cannot_be_switched_off(self) -> None:
-        with Powered() as grid:
-            grid.marked()
+        with PowerCutGrid() as grid:
+            grid.wait_for_mark()
             grid.mcomp("write", K, "--text", "needed")
-            grid.marked()
+            grid.wait_for_mark()
             grid.cut_power(*range(NODES))
-            grid.start(1)  # it waits for the others
+            grid.start(1)  # node 1 waits for the others
             grid.kill(1, signal.SIGTERM)
             grid.root = 'journal = "off"'
             grid.write_config()
@@ -189,8 +189,8 @@ class OneInstant(unittest.TestCase):
             grid.start()
             self.assertEqual(grid.mcomp("read", K, 6, "--raw").stdout, b"needed")
 
-    def lose_one(self, grid: Powered) -> None:
-        """Node 1, while clients go on with the others."""
+    def power_cycle_one_node(self, grid: PowerCutGrid) -> None:
+        """Cuts the power of node 1 and restarts it, while clients keep using the other nodes."""
         load = Load(grid)
         grid.cut_power(1)
         load.chain.close()
@@ -198,27 +198,27 @@ class OneInstant(unittest.TestCase):
         grid.start_snapd(1)
         self.load = load
 
-    def test_one_node_comes_back_with_its_journal(self) -> None:
-        with Powered(on_loss="journal") as grid:
-            self.lose_one(grid)
+    def test_one_node_recovers_from_its_journal(self) -> None:
+        with PowerCutGrid(on_loss="journal") as grid:
+            self.power_cycle_one_node(grid)
             grid.mcomp("read", K, 1)
-            self.load.end()
+            self.load.stop()
             wait_until(lambda: prepared_transactions(grid) == [])
             self.assertEqual(sum(sum(balances(grid, node)[1:]) for node in range(NODES)) % (1 << 64), 0, "half a transaction is there")
 
-    def test_journal_is_one_of_the_choices(self) -> None:
-        with Powered() as grid:
-            self.lose_one(grid)
-            self.load.end()
-            wait_until(lambda: "you must decide" in grid.standing()[1].get("recovery", ""))
-            self.assertTrue(grid.standing()[1]["has_journal"])
+    def test_recover_offers_the_journal(self) -> None:
+        with PowerCutGrid() as grid:
+            self.power_cycle_one_node(grid)
+            self.load.stop()
+            wait_until(lambda: "you must decide" in grid.recovery_states()[1].get("recovery", ""))
+            self.assertTrue(grid.recovery_states()[1]["has_journal"])
             self.assertIn(b"node 1 gets all that its journal has", grid.mcomp("recover", check=False).stdout)
             self.assertIn(b"3 of 3 nodes serve", grid.mcomp("recover", "--yes", "journal").stdout)
             wait_until(lambda: prepared_transactions(grid) == [])
             self.assertEqual(sum(sum(balances(grid, node)[1:]) for node in range(NODES)) % (1 << 64), 0, "half a transaction is there")
 
-    def test_lost_journal_leaves_the_choice_to_people(self) -> None:
-        with Powered() as grid:
+    def test_lost_journal_needs_an_operator_decision(self) -> None:
+        with PowerCutGrid() as grid:
             grid.mcomp("write", K, "--text", "saved")
             self.assertEqual(take(grid)["status"], "OK")
             grid.mcomp("write", K, "--text", "later")
@@ -231,7 +231,7 @@ class OneInstant(unittest.TestCase):
             grid.root = 'journal = "1s" on_loss = "ask"'
             grid.write_config()
             grid.start(0, 2)
-            wait_until(lambda: "You must decide" in grid.standing()[0].get("recovery", ""))
+            wait_until(lambda: "You must decide" in grid.recovery_states()[0].get("recovery", ""))
             grid.mcomp("recover", "--yes", "snapshot")
             self.assertEqual(grid.mcomp("read", K, 5, "--raw").stdout, b"saved")
             grid.kill(1, signal.SIGTERM)
@@ -240,9 +240,9 @@ class OneInstant(unittest.TestCase):
             wait_until(lambda: all(node.get("journal") == "whole" for node in json.loads(grid.mcomp("--json", "status").stdout)))
             load = Load(grid)
             grid.cut_power(*range(NODES))
-            load.end()
+            load.stop()
             grid.come_back(*range(NODES))
-            self.check(grid)
+            self.assert_consistent(grid)
 
 
 if __name__ == "__main__":

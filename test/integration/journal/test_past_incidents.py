@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""After clock steps, power cuts and restores, each moment of the past shows its own data, or is refused."""
+"""After clock steps, power cuts and restores, a read of a past time returns the data of that time, or is refused."""
 from __future__ import annotations
 
 import calendar
@@ -22,7 +22,7 @@ from lib.restorer import Restorer
 from lib.snapshots import take
 from lib.waiting import PATIENCE, wait_until
 
-LAX = 'journal = "1s" on_loss = "ask"'
+ASYNC_JOURNAL = 'journal = "1s" on_loss = "ask"'
 
 
 class ClockedGrid(Journaled):
@@ -57,16 +57,16 @@ class ClockedGrid(Journaled):
         wait_until(lambda: self.last_marked() > begin)
 
     def store(self, text: str) -> float:
-        """Returns a time at which the grid had this text, also in its journals."""
+        """Writes the text, and returns a time at which both the grid and its journals had it."""
         self.mcomp("write", self.address, "--text", text)
-        for _ in range(2 if self.nodes > 1 else 0):  # the first one may have been made before the write
+        for _ in range(2 if self.nodes > 1 else 0):  # the first mark may precede the write
             self.wait_for_mark()
         return self.now()
 
-    def read(self, moment: float | str) -> str:
+    def read(self, timestamp: float | str) -> str:
         """Returns the text of that time, or the error message."""
         done = subprocess.run([program("mcomp"), "-c", self.config, "--timeout", PATIENCE, "snapshot", "read",
-                               moment if isinstance(moment, str) else f"@{moment:.6f}", str(self.address), "3", "--raw"],
+                               timestamp if isinstance(timestamp, str) else f"@{timestamp:.6f}", str(self.address), "3", "--raw"],
                               env={**os.environ, **self.clocks[0].environment}, capture_output=True, text=True, check=False)
         return done.stderr if done.returncode else done.stdout
 
@@ -87,23 +87,23 @@ class ClockedGrid(Journaled):
 
 
 class Clocks(unittest.TestCase):
-    def test_clock_that_is_stepped_again_and_again(self) -> None:
+    def test_repeated_clock_steps(self) -> None:
         for nodes in (1, 2):
             with self.subTest(nodes=nodes), ClockedGrid(nodes) as grid:
-                moments = {}
+                timestamps = {}
                 for text, offset_s in (("one", 0), ("two", -3600), ("end", 3600)):
                     grid.set_clocks(offset_s)
-                    moments[text] = grid.store(text)
-                self.assertEqual({text: grid.read(moment) for text, moment in moments.items()}, {text: text for text in moments})
-                self.assertIn("skipped this time", grid.read(moments["one"] + 1800))
+                    timestamps[text] = grid.store(text)
+                self.assertEqual({text: grid.read(timestamp) for text, timestamp in timestamps.items()}, {text: text for text in timestamps})
+                self.assertIn("skipped this time", grid.read(timestamps["one"] + 1800))
 
-    def test_now_is_that_of_the_nodes(self) -> None:
+    def test_now_follows_the_clocks_of_the_nodes(self) -> None:
         with ClockedGrid(1) as grid:
             grid.store("old")
             grid.set_clocks(3600)
             ahead = grid.store("new")
-            for moment in ("@now", f"@{ahead:.6f}"):  # this command's clock is an hour behind
-                self.assertEqual(grid.mcomp("snapshot", "read", moment, 0, 3, "--raw").stdout, b"new")
+            for timestamp in ("@now", f"@{ahead:.6f}"):  # this command's clock is an hour behind
+                self.assertEqual(grid.mcomp("snapshot", "read", timestamp, 0, 3, "--raw").stdout, b"new")
             grid.set_clocks(1800)
             grid.store("end")
             self.assertEqual(grid.read(ahead), "new", "the time is in the future by all clocks, but the journal has it")
@@ -121,18 +121,18 @@ class Clocks(unittest.TestCase):
             grid.store("end")
             self.assertEqual((grid.read(old), grid.read(new)), ("old", "new"))
 
-    def test_time_that_came_twice_is_refused(self) -> None:
+    def test_ambiguous_time_is_refused(self) -> None:
         with ClockedGrid(1) as grid:
             step_s = 2
-            while True:  # until the node has written something while its clock was behind the moment
-                moment = grid.store("old")
+            while True:  # until a write happens while the clock is set back before `timestamp`
+                timestamp = grid.store("old")
                 grid.set_clocks(grid.offset_s - step_s)
-                if grid.store("new") < moment:
+                if grid.store("new") < timestamp:
                     break
                 step_s *= 2
-            wait_until(lambda: grid.now() > moment)
-            self.assertIn("showed this time twice", grid.read(moment))
-            self.assertGreater(wait_until(grid.listed_since), moment)
+            wait_until(lambda: grid.now() > timestamp)
+            self.assertIn("showed this time twice", grid.read(timestamp))
+            self.assertGreater(wait_until(grid.listed_since), timestamp)
 
     def test_relative_time_counts_across_a_step(self) -> None:
         """The journal is younger than the step is long, so a time that ignored the step would be refused."""
@@ -159,7 +159,7 @@ class Clocks(unittest.TestCase):
 
 class Incidents(unittest.TestCase):
     def test_past_outlives_a_power_cut_just_after_a_snapshot(self) -> None:
-        with ClockedGrid(2, LAX) as grid:
+        with ClockedGrid(2, ASYNC_JOURNAL) as grid:
             old = grid.store("old")
             grid.mcomp("write", grid.address, "--text", "new")
             self.assertEqual(take(grid)["status"], "OK")
@@ -169,7 +169,7 @@ class Incidents(unittest.TestCase):
             self.assertEqual(grid.read(old), "old")
 
     def test_last_moment_before_a_power_cut(self) -> None:
-        with ClockedGrid(2, LAX) as grid:
+        with ClockedGrid(2, ASYNC_JOURNAL) as grid:
             grid.store("old")
             grid.cut_all_power()
             during_outage = grid.now()
@@ -219,7 +219,7 @@ class Incidents(unittest.TestCase):
 
     def test_journal_is_switched_on_without_the_snapshot_processes(self) -> None:
         with ClockedGrid(2, root="") as grid:
-            grid.root = LAX
+            grid.root = ASYNC_JOURNAL
             grid.write_config()
             grid.stop()
             grid.start()

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Somebody who has a lock, for test_locks.py. `lock_steps CONFIG` reads commands and answers each with a line:
+/** A scripted lock holder for test_locks.py. `lock_steps CONFIG` reads commands, and prints one line for each:
  *
- *      take PLACE [shared] [now] [short|5s]  "taken NUMBER", or a status; short: with the shortest lease; else it is the longest
- *      write ADDRESS TEXT                    what became of a transaction with the lock's fence
- *      next ADDRESS TEXT                     waits until TEXT is there, and overwrites it with x; what became of that transaction
- *      many ADDRESS N                        asks N times for the lock, which is more than a node lets one client wait for. How many were refused, and
- *                                            the message; the others wait, and the second has got it after the first was released
- *      held                                  whether it believes that it has the lock: 0 or 1
+ *      take PLACE [shared] [now] [short|5s]  "taken NUMBER", or a status. Uses the shortest lease, 5 s, or by default the longest.
+ *      write ADDRESS TEXT                    The status of a write that is fenced by the lock.
+ *      next ADDRESS TEXT                     Waits until ADDRESS holds TEXT, overwrites it with x, and prints the transaction's status.
+ *      many ADDRESS N                        Requests the lock N times, more than a node allows one client. Prints the number of refusals and
+ *                                            their message, once the first request has been released and the second one granted.
+ *      held                                  1 if the library believes that it holds the lock, otherwise 0.
  *      release                               "released" */
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,16 +15,16 @@
 
 #include "mcomp_lock.h"
 
-#define WAITING_MAX 16384u /* of one client at a node, as docs/locks.md says */
+#define WAITING_MAX 16384u /* limit per client and node; see docs/locks.md */
 
 static struct mcomp *grid;
 static struct mcomp_lock *lock;
 static struct mcomp_error error;
 
-static void take(const char *place, const char *how)
+static void take_lock(const char *place, const char *flags)
 {
-    struct mcomp_lock_options options = {.shared = strstr(how, "shared") != NULL, .no_wait = strstr(how, "now") != NULL};
-    options.lease_ms = strstr(how, "short") ? 1000 : strstr(how, "5s") ? 5000 : 30000;
+    struct mcomp_lock_options options = {.shared = strstr(flags, "shared") != NULL, .no_wait = strstr(flags, "now") != NULL};
+    options.lease_ms = strstr(flags, "short") ? 1000 : strstr(flags, "5s") ? 5000 : 30000;
     uint64_t address;
     enum mcomp_status status = mcomp_lock_find(grid, place, &address, MCOMP_NO_TIMEOUT, &error);
     if (status == MCOMP_OK)
@@ -49,7 +49,7 @@ static void write_fenced(const char *address, const char *text)
     mcomp_txn_end(txn);
 }
 
-static void take_next(const char *address, const char *text)
+static void wait_and_overwrite(const char *address, const char *text)
 {
     struct mcomp_txn *txn;
     uint64_t at = strtoull(address, NULL, 0);
@@ -67,59 +67,59 @@ static void take_next(const char *address, const char *text)
     mcomp_txn_end(txn);
 }
 
-struct answers {
+struct results {
     unsigned taken, refused;
-    char why[MCOMP_ERROR_TEXT_BYTES];
+    char message[MCOMP_ERROR_TEXT_BYTES];
 };
 
-static void count_answer(void *arg, const struct mcomp_completion *completion)
+static void count_result(void *arg, const struct mcomp_completion *completion)
 {
-    struct answers *answers = arg;
-    answers->taken += completion->status == MCOMP_OK;
-    answers->refused += completion->status != MCOMP_OK;
+    struct results *results = arg;
+    results->taken += completion->status == MCOMP_OK;
+    results->refused += completion->status != MCOMP_OK;
     if (completion->error)
-        snprintf(answers->why, sizeof answers->why, "%s", completion->error->text);
+        snprintf(results->message, sizeof results->message, "%s", completion->error->text);
 }
 
 static void take_many(const char *address, unsigned count)
 {
     struct mcomp_queue *queue;
     struct mcomp_lock *first = NULL, *other;
-    struct answers answers = {0};
+    struct results results = {0};
     enum mcomp_status status = mcomp_queue_open(grid, &queue, &error);
     for (unsigned i = 0; i < count && status == MCOMP_OK; i++)
-        status = mcomp_queue_lock_take(queue, strtoull(address, NULL, 0), NULL, i == 0 ? &first : &other, MCOMP_NO_TIMEOUT, count_answer, &answers, &error);
+        status = mcomp_queue_lock_take(queue, strtoull(address, NULL, 0), NULL, i == 0 ? &first : &other, MCOMP_NO_TIMEOUT, count_result, &results, &error);
     if (status != MCOMP_OK) {
         printf("%s\n", error.text);
         return;
     }
-    while (answers.taken < 1 || answers.refused < count - WAITING_MAX)
+    while (results.taken < 1 || results.refused < count - WAITING_MAX)
         mcomp_queue_run(queue, -1);
     mcomp_lock_release(first);
-    while (answers.taken < 2)
+    while (results.taken < 2)
         mcomp_queue_run(queue, -1);
-    printf("%u refused: %s\n", answers.refused, answers.why);
+    printf("%u refused: %s\n", results.refused, results.message);
     mcomp_queue_close(queue);
 }
 
 int main(int argc, char **argv)
 {
-    char line[256], command[16], first[64], rest[64];
+    char line[256], command[16], first[64], second[64];
     if (argc != 2 || mcomp_open(&grid, argv[1], NULL, &error) != MCOMP_OK) {
         fprintf(stderr, "%s\n", argc == 2 ? error.text : "usage: lock_steps CONFIG");
         return 2;
     }
     while (fgets(line, sizeof line, stdin)) {
-        command[0] = first[0] = rest[0] = 0;
-        (void)sscanf(line, "%15s %63s %63[^\n]", command, first, rest);
+        command[0] = first[0] = second[0] = 0;
+        (void)sscanf(line, "%15s %63s %63[^\n]", command, first, second);
         if (strcmp(command, "take") == 0) {
-            take(first, rest);
+            take_lock(first, second);
         } else if (strcmp(command, "write") == 0) {
-            write_fenced(first, rest);
+            write_fenced(first, second);
         } else if (strcmp(command, "next") == 0) {
-            take_next(first, rest);
+            wait_and_overwrite(first, second);
         } else if (strcmp(command, "many") == 0) {
-            take_many(first, (unsigned)strtoul(rest, NULL, 0));
+            take_many(first, (unsigned)strtoul(second, NULL, 0));
         } else if (strcmp(command, "held") == 0) {
             printf("%d\n", mcomp_lock_is_held(lock));
         } else {

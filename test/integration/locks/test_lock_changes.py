@@ -1,20 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Locks that are held, and requests that wait for them, beside all that happens to a node and its memory. docs/locks.md
-
-| what happens | tests, each with a held lock and waiting requests |
-| --- | --- |
-| restart | Restarts.test_rolling_restart_with_one_copy |
-| takeover | Restarts.test_rolling_restart_with_two_copies, Restarts.test_killed_primary |
-| copies switched on and off | Restarts.test_two_copies_are_switched_on_and_off |
-| configuration read again | Restarts.test_configuration_is_read_again |
-| idle connection | Restarts.test_idle_connection |
-| restore | OtherBytes.test_restore |
-| power cut | OtherBytes.test_power_cut |
-| server started with --restore | OtherBytes.test_start_with_a_snapshot |
-| recover | OtherBytes.test_names_are_lost |
-| region dropped | OtherBytes.test_region_is_dropped |
-"""
+"""Held locks and waiting requests during every event that affects a node or its memory. See docs/locks.md."""
 from __future__ import annotations
 
 import json
@@ -38,8 +24,8 @@ K = 1 << 20
 MONEY = b"1000EURO"
 
 
-class Command:
-    """`mcomp lock`. When it has the lock, it prints the lock's number, and keeps the lock until leave(). Its lease is long, since the machine may be slow."""
+class LockCommand:
+    """An `mcomp lock` process. It prints its fence once it has the lock, and holds the lock until finish(). Its lease is long, for slow machines."""
 
     def __init__(self, grid: Grid, place: str | int, *options: str) -> None:
         script = "echo $MCOMP_FENCE; exec cat"
@@ -55,8 +41,8 @@ class Command:
         self.process.kill()
         self.process.communicate()
 
-    def take(self) -> int:
-        """Wait until it has the lock. Returns the lock's number."""
+    def wait_until_held(self) -> int:
+        """Waits until the command holds the lock, and returns the lock's number."""
         assert self.process.stdout
         self.fence = self.process.stdout.readline().strip()
         if not self.fence:
@@ -64,65 +50,65 @@ class Command:
         return int.from_bytes(bytes.fromhex(self.fence[-12:]), "little")
 
     def may_write(self) -> bool:
-        """Whether a transaction with the lock's fence succeeds."""
+        """Returns true if a transaction with the lock's fence succeeds."""
         return self.grid.mcomp("txn", f"{self.fence}, add {K // 2} 1", check=False).returncode == 0
 
-    def leave(self) -> tuple[int, str]:
-        """End it. Returns its exit status, and its messages: (0, "") if it had the lock all the time."""
+    def finish(self) -> tuple[int, str]:
+        """Lets the command exit, and returns its exit status and stderr: (0, "") if it held the lock throughout."""
         text = self.process.communicate(timeout=PATIENCE_S)[1]
         return self.process.returncode, text
 
-    def lost(self) -> str:
-        """Wait until it has noticed that the lock is lost. Returns its message."""
+    def wait_until_lost(self) -> str:
+        """Waits until the command notices that it has lost the lock, and returns its error message."""
         code = wait_for_end(self.process)
         assert code == 1, code
         return self.process.communicate()[1]
 
 
-class Commands(unittest.TestCase):
-    def lock(self, grid: Grid, place: str | int, *options: str) -> Command:
-        return self.enterContext(Command(grid, place, *options))
+class LockTestCase(unittest.TestCase):
+    def lock(self, grid: Grid, place: str | int, *options: str) -> LockCommand:
+        return self.enterContext(LockCommand(grid, place, *options))
 
-    def wait_for(self, grid: Grid, place: str | int, waiting: int) -> None:
+    def wait_for_waiters(self, grid: Grid, place: str | int, waiting: int) -> None:
         wait_until(lambda: json.loads(grid.mcomp("--json", "lock", "list", place).stdout)["waiting"] == waiting, what=f"{waiting} requests for {place}")
 
-    def line_up(self, grid: Grid, place: str | int, count: int) -> list[Command]:
-        """The first has the lock, and the others wait in this order."""
+    def queue_up(self, grid: Grid, place: str | int, count: int) -> list[LockCommand]:
+        """Starts `count` commands. The first holds the lock, and the others wait in order."""
         commands = [self.lock(grid, place)]
-        commands[0].take()
+        commands[0].wait_until_held()
         for waiting in range(1, count):
             commands.append(self.lock(grid, place))
-            self.wait_for(grid, place, waiting)
+            self.wait_for_waiters(grid, place, waiting)
         return commands
 
-    def assert_order(self, commands: list[Command]) -> None:
-        """The first still has the lock, and each of the others gets it when the one before is done."""
+    def assert_order(self, commands: list[LockCommand]) -> None:
+        """Asserts that the first command still holds the lock, and that the others get it in order."""
         self.assertTrue(commands[0].may_write())
         number = 0
         for command in commands:
             if command is not commands[0]:
-                before, number = number, command.take()
+                before, number = number, command.wait_until_held()
                 self.assertGreater(number, before)
-            self.assertEqual(command.leave(), (0, ""))
+            self.assertEqual(command.finish(), (0, ""))
 
 
-class Restarts(Commands):
-    """Holders keep their locks, and waiting requests their places."""
+class Restarts(LockTestCase):
+    """Holders keep their locks, and waiting requests keep their order."""
 
-    LOCKS, WAITING = 8, 3  # of each lock
+    LOCKS, WAITING = 8, 3  # WAITING is per lock
 
-    def roll(self, grid: Grid, restart: Callable[[int], None]) -> None:
-        """Restart each node while 8 commands have locks on all nodes, and 24 wait for them."""
-        places = [i % grid.nodes * K + 64 * i for i in range(self.LOCKS)]
-        holders = [self.lock(grid, place) for place in places]
+    def check_rolling_restart(self, grid: Grid, restart: Callable[[int], None]) -> None:
+        """Restarts each node while 8 commands hold locks on all nodes and 24 wait for them."""
+        locations = [i % grid.nodes * K + 64 * i for i in range(self.LOCKS)]
+        holders = [self.lock(grid, place) for place in locations]
         lines = [[holder] for holder in holders]
         for holder in holders:
-            holder.take()
+            holder.wait_until_held()
         for waiting in range(1, self.WAITING + 1):
-            for line, place in zip(lines, places):
+            for line, place in zip(lines, locations):
                 line.append(self.lock(grid, place))
-            for place in places:
-                self.wait_for(grid, place, waiting)
+            for place in locations:
+                self.wait_for_waiters(grid, place, waiting)
         for _ in range(case.scale(2)):
             for node in range(grid.nodes):
                 restart(node)
@@ -135,7 +121,7 @@ class Restarts(Commands):
                 self.assertEqual(grid.kill(node, signal.SIGTERM), 0)
                 grid.start(node)
 
-            self.roll(grid, restart)
+            self.check_rolling_restart(grid, restart)
 
     def test_rolling_restart_with_two_copies(self) -> None:
         with Pairs(nodes=3) as grid:
@@ -147,17 +133,17 @@ class Restarts(Commands):
                 grid.start_second(node)
                 grid.wait_for_copies(node)
 
-            self.roll(grid, restart)
+            self.check_rolling_restart(grid, restart)
 
     def test_killed_primary(self) -> None:
         with Pairs(nodes=3) as grid:
-            line = self.line_up(grid, "leader", 4)
-            node = grid.nodes - 1  # that has the names
+            line = self.queue_up(grid, "leader", 4)
+            node = grid.nodes - 1  # this node stores the lock names
             grid.kill(node)
             wait_until(lambda: grid.serves(node, second=True), what="the second process to take over")
             self.assert_order(line)
 
-    def test_lock_that_a_server_of_0_2_granted(self) -> None:
+    def test_lock_granted_by_release_0_2(self) -> None:
         """Those servers put the id of their own segment into TakeResult.memory, and the node's other process does not know it."""
         with Pairs(nodes=3) as grid:
             ticket = {"address": 8, "owner": os.urandom(16), "ticket": 1, "lease_ms": 30000}
@@ -179,7 +165,7 @@ class Restarts(Commands):
 
             grid.write_config(copies=1)
             super(Pairs, grid).start()
-            line = self.line_up(grid, "leader", 4)
+            line = self.queue_up(grid, "leader", 4)
             restart_with(2)
             grid.start_second()
             grid.wait_for_copies()
@@ -187,17 +173,17 @@ class Restarts(Commands):
             restart_with(1)
             self.assert_order(line)
 
-    def test_configuration_is_read_again(self) -> None:
+    def test_configuration_reload(self) -> None:
         with Grid(tls=True) as grid:
-            line = self.line_up(grid, "leader", 4)
+            line = self.queue_up(grid, "leader", 4)
             grid.write_config(**{'user "ana"': "monitor = true"})
             grid.servers[0].kill(signal.SIGHUP)
             wait_until(lambda: "users have rights" in grid.servers[0].log())
-            self.wait_for(grid, "leader", 3)
+            self.wait_for_waiters(grid, "leader", 3)
             self.assert_order(line)
 
     def test_idle_connection(self) -> None:
-        """The server ends idle connections, but not those of owners."""
+        """The server closes idle connections, except those of lock owners."""
         with Grid(server='idle_timeout = "1s"') as grid, Connection(grid.port()) as holder, Connection(grid.port()) as waiting:
             owners = [os.urandom(16), os.urandom(16)]
             self.assertTrue(holder.call("take", address=8, owner=owners[0], ticket=1, lease_ms=30000)["take"]["taken"])
@@ -209,92 +195,92 @@ class Restarts(Commands):
             self.assertTrue(waiting.receive()["take"]["taken"])
 
 
-class OtherBytes(Commands):
-    """Something else is where the lock was. It stays as it is; the holder learns that it has lost the lock, and waiting commands look for its name again."""
+class ReplacedMemory(LockTestCase):
+    """Other data replaces the lock's word and must stay unchanged. The holder learns that it has lost the lock, and waiting commands look up its name again."""
 
-    def prepare(self, grid: Grid) -> tuple[str, list[Command]]:
-        """A snapshot with the region "money", and a lock in its place."""
+    def set_up_snapshot_and_lock(self, grid: Grid) -> tuple[str, list[LockCommand]]:
+        """Takes a snapshot with the region "money", then puts a lock at that region's address. Returns the file and the commands."""
         grid.mcomp("region", "create", "money", 8)
         grid.mcomp("write", "money", stdin=MONEY)
         file = take(grid)["take_snapshot"]["file"]
         grid.mcomp("region", "drop", "money")
-        line = self.line_up(grid, "leader", 3)
+        line = self.queue_up(grid, "leader", 3)
         self.assertIn(" 0x00000000 ", grid.mcomp("region", "list").stdout.decode())
         return os.path.join(directory(grid), file), line
 
-    def check(self, grid: Grid, line: list[Command]) -> None:
-        self.assertIn("the lock is lost", line[0].lost())
-        self.assert_all_get_it(line[1:])
+    def assert_lock_was_replaced(self, grid: Grid, line: list[LockCommand]) -> None:
+        self.assertIn("the lock is lost", line[0].wait_until_lost())
+        self.assert_all_acquire(line[1:])
         self.assertEqual(grid.mcomp("read", "money", 8, "--raw").stdout, MONEY)
 
-    def assert_all_get_it(self, commands: list[Command]) -> None:
-        """They look up the name again, so that any of them may be the first."""
+    def assert_all_acquire(self, commands: list[LockCommand]) -> None:
+        """Asserts that every command gets the lock. They look up its name again, so the order is arbitrary."""
         left = {command.process.stdout: command for command in commands}
         while left:
             ready = select.select(list(left), [], [], PATIENCE_S)[0]
             self.assertEqual(len(ready), 1)
             command = left.pop(ready[0])
-            command.take()
-            self.assertEqual(command.leave(), (0, ""))
+            command.wait_until_held()
+            self.assertEqual(command.finish(), (0, ""))
 
     def test_restore(self) -> None:
         with Grid(snapd=True) as grid:
-            file, line = self.prepare(grid)
+            file, line = self.set_up_snapshot_and_lock(grid)
             grid.mcomp("snapshot", "restore", "--yes", file)
-            self.check(grid, line)
+            self.assert_lock_was_replaced(grid, line)
 
     def test_power_cut(self) -> None:
         with Grid(snapd=True) as grid:
-            _, line = self.prepare(grid)
+            _, line = self.set_up_snapshot_and_lock(grid)
             lose_memory(grid, 0)
             grid.start()
             grid.start_snapd()
-            self.check(grid, line)
+            self.assert_lock_was_replaced(grid, line)
 
     def test_start_with_a_snapshot(self) -> None:
         with Grid(snapd=True) as grid:
-            file, line = self.prepare(grid)
+            file, line = self.set_up_snapshot_and_lock(grid)
             grid.kill()
             grid.arguments = [f"--restore={file}"]
             grid.start()
-            self.check(grid, line)
+            self.assert_lock_was_replaced(grid, line)
 
     def test_restored_bytes_are_exact(self) -> None:
-        """Also those of a lock that was held then, and is held now."""
+        """This includes the word of a lock that was held during the snapshot and is still held."""
         with Grid(snapd=True) as grid:
             holder = self.lock(grid, "leader")
-            first = holder.take()
+            first = holder.wait_until_held()
             file = os.path.join(directory(grid), take(grid)["take_snapshot"]["file"])
             saved = grid.mcomp("read", 0, "all", "--raw").stdout
             grid.mcomp("write", K // 2, "--text", "later")
             grid.mcomp("snapshot", "restore", "--yes", file)
-            holder.lost()
+            holder.wait_until_lost()
             self.assertEqual(grid.mcomp("read", 0, "all", "--raw").stdout, saved)
-            self.assertGreater(self.lock(grid, "leader").take(), first)
+            self.assertGreater(self.lock(grid, "leader").wait_until_held(), first)
             self.assertFalse(holder.may_write())
 
     def test_names_are_lost(self) -> None:
-        """The last node has the names. A second holder of the lock "leader" must not come up with the new ones."""
+        """The last node stores the names. After they are lost, the lock "leader" must not get a second holder."""
         with Grid(nodes=2) as grid:
-            line = self.line_up(grid, "leader", 2)
+            line = self.queue_up(grid, "leader", 2)
             lose_memory(grid, 1)
             grid.start(1)
             self.assertIn("names of all regions and locks", grid.servers[1].log())
             wait_until(lambda: b"lost its memory" in grid.mcomp("recover", check=False).stdout)
             self.assertIn(b"The names of all regions and locks were on node 1", grid.mcomp("recover", check=False).stdout)
             grid.mcomp("recover", "--yes", "empty")
-            self.assertIn("the lock is lost", line[0].lost())
-            line[1].take()
-            self.assertEqual(line[1].leave(), (0, ""))
+            self.assertIn("the lock is lost", line[0].wait_until_lost())
+            line[1].wait_until_held()
+            self.assertEqual(line[1].finish(), (0, ""))
 
     def test_region_is_dropped(self) -> None:
         with Grid() as grid:
-            line = self.line_up(grid, "leader", 3)
+            line = self.queue_up(grid, "leader", 3)
             grid.mcomp("region", "drop", "leader")
             grid.mcomp("region", "create", "data", 64)
             self.assertRegex(grid.mcomp("region", "list").stdout.decode(), r"(?m)^data +0x00000000 ")
-            line[0].leave()
-            self.assert_all_get_it(line[1:])
+            line[0].finish()
+            self.assert_all_acquire(line[1:])
             self.assertEqual(grid.mcomp("read", "data", 64, "--raw").stdout, bytes(64))
 
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Take, Release, KeepOwner and Holders on the wire: docs/protocol.md, section Locks."""
+"""Take, Release, KeepOwner and Holders at the protocol level. See "Locks" in docs/protocol.md."""
 from __future__ import annotations
 
 import json
@@ -20,17 +20,17 @@ from lib.wire import Connection
 
 K = 1 << 20
 FOR_EVER = (1 << 32) - 1
-ALONE = 0xffff
+EXCLUSIVE = 0xffff
 
 
 class Owner:
-    """One owner with its connection to node 0; a lock for each address."""
+    """A lock owner with its own connection to node 0."""
 
     def __init__(self, grid: Grid, name: str) -> None:
         self.grid, self.name, self.id, self.tickets = grid, name, os.urandom(16), 0
         self.connection = Connection(grid.port())
 
-    def again(self) -> None:
+    def reconnect(self) -> None:
         self.connection.close()
         self.connection = Connection(self.grid.port())
 
@@ -40,13 +40,13 @@ class Owner:
 
     def take(self, address: int, **more: Any) -> dict[str, Any]:
         self.send(address, **more)
-        answer = self.connection.receive()
-        return answer["take"] if answer["status"] == "OK" else answer
+        response = self.connection.receive()
+        return response["take"] if response["status"] == "OK" else response
 
     def release(self, address: int, ticket: int, **more: Any) -> bool:
         return self.connection.call("release", address=address, owner=self.id, ticket=ticket, **more)["release"]["held"]
 
-    def word(self, address: int) -> int:
+    def read_word(self, address: int) -> int:
         return self.connection.call("fetch_add", address=address)["fetch_add"]["before"]
 
 
@@ -59,13 +59,13 @@ class Locks(unittest.TestCase):
 
     def owner(self, name: str = "") -> Owner:
         owner = Owner(self.grid, name)
-        self.addCleanup(lambda: owner.connection.close())  # the one that it has then
+        self.addCleanup(lambda: owner.connection.close())  # the owner may have reconnected by then
         return owner
 
-    def test_many_wait_and_keep_nobody_from_anything(self) -> None:
+    def test_waiting_requests_do_not_block_other_requests(self) -> None:
         holder, other = self.owner(), self.owner()
         value = holder.take(8)["value"]
-        self.assertEqual((value & ALONE, holder.word(8)), (ALONE, value))
+        self.assertEqual((value & EXCLUSIVE, holder.read_word(8)), (EXCLUSIVE, value))
         self.assertFalse(other.take(8)["taken"])
         waiting = [other.send(8, wait_ms=FOR_EVER) for _ in range(300)]
         self.assertEqual(other.connection.call("read", address=0, length=1)["status"], "OK")
@@ -74,14 +74,14 @@ class Locks(unittest.TestCase):
         self.assertEqual(status["locks_waited_for"], 300)
         self.assertTrue(holder.release(8, 1))
         for i, number in enumerate(waiting):
-            answer = other.connection.receive()
-            self.assertEqual((answer["id"], answer["take"]["taken"]), (number, True))
-            self.assertGreater(answer["take"]["value"], value)
-            value = answer["take"]["value"]
+            response = other.connection.receive()
+            self.assertEqual((response["id"], response["take"]["taken"]), (number, True))
+            self.assertGreater(response["take"]["value"], value)
+            value = response["take"]["value"]
             self.assertTrue(other.release(8, 2 + i))
-        self.assertEqual(other.word(8) & ALONE, 0)
+        self.assertEqual(other.read_word(8) & EXCLUSIVE, 0)
 
-    def test_a_lock_is_free_soon_after_its_holder_is_gone_and_his_fence_has_fallen(self) -> None:
+    def test_disconnect_releases_the_lock_and_invalidates_its_fence(self) -> None:
         ways = {16: lambda o: o.connection.reset(), 24: lambda o: o.connection.close(), 32: lambda o: o.connection.socket.shutdown(socket.SHUT_WR)}
         holders, others, values = {at: self.owner() for at in ways}, {at: self.owner() for at in ways}, {}
         for address, leave in ways.items():
@@ -93,7 +93,7 @@ class Locks(unittest.TestCase):
             fenced = {"compares": [{"address": address, "expected": values[address].to_bytes(8, "little")}], "writes": [write(4096, b"late")]}
             self.assertEqual(said(other.connection.call("execute", items=fenced)), "ABORTED COMPARE")
 
-    def test_who_comes_back_in_time_keeps_his_lock(self) -> None:
+    def test_holder_that_reconnects_in_time_keeps_its_lock(self) -> None:
         holder, other = self.owner(), self.owner()
         first = holder.take(40)
         other.send(40, wait_ms=FOR_EVER)
@@ -106,7 +106,7 @@ class Locks(unittest.TestCase):
         self.assertTrue(holder.connection.call("keep_owner", owner=holder.id, end=True)["keep_owner"]["known"])
         self.assertTrue(other.connection.receive()["take"]["taken"])
 
-    def test_a_prepared_transaction_holds_the_word_and_not_the_node(self) -> None:
+    def test_prepared_transaction_blocks_only_its_own_lock_word(self) -> None:
         owner = self.owner()
         with Connection(self.grid.port()) as client:
             session = Session(client)
@@ -114,18 +114,18 @@ class Locks(unittest.TestCase):
             number = owner.send(48)
             self.assertTrue(owner.take(4096)["taken"])
             self.assertEqual(said(session.decide(1, False)), "ABORTED TOLD")
-            answer = owner.connection.receive()
-            self.assertEqual((answer["id"], answer["take"]["taken"]), (number, True))
+            response = owner.connection.receive()
+            self.assertEqual((response["id"], response["take"]["taken"]), (number, True))
 
-    def test_watching_who_leads(self) -> None:
+    def test_watching_the_current_holder(self) -> None:
         first, second, observer = self.owner("first"), self.owner("second"), self.owner()
 
-        def look(seen: int) -> dict[str, Any]:
+        def watch_holders(seen: int) -> dict[str, Any]:
             return observer.connection.call("holders", address=56, seen=seen, wait_ms=60000)["holders"]
-        free = look(0)
+        free = watch_holders(0)
         self.assertEqual((free["value"], free["total"]), (0, 0))
         first.take(56)
-        leader = look(free["version"])
+        leader = watch_holders(free["version"])
         self.assertEqual([one["name"] for one in leader["holders"]], ["first"])
         second.send(56, wait_ms=FOR_EVER)
         observer.connection.send("holders", address=56, seen=leader["version"], wait_ms=60000)
@@ -137,8 +137,8 @@ class Locks(unittest.TestCase):
         for status, fields in (("INVALID_ARGUMENT", {"address": 12}), ("INVALID_ARGUMENT", {"ticket": 0}), ("INVALID_ARGUMENT", {"owner": b"short"}),
                                ("INVALID_ARGUMENT", {"lease_ms": 999}), ("INVALID_ARGUMENT", {"lease_ms": 30001}), ("INVALID_ARGUMENT", {"name": "x" * 257}),
                                ("WRONG_NODE", {"address": K}), ("OUT_OF_RANGE", {"address": 2 * K})):
-            answer = owner.connection.call("take", **{"address": 64, "owner": owner.id, "ticket": 1, **fields})
-            self.assertEqual((answer["status"], bool(answer["message"])), (status, True), fields)
+            response = owner.connection.call("take", **{"address": 64, "owner": owner.id, "ticket": 1, **fields})
+            self.assertEqual((response["status"], bool(response["message"])), (status, True), fields)
         self.assertTrue(owner.take(64)["taken"])
         self.assertEqual(owner.take(72, ticket=1)["status"], "FAILED_PRECONDITION")
 
@@ -155,11 +155,11 @@ class Waiting(unittest.TestCase):
         self.waiter, self.other = (self.enterContext(Connection(self.grid.port())) for _ in range(2))
 
     def wait_for(self, address: int, expected: bytes, **more: Any) -> int:
-        """Send a transaction that takes what it waits for."""
+        """Sends a transaction that waits for the expected bytes and then clears them."""
         items = {"compares": [{"address": address, "expected": expected}], "writes": [write(address, bytes(len(expected)))]}
         return self.waiter.send("execute", items=items, **{"wait_ms": 60000, **more})
 
-    def test_it_is_executed_when_its_compares_succeed(self) -> None:
+    def test_transaction_runs_once_its_compares_succeed(self) -> None:
         session = Session(self.waiter)
         self.wait_for(8, b"job 1", id=session.id(1))
         self.other.call("write", address=8, data=b"job 0")
@@ -167,19 +167,19 @@ class Waiting(unittest.TestCase):
         self.other.call("write", address=8, data=b"job 1")
         self.assertEqual(said(self.waiter.receive()), "COMMITTED")
         self.assertEqual(self.other.call("read", address=8, length=5)["read"]["data"], bytes(5))
-        again = self.wait_for(8, b"job 1", id=session.id(1))  # as after a lost answer: it is on record
-        answer = self.waiter.receive()
-        self.assertEqual((answer["id"], said(answer)), (again, "COMMITTED"))
+        again = self.wait_for(8, b"job 1", id=session.id(1))  # a retry after a lost response gets the recorded outcome
+        response = self.waiter.receive()
+        self.assertEqual((response["id"], said(response)), (again, "COMMITTED"))
 
-    def test_one_of_many_gets_it(self) -> None:
+    def test_each_write_wakes_one_of_many_waiters(self) -> None:
         for _ in range(100):
             self.wait_for(16, b"x")
         for _ in range(100):
             self.other.call("write", address=16, data=b"x")
             while said(self.waiter.receive()) != "COMMITTED":
-                self.wait_for(16, b"x")  # somebody was faster
+                self.wait_for(16, b"x")  # another waiter won
 
-    def test_its_time_is_limited(self) -> None:
+    def test_wait_time_is_limited(self) -> None:
         self.wait_for(24, b"x", wait_ms=1)
         self.assertEqual(said(self.waiter.receive()), "ABORTED COMPARE")
         self.wait_for(24, b"x", timeout_ms=1)
@@ -187,7 +187,7 @@ class Waiting(unittest.TestCase):
         self.wait_for(24, b"x", wait_ms=60001)
         self.assertEqual(said(self.waiter.receive()), "INVALID_ARGUMENT")
 
-    def test_who_is_gone_takes_nothing(self) -> None:
+    def test_transaction_of_a_disconnected_client_does_not_run(self) -> None:
         self.wait_for(32, b"x")
         self.assertEqual(self.waiter.call("read", address=0, length=0)["status"], "OK")
         self.waiter.close()
@@ -198,7 +198,7 @@ class Waiting(unittest.TestCase):
 
 
 class Restart(unittest.TestCase):
-    def test_locks_outlive_a_killed_server_and_an_orderly_stop(self) -> None:
+    def test_locks_survive_a_server_kill_and_a_clean_shutdown(self) -> None:
         with Grid() as grid:
             for stop in (grid.kill, grid.stop):
                 holder, waiting = Owner(grid, ""), Owner(grid, "")
@@ -206,8 +206,8 @@ class Restart(unittest.TestCase):
                 waiting.send(8, wait_ms=FOR_EVER)
                 stop()
                 grid.start()
-                holder.again()
-                waiting.again()
+                holder.reconnect()
+                waiting.reconnect()
                 unknown = waiting.connection.call("holders", address=8)["holders"]
                 self.assertEqual((unknown["total"], unknown["unclaimed"]), (0, 1))
                 for address, ticket, had in ((8, 1, mine), (16, 2, shared)):
@@ -228,7 +228,7 @@ class Library(unittest.TestCase):
     def setUpClass(cls) -> None:
         cls.grid = cls.enterClassContext(Grid())
 
-    def test_a_killed_holder_makes_room(self) -> None:
+    def test_killed_holder_releases_the_lock(self) -> None:
         with LockHolder(self.grid) as holder, LockHolder(self.grid) as other:
             first = holder.call("take killed")
             self.assertEqual((first[:6], other.call("take killed now")), ("taken ", "DEADLINE_EXCEEDED"))
@@ -238,7 +238,7 @@ class Library(unittest.TestCase):
             self.assertGreater(int(second.split()[1]), int(first.split()[1]))
             self.assertEqual(other.call("write 0x8000 mine"), "OK")
 
-    def test_a_holder_that_wakes_up_late_writes_nothing(self) -> None:
+    def test_suspended_holder_cannot_write_after_its_lease(self) -> None:
         with LockHolder(self.grid) as holder, LockHolder(self.grid) as other:
             self.assertEqual(holder.call("take stopped short")[:6], "taken ")
             holder.process.send_signal(signal.SIGSTOP)
@@ -248,14 +248,14 @@ class Library(unittest.TestCase):
             self.assertEqual(holder.call("release"), "released")
             self.assertEqual((other.call("held"), other.call("write 0x9000 other")), ("1", "OK"))
 
-    def list(self, place: int) -> dict[str, Any]:
-        return json.loads(self.grid.mcomp("--json", "lock", "list", place).stdout)
+    def list(self, location: int) -> dict[str, Any]:
+        return json.loads(self.grid.mcomp("--json", "lock", "list", location).stdout)
 
     def renewals(self) -> int:
         operations = json.loads(self.grid.mcomp("--json", "stats").stdout)[0]["operations"]
         return sum(one["count"] for one in operations if one["operation"] == "keep-owner")
 
-    def test_a_shorter_lease_is_kept_for_all_locks(self) -> None:
+    def test_shorter_lease_is_renewed_without_affecting_other_locks(self) -> None:
         with LockHolder(self.grid) as holder, LockHolder(self.grid) as other:
             number = holder.call("take 256").split()[1]
             other.send("take 256")
@@ -265,7 +265,7 @@ class Library(unittest.TestCase):
             wait_until(lambda: self.renewals() > renewals)
             self.assertEqual((self.list(256)["waiting"], self.list(256)["number"]), (1, int(number)))
 
-    def test_who_waits_for_too_many_is_told_and_can_release(self) -> None:
+    def test_client_over_the_request_limit_is_told_and_can_release(self) -> None:
         with LockHolder(self.grid) as holder:
             self.assertRegex(holder.call("many 512 17000"), "^616 refused: .*16384 locks and waiting requests on this node.*release some")
             self.assertEqual(holder.call("take 512")[:6], "taken ")
@@ -275,7 +275,7 @@ class Library(unittest.TestCase):
             holder.call("take 64")
             self.grid.kill()
             self.grid.start()
-            wait_until(lambda: json.loads(self.grid.mcomp("--json", "lock", "list", "64").stdout)["total"] == 1)  # it has come back
+            wait_until(lambda: json.loads(self.grid.mcomp("--json", "lock", "list", "64").stdout)["total"] == 1)  # the holder has reconnected
             other.send("take 64")
             self.assertEqual((holder.call("write 0xa000 after"), holder.call("held"), holder.call("release")), ("OK", "1", "released"))
             self.assertEqual(other.answer()[:6], "taken ")
@@ -293,13 +293,13 @@ class Library(unittest.TestCase):
     def test_a_transaction_waits_for_its_compares(self) -> None:
         with LockHolder(self.grid) as worker:
             worker.send("next 0xc000 job")
-            self.grid.kill()  # it asks the next server as well
+            self.grid.kill()  # the client retries with the restarted server
             self.grid.start()
             self.grid.mcomp("write", 0xc000, stdin=b"job")
             self.assertEqual(worker.answer(), "OK")
             self.assertEqual(self.grid.mcomp("read", 0xc000, 3).stdout, b"xxx")
 
-    def test_a_restore_takes_all_locks_back(self) -> None:
+    def test_restore_revokes_all_locks(self) -> None:
         with LockHolder(self.grid) as holder, LockHolder(self.grid) as other, Connection(self.grid.port()) as node:
             holder.call("take 128")
             held = node.call("read", address=0, length=4096)["read"]["data"]
@@ -308,10 +308,10 @@ class Library(unittest.TestCase):
             for step, fields in (("begin", {}), ("data", {"data": held, "zeros": zeros, "crc32c": crc}), ("end", {"phase": 1}), ("end", {"phase": 2})):
                 self.assertEqual(node.call(f"restore_{step}", restore_id=9, **fields)["status"], "OK", step)
             restored = node.call("read", address=0, length=len(held))["read"]["data"]
-            self.assertEqual(restored, held)  # with the lock's word: it is free all the same
+            self.assertEqual(restored, held)  # the lock's word was restored, but the lock is free
             self.assertEqual((other.call("take 128 now")[:6], holder.call("write 0xb000 late")), ("taken ", "ABORTED"))
             wait_until(lambda: holder.call("held") == "0")
-            holder.send("take 136")  # it goes on with other locks
+            holder.send("take 136")  # the client can still take other locks
             self.assertEqual(holder.answer()[:6], "taken ")
 
 

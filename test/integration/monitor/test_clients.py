@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""`mcomp clients`: who is connected, and reads and writes how much; and the end of it."""
+"""`mcomp clients`: listing connected clients with their traffic, and disconnecting them."""
 from __future__ import annotations
 
 import contextlib
@@ -32,7 +32,7 @@ def mcomp(grid: Grid, *arguments: str, environment: dict[str, str] | None = None
 
 
 def clients(grid: Grid, *arguments: str, environment: dict[str, str] | None = None) -> list[dict[str, Any]]:
-    """Each connection, the busiest first."""
+    """Returns all connections, the busiest first."""
     done = mcomp(grid, "--json", "clients", *arguments, environment=environment)
     assert done.returncode == 0, done.stderr
     found: list[dict[str, Any]] = json.loads(done.stdout)
@@ -47,8 +47,8 @@ def is_open(connection: Connection) -> bool:
     return True
 
 
-class Plain(unittest.TestCase):
-    """Without a section security."""
+class Unsecured(unittest.TestCase):
+    """Tests on a grid without a security section."""
 
     def setUp(self) -> None:
         self.grid = self.enterContext(Grid(nodes=2))
@@ -62,35 +62,35 @@ class Plain(unittest.TestCase):
         found, = [client for client in clients(self.grid) if client["program"] == name]
         return found
 
-    def test_it_tells_what_each_client_did(self) -> None:
+    def test_reports_the_traffic_of_each_client(self) -> None:
         one = self.connect(program="one", library="lib/7", process_id=1 << 40)
         one.call("read", address=0, length=100)
         one.call("write", address=0, data=b"12345")
         one.call("fetch_add", address=64, delta=1)
         one.call("multi", reads=[{"address": 0, "length": 7}], writes=[{"address": 8, "data": b"123"}])
         one.call("execute", items={"reads": [{"address": 0, "length": 11}]})
-        one.call("read", address=MIB, length=100)  # another node's: answered, but no byte
-        one.call("read", address=0, length=MIB // 2)  # a worker does it, or the I/O thread by itself
+        one.call("read", address=MIB, length=100)  # wrong node: counts as a read, but with no bytes
+        one.call("read", address=0, length=MIB // 2)  # a long read, which may run on a worker
         found = self.find("one")
         self.assertEqual(found["total"], found["total"] | {"reads": 4, "read_bytes": 118 + MIB // 2, "writes": 3, "written_bytes": 16, "others": 1})
         self.assertEqual((found["node"], found["library"], found["process_id"], found["user"]), (0, "lib/7", 1 << 40, None))
         self.assertEqual(found["address"], f"127.0.0.1:{one.socket.getsockname()[1]}")
 
-    def test_clients_that_say_nothing_or_nonsense(self) -> None:
+    def test_missing_or_malformed_client_names(self) -> None:
         self.connect(client="old/0.1")
         self.connect(program="\x1b[2J\n" + "x" * 5000, process_id=5)
         table = mcomp(self.grid, "clients").stdout
         self.assertRegex(table, r"(?m)^ *- +unknown +- +127\.0\.0\.1 .* old/0\.1$")
         self.assertRegex(table, r"(?m)^ *- +\\x1b\[2J\\nx+\.\.\. +5 ")
 
-    def test_more_connections_than_one_answer_has(self) -> None:
+    def test_more_connections_than_fit_one_response(self) -> None:
         raw = [self.connect(program=f"p{i}") for i in range(300)]
         found = [client["program"] for client in clients(self.grid, "--node", "0")]
         self.assertEqual({f"p{i}" for i in range(len(raw))} - set(found), set())
         self.assertEqual(len(found), len(set(found)))
 
     def test_the_busiest_program_is_first(self) -> None:
-        self.connect(program="idle").call("write", address=0, data=bytes(MIB // 2))  # more than the other one may have moved until now
+        self.connect(program="idle").call("write", address=0, data=bytes(MIB // 2))  # more bytes in total than the benchmark has at first
         bench = [program("mcomp"), "--config", self.grid.config, "bench", "--op", "write", "--seconds", "3600"]
         with subprocess.Popen(bench, stdout=subprocess.DEVNULL) as busy:
             try:
@@ -100,7 +100,7 @@ class Plain(unittest.TestCase):
             finally:
                 busy.kill()
 
-    def test_connections_from_an_address_end(self) -> None:
+    def test_end_closes_connections_by_address(self) -> None:
         stays, goes, other = self.connect(), self.connect(), self.connect(node=1)
         port = goes.socket.getsockname()[1]
         self.assertEqual(mcomp(self.grid, "clients", "end", f"127.0.0.1:{port}").stdout, "1 connection ended\n")
@@ -112,7 +112,7 @@ class Plain(unittest.TestCase):
             self.assertEqual((done.returncode, done.stderr), (1, f"mcomp: clients end: {nobody} has no connection: see 'mcomp clients'\n"))
         self.assertEqual([mcomp(self.grid, "clients", "end", wrong).returncode for wrong in ("", "x" * 100)], [2, 2])
 
-    def test_a_node_that_does_not_answer(self) -> None:
+    def test_unresponsive_node(self) -> None:
         self.connect(program="here")
         self.grid.kill(1)
         for arguments in (("clients",), ("clients", "end", "127.0.0.1")):
@@ -122,11 +122,11 @@ class Plain(unittest.TestCase):
             self.assertTrue(arguments[1:] or " here " in done.stdout)
 
     def test_a_server_of_an_earlier_release(self) -> None:
-        """It answers these operations like any that it does not know. A node in between sees to that: it changes their numbers."""
-        with Between(self.grid.port(1)) as between:
+        """An old server treats these operations as unknown. A proxy simulates that by changing their field numbers."""
+        with OldReleaseProxy(self.grid.port(1)) as proxy:
             config = self.grid.path("mixed.cfg")
             with open(self.grid.config, encoding="utf-8") as file, open(config, "w", encoding="utf-8") as mixed:
-                mixed.write(file.read().replace(f":{self.grid.port(1)}", f":{between.port}"))
+                mixed.write(file.read().replace(f":{self.grid.port(1)}", f":{proxy.port}"))
             for arguments in (("clients",), ("clients", "end", "127.0.0.1:1")):
                 done = subprocess.run([program("mcomp"), "--config", config, "--timeout", PATIENCE, *arguments], capture_output=True, text=True, check=False,
                                       env=dict(os.environ, MCOMP_LOCAL="no"))
@@ -135,8 +135,8 @@ class Plain(unittest.TestCase):
                 self.assertTrue(arguments[1:] or " mcomp/" in done.stdout)
 
 
-class Between:
-    """Passes bytes on to a node's port, and makes unknown operations of ClientsQuery and EndClients."""
+class OldReleaseProxy:
+    """A proxy to a node's port that turns ClientsQuery and EndClients into unknown operations."""
 
     def __init__(self, port: int) -> None:
         self.to = port
@@ -144,7 +144,7 @@ class Between:
         self.port = self.listener.getsockname()[1]
         self.sockets: list[socket.socket] = []
 
-    def __enter__(self) -> Between:
+    def __enter__(self) -> OldReleaseProxy:
         threading.Thread(target=self.accept, daemon=True).start()
         return self
 
@@ -166,12 +166,12 @@ class Between:
     def copy(self, source: socket.socket, to: socket.socket) -> None:
         with contextlib.suppress(OSError):
             while data := source.recv(65536):
-                to.sendall(data.replace(b"\xe2\x03", b"\x9a\x06").replace(b"\xea\x03", b"\x9a\x06"))  # fields 60 and 61: 99
+                to.sendall(data.replace(b"\xe2\x03", b"\x9a\x06").replace(b"\xea\x03", b"\x9a\x06"))  # fields 60 and 61 become 99
             to.shutdown(socket.SHUT_WR)
 
 
 class Secured(unittest.TestCase):
-    """An administrator's day."""
+    """An administrator finds and disconnects an abusive user."""
 
     def setUp(self) -> None:
         self.grid = self.enterContext(Grid(nodes=1, tls=True, start=False))
@@ -185,22 +185,22 @@ class Secured(unittest.TestCase):
         self.grid.write_config(**{f'user "{name}"': 'read = "all"  write = "all"' for name in users})
 
     @contextlib.contextmanager
-    def being(self, who: str) -> Iterator[None]:
+    def acting_as(self, user: str) -> Iterator[None]:
         before = dict(os.environ)
-        os.environ.update(self.certificates[who])
+        os.environ.update(self.certificates[user])
         try:
             yield
         finally:
             os.environ.clear()
             os.environ.update(before)
 
-    def connect(self, who: str) -> Connection:
-        with self.being(who):
+    def connect(self, user: str) -> Connection:
+        with self.acting_as(user):
             return self.enterContext(Connection(self.grid.port(), tls=True))
 
-    def do_the_worst(self, who: str) -> list[Connection]:
-        """What ordinary calls allow: many connections, sessions, locks, watches, waiting requests, and long reads and writes without an end."""
-        connections = [self.connect(who) for _ in range(20)]
+    def start_heavy_load(self, user: str) -> list[Connection]:
+        """Uses all that ordinary calls allow: many connections, sessions, locks, watches and waiting requests."""
+        connections = [self.connect(user) for _ in range(20)]
         for i, connection in enumerate(connections):
             connection.call("open_session", client=OWNER[:-1] + bytes([i]))
             connection.call("take", address=8 * i, owner=OWNER[:-1] + bytes([i]), ticket=1)
@@ -209,17 +209,17 @@ class Secured(unittest.TestCase):
                 connection.send("execute", 2000 + request, items={"compares": [{"address": 8192, "expected": b"never"}]}, wait_ms=60000)
         return connections
 
-    def test_an_administrator_finds_the_worst_user_and_ends_it(self) -> None:
-        connections = self.do_the_worst("ana")
+    def test_administrator_finds_and_disconnects_the_busiest_user(self) -> None:
+        connections = self.start_heavy_load("ana")
         bench = [program("mcomp"), "--config", self.grid.config, "bench", "--op", "write", "--size", "256KiB", "--address", "512KiB", "--span", "512KiB",
-                 "--seconds", "3600"]  # not where the others watch
+                 "--seconds", "3600"]  # outside the watched range
         with subprocess.Popen(bench, env=self.certificates["ana"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as busy:
             try:
                 bo, root = self.connect("bo"), self.certificates["root"]
                 wait_until(lambda: clients(self.grid, environment=root)[0]["rate"]["written_bytes"] > 0)
-                told = clients(self.grid, environment=root)
-                self.assertEqual((told[0]["user"], told[0]["process_id"]), ("user ana", busy.pid))
-                self.assertGreaterEqual(sum(client["user"] == "user ana" for client in told), 21)
+                listed = clients(self.grid, environment=root)
+                self.assertEqual((listed[0]["user"], listed[0]["process_id"]), ("user ana", busy.pid))
+                self.assertGreaterEqual(sum(client["user"] == "user ana" for client in listed), 21)
                 wait_until(lambda: any(client["requests"] >= 200 for client in clients(self.grid, environment=root)))
 
                 self.assertIn("use the certificate of an administrator", mcomp(self.grid, "clients", "end", "bo", environment=self.certificates["ana"]).stderr)
@@ -231,7 +231,7 @@ class Secured(unittest.TestCase):
                 self.assertIn("an administrator ended the connection", self.grid.servers[0].log())
                 wait_until(lambda: busy.pid in {client["process_id"] for client in clients(self.grid, environment=root)}, what="the program to be back")
 
-                self.write_users("bo")  # now it stays away
+                self.write_users("bo")  # revoking the rights keeps ana out
                 self.grid.servers[0].kill(signal.SIGHUP)
                 wait_until(lambda: "user ana" not in {client["user"] for client in clients(self.grid, environment=root)})
                 self.assertTrue(is_open(bo))
@@ -239,7 +239,7 @@ class Secured(unittest.TestCase):
                 busy.kill()
 
 
-class Scraped(unittest.TestCase):
+class Metrics(unittest.TestCase):
     def test_metrics_by_user(self) -> None:
         with contextlib.closing(Port()) as port, Grid(nodes=1, tls=True, start=False, arguments=(f"--metrics-port={port.number}",)) as grid:
             authority = grid.authorities[grid.name]
@@ -247,15 +247,15 @@ class Scraped(unittest.TestCase):
             grid.start()
             mcomp(grid, "write", "0", "--text", "12345", environment=dict(os.environ, **authority.user("ana").environment()))
             context = tls_context(dict(os.environ, **authority.admin("root").environment()))
-            with urllib.request.urlopen(f"https://127.0.0.1:{port.number}/metrics", timeout=PATIENCE_S, context=context) as answer:
-                text = answer.read().decode()
+            with urllib.request.urlopen(f"https://127.0.0.1:{port.number}/metrics", timeout=PATIENCE_S, context=context) as response:
+                text = response.read().decode()
             self.assertIn('\nmcomp_user_bytes_total{user="user ana",direction="write"} 5\n', text)
             self.assertIn('\nmcomp_user_operations_total{user="user ana",direction="write"} 1\n', text)
             self.assertIn('\nmcomp_user_connections{user="user ana"} 0\n', text)
 
 
-class Twofold(unittest.TestCase):
-    def test_the_process_that_serves_the_node_answers(self) -> None:
+class TwoCopies(unittest.TestCase):
+    def test_clients_are_listed_by_the_current_primary(self) -> None:
         with Pairs(nodes=2) as grid:
             self.assertEqual({client["node"] for client in clients(grid)}, {0, 1})
             grid.lose(1)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""mcomp web: who may ask, and whether what pages get is true. test/platform/web has the page itself."""
+"""`mcomp web`: access control and the correctness of its API. The page itself is tested in test/platform/web."""
 import contextlib
 import http.client
 import json
@@ -23,8 +23,8 @@ from lib.web import Web
 PAGE, NEVER, UNKNOWN = 4096, 254, 255
 
 
-class Who(unittest.TestCase):
-    def test_only_the_page_itself_gets_anything(self):
+class AccessControl(unittest.TestCase):
+    def test_requests_need_the_token_and_a_local_host(self):
         with Grid() as grid, Web(grid) as web:
             self.assertRegex(web.address, rf"^http://127\.0\.0\.1:{web.port.number}/#token=[0-9a-f]{{32}}$")
             host = f"127.0.0.1:{web.port.number}"
@@ -47,7 +47,7 @@ class Who(unittest.TestCase):
             self.assertIn("default-src 'none'", policy)
             self.assertNotIn("unsafe", policy)
 
-    def test_other_pages_cannot_change_anything(self):
+    def test_cross_origin_requests_cannot_change_anything(self):
         with Grid(snapd=True) as grid, Web(grid, "--write") as web:
             self.assertEqual(web.ask("/api/snapshot", "POST", Origin="http://example.org")[0], 403)
             self.assertEqual(web.ask("/api/snapshot", "POST", Origin="null")[0], 403)
@@ -71,7 +71,7 @@ class Who(unittest.TestCase):
             self.assertEqual((status, headers["Access-Control-Allow-Origin"]), (405, None))
             self.assertIn(b"--url", web.ask("/", Host="tools.example.org")[1])
 
-    def test_a_proxy_that_passes_on_its_host_and_path(self) -> None:
+    def test_proxy_that_forwards_its_host_and_path(self) -> None:
         with Grid() as grid, Web(grid, "--write", "--url", "https://tools.example.org:443/grid/") as web:
             self.assertEqual(web.address, f"https://tools.example.org/grid/#token={web.token}")
             for path in ("/grid/", "/grid/main.js", "/grid/api/grid", "/api/grid"):
@@ -98,26 +98,26 @@ class Who(unittest.TestCase):
                 self.assertEqual(set(web.json("history", seconds=60)["activity"]), {None})
 
     def test_other_users_cannot_read_the_past_of_a_secured_grid(self):
-        """It is served without TLS, in a folder that they may not enter."""
-        with tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/tmp") as folder, Grid(segment_size="4MiB", tls=True, snapd=True) as grid, \
-                Web(grid, environment={"TMPDIR": folder}) as web:
+        """The past is served without TLS, on a Unix socket in a directory that other users cannot enter."""
+        with tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/tmp") as directory, Grid(segment_size="4MiB", tls=True, snapd=True) as grid, \
+                Web(grid, environment={"TMPDIR": directory}) as web:
             grid.mcomp("dict", "put", "sessions", "ana", "before")
             grid.mcomp("snapshot", "now")
             grid.mcomp("dict", "put", "sessions", "ana", "behind")
             name = web.json("snapshots")[0]["file"]
             self.assertEqual(json.loads(web.get("dict", name="sessions", at=name))["value"], "before")
             self.assertEqual(web.get("bytes", pages="0", at=name)[0], 1)
-            (own,) = os.listdir(folder)
-            self.assertEqual(stat.S_IMODE(os.stat(f"{folder}/{own}").st_mode), 0o700)
-            sockets = [path for path in os.listdir(f"{folder}/{own}") if stat.S_ISSOCK(os.stat(f"{folder}/{own}/{path}").st_mode)]
+            (own,) = os.listdir(directory)
+            self.assertEqual(stat.S_IMODE(os.stat(f"{directory}/{own}").st_mode), 0o700)
+            sockets = [path for path in os.listdir(f"{directory}/{own}") if stat.S_ISSOCK(os.stat(f"{directory}/{own}/{path}").st_mode)]
             self.assertEqual(len(sockets), 1)
 
-    def test_other_machines_need_tls(self):
-        with Grid() as grid, tempfile.TemporaryDirectory(prefix="mcomp-test-") as folder:
+    def test_remote_access_needs_tls(self):
+        with Grid() as grid, tempfile.TemporaryDirectory(prefix="mcomp-test-") as directory:
             done = grid.mcomp("web", "--listen", "0.0.0.0:7180", check=False)
             self.assertEqual(done.returncode, 1)
             self.assertIn(b"needs TLS: give a certificate with --cert and --key, or listen at 127.0.0.1", done.stderr)
-            node = Authority(folder, "web").node(0)
+            node = Authority(directory, "web").node(0)
             with Web(grid, "--cert", node.cert, "--key", node.key, host="0.0.0.0") as web:
                 self.assertRegex(web.address, "^https://localhost:")
                 context = ssl.create_default_context(cafile=node.ca)
@@ -128,10 +128,10 @@ class Who(unittest.TestCase):
                     self.assertEqual(json.load(connection.getresponse())["nodes"], 1)
 
 
-class Answers(unittest.TestCase):
-    def test_bad_questions(self):
+class Api(unittest.TestCase):
+    def test_invalid_requests(self):
         with Grid(nodes=2) as grid, Web(grid) as web:
-            for path, says in (
+            for path, message in (
                     ("map", "cell: use a power of 2"), ("map?cell=4095&by=time&tiles=0:0", "cell: use a power of 2"),
                     ("map?cell=4096&by=x&tiles=0:0", "by: use"), ("map?cell=4096&by=time&tiles=2:0", "tiles: use"),
                     ("map?cell=4096&by=time&tiles=0:5-4", "tiles: use"), ("map?cell=4096&by=time&tiles=0:0-99999999999999999999", "tiles: use"),
@@ -145,9 +145,9 @@ class Answers(unittest.TestCase):
                 with self.subTest(path=path):
                     status, body, _ = web.ask(f"/api/{path}")
                     self.assertEqual(status, 400, body)
-                    self.assertIn(says, json.loads(body)["error"])
+                    self.assertIn(message, json.loads(body)["error"])
 
-    def test_the_map_shows_what_was_written_and_which_node_is_away(self):
+    def test_map_shows_writes_and_unreachable_nodes(self):
         with Grid(nodes=2, segment_size="2MiB") as grid, Web(grid) as web:
             grid.mcomp("write", str(5 * PAGE), "--text", "hello")
 
@@ -155,7 +155,7 @@ class Answers(unittest.TestCase):
                 return web.get("map", cell=PAGE, by=by, tiles="0:0-1,1:0")
             found = wait_until(lambda: shades() if shades()[5] != NEVER else None, what="the write in the map")
             self.assertEqual(len(found), 3 * 256)
-            self.assertGreater(found[5], 180)  # a moment ago
+            self.assertGreater(found[5], 180)  # written just now
             self.assertEqual(set(found[6:256]), {NEVER})
             wait_until(lambda: grid.mcomp("write", str(5 * PAGE), "--text", "again") and shades("writes")[5] != NEVER, what="a rate")
             grid.kill(1)
@@ -166,7 +166,7 @@ class Answers(unittest.TestCase):
             grid.restart(1)
             wait_until(lambda: UNKNOWN not in shades(), what="the node again")
 
-    def test_names_and_keys_are_no_options_and_no_markup(self):
+    def test_names_and_keys_are_not_parsed_as_options_or_markup(self):
         key, value = "--help <b>\u202e\n", "<script>alert(1)</script>"
         with Grid(segment_size="4MiB") as grid, Web(grid) as web:
             grid.mcomp("dict", "put", "--", "sessions", key, value)
@@ -175,7 +175,7 @@ class Answers(unittest.TestCase):
             status, body, headers = web.ask("/api/dict?name=" + urllib.parse.quote("<img src=x onerror=alert(1)>"))
             self.assertEqual((status, headers["Content-Type"], headers["X-Content-Type-Options"]), (502, "application/json", "nosniff"), body)
 
-    def test_a_long_list_is_cut(self):
+    def test_long_list_is_truncated(self):
         with Grid(segment_size="16MiB") as grid, Web(grid) as web:
             grid.mcomp("dict", "load", "many", "-", stdin=b"".join(b'{"key":"%d","type":"text","value":"%s"}\n' % (i, b"x" * 900) for i in range(600)))
             _, body, headers = web.ask("/api/dict?name=many")
@@ -190,7 +190,7 @@ class Answers(unittest.TestCase):
             rows += page["rows"]
         return rows
 
-    def test_every_entry_can_be_reached_however_long(self) -> None:
+    def test_every_entry_is_reachable_at_any_length(self) -> None:
         with Grid(segment_size="32MiB") as grid, Web(grid) as web, mcomp.Grid(grid.config) as client:
             entries, traces = client.dict("entries"), client.log("traces")
             for i in range(250):
@@ -226,7 +226,7 @@ class Answers(unittest.TestCase):
             self.assertEqual(len(self.read_pages(web, kind="jobs", name="mails", state="failed")), 130)
             self.assertEqual(len(web.json("rows", kind="jobs", name="mails", id=270)["rows"][0]["value"]), 1000000)
 
-    def test_an_outage_is_recorded_and_leaves_no_stale_answers(self) -> None:
+    def test_outage_is_recorded_and_leaves_no_stale_responses(self) -> None:
         with Grid(segment_size="4MiB") as grid, Web(grid) as web:
             def outages() -> list[dict]:
                 return [event for event in web.json("history", seconds=600)["events"] if event["outage"]]
@@ -243,7 +243,7 @@ class Answers(unittest.TestCase):
             self.assertEqual(states(), {"ok"})
             self.assertTrue(any(value is not None for value in web.json("history", seconds=600)["activity"]))
 
-    def test_the_past(self):
+    def test_reads_from_a_snapshot(self):
         with Grid(nodes=2, segment_size="2MiB", snapd=True) as grid, Web(grid, "--write") as web:
             grid.mcomp("write", "4096", "--text", "before")
             grid.mcomp("region", "create", "old", "64KiB")
@@ -257,7 +257,7 @@ class Answers(unittest.TestCase):
             status, body, _ = web.ask("/api/regions?at=" + re.sub("000001", "000009", name))
             self.assertEqual(status, 503, body)
 
-    def test_queues_and_logs_of_the_past(self) -> None:
+    def test_queues_and_logs_from_a_snapshot(self) -> None:
         with Grid(segment_size="8MiB", snapd=True) as grid, Web(grid) as web:
             def add(value: str) -> None:
                 grid.mcomp("jobs", "put", "mails", value)
@@ -271,18 +271,18 @@ class Answers(unittest.TestCase):
             self.assertAlmostEqual(web.json("moment", at=name)["time_ms"], web.json("snapshots")[0]["header"]["cut_utc_ns"] / 1e6, delta=2)
             self.assertEqual(web.json("journal"), {"start_ms": 0})
 
-    def test_two_moments(self):
+    def test_comparison_of_two_snapshots(self):
         markup = "<b>\u202e"
         with Grid(nodes=2, segment_size="4MiB", snapd=True) as grid, Web(grid) as web:
-            def moment():
+            def take_snapshot():
                 return take(grid)["take_snapshot"]["file"]
             for name in ("busy", "quiet", "old"):
                 grid.mcomp("region", "create", name, "64KiB")
             for key in ("changed", "gone", "same"):
                 grid.mcomp("dict", "put", "sessions", key, "before")
-            earlier = moment()
+            earlier = take_snapshot()
             grid.mcomp("write", "busy", "--text", "1")
-            first = moment()
+            first = take_snapshot()
             grid.mcomp("write", "busy", "--text", "2")
             grid.mcomp("write", "quiet+4090", "--text", "hello, world")
             grid.mcomp("region", "drop", "old")
@@ -290,7 +290,7 @@ class Answers(unittest.TestCase):
             grid.mcomp("dict", "put", "sessions", "changed", markup)
             grid.mcomp("dict", "remove", "sessions", "gone")
             grid.mcomp("dict", "put", "sessions", "new", "here")
-            last = moment()
+            last = take_snapshot()
             two = {"from": first, "to": last}
 
             found = {region["name"]: region for region in web.json("changes", usual=earlier, **two)["regions"]}
@@ -300,8 +300,8 @@ class Answers(unittest.TestCase):
             self.assertEqual(web.json("changes", **two)["has_usual"], False)
 
             quiet = found["quiet"]
-            places = web.json("places", address=quiet["address_str"], length=quiet["length_str"], **two)["places"]
-            self.assertEqual([(int(place["address_str"]) - int(quiet["address_str"]), place["before"], bytes.fromhex(place["after"])) for place in places],
+            locations = web.json("places", address=quiet["address_str"], length=quiet["length_str"], **two)["places"]
+            self.assertEqual([(int(place["address_str"]) - int(quiet["address_str"]), place["before"], bytes.fromhex(place["after"])) for place in locations],
                              [(4090, "00" * 6, b"hello,"), (4096, "00" * 6, b" world")])
 
             keys = web.json("keys", name="sessions", **two)
@@ -318,7 +318,7 @@ class Answers(unittest.TestCase):
                 self.assertEqual(status, code, (path, body))
                 self.assertIn("error", json.loads(body))
 
-    def test_a_dictionary_on_several_nodes_is_compared_and_restored_as_a_whole(self):
+    def test_dictionary_on_several_nodes_is_compared_and_restored_completely(self):
         with Grid(nodes=3, segment_size="8MiB", snapd=True) as grid, Web(grid, "--write") as web:
             def load(keys, value):
                 grid.mcomp("dict", "load", "visitors", "-", stdin=b"".join(b'{"key":"%d","value":"%s"}\n' % (key, value) for key in keys))
@@ -347,14 +347,14 @@ class Answers(unittest.TestCase):
                 file.write(body)
                 file.flush()
                 self.assertEqual(grid.mcomp("snapshot", "read", file.name, "4096", "6").stdout, b"before")
-            self.assertEqual(web.ask(path, X_Mcomp_Token=None)[0], 404)  # good once
+            self.assertEqual(web.ask(path, X_Mcomp_Token=None)[0], 404)  # a ticket works only once
             self.assertEqual(web.ask("/files/", X_Mcomp_Token=None)[0], 404)
 
             grid.mcomp("write", "4096", "--text", "behind")
             grid.mcomp("dict", "put", "sessions", "ana", "behind")
-            for question in (f"restore-region?name=dict/sessions&at={snapshot['file']}", f"restore?at={snapshot['file']}"):
-                self.assertEqual(web.ask(f"/api/{question}", "POST", Origin="http://example.org")[0], 403)
-                self.assertEqual(web.ask(f"/api/{question}")[0], 405)
+            for query in (f"restore-region?name=dict/sessions&at={snapshot['file']}", f"restore?at={snapshot['file']}"):
+                self.assertEqual(web.ask(f"/api/{query}", "POST", Origin="http://example.org")[0], 403)
+                self.assertEqual(web.ask(f"/api/{query}")[0], 405)
             status, body, _ = web.ask(f"/api/restore-region?name=dict/sessions&at={snapshot['file']}", "POST", **origin)
             self.assertEqual(status, 200, body)
             self.assertEqual(grid.mcomp("dict", "get", "sessions", "ana").stdout.strip(), b"before")
@@ -364,7 +364,7 @@ class Answers(unittest.TestCase):
             self.assertEqual(status, 200, body)
             self.assertEqual(grid.mcomp("read", "4096", "6").stdout, b"before")
 
-    def test_seconds_come_one_by_one(self):
+    def test_samples_arrive_one_second_at_a_time(self):
         with Grid() as grid, Web(grid) as web:
             first = web.json("seconds")
             later = web.json("seconds", **{"from": first["next"]})

@@ -57,9 +57,9 @@ def repeating(step: Callable[[int], object]) -> Iterator[list[int]]:
 
 
 class Cost(unittest.TestCase):
-    LIMIT = 3 * MIB  # of each file that the command or a snapshot process writes
+    LIMIT = 3 * MIB  # maximum size of a file that the command or a snapshot process writes
 
-    def limited(self, grid: Grid, *arguments: object) -> subprocess.CompletedProcess[bytes]:
+    def run_with_file_size_limit(self, grid: Grid, *arguments: object) -> subprocess.CompletedProcess[bytes]:
         command = ["prlimit", f"--fsize={self.LIMIT}", program("mcomp"), "-c", grid.config, "snapshot", *map(str, arguments)]
         return subprocess.run(command, capture_output=True, check=False)
 
@@ -76,19 +76,19 @@ class Cost(unittest.TestCase):
                 resource.prlimit(snapd.pid, resource.RLIMIT_FSIZE, (self.LIMIT, self.LIMIT))
 
             def time_with_entries() -> str:
-                moment = f"@{time.time_ns()}"
-                done = self.limited(grid, "read", moment, "dict/users", "--raw")
-                return moment if done.returncode == 0 and done.stdout == grid.mcomp("read", "dict/users", "--raw").stdout else ""
+                timestamp = f"@{time.time_ns()}"
+                done = self.run_with_file_size_limit(grid, "read", timestamp, "dict/users", "--raw")
+                return timestamp if done.returncode == 0 and done.stdout == grid.mcomp("read", "dict/users", "--raw").stdout else ""
 
             for source in ("newest", wait_until(time_with_entries)):
-                for place, offset in (("bulk1+262140", CHUNK - 4), (100, 100)):
-                    done = self.limited(grid, "read", source, place, 8, "--raw")
+                for location, offset in (("bulk1+262140", CHUNK - 4), (100, 100)):
+                    done = self.run_with_file_size_limit(grid, "read", source, location, 8, "--raw")
                     self.assertEqual(done.stdout, bulk[offset:offset + 8], done.stderr)
                 grid.mcomp("region", "drop", "dict/users")
-                done = self.limited(grid, "restore", "--yes", source, "dict/users")
+                done = self.run_with_file_size_limit(grid, "restore", "--yes", source, "dict/users")
                 self.assertIn(b"20 entries, of which 20 were stored", done.stdout, done.stderr)
-                self.assertIn(b"did you mean bulk0", self.limited(grid, "read", source, "bulk", 8).stderr)
-                self.assertIn(b"do not fit", self.limited(grid, "read", source, "bulk0", 13 * MIB).stderr)
+                self.assertIn(b"did you mean bulk0", self.run_with_file_size_limit(grid, "read", source, "bulk", 8).stderr)
+                self.assertIn(b"do not fit", self.run_with_file_size_limit(grid, "read", source, "bulk0", 13 * MIB).stderr)
 
     def test_malformed_ranges_are_refused(self) -> None:
         with Grid(snapd=True) as grid, Exchange(grid) as exchange:
@@ -98,7 +98,7 @@ class Cost(unittest.TestCase):
 
 
 @unittest.skipUnless(HAS_CLIENT, "the protobuf library for Python is not installed")
-class CreatedAgain(unittest.TestCase):
+class RecreatedRegion(unittest.TestCase):
     def setUp(self) -> None:
         self.grid = self.enterContext(Grid(nodes=2, segment_size="32MiB", snapd=True))
         self.client = self.enterContext(mcomp.Grid(self.grid.config))

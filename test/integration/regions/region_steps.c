@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A client that dies while it changes the directory of regions, for test_regions.py:
+/** A client that crashes while it changes the region directory, for test_regions.py:
  *
  *      region_steps CONFIG STEPS create|grow|drop NAME BYTES
  *
- *  It does the work up to the transaction with number STEPS, counted from 0, and is gone instead of making that one: exit code 9. Exits 0 if there were
- *  fewer, and the work is done. */
+ *  Commits STEPS transactions, and exits with code 9 instead of committing the next one. Exits with 0 if the operation needed no more than that. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A client that has opened a region, while the grid changes under it; for test_open_regions.py:
+/** A scripted client that keeps a region open while the grid changes, for test_open_regions.py:
  *
  *      region_user CONFIG NAME
  *
- *  Each line of standard input is done, and answered by one on standard output: OK and what was read, or the name of a status and a text.
+ *  Runs one command for each line of standard input. Prints "OK" and the result, or a status name and an error message.
  *
- *      write TEXT     to its first bytes; also with a queue: queue TEXT
- *      read           the text there
- *      fence TEXT     write it by a transaction that fails if the region is gone
- *      change TEXT    the same by a transaction on the region
- *      count          add 1 to the number at COUNT_AT, and swap it for the next one; its value before
- *      expect TEXT    wait until the first bytes are these; hurry TEXT: not for long
- *      at OFFSET      from now on, all of this is done so many bytes later */
+ *      write TEXT     Writes to the start of the region. `queue TEXT` does that through a call queue.
+ *      read           Reads the text there.
+ *      fence TEXT     Writes in a transaction that fails if the region was dropped.
+ *      change TEXT    Writes in a region transaction.
+ *      count          Adds 1 to the counter at COUNT_AT, then 1 more by compare-and-swap. Prints its old value.
+ *      expect TEXT    Waits until the region starts with TEXT. `poll TEXT` waits for only 100 ms.
+ *      at OFFSET      Adds OFFSET to the offsets of later commands. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,21 +22,21 @@
 
 #define TIMEOUT_MS 240000
 #define COUNT_AT 64
-#define FOUND_BYTES 24 /* room for a number, or a text of 5 characters */
+#define FOUND_BYTES 24 /* fits a number, or a text of 5 characters */
 
-/** text: what follows the command. found: what is told of it. */
+/** Runs a command with the argument `text`, and stores its output in `found`. */
 typedef enum mcomp_status (*command)(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error);
 
-static enum mcomp_status came;
-static uint64_t at;
+static enum mcomp_status queued_status;
+static uint64_t base_offset;
 
-static void on_end(void *arg, const struct mcomp_completion *completion)
+static void on_completion(void *arg, const struct mcomp_completion *completion)
 {
     (void)arg;
-    came = completion->status;
+    queued_status = completion->status;
 }
 
-/** A queue asks for a look at the directory whenever it is not certain that the region is there. */
+/** A queued write fails with ABORTED whenever the region may have been dropped. This function then checks the directory and retries. */
 static enum mcomp_status write_queued(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
 {
     (void)found;
@@ -44,15 +44,15 @@ static enum mcomp_status write_queued(struct mcomp *grid, struct mcomp_region *r
     enum mcomp_status status = mcomp_queue_open(grid, &queue, error);
     if (status != MCOMP_OK)
         return status;
-    for (came = MCOMP_ABORTED; came == MCOMP_ABORTED && status == MCOMP_OK;) {
+    for (queued_status = MCOMP_ABORTED; queued_status == MCOMP_ABORTED && status == MCOMP_OK;) {
         status = mcomp_region_check(region, TIMEOUT_MS, error);
         if (status == MCOMP_OK)
-            status = mcomp_queue_region_write(queue, region, at, text, strlen(text), TIMEOUT_MS, on_end, NULL, error);
+            status = mcomp_queue_region_write(queue, region, base_offset, text, strlen(text), TIMEOUT_MS, on_completion, NULL, error);
         while (mcomp_queue_pending(queue))
             mcomp_queue_run(queue, -1);
     }
     mcomp_queue_close(queue);
-    return status == MCOMP_OK ? came : status;
+    return status == MCOMP_OK ? queued_status : status;
 }
 
 static enum mcomp_status write_fenced(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
@@ -76,17 +76,17 @@ static enum mcomp_status write_plain(struct mcomp *grid, struct mcomp_region *re
 {
     (void)grid;
     (void)found;
-    return mcomp_region_write(region, at, text, strlen(text), TIMEOUT_MS, error);
+    return mcomp_region_write(region, base_offset, text, strlen(text), TIMEOUT_MS, error);
 }
 
 static enum mcomp_status read_text(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
 {
     (void)grid;
     (void)text;
-    return mcomp_region_read(region, at, found, 5, TIMEOUT_MS, error);
+    return mcomp_region_read(region, base_offset, found, 5, TIMEOUT_MS, error);
 }
 
-static enum mcomp_status change(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status write_in_txn(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
 {
     struct mcomp_txn *txn;
     (void)grid;
@@ -94,54 +94,54 @@ static enum mcomp_status change(struct mcomp *grid, struct mcomp_region *region,
     enum mcomp_status status = mcomp_region_txn_begin(region, &txn, error);
     if (status != MCOMP_OK)
         return status;
-    status = mcomp_txn_write(txn, at, text, strlen(text), error);
+    status = mcomp_txn_write(txn, base_offset, text, strlen(text), error);
     if (status == MCOMP_OK)
         status = mcomp_txn_commit(txn, TIMEOUT_MS, NULL, error);
     mcomp_txn_end(txn);
     return status;
 }
 
-static enum mcomp_status count(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status increment_counter(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
 {
     uint64_t before = 0, other = 0;
     (void)grid;
     (void)text;
-    enum mcomp_status status = mcomp_region_fetch_add(region, at + COUNT_AT, 1, &before, TIMEOUT_MS, error);
+    enum mcomp_status status = mcomp_region_fetch_add(region, base_offset + COUNT_AT, 1, &before, TIMEOUT_MS, error);
     if (status == MCOMP_OK)
-        status = mcomp_region_compare_and_swap(region, at + COUNT_AT, before + 1, before + 2, &other, TIMEOUT_MS, error);
+        status = mcomp_region_compare_and_swap(region, base_offset + COUNT_AT, before + 1, before + 2, &other, TIMEOUT_MS, error);
     snprintf(found, FOUND_BYTES, "%" PRIu64, other == before + 1 ? before : UINT64_MAX);
     return status;
 }
 
-static enum mcomp_status expect(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status wait_for_text(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
 {
     (void)grid;
     (void)found;
-    return mcomp_region_wait(region, at, text, strlen(text), TIMEOUT_MS, error);
+    return mcomp_region_wait(region, base_offset, text, strlen(text), TIMEOUT_MS, error);
 }
 
-static enum mcomp_status hurry(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status wait_briefly(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
 {
     (void)grid;
     (void)found;
-    return mcomp_region_wait(region, at, text, strlen(text), 100, error);
+    return mcomp_region_wait(region, base_offset, text, strlen(text), 100, error);
 }
 
-static enum mcomp_status move_on(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
+static enum mcomp_status set_offset(struct mcomp *grid, struct mcomp_region *region, const char *text, char *found, struct mcomp_error *error)
 {
     (void)grid;
     (void)region;
     (void)found;
     (void)error;
-    at = strtoull(text, NULL, 10);
+    base_offset = strtoull(text, NULL, 10);
     return MCOMP_OK;
 }
 
 static const struct {
     const char *name;
     command run;
-} commands[] = {{"write", write_plain}, {"queue", write_queued}, {"read", read_text}, {"fence", write_fenced}, {"change", change}, {"count", count},
-                {"expect", expect}, {"hurry", hurry}, {"at", move_on}};
+} commands[] = {{"write", write_plain}, {"queue", write_queued}, {"read", read_text}, {"fence", write_fenced}, {"change", write_in_txn},
+                {"count", increment_counter}, {"expect", wait_for_text}, {"poll", wait_briefly}, {"at", set_offset}};
 
 static enum mcomp_status run(struct mcomp *grid, struct mcomp_region *region, char *line, char *found, struct mcomp_error *error)
 {

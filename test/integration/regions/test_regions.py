@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Names for memory: the directory stays whole whoever dies, nobody's bytes are lost, and messages say what to do."""
+"""Named regions: the directory stays consistent when clients crash, existing data is never overwritten, and errors suggest a remedy."""
 from __future__ import annotations
 
 import json
@@ -20,14 +20,14 @@ K = MIB
 DIED = 9
 
 
-class Regions(unittest.TestCase):
+class RegionTestCase(unittest.TestCase):
     def open(self, nodes: int = 2, **options: Any) -> None:
         self.grid = self.enterContext(Grid(nodes=nodes, **options))
 
     def region(self, *arguments: Any) -> str:
         return self.grid.mcomp("region", *arguments).stdout.decode()
 
-    def refused(self, *arguments: Any) -> str:
+    def expect_error(self, *arguments: Any) -> str:
         done = self.grid.mcomp("region", *arguments, check=False)
         self.assertEqual(done.returncode, 1, done)
         return done.stderr.decode()
@@ -42,7 +42,7 @@ class Regions(unittest.TestCase):
         return self.grid.mcomp("read", address, length, "--raw").stdout
 
 
-class Basics(Regions):
+class Basics(RegionTestCase):
     def test_regions_are_created_grown_and_dropped(self) -> None:
         self.open()
         self.assertEqual(self.regions(), {})
@@ -57,7 +57,7 @@ class Basics(Regions):
         self.assertEqual(set(self.regions()), {"prices"})
         self.assertEqual(self.read(jobs["address"], 100), bytes(100))
 
-    def test_bytes_in_use_without_a_name_are_never_taken(self) -> None:
+    def test_allocation_avoids_unnamed_data(self) -> None:
         self.open()
         self.grid.mcomp("write", 100, "--text", "mine")
         self.grid.mcomp("write", K + 5000, "--text", "mine, too")
@@ -68,46 +68,46 @@ class Basics(Regions):
         self.assertEqual((self.read(100, 4), self.read(K + 5000, 9)), (b"mine", b"mine, too"))
         at_end = self.regions()["large"]
         self.grid.mcomp("write", at_end["address"] + at_end["length"] + 1000, "--text", "behind")
-        self.assertIn(f"cannot have more than {at_end['length'] + 1000} bytes", self.refused("grow", "large", 910 * KIB))
+        self.assertIn(f"cannot have more than {at_end['length'] + 1000} bytes", self.expect_error("grow", "large", 910 * KIB))
 
-    def test_many_small_things_without_a_name_are_passed_at_once(self) -> None:
+    def test_allocation_skips_many_small_unnamed_blocks_with_few_reads(self) -> None:
         self.open()
         self.grid.mcomp("write", 0, stdin=(b"x" + bytes(8191)) * 100)
-        before = self.reads()
+        before = self.read_count()
         self.region("create", "large", 100 * KIB)
         self.assertEqual(self.regions()["large"]["address"], 99 * 8192 + 4096)
-        self.assertLess(self.reads() - before, 30)
+        self.assertLess(self.read_count() - before, 30)
 
-    def reads(self) -> int:
+    def read_count(self) -> int:
         operations = json.loads(self.grid.mcomp("--json", "stats").stdout)[0]["operations"]
         return sum(one["count"] for one in operations if one["operation"] == "read")
 
-    def test_bytes_that_were_named_in_place_stay(self) -> None:
+    def test_region_created_in_place_keeps_its_bytes(self) -> None:
         self.open()
         self.grid.mcomp("write", 100, "--text", "mine")
         self.region("create", "mine", 1000, "--at", 100)
-        self.assertIn("region mine has bytes of this range", self.refused("create", "other", 10, "--at", 1099))
+        self.assertIn("region mine has bytes of this range", self.expect_error("create", "other", 10, "--at", 1099))
         self.region("drop", "mine")
         self.assertEqual(self.read(100, 4), b"mine")
 
-    def test_a_prepared_transaction_writes_to_no_later_region(self) -> None:
+    def test_prepared_transaction_cannot_write_into_a_later_region(self) -> None:
         self.open()
         self.region("create", "old", 800 * KIB, "--node", 0)
-        place = self.regions()["old"]["address"] + 400 * KIB  # where no client has written yet
+        location = self.regions()["old"]["address"] + 400 * KIB  # a page that was never written
         with wire.Connection(self.grid.port(0)) as one, wire.Connection(self.grid.port(1)) as two, ThreadPoolExecutor(1) as pool:
             ids = [txn.Session(one).id(1), txn.Session(two).id(1)]
             named = [{"node": node, "id": ids[node]} for node in range(2)]
             for node, connection in enumerate((one, two)):
-                write = {"address": place + node * K, "data": b"late"}
+                write = {"address": location + node * K, "data": b"late"}
                 self.assertEqual(connection.call("prepare", id=ids[node], participants=named, items={"writes": [write]})["transaction"]["outcome"], 2)
             drop = pool.submit(self.region, "drop", "old")
             wait_until(lambda: "old" not in self.regions())
             for node, connection in enumerate((one, two)):
                 self.assertEqual(connection.call("decide", id=ids[node], commit=True)["transaction"]["outcome"], 1)
             drop.result()
-        self.assertEqual(self.read(place, 4), bytes(4))
+        self.assertEqual(self.read(location, 4), bytes(4))
 
-    def test_names_like_those_of_parts_of_dictionaries(self) -> None:
+    def test_names_that_resemble_dictionary_parts(self) -> None:
         self.open()
         for name, node in (("dict/words", 0), ("dict-1/words", 1)):
             self.region("create", name, 8 * KIB, "--node", node)
@@ -120,18 +120,18 @@ class Basics(Regions):
         self.region("drop", "dict-1/words")
         self.assertEqual(list(self.regions()), ["dict/words"])
 
-    def test_a_node_can_be_asked_for(self) -> None:
+    def test_region_can_be_placed_on_a_given_node(self) -> None:
         self.open()
         self.region("create", "long", 1100 * KIB)
         self.region("create", "second", 1000, "--node", 1)
         self.assertEqual((self.regions()["second"]["nodes"], self.regions()["long"]["nodes"]), ([1], [0, 1]))
-        self.assertIn("there is no node 2", self.refused("create", "third", 1000, "--node", 2))
-        self.assertIn("node 0 has no", self.refused("create", "third", 1000 * KIB, "--node", 0))
+        self.assertIn("there is no node 2", self.expect_error("create", "third", 1000, "--node", 2))
+        self.assertIn("node 0 has no", self.expect_error("create", "third", 1000 * KIB, "--node", 0))
 
 
 class Names(unittest.TestCase):
-    def test_a_name_alone_does_not_keep_a_region_on_its_node(self) -> None:
-        """Programs may have data of their own under such a name."""
+    def test_dict_prefix_alone_does_not_pin_a_region_to_its_node(self) -> None:
+        """A program may keep its own data in a region with such a name."""
         with Grid(nodes=2, segment_size="16MiB") as grid:
             for text, code in (("own", 0), ("", 1)):
                 grid.mcomp("region", "create", "dict/words", "10MiB")
@@ -140,8 +140,8 @@ class Names(unittest.TestCase):
                 grid.mcomp("region", "drop", "dict/words")
 
 
-class Places(Regions):
-    def test_commands_take_names(self) -> None:
+class NamesAsAddresses(RegionTestCase):
+    def test_commands_accept_region_names(self) -> None:
         self.open(snapd=True)
         self.region("create", "jobs", 100, "--node", 1)
         mcomp = self.grid.mcomp
@@ -165,7 +165,7 @@ class Places(Regions):
             self.region("create", name, length)
         self.region("create", "far", 64 * KIB, "--at", 512 * KIB)
         rows = [line[14:] for line in self.grid.mcomp("map").stdout.decode().splitlines()]
-        first = "|jobs           |a,b,row".ljust(62 - len("late,long/name")) + "late,long/name|"  # at the right there is no room
+        first = "|jobs           |a,b,row".ljust(62 - len("late,long/name")) + "late,long/name|"  # the labels do not fit to the right
         self.assertEqual((rows[3], rows[5], rows[7]), (first, " |", "|far            |"))
         self.assertEqual([one["name"] for one in json.loads(self.grid.mcomp("--json", "map", 60 * KIB, 8 * KIB).stdout)["regions"]], ["jobs", "a", "b"])
         plain, named = self.grid.path("plain.png"), self.grid.path("named.png")
@@ -176,7 +176,7 @@ class Places(Regions):
         widths = [int.from_bytes(pathlib.Path(path).read_bytes()[16:20], "big") for path in (plain, named)]
         self.assertEqual(widths[1] - widths[0], len("long/name") * 6 + 16)
 
-    def test_what_lies_beyond_a_region_is_refused(self) -> None:
+    def test_access_past_the_end_of_a_region_is_refused(self) -> None:
         self.open()
         self.region("create", "jobs", 100)
         for arguments in (("read", "jobs", 101), ("read", "jobs+101", "all"), ("add", "jobs+93", 1), ("cas", "jobs+93", 1, 1), ("txn", "write jobs+99 0000"),
@@ -190,57 +190,57 @@ class Places(Regions):
         self.assertEqual((done.returncode, self.read(98, 4)), (1, b"ab\0\0"))
 
 
-class Trouble(Regions):
-    def test_wrong_names_get_the_nearest(self) -> None:
+class Errors(RegionTestCase):
+    def test_unknown_name_suggests_the_closest_one(self) -> None:
         self.open()
-        self.assertIn("the grid has no regions yet", self.refused("show", "jobs"))
+        self.assertIn("the grid has no regions yet", self.expect_error("show", "jobs"))
         self.region("create", "sessions/web", 64)
         self.region("create", "jobs", 64)
-        self.assertIn("did you mean sessions/web?", self.refused("show", "session/web"))
-        self.assertIn("did you mean jobs?", self.refused("drop", "jbos"))
-        self.assertIn("mcomp region list", self.refused("grow", "nothing-like-it", 128))
-        self.assertIn("beginning with a letter", self.refused("create", "0x10", 64))
-        self.assertIn("exists already", self.refused("create", "jobs", 64))
+        self.assertIn("did you mean sessions/web?", self.expect_error("show", "session/web"))
+        self.assertIn("did you mean jobs?", self.expect_error("drop", "jbos"))
+        self.assertIn("mcomp region list", self.expect_error("grow", "nothing-like-it", 128))
+        self.assertIn("beginning with a letter", self.expect_error("create", "0x10", 64))
+        self.assertIn("exists already", self.expect_error("create", "jobs", 64))
         self.region("create", "jobs", 64, "--if-missing")
-        self.assertIn("another size", self.refused("create", "jobs", 65, "--if-missing"))
+        self.assertIn("another size", self.expect_error("create", "jobs", 65, "--if-missing"))
 
-    def test_a_grid_whose_last_bytes_are_in_use_is_left_alone(self) -> None:
+    def test_directory_does_not_overwrite_data_at_the_end_of_the_grid(self) -> None:
         self.open()
         self.grid.mcomp("write", 2 * K - 3, "--text", "end")
-        self.assertIn("0x1ffffd there is not zero", self.refused("create", "jobs", 64))
+        self.assertIn("0x1ffffd there is not zero", self.expect_error("create", "jobs", 64))
         self.assertEqual((self.regions(), self.read(2 * K - 3, 3)), ({}, b"end"))
         self.grid.mcomp("write", 2 * K - 3, "--hex", "000000")
         self.region("create", "jobs", 64)
 
-    def test_a_full_directory_says_so(self) -> None:
+    def test_full_directory_is_reported(self) -> None:
         self.open(nodes=1, segment_size="64KiB")
         for i in range(16):
             self.region("create", f"r{i}", 64)
-        self.assertIn("the directory of regions is full", self.refused("create", "one-more", 64))
-        self.steps(1, "drop", "r3")  # its name is gone, its place is not free yet
+        self.assertIn("the directory of regions is full", self.expect_error("create", "one-more", 64))
+        self.run_until_crash(1, "drop", "r3")  # the name is removed, but its entry is not free yet
         self.region("create", "one-more", 64)
         self.assertEqual(len(self.regions()), 16)
 
-    def test_racing_creators_get_what_belongs_to_them_alone(self) -> None:
+    def test_concurrent_creators_get_disjoint_regions(self) -> None:
         self.open()
         with ThreadPoolExecutor(8) as pool:
             done = list(pool.map(lambda i: self.grid.mcomp("region", "create", f"r{i // 2}", 5000, check=False), range(16)))
         self.assertEqual(sorted(one.returncode for one in done), [0] * 8 + [1] * 8)
         self.assertEqual(set(self.regions()), {f"r{i}" for i in range(8)})
 
-    def steps(self, count: int, action: str, name: str, length: int = 0) -> int:
-        """Do it, but die before the transaction with this number."""
+    def run_until_crash(self, count: int, action: str, name: str, length: int = 0) -> int:
+        """Runs the operation in a client that crashes after `count` transactions. Returns its exit code."""
         return subprocess.run([program("region_steps"), self.grid.config, str(count), action, name, str(length)], timeout=PATIENCE_S, check=False).returncode
 
-    def test_clients_that_die_leave_a_whole_directory(self) -> None:
-        """Each is killed before each of its transactions; then another one does the work, and nothing is lost or left."""
+    def test_crashed_clients_leave_a_consistent_directory(self) -> None:
+        """Crashes each operation before each of its transactions. The next client completes it, and nothing is lost or leaked."""
         self.open()
         deaths = 0
         for action, length in (("create", 1700 * KIB), ("grow", 1800 * KIB), ("drop", 0)):
             step = 0
-            while self.steps(step, action, "it", length) == DIED:
+            while self.run_until_crash(step, action, "it", length) == DIED:
                 there = self.regions()
-                if action == "drop" and not there:  # it is dropped, and its bytes are still to be cleared
+                if action == "drop" and not there:  # dropped, but its bytes are not cleared yet
                     self.region("create", "it", 1800 * KIB)
                 elif action != "create":
                     self.assertEqual(there["it"]["length"], (1700 if action == "grow" else 1800) * KIB)
@@ -254,8 +254,8 @@ class Trouble(Regions):
         self.assertEqual(self.read(0, 2 * K - 64 * KIB), bytes(2 * K - 64 * KIB))
 
 
-class Rights(Regions):
-    def test_who_may_not_read_the_directory_is_told_so(self) -> None:
+class Rights(RegionTestCase):
+    def test_missing_right_to_read_the_directory_is_reported(self) -> None:
         self.open(nodes=1, tls=True)
         with open(self.grid.config, "a", encoding="utf-8") as file:
             file.write('user "ana" { read = "0..4KiB"  write = "0..4KiB" }\n')
@@ -269,11 +269,11 @@ class Rights(Regions):
         self.assertIn("you may not read the directory of regions, which has the names", done.stderr)
 
 
-class Shapes(Regions):
-    """The grid gets another number of nodes, or other segments, as docs/operations.md says."""
+class Resizing(RegionTestCase):
+    """The number of nodes or the segment size changes, as described in docs/operations.md."""
 
-    def grow(self, nodes: int, segment_size: int) -> None:
-        """All servers end, and each node begins with zeros. Snapshots stay."""
+    def resize(self, nodes: int, segment_size: int) -> None:
+        """Stops and resets all nodes, and writes the new mcomp.cfg. Snapshots are kept."""
         self.grid.stop()
         for node in range(self.grid.nodes):
             self.assertEqual(self.grid.run("--reset", node=node).returncode, 0)
@@ -283,7 +283,7 @@ class Shapes(Regions):
         self.grid.nodes, self.grid.segment_size = nodes, segment_size
         self.grid.write_config()
 
-    def test_each_way_into_another_shape_keeps_the_regions(self) -> None:
+    def test_every_way_of_resizing_keeps_the_regions(self) -> None:
         self.open(snapd=True)
         names = {f"region-{number}" for number in range(20)}
         for name in names:
@@ -296,7 +296,7 @@ class Shapes(Regions):
             self.grid.kill_snapd(node)
         for nodes, size, way in ((3, K, ["load", self.grid.path("grid.bin"), 0]), (3, 4 * K, ["snapshot", "restore", "--yes", file]),
                                  (4, 3 * K + 4096, ["--restore"])):
-            self.grow(nodes, size)
+            self.resize(nodes, size)
             self.grid.arguments = [f"--restore={file}"] if way == ["--restore"] else []
             self.grid.start()
             if not self.grid.arguments:
@@ -307,11 +307,11 @@ class Shapes(Regions):
             self.region("create", "new", 100 * KIB)
             self.region("drop", "new")
 
-    def test_a_file_that_is_just_data_stays_as_it_is(self) -> None:
+    def test_loaded_file_is_plain_data_if_the_grid_has_regions(self) -> None:
         self.open()
         self.region("create", "old", 300)
         self.grid.mcomp("save", 0, "all", self.grid.path("grid.bin"))
-        self.grow(3, K)
+        self.resize(3, K)
         self.grid.start()
         self.region("create", "mine", 300, "--at", 2 * K + 4096)
         self.grid.mcomp("load", self.grid.path("grid.bin"), 0)

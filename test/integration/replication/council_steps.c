@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A server process as the council sees it, without memory and clients, for test_council.py:
- *  `council_steps CONFIG NODE home|second whole|lost LISTEN_AT`.
+/** A council member without memory or clients, for test_council.py: `council_steps CONFIG NODE home|second whole|lost LISTEN_AT`.
  *
- *  It writes a line for each row that it reads, "row ENTRY REIGN home|second backup|alone", and "none" when it has none any more. Each line of its input is a
- *  wish about the last of them: "backup", "switch", "out" or "nothing"; "why" is answered with "why TEXT". */
+ *  Prints "row ENTRY REIGN home|second backup|alone" for each row that it receives, and "none" when it no longer has one. Each input line is a proposal for the
+ *  last row: "backup", "switch", "out" or "nothing". The line "why" prints "why TEXT", the reason that there is no row. */
 #include <ev.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -21,86 +20,86 @@
 #include "server/council/member.h"
 #include "net/wire/wire.h"
 
-#define ROOM 8192u
+#define BUFFER_BYTES 8192u
 
-/** A connection whose first frame has not come yet, and the thread that waits for it. */
-struct fresh {
-    struct fresh *next;
+/** An accepted connection, and the thread that waits for its first frame. */
+struct pending {
+    struct pending *next;
     pthread_t thread;
     struct channel channel;
     size_t used;
-    uint8_t bytes[ROOM];
+    uint8_t bytes[BUFFER_BYTES];
 };
 
-static struct council_member *seat;
-static struct fresh *all; /* that there have been */
-static _Atomic bool ending;
+static struct council_member *member;
+static struct pending *connections; /* all connections accepted so far */
+static _Atomic bool stopping;
 static struct council_row row;
 static bool has_row;
 static ev_async changed;
 
 /* ---- connections ---- */
 
-/** Waits for the first frame. Not on the loop, which would remember the descriptor when it is another thread's. */
-static void *fresh_main(void *arg)
+/** Waits for the first frame. This must not run on the event loop, which would keep watching the descriptor after another thread takes it over. */
+static void *pending_main(void *arg)
 {
-    struct fresh *fresh = arg;
-    struct pollfd readable = {.fd = fresh->channel.fd, .events = POLLIN};
+    struct pending *pending = arg;
+    struct pollfd readable = {.fd = pending->channel.fd, .events = POLLIN};
     enum wire_frame kind = WIRE_FRAME_PART;
     size_t header = 0;
     uint64_t body = 0;
-    while (kind == WIRE_FRAME_PART && !ending) {
-        if (!channel_has_more(&fresh->channel) && poll(&readable, 1, 100) == 0)
+    while (kind == WIRE_FRAME_PART && !stopping) {
+        if (!channel_has_more(&pending->channel) && poll(&readable, 1, 100) == 0)
             continue;
-        ssize_t n = channel_recv(&fresh->channel, fresh->bytes + fresh->used, ROOM - fresh->used);
+        ssize_t n = channel_recv(&pending->channel, pending->bytes + pending->used, BUFFER_BYTES - pending->used);
         if (n < 0 && errno == EAGAIN)
             continue;
-        fresh->used += n > 0 ? (size_t)n : 0;
-        kind = n > 0 ? wire_frame_peek(fresh->bytes, fresh->used, ROOM, &header, &body) : WIRE_FRAME_BAD;
+        pending->used += n > 0 ? (size_t)n : 0;
+        kind = n > 0 ? wire_frame_peek(pending->bytes, pending->used, BUFFER_BYTES, &header, &body) : WIRE_FRAME_BAD;
     }
     if (kind == WIRE_FRAME_WHOLE)
-        council_member_take(seat, &fresh->channel, fresh->bytes, fresh->used);
+        council_member_take(member, &pending->channel, pending->bytes, pending->used);
     else
-        channel_close(&fresh->channel);
+        channel_close(&pending->channel);
     return NULL;
 }
 
 static const struct listener_refusal *serve(void *arg, struct channel *channel)
 {
-    struct fresh *fresh = calloc(1, sizeof *fresh);
+    struct pending *pending = calloc(1, sizeof *pending);
     (void)arg;
-    if (!fresh)
+    if (!pending)
         return &listener_no_memory;
-    fresh->channel = *channel;
-    if (pthread_create(&fresh->thread, NULL, fresh_main, fresh) != 0) {
-        free(fresh);
+    pending->channel = *channel;
+    if (pthread_create(&pending->thread, NULL, pending_main, pending) != 0) {
+        free(pending);
         return &listener_no_memory;
     }
-    fresh->next = all;
-    all = fresh;
+    pending->next = connections;
+    connections = pending;
     return NULL;
 }
 
-static void end_all(void)
+static void join_connections(void)
 {
-    ending = true;
-    while (all) {
-        struct fresh *fresh = all;
-        all = fresh->next;
-        pthread_join(fresh->thread, NULL);
-        free(fresh);
+    stopping = true;
+    while (connections) {
+        struct pending *pending = connections;
+        connections = pending->next;
+        pthread_join(pending->thread, NULL);
+        free(pending);
     }
 }
 
-static void refuse(void *arg, struct channel *channel, enum mcomp_status code, const char *why)
+static void refuse(void *arg, struct channel *channel, enum mcomp_status code, const char *reason)
 {
     (void)arg;
     (void)channel;
     (void)code;
-    (void)why;
+    (void)reason;
 }
 
-/* ---- rows and wishes ---- */
+/* ---- rows and proposals ---- */
 
 static void wake(void *arg)
 {
@@ -114,13 +113,13 @@ static void changed_cb(struct ev_loop *loop, ev_async *watcher, int events)
     (void)events;
     char text[ERR_TEXT_BYTES];
     struct council_row now;
-    bool is_there = council_member_row(seat, &now, text);
-    if (is_there)
+    bool has_row_now = council_member_row(member, &now, text);
+    if (has_row_now)
         printf("row %" PRIu64 " %016" PRIx64 " %s %s\n", now.entry, now.reign, now.side == COUNCIL_HOME ? "home" : "second",
                now.has_backup ? "backup" : "alone");
     else if (has_row)
         printf("none\n");
-    has_row = is_there;
+    has_row = has_row_now;
     row = now;
 }
 
@@ -138,21 +137,21 @@ static void input_cb(struct ev_loop *loop, ev_io *watcher, int events)
     line[n - 1] = '\0';
     for (unsigned i = 0; i < sizeof words / sizeof *words; i++)
         if (strcmp(line, words[i]) == 0)
-            council_member_wish(seat, (enum council_kind)i, row.entry);
+            council_member_wish(member, (enum council_kind)i, row.entry);
     if (strcmp(line, "why") == 0) {
-        (void)council_member_row(seat, &now, text);
+        (void)council_member_row(member, &now, text);
         printf("why %s\n", text);
     }
 }
 
-/* ---- life ---- */
+/* ---- main ---- */
 
 static enum mcomp_status run(const struct config *config, uint32_t node, bool second, bool whole, const char *listen_at, struct err *err)
 {
     struct ev_loop *loop = ev_default_loop(0);
     struct listener listener;
     ev_io input;
-    const struct listener_calls calls = {.serve = serve, .refuse = refuse, .urgent = true, .arg = loop}; /* as a server */
+    const struct listener_calls calls = {.serve = serve, .refuse = refuse, .urgent = true, .arg = loop}; /* as in a server */
     const struct council_member_options options = {.config = config, .node = node, .side = second ? COUNCIL_SECOND : COUNCIL_HOME, .has_copy = whole,
                                          .changed = wake, .arg = loop};
     struct config_endpoint at;
@@ -165,14 +164,14 @@ static enum mcomp_status run(const struct config *config, uint32_t node, bool se
         code = listener_bind(&listener, &at, err);
     if (code != MCOMP_OK)
         return code;
-    code = council_member_open(&seat, &options, err);
+    code = council_member_open(&member, &options, err);
     if (code == MCOMP_OK)
         code = listener_start(&listener, &calls, loop, err);
     if (code == MCOMP_OK)
         ev_run(loop, 0);
     listener_close(&listener);
-    end_all();
-    council_member_close(seat);
+    join_connections();
+    council_member_close(member);
     return code;
 }
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Nodes with two copies lose one of them, or both. One is filled again without a word. Both are what one copy is in test_lost.py: the grid comes back by
-itself if all nodes lost theirs or the others have not changed, and otherwise a person decides."""
+"""Nodes with two copies lose one or both. One lost copy is resynced silently. Losing both is handled as in test_lost.py: the grid recovers automatically if all
+nodes lost their memory or the others are unchanged, and otherwise an operator decides."""
 import glob
 import itertools
 import json
@@ -18,8 +18,8 @@ K = 1 << 20
 LOST = 4  # StatusResult.restore_state
 
 
-def lose(grid: Twofold, *which: tuple[int, int]) -> None:
-    """The machines of these processes lose power, all at once."""
+def lose_memory(grid: Twofold, *which: tuple[int, int]) -> None:
+    """Kills these processes at once, and deletes their memory."""
     for process in which:
         grid.processes[process].kill(signal.SIGKILL)
     for node, side in which:
@@ -29,19 +29,19 @@ def lose(grid: Twofold, *which: tuple[int, int]) -> None:
                 os.unlink(path)
 
 
-def image(grid: Twofold) -> bytes:
-    """All bytes; waits for as long as nodes refuse."""
+def read_image(grid: Twofold) -> bytes:
+    """Reads the whole grid, retrying for as long as nodes refuse."""
     return grid.mcomp("read", 0, "all", "--raw").stdout
 
 
-class Lost(unittest.TestCase):
+class LostCopies(unittest.TestCase):
     def fill(self, grid: Twofold, text: bytes) -> bytes:
-        """Write to all nodes; returns the whole image."""
+        """Writes the text to every node, and returns the expected contents of the grid."""
         for node in range(grid.nodes):
             grid.mcomp("write", node * K + 100, stdin=text)
         return (bytes(100) + text + bytes(K - 100 - len(text))) * grid.nodes
 
-    def test_a_power_cut_brings_the_newest_snapshot_back(self) -> None:
+    def test_power_cut_restores_the_newest_snapshot(self) -> None:
         with Twofold(snapd=True, segment_size=K) as grid:
             self.fill(grid, b"old")
             grid.mcomp("snapshot", "now")
@@ -50,15 +50,15 @@ class Lost(unittest.TestCase):
             self.fill(grid, b"behind it")
             order = grid.everyone()
             for _ in range(case.scale(2)):
-                lose(grid, *order)
+                lose_memory(grid, *order)
                 random.shuffle(order)
                 print(order, flush=True)
                 grid.start_processes(*order)
-                self.assertTrue(image(grid) == expected)
+                self.assertTrue(read_image(grid) == expected)
                 grid.wait_for_two_copies()
                 grid.assert_copies_are_equal()
 
-    def test_both_processes_know_what_somebody_went_back_from(self) -> None:
+    def test_both_processes_know_which_snapshot_a_restore_superseded(self) -> None:
         with Twofold(snapd=True, segment_size=K) as grid:
             expected = self.fill(grid, b"wanted")
             name = json.loads(grid.mcomp("snapshot", "now", "--json").stdout)["file"]
@@ -71,38 +71,38 @@ class Lost(unittest.TestCase):
                 wait_until(lambda: grid.status(node, SECOND).get("copy_role") == PRIMARY, what="the second process")  # pylint: disable=cell-var-from-loop
                 grid.start_processes((node, HOME))
                 grid.wait_for_two_copies()
-            lose(grid, *grid.everyone())
+            lose_memory(grid, *grid.everyone())
             grid.start_processes(*grid.everyone())
-            self.assertTrue(image(grid) == expected)
+            self.assertTrue(read_image(grid) == expected)
 
-    def test_one_lost_copy_is_filled_again(self) -> None:
+    def test_one_lost_copy_is_resynced(self) -> None:
         with Twofold(segment_size=K) as grid:
             expected = self.fill(grid, b"kept")
             for node, side in itertools.product((0, 1), (HOME, SECOND)):
                 start = len(grid.past)
-                lose(grid, (node, side))
+                lose_memory(grid, (node, side))
                 grid.start_processes((node, side))
-                self.assertTrue(image(grid) == expected)
+                self.assertTrue(read_image(grid) == expected)
                 grid.wait_for_two_copies()
                 grid.assert_copies_are_equal()
                 self.assertNotIn("lost its memory", grid.past[start].log())
 
-    def test_nobody_decides_if_the_others_have_not_changed(self) -> None:
+    def test_recovery_is_automatic_if_the_others_have_not_changed(self) -> None:
         with Twofold(snapd=True, segment_size=K) as grid:
             expected = self.fill(grid, b"saved")
             grid.mcomp("snapshot", "now")
-            lose(grid, (1, HOME), (1, SECOND))
+            lose_memory(grid, (1, HOME), (1, SECOND))
             grid.start_processes((1, SECOND), (1, HOME))
-            self.assertTrue(image(grid) == expected)
+            self.assertTrue(read_image(grid) == expected)
             grid.wait_for_two_copies()
             grid.assert_copies_are_equal()
 
-    def test_a_person_decides_if_some_nodes_have_changed(self) -> None:
+    def test_operator_decides_if_some_nodes_have_changed(self) -> None:
         with Twofold(snapd=True, segment_size=K) as grid:
             expected = self.fill(grid, b"saved")
             grid.mcomp("snapshot", "now")
             grid.mcomp("write", 0, "--text", "later")
-            lose(grid, (1, HOME), (1, SECOND))
+            lose_memory(grid, (1, HOME), (1, SECOND))
             grid.start_processes((1, SECOND), (1, HOME))
             refused = wait_until(lambda: [done for done in [grid.mcomp("read", K, 8, "--timeout", "1s", check=False)] if b"mcomp recover" in done.stderr],
                                  what="the node to say that a person decides")[0]
@@ -111,7 +111,7 @@ class Lost(unittest.TestCase):
             self.assertIn(LOST, [grid.status(1, side).get("restore_state") for side in (HOME, SECOND)])
             self.assertEqual(json.loads(grid.mcomp("status", "--json", check=False).stdout)[1]["state"], "lost")
             grid.mcomp("snapshot", "restore", "--yes", "newest")
-            self.assertTrue(image(grid) == expected)
+            self.assertTrue(read_image(grid) == expected)
             grid.wait_for_two_copies()
             grid.assert_copies_are_equal()
 

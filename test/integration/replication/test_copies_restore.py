@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A snapshot is restored into a grid with two copies of each byte: both get it, whichever processes serve the nodes meanwhile."""
+"""Restoring a snapshot into a grid with two copies. Both copies get the data, even if a failover happens meanwhile."""
 import os
 import subprocess
 import unittest
@@ -21,7 +21,7 @@ class Restore(unittest.TestCase):
             saved = os.urandom(3 * K)
             grid.mcomp("write", 0, stdin=saved)
             grid.mcomp("snapshot", "now")
-            for _ in range(2):  # served by the home processes, then by one that is not
+            for _ in range(2):  # first with all home processes as primaries, then with a second process
                 grid.mcomp("write", 0, stdin=os.urandom(3 * K))
                 grid.mcomp("snapshot", "restore", "--yes", "newest")
                 self.assertTrue(grid.mcomp("read", 0, "all", "--raw").stdout == saved)
@@ -33,14 +33,14 @@ class Restore(unittest.TestCase):
                 grid.start_processes((1, side))
                 grid.wait_for_two_copies()
 
-    def test_a_failover_in_the_middle(self) -> None:
+    def test_failover_during_a_restore(self) -> None:
         with Twofold(snapd=True, segment_size=BIG) as grid:
             saved = os.urandom(BIG)
             for node in range(grid.nodes):
                 grid.mcomp("write", node * BIG, stdin=saved)
             grid.mcomp("snapshot", "now")
             began_again = False
-            while not began_again:  # else the node had all of its bytes already
+            while not began_again:  # repeat if the kill came after the node was fully restored
                 grid.mcomp("write", 0, stdin=os.urandom(K))
                 side = grid.primary(1)
                 with subprocess.Popen([program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, "snapshot", "restore", "--yes", "newest"],

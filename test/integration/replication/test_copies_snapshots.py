@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Snapshots of a grid whose nodes have two processes each: whichever serves a node, there are snapshots, and all of them are whole. docs/replication.md"""
+"""Snapshots of a grid with two copies are consistent, whichever process serves each node. See docs/replication.md."""
 import json
 import os
 import random
@@ -21,23 +21,23 @@ SNAPSHOTS = 3
 CLIENTS = 8
 
 
-def now(grid: Twofold) -> str:
-    """Take a snapshot. Returns its path."""
+def take_snapshot(grid: Twofold) -> str:
+    """Takes a snapshot and returns its path."""
     taken = json.loads(grid.mcomp("snapshot", "now", "--json").stdout)
     return os.path.join(directory(grid), taken["file"])
 
 
-class Served(unittest.TestCase):
-    def test_whichever_process_serves_a_node(self) -> None:
+class Snapshots(unittest.TestCase):
+    def test_snapshots_work_with_either_process_as_primary(self) -> None:
         with Twofold(snapd=True, segment_size=K) as grid:
             for node in range(grid.nodes):
                 grid.mcomp("write", node * K, stdin=b"first")
-            names = [os.path.basename(now(grid))]
-            for node in range(grid.nodes):  # the second processes get them all, the leader's node first
+            names = [os.path.basename(take_snapshot(grid))]
+            for node in range(grid.nodes):  # fail over every node, the leader's first
                 grid.kill_process(node, HOME)
                 wait_until(lambda: grid.status(node, SECOND).get("copy_role") == 2, what="the second process")  # pylint: disable=cell-var-from-loop
                 grid.mcomp("write", node * K, stdin=b"later")
-                path = now(grid)
+                path = take_snapshot(grid)
                 self.assertEqual(grid.mcomp("snapshot", "read", path, node * K, 5).stdout, b"later")
                 grid.start_processes((node, HOME))
                 grid.wait_for_two_copies()
@@ -47,24 +47,24 @@ class Served(unittest.TestCase):
             grid.mcomp("snapshot", "fetch", names[0], grid.path("fetched.mcsnap"))
             self.assertEqual(grid.mcomp("snapshot", "read", grid.path("fetched.mcsnap"), 0, 5).stdout, b"first")
 
-    def test_a_frozen_server_is_passed_over(self) -> None:
-        """The snapshot process beside it is well, and cannot know that the node is served elsewhere."""
+    def test_frozen_server_is_bypassed(self) -> None:
+        """The frozen server's snapshot process keeps running, and cannot know about the failover."""
         with Twofold(snapd=True, segment_size=K) as grid:
             for node in (0, 1):
                 side = grid.primary(node)
                 grid.processes[node, side].kill(signal.SIGSTOP)
                 grid.mcomp("write", node * K, stdin=b"other")
-                self.assertEqual(grid.mcomp("snapshot", "read", now(grid), node * K, 5).stdout, b"other")
+                self.assertEqual(grid.mcomp("snapshot", "read", take_snapshot(grid), node * K, 5).stdout, b"other")
                 grid.processes[node, side].kill(signal.SIGCONT)
                 grid.wait_for_two_copies()
 
     def test_sums_are_exact_while_processes_are_killed(self) -> None:
-        """The transfers of test/faults/bank/bank.h: each snapshot shows one instant of them."""
-        chance = random.Random(SEED)
+        """Runs the transfers of test/faults/bank/bank.h, and checks that each snapshot shows a single instant."""
+        rng = random.Random(SEED)
         taken = killed = 0
         with Twofold(snapd=True, segment_size=K, snapshot="interval = 0 keep = 1000") as grid, Clients(grid, "accounts", SEED, CLIENTS) as load:
             for _ in range(TURNS):
-                node, snapshots_too = chance.randrange(grid.nodes), chance.random() < .5
+                node, snapshots_too = rng.randrange(grid.nodes), rng.random() < .5
                 side = grid.primary(node)
                 before = load.operations()
                 wait_until(lambda: load.operations() >= before + 4 * CLIENTS, what="some operations")  # pylint: disable=cell-var-from-loop
@@ -74,7 +74,7 @@ class Served(unittest.TestCase):
                 killed += 1
                 for _ in range(SNAPSHOTS):
                     asked_ns = time.monotonic_ns()
-                    verdict = load.check(now(grid), asked_ns)
+                    verdict = load.check(take_snapshot(grid), asked_ns)
                     self.assertTrue(verdict.startswith("sound "), verdict)
                     taken += 1
                 grid.start_processes((node, side))

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Who serves a node: processes with a seat at the council, but without memory and clients. docs/replication.md"""
+"""The council's choice of each node's primary, tested with members that have no memory or clients. See docs/replication.md."""
 import collections.abc
 import contextlib
 import os
@@ -44,8 +44,8 @@ class Row(typing.NamedTuple):
         return self.primary, self.backup
 
 
-class Process:
-    """What a server process knows of its node's row."""
+class Member:
+    """A council_steps process, and the rows that it has reported for its node."""
 
     def __init__(self, config: str, node: int, side: str, memory: str, listen: int) -> None:
         self.process = subprocess.Popen([program("council_steps"), config, str(node), side, memory, f"127.0.0.1:{listen}"], text=True, bufsize=1,
@@ -73,14 +73,14 @@ class Process:
     def _read_log(self) -> None:
         self.log.extend(self.process.stderr or ())
 
-    def say(self, word: str) -> None:
+    def send(self, word: str) -> None:
         assert self.process.stdin
         self.process.stdin.write(word + "\n")
 
-    def why(self) -> str:
-        """Why it has no row."""
+    def reason_for_no_row(self) -> str:
+        """Returns the member's explanation of why it has no row."""
         count = len(self.answers)
-        self.say("why")
+        self.send("why")
         wait_until(lambda: len(self.answers) > count, what="an answer")
         return self.answers[-1]
 
@@ -89,8 +89,8 @@ class Process:
         if number == signal.SIGKILL:
             self.process.wait()
 
-    def end(self) -> None:
-        """In order, which must come about."""
+    def stop(self) -> None:
+        """Stops the process cleanly, and asserts that its log has no sanitizer report."""
         if self.process.poll() is None:
             self.kill(signal.SIGCONT)
             assert self.process.stdin
@@ -106,7 +106,7 @@ class Process:
 
 
 class Council:
-    """The processes of a grid. They reach each other through cables."""
+    """The members of a grid. They reach each other through proxies."""
 
     def __init__(self, nodes: int = 3, security: str = "") -> None:
         self.nodes = nodes
@@ -115,7 +115,7 @@ class Council:
         self.keys = [(node, side) for side in (HOME, SECOND) for node in range(nodes)]
         self.ports = {key: Port() for key in self.keys}
         self.cables = {key: Cable(port.number) for key, port in self.ports.items()}
-        self.process: dict[tuple[int, str], Process] = {}
+        self.process: dict[tuple[int, str], Member] = {}
         with open(self.config, "w", encoding="utf-8") as file:
             file.write(f'grid = "council"\nsegment_size = "1MiB"\nnodes = {nodes}\ncopies = 2\n{security}\n')
             for node in range(nodes):
@@ -133,19 +133,19 @@ class Council:
             for ends in (*self.ports.values(), *self.cables.values()):
                 stack.callback(ends.close)
             for process in self.process.values():
-                stack.callback(process.end)
+                stack.callback(process.stop)
 
     def start(self, *keys: tuple[int, str], memory: str = "whole") -> None:
         for key in keys or self.keys:
             if key in self.process:
-                self.process[key].end()
-            self.process[key] = Process(self.config, *key, memory, self.ports[key].number)
+                self.process[key].stop()
+            self.process[key] = Member(self.config, *key, memory, self.ports[key].number)
 
     def row(self, node: int, side: str = HOME) -> Row | None:
         return self.process[node, side].row
 
     def wait(self, node: int, *state: str, of: collections.abc.Iterable[str] = (HOME, SECOND), after: int = 0) -> Row:
-        """Until both processes of a node read this, in a row with a later entry."""
+        """Waits until the node's processes report this state, in a row whose entry is greater than `after`."""
         def agreed() -> Row | None:
             rows = {self.row(node, side) for side in of}
             row = rows.pop()
@@ -153,27 +153,27 @@ class Council:
 
         return wait_until(agreed, what=f"node {node} to be {state}")
 
-    def pair(self) -> None:
-        """Each node has two copies, with its home process as the primary."""
+    def start_paired(self) -> None:
+        """Starts all members, and waits until each node has its home process as primary, and a backup."""
         self.start()
         for node in range(self.nodes):
             self.wait(node, HOME, "alone")
         for node in range(self.nodes):
-            self.settle_wish(node, HOME, "backup", (HOME, "backup"))
+            self.propose_until(node, HOME, "backup", (HOME, "backup"))
 
-    def settle_wish(self, node: int, side: str, wish: str, state: tuple[str, str]) -> Row:
-        """What a primary wishes is about the row that it has read. It may be void, as others are, and is made again then. It is also made again if it comes
-        about and is undone at once, because the other process had started before and had not yet told so."""
+    def propose_until(self, node: int, side: str, wish: str, state: tuple[str, str]) -> Row:
+        """Repeats a proposal until both processes report `state`. A proposal is void if the row has changed since it was read. It can also be undone at once,
+        if the council had not yet learned of the other process's restart."""
         def agreed() -> Row | None:
             row, other = self.row(node, side), self.row(node, SECOND if side == HOME else HOME)
             if row and row.state != state:
-                self.process[node, side].say(wish)
+                self.process[node, side].send(wish)
             return row if row and row.state == state and row == other else None
 
         return wait_until(agreed, what=f"{wish} of node {node}")
 
     def leader(self) -> int:
-        """The node whose home process leads, as a stranger's question is answered."""
+        """Returns the node whose home process is the leader, found by sending each an Ask request."""
         for node in range(self.nodes):
             try:
                 with Connection(self.ports[node, HOME].number, hello=False, tls=False) as connection:
@@ -189,12 +189,12 @@ SENDER = {"grid": "council", "node": 0, "nodes": 3, "segment_size": 1 << 20, "se
 
 class ThreeNodes(unittest.TestCase):
     def test_partner_of_a_dead_process_takes_over(self) -> None:
-        """Whoever leads. The others stay as they are."""
+        """This works whichever node leads, and does not affect other nodes."""
         with Council() as grid:
-            grid.pair()
-            for machine in range(3):  # among them the leader's, at least once
+            grid.start_paired()
+            for machine in range(3):  # includes the leader's machine at least once
                 before = [grid.row(node) for node in range(3)]
-                lost = machine, (machine + 2) % 3  # home of the first, second process of the other
+                lost = machine, (machine + 2) % 3  # the machine runs the home process of the first node, and the second process of the other
                 grid.process[lost[0], HOME].kill()
                 grid.process[lost[1], SECOND].kill()
                 grid.wait(lost[0], SECOND, "alone", of=[SECOND])
@@ -202,15 +202,15 @@ class ThreeNodes(unittest.TestCase):
                 untouched = 3 - sum(lost)
                 self.assertEqual(grid.row(untouched), before[untouched])
                 grid.start((lost[0], HOME), (lost[1], SECOND))
-                grid.wait(lost[0], SECOND, "alone")  # what has restarted is no copy until the primary says so
-                grid.settle_wish(lost[0], SECOND, "backup", (SECOND, "backup"))
-                grid.settle_wish(lost[0], SECOND, "switch", (HOME, "backup"))
-                grid.settle_wish(lost[1], HOME, "backup", (HOME, "backup"))
+                grid.wait(lost[0], SECOND, "alone")  # a restarted process is not a backup until the primary proposes it
+                grid.propose_until(lost[0], SECOND, "backup", (SECOND, "backup"))
+                grid.propose_until(lost[0], SECOND, "switch", (HOME, "backup"))
+                grid.propose_until(lost[1], HOME, "backup", (HOME, "backup"))
 
-    def test_frozen_leader_puts_nobody_out(self) -> None:
-        """It is put out itself, and finds everybody silent when it goes on."""
+    def test_frozen_leader_evicts_no_other_process(self) -> None:
+        """The leader itself is evicted. When it resumes, all the others appear unresponsive to it."""
         with Council() as grid:
-            grid.pair()
+            grid.start_paired()
             leader = grid.leader()
             others = [node for node in range(3) if node != leader]
             before = [grid.row(node) for node in others]
@@ -219,62 +219,62 @@ class ThreeNodes(unittest.TestCase):
             idle(2)
             grid.process[leader, HOME].kill(signal.SIGCONT)
             grid.wait(leader, SECOND, "alone")
-            idle(3)  # if it were to judge by what it has not heard, it would do so now
+            idle(3)  # time for a wrong eviction to happen
             self.assertEqual([grid.row(node) for node in others], before)
             self.assertEqual(grid.row(leader), row)
 
     def test_slow_handshakes_with_the_leader(self) -> None:
-        """Who has no other connection yet must not begin anew again and again."""
+        """A member without a connection must not keep restarting a slow handshake."""
         with Council() as grid:
-            grid.pair()
+            grid.start_paired()
             leader = grid.leader()
             other = (leader + 1) % grid.nodes
             grid.cables[leader, HOME].first_s = .8  # for each direction
             grid.start((other, HOME))
             wait_until(lambda: grid.row(other), what="a row")
 
-    def test_questions_that_are_lost(self) -> None:
+    def test_lost_requests_change_nothing(self) -> None:
         with Council() as grid:
-            grid.pair()
+            grid.start_paired()
             before = [grid.row(node) for node in range(3)]
             for _ in range(30):
                 for cable in grid.cables.values():
                     cable.cut()
                 idle(0.1)
             self.assertEqual([grid.row(node) for node in range(3)], before)
-            grid.settle_wish(1, HOME, "switch", (SECOND, "backup"))
+            grid.propose_until(1, HOME, "switch", (SECOND, "backup"))
 
-    def test_primary_that_starts_again_leaves_the_node_to_its_backup(self) -> None:
+    def test_restarted_primary_hands_the_node_to_its_backup(self) -> None:
         with Council() as grid:
-            grid.pair()
+            grid.start_paired()
             first = grid.row(1)
             grid.process[1, HOME].kill()
             grid.start((1, HOME))
             grid.wait(1, SECOND, "alone")
             rows = grid.process[1, HOME].rows
             assert first
-            self.assertTrue(all(row.reign != first.reign for row in rows), rows)  # T4: nothing from before its own start
+            self.assertTrue(all(row.reign != first.reign for row in rows), rows)  # T4: no row from before its own start
 
     def test_node_is_not_given_to_a_partner_that_has_just_died(self) -> None:
-        """T2: the leader does not know yet."""
+        """Rule T2. The leader has not yet noticed that the partner died."""
         with Council() as grid:
-            grid.pair()
+            grid.start_paired()
             grid.process[1, SECOND].kill()
             grid.process[1, HOME].kill()
             grid.start((1, HOME))
             grid.wait(1, HOME, "alone", of=[HOME])
             self.assertEqual({row.primary for row in grid.process[1, HOME].rows}, {HOME})
 
-    def test_all_start_again(self) -> None:
+    def test_all_members_restart(self) -> None:
         with Council() as grid:
-            grid.pair()
-            grid.settle_wish(2, HOME, "switch", (SECOND, "backup"))
+            grid.start_paired()
+            grid.propose_until(2, HOME, "switch", (SECOND, "backup"))
             for process in grid.process.values():
                 process.kill()
             grid.start((0, HOME))
             idle(1)
             self.assertIsNone(grid.row(0))
-            self.assertIn("missing: the servers of the nodes 1, 2", grid.process[0, HOME].why())
+            self.assertIn("missing: the servers of the nodes 1, 2", grid.process[0, HOME].reason_for_no_row())
             grid.start()
             for node in range(3):
                 wait_until(lambda node=node: grid.row(node) and grid.row(node, SECOND) and grid.row(node) == grid.row(node, SECOND), what=f"a row of {node}")
@@ -282,10 +282,10 @@ class ThreeNodes(unittest.TestCase):
                 assert row
                 self.assertEqual(row.backup, "alone")
 
-    def test_second_machine_of_a_majority(self) -> None:
-        """Without it all stays as it is, and nobody forgets anything."""
+    def test_loss_of_the_majority(self) -> None:
+        """Without a majority no row changes, and no member forgets its row."""
         with Council() as grid:
-            grid.pair()
+            grid.start_paired()
             before = grid.row(2)
             for node in (0, 1):
                 grid.process[node, HOME].kill()
@@ -298,22 +298,22 @@ class ThreeNodes(unittest.TestCase):
 
 
 class FewNodes(unittest.TestCase):
-    """Node 0 alone is the council."""
+    """With fewer than three nodes, node 0 is the only voter."""
 
-    def test_it_remembers(self) -> None:
+    def test_table_survives_a_restart(self) -> None:
         with Council(nodes=2) as grid:
-            grid.pair()
-            grid.settle_wish(0, HOME, "switch", (SECOND, "backup"))
-            row = grid.settle_wish(1, HOME, "switch", (SECOND, "backup"))
+            grid.start_paired()
+            grid.propose_until(0, HOME, "switch", (SECOND, "backup"))
+            row = grid.propose_until(1, HOME, "switch", (SECOND, "backup"))
             grid.process[0, HOME].kill()
             idle(1)
             grid.start((0, HOME))
             grid.wait(0, SECOND, "alone")
             self.assertEqual((grid.row(1), grid.row(1, SECOND)), (row, row))
 
-    def test_frozen_one_puts_nobody_out(self) -> None:
+    def test_frozen_voter_evicts_no_process(self) -> None:
         with Council(nodes=2) as grid:
-            grid.pair()
+            grid.start_paired()
             before = [grid.row(node) for node in range(2)]
             grid.process[0, HOME].kill(signal.SIGSTOP)
             idle(4)
@@ -321,20 +321,20 @@ class FewNodes(unittest.TestCase):
             idle(3)
             self.assertEqual([grid.row(node) for node in range(2)], before)
 
-    def test_silent_second_process_is_put_out(self) -> None:
+    def test_unresponsive_second_process_is_evicted(self) -> None:
         with Council(nodes=1) as grid:
-            grid.pair()
-            grid.cables[0, HOME].passes.clear()  # it lives, but nothing arrives
+            grid.start_paired()
+            grid.cables[0, HOME].passes.clear()  # the process runs, but its messages are held back
             grid.wait(0, HOME, "alone", of=[HOME])
             grid.cables[0, HOME].passes.set()
             grid.wait(0, HOME, "alone")
 
-    def test_council_that_has_forgotten_everything(self) -> None:
-        """Whoever has read more than it knows joins it as if it had just started."""
+    def test_council_that_has_lost_its_table(self) -> None:
+        """A member whose row is newer than the table rejoins as if it had just started."""
         with Council(nodes=1) as grid:
-            grid.pair()
+            grid.start_paired()
             for wish, state in (("switch", (SECOND, "backup")), ("switch", (HOME, "backup"))):
-                grid.settle_wish(0, HOME if wish == "switch" and state[0] == SECOND else SECOND, wish, state)
+                grid.propose_until(0, HOME if wish == "switch" and state[0] == SECOND else SECOND, wish, state)
             grid.process[0, HOME].kill()
             shutil.rmtree(os.path.join(grid.folder, "state"))
             grid.start((0, HOME))
@@ -342,15 +342,15 @@ class FewNodes(unittest.TestCase):
             self.assertIn("begun anew", "".join(grid.process[0, SECOND].log))
 
     def test_damaged_table(self) -> None:
-        chance = random.Random(1)
+        rng = random.Random(1)
         with Council(nodes=1) as grid:
-            grid.pair()
+            grid.start_paired()
             grid.process[0, HOME].kill()
             path = pathlib.Path(grid.folder, "state", "council.table")
             intact = path.read_bytes()
             for number in range(12):
-                at = chance.randrange(len(intact))
-                damaged = intact[:at] if number % 2 else intact[:at] + bytes([intact[at] ^ 1 << chance.randrange(8)]) + intact[at + 1:]
+                at = rng.randrange(len(intact))
+                damaged = intact[:at] if number % 2 else intact[:at] + bytes([intact[at] ^ 1 << rng.randrange(8)]) + intact[at + 1:]
                 path.write_bytes(damaged)
                 grid.start((0, HOME))
                 self.assertEqual(grid.process[0, HOME].process.wait(PATIENCE_S), 1)
@@ -358,47 +358,47 @@ class FewNodes(unittest.TestCase):
                 self.assertEqual(path.read_bytes(), damaged)
 
 
-class Strangers(unittest.TestCase):
-    def test_bad_questions(self) -> None:
+class ForeignRequests(unittest.TestCase):
+    def test_invalid_requests(self) -> None:
         with Council() as grid:
-            grid.pair()
+            grid.start_paired()
             port = grid.ports[grid.leader(), HOME].number
             before = grid.row(1)
             for fields in ({}, {"sender": {**SENDER, "grid": "other"}}, {"sender": {**SENDER, "node": 3}}, {"sender": {**SENDER, "segment_size": 4096}}):
                 with Connection(port, hello=False, tls=False) as connection:
-                    answer = connection.call("ask", **fields)
-                    self.assertEqual(answer["status"], "FAILED_PRECONDITION", fields)
+                    response = connection.call("ask", **fields)
+                    self.assertEqual(response["status"], "FAILED_PRECONDITION", fields)
                     self.assertEqual(connection.until_closed(), [])
 
             def is_answered(wish: int) -> bool:
                 try:
                     with Connection(port, hello=False, tls=False) as connection:
                         return connection.call("ask", sender={**SENDER, "node": 1}, seen=1 << 60, wish=wish, start=5, word=1 << 60)["status"] == "OK"
-                except Closed:  # the process in whose name we speak has connected again, and a node listens to the newer connection
+                except Closed:  # the impersonated process has reconnected, and its newer connection replaced ours
                     return False
 
-            for wish in (0, 1, 3, 4, 5, 1 << 31):  # words and wishes that make no sense
+            for wish in (0, 1, 3, 4, 5, 1 << 31):  # invalid tokens and proposals
                 wait_until(lambda wish=wish: is_answered(wish), what=f"an answer to wish {wish}")
             idle(0.5)
             self.assertEqual(grid.row(1), before)
 
-    def test_questions_that_come_together(self) -> None:
-        """The first decides who has the connection. What came with it is not lost, nor what comes in pieces."""
+    def test_pipelined_and_fragmented_requests(self) -> None:
+        """The first request hands the connection to the council. Requests that arrived with it, or arrive in pieces, are not lost."""
         with Council() as grid:
-            grid.pair()
-            grid.process[0, SECOND].kill()  # we are it now: each process has one connection
+            grid.start_paired()
+            grid.process[0, SECOND].kill()  # take its place: each process has only one connection
             with Connection(grid.ports[grid.leader(), HOME].number, hello=False, tls=False) as connection:
-                questions = b"".join(request("ask", number, sender=SENDER) for number in range(1, 200))
-                connection.raw(questions[:-3])
+                requests = b"".join(request("ask", number, sender=SENDER) for number in range(1, 200))
+                connection.raw(requests[:-3])
                 self.assertEqual([connection.receive()["id"] for _ in range(198)], list(range(1, 199)))
-                connection.raw(questions[-3:])
+                connection.raw(requests[-3:])
                 self.assertEqual(connection.receive()["id"], 199)
 
-    def test_only_a_node_may_ask_for_itself(self) -> None:
+    def test_node_may_only_send_requests_in_its_own_name(self) -> None:
         with Council(security="security { }") as grid:
             authority = Authority(os.path.join(grid.folder, "tls"), "council")
             certificates = [authority.node(node) for node in range(3)]
-            grid.pair()
+            grid.start_paired()
             for certificate, status in ((certificates[0], "OK"), (certificates[1], "PERMISSION_DENIED"), (authority.admin("root"), "PERMISSION_DENIED")):
                 with unittest.mock.patch.dict(os.environ, certificate.environment()), \
                         Connection(grid.ports[1, HOME].number, hello=False, tls=True) as connection:

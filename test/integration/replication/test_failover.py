@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""What clients see when a node changes from one process to the other: a pause, and nothing else. docs/replication.md"""
+"""Clients see a failover as a pause, and nothing else. See docs/replication.md."""
 import signal
 import unittest
 
@@ -12,7 +12,7 @@ TURNS = case.scale(2)
 
 
 class Failover(unittest.TestCase):
-    def test_clients_go_on(self) -> None:
+    def test_clients_continue_after_a_kill_or_a_freeze(self) -> None:
         with Twofold() as grid, Clients(grid) as clients:
             for turn in range(TURNS):
                 for number in (signal.SIGKILL, signal.SIGSTOP):
@@ -27,7 +27,7 @@ class Failover(unittest.TestCase):
                         grid.processes[node, side].kill(signal.SIGCONT)
                     grid.wait_for_two_copies()
 
-    def test_orderly_end_leaves_no_write_unknown(self) -> None:
+    def test_clean_shutdown_leaves_no_write_with_an_unknown_outcome(self) -> None:
         with Twofold() as grid, Clients(grid) as clients:
             for turn in range(TURNS):
                 node = turn % grid.nodes

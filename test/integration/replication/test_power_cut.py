@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Three machines with two copies of each byte lose power, at any moment, and come back in any order. Each has its own disk. Afterwards, the grid has the newest
-snapshot that is whole on any of the disks. Meanwhile, the clocks of the machines step forward and back.
+"""Three machines with two copies, each with its own disk, lose power at random times and restart in random order. The grid recovers the newest snapshot that is
+intact on any disk. The machines' clocks step forward and back meanwhile.
 
-MCOMP_TEST_SEED repeats a run; MCOMP_TEST_SCALE says how many of the rounds are made."""
+MCOMP_TEST_SEED repeats a run. MCOMP_TEST_SCALE sets the fraction of the rounds that run."""
 from __future__ import annotations
 
 import glob
@@ -29,7 +29,7 @@ LOST = 4  # StatusResult.restore_state
 
 
 class Machines(Twofold):
-    """Each has its own disk, and its own clock."""
+    """A grid in which each machine has its own disk and its own clock."""
 
     def __init__(self, clocks: SteppingClocks, **options: object) -> None:
         super().__init__(snapd=True, own_disks=True, segment_size=K, **options)
@@ -40,7 +40,7 @@ class Machines(Twofold):
 
 
 class Disks:
-    """What is in the snapshot folders of all machines."""
+    """The snapshot directories of all machines."""
 
     def __init__(self, grid: Twofold) -> None:
         self.grid = grid
@@ -50,7 +50,7 @@ class Disks:
         return glob.glob(self.grid.disk(machine, "snapshots/*.mcsnap"))  # type: ignore[arg-type]
 
     def damage(self, path: str) -> None:
-        """A byte of a page, which only reading finds, or the end."""
+        """Truncates the file, or flips a bit of page data, which is only noticed when it is read."""
         with open(path, "r+b") as file:
             if len(self.damaged) % 2:
                 file.truncate(os.path.getsize(path) // 2)
@@ -62,86 +62,86 @@ class Disks:
         self.damaged.add(path)
 
     def newest(self) -> str:
-        """The newest that is whole somewhere, by its number, which is in the name."""
+        """Returns the intact file with the highest round number, on any disk."""
         return max((path for path in self.files() if path not in self.damaged), key=os.path.basename)
 
 
-class Cuts(unittest.TestCase):
+class PowerCuts(unittest.TestCase):
     def setUp(self) -> None:
-        self.chance = random.Random(SEED)
+        self.rng = random.Random(SEED)
 
-    def image(self, grid: Twofold) -> bytes:
-        """All bytes; waits for as long as nodes refuse."""
+    def read_image(self, grid: Twofold) -> bytes:
+        """Reads the whole grid, retrying for as long as nodes refuse."""
         return grid.mcomp("read", 0, "all", "--raw").stdout
 
     def start(self, grid: Twofold, *machines: int) -> None:
         grid.start_processes(*[process for machine in machines for process in grid.processes_of(machine)])
 
     def snapshot(self, grid: Twofold, disks: Disks) -> str:
-        """Change some bytes on each node, and take one. Returns the name of the file."""
+        """Changes some bytes on each node, takes a snapshot, and returns its file name."""
         before = max((os.path.basename(path) for path in disks.files()), default="")
         for node in range(grid.nodes):
-            grid.mcomp("write", node * K + self.chance.randrange(K - 8), stdin=self.chance.randbytes(8))
+            grid.mcomp("write", node * K + self.rng.randrange(K - 8), stdin=self.rng.randbytes(8))
         name = json.loads(grid.mcomp("snapshot", "now", "--json").stdout)["file"]
         self.assertGreater(name, before, "a snapshot has a lower number than an older one, perhaps on another disk")
         return name
 
     def scatter(self, disks: Disks, name: str) -> None:
-        """The file is left on some disks only, as if retention had removed the others, or they had never had it; and some are damaged."""
+        """Leaves the file on a random subset of the disks, as retention or missed copies would, and damages some of the copies."""
         holder = disks.files()[[os.path.basename(path) for path in disks.files()].index(name)]
         content = disks.grid.path(name)
         shutil.copy(holder, content)
-        having = self.chance.sample(MACHINES, self.chance.randrange(1, 4))
+        having = self.rng.sample(MACHINES, self.rng.randrange(1, 4))
         for machine in MACHINES:
             path = disks.grid.disk(machine, f"snapshots/{name}")
             if machine in having:
                 os.makedirs(os.path.dirname(path), exist_ok=True)
                 shutil.copy(content, path)
-                if self.chance.random() < .2:
+                if self.rng.random() < .2:
                     disks.damage(path)
             elif os.path.exists(path):
                 os.unlink(path)
         os.unlink(content)
 
-    def come_back(self, grid: Twofold) -> list[int]:
-        order = self.chance.sample(MACHINES, len(MACHINES))
+    def start_in_random_order(self, grid: Twofold) -> list[int]:
+        order = self.rng.sample(MACHINES, len(MACHINES))
         for machine in order:
             self.start(grid, machine)
-            idle(self.chance.choice((0, .05, .5, 3)) * self.chance.random())
+            idle(self.rng.choice((0, .05, .5, 3)) * self.rng.random())
         return order
 
-    def cut_power_in_the_middle(self, grid: Twofold, disks: Disks) -> list[str]:
-        """Of nothing, of a snapshot, or of a restore of any file. Returns which files the grid may come back with."""
-        older = self.chance.choice([path for path in disks.files() if path not in disks.damaged])
-        command = self.chance.choice((["status"], ["snapshot", "now"], ["snapshot", "restore", "--yes", older]))
+    def cut_power_during_a_command(self, grid: Twofold, disks: Disks) -> list[str]:
+        """Cuts the power during a status request, a snapshot or a restore. Returns the files from which the grid may recover."""
+        older = self.rng.choice([path for path in disks.files() if path not in disks.damaged])
+        command = self.rng.choice((["status"], ["snapshot", "now"], ["snapshot", "restore", "--yes", older]))
         with subprocess.Popen([program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, *command], stdout=subprocess.DEVNULL,
                               stderr=subprocess.DEVNULL) as process:
-            idle(self.chance.random() * .3)
+            idle(self.rng.random() * .3)
             done = process.poll() == 0
             grid.cut_power(*MACHINES)
             process.kill()
         if "restore" not in command:
             return [disks.newest()]
-        return [older] if done else [disks.newest(), older]  # some nodes may have served it already
+        return [older] if done else [disks.newest(), older]  # some nodes may already have served the restored data
 
-    def test_the_newest_snapshot_on_any_disk_comes_back(self) -> None:
+    def test_newest_snapshot_on_any_disk_is_restored(self) -> None:
         rounds = case.scale(ROUNDS, 3)
         with SteppingClocks(len(MACHINES), SEED) as clocks, Machines(clocks, snapshot="interval = 0  keep = 1000  copies = 1") as grid:
             disks = Disks(grid)
             for number in range(rounds):
-                for _ in range(self.chance.randrange(1, 4)):
+                for _ in range(self.rng.randrange(1, 4)):
                     self.scatter(disks, self.snapshot(grid, disks))
-                while not set(disks.files()) - disks.damaged:  # one has to be whole
+                while not set(disks.files()) - disks.damaged:  # at least one file must be intact
                     self.scatter(disks, self.snapshot(grid, disks))
                 grid.mcomp("write", 0, "--text", "behind it")
-                expected = self.cut_power_in_the_middle(grid, disks)
-                orders = [self.come_back(grid)]
-                while self.chance.random() < .4:  # and again, wherever the grid is by then
-                    idle(self.chance.random() * 2)
+                expected = self.cut_power_during_a_command(grid, disks)
+                orders = [self.start_in_random_order(grid)]
+                while self.rng.random() < .4:  # another cut, at any stage of the recovery
+                    idle(self.rng.random() * 2)
                     grid.cut_power(*MACHINES)
-                    orders.append(self.come_back(grid))
+                    orders.append(self.start_in_random_order(grid))
                 print(f"MCOMP_TEST_SEED={SEED}, round {number}: {orders}, {[os.path.relpath(path, grid.directory) for path in expected]}", flush=True)
-                self.assertIn(self.image(grid), [File(path).image() for path in expected], "these are other bytes")
+                self.assertIn(self.read_image(grid), [File(path).image() for path in expected], "these are other bytes")
                 grid.wait_for_two_copies()
                 grid.assert_copies_are_equal()
                 grid.start_snapshot_processes(*grid.everyone())
@@ -152,7 +152,7 @@ class Cuts(unittest.TestCase):
                 expected = [grid.mcomp("write", node * K, "--text", f"saved {gone}") and f"saved {gone}".encode() for node in range(grid.nodes)]
                 grid.mcomp("snapshot", "now")
                 newest = max(Disks(grid).files(), key=os.path.basename)
-                for machine in MACHINES:  # whichever took it
+                for machine in MACHINES:  # any machine may have taken the snapshot
                     os.makedirs(grid.disk(machine, "snapshots"), exist_ok=True)
                     if not newest.startswith(grid.disk(machine, "")):
                         shutil.copy(newest, grid.disk(machine, "snapshots"))
@@ -161,10 +161,10 @@ class Cuts(unittest.TestCase):
                 wait_until(lambda: b"which does not answer: start it, or replace its machine" in grid.mcomp("recover", "--timeout", "1s", check=False).stdout)
                 for node in range(grid.nodes):
                     self.assertNotEqual(grid.mcomp("read", node * K, 8, "--timeout", "100ms", check=False).returncode, 0)
-                for folder in ("snapshots", "state"):
-                    shutil.rmtree(grid.disk(gone, folder))
+                for directory in ("snapshots", "state"):
+                    shutil.rmtree(grid.disk(gone, directory))
                 self.start(grid, gone)
-                content = self.image(grid)
+                content = self.read_image(grid)
                 self.assertEqual([content[node * K:node * K + 7] for node in range(grid.nodes)], expected)
                 grid.wait_for_two_copies()
                 grid.start_snapshot_processes(*grid.everyone())

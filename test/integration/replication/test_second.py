@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Two processes for each node: either serves it, and when one dies, freezes or ends, the other one goes on with every acknowledged byte. docs/replication.md"""
+"""Failover between a node's two processes. When one dies, freezes or stops, the other continues with every acknowledged byte. See docs/replication.md."""
 import contextlib
 import glob
 import os
@@ -20,7 +20,7 @@ assert "hammer" in PROGRAMS
 K = 1 << 20
 
 
-def say(grid: Pairs, address: int, text: str) -> None:
+def write_text(grid: Pairs, address: int, text: str) -> None:
     grid.mcomp("write", address, "--text", text)
 
 
@@ -41,7 +41,7 @@ class Refusals(unittest.TestCase):
             self.assertEqual(done.returncode, 2)
             self.assertIn("--second is for grids with copies = 2", done.stderr)
 
-    def test_options_that_do_not_go_with_it(self) -> None:
+    def test_options_that_conflict_with_second(self) -> None:
         with Pairs(start=False) as grid:
             self.assertEqual(grid.run("--second", "--downgrade").returncode, 2)
             done = subprocess.run([program("mcompd"), "--config", grid.config, "--second"], capture_output=True, text=True, check=False)
@@ -57,55 +57,55 @@ class Refusals(unittest.TestCase):
                 self.assertIn(f"in use by process {process.pid}", other.stderr)
 
 
-class TakingOver(unittest.TestCase):
+class Takeover(unittest.TestCase):
     def test_memory_is_lost_on_either_side_in_turn(self) -> None:
         with Pairs(nodes=3) as grid:
             expected = b""
             for turn in range(4):
-                second = turn % 2 == 1  # that serves now
+                second = turn % 2 == 1  # whether the second process is the primary
                 self.assertTrue(grid.serves(second=second))
-                say(grid, 100 * turn, f"turn {turn}")
+                write_text(grid, 100 * turn, f"turn {turn}")
                 expected += f"turn {turn}".encode()
                 grid.lose(second=second)
                 self.assertEqual(b"".join(read(grid, 100 * i, 6) for i in range(turn + 1)), expected)
-                say(grid, 50, "the other one goes on")
+                write_text(grid, 50, "the other one goes on")
                 (grid.start_second if second else grid.start)(0)
                 grid.wait_for_copies(0)
             grid.assert_copies_are_equal()
 
-    def test_frozen_primary_says_nothing_old(self) -> None:
+    def test_frozen_primary_serves_no_stale_data(self) -> None:
         with Pairs(nodes=3) as grid, Connection(grid.port()) as early:
-            say(grid, 0, "old")
+            write_text(grid, 0, "old")
             grid.servers[0].kill(signal.SIGSTOP)
             early.send("read", address=0, length=3)
-            say(grid, 0, "new")
+            write_text(grid, 0, "new")
             grid.servers[0].kill(signal.SIGCONT)
-            with self.assertRaises((Closed, ConnectionError)):  # another process serves by now, and the client is to ask that one
-                while (answer := early.receive())["status"] != "OK":
+            with self.assertRaises((Closed, ConnectionError)):  # the other process is primary now, so the client must retry there
+                while (response := early.receive())["status"] != "OK":
                     pass
-                self.fail(answer)
+                self.fail(response)
             grid.wait_for_copies(0)
             self.assertEqual(read(grid, 0, 3), b"new")
             grid.assert_copies_are_equal()
 
-    def test_silent_backup_is_done_without(self) -> None:
+    def test_primary_continues_without_an_unresponsive_backup(self) -> None:
         with Pairs(nodes=3) as grid:
             grid.seconds[0].kill(signal.SIGSTOP)
-            say(grid, 0, "alone")
+            write_text(grid, 0, "alone")
             self.assertEqual(grid.status()["copies"], 1)
             grid.seconds[0].kill(signal.SIGCONT)
             grid.wait_for_copies(0)
             grid.assert_copies_are_equal()
 
     def test_rolling_restart_fails_no_request(self) -> None:
-        """Also plain writes, which a client may not repeat if it does not know what became of them."""
+        """This includes plain writes, which a client cannot retry if their outcome is unknown."""
         with Pairs(nodes=3) as grid:
             def hammer() -> subprocess.Popen:
                 return subprocess.Popen([program("hammer"), "torn", grid.config, "64", "256", "2", "2", "3000"], stderr=subprocess.PIPE, text=True)
 
             load = hammer()
 
-            def goes_on() -> subprocess.Popen:
+            def keep_load_running() -> subprocess.Popen:
                 if load.poll() is None:
                     return load
                 self.assertEqual(load.returncode, 0, load.stderr.read())
@@ -114,12 +114,12 @@ class TakingOver(unittest.TestCase):
 
             for node in range(3):
                 self.assertEqual(grid.kill(node, signal.SIGTERM), 0)
-                load = goes_on()
+                load = keep_load_running()
                 grid.start(node)
                 grid.wait_for_copies(node)
                 self.assertTrue(grid.serves(node, second=True))
                 self.assertEqual(grid.kill_second(node, signal.SIGTERM), 0)
-                load = goes_on()
+                load = keep_load_running()
                 grid.start_second(node)
                 grid.wait_for_copies(node)
                 self.assertTrue(grid.serves(node))
@@ -128,7 +128,7 @@ class TakingOver(unittest.TestCase):
             load.stderr.close()
             grid.assert_copies_are_equal()
 
-    def test_withdrawn_rights_do_not_return(self) -> None:
+    def test_revoked_rights_stay_revoked_after_a_takeover(self) -> None:
         with Pairs(nodes=2, tls=True) as grid:
             authority = grid.authorities[grid.name]
             authority.user("eve")
@@ -148,32 +148,31 @@ class TakingOver(unittest.TestCase):
             wait_until(lambda: grid.serves(1, second=True), what="the second process to take over")
             self.assertFalse(may_write())
 
-    def test_node_goes_home(self) -> None:
+    def test_node_fails_back_to_its_home_process(self) -> None:
         with Pairs(nodes=3) as grid:
             grid.kill(1)
-            say(grid, K, "away")
+            write_text(grid, K, "away")
             grid.start(1)
             wait_until(lambda: grid.serves(1), what="the node to go home")
             self.assertEqual(read(grid, K, 4), b"away")
-            self.assertEqual(grid.status(1, second=True)["copy_role"], BACKUP)  # it need not be filled for that
+            self.assertEqual(grid.status(1, second=True)["copy_role"], BACKUP)  # a failback needs no resync
             grid.assert_copies_are_equal()
 
-
-    def test_slow_line_takes_no_backup_away(self) -> None:
-        """A single record that is under way for longer than a backup may be silent."""
+    def test_slow_link_does_not_drop_the_backup(self) -> None:
+        """Sending a single record takes longer than the timeout for an unresponsive backup."""
         with Pairs(nodes=1, segment_size="32MiB", server="max_message = 32MiB") as grid, Connection(grid.port(), timeout_s=PATIENCE_S) as client:
-            grid.cables[0].each_s = 0.008  # 4 s for all
+            grid.cables[0].each_s = 0.008  # 4 s for the whole write
 
-            def goes_well() -> bool:
+            def is_written_without_resync() -> bool:
                 filled = grid.servers[0].log().count("op=fill")
                 self.assertEqual(client.call("write", address=0, data=os.urandom(32 << 20))["status"], "OK")
                 grid.wait_for_copies()
                 return grid.servers[0].log().count("op=fill") == filled
 
-            wait_until(goes_well, what="a long write that the backup has, too")
+            wait_until(is_written_without_resync, what="a long write that the backup has, too")
             grid.cables[0].each_s = 0
 
-    def test_backup_with_shorter_messages_is_done_without(self) -> None:
+    def test_primary_continues_if_the_backup_has_a_smaller_max_message(self) -> None:
         with Pairs(nodes=1, server="max_message = 1MiB") as grid:
             self.assertEqual(grid.kill_second(0, signal.SIGTERM), 0)
             grid.write_config(server="max_message = 64KiB")
@@ -186,7 +185,7 @@ class TakingOver(unittest.TestCase):
             grid.assert_copies_are_equal()
 
 
-class Starting(unittest.TestCase):
+class Startup(unittest.TestCase):
     def test_only_copy_is_served_without_the_council(self) -> None:
         """Two copies are switched on in a grid with data, one node after another."""
         with Pairs(nodes=3, start=False) as grid:
@@ -194,8 +193,8 @@ class Starting(unittest.TestCase):
             for node in range(3):
                 grid.servers[node] = grid.launch(node)
             for server in grid.servers.values():
-                server.wait_notice("READY=1")  # before that, SIGTERM ends it at once
-            say(grid, 0, "here before")
+                server.wait_notice("READY=1")  # before that, SIGTERM would kill it immediately
+            write_text(grid, 0, "here before")
             grid.stop()
             grid.write_config()
             grid.servers[0] = grid.launch()
@@ -208,16 +207,16 @@ class Starting(unittest.TestCase):
 
     def test_one_of_two_copies_waits_for_the_council(self) -> None:
         with Pairs(nodes=3) as grid:
-            say(grid, 0, "both have it")
+            write_text(grid, 0, "both have it")
             for node in range(3):
                 grid.kill(node)
                 grid.kill_second(node)
             grid.servers[0] = grid.launch()
             wait_until(lambda: grid.status().get("copy_role") == WAITING, what="the process to answer")
             with Connection(grid.port(), hello=False) as client:
-                answer = client.call("hello", protocol_version=1)
-                self.assertEqual(answer["status"], "UNAVAILABLE")
-                self.assertIn("council", answer["message"])
+                response = client.call("hello", protocol_version=1)
+                self.assertEqual(response["status"], "UNAVAILABLE")
+                self.assertIn("council", response["message"])
             grid.start_second()
             grid.start(1, 2)
             grid.wait_for_copies()
@@ -225,7 +224,7 @@ class Starting(unittest.TestCase):
 
     def test_lost_memory_is_not_served_as_zeros(self) -> None:
         with Pairs(nodes=3) as grid:
-            say(grid, 0, "hello")
+            write_text(grid, 0, "hello")
             grid.lose()
             wait_until(lambda: grid.serves(second=True), what="the second process to take over")
             grid.lose(second=True)
@@ -237,27 +236,27 @@ class Starting(unittest.TestCase):
 
 
 class NewCouncil(unittest.TestCase):
-    """All voters have lost their folders: nobody knows any more who served which node."""
+    """All voters have lost their directories, so no record says which process served which node."""
 
-    def forget(self, grid: Pairs) -> None:
-        """All processes have ended."""
+    def delete_council_files(self, grid: Pairs) -> None:
+        """Deletes the voters' files. The home processes must be stopped."""
         for path in glob.glob(grid.path("state/*.council")):
             shutil.rmtree(path)
 
     def test_newer_copy_wins(self) -> None:
-        """Node 1 was served by its second process in the end, the others by their home processes. The memory of one second process is lost."""
+        """Node 1 was last served by its second process, the others by their home processes. One second process also loses its memory."""
         with Pairs(nodes=3) as grid:
             for node in range(3):
-                say(grid, node * K, "old")
+                write_text(grid, node * K, "old")
             grid.kill(1)
-            say(grid, K, "new")
+            write_text(grid, K, "new")
             for node in range(3):
                 grid.kill_second(node)
             for node in (0, 2):
-                say(grid, node * K, "new")
+                write_text(grid, node * K, "new")
             for node in (0, 2):
                 grid.kill(node)
-            self.forget(grid)
+            self.delete_council_files(grid)
             self.assertEqual(grid.run("--second", "--reset", node=2).returncode, 0)
             for node in range(3):
                 grid.servers[node] = grid.launch(node)
@@ -268,16 +267,16 @@ class NewCouncil(unittest.TestCase):
             self.assertEqual([read(grid, node * K, 3) for node in range(3)], [b"new"] * 3)
             grid.assert_copies_are_equal()
 
-    def test_processes_that_go_on_join_it(self) -> None:
-        """Second processes keep their memory, their roles and what they have read of the former council, while all that decide lose their folders."""
+    def test_running_processes_join_the_new_council(self) -> None:
+        """Second processes keep their memory, roles and rows from the old council, while all voters lose their directories."""
         with Pairs(nodes=3) as grid:
             for node in range(3):
-                say(grid, node * K, "old")
+                write_text(grid, node * K, "old")
             grid.kill(1)
-            say(grid, K, "new")
+            write_text(grid, K, "new")
             for node in (0, 2):
                 grid.kill(node)
-            self.forget(grid)
+            self.delete_council_files(grid)
             for node in range(3):
                 grid.servers[node] = grid.launch(node)
             grid.wait_for_copies()
@@ -285,19 +284,19 @@ class NewCouncil(unittest.TestCase):
             grid.assert_copies_are_equal()
 
 
-class Following(unittest.TestCase):
-    def test_clients_are_told_who_serves(self) -> None:
+class Backup(unittest.TestCase):
+    def test_backup_redirects_clients_to_the_primary(self) -> None:
         with Pairs(nodes=3) as grid, Connection(grid.second_port(), hello=False) as client:
             for op in ("hello", "read"):
-                answer = client.call(op)
-                self.assertEqual(answer["status"], "UNAVAILABLE")
-                self.assertIn(f"served by its home process, at 127.0.0.1:{grid.port()}", answer["message"])
-                self.assertEqual(answer["wrong_node"]["address"], f"127.0.0.1:{grid.port()}")
+                response = client.call(op)
+                self.assertEqual(response["status"], "UNAVAILABLE")
+                self.assertIn(f"served by its home process, at 127.0.0.1:{grid.port()}", response["message"])
+                self.assertEqual(response["wrong_node"]["address"], f"127.0.0.1:{grid.port()}")
             status = client.call("status")["node_status"]
             self.assertEqual((status["copy_role"], status["copies"], status["second_process"]), (BACKUP, 2, True))
 
-    def test_clients_keep_no_process_from_being_heard(self) -> None:
-        """Each server has as many as it takes, and the council goes on."""
+    def test_clients_cannot_crowd_out_the_council(self) -> None:
+        """The council keeps working while every server is at max_connections."""
         with Pairs(nodes=3, server="max_connections = 8") as grid, contextlib.ExitStack() as stack:
             for port in [grid.port(node) for node in range(3)] + [grid.second_port(node) for node in range(3)]:
                 for _ in range(16):
@@ -308,18 +307,18 @@ class Following(unittest.TestCase):
             grid.start(2)
             wait_until(lambda: "keeps a copy" in grid.servers[2].log(), what="the home process to be heard")
 
-    def test_records_of_others_are_refused(self) -> None:
+    def test_records_from_the_wrong_sender_are_refused(self) -> None:
         with Pairs(nodes=3) as grid, Connection(grid.second_port(), hello=False) as stranger:
             sender = {"grid": grid.name, "node": 0, "nodes": 3, "segment_size": K}
             for wrong in ({}, {"sender": {**sender, "node": 1}}, {"sender": {**sender, "grid": "other"}}, {"sender": {**sender, "second": True}},
                           {"sender": sender, "reign": 5}, {"sender": sender}):
-                answer = stranger.call("records", first=0, records=bytes(64), **{"reign": 7, **wrong})
-                self.assertIn(answer["status"], ("FAILED_PRECONDITION", "INVALID_ARGUMENT", "DATA_LOSS", "PERMISSION_DENIED"), wrong)
-            say(grid, 0, "hello")
+                response = stranger.call("records", first=0, records=bytes(64), **{"reign": 7, **wrong})
+                self.assertIn(response["status"], ("FAILED_PRECONDITION", "INVALID_ARGUMENT", "DATA_LOSS", "PERMISSION_DENIED"), wrong)
+            write_text(grid, 0, "hello")
             grid.assert_copies_are_equal()
 
-    def test_false_answers_do_no_harm(self) -> None:
-        """Whoever listens there talks nonsense: the primary goes on alone."""
+    def test_malformed_responses_from_the_backup_do_no_harm(self) -> None:
+        """The primary continues alone if the backup's port responds with garbage."""
         with Pairs(start=False, tls=False) as grid:
             with socket.create_server(("127.0.0.1", grid.second_port())) as listener:
                 grid.servers[0] = grid.launch()
@@ -328,18 +327,18 @@ class Following(unittest.TestCase):
                     with peer, contextlib.suppress(ConnectionError):
                         peer.recv(1 << 16)
                         peer.sendall(nonsense)
-                say(grid, 0, "hello")
+                write_text(grid, 0, "hello")
             grid.start_second()
             grid.wait_for_copies()
             grid.assert_copies_are_equal()
 
-    def test_a_service_manager_is_patient_while_memory_is_made(self) -> None:
-        """That of a large node takes longer than any watchdog's time, and the process has said that it is ready by then."""
+    def test_watchdog_is_extended_while_memory_is_allocated(self) -> None:
+        """Allocating a large segment takes longer than any watchdog timeout, and happens after the process has reported READY."""
         usec = str(4 * PATIENCE_S * 10**6)
         with Pairs(environment={"WATCHDOG_USEC": usec}) as grid:
             for process in (grid.servers[0], grid.seconds[0]):
-                for told in ("86400000000", usec):
-                    process.wait_notice(f"WATCHDOG_USEC={told}")
+                for value in ("86400000000", usec):
+                    process.wait_notice(f"WATCHDOG_USEC={value}")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Two copies of each byte are switched on in a grid with data, and off again, and what tells how far one is filled: `mcomp copies`. docs/copies.md"""
+"""`mcomp copies`: switching a grid with data to two copies and back, and reporting the progress of a resync. See docs/copies.md."""
 import contextlib
 import json
 import os
@@ -27,17 +27,17 @@ class Switching(unittest.TestCase):
     def read(self, grid: Pairs, address: int, length: int) -> bytes:
         return grid.mcomp("read", address, length, "--raw").stdout
 
-    def memory(self, grid: Pairs, *, second: bool = False) -> int:
-        """By what clients know the memory of node 1."""
+    def segment_id(self, grid: Pairs, *, second: bool = False) -> int:
+        """Returns the segment id that node 1 reports to clients."""
         with Connection(grid.second_port(1) if second else grid.port(1)) as connection:
             return connection.hello["segment_id"]
 
     def roles(self, grid: Pairs) -> dict[str, str]:
-        """Of the processes of node 1."""
+        """Returns the role of each process of node 1."""
         return {process["process"]: process["role"] for process in json.loads(self.try_mcomp(grid, "--json", "copies").stdout) if process["node"] == 1}
 
     def restart_with(self, grid: Pairs, copies: int) -> None:
-        """One node after the other."""
+        """Restarts the home processes one after another with this number of copies."""
         grid.write_config(copies=copies)
         for node in range(grid.nodes):
             grid.kill(node, signal.SIGTERM)
@@ -59,10 +59,10 @@ class Switching(unittest.TestCase):
             self.assertEqual(self.try_mcomp(grid, "copies", "--wait", PATIENCE).returncode, 0)
             self.assertEqual(self.roles(grid), {"home": "primary", "second": "backup"})
 
-            memory = self.memory(grid)
+            memory = self.segment_id(grid)
             grid.lose(1)
             wait_until(lambda: grid.serves(1, second=True), what="the second process to take over")
-            self.assertEqual(self.memory(grid, second=True), memory)
+            self.assertEqual(self.segment_id(grid, second=True), memory)
             grid.mcomp("write", K + 6, "--text", "meanwhile")
             alone = self.try_mcomp(grid, "--timeout", "500ms", "copies", "1")
             self.assertEqual(alone.returncode, 1)
@@ -76,13 +76,13 @@ class Switching(unittest.TestCase):
             grid.mcomp("write", K + 15, "--text", "after")
 
             self.restart_with(grid, 1)
-            grid.mcomp("snapshot", "now")  # by processes that still have the old mcomp.cfg
+            grid.mcomp("snapshot", "now")  # the snapshot processes still have the old mcomp.cfg
             self.assertEqual(self.read(grid, K, 20), b"beforemeanwhileafter")
             if not sanitized():
                 with Client(grid) as client:
                     self.assertEqual(client.read(K, 6), b"before")
                     self.assertTrue(client.is_local(1), "without a second copy, clients on this machine read the memory itself")
-            self.assertEqual(self.memory(grid), memory, "clients that ask for the same memory are refused")
+            self.assertEqual(self.segment_id(grid), memory, "clients that ask for the same memory are refused")
             self.assertEqual(self.try_mcomp(grid, "copies", "1").returncode, 0, "there is nothing left to do, and that is no failure")
 
     def test_other_numbers_are_refused(self) -> None:
@@ -92,7 +92,7 @@ class Switching(unittest.TestCase):
                 self.assertEqual(done.returncode, 2)
                 self.assertIn(text, done.stderr)
 
-    def test_memory_with_a_second_copy_is_refused_by_a_server_for_one(self) -> None:
+    def test_server_with_one_copy_refuses_replicated_memory(self) -> None:
         with Pairs() as grid:
             grid.mcomp("write", 0, "--text", "bytes")
             grid.kill(0, signal.SIGTERM)
@@ -101,8 +101,8 @@ class Switching(unittest.TestCase):
             self.assertEqual(done.returncode, 1)
             self.assertIn("mcomp copies 1", done.stderr)
 
-    def test_bytes_that_the_table_knows_nothing_of(self) -> None:
-        """The home process has lost its memory, and got another one with copies = 1, while the second process had the node."""
+    def test_memory_unknown_to_the_council_is_refused(self) -> None:
+        """While the second process serves the node, the home process is reset and gets new data with copies = 1."""
         with Pairs(nodes=2) as grid:
             grid.mcomp("write", K, "--text", "second")
             grid.kill(1)
@@ -123,30 +123,31 @@ class Switching(unittest.TestCase):
 
 
 class Progress(unittest.TestCase):
-    SIZE = 32 * K  # more than what waits in buffers on a slow way
+    SIZE = 32 * K  # more than the buffers of a slow link can hold
 
-    def test_how_far_a_copy_is_filled(self) -> None:
+    def test_resync_progress_is_reported(self) -> None:
         with contextlib.closing(Port()) as port, Pairs(nodes=1, segment_size=str(self.SIZE), arguments=(f"--metrics-port={port.number}",)) as grid:
-            def say(*arguments: str) -> str:
+            def output(*arguments: str) -> str:
                 return grid.mcomp(*arguments).stdout.decode()
 
             def metric(name: str) -> int:
-                with urllib.request.urlopen(f"http://127.0.0.1:{port.number}/metrics", timeout=PATIENCE_S) as answer:
-                    return int(re.search(rf"^{name} (\d+)$", answer.read().decode(), re.M)[1])
+                with urllib.request.urlopen(f"http://127.0.0.1:{port.number}/metrics", timeout=PATIENCE_S) as response:
+                    return int(re.search(rf"^{name} (\d+)$", response.read().decode(), re.M)[1])
 
             grid.mcomp("load", "-", 0, stdin=os.urandom(self.SIZE))
-            self.assertIn(" 2/2\n", say("status"))
+            self.assertIn(" 2/2\n", output("status"))
             self.assertEqual((metric("mcomp_copies"), metric("mcomp_copy_filled_bytes")), (2, 0))
 
             grid.lose(second=True)
-            grid.cables[0].each_s = 0.05  # all of it would take 25 s
+            grid.cables[0].each_s = 0.05  # a full resync would take 25 s
             grid.start_second()
-            wait_until(lambda: re.search(r" 1/2, [1-9]\d?% filled", say("status")), what="the first stripes to be sent")  # a slow machine may begin anew
-            status = json.loads(say("status", "--json"))[0]
+            # On a slow machine, the resync may restart
+            wait_until(lambda: re.search(r" 1/2, [1-9]\d?% filled", output("status")), what="the first stripes to be sent")
+            status = json.loads(output("status", "--json"))[0]
             self.assertEqual((status["copies"], status["copy_role"]), (1, "primary"))
             self.assertTrue(0 < status["copy_filled"] < self.SIZE)
-            self.assertRegex(say("copies"), r"\n +0  second   filling, [1-9]\d?%  127.0.0.1:")
-            home, second = json.loads(say("copies", "--json"))
+            self.assertRegex(output("copies"), r"\n +0  second   filling, [1-9]\d?%  127.0.0.1:")
+            home, second = json.loads(output("copies", "--json"))
             self.assertEqual((home["role"], second["role"]), ("primary", "filling"))
             self.assertNotIn("filled", home)
             self.assertTrue(status["copy_filled"] <= second["filled"] < self.SIZE)
@@ -156,7 +157,7 @@ class Progress(unittest.TestCase):
             grid.cables[0].each_s = 0
             grid.wait_for_copies()
             self.assertEqual((metric("mcomp_copies"), metric("mcomp_copy_filled_bytes")), (2, 0))
-            self.assertNotIn("filling", say("copies"))
+            self.assertNotIn("filling", output("copies"))
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Who may do what on a secured grid: each operation of the protocols, and the ways around it."""
+"""Authorization on a secured grid: every operation of both protocols, and indirect ways to reach protected data."""
 from __future__ import annotations
 
 import contextlib
@@ -29,20 +29,20 @@ USERS = {
     "keeper": 'read = "all"  write = "all"  snapshots = true',
     "taker": "snapshots = true",
     "watcher": "monitor = true",
-    "clerk": 'read = "0..4KiB, 1984KiB..2MiB"  write = "1984KiB..2MiB"',  # the directory of regions
+    "clerk": 'read = "0..4KiB, 1984KiB..2MiB"  write = "1984KiB..2MiB"',  # the region directory
     "nobody": "",
 }
 EVERYBODY = {"root", "node", *USERS}
 READERS, WRITERS, MONITORS = {"root", "ana", "keeper"}, {"root", "keeper"}, {"root", "node", "ana", "keeper", "watcher"}
 RESTORERS, TAKERS, NODES = {"root", "node", "keeper"}, {"root", "node", "keeper", "taker"}, {"node"}
 
-FAR = 512 * 1024  # that is nobody's in particular
+FAR = 512 * 1024  # an address outside all narrow grants
 WORD = {"address": FAR, "length": 8}
 DATA = {"address": FAR, "data": b"12345678"}
 PART = {"address": FAR, "length": 1 << 18}
 NAME = {"session": 0, "lane": 0, "generation": 1 << 60, "sequence": 1}
 PARTICIPANTS = [{"node": 0, "id": NAME}]
-# Each operation of mcomp.proto, asked of node 0: a request, and who may make it.
+# For each operation of mcomp.proto: a request to node 0, and the users who may send it.
 SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "hello": ({"protocol_version": 1}, EVERYBODY),
     "status": ({}, EVERYBODY),
@@ -83,7 +83,7 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "restore_end": ({"restore_id": 1, "phase": 2}, RESTORERS),
     "restore_begin": ({"restore_id": 1}, RESTORERS),
 }
-# The same of snapshot.proto, asked of the snapshot process.
+# For each operation of snapshot.proto: a request to the snapshot process, and the users who may send it.
 SNAPSHOTS: dict[str, tuple[dict[str, Any], set[str]]] = {
     "freeze": ({}, NODES),
     "cut": ({"round": 1}, NODES),
@@ -99,8 +99,8 @@ SNAPSHOTS: dict[str, tuple[dict[str, Any], set[str]]] = {
 }
 
 
-def operations(file: str) -> set[str]:
-    """All that a .proto knows."""
+def operations_in(file: str) -> set[str]:
+    """Returns the names of all operations in a .proto file."""
     text = re.sub(r"//.*", "", (PROTO / file).read_text(encoding="utf-8"))
     request = re.search(r"message Request \{.*?oneof op \{(.*?)\}", text, re.S)
     assert request
@@ -123,21 +123,21 @@ class Rights(unittest.TestCase):
         cls.grid.start_snapd()
 
     @classmethod
-    def write_users(cls, users: dict[str, str], rest: str = "") -> None:
+    def write_users(cls, users: dict[str, str], extra: str = "") -> None:
         cls.grid.write_config(oplog='file = "operations.log"', **{f'user "{name}"': text or "snapshots = false" for name, text in users.items()})
         with open(cls.grid.config, "a", encoding="utf-8") as file:
-            file.write(rest)
+            file.write(extra)
 
-    def reload(self, users: dict[str, str], said: str, rest: str = "", daemons: Iterable[Daemon] = ()) -> None:
-        """Let all servers, or only some, read other rights, and wait until they say so."""
-        self.write_users(users, rest)
+    def reload(self, users: dict[str, str], message: str, extra: str = "", daemons: Iterable[Daemon] = ()) -> None:
+        """Writes new rights, sends SIGHUP to the daemons (by default all), and waits until each logs `message`."""
+        self.write_users(users, extra)
         for daemon in daemons or (*self.grid.servers.values(), *self.grid.snapds.values()):
-            before = daemon.log().count(said)
+            before = daemon.log().count(message)
             daemon.kill(signal.SIGHUP)
-            wait_until(lambda daemon=daemon, before=before: daemon.log().count(said) > before)
+            wait_until(lambda daemon=daemon, before=before: daemon.log().count(message) > before)
 
     @contextlib.contextmanager
-    def being(self, who: str) -> Iterator[None]:
+    def acting_as(self, who: str) -> Iterator[None]:
         before = dict(os.environ)
         os.environ.update(self.certificates[who])
         try:
@@ -147,7 +147,7 @@ class Rights(unittest.TestCase):
             os.environ.update(before)
 
     def connect(self, who: str, node: int = 0) -> wire.Connection:
-        with self.being(who):
+        with self.acting_as(who):
             return self.enterContext(wire.Connection(self.grid.port(node), tls=True))
 
     def mcomp(self, who: str | None, *arguments: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
@@ -156,25 +156,25 @@ class Rights(unittest.TestCase):
         return subprocess.run([program("mcomp"), "-c", self.grid.config, "--timeout", PATIENCE, *arguments], input=stdin, capture_output=True,
                               env=environment, timeout=2 * PATIENCE_S, check=False)
 
-    def denied(self, answer: dict[str, Any], *words: str) -> None:
-        self.assertEqual(answer["status"], "PERMISSION_DENIED", answer)
+    def assert_denied(self, response: dict[str, Any], *words: str) -> None:
+        self.assertEqual(response["status"], "PERMISSION_DENIED", response)
         for word in words:
-            self.assertIn(word, answer["message"])
+            self.assertIn(word, response["message"])
 
     # ---- each operation ----
 
     def test_each_operation_has_a_row(self) -> None:
-        self.assertEqual(operations("mcomp.proto"), set(SERVER))
-        self.assertEqual(operations("snapshot.proto"), set(SNAPSHOTS))
+        self.assertEqual(operations_in("mcomp.proto"), set(SERVER))
+        self.assertEqual(operations_in("snapshot.proto"), set(SNAPSHOTS))
 
     def test_operations_of_the_server(self) -> None:
         for who in sorted(EVERYBODY):
-            with self.being(who), wire.Connection(self.grid.port(), tls=True) as node:
+            with self.acting_as(who), wire.Connection(self.grid.port(), tls=True) as node:
                 for operation, (fields, allowed) in SERVER.items():
                     with self.subTest(f"{operation} by {who}"):
-                        answer = node.call(operation, **fields)
-                        self.assertEqual(answer["status"] != "PERMISSION_DENIED", who in allowed, answer)
-        with self.being("root"), wire.Connection(self.grid.port(), tls=True) as node:  # the last restore ends with its connection
+                        response = node.call(operation, **fields)
+                        self.assertEqual(response["status"] != "PERMISSION_DENIED", who in allowed, response)
+        with self.acting_as("root"), wire.Connection(self.grid.port(), tls=True) as node:  # the last restore is aborted when its connection closes
             wait_until(lambda: node.call("read", **WORD)["status"] == "OK")
 
     def test_operations_of_the_snapshot_process(self) -> None:
@@ -182,36 +182,36 @@ class Rights(unittest.TestCase):
             with Exchange(self.grid, who=self.certificates[who]) as process:
                 for operation, (fields, allowed) in SNAPSHOTS.items():
                     with self.subTest(f"{operation} by {who}"):
-                        answer = process.call(operation, **fields)
-                        self.assertEqual(answer["status"] != "PERMISSION_DENIED", who in allowed, answer)
+                        response = process.call(operation, **fields)
+                        self.assertEqual(response["status"] != "PERMISSION_DENIED", who in allowed, response)
 
     # ---- ranges ----
 
-    def test_every_item_counts(self) -> None:
+    def test_every_item_of_a_request_is_checked(self) -> None:
         bo = self.connect("bo")
         inside, outside = {"address": 4088, "length": 8}, {"address": 4089, "length": 8}
         self.assertEqual(bo.call("read", **inside)["status"], "OK")
         self.assertEqual(bo.call("read", address=8192, length=8)["status"], "OK")
-        self.denied(bo.call("read", **outside), 'user bo may not read 0x1000..0x1001', 'user "bo"', "mcomp.cfg:")
-        self.denied(bo.call("read", address=4088, length=5000), "0x1000..0x2000")
-        self.denied(bo.call("multi", reads=[inside, outside]))
-        self.denied(bo.call("multi", reads=[inside], writes=[{"address": 8190, "data": b"1234"}]), "write 0x2000..0x2002")
+        self.assert_denied(bo.call("read", **outside), 'user bo may not read 0x1000..0x1001', 'user "bo"', "mcomp.cfg:")
+        self.assert_denied(bo.call("read", address=4088, length=5000), "0x1000..0x2000")
+        self.assert_denied(bo.call("multi", reads=[inside, outside]))
+        self.assert_denied(bo.call("multi", reads=[inside], writes=[{"address": 8190, "data": b"1234"}]), "write 0x2000..0x2002")
         self.assertEqual(bo.call("multi", reads=[inside], writes=[{"address": 4096, "data": b"1234"}])["status"], "OK")
         for items in ({"compares": [{"address": 4090, "expected": b"12345678"}]}, {"adds": [{"address": 4096, "delta": 1}]},
                       {"adds": [{"address": 0, "delta": 1}]}, {"reads": [inside], "writes": [{"address": 0, "data": b"x"}]}):
-            self.denied(bo.call("execute", items=items))
-        check = {"part": {"address": 4096, "length": 4096}, "dict_check": {"key": b"x"}}  # bo may not read all of that
-        self.denied(self.connect("ana").call("execute_steps", items={"steps": [check] * 2}), "may not write")
+            self.assert_denied(bo.call("execute", items=items))
+        check = {"part": {"address": 4096, "length": 4096}, "dict_check": {"key": b"x"}}  # bo may write this range, but not read it
+        self.assert_denied(self.connect("ana").call("execute_steps", items={"steps": [check] * 2}), "may not write")
         for steps, items in (([check], {"reads": [inside]}), ([check] * 2, {})):
-            self.denied(bo.call("execute_steps", items={"steps": steps, **items}))
+            self.assert_denied(bo.call("execute_steps", items={"steps": steps, **items}))
         check["part"] = {"address": FAR, "length": 1 << 18}
         self.assertEqual(self.connect("keeper").call("execute_steps", items={"steps": [check] * 2})["status"], "NOT_FOUND")
-        self.denied(bo.call("fetch_add", address=4096, delta=0), "may not read")  # it would tell what was there
-        self.denied(bo.call("compare_and_swap", address=4096, expected=0, desired=0), "may not read")
+        self.assert_denied(bo.call("fetch_add", address=4096, delta=0), "may not read")  # the result would reveal the old value
+        self.assert_denied(bo.call("compare_and_swap", address=4096, expected=0, desired=0), "may not read")
         self.assertEqual(bo.call("read", address=FAR, length=0)["status"], "OK")
 
-    def test_a_region_is_dropped_only_by_those_that_may_clear_it(self) -> None:
-        """Otherwise the next client that needs the room would clear it for them."""
+    def test_dropping_a_region_needs_the_right_to_clear_it(self) -> None:
+        """Otherwise the next client that needs the space would clear it on that user's behalf."""
         self.assertEqual(self.mcomp("root", "region", "create", "ledger", "8KiB").returncode, 0)
         self.mcomp("root", "write", "ledger+5000", stdin=b"precious")
         done = self.mcomp("clerk", "region", "drop", "ledger")
@@ -220,21 +220,21 @@ class Rights(unittest.TestCase):
         self.assertEqual(self.mcomp("root", "read", "ledger+5000", "8").stdout, b"precious")
         self.assertEqual(self.mcomp("root", "region", "drop", "ledger").returncode, 0)
 
-    def test_names_take_the_whole_directory(self) -> None:
-        """So that one change of mcomp.cfg is enough, whatever part of it a request reads first."""
+    def test_denial_names_the_whole_region_directory(self) -> None:
+        """This way one change of mcomp.cfg is enough, whichever part of the directory a request reads first."""
         bo = self.connect("bo", node=1)
-        self.denied(bo.call("read", address=0x1ff000, length=40), "may not read 0x1ff000..0x1ff028", "0x1f0000..0x200000")
-        self.denied(bo.call("write", address=0x1fef00, data=b"entry"), "may not write", "0x1f0000..0x200000")
-        self.denied(bo.call("read", address=0x1effff, length=1), "0x1effff..0x1f0000")
+        self.assert_denied(bo.call("read", address=0x1ff000, length=40), "may not read 0x1ff000..0x1ff028", "0x1f0000..0x200000")
+        self.assert_denied(bo.call("write", address=0x1fef00, data=b"entry"), "may not write", "0x1f0000..0x200000")
+        self.assert_denied(bo.call("read", address=0x1effff, length=1), "0x1effff..0x1f0000")
 
-    def test_pages_tell_of_neighbours(self) -> None:
-        """How often a page changes may only know who may read all of it."""
+    def test_page_activity_needs_the_right_to_read_the_whole_page(self) -> None:
+        """How often a page changes reveals information about all its bytes."""
         bo = self.connect("bo")
         self.assertEqual(bo.call("watch", address=8, length=8)["status"], "OK")
-        self.denied(bo.call("watch", address=8192, length=8), "0x2008..0x3000")
-        self.denied(bo.call("map", address=0, length=8192, cell_bytes=4096), "0x1000..0x2000")
+        self.assert_denied(bo.call("watch", address=8192, length=8), "0x2008..0x3000")
+        self.assert_denied(bo.call("map", address=0, length=8192, cell_bytes=4096), "0x1000..0x2000")
 
-    def test_statistics_tell_of_others(self) -> None:
+    def test_statistics_need_the_monitor_right(self) -> None:
         with self.connect("ana") as ana:
             ana.call("read", address=0, length=8)
             seen, hidden = (self.connect(who).call("status")["node_status"] for who in ("watcher", "bo"))
@@ -246,44 +246,44 @@ class Rights(unittest.TestCase):
         self.assertEqual({name for name, value in hidden.items() if value and not isinstance(value, dict)} - kept, set())
         self.assertEqual(hidden["read"], {"count": 0, "errors": 0, "bytes": 0})
 
-    # ---- transactions of others ----
+    # ---- other users' transactions ----
 
     def prepare(self, who: str, client: bytes, items: dict[str, Any]) -> tuple[wire.Connection, dict[str, Any]]:
-        """One that is prepared at node 0 and in doubt there, since node 1 does not answer."""
+        """Prepares a transaction on node 0. It stays in doubt, because node 1 is suspended."""
         self.grid.servers[1].kill(signal.SIGSTOP)
         self.addCleanup(self.grid.servers[1].kill, signal.SIGCONT)
         node = self.connect(who)
         opened = node.call("open_session", client=client)["open_session"]
         name = {"session": opened["session"], "lane": 0, "generation": opened["generation"], "sequence": 1}
-        answer = node.call("prepare", id=name, items=items,
+        response = node.call("prepare", id=name, items=items,
                            participants=[{"node": 0, "id": name}, {"node": 1, "id": NAME}])
-        self.assertEqual(answer["transaction"]["outcome"], 2, answer)
+        self.assertEqual(response["transaction"]["outcome"], 2, response)
         return node, name
 
-    def test_transactions_belong_to_who_made_them(self) -> None:
+    def test_transactions_are_private_to_their_user(self) -> None:
         ana, name = self.prepare("ana", b"a" * 16, {"reads": [{"address": 0, "length": 8}]})
         bo = self.connect("bo")
         later = {**name, "lane": 1}
         for call, fields in (("resolve", {"id": name, "want_answer": True}), ("decide", {"id": name, "commit": True}), ("decide", {"id": name}),
                              ("decide", {"id": later, "more": [name]}), ("resolve", {"id": later}),
                              ("execute", {"id": later, "items": {"reads": [{"address": 0, "length": 8}]}})):
-            answer = bo.call(call, **fields)
-            self.assertEqual((answer["status"], answer["transaction"]["outcome"], answer["transaction"]["answer"]), ("OK", 4, b""), call)
+            response = bo.call(call, **fields)
+            self.assertEqual((response["status"], response["transaction"]["outcome"], response["transaction"]["answer"]), ("OK", 4, b""), call)
         self.assertEqual(bo.call("close_session", session=name["session"], generation=name["generation"])["status"], "OK")
         self.assertNotEqual(bo.call("open_session", client=b"a" * 16)["open_session"]["session"], name["session"])
         self.assertEqual(bo.call("list_transactions")["list_transactions"]["total"], 0)
         self.assertEqual(self.connect("watcher").call("list_transactions")["list_transactions"]["total"], 1)
-        # A node asks in somebody's name, and cannot be made to ask in another's.
+        # A node resolves on behalf of a given owner, and cannot reach another owner's transaction.
         node = self.connect("node")
         for owner in (0, 1):
             self.assertEqual(node.call("resolve", id=name, owner=owner)["transaction"]["outcome"], 4)
         self.assertEqual(ana.call("decide", id=name, commit=True)["transaction"]["outcome"], 1)
 
-    def test_announced_votes_of_others_do_not_count(self) -> None:
-        """Otherwise they would keep everybody waiting for what never comes."""
+    def test_partial_prepare_of_another_user_does_not_delay_resolution(self) -> None:
+        """Otherwise a user could block others' transactions with a Prepare that never completes."""
         ana, node, watcher = self.connect("ana"), self.connect("node"), self.connect("watcher")
         opened = ana.call("open_session", client=b"another client..")["open_session"]
-        ana.close()  # a transaction of whose client nothing is heard is aborted by the first question, unless its Prepare is on its way
+        ana.close()  # without its client, the first Resolve aborts a transaction, unless its Prepare is still arriving
         owner = int.from_bytes(hashlib.sha256(b"user ana").digest()[:8], "little") | 1
         for lane, (who, status) in enumerate((("bo", "OK"), ("ana", "UNAVAILABLE"))):
             name = {"session": opened["session"], "lane": lane, "generation": opened["generation"], "sequence": 1}
@@ -293,9 +293,9 @@ class Rights(unittest.TestCase):
             wait_until(lambda before=before: watcher.call("status")["node_status"]["buffered_in"] > before)
             wait_until(lambda name=name, status=status: node.call("resolve", id=name, owner=owner)["status"] == status)
 
-    # ---- people ----
+    # ---- commands ----
 
-    def test_strangers_get_nothing(self) -> None:
+    def test_unknown_users_get_nothing(self) -> None:
         for arguments in (("status",), ("read", "0", "8"), ("snapshot", "list")):
             done = self.mcomp(None, *arguments)
             self.assertNotEqual(done.returncode, 0)
@@ -305,7 +305,7 @@ class Rights(unittest.TestCase):
             self.assertIn(b'user "eve" has no rights', done.stdout + done.stderr)
         with wire.Connection(self.grid.port(), hello=False, tls=False) as plain:
             plain.send("status")
-            self.assertEqual([answer["status"] for answer in plain.until_closed()], ["UNAUTHENTICATED"])
+            self.assertEqual([response["status"] for response in plain.until_closed()], ["UNAUTHENTICATED"])
 
     def test_commands(self) -> None:
         self.assertEqual(self.mcomp("ana", "write", "0", stdin=b"hello").returncode, 0)
@@ -334,7 +334,7 @@ class Rights(unittest.TestCase):
         for command in ("stats", "map"):
             self.assertEqual(self.mcomp("clerk", command).returncode, 1, "4 would mean that a node is unreachable")
 
-    def test_addresses_are_enough(self) -> None:
+    def test_connecting_by_address_needs_no_configuration(self) -> None:
         arguments = [program("mcomp"), "--connect", f"127.0.0.1:{self.grid.port(1)}", "--timeout", PATIENCE, "read", "0", "8"]
         environment = os.environ | self.certificates["bo"]
         done = subprocess.run(arguments, capture_output=True, env=environment, timeout=2 * PATIENCE_S, check=False)
@@ -344,18 +344,18 @@ class Rights(unittest.TestCase):
         self.assertEqual(done.returncode, 1)
         self.assertIn(b"name the authority's certificate in MCOMP_CA", done.stderr)
 
-    def test_watching_ends_when_it_is_refused(self) -> None:
+    def test_watch_exits_when_it_is_denied(self) -> None:
         done = self.mcomp("watcher", "watch", str(MIB - 8), "16")
         self.assertEqual((done.returncode, done.stdout), (1, b""))
         self.assertRegex(done.stderr, rb"user watcher may not read")
 
-    def test_who_is_connected(self) -> None:
-        with self.being("bo"), wire.Connection(self.grid.port(), tls=True):
-            told = json.loads(self.mcomp("ana", "status", "--node", "0", "--json").stdout)[0]
+    def test_status_lists_connected_users(self) -> None:
+        with self.acting_as("bo"), wire.Connection(self.grid.port(), tls=True):
+            status = json.loads(self.mcomp("ana", "status", "--node", "0", "--json").stdout)[0]
             table = self.mcomp("watcher", "status").stdout.decode()
             hidden = self.mcomp("taker", "status").stdout.decode()
-        self.assertTrue(told["secure"] and not told["exposed"] and not told["partial"])
-        self.assertTrue({"user ana", "user bo"} <= {one["user"] for one in told["users"]})
+        self.assertTrue(status["secure"] and not status["exposed"] and not status["partial"])
+        self.assertTrue({"user ana", "user bo"} <= {one["user"] for one in status["users"]})
         self.assertRegex(table, r"(?m)^user bo +1 +127\.0\.0\.1$")
         self.assertNotIn("user bo", hidden)
         self.assertRegex(hidden, r"(?m)^ +0 +up +127\.0\.0\.1:\d+ +1 MiB +- +- ")
@@ -367,8 +367,8 @@ class Rights(unittest.TestCase):
         for status in ("OK", "PERMISSION_DENIED"):
             wait_until(lambda status=status: re.search(rf"op=write addr=0x\w+ len=1 status={status} who=user/bo\n", path.read_text(encoding="utf-8")))
 
-    def test_operation_log_has_all_that_reveals_bytes(self) -> None:
-        """Who came in, who was refused, and which snapshots were fetched, though reads are not logged."""
+    def test_operation_log_records_logins_denials_and_fetches(self) -> None:
+        """These are logged even though ordinary reads are not."""
         path = pathlib.Path(self.grid.path("operations.log"))
         self.assertEqual(take(self.grid)["status"], "OK")
         for who, arguments in (("bo", ["read", "0x4000", "8"]), ("eve", ["read", "0", "8"]), ("keeper", ["snapshot", "fetch", "newest",
@@ -379,7 +379,8 @@ class Rights(unittest.TestCase):
                      r"op=refuse addr=0x0 len=0 status=\w+ who=user/eve", r"op=fetch-snapshot addr=0x0 len=2097152 status=OK file=\S+\.mcsnap who=user/keeper",
                      "op=(fetch|list)-snapshots? addr=0x0 len=0 status=PERMISSION_DENIED who=user/watcher"):
             wait_until(lambda line=line: re.search(rf"client=127\.0\.0\.1:\d+ {line}\n", path.read_text(encoding="utf-8")), what=line)
-        self.assertEqual(len(re.findall("op=fetch-snapshot .* who=user/keeper", path.read_text(encoding="utf-8"))), 1)  # though it came in many parts
+        # One line, although the file was sent in many parts
+        self.assertEqual(len(re.findall("op=fetch-snapshot .* who=user/keeper", path.read_text(encoding="utf-8"))), 1)
 
     def test_doctor_warns_of_certificates(self) -> None:
         authority = self.grid.authorities[self.grid.name]
@@ -388,19 +389,19 @@ class Rights(unittest.TestCase):
         self.addCleanup(self.reload, USERS, "users have rights")
         self.reload({"short": "monitor = true  snapshots = true"}, "users have rights")
         os.chmod(self.certificates["short"]["MCOMP_KEY"], 0o604)
-        said = self.mcomp("short", "doctor").stdout.decode()
-        self.assertRegex(said, r"hint +security +every user of this machine can read .*user-short\.key")
-        self.assertRegex(said, r"hint +security +the certificate of this client expires at")
-        self.assertNotIn("certificate of node", said)
-        self.assertIn("is the same on all nodes", said)  # rights that were read again included
+        message = self.mcomp("short", "doctor").stdout.decode()
+        self.assertRegex(message, r"hint +security +every user of this machine can read .*user-short\.key")
+        self.assertRegex(message, r"hint +security +the certificate of this client expires at")
+        self.assertNotIn("certificate of node", message)
+        self.assertIn("is the same on all nodes", message)  # this includes reloaded rights
 
-    # ---- other rights while it runs ----
+    # ---- reloading rights ----
 
     def test_rights_change_at_once(self) -> None:
         self.addCleanup(self.reload, USERS, "users have rights")
         ana, bo, nobody = (self.connect(who) for who in ("ana", "bo", "nobody"))
         watch = bo.send("watch", address=0, length=8, seen=[1 << 60], wait_ms=60000)
-        with self.being("bo"):
+        with self.acting_as("bo"):
             watching = self.enterContext(subprocess.Popen([program("mcomp"), "-c", self.grid.config, "watch", "--json", "0", "8"],
                                                           stdout=subprocess.PIPE, stderr=subprocess.PIPE))
         self.addCleanup(watching.kill)
@@ -410,17 +411,17 @@ class Rights(unittest.TestCase):
         self.reload({"bo": 'read = "4096..8192"', "nobody": 'serial = "1234"'}, "users have rights")
         self.assertEqual(ana.until_closed(), [])
         self.assertEqual(nobody.until_closed(), [])
-        answer = bo.receive()
-        self.assertEqual((answer["id"], answer["status"]), (watch, "OK"))
-        self.denied(bo.call("read", address=0, length=8))
+        response = bo.receive()
+        self.assertEqual((response["id"], response["status"]), (watch, "OK"))
+        self.assert_denied(bo.call("read", address=0, length=8))
         self.assertEqual(bo.call("read", address=4096, length=8)["status"], "OK")
         self.assertIn(b"user bo may not read", watching.communicate(timeout=PATIENCE_S)[1])
         self.assertEqual(watching.returncode, 1)
         for who, word in (("ana", "no rights"), ("nobody", "lets in only 1234")):
             self.assertIn(word, self.mcomp(who, "read", "0", "8").stderr.decode())
 
-    def test_snapshot_processes_follow_the_file(self) -> None:
-        """Operators may forget to tell them of new rights."""
+    def test_snapshot_processes_notice_new_rights_without_sighup(self) -> None:
+        """Operators may send SIGHUP only to the servers."""
         self.assertEqual(take(self.grid)["status"], "OK")
         self.addCleanup(self.reload, USERS, "users have rights")
         with Exchange(self.grid, who=self.certificates["keeper"]) as process:
@@ -449,14 +450,14 @@ class Rights(unittest.TestCase):
         self.assertIn("was revoked", self.mcomp("lost", "--json", "read", "0", "8").stderr.decode())
         self.assertNotEqual(self.mcomp("lost", "snapshot", "now").returncode, 0)
 
-    def test_what_waits_is_not_done_for_who_has_lost_the_right(self) -> None:
-        rest = {name: text for name, text in USERS.items() if name != "bo"}
-        for users, answers in ((rest, []), (rest | {"bo": 'read = "0..4KiB"'}, ["UNAVAILABLE", "PERMISSION_DENIED"])):
+    def test_waiting_write_is_dropped_when_its_right_is_revoked(self) -> None:
+        extra = {name: text for name, text in USERS.items() if name != "bo"}
+        for users, responses in ((extra, []), (extra | {"bo": 'read = "0..4KiB"'}, ["UNAVAILABLE", "PERMISSION_DENIED"])):
             with self.subTest(users.get("bo", "gone")):
-                self.wait_and_lose(users, answers)
+                self.revoke_during_waiting_write(users, responses)
 
-    def wait_and_lose(self, users: dict[str, str], answers: list[str]) -> None:
-        """bo waits to write, behind a transaction, when others count."""
+    def revoke_during_waiting_write(self, users: dict[str, str], responses: list[str]) -> None:
+        """Reloads `users` while a write of bo waits for a prepared transaction, and checks bo's responses."""
         self.reload(USERS, "users have rights", daemons=(self.grid.servers[0],))
         self.addCleanup(self.reload, USERS, "users have rights")
         before = self.connect("root").call("read", address=4096, length=1)["read"]["data"]
@@ -465,16 +466,16 @@ class Rights(unittest.TestCase):
         bo.send("write", address=4096, data=b"b")
         wait_until(lambda: watcher.call("status")["node_status"]["jobs_waiting"] > 0)
         self.reload(users, "users have rights", daemons=(self.grid.servers[0],))
-        if not answers:
+        if not responses:
             self.assertEqual(bo.until_closed(), [])
         keeper.call("decide", id=name)
         wait_until(lambda: watcher.call("status")["node_status"]["jobs_waiting"] == 0)
-        if answers:
-            self.assertEqual([bo.receive()["status"], bo.call("write", address=4096, data=b"b")["status"]], answers)
+        if responses:
+            self.assertEqual([bo.receive()["status"], bo.call("write", address=4096, data=b"b")["status"]], responses)
         self.assertEqual(self.connect("root").call("read", address=4096, length=1)["read"]["data"], before)
 
     def lock_as_ana(self, address: int) -> tuple[wire.Connection, dict[str, Any]]:
-        """Returns a connection of ana, which holds the lock, and the fields that name her ticket."""
+        """Takes the lock as ana. Returns the connection and the fields that identify the ticket."""
         self.addCleanup(self.reload, USERS, "users have rights")
         ana, ticket = self.connect("ana"), {"address": address, "owner": os.urandom(16), "ticket": 1}
         self.assertTrue(ana.call("take", **ticket, lease_ms=30000, wait_ms=0xffffffff)["take"]["taken"])
@@ -512,7 +513,7 @@ class Rights(unittest.TestCase):
         root.call("release", **ticket)
         self.assertTrue(root.call("take", **ticket | {"ticket": 2})["take"].get("taken"))
 
-    def test_a_wrong_file_changes_nothing(self) -> None:
+    def test_invalid_file_leaves_the_rights_unchanged(self) -> None:
         self.addCleanup(self.reload, USERS, "users have rights")
         ana = self.connect("ana")
         self.reload({}, "All rights stay as they were", "user ana { read = none }\nuser ana { }\n")
@@ -520,9 +521,9 @@ class Rights(unittest.TestCase):
         self.assertEqual(ana.call("read", address=0, length=8)["status"], "OK")
 
 
-class Waits(unittest.TestCase):
+class WaitingReaders(unittest.TestCase):
     def test_a_reader_of_a_log_fails_when_its_right_is_withdrawn(self) -> None:
-        """It does not wait on until the next entry."""
+        """The reader fails immediately, not at the next entry."""
         with Grid(segment_size="8MiB", tls=True, start=False) as grid:
             grid.write_config(**{'user "bo"': 'read = "all"'})
             grid.start()
@@ -550,8 +551,8 @@ class Nodes(unittest.TestCase):
             with self.assertRaises(wire.Closed):
                 connection.call("status")
 
-    def test_they_bring_back_lost_memory(self) -> None:
-        """Each asks the others, and one restores all."""
+    def test_nodes_recover_lost_memory_with_their_own_certificates(self) -> None:
+        """Each node queries the others, and one restores them all."""
         with Grid(nodes=2, snapd=True, tls=True) as grid:
             grid.mcomp("write", "0", stdin=b"hello")
             self.assertEqual(take(grid)["status"], "OK")

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A grid with a section security: everything works over TLS, strangers get an answer that helps, and nothing else."""
+"""A grid with a security section: everything works over TLS, and unauthenticated clients get only a helpful error."""
 import contextlib
 import http.client
 import json
@@ -22,12 +22,12 @@ from lib.snapshots import take
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 from lib.wire import STATUS, Closed, Connection, decode, encode, frame, take_varint, tls_context
 
-GUESTS_MAX = 512  # of src/net/daemon/tls_accept.h
-RESERVED = 8     # connections above max_connections, for administrators
+PENDING_MAX = 512  # the limit of pending handshakes in src/net/daemon/tls_accept.h
+RESERVED = 8     # connections reserved for administrators beyond max_connections
 
 
 def mcomp(config: str, *arguments: str, certificate: Certificate | None = None, **variables: str) -> tuple[int, str]:
-    """Exit code and what was said, as somebody with this certificate, or with the variables alone."""
+    """Runs mcomp with this certificate, or with only these variables. Returns its exit code and output."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("MCOMP_")}
     environment |= (certificate.environment() if certificate else {}) | variables
     done = subprocess.run([program("mcomp"), "-c", config, "--timeout", PATIENCE, *arguments], capture_output=True, text=True, timeout=2 * PATIENCE_S,
@@ -50,15 +50,15 @@ class Secured(unittest.TestCase):
         cls.grid.start_snapd()
         cls.authority = cls.grid.authorities[cls.grid.name]
 
-    def said(self, node: int, *words: str) -> None:
-        """The node's server says so in its log."""
+    def wait_for_log(self, node: int, *words: str) -> None:
+        """Waits for a line with all these words in the server's log."""
         wait_until(lambda: any(all(word in line for word in words) for line in self.grid.servers[node].log().splitlines()), what=f"a line with {words}")
 
     def test_everything_works(self) -> None:
         k = 1 << 20
         self.grid.mcomp("write", str(k - 4), "--text", "both sides")
         self.assertEqual(self.grid.mcomp("read", str(k - 4), "10").stdout, b"both sides")
-        self.grid.mcomp("txn", f"add 8 1, add {2 * k + 8} 1")  # nodes decide among themselves, too
+        self.grid.mcomp("txn", f"add 8 1, add {2 * k + 8} 1")  # a transaction on two nodes
         long = os.urandom(3 * k - 4096)
         self.grid.mcomp("load", "-", "4096", stdin=long)
         self.assertEqual(self.grid.mcomp("save", "4096", str(len(long)), "-").stdout, long)
@@ -67,35 +67,35 @@ class Secured(unittest.TestCase):
 
     def test_metrics(self) -> None:
         client = http.client.HTTPSConnection("127.0.0.1", self.port.number, timeout=PATIENCE_S, context=tls_context())
-        for _ in range(2):  # the connection is kept
+        for _ in range(2):  # the second request reuses the connection
             client.request("GET", "/metrics")
-            answer = client.getresponse()
-            self.assertEqual(answer.status, 200)
-            self.assertIn("mcomp_info{", answer.read().decode())
+            response = client.getresponse()
+            self.assertEqual(response.status, 200)
+            self.assertIn("mcomp_info{", response.read().decode())
         client.close()
         client = http.client.HTTPConnection("127.0.0.1", self.port.number, timeout=PATIENCE_S)
         client.request("GET", "/metrics")
-        answer = client.getresponse()
-        self.assertEqual(answer.status, 403)
-        self.assertIn("only connections with TLS", answer.read().decode())
+        response = client.getresponse()
+        self.assertEqual(response.status, 403)
+        self.assertIn("only connections with TLS", response.read().decode())
 
-    def test_whether_it_is_alive_takes_no_certificate(self) -> None:
+    def test_alive_endpoint_needs_no_certificate(self) -> None:
         for method, path, expected in (("GET", "/alive", (200, "alive\n")), ("HEAD", "/alive", (200, "")), ("POST", "/alive", (403, None)),
                                        ("GET", "/alive/metrics", (403, None))):
             client = http.client.HTTPConnection("127.0.0.1", self.port.number, timeout=PATIENCE_S)
             client.request(method, path)
-            answer = client.getresponse()
-            text = answer.read().decode()
-            self.assertEqual((answer.status, text if answer.status == 200 else None), expected, (method, path))
+            response = client.getresponse()
+            text = response.read().decode()
+            self.assertEqual((response.status, text if response.status == 200 else None), expected, (method, path))
             client.close()
 
     def test_clients_without_tls(self) -> None:
         with Connection(self.grid.port(), hello=False, tls=False) as old:
-            answer = old.call("hello", protocol_version=1, client="old")  # its own id: the answer of a refused Hello, which all clients show
-            self.assertEqual(answer["status"], "UNAUTHENTICATED")
-            self.assertIn("section security", answer["message"])
+            response = old.call("hello", protocol_version=1, client="old")  # the response has the Hello's id, so every client shows its message
+            self.assertEqual(response["status"], "UNAUTHENTICATED")
+            self.assertIn("section security", response["message"])
             self.assertRaises(Closed, old.receive)
-        self.said(0, "op=refuse", "only connections with TLS")
+        self.wait_for_log(0, "op=refuse", "only connections with TLS")
         plain = self.grid.path("plain.cfg")
         with open(self.grid.config, encoding="utf-8") as file, open(plain, "w", encoding="utf-8") as out:
             out.writelines(line for line in file if "security" not in line)
@@ -105,20 +105,20 @@ class Secured(unittest.TestCase):
         code, text = mcomp(plain, "snapshot", "status")
         self.assertIn("mcomp cert user NAME", text)
 
-    def refused(self, certificate: Certificate, *words: str) -> None:
+    def assert_refused(self, certificate: Certificate, *words: str) -> None:
         code, text = mcomp(self.grid.config, "read", "0", "1", certificate=certificate)
         self.assertNotEqual(code, 0)
         for word in words:
             self.assertIn(word, text)
-        self.said(0, "op=refuse", *words)
+        self.wait_for_log(0, "op=refuse", *words)
 
     def test_certificates_that_the_server_refuses(self) -> None:
         odd = Authority(self.grid.path("odd"), self.grid.name)
         stranger = odd.admin("stranger")
-        self.refused(Certificate(stranger.cert, stranger.key, self.authority.ca), "admin stranger", "not issued by the authority")
-        self.refused(self.authority.user("nobody"), "nobody", "has no rights")
+        self.assert_refused(Certificate(stranger.cert, stranger.key, self.authority.ca), "admin stranger", "not issued by the authority")
+        self.assert_refused(self.authority.user("nobody"), "nobody", "has no rights")
 
-    def test_a_certificate_that_ended_is_not_even_shown(self) -> None:
+    def test_client_rejects_its_own_expired_certificate(self) -> None:
         for days, words in (((-9, -2), ("expired at", "mcomp cert admin late")), ((2, 9), ("not valid before", "the clock"))):
             certificate = self.authority.admin("late", first_day=days[0], last_day=days[1])
             code, text = mcomp(self.grid.config, "read", "0", "1", certificate=certificate)
@@ -126,7 +126,7 @@ class Secured(unittest.TestCase):
             for word in ("admin late", certificate.cert, *words):
                 self.assertIn(word, text)
 
-    def test_files_as_editors_of_windows_write_them(self) -> None:
+    def test_pem_files_with_a_bom_and_crlf(self) -> None:
         written = {}
         for name, path in self.authority.admin("editor").environment().items():
             with open(path, "rb") as file:
@@ -134,8 +134,8 @@ class Secured(unittest.TestCase):
             written[name] = self.grid.path(f"windows-{name}")
             with open(written[name], "wb") as file:
                 file.write(b"\xef\xbb\xbf" + text.replace(b"\n", b"\r\n"))
-        code, said = mcomp(self.grid.config, "read", "0", "8", **written)
-        self.assertEqual(code, 0, said)
+        code, output = mcomp(self.grid.config, "read", "0", "8", **written)
+        self.assertEqual(code, 0, output)
 
     def test_missing_files(self) -> None:
         home = self.grid.path("home")
@@ -152,9 +152,9 @@ class Secured(unittest.TestCase):
         self.assertEqual(mcomp(self.grid.config, "read", "0", "1", XDG_CONFIG_HOME=home)[0], 0)
 
 
-class Renewed(unittest.TestCase):
-    def test_hangup_reads_certificates_again(self) -> None:
-        """Connections that exist go on; new ones see the new certificate. A wrong one changes nothing."""
+class Renewal(unittest.TestCase):
+    def test_sighup_reloads_certificates(self) -> None:
+        """Existing connections continue, and new ones get the new certificate. An invalid one changes nothing."""
         with Grid(nodes=1, tls=True) as grid:
             authority, server = grid.authorities[grid.name], grid.servers[0]
 
@@ -162,7 +162,7 @@ class Renewed(unittest.TestCase):
                 with socket.create_connection(("127.0.0.1", grid.port())) as plain, tls_context().wrap_socket(plain) as wrapped:
                     return wrapped.getpeercert()["serialNumber"]
 
-            def hang_up(words: str) -> None:
+            def reload(words: str) -> None:
                 before = len(server.log())
                 server.kill(signal.SIGHUP)
                 wait_until(lambda: words in server.log()[before:], what=words)
@@ -171,32 +171,31 @@ class Renewed(unittest.TestCase):
                 first = serial()
                 node = authority.node(0)
                 self.assertEqual(serial(), first)
-                hang_up("op=reload")
+                reload("op=reload")
                 second = serial()
                 self.assertNotEqual(second, first)
                 self.assertNotIn("every user of this machine", server.log())
                 os.chmod(node.key, 0o604)
-                hang_up(f"every user of this machine can read {node.key}")
+                reload(f"every user of this machine can read {node.key}")
                 os.unlink(node.key)
-                hang_up("stays in use")
+                reload("stays in use")
                 self.assertEqual(serial(), second)
                 self.assertEqual(early.call("read", address=0, length=1)["status"], "OK")
 
-
-    def test_hangup_takes_other_files(self) -> None:
-        """mcomp.cfg names them; both daemons take them, and stay the node that they are."""
+    def test_sighup_switches_to_other_certificate_files(self) -> None:
+        """Both daemons load the files that mcomp.cfg now names, but reject another node's certificate."""
         with Grid(nodes=2, snapd=True, tls=True) as grid:
             authority = grid.authorities[grid.name]
             with open(grid.config, encoding="utf-8") as file:
                 before = file.read()
 
-            def name_files(name: str, words: str) -> None:
+            def configure_files(name: str, words: str) -> None:
                 with open(grid.config, "w", encoding="utf-8") as file:
                     file.write(before.replace("node-%n.", name))
                 for daemon in (grid.servers[0], grid.snapds[0]):
-                    said = len(daemon.log())
+                    output = len(daemon.log())
                     daemon.kill(signal.SIGHUP)
-                    wait_until(lambda daemon=daemon, said=said: words in daemon.log()[said:], what=words)
+                    wait_until(lambda daemon=daemon, output=output: words in daemon.log()[output:], what=words)
 
             def serials() -> set[str]:
                 found = set()
@@ -207,16 +206,16 @@ class Renewed(unittest.TestCase):
 
             first = serials()
             authority.issue("other-0", "node/0")
-            name_files("other-%n.", "op=reload")
+            configure_files("other-%n.", "op=reload")
             second = serials()
             self.assertEqual((len(first), len(second), first & second), (1, 1, set()))
             authority.issue("wrong-0", "node/1")
-            name_files("wrong-%n.", "is the certificate of node 1, not of node 0")
+            configure_files("wrong-%n.", "is the certificate of node 1, not of node 0")
             self.assertEqual(serials(), second)
 
 
-class Cuts(socketserver.ThreadingTCPServer):
-    """Between a client and a node. Ends the first connections when so many bytes of the node have passed."""
+class CuttingProxy(socketserver.ThreadingTCPServer):
+    """A proxy to a node. It closes the i-th connection after forwarding ends[i] bytes from the node."""
     daemon_threads = True
 
     def __init__(self, port: int, *ends: int) -> None:
@@ -228,22 +227,23 @@ class Cuts(socketserver.ThreadingTCPServer):
     def relay(self, client: socket.socket, _address: object, _server: object) -> None:
         left = self.ends.pop(0) if self.ends else sys.maxsize
         with socket.create_connection(("127.0.0.1", self.port)) as node, contextlib.suppress(OSError):
-            threading.Thread(target=self.ask, args=(client, node), daemon=True).start()
+            threading.Thread(target=self.forward_requests, args=(client, node), daemon=True).start()
             while left > 0 and (data := node.recv(min(left, 1 << 16))):
                 client.sendall(data)
                 left -= len(data)
 
     @staticmethod
-    def ask(client: socket.socket, node: socket.socket) -> None:
+    def forward_requests(client: socket.socket, node: socket.socket) -> None:
         with contextlib.suppress(OSError):
             while data := client.recv(1 << 16):
                 node.sendall(data)
 
 
-class Long(unittest.TestCase):
-    def test_long_answers_come_to_their_end(self) -> None:
-        """Several at a time, for which the client is not woken with each packet: and yet for the last bytes, and when the connection ends in the middle."""
-        with Grid(nodes=1, segment_size="16MiB", tls=True) as grid, Cuts(grid.port(), 100000, 800000, (3 << 20) + 1) as cuts:
+class LongResponses(unittest.TestCase):
+    def test_long_responses_arrive_completely(self) -> None:
+        """With several long responses in flight, the client is not woken for each packet. It must still wake for the last bytes, and for a closed
+        connection."""
+        with Grid(nodes=1, segment_size="16MiB", tls=True) as grid, CuttingProxy(grid.port(), 100000, 800000, (3 << 20) + 1) as cuts:
             long = os.urandom((9 << 20) + 12345)
             grid.mcomp("load", "-", "4096", stdin=long)
             config = grid.path("cuts.cfg")
@@ -263,24 +263,24 @@ class Long(unittest.TestCase):
 
 
 class Stalled(unittest.TestCase):
-    def test_half_a_record_is_half_a_frame(self) -> None:
-        """Whoever begins one and falls silent is cut off, and not who has nothing to say."""
+    def test_partial_record_counts_as_a_partial_frame(self) -> None:
+        """A client that stalls in the middle of a TLS record is disconnected. An idle client is not."""
         with Grid(nodes=1, tls=True, server='stall_timeout = "1s"') as grid, Connection(grid.port(), tls=True) as idle, \
                 Connection(grid.port(), tls=True) as half, socket.socket(fileno=os.dup(half.socket.fileno())) as below:
-            below.sendall(b"\x17\x03\x03\x40\x00")  # a header of TLS, which announces 16 KiB
+            below.sendall(b"\x17\x03\x03\x40\x00")  # a TLS record header that announces 16 KiB
             self.assertEqual(half.until_closed(), [])
             wait_until(lambda: "half a frame" in grid.servers[0].log())
             self.assertEqual(idle.call("read", address=0, length=1)["status"], "OK")
             with Connection(grid.port(), tls=True) as wrong, socket.socket(fileno=os.dup(wrong.socket.fileno())) as below:
-                below.sendall(b"\x17\x03\x03\x00\x20" + bytes(32))  # a record that has no key
+                below.sendall(b"\x17\x03\x03\x00\x20" + bytes(32))  # a record that fails authentication
                 with self.assertRaisesRegex(ssl.SSLError, "(?i)bad.record.mac"):
                     wrong.until_closed()
             self.assertEqual(idle.call("read", address=0, length=1)["status"], "OK")
 
 
 class Memory(unittest.TestCase):
-    def test_buffers_of_tls_have_a_share(self) -> None:
-        """Connections that have just been busy take no more than that, and those that stop in the middle of a record must go when they do."""
+    def test_tls_buffers_are_limited_to_their_share(self) -> None:
+        """Recently active connections stay within the share. Those that stall in the middle of a record are closed when it is exceeded."""
         share = (1 << 20) // 4
         port = Port()
         self.addCleanup(port.close)
@@ -302,14 +302,14 @@ class Memory(unittest.TestCase):
             self.assertLessEqual(buffers(), share)
             for one in crowd[1:]:
                 with socket.socket(fileno=os.dup(one.socket.fileno())) as below:
-                    below.sendall(b"\x17\x03\x03\x40\x00")  # a header of TLS, which announces 16 KiB
+                    below.sendall(b"\x17\x03\x03\x40\x00")  # a TLS record header that announces 16 KiB
             wait_until(lambda: "half a record of TLS" in server.log(), what="an end of those who keep memory")
             wait_until(lambda: buffers() <= 2 * share, what="memory that was given back")
             self.assertEqual(crowd[0].call("read", address=0, length=1)["status"], "OK")
 
 
-class Wrong(unittest.TestCase):
-    def test_servers_that_cannot_be_secure_do_not_start(self) -> None:
+class Misconfiguration(unittest.TestCase):
+    def test_server_does_not_start_without_a_valid_certificate(self) -> None:
         with Grid(nodes=2, tls=True, start=False) as grid:
             authority = grid.authorities[grid.name]
             files = authority.certificate("node-0")
@@ -325,7 +325,7 @@ class Wrong(unittest.TestCase):
             authority.issue("node-0", "node/0", grid="other")
             self.assertIn('is for grid', grid.run().stderr)
 
-    def test_a_node_that_is_another_one(self) -> None:
+    def test_client_rejects_a_node_from_another_ca(self) -> None:
         with Grid(nodes=1, tls=True, start=False) as grid:
             authority = grid.authorities[grid.name]
             grid.start()
@@ -336,8 +336,8 @@ class Wrong(unittest.TestCase):
                 self.assertIn(words, text)
                 wait_until(lambda log=log: re.search(rf"op=refuse client=127\.0\.0\.1:\d+ .*{log}", grid.servers[0].log()), what=log)
 
-    def test_a_node_that_wants_to_go_on_without_tls(self) -> None:
-        """Behind a proxy for TLS, a node without may tell of its Unix socket."""
+    def test_client_with_tls_does_not_switch_to_the_unix_socket(self) -> None:
+        """A node without TLS that runs behind a TLS proxy may advertise its Unix socket."""
         with Grid(nodes=1, tls=True, start=False) as grid, socket.socket(socket.AF_UNIX) as unix:
             number = int.from_bytes(os.urandom(8), "big") | 1
             unix.bind(f"\0mcomp.{number:016x}")
@@ -353,13 +353,13 @@ class Wrong(unittest.TestCase):
                 with context.wrap_socket(connection, server_side=True) as secure:
                     request = secure.recv(4096)
                     hello = decode("Request", memoryview(request[take_varint(request, 0)[1]:]))
-                    answer = {"protocol_version": 1, "grid": grid.name, "segment_size": 1 << 20, "nodes": 1, "max_message": 1 << 20, "max_in_flight": 9,
+                    response = {"protocol_version": 1, "grid": grid.name, "segment_size": 1 << 20, "nodes": 1, "max_message": 1 << 20, "max_in_flight": 9,
                               "segment_id": 1, "unix_socket": number, "unix_key": 1, "client_port": client_port}
-                    secure.sendall(frame(encode("Response", {"id": hello["id"], "status": STATUS["OK"], "hello": answer})))
+                    secure.sendall(frame(encode("Response", {"id": hello["id"], "status": STATUS["OK"], "hello": response})))
                     self.assertIn(b"secret", secure.recv(4096))
                 client.kill()
 
-    def test_a_server_without_tls(self) -> None:
+    def test_client_with_tls_and_server_without(self) -> None:
         with Grid(nodes=1, tls=False) as grid:
             config = grid.path("secure.cfg")
             with open(grid.config, encoding="utf-8") as file, open(config, "w", encoding="utf-8") as out:
@@ -370,23 +370,23 @@ class Wrong(unittest.TestCase):
             wait_until(lambda: "the client speaks TLS, and this node does not" in grid.servers[0].log(), what="a line in the log")
 
 
-class Strangers(unittest.TestCase):
-    def test_they_make_room(self) -> None:
-        """More than the door has room for, who never say a word, or half of one: others come in all the same, and a stranger takes none of max_connections.
-        Who comes from elsewhere has the time that a handshake may take."""
+class PendingHandshakes(unittest.TestCase):
+    def test_stalled_handshakes_are_evicted(self) -> None:
+        """One address opens more stalled handshakes than the acceptor holds. Other clients still connect, pending connections do not count towards
+        max_connections, and a slow client from another address keeps its full handshake timeout."""
         with Grid(nodes=1, tls=True, server="max_connections = 2") as grid, socket.create_connection(("127.0.0.1", grid.port())) as slow:
             hello = ssl.MemoryBIO()
             half = tls_context().wrap_bio(ssl.MemoryBIO(), hello)
             self.assertRaises(ssl.SSLWantReadError, half.do_handshake)
             beginning = hello.read()
-            Connection(grid.port(), tls=True).close()  # the door has seen the one before it; who has only knocked has no such rights
+            Connection(grid.port(), tls=True).close()  # ensures that the acceptor has registered `slow`, which is only protected from then on
             crowd = []
-            for number in range(GUESTS_MAX + 40):
+            for number in range(PENDING_MAX + 40):
                 crowd.append(socket.create_connection(("127.0.0.1", grid.port()), source_address=("127.0.1.1", 0)))
                 if number % 2:
                     crowd[-1].sendall(beginning[:100] if number % 4 == 1 else beginning)
             crowd[0].settimeout(PATIENCE_S)
-            self.assertEqual(crowd[0].recv(1), b"")  # the oldest had to go
+            self.assertEqual(crowd[0].recv(1), b"")  # the oldest was evicted
             slow.settimeout(PATIENCE_S)
             slow.sendall(beginning)
             self.assertEqual(slow.recv(1), b"\x16")

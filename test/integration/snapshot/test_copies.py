@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Snapshots on more than one machine: nodes with folders of their own, and with one that they share."""
+"""Copying snapshot files between machines, for nodes with separate directories and with a shared one."""
 import contextlib
 import json
 import os
@@ -22,8 +22,8 @@ K = 3 << 20
 COPYING, KEPT, SHARED, UNWANTED = 1, 2, 3, 4
 
 
-class Machines(Grid):
-    """A grid whose nodes have a folder each, as on machines of their own."""
+class SeparateDisks(Grid):
+    """A grid in which each node has its own snapshot directory, as on separate machines."""
 
     def __enter__(self):
         super().__enter__()
@@ -43,12 +43,12 @@ class Machines(Grid):
         self.start_snapd(node)
         self.config = common
 
-    def folder(self, node):
+    def snapshot_directory(self, node):
         return self.path(f"machine{node}/snapshots")
 
-    def has(self, node):
-        """Names of its complete files."""
-        return files(self.folder(node))[0]
+    def snapshot_names(self, node):
+        """Returns the names of the node's complete snapshot files."""
+        return files(self.snapshot_directory(node))[0]
 
     def fill(self, text):
         for node in range(self.nodes):
@@ -58,7 +58,7 @@ class Machines(Grid):
 
 
 def machines(nodes, snapshot="interval = 0", **options):
-    return Machines(nodes=nodes, segment_size=K, snapd=True, start=False, snapshot=snapshot, **options)
+    return SeparateDisks(nodes=nodes, segment_size=K, snapd=True, start=False, snapshot=snapshot, **options)
 
 
 class Copies(unittest.TestCase):
@@ -71,88 +71,88 @@ class Copies(unittest.TestCase):
         with machines(3) as grid:
             grid.fill(b"one")
             name = self.take(grid)
-            wait_until(lambda: grid.has(1) == [name], what="the copy")
-            self.assertEqual(grid.has(2), [])
-            own, copy = (File(os.path.join(grid.folder(node), name)) for node in (0, 1))
+            wait_until(lambda: grid.snapshot_names(1) == [name], what="the copy")
+            self.assertEqual(grid.snapshot_names(2), [])
+            own, copy = (File(os.path.join(grid.snapshot_directory(node), name)) for node in (0, 1))
             self.assertTrue(own.image() == copy.image())
             self.assertEqual(own.header, copy.header)
-            grid.mcomp("snapshot", "verify", os.path.join(grid.folder(1), name))
+            grid.mcomp("snapshot", "verify", os.path.join(grid.snapshot_directory(1), name))
             wait_until(lambda: status(grid)["files_without_copy"] == 0, what="the leader to know")
             [listed] = json.loads(grid.mcomp("--json", "snapshot", "list").stdout)
             self.assertEqual((listed["file"], listed["nodes"]), (name, [0, 1]))
             self.assertRegex(grid.mcomp("snapshot", "list").stdout.decode(), rf" 0, 1 +{name}\n")
-            # The disk that the snapshots were written to is lost. The grid is restored from the other.
-            shutil.rmtree(grid.folder(0))
+            # Lose the disk that the snapshot was written to, and restore from the copy.
+            shutil.rmtree(grid.snapshot_directory(0))
             [listed] = json.loads(grid.mcomp("--json", "snapshot", "list").stdout)
             self.assertEqual(listed["nodes"], [1])
             grid.fill(b"two")
-            grid.mcomp("snapshot", "restore", "--yes", os.path.join(grid.folder(1), name))
+            grid.mcomp("snapshot", "restore", "--yes", os.path.join(grid.snapshot_directory(1), name))
             for node in range(3):
                 self.assertEqual(grid.mcomp("read", node * K + 70000, 6).stdout, b"oneone")
 
-    def test_compressed_files_and_as_many_copies_as_wanted(self):
+    def test_compressed_file_is_copied_to_the_configured_number_of_nodes(self):
         with machines(3, 'interval = 0 compression = "zstd" copies = 3') as grid:
             grid.fill(b"compressed")
             name = self.take(grid)
             for node in (1, 2):
-                wait_until(lambda node=node: grid.has(node) == [name], what=f"the copy on node {node}")
-                grid.mcomp("snapshot", "verify", os.path.join(grid.folder(node), name))
-            self.assertLess(os.path.getsize(os.path.join(grid.folder(2), name)), 200000)
+                wait_until(lambda node=node: grid.snapshot_names(node) == [name], what=f"the copy on node {node}")
+                grid.mcomp("snapshot", "verify", os.path.join(grid.snapshot_directory(node), name))
+            self.assertLess(os.path.getsize(os.path.join(grid.snapshot_directory(2), name)), 200000)
 
-    def test_no_copies_if_none_are_wanted(self):
+    def test_copies_can_be_disabled(self):
         with machines(2, "interval = 0 copies = 1") as grid:
             self.take(grid)
             self.take(grid)
-            self.assertEqual((grid.has(1), status(grid)["files_without_copy"]), ([], 0))
+            self.assertEqual((grid.snapshot_names(1), status(grid)["files_without_copy"]), ([], 0))
 
     def test_each_node_keeps_its_newest(self):
         with machines(2, "interval = 0 keep = 2") as grid:
             names = []
             for _ in range(4):
                 names.append(self.take(grid))
-                wait_until(lambda: names[-1] in grid.has(1), what="the copy")
-            wait_until(lambda: grid.has(1) == names[-2:], what="the old copies to go")
-            self.assertEqual(grid.has(0), names[-2:])
+                wait_until(lambda: names[-1] in grid.snapshot_names(1), what="the copy")
+            wait_until(lambda: grid.snapshot_names(1) == names[-2:], what="the old copies to go")
+            self.assertEqual(grid.snapshot_names(0), names[-2:])
 
-    def test_another_node_steps_in(self):
+    def test_another_node_takes_the_copy_if_the_first_cannot(self):
         with machines(3) as grid:
             grid.fill(b"two")
-            # Node 1 cannot write: a file is where its folder should be.
-            with open(grid.folder(1), "w", encoding="utf-8"):
+            # Node 1 cannot write, because a file is in the place of its directory.
+            with open(grid.snapshot_directory(1), "w", encoding="utf-8"):
                 pass
             name = self.take(grid)
-            wait_until(lambda: grid.has(2) == [name], what="the copy on node 2")
-            os.unlink(grid.folder(1))
+            wait_until(lambda: grid.snapshot_names(2) == [name], what="the copy on node 2")
+            os.unlink(grid.snapshot_directory(1))
             second = self.take(grid)
-            wait_until(lambda: any(second in grid.has(node) for node in (1, 2)), what="the second copy")
+            wait_until(lambda: any(second in grid.snapshot_names(node) for node in (1, 2)), what="the second copy")
 
-    def test_a_file_without_copy_is_told_of(self):
+    def test_missing_copy_is_reported(self):
         with machines(2) as grid:
-            with open(grid.folder(1), "w", encoding="utf-8"):
-                pass  # a file where the folder should be
+            with open(grid.snapshot_directory(1), "w", encoding="utf-8"):
+                pass  # a file in the place of the directory
             name = self.take(grid)
             wait_until(lambda: status(grid)["copy_problem"], what="the leader to know")
             self.assertEqual(status(grid)["files_without_copy"], 1)
-            self.assertIn(grid.folder(1), status(grid)["copy_problem"])
+            self.assertIn(grid.snapshot_directory(1), status(grid)["copy_problem"])
             for command in (("snapshot", "status"), ("doctor",)):
                 self.assertIn("1 snapshots are on too few nodes" if command[0] == "snapshot" else "1 are on too few nodes",
                               grid.mcomp(*command, check=False).stdout.decode())
-            self.assertEqual((grid.has(0), json.loads(grid.mcomp("--json", "snapshot", "status").stdout)["files_without_copy"]), ([name], 1))
-            os.unlink(grid.folder(1))
-            wait_until(lambda: grid.has(1) == [name], what="the copy")
+            self.assertEqual((grid.snapshot_names(0), json.loads(grid.mcomp("--json", "snapshot", "status").stdout)["files_without_copy"]), ([name], 1))
+            os.unlink(grid.snapshot_directory(1))
+            wait_until(lambda: grid.snapshot_names(1) == [name], what="the copy")
             wait_until(lambda: not status(grid)["copy_problem"], what="the leader to know that all is well")
 
-    def test_a_copy_survives_the_end_of_a_process(self):
+    def test_copy_completes_after_a_snapshot_process_is_killed(self):
         with machines(2) as grid:
             grid.fill(b"three")
             name = self.take(grid)
             grid.kill_snapd(1)
             grid.start_machine(1)
-            wait_until(lambda: name in grid.has(1), what="the copy")
-            self.assertEqual(files(grid.folder(1))[1], [])
-            self.assertIn(name, grid.has(0))
+            wait_until(lambda: name in grid.snapshot_names(1), what="the copy")
+            self.assertEqual(files(grid.snapshot_directory(1))[1], [])
+            self.assertIn(name, grid.snapshot_names(0))
 
-    def test_a_shared_folder_has_each_file_once(self):
+    def test_shared_directory_has_each_file_once(self):
         with Grid(nodes=3, segment_size=K, snapd=True) as grid:
             name = self.take(grid)
             path = os.path.join(grid.path("snapshots"), name)
@@ -166,7 +166,7 @@ class Copies(unittest.TestCase):
             self.assertEqual((before.st_ino, before.st_mtime_ns), (after.st_ino, after.st_mtime_ns))
             self.assertEqual(files(grid.path("snapshots")), ([name], []))
 
-    def test_what_is_wrong_is_told(self):
+    def test_invalid_requests_are_rejected(self):
         with Grid(nodes=2, segment_size=K, snapd=True) as grid:
             name = self.take(grid)
             header = {**File(os.path.join(grid.path("snapshots"), name)).header, "padding": b""}
@@ -183,33 +183,33 @@ class Copies(unittest.TestCase):
 
 
 class ByName(unittest.TestCase):
-    """Commands find a snapshot wherever it lies."""
+    """Commands find a snapshot by its name, on whichever node it is stored."""
 
     def take(self, grid, text):
         grid.fill(text)
         answer = take(grid)
         self.assertEqual(answer["status"], "OK", answer["message"])
         name = answer["take_snapshot"]["file"]
-        wait_until(lambda: name in grid.has(1), what="the copy")
+        wait_until(lambda: name in grid.snapshot_names(1), what="the copy")
         return name
 
     def mcomp(self, grid, *arguments, code=0):
-        """Run it in a folder of its own, and see that it leaves nothing behind."""
+        """Runs mcomp in its own working directory, and asserts that it leaves no temporary file."""
         here, temporary = grid.path("here"), grid.path("temporary")
-        for folder in (here, temporary):
-            os.makedirs(folder, exist_ok=True)
+        for directory in (here, temporary):
+            os.makedirs(directory, exist_ok=True)
         done = subprocess.run([program("mcomp"), "-c", grid.config, *map(str, arguments)], cwd=here, env={**os.environ, "TMPDIR": temporary},
                               stdin=subprocess.DEVNULL, capture_output=True, timeout=PATIENCE_S, check=False)
         self.assertEqual(done.returncode, code, done.stderr)
         self.assertEqual(os.listdir(temporary), [])
         return done
 
-    def test_the_machine_that_wrote_them_is_gone(self):
+    def test_snapshots_are_found_after_the_original_disk_is_lost(self):
         with machines(3) as grid:
             first, second = self.take(grid, b"one"), self.take(grid, b"two")
-            with open(os.path.join(grid.folder(0), first), "rb") as file:
+            with open(os.path.join(grid.snapshot_directory(0), first), "rb") as file:
                 original = file.read()
-            shutil.rmtree(grid.folder(0))
+            shutil.rmtree(grid.snapshot_directory(0))
             for name, text in ((first, b"oneone"), (second, b"twotwo"), ("newest", b"twotwo")):
                 self.assertEqual(self.mcomp(grid, "snapshot", "read", name, K + 70000, 6).stdout, text)
             shown = json.loads(self.mcomp(grid, "--json", "snapshot", "show", "newest").stdout)
@@ -218,7 +218,7 @@ class ByName(unittest.TestCase):
             self.assertIn("3 ranges", self.mcomp(grid, "snapshot", "diff", first, "newest", code=3).stdout.decode())
             self.mcomp(grid, "--timeout", PATIENCE, "snapshot", "restore", "--yes", first)
             self.assertEqual(grid.mcomp("read", 2 * K + 70000, 6).stdout, b"oneone")
-            # A copy of one's own, whose header says all that the original's did.
+            # A fetched copy has the same header as the original.
             self.mcomp(grid, "snapshot", "fetch", first)
             self.mcomp(grid, "snapshot", "fetch", "newest", grid.path("newest.mcsnap"))
             self.assertEqual(os.listdir(grid.path("here")), [first])
@@ -228,7 +228,7 @@ class ByName(unittest.TestCase):
             with open(grid.path("newest.mcsnap"), "rb") as file:
                 self.assertTrue(file.read() == piped)
 
-    def test_a_file_that_is_here_wins(self):
+    def test_local_file_takes_precedence(self):
         with machines(2) as grid:
             first, second = self.take(grid, b"one"), self.take(grid, b"two")
             self.mcomp(grid, "snapshot", "fetch", first, second)
@@ -237,21 +237,21 @@ class ByName(unittest.TestCase):
             self.assertEqual(self.mcomp(grid, "snapshot", "read", "newest", 70000, 3).stdout, b"one")
             self.assertEqual(self.mcomp(grid, "snapshot", "read", second, 70000, 3).stdout, b"two")
 
-    def test_what_one_node_lacks_another_gives(self):
+    def test_damaged_chunk_is_fetched_from_another_node(self):
         with machines(2) as grid:
             for node in range(2):
                 grid.mcomp("write", node * K, "--text", f"of node {node}")
             name = self.take(grid, b"one")
             for node in range(2):  # both files are damaged, in different chunks
-                snapshot = File(os.path.join(grid.folder(node), name))
+                snapshot = File(os.path.join(grid.snapshot_directory(node), name))
                 [data] = [chunk["data"] for chunk in snapshot.chunks if chunk["address"] == node * K]
-                with open(os.path.join(grid.folder(node), name), "r+b") as file:
+                with open(os.path.join(grid.snapshot_directory(node), name), "r+b") as file:
                     file.seek(snapshot.data.index(data) + 100)
                     file.write(b"damage")
             for node in range(2):
                 self.assertEqual(self.mcomp(grid, "snapshot", "read", name, node * K + 70000, 3).stdout, b"one")
 
-    def test_what_is_wrong_is_told(self):
+    def test_error_messages(self):
         with machines(3) as grid:
             self.assertIn(b"no node has a snapshot", self.mcomp(grid, "snapshot", "show", "newest", code=1).stderr)
             name = self.take(grid, b"one")
@@ -268,14 +268,14 @@ class ByName(unittest.TestCase):
             self.assertIn(b"others may have a newer one: snapshot process of node 2 ", done.stderr)
 
 
-class Source:
-    """The snapshot process of node 0, as far as those who copy its file need it: answers(address) gives the body of the answer to a PullFile, or None to
-    close the connection; header is that of the file."""
+class FakeSource:
+    """A fake snapshot process for node 0 that serves one file. answers(address) returns the body of the response to a PullFile, or None to close the
+    connection. `header` is the file's header."""
 
     def __init__(self, grid, answers, header=None):
         self.answers = answers
         self.header = header
-        self.asked = []  # addresses of PullFile
+        self.asked = []  # the address of each PullFile request
         self.listening = socket.create_server(("127.0.0.1", grid.snapshot_port(0)))
         self.connections = []
         self.threads = [threading.Thread(target=self.accept)]
@@ -289,7 +289,7 @@ class Source:
         self.listening.close()
         self.threads[0].join()
         for connection in self.connections:
-            with contextlib.suppress(OSError):  # it is closed already
+            with contextlib.suppress(OSError):  # already closed
                 connection.shutdown(socket.SHUT_RDWR)
         for thread in self.threads[1:]:
             thread.join()
@@ -310,7 +310,7 @@ class Source:
                 while self.answer(connection):
                     pass
             except ConnectionError:
-                pass  # the node ends
+                pass  # the node is shutting down
 
     def answer(self, connection):
         data = b""
@@ -335,20 +335,20 @@ class Source:
         return True
 
 
-class FetchedByPeople(unittest.TestCase):
-    """Commands that take a file from a node that answers as a test wants."""
+class FetchFromFakeSource(unittest.TestCase):
+    """Commands that fetch a file from a node with scripted responses."""
 
     def setUp(self):
         self.grid = self.enterContext(Grid(nodes=1, segment_size=K, snapd=True, start=False))
         self.name = f"{self.grid.name}-00000100-20260101T000000Z.mcsnap"
         self.header = {"grid": self.grid.name, "round": 0x100, "segment_size": K, "nodes": 1, "pages_stored": 2, "written_by": "a test"}
 
-    def test_a_signal_leaves_nothing_behind(self):
+    def test_signal_leaves_no_temporary_file(self):
         temporary = self.grid.path("temporary")
         os.mkdir(temporary)
-        ended = threading.Event()
-        with Source(self.grid, lambda _: ended.wait() and None, self.header) as source, contextlib.ExitStack() as last:
-            last.callback(ended.set)
+        is_finished = threading.Event()
+        with FakeSource(self.grid, lambda _: is_finished.wait() and None, self.header) as source, contextlib.ExitStack() as last:
+            last.callback(is_finished.set)
             for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
                 source.asked.clear()
                 with subprocess.Popen([program("mcomp"), "-c", self.grid.config, "--timeout", "0", "snapshot", "show", self.name],
@@ -360,57 +360,57 @@ class FetchedByPeople(unittest.TestCase):
                 self.assertEqual((process.returncode, os.listdir(temporary)), (-number, []))
 
     def test_a_file_that_lacks_pages_is_refused(self):
-        with Source(self.grid, lambda _: {"pull": {"complete": True}}, self.header):
+        with FakeSource(self.grid, lambda _: {"pull": {"complete": True}}, self.header):
             done = self.grid.mcomp("snapshot", "show", self.name, check=False)
         self.assertEqual(done.returncode, 1)
         self.assertIn(b"0 pages came, and the file has 2", done.stderr)
 
 
 class Interrupted(unittest.TestCase):
-    """A copy of two pages, of which one comes with each answer."""
+    """Copies a file of two pages, one in each response."""
     pages = (b"a" * 4096, b"b" * 4096)
 
     def copy(self, answers, outcomes):
-        """Ask node 1 until there is one of these outcomes. Returns all that it said, the source and node 1's files."""
+        """Repeats a Copy request to node 1 until it reports one of `outcomes`. Returns all reported outcomes, the source, and node 1's files."""
         with Grid(nodes=2, segment_size=K, snapd=True, start=False) as grid:
             grid.start(1)
             grid.start_snapd(1)
             name = f"{grid.name}-00000100-20260101T000000Z.mcsnap"
             header = {"grid": grid.name, "round": 0x100, "cut_utc_ns": 1767225600 * 10 ** 9, "segment_size": K, "nodes": 2, "page_bytes": 4096,
                       "chunk_bytes": 262144, "pages_stored": 2, "written_by": "a test"}
-            said = []
+            reported = []
 
             def ask(exchange):
                 answer = exchange.call("copy", node=0, name=name, bytes=20000, header=header)
-                said.append(answer["copy"]["outcome"] if answer["status"] == "OK" else answer["status"])
-                return said[-1] in outcomes
-            with Source(grid, answers) as source, Exchange(grid, 1) as exchange:
+                reported.append(answer["copy"]["outcome"] if answer["status"] == "OK" else answer["status"])
+                return reported[-1] in outcomes
+            with FakeSource(grid, answers) as source, Exchange(grid, 1) as exchange:
                 wait_until(lambda: ask(exchange), what="the outcome")
                 grid.kill_snapd(1, signal.SIGTERM)
             found = files(grid.path("snapshots"))
             if found[0]:
                 image = File(os.path.join(grid.path("snapshots"), name)).image()
                 self.assertEqual((image[:4096], image[K:K + 4096]), self.pages)
-            return said, source, found
+            return reported, source, found
 
-    def part(self, address, crc=None):
+    def chunk_response(self, address, crc=None):
         chunk = {"address": address, "pages": 1, "crc32c": crc or crc32c(address.to_bytes(8, "little") + (1).to_bytes(8, "little") + self.pages[address // K]),
                  "compression": 1, "data": self.pages[address // K]}
         return {"pull": {"chunk": [chunk], "next_offset": address + 262144, "complete": address == K}}
 
-    def test_it_goes_on_where_it_stood(self):
+    def test_copy_resumes_after_a_lost_connection(self):
         broken = []
 
         def answers(address):
             if address > 0 and not broken:
-                return broken.append(True)  # None: the connection ends
-            return self.part(0 if address == 0 else K)
-        said, source, found = self.copy(answers, (KEPT,))
+                return broken.append(True)  # returns None, which closes the connection
+            return self.chunk_response(0 if address == 0 else K)
+        reported, source, found = self.copy(answers, (KEPT,))
         self.assertEqual(source.asked, [0, 262144, 262144])
-        self.assertEqual([word for word in said if word not in (COPYING, KEPT)], ["UNAVAILABLE"])
+        self.assertEqual([word for word in reported if word not in (COPYING, KEPT)], ["UNAVAILABLE"])
         self.assertEqual([len(names) for names in found], [1, 0])
 
-    def test_an_old_file_is_wanted_if_memory_was_lost_behind_it(self):
+    def test_old_file_is_kept_if_memory_was_lost_after_it(self):
         with Grid(nodes=2, segment_size=K, snapd=True, start=False, snapshot="interval = 0 keep = 1") as grid:
             grid.start(1)
             grid.start_snapd(1)
@@ -420,12 +420,12 @@ class Interrupted(unittest.TestCase):
                 header = {"grid": grid.name, "round": number, "cut_utc_ns": 1767225600 * 10 ** 9, "segment_size": K, "nodes": 2, "lost_before": list(lost)}
                 outcomes = []
 
-                def ended():
+                def is_finished():
                     outcomes.append(exchange.call("copy", node=0, name=name, bytes=20000, header=header)["copy"]["outcome"])
                     return outcomes[-1] != COPYING
-                wait_until(ended, what="the outcome")
+                wait_until(is_finished, what="the outcome")
                 return outcomes[-1]
-            with Source(grid, lambda address: {"pull": {"complete": True}}), Exchange(grid, 1) as exchange:
+            with FakeSource(grid, lambda address: {"pull": {"complete": True}}), Exchange(grid, 1) as exchange:
                 self.assertEqual(ask(exchange, 0x300), KEPT)
                 self.assertEqual(ask(exchange, 0x100), UNWANTED)
                 self.assertEqual(ask(exchange, 0x400, 0x200), KEPT)
@@ -434,13 +434,13 @@ class Interrupted(unittest.TestCase):
                 grid.kill_snapd(1, signal.SIGTERM)
             self.assertEqual([name.split("-")[-2] for name in files(grid.path("snapshots"))[0]], ["00000100", "00000400"])
 
-    def test_bytes_that_changed_on_the_way(self):
-        said, _, found = self.copy(lambda address: self.part(0, crc=1), ("DATA_LOSS",))
-        self.assertEqual(found, ([], []), said)
+    def test_corrupted_chunk_is_rejected(self):
+        reported, _, found = self.copy(lambda address: self.chunk_response(0, crc=1), ("DATA_LOSS",))
+        self.assertEqual(found, ([], []), reported)
 
-    def test_chunks_that_are_missing(self):
-        said, _, found = self.copy(lambda address: {"pull": {"next_offset": 0, "complete": True}}, ("DATA_LOSS",))
-        self.assertEqual(found, ([], []), said)
+    def test_missing_chunks_are_detected(self):
+        reported, _, found = self.copy(lambda address: {"pull": {"next_offset": 0, "complete": True}}, ("DATA_LOSS",))
+        self.assertEqual(found, ([], []), reported)
 
 
 if __name__ == "__main__":

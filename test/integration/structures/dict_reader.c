@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Gets from a dictionary on this machine, which need no server, for test_dict_library.py:
+/** Direct dictionary reads on the node's machine, for test_dict_library.py:
  *
- *      dict_reader CONFIG alone   puts entries, prints a line, waits for one, and gets the entries. The server may stand still meanwhile
- *      dict_reader CONFIG beside  gets entries while other threads change them, and add others
+ *      dict_reader CONFIG alone   Puts entries, prints a line, waits for a line, and gets the entries. The server may be suspended by then.
+ *      dict_reader CONFIG beside  Gets entries while another thread changes them and adds more.
  *
- *  Exits 0 if all was right. */
+ *  Exits with 0 if all checks pass. */
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -13,18 +13,18 @@
 
 #include "mcomp_dict.h"
 
-#define T 120000u /* ms: only a hang takes so long */
+#define T 120000u /* timeout in ms; only a hang reaches it */
 #define KEYS 200u
 #define LONGEST 3000u
 #define ROUNDS 100u
 
 static struct mcomp *grid;
 static struct mcomp_dict *dict;
-static atomic_bool is_over;
+static atomic_bool writer_finished;
 
-static void check(bool right, const struct mcomp_error *error)
+static void check(bool ok, const struct mcomp_error *error)
 {
-    if (right)
+    if (ok)
         return;
     fprintf(stderr, "dict_reader: %s\n", error->text);
     exit(1);
@@ -39,7 +39,7 @@ static void put(char kind, unsigned key, unsigned bytes)
     check(mcomp_dict_put(dict, name, (size_t)length, mcomp_bytes(MCOMP_VALUE_TEXT, text, bytes), 0, MCOMP_PUT_ALWAYS, NULL, T, &error) == MCOMP_OK, &error);
 }
 
-/** The letters of each value say how long it is, so a mixture of two would be seen. */
+/** Gets a value and checks that it is not torn: its letter is determined by its length. */
 static void get(char kind, unsigned key, struct mcomp_value *value)
 {
     char name[16];
@@ -51,7 +51,7 @@ static void get(char kind, unsigned key, struct mcomp_value *value)
         check(((const char *)value->data)[i] == (char)('a' + value->bytes % 26), &error);
 }
 
-static void read_alone(void)
+static void read_without_server(void)
 {
     struct mcomp_value value = {0};
     struct mcomp_error error;
@@ -69,27 +69,27 @@ static void read_alone(void)
     mcomp_value_free(&value);
 }
 
-/** The new entries make the dictionary grow, so that those of KEYS move to other blocks. */
-static void *change(void *arg)
+/** The new entries make the dictionary grow, which moves the existing keys to other blocks. */
+static void *write_entries(void *arg)
 {
     (void)arg;
     for (unsigned i = 0; i < ROUNDS * KEYS; i++) {
         put('k', i % KEYS, (i * 7) % LONGEST);
         put('n', i, 50);
     }
-    atomic_store(&is_over, true);
+    atomic_store(&writer_finished, true);
     return NULL;
 }
 
-static void read_beside(void)
+static void read_during_writes(void)
 {
     struct mcomp_value value = {0};
     pthread_t thread;
     struct mcomp_error error = {.text = "there is no thread"};
     for (unsigned i = 0; i < KEYS; i++)
         put('k', i, i);
-    check(pthread_create(&thread, NULL, change, NULL) == 0, &error);
-    while (!atomic_load(&is_over))
+    check(pthread_create(&thread, NULL, write_entries, NULL) == 0, &error);
+    while (!atomic_load(&writer_finished))
         for (unsigned i = 0; i < KEYS; i++)
             get('k', i, &value);
     pthread_join(thread, NULL);
@@ -105,7 +105,7 @@ int main(int argc, char **argv)
         return 2;
     check(mcomp_open(&grid, argv[1], NULL, &error) == MCOMP_OK, &error);
     check(mcomp_dict_open(grid, "near", &(struct mcomp_dict_options){.bytes = 1 << 20}, &dict, T, &error) == MCOMP_OK, &error);
-    (strcmp(argv[2], "alone") == 0 ? read_alone : read_beside)();
+    (strcmp(argv[2], "alone") == 0 ? read_without_server : read_during_writes)();
     mcomp_dict_close(dict);
     mcomp_close(grid);
     return 0;

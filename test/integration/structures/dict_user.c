@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Uses dictionaries by the C library, for test_dict_library.py:
+/** Tests dictionaries through the C library, for test_dict_library.py:
  *
- *      dict_user CONFIG calls|types|queue|moves|grows|scan|spread    checks these calls, and says which result is wrong
- *      dict_user CONFIG count ADDS                            adds 1 to `n` of dictionary `visits`, so often, in several threads, by calls and on queues
+ *      dict_user CONFIG calls|types|queue|moves|grows|scan|spread   Runs that group of checks, and prints the first failure.
+ *      dict_user CONFIG count ADDS                                  Adds 1 to key `n` of `visits` ADDS times, from threads with and without call queues.
  *
- *  Exits 0 if all was right. */
+ *  Exits with 0 if all checks pass. */
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdbool.h>
@@ -15,7 +15,7 @@
 #include "mcomp_region.h"
 #include "mcomp_txn.h"
 
-#define T 120000u /* ms: only a hang takes so long */
+#define T 120000u /* timeout in ms; only a hang reaches it */
 #define THREADS 4u
 #define MIB ((uint64_t)1 << 20)
 
@@ -23,16 +23,16 @@ static struct mcomp *grid;
 static struct mcomp_error error;
 
 #define CHECK(condition) ((condition) ? (void)0 : (void)(fprintf(stderr, "%s:%d: %s: %s\n", __FILE__, __LINE__, #condition, error.text), exit(1)))
-#define SAYS(expected, call) CHECK((call) == (expected))
+#define EXPECT(expected, call) CHECK((call) == (expected))
 
 static struct mcomp_dict *open_dict(const char *name, const struct mcomp_dict_options *options)
 {
     struct mcomp_dict *dict;
-    SAYS(MCOMP_OK, mcomp_dict_open(grid, name, options, &dict, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_open(grid, name, options, &dict, T, &error));
     return dict;
 }
 
-static bool is(const struct mcomp_value *found, struct mcomp_value expected)
+static bool value_equals(const struct mcomp_value *found, struct mcomp_value expected)
 {
     return found->type == expected.type && found->integer == expected.integer && found->real == expected.real && found->bytes == expected.bytes &&
            (expected.bytes == 0 || memcmp(found->data, expected.data, expected.bytes) == 0);
@@ -58,18 +58,18 @@ static void test_types(void)
         mcomp_integer(0), mcomp_real(0.1), mcomp_real(0), mcomp_json("{\"cart\":[3,7]}"), mcomp_bytes(MCOMP_VALUE_DATA, longest, 1 << 20), mcomp_integer(-1),
     };
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
-        SAYS(MCOMP_OK, put(one, "x", all[i]));
-        SAYS(MCOMP_OK, get(one, "x", &value));
-        CHECK(is(&value, all[i]) && ((const char *)value.data)[value.bytes] == 0);
+        EXPECT(MCOMP_OK, put(one, "x", all[i]));
+        EXPECT(MCOMP_OK, get(one, "x", &value));
+        CHECK(value_equals(&value, all[i]) && ((const char *)value.data)[value.bytes] == 0);
     }
-    SAYS(MCOMP_OK, get(one, "x", NULL));
-    SAYS(MCOMP_INVALID_ARGUMENT, put(one, "x", mcomp_bytes(MCOMP_VALUE_DATA, longest, sizeof longest)));
-    SAYS(MCOMP_INVALID_ARGUMENT, put(one, "x", mcomp_bytes(MCOMP_VALUE_NONE, NULL, 0)));
-    SAYS(MCOMP_INVALID_ARGUMENT, put(one, "", mcomp_integer(1)));
-    SAYS(MCOMP_INVALID_ARGUMENT, mcomp_dict_put(one, longest, 1025, mcomp_integer(1), 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
-    SAYS(MCOMP_OK, mcomp_dict_put(one, longest, 1024, all[9], 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
-    SAYS(MCOMP_OK, mcomp_dict_get(one, longest, 1024, &value, T, &error));
-    CHECK(is(&value, all[9]));
+    EXPECT(MCOMP_OK, get(one, "x", NULL));
+    EXPECT(MCOMP_INVALID_ARGUMENT, put(one, "x", mcomp_bytes(MCOMP_VALUE_DATA, longest, sizeof longest)));
+    EXPECT(MCOMP_INVALID_ARGUMENT, put(one, "x", mcomp_bytes(MCOMP_VALUE_NONE, NULL, 0)));
+    EXPECT(MCOMP_INVALID_ARGUMENT, put(one, "", mcomp_integer(1)));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_put(one, longest, 1025, mcomp_integer(1), 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_put(one, longest, 1024, all[9], 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_get(one, longest, 1024, &value, T, &error));
+    CHECK(value_equals(&value, all[9]));
     mcomp_value_free(&value);
     mcomp_dict_close(one);
 }
@@ -79,55 +79,55 @@ static void test_calls(void)
     struct mcomp_dict *one = open_dict("one", NULL);
     struct mcomp_value value = {0};
     struct mcomp_allowance allowance;
-    SAYS(MCOMP_NOT_FOUND, get(one, "ana", &value));
-    SAYS(MCOMP_NOT_FOUND, mcomp_dict_put(one, "ana", 3, mcomp_integer(1), 0, MCOMP_PUT_IF_PRESENT, NULL, T, &error));
-    SAYS(MCOMP_OK, mcomp_dict_put(one, "ana", 3, mcomp_integer(1), 0, MCOMP_PUT_IF_ABSENT, &value, T, &error));
+    EXPECT(MCOMP_NOT_FOUND, get(one, "ana", &value));
+    EXPECT(MCOMP_NOT_FOUND, mcomp_dict_put(one, "ana", 3, mcomp_integer(1), 0, MCOMP_PUT_IF_PRESENT, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_put(one, "ana", 3, mcomp_integer(1), 0, MCOMP_PUT_IF_ABSENT, &value, T, &error));
     CHECK(value.type == MCOMP_VALUE_NONE);
-    SAYS(MCOMP_ALREADY_EXISTS, mcomp_dict_put(one, "ana", 3, mcomp_integer(2), 0, MCOMP_PUT_IF_ABSENT, NULL, T, &error));
-    SAYS(MCOMP_OK, mcomp_dict_put(one, "ana", 3, mcomp_text("x"), 1000000000, MCOMP_PUT_IF_PRESENT, &value, T, &error));
-    CHECK(is(&value, mcomp_integer(1)));
-    SAYS(MCOMP_OK, mcomp_dict_renew(one, "ana", 3, 1, &value, T, &error));
-    CHECK(is(&value, mcomp_text("x")));
-    while (get(one, "ana", NULL) == MCOMP_OK) /* the node's clock says when it ends */
+    EXPECT(MCOMP_ALREADY_EXISTS, mcomp_dict_put(one, "ana", 3, mcomp_integer(2), 0, MCOMP_PUT_IF_ABSENT, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_put(one, "ana", 3, mcomp_text("x"), 1000000000, MCOMP_PUT_IF_PRESENT, &value, T, &error));
+    CHECK(value_equals(&value, mcomp_integer(1)));
+    EXPECT(MCOMP_OK, mcomp_dict_renew(one, "ana", 3, 1, &value, T, &error));
+    CHECK(value_equals(&value, mcomp_text("x")));
+    while (get(one, "ana", NULL) == MCOMP_OK) /* expiry follows the node's clock */
         ;
-    SAYS(MCOMP_NOT_FOUND, mcomp_dict_renew(one, "ana", 3, 1, NULL, T, &error));
-    SAYS(MCOMP_OK, mcomp_dict_add(one, "n", 1, mcomp_integer(-5), 0, &value, T, &error));
-    SAYS(MCOMP_OK, mcomp_dict_add(one, "n", 1, mcomp_integer(3), 0, &value, T, &error));
-    CHECK(is(&value, mcomp_integer(-2)));
-    SAYS(MCOMP_FAILED_PRECONDITION, mcomp_dict_add(one, "n", 1, mcomp_real(1), 0, NULL, T, &error));
-    SAYS(MCOMP_INVALID_ARGUMENT, mcomp_dict_add(one, "n", 1, mcomp_text("1"), 0, NULL, T, &error));
-    SAYS(MCOMP_INVALID_ARGUMENT, mcomp_dict_add(one, "n", 1, mcomp_integer(INT64_MIN), 0, NULL, T, &error));
-    SAYS(MCOMP_OK, mcomp_dict_add(one, "r", 1, mcomp_real(0.5), 0, &value, T, &error));
-    CHECK(is(&value, mcomp_real(0.5)));
-    SAYS(MCOMP_OK, mcomp_dict_remove(one, "n", 1, &value, T, &error));
-    CHECK(is(&value, mcomp_integer(-2)));
-    SAYS(MCOMP_NOT_FOUND, mcomp_dict_remove(one, "n", 1, NULL, T, &error));
+    EXPECT(MCOMP_NOT_FOUND, mcomp_dict_renew(one, "ana", 3, 1, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_add(one, "n", 1, mcomp_integer(-5), 0, &value, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_add(one, "n", 1, mcomp_integer(3), 0, &value, T, &error));
+    CHECK(value_equals(&value, mcomp_integer(-2)));
+    EXPECT(MCOMP_FAILED_PRECONDITION, mcomp_dict_add(one, "n", 1, mcomp_real(1), 0, NULL, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_add(one, "n", 1, mcomp_text("1"), 0, NULL, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_add(one, "n", 1, mcomp_integer(INT64_MIN), 0, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_add(one, "r", 1, mcomp_real(0.5), 0, &value, T, &error));
+    CHECK(value_equals(&value, mcomp_real(0.5)));
+    EXPECT(MCOMP_OK, mcomp_dict_remove(one, "n", 1, &value, T, &error));
+    CHECK(value_equals(&value, mcomp_integer(-2)));
+    EXPECT(MCOMP_NOT_FOUND, mcomp_dict_remove(one, "n", 1, NULL, T, &error));
     for (uint32_t i = 0; i < 4; i++) {
-        SAYS(MCOMP_OK, mcomp_dict_allow(one, "addr", 4, (struct mcomp_limit){1, 3, 1000000000}, &allowance, T, &error));
+        EXPECT(MCOMP_OK, mcomp_dict_allow(one, "addr", 4, (struct mcomp_limit){1, 3, 1000000000}, &allowance, T, &error));
         CHECK(allowance.allowed == (i < 3) && allowance.left == (i < 3 ? 2 - i : 0) && (allowance.retry_after_ms > 0) == (i == 3));
     }
-    SAYS(MCOMP_FAILED_PRECONDITION, mcomp_dict_allow(one, "r", 1, (struct mcomp_limit){1, 3, 1000}, &allowance, T, &error));
+    EXPECT(MCOMP_FAILED_PRECONDITION, mcomp_dict_allow(one, "r", 1, (struct mcomp_limit){1, 3, 1000}, &allowance, T, &error));
     struct mcomp_dict *other;
-    SAYS(MCOMP_FAILED_PRECONDITION, mcomp_dict_open(grid, "one", &(struct mcomp_dict_options){.cache = 1}, &other, T, &error));
-    SAYS(MCOMP_NOT_FOUND, mcomp_dict_open(grid, "two", &(struct mcomp_dict_options){.must_exist = 1}, &other, T, &error));
-    SAYS(MCOMP_INVALID_ARGUMENT, mcomp_dict_open(grid, "no names", NULL, &other, T, &error));
+    EXPECT(MCOMP_FAILED_PRECONDITION, mcomp_dict_open(grid, "one", &(struct mcomp_dict_options){.cache = 1}, &other, T, &error));
+    EXPECT(MCOMP_NOT_FOUND, mcomp_dict_open(grid, "two", &(struct mcomp_dict_options){.must_exist = 1}, &other, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_open(grid, "no names", NULL, &other, T, &error));
     mcomp_value_free(&value);
     mcomp_dict_close(one);
 }
 
-/* ---- all entries ---- */
+/* ---- scans ---- */
 
 static int count_entry(void *arg, const struct mcomp_dict_entry *entry)
 {
     unsigned char *seen = arg;
     unsigned long number = strtoul(entry->key, NULL, 10);
     CHECK(number < 3000 && entry->key_bytes == strlen(entry->key));
-    CHECK(entry->value.type == MCOMP_VALUE_NONE || is(&entry->value, mcomp_integer((int64_t)number)));
+    CHECK(entry->value.type == MCOMP_VALUE_NONE || value_equals(&entry->value, mcomp_integer((int64_t)number)));
     seen[number]++;
     return 0;
 }
 
-static int stop(void *arg, const struct mcomp_dict_entry *entry)
+static int stop_after_five(void *arg, const struct mcomp_dict_entry *entry)
 {
     (void)entry;
     return ++*(int *)arg == 5;
@@ -142,14 +142,14 @@ static void test_scan(void)
     int stopped = 0;
     for (int64_t i = 0; i < 3000; i++) {
         snprintf(key, sizeof key, "%" PRId64, i);
-        SAYS(MCOMP_OK, put(one, key, mcomp_integer(i)));
+        EXPECT(MCOMP_OK, put(one, key, mcomp_integer(i)));
     }
-    SAYS(MCOMP_OK, mcomp_dict_scan(one, 0, count_entry, seen, T, &error));
-    SAYS(MCOMP_OK, mcomp_dict_scan(one, 1, count_entry, seen, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_scan(one, 0, count_entry, seen, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_scan(one, 1, count_entry, seen, T, &error));
     for (int i = 0; i < 3000; i++)
         CHECK(seen[i] == 2);
-    SAYS(MCOMP_OK, mcomp_dict_scan(one, 1, stop, &stopped, T, &error));
-    SAYS(MCOMP_OK, mcomp_dict_status(one, &state, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_scan(one, 1, stop_after_five, &stopped, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_status(one, &state, T, &error));
     CHECK(stopped == 5 && state.entries == 3000 && !state.cache && state.used_bytes > 3000 && state.room_bytes > state.used_bytes);
     mcomp_dict_close(one);
 }
@@ -161,17 +161,17 @@ static void test_moves(void)
     struct mcomp_dict *one = open_dict("one", &(struct mcomp_dict_options){.bytes = MIB}), *other = open_dict("one", NULL);
     struct mcomp_value value = {0};
     for (int change = 0; change < 3; change++) {
-        SAYS(MCOMP_OK, put(one, "ana", mcomp_integer(change)));
+        EXPECT(MCOMP_OK, put(one, "ana", mcomp_integer(change)));
         if (change < 2)
-            SAYS(MCOMP_OK, mcomp_region_drop(grid, "dict/one", T, &error));
+            EXPECT(MCOMP_OK, mcomp_region_drop(grid, "dict/one", T, &error));
         if (change == 1)
-            SAYS(MCOMP_NOT_FOUND, get(other, "ana", NULL));
+            EXPECT(MCOMP_NOT_FOUND, get(other, "ana", NULL));
         if (change == 2)
-            SAYS(MCOMP_OK, mcomp_region_grow(grid, "dict/one", 4 * MIB, T, &error));
-        SAYS(MCOMP_OK, mcomp_dict_add(one, "bo", 2, mcomp_integer(1), 0, &value, T, &error));
-        SAYS(MCOMP_OK, get(other, "bo", &value));
-        CHECK(is(&value, mcomp_integer(change == 2 ? 2 : 1)));
-        SAYS(change == 2 ? MCOMP_OK : MCOMP_NOT_FOUND, get(one, "ana", NULL));
+            EXPECT(MCOMP_OK, mcomp_region_grow(grid, "dict/one", 4 * MIB, T, &error));
+        EXPECT(MCOMP_OK, mcomp_dict_add(one, "bo", 2, mcomp_integer(1), 0, &value, T, &error));
+        EXPECT(MCOMP_OK, get(other, "bo", &value));
+        CHECK(value_equals(&value, mcomp_integer(change == 2 ? 2 : 1)));
+        EXPECT(change == 2 ? MCOMP_OK : MCOMP_NOT_FOUND, get(one, "ana", NULL));
     }
     mcomp_value_free(&value);
     mcomp_dict_close(one);
@@ -185,25 +185,25 @@ static void test_grows(void)
     struct mcomp_dict *cache = open_dict("cache", &(struct mcomp_dict_options){.bytes = MIB, .cache = 1});
     struct mcomp_dict_state state;
     char key[24];
-    SAYS(MCOMP_OK, put(cache, "popular", mcomp_text("x")));
+    EXPECT(MCOMP_OK, put(cache, "popular", mcomp_text("x")));
     for (int i = 0; i < 2500; i++) {
         snprintf(key, sizeof key, "%d", i);
-        SAYS(MCOMP_OK, put(cache, key, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes)));
-        SAYS(MCOMP_OK, get(cache, "popular", NULL)); /* so it stays */
+        EXPECT(MCOMP_OK, put(cache, key, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes)));
+        EXPECT(MCOMP_OK, get(cache, "popular", NULL)); /* keeps it from being evicted */
     }
-    SAYS(MCOMP_OK, get(cache, "2499", NULL));
-    SAYS(MCOMP_NOT_FOUND, get(cache, "0", NULL));
-    SAYS(MCOMP_OK, mcomp_region_drop(grid, "dict/cache", T, &error));
+    EXPECT(MCOMP_OK, get(cache, "2499", NULL));
+    EXPECT(MCOMP_NOT_FOUND, get(cache, "0", NULL));
+    EXPECT(MCOMP_OK, mcomp_region_drop(grid, "dict/cache", T, &error));
     enum mcomp_status status = MCOMP_OK;
-    int count = 0;
-    for (; status == MCOMP_OK; count++) {
-        snprintf(key, sizeof key, "%d", count);
+    int count_by_calls = 0;
+    for (; status == MCOMP_OK; count_by_calls++) {
+        snprintf(key, sizeof key, "%d", count_by_calls);
         status = put(one, key, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes));
     }
-    SAYS(MCOMP_RESOURCE_EXHAUSTED, status);
+    EXPECT(MCOMP_RESOURCE_EXHAUSTED, status);
     CHECK(strstr(error.text, "one is full"));
-    SAYS(MCOMP_OK, mcomp_dict_status(one, &state, T, &error));
-    CHECK(count > 2500 && state.entries == (uint64_t)count - 1);
+    EXPECT(MCOMP_OK, mcomp_dict_status(one, &state, T, &error));
+    CHECK(count_by_calls > 2500 && state.entries == (uint64_t)count_by_calls - 1);
     mcomp_dict_close(one);
     mcomp_dict_close(cache);
 }
@@ -212,19 +212,19 @@ static void test_grows(void)
 
 #define SPREAD_KEYS 6000
 
-static int mark(void *arg, const struct mcomp_dict_entry *entry)
+static int mark_seen(void *arg, const struct mcomp_dict_entry *entry)
 {
     uint8_t *seen = arg;
     seen[strtoul(entry->key, NULL, 10)]++;
     return 0;
 }
 
-/** All regions that the dictionary `one` has. */
-static size_t list_regions(struct mcomp_region_info *list, size_t room)
+/** Lists the grid's regions, which all belong to the dictionary "one". Returns their number. */
+static size_t list_regions(struct mcomp_region_info *list, size_t capacity)
 {
-    size_t count;
-    SAYS(MCOMP_OK, mcomp_region_list(grid, list, room, &count, T, &error));
-    return count;
+    size_t count_by_calls;
+    EXPECT(MCOMP_OK, mcomp_region_list(grid, list, capacity, &count_by_calls, T, &error));
+    return count_by_calls;
 }
 
 static void test_spread(void)
@@ -237,16 +237,16 @@ static void test_spread(void)
     char key[24];
     for (int i = 0; i < SPREAD_KEYS; i++) { /* each part grows */
         snprintf(key, sizeof key, "%d", i);
-        SAYS(MCOMP_OK, put(i % 2 ? one : other, key, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes)));
+        EXPECT(MCOMP_OK, put(i % 2 ? one : other, key, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes)));
     }
     for (int i = 0; i < SPREAD_KEYS; i++) {
         snprintf(key, sizeof key, "%d", i);
-        SAYS(MCOMP_OK, get(i % 2 ? other : one, key, NULL));
+        EXPECT(MCOMP_OK, get(i % 2 ? other : one, key, NULL));
     }
-    SAYS(MCOMP_OK, mcomp_dict_scan(other, 1, mark, seen, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_scan(other, 1, mark_seen, seen, T, &error));
     for (int i = 0; i < SPREAD_KEYS; i++)
         CHECK(seen[i] == 1);
-    SAYS(MCOMP_OK, mcomp_dict_status(other, &state, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_status(other, &state, T, &error));
     CHECK(state.entries == SPREAD_KEYS && state.parts == 3);
     CHECK(list_regions(regions, 4) == 3);
     uint64_t segment = mcomp_segment_size(grid), nodes = 0;
@@ -256,61 +256,61 @@ static void test_spread(void)
     }
     CHECK(nodes == 7);
 
-    SAYS(MCOMP_FAILED_PRECONDITION, mcomp_region_drop(grid, "dict-2/one", T, &error));
-    SAYS(MCOMP_OK, mcomp_region_drop(grid, "dict/one", T, &error));
+    EXPECT(MCOMP_FAILED_PRECONDITION, mcomp_region_drop(grid, "dict-2/one", T, &error));
+    EXPECT(MCOMP_OK, mcomp_region_drop(grid, "dict/one", T, &error));
     CHECK(list_regions(regions, 4) == 0);
-    struct mcomp_dict *later = open_dict("one", &(struct mcomp_dict_options){.nodes = 2}); /* keys are in other parts */
+    struct mcomp_dict *later = open_dict("one", &(struct mcomp_dict_options){.nodes = 2}); /* keys now hash to different parts */
     for (int i = 0; i < 100; i++) {
         snprintf(key, sizeof key, "%d", i);
-        SAYS(MCOMP_NOT_FOUND, get(one, key, NULL));
-        SAYS(MCOMP_OK, put(i % 2 ? one : later, key, mcomp_integer(i)));
-        SAYS(MCOMP_OK, get(i % 2 ? later : other, key, NULL));
+        EXPECT(MCOMP_NOT_FOUND, get(one, key, NULL));
+        EXPECT(MCOMP_OK, put(i % 2 ? one : later, key, mcomp_integer(i)));
+        EXPECT(MCOMP_OK, get(i % 2 ? later : other, key, NULL));
     }
-    SAYS(MCOMP_OK, mcomp_dict_status(one, &state, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_status(one, &state, T, &error));
     CHECK(state.entries == 100 && state.parts == 2);
     struct mcomp_txn *txn;
-    SAYS(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
     for (int i = 0; i < 20; i++) { /* keys of both parts */
         snprintf(key, sizeof key, "%d", i);
-        SAYS(MCOMP_OK, mcomp_txn_dict_add(txn, one, key, strlen(key), mcomp_integer(1000), 0, NULL, &error));
+        EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, one, key, strlen(key), mcomp_integer(1000), 0, NULL, &error));
     }
-    SAYS(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
     mcomp_txn_end(txn);
     struct mcomp_value value = {0};
-    SAYS(MCOMP_OK, get(later, "7", &value));
-    CHECK(is(&value, mcomp_integer(1007)));
+    EXPECT(MCOMP_OK, get(later, "7", &value));
+    CHECK(value_equals(&value, mcomp_integer(1007)));
     mcomp_value_free(&value);
     mcomp_dict_close(one);
     mcomp_dict_close(other);
     mcomp_dict_close(later);
     struct mcomp_dict *none;
-    SAYS(MCOMP_INVALID_ARGUMENT, mcomp_dict_open(grid, "two", &(struct mcomp_dict_options){.nodes = 4}, &none, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_open(grid, "two", &(struct mcomp_dict_options){.nodes = 4}, &none, T, &error));
     CHECK(strstr(error.text, "the grid has 3"));
 }
 
-/* ---- queues ---- */
+/* ---- call queues ---- */
 
-struct told {
+struct call_result {
     enum mcomp_status status;
     bool done;
 };
 
-static void tell(void *arg, const struct mcomp_completion *completion)
+static void on_done(void *arg, const struct mcomp_completion *completion)
 {
-    *(struct told *)arg = (struct told){completion->status, true};
+    *(struct call_result *)arg = (struct call_result){completion->status, true};
     if (completion->error)
         error = *completion->error;
 }
 
-static enum mcomp_status wait_for(struct mcomp_queue *queue, struct told *told)
+static enum mcomp_status wait_for(struct mcomp_queue *queue, struct call_result *result)
 {
-    while (!told->done)
+    while (!result->done)
         mcomp_queue_run(queue, -1);
-    told->done = false;
-    return told->status;
+    result->done = false;
+    return result->status;
 }
 
-#define LATER(call) ((call) == MCOMP_OK ? wait_for(queue, &told) : MCOMP_INTERNAL)
+#define AWAIT(call) ((call) == MCOMP_OK ? wait_for(queue, &result) : MCOMP_INTERNAL)
 
 static void test_queue(void)
 {
@@ -318,44 +318,44 @@ static void test_queue(void)
     struct mcomp_value value = {0};
     struct mcomp_allowance allowance;
     struct mcomp_queue *queue;
-    struct told told = {0};
+    struct call_result result = {0};
     static char bytes[4000];
     char key[] = "ana";
-    SAYS(MCOMP_OK, mcomp_queue_open(grid, &queue, &error));
-    SAYS(MCOMP_OK, mcomp_queue_dict_put(queue, one, key, 3, mcomp_integer(5), 0, MCOMP_PUT_ALWAYS, &value, T, tell, &told, &error));
-    memcpy(key, "bob", 3); /* it was copied */
-    SAYS(MCOMP_OK, wait_for(queue, &told));
-    SAYS(MCOMP_OK, LATER(mcomp_queue_dict_get(queue, one, "ana", 3, &value, T, tell, &told, &error)));
-    CHECK(is(&value, mcomp_integer(5)));
-    SAYS(MCOMP_NOT_FOUND, LATER(mcomp_queue_dict_get(queue, one, "bob", 3, &value, T, tell, &told, &error)));
-    SAYS(MCOMP_ALREADY_EXISTS,
-         LATER(mcomp_queue_dict_put(queue, one, "ana", 3, mcomp_integer(5), 0, MCOMP_PUT_IF_ABSENT, NULL, T, tell, &told, &error)));
-    SAYS(MCOMP_OK, LATER(mcomp_queue_dict_add(queue, one, "ana", 3, mcomp_integer(2), 0, &value, T, tell, &told, &error)));
-    CHECK(is(&value, mcomp_integer(7)));
-    SAYS(MCOMP_OK, LATER(mcomp_queue_dict_renew(queue, one, "ana", 3, 1000000, &value, T, tell, &told, &error)));
-    SAYS(MCOMP_OK, LATER(mcomp_queue_dict_remove(queue, one, "ana", 3, &value, T, tell, &told, &error)));
-    CHECK(is(&value, mcomp_integer(7)));
-    SAYS(MCOMP_OK, LATER(mcomp_queue_dict_allow(queue, one, "a", 1, (struct mcomp_limit){1, 3, 1000}, &allowance, T, tell, &told, &error)));
+    EXPECT(MCOMP_OK, mcomp_queue_open(grid, &queue, &error));
+    EXPECT(MCOMP_OK, mcomp_queue_dict_put(queue, one, key, 3, mcomp_integer(5), 0, MCOMP_PUT_ALWAYS, &value, T, on_done, &result, &error));
+    memcpy(key, "bob", 3); /* the call has copied the key */
+    EXPECT(MCOMP_OK, wait_for(queue, &result));
+    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_get(queue, one, "ana", 3, &value, T, on_done, &result, &error)));
+    CHECK(value_equals(&value, mcomp_integer(5)));
+    EXPECT(MCOMP_NOT_FOUND, AWAIT(mcomp_queue_dict_get(queue, one, "bob", 3, &value, T, on_done, &result, &error)));
+    EXPECT(MCOMP_ALREADY_EXISTS,
+         AWAIT(mcomp_queue_dict_put(queue, one, "ana", 3, mcomp_integer(5), 0, MCOMP_PUT_IF_ABSENT, NULL, T, on_done, &result, &error)));
+    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_add(queue, one, "ana", 3, mcomp_integer(2), 0, &value, T, on_done, &result, &error)));
+    CHECK(value_equals(&value, mcomp_integer(7)));
+    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_renew(queue, one, "ana", 3, 1000000, &value, T, on_done, &result, &error)));
+    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_remove(queue, one, "ana", 3, &value, T, on_done, &result, &error)));
+    CHECK(value_equals(&value, mcomp_integer(7)));
+    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_allow(queue, one, "a", 1, (struct mcomp_limit){1, 3, 1000}, &allowance, T, on_done, &result, &error)));
     CHECK(allowance.allowed && allowance.left == 2);
-    SAYS(MCOMP_OK, mcomp_dict_allow_strict(one, "s", 1, (struct mcomp_limit){3, 3, 1000000000}, &allowance, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_allow_strict(one, "s", 1, (struct mcomp_limit){3, 3, 1000000000}, &allowance, T, &error));
     CHECK(allowance.allowed && allowance.left == 0);
-    SAYS(MCOMP_OK, LATER(mcomp_queue_dict_allow_strict(queue, one, "s", 1, (struct mcomp_limit){1, 3, 1000000000}, &allowance, T, tell, &told, &error)));
+    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_allow_strict(queue, one, "s", 1, (struct mcomp_limit){1, 3, 1000000000}, &allowance, T, on_done, &result, &error)));
     CHECK(!allowance.allowed && allowance.retry_after_ms > 900000000);
-    SAYS(MCOMP_OK, mcomp_region_drop(grid, "dict/one", T, &error));
-    SAYS(MCOMP_ABORTED, LATER(mcomp_queue_dict_get(queue, one, "ana", 3, &value, T, tell, &told, &error)));
-    SAYS(MCOMP_OK, mcomp_dict_refresh(one, T, &error));
-    SAYS(MCOMP_NOT_FOUND, LATER(mcomp_queue_dict_get(queue, one, "ana", 3, &value, T, tell, &told, &error)));
+    EXPECT(MCOMP_OK, mcomp_region_drop(grid, "dict/one", T, &error));
+    EXPECT(MCOMP_ABORTED, AWAIT(mcomp_queue_dict_get(queue, one, "ana", 3, &value, T, on_done, &result, &error)));
+    EXPECT(MCOMP_OK, mcomp_dict_refresh(one, T, &error));
+    EXPECT(MCOMP_NOT_FOUND, AWAIT(mcomp_queue_dict_get(queue, one, "ana", 3, &value, T, on_done, &result, &error)));
     enum mcomp_status status = MCOMP_OK;
     for (int i = 0; i < 1000 && status == MCOMP_OK; i++)
-        status = LATER(mcomp_queue_dict_put(queue, one, &i, sizeof i, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, MCOMP_PUT_ALWAYS, NULL, T, tell,
-                                            &told, &error));
-    SAYS(MCOMP_ABORTED, status);
-    SAYS(MCOMP_OK, mcomp_dict_refresh(one, T, &error));
-    SAYS(MCOMP_OK, LATER(mcomp_queue_dict_put(queue, one, "more", 4, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, MCOMP_PUT_ALWAYS, NULL, T, tell,
-                                              &told, &error)));
-    SAYS(MCOMP_OK, mcomp_queue_dict_get(queue, one, "more", 4, &value, T, tell, &told, &error));
+        status = AWAIT(mcomp_queue_dict_put(queue, one, &i, sizeof i, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, MCOMP_PUT_ALWAYS, NULL, T, on_done,
+                                            &result, &error));
+    EXPECT(MCOMP_ABORTED, status);
+    EXPECT(MCOMP_OK, mcomp_dict_refresh(one, T, &error));
+    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_put(queue, one, "more", 4, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, MCOMP_PUT_ALWAYS, NULL, T,
+                                                on_done, &result, &error)));
+    EXPECT(MCOMP_OK, mcomp_queue_dict_get(queue, one, "more", 4, &value, T, on_done, &result, &error));
     mcomp_queue_close(queue);
-    CHECK(told.done && told.status == MCOMP_CANCELLED);
+    CHECK(result.done && result.status == MCOMP_CANCELLED);
     mcomp_value_free(&value);
     mcomp_dict_close(one);
 }
@@ -365,13 +365,13 @@ static void test_queue(void)
 static struct mcomp_dict *visits;
 static unsigned long adds;
 
-static void *count(void *arg)
+static void *count_by_calls(void *arg)
 {
     (void)arg;
-    struct mcomp_error own;
+    struct mcomp_error thread_error;
     for (unsigned long i = 0; i < adds; i++) {
-        if (mcomp_dict_add(visits, "n", 1, mcomp_integer(1), 0, NULL, T, &own) != MCOMP_OK) {
-            fprintf(stderr, "%s\n", own.text);
+        if (mcomp_dict_add(visits, "n", 1, mcomp_integer(1), 0, NULL, T, &thread_error) != MCOMP_OK) {
+            fprintf(stderr, "%s\n", thread_error.text);
             exit(1);
         }
     }
@@ -382,17 +382,17 @@ static void *count_by_queue(void *arg)
 {
     (void)arg;
     struct mcomp_queue *queue;
-    struct mcomp_error own;
-    struct told told[16];
-    if (mcomp_queue_open(grid, &queue, &own) != MCOMP_OK)
+    struct mcomp_error thread_error;
+    struct call_result result[16];
+    if (mcomp_queue_open(grid, &queue, &thread_error) != MCOMP_OK)
         exit(1);
     for (unsigned long i = 0; i < adds; i += 16) {
-        memset(told, 0, sizeof told);
+        memset(result, 0, sizeof result);
         for (int at = 0; at < 16; at++)
-            if (mcomp_queue_dict_add(queue, visits, "n", 1, mcomp_integer(1), 0, NULL, T, tell, &told[at], &own) != MCOMP_OK)
+            if (mcomp_queue_dict_add(queue, visits, "n", 1, mcomp_integer(1), 0, NULL, T, on_done, &result[at], &thread_error) != MCOMP_OK)
                 exit(1);
         for (int at = 0; at < 16; at++) {
-            if (wait_for(queue, &told[at]) != MCOMP_OK) {
+            if (wait_for(queue, &result[at]) != MCOMP_OK) {
                 fprintf(stderr, "%s\n", error.text);
                 exit(1);
             }
@@ -402,13 +402,13 @@ static void *count_by_queue(void *arg)
     return NULL;
 }
 
-static void count_in_threads(const char *wanted)
+static void count_in_threads(const char *total)
 {
     pthread_t threads[THREADS];
-    adds = strtoul(wanted, NULL, 10) / THREADS;
+    adds = strtoul(total, NULL, 10) / THREADS;
     visits = open_dict("visits", NULL);
     for (unsigned i = 0; i < THREADS; i++)
-        CHECK(pthread_create(&threads[i], NULL, i % 2 ? count : count_by_queue, NULL) == 0);
+        CHECK(pthread_create(&threads[i], NULL, i % 2 ? count_by_calls : count_by_queue, NULL) == 0);
     for (unsigned i = 0; i < THREADS; i++)
         pthread_join(threads[i], NULL);
     mcomp_dict_close(visits);
@@ -423,7 +423,7 @@ int main(int argc, char **argv)
                  {"spread", test_spread}};
     if (argc < 3)
         return 2;
-    SAYS(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
     for (size_t i = 0; i < sizeof tests / sizeof *tests; i++)
         if (strcmp(argv[2], tests[i].name) == 0)
             tests[i].run();

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Uses logs of events by the C library, for test_log_library.py:
+/** Tests event logs through the C library, for test_log_library.py:
  *
- *      log_user CONFIG calls|moves|queue|replaced  checks these calls, and says which result is wrong
- *      log_user CONFIG append ENTRIES              appends so many, which a second thread reads. Prints a line after a tenth of them
+ *      log_user CONFIG calls|moves|queue|replaced  Runs that group of checks, and prints the first failure.
+ *      log_user CONFIG append ENTRIES              Appends entries while another thread reads them. Prints a line after the first tenth.
  *
- *  Exits 0 if all was right. */
+ *  Exits with 0 if all checks pass. */
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdbool.h>
@@ -14,7 +14,7 @@
 #include "mcomp_log.h"
 #include "mcomp_region.h"
 
-#define T 120000u /* ms: only a hang takes so long */
+#define T 120000u /* timeout in ms; only a hang reaches it */
 #define MIB ((uint64_t)1 << 20)
 #define MANY 500u
 
@@ -22,36 +22,37 @@ static struct mcomp *grid;
 static struct mcomp_error error;
 
 #define CHECK(condition) ((condition) ? (void)0 : (void)(fprintf(stderr, "%s:%d: %s: %s\n", __FILE__, __LINE__, #condition, error.text), exit(1)))
-#define SAYS(expected, call) CHECK((call) == (expected))
+#define EXPECT(expected, call) CHECK((call) == (expected))
 
 static struct mcomp_log *open_log(const char *name, const struct mcomp_log_options *options)
 {
     struct mcomp_log *log;
-    SAYS(MCOMP_OK, mcomp_log_open(grid, name, options, &log, T, &error));
+    EXPECT(MCOMP_OK, mcomp_log_open(grid, name, options, &log, T, &error));
     return log;
 }
 
 static void append(struct mcomp_log *log, int64_t integer)
 {
     uint64_t number;
-    SAYS(MCOMP_OK, mcomp_log_append(log, mcomp_integer(integer), &number, T, &error));
+    EXPECT(MCOMP_OK, mcomp_log_append(log, mcomp_integer(integer), &number, T, &error));
     CHECK(number == (uint64_t)integer);
 }
 
-/** Entries whose values are their numbers. */
-struct seen {
-    uint64_t last, until; /* stop there; 0: never */
+/** A reader's position in a log whose entries have their own number as value. */
+struct cursor {
+    uint64_t last, until; /* `until` is the entry to stop at, or 0 */
 };
 
-static int see(void *arg, const struct mcomp_log_entry *entry)
+static int check_next_entry(void *arg, const struct mcomp_log_entry *entry)
 {
-    struct seen *seen = arg;
-    CHECK(entry->number == seen->last + 1 && entry->value.type == MCOMP_VALUE_INTEGER && entry->value.integer == (int64_t)entry->number && entry->time_ms > 0);
-    seen->last = entry->number;
-    return seen->last == seen->until;
+    struct cursor *cursor = arg;
+    CHECK(entry->number == cursor->last + 1 && entry->value.type == MCOMP_VALUE_INTEGER && entry->value.integer == (int64_t)entry->number);
+    CHECK(entry->time_ms > 0);
+    cursor->last = entry->number;
+    return cursor->last == cursor->until;
 }
 
-static int copy(void *arg, const struct mcomp_log_entry *entry)
+static int copy_value(void *arg, const struct mcomp_log_entry *entry)
 {
     struct mcomp_value *value = arg;
     *value = entry->value;
@@ -66,46 +67,46 @@ static void test_calls(void)
     static char longest[60001];
     struct mcomp_log_state state;
     struct mcomp_log *log;
-    SAYS(MCOMP_NOT_FOUND, mcomp_log_open(grid, "one", &must_exist, &log, T, &error));
-    SAYS(MCOMP_INVALID_ARGUMENT, mcomp_log_open(grid, "one", &short_one, &log, T, &error));
+    EXPECT(MCOMP_NOT_FOUND, mcomp_log_open(grid, "one", &must_exist, &log, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_log_open(grid, "one", &short_one, &log, T, &error));
     log = open_log("one", NULL);
-    SAYS(MCOMP_OK, mcomp_log_status(log, &state, T, &error));
+    EXPECT(MCOMP_OK, mcomp_log_status(log, &state, T, &error));
     CHECK(state.first == 1 && state.last == 0 && state.used_bytes == 0 && state.room_bytes > 0);
     const struct mcomp_value all[] = {mcomp_text("gr\xc3\xbcn"), mcomp_bytes(MCOMP_VALUE_DATA, "\0\xff", 2), mcomp_integer(INT64_MIN), mcomp_integer(0),
                                       mcomp_real(0.1), mcomp_json("{\"to\":[3,7]}"), mcomp_bytes(MCOMP_VALUE_DATA, longest, 60000)};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
         struct mcomp_value found;
         uint64_t number;
-        SAYS(MCOMP_OK, mcomp_log_append(log, all[i], &number, T, &error));
+        EXPECT(MCOMP_OK, mcomp_log_append(log, all[i], &number, T, &error));
         CHECK(number == i + 1);
-        SAYS(MCOMP_OK, mcomp_log_read(log, i, 0, copy, &found, T, &error));
+        EXPECT(MCOMP_OK, mcomp_log_read(log, i, 0, copy_value, &found, T, &error));
         CHECK(found.type == all[i].type && found.integer == all[i].integer && found.real == all[i].real && found.bytes == all[i].bytes);
         CHECK(found.bytes == 0 || memcmp(found.data, all[i].data, found.bytes) == 0);
         if (found.bytes > 0)
             free((void *)(uintptr_t)found.data);
     }
-    SAYS(MCOMP_INVALID_ARGUMENT, mcomp_log_append(log, mcomp_bytes(MCOMP_VALUE_DATA, longest, 60001), NULL, T, &error));
-    SAYS(MCOMP_INVALID_ARGUMENT, mcomp_log_append(log, mcomp_bytes(MCOMP_VALUE_NONE, NULL, 0), NULL, T, NULL));
-    SAYS(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 8, 0, copy, NULL, T, &error));
-    SAYS(MCOMP_OK, mcomp_log_read(log, 7, 10, copy, NULL, T, &error)); /* there is none */
-    SAYS(MCOMP_OK, mcomp_log_status(log, &state, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_log_append(log, mcomp_bytes(MCOMP_VALUE_DATA, longest, 60001), NULL, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_log_append(log, mcomp_bytes(MCOMP_VALUE_NONE, NULL, 0), NULL, T, NULL));
+    EXPECT(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 8, 0, copy_value, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_log_read(log, 7, 10, copy_value, NULL, T, &error)); /* no entry follows */
+    EXPECT(MCOMP_OK, mcomp_log_status(log, &state, T, &error));
     CHECK(state.first == 1 && state.last == 7 && state.first_ms > 0);
     mcomp_log_close(log);
 }
 
 struct reader {
     struct mcomp_log *log;
-    struct seen seen;
+    struct cursor cursor;
 };
 
 static void *follow(void *arg)
 {
     struct reader *reader = arg;
-    SAYS(MCOMP_OK, mcomp_log_read(reader->log, 0, MCOMP_NO_TIMEOUT, see, &reader->seen, T, &error));
+    EXPECT(MCOMP_OK, mcomp_log_read(reader->log, 0, MCOMP_NO_TIMEOUT, check_next_entry, &reader->cursor, T, &error));
     return NULL;
 }
 
-/** Append, while a thread reads. Say so after a tenth. */
+/** Appends `count` entries while a thread reads them. Prints a line after the first tenth. */
 static void append_many(uint64_t count)
 {
     struct mcomp_log *log = open_log("many", NULL);
@@ -118,11 +119,11 @@ static void append_many(uint64_t count)
             puts("at work");
         fflush(stdout);
     }
-    CHECK(pthread_join(thread, NULL) == 0 && reader.seen.last == count);
+    CHECK(pthread_join(thread, NULL) == 0 && reader.cursor.last == count);
     mcomp_log_close(log);
 }
 
-/** The region is dropped, and another one made; and it is lengthened while it is in use. */
+/** The log's region is dropped and recreated, then grown while in use. */
 static void test_moves(void)
 {
     const struct mcomp_log_options options = {.bytes = MIB};
@@ -130,38 +131,38 @@ static void test_moves(void)
     struct mcomp_log *log = open_log("one", &options);
     struct mcomp_log_state state;
     append(log, 1);
-    SAYS(MCOMP_OK, mcomp_region_drop(grid, "log/one", T, &error));
+    EXPECT(MCOMP_OK, mcomp_region_drop(grid, "log/one", T, &error));
     append(log, 1);
-    SAYS(MCOMP_OK, mcomp_region_grow(grid, "log/one", 2 * MIB, T, &error));
+    EXPECT(MCOMP_OK, mcomp_region_grow(grid, "log/one", 2 * MIB, T, &error));
     for (unsigned i = 0; i < 60; i++)
-        SAYS(MCOMP_OK, mcomp_log_append(log, mcomp_bytes(MCOMP_VALUE_DATA, data, sizeof data), NULL, T, &error));
-    SAYS(MCOMP_OK, mcomp_log_status(log, &state, T, &error));
+        EXPECT(MCOMP_OK, mcomp_log_append(log, mcomp_bytes(MCOMP_VALUE_DATA, data, sizeof data), NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_log_status(log, &state, T, &error));
     CHECK(state.room_bytes > MIB && state.last == 61 && state.last - state.first > 25);
     mcomp_log_close(log);
 }
 
-/** A reader is told that the log was replaced, though the new one has grown past it. */
+/** A reader learns that the log was replaced, even if the new log has grown past its position. */
 static void test_replaced(void)
 {
     struct mcomp_log *log = open_log("one", NULL);
     struct mcomp_log_state old, new;
-    struct seen seen = {.last = 1};
+    struct cursor cursor = {.last = 1};
     append(log, 1);
-    SAYS(MCOMP_OK, mcomp_log_read(log, 1, 0, see, &seen, T, &error));
-    SAYS(MCOMP_OK, mcomp_log_status(log, &old, T, &error));
+    EXPECT(MCOMP_OK, mcomp_log_read(log, 1, 0, check_next_entry, &cursor, T, &error));
+    EXPECT(MCOMP_OK, mcomp_log_status(log, &old, T, &error));
     do {
-        SAYS(MCOMP_OK, mcomp_region_drop(grid, "log/one", T, &error));
+        EXPECT(MCOMP_OK, mcomp_region_drop(grid, "log/one", T, &error));
         append(log, 1);
-        SAYS(MCOMP_OK, mcomp_log_status(log, &new, T, &error));
+        EXPECT(MCOMP_OK, mcomp_log_status(log, &new, T, &error));
     } while (new.first_ms == old.first_ms);
     append(log, 2);
-    SAYS(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 1, 0, see, &seen, T, &error));
-    SAYS(MCOMP_OK, mcomp_log_read(log, 1, 0, see, &seen, T, &error)); /* it is told once */
-    CHECK(seen.last == 2);
+    EXPECT(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 1, 0, check_next_entry, &cursor, T, &error));
+    EXPECT(MCOMP_OK, mcomp_log_read(log, 1, 0, check_next_entry, &cursor, T, &error)); /* the error is reported only once */
+    CHECK(cursor.last == 2);
     mcomp_log_close(log);
 }
 
-static void complete(void *arg, const struct mcomp_completion *completion)
+static void count_completion(void *arg, const struct mcomp_completion *completion)
 {
     CHECK(completion->status == MCOMP_OK);
     ++*(unsigned *)arg;
@@ -173,9 +174,9 @@ static void test_queue(void)
     struct mcomp_queue *queue;
     uint64_t number[MANY] = {0}, sum = 0;
     unsigned done = 0;
-    SAYS(MCOMP_OK, mcomp_queue_open(grid, &queue, &error));
+    EXPECT(MCOMP_OK, mcomp_queue_open(grid, &queue, &error));
     for (unsigned i = 0; i < MANY; i++)
-        SAYS(MCOMP_OK, mcomp_queue_log_append(queue, log, mcomp_text("x"), &number[i], T, complete, &done, &error));
+        EXPECT(MCOMP_OK, mcomp_queue_log_append(queue, log, mcomp_text("x"), &number[i], T, count_completion, &done, &error));
     while (done < MANY)
         mcomp_queue_run(queue, -1);
     for (unsigned i = 0; i < MANY; i++)
@@ -192,7 +193,7 @@ int main(int argc, char **argv)
         void (*run)(void);
     } tests[] = {{"calls", test_calls}, {"moves", test_moves}, {"queue", test_queue}, {"replaced", test_replaced}};
     CHECK(argc >= 3);
-    SAYS(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
     if (argc > 3)
         append_many(strtoull(argv[3], NULL, 10));
     for (size_t i = 0; i < sizeof tests / sizeof *tests; i++)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Dictionaries in the C library: each call, regions that grow, move or are full, and counters while servers are killed."""
+"""Dictionaries in the C library: every call, regions that grow, move or fill up, and counters during server kills."""
 from __future__ import annotations
 
 import os
@@ -27,7 +27,7 @@ class Library(unittest.TestCase):
                 done = subprocess.run([program("dict_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
                 self.assertEqual((done.returncode, done.stderr), (0, ""))
 
-    def test_calls_that_all_ask_the_server(self) -> None:
+    def test_calls_without_direct_reads(self) -> None:
         self.open(1)
         done = subprocess.run([program("dict_user"), self.grid.config, "types"], timeout=PATIENCE_S, check=False, env={**os.environ, "MCOMP_LOCAL": "no"})
         self.assertEqual(done.returncode, 0)
@@ -45,62 +45,62 @@ class Library(unittest.TestCase):
                 self.grid.servers[0].kill(signal.SIGCONT)
             self.assertEqual(user.returncode, 0)
 
-    def test_gets_beside_changes(self) -> None:
-        """They see whole values, and no key is missing while it moves."""
+    def test_gets_concurrent_with_changes(self) -> None:
+        """Gets never see a torn value, and never miss a key that is being moved."""
         self.open(1)
         self.assertEqual(subprocess.run([program("dict_reader"), self.grid.config, "beside"], timeout=PATIENCE_S, check=False).returncode, 0)
 
-    def test_each_add_counts_once_though_the_server_is_killed(self) -> None:
+    def test_each_add_counts_once_across_server_kills(self) -> None:
         self.open(1)
 
         def counted() -> int:
             found = self.grid.mcomp("dict", "get", "visits", "n", check=False).stdout.strip()
             return int(found) if found else 0
-        for wanted in range(3200, 19200, 3200):
+        for expected in range(3200, 19200, 3200):
             with subprocess.Popen([program("dict_user"), self.grid.config, "count", "3200"]) as user:
-                while counted() < wanted - 3000:
+                while counted() < expected - 3000:
                     self.assertIsNone(user.poll())
                 for _ in range(3):
                     self.grid.kill(0)
                     self.grid.start(0)
                 self.assertEqual(user.wait(PATIENCE_S), 0)
-            self.assertEqual(counted(), wanted)
+            self.assertEqual(counted(), expected)
 
     def put_while_replaced(self, at: int, *commands: tuple[str, ...]) -> None:
-        """Put a key into the dictionary `one`. Before the node gets its request number `at` to open that, the region is dropped and the commands run."""
+        """Puts a key into the dictionary "one". Just before the node receives OpenPart number `at`, drops the region and runs the commands."""
         self.open(1)
         self.grid.mcomp("region", "create", "dict/one", "1MiB", "--node", "0")
-        asked = 0
+        opens = 0
 
         def replace(body: bytes) -> bytes:
-            nonlocal asked
+            nonlocal opens
             if "open_part" in wire.decode("Request", body):
-                asked += 1
-                if asked == at:
+                opens += 1
+                if opens == at:
                     for command in (("region", "drop", "dict/one"), *commands):
                         self.grid.mcomp(*command)
             return body
         with Relay(self.grid, replace):
             self.grid.mcomp("dict", "put", "one", "x", "1")
-            self.assertGreater(asked, at)
+            self.assertGreater(opens, at)
             self.assertEqual(self.grid.mcomp("dict", "get", "one", "x").stdout.strip(), b"1")
         self.grid.write_config()
 
-    def test_none_is_made_in_a_region_that_has_replaced_its_own(self) -> None:
+    def test_dictionary_is_not_created_in_a_region_that_replaced_its_own(self) -> None:
         self.put_while_replaced(2, ("region", "create", "data", "1MiB", "--node", "0"))
         self.assertEqual(self.grid.mcomp("read", "--raw", "data", "4096").stdout, bytes(4096))
 
-    def test_none_is_taken_for_another_that_has_replaced_it(self) -> None:
+    def test_dictionary_is_not_confused_with_one_that_replaced_it(self) -> None:
         self.put_while_replaced(1, ("region", "create", "dict/two", "1MiB", "--node", "0"), ("dict", "put", "two", "y", "2"))
         self.assertNotEqual(self.grid.mcomp("dict", "get", "two", "x", check=False).returncode, 0)
 
     def test_an_add_of_unknown_outcome_is_not_repeated(self) -> None:
-        """Its answer is lost. Before the client sends it again, the node has forgotten the session, and the dictionary is gone."""
+        """The response is lost. Before the client resends the add, its session is closed and the dictionary is dropped."""
         self.open(1)
         self.grid.mcomp("dict", "add", "visits", "n")
         lost = []
 
-        def lose_answer(body: bytes) -> bytes:
+        def drop_response(body: bytes) -> bytes:
             add = wire.decode("Request", body).get("execute_steps")
             if add and not lost:
                 lost.append(node.call("execute_steps", **add))
@@ -108,7 +108,7 @@ class Library(unittest.TestCase):
                 self.grid.mcomp("region", "drop", "dict/visits")
                 relay.cut()
             return body
-        with wire.Connection(self.grid.port(0)) as node, Relay(self.grid, lose_answer) as relay:
+        with wire.Connection(self.grid.port(0)) as node, Relay(self.grid, drop_response) as relay:
             done = self.grid.mcomp("dict", "add", "visits", "n", check=False)
             self.assertIn(b"it may have been done", done.stderr)
             self.assertNotEqual(self.grid.mcomp("dict", "get", "visits", "n", check=False).returncode, 0)

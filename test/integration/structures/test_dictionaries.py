@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Dictionaries at the level of the protocol: each step, what is refused, exactly once, and servers that are killed."""
+"""Dictionaries at the protocol level: every step, refusals, exactly-once execution, and server kills."""
 from __future__ import annotations
 
 import json
@@ -16,10 +16,10 @@ from lib.waiting import wait_until
 
 
 class Steps(DictionaryTestCase):
-    def test_clients_are_shown_with_what_they_read_and_write(self) -> None:
+    def test_client_statistics_count_dictionary_traffic(self) -> None:
         self.open()
-        self.done("dict_put", b"key", value={"text": b"x" * 1000})
-        self.done("dict_add", b"number", integer=1)
+        self.commit("dict_put", b"key", value={"text": b"x" * 1000})
+        self.commit("dict_add", b"number", integer=1)
         self.get(b"key")
         self.scan()
         found = json.loads(self.grid.mcomp("--json", "clients").stdout)[0]["total"]
@@ -30,52 +30,52 @@ class Steps(DictionaryTestCase):
         self.open()
         self.assertIsNone(self.get(b"ana"))
         for value in ({"data": b"\0\1"}, {"text": b"hi"}, {"integer": -5}, {"real": 1.5}, {"json": b"[1]"}, {"data": b""}, {"data": b"x" * 4000}):
-            self.done("dict_put", b"ana", value=value)
+            self.commit("dict_put", b"ana", value=value)
             self.assertEqual(self.get(b"ana"), value)
-        version = self.done("dict_put", b"ana", value={"integer": 7})["version"]
+        version = self.commit("dict_put", b"ana", value={"integer": 7})["version"]
         self.assertEqual(self.refusal("dict_put", b"ana", value={"integer": 8}, if_absent=True), PRESENT)
         self.assertEqual(self.refusal("dict_put", b"bo", value={"integer": 8}, if_present=True), ABSENT)
         self.assertEqual(self.refusal("dict_put", b"ana", value={"integer": 8}, if_version=version - 1), VERSION)
-        self.done("dict_check", b"ana", if_version=version)
+        self.commit("dict_check", b"ana", if_version=version)
         self.assertEqual(self.refusal("dict_check", b"ana"), PRESENT)
-        self.assertEqual(self.done("dict_add", b"ana", integer=-10)["sum"], {"integer": -3})
+        self.assertEqual(self.commit("dict_add", b"ana", integer=-10)["sum"], {"integer": -3})
         self.assertEqual(self.refusal("dict_add", b"ana", real=1.0), TYPE)
-        self.done("dict_put", b"most", value={"integer": 2 ** 63 - 1})
+        self.commit("dict_put", b"most", value={"integer": 2 ** 63 - 1})
         self.assertEqual(self.refusal("dict_add", b"most", integer=1), RANGE)
-        renewed = self.done("dict_renew", b"ana", expire_ms=10 ** 9)["entry"]
+        renewed = self.commit("dict_renew", b"ana", expire_ms=10 ** 9)["entry"]
         self.assertEqual((renewed["value"], renewed["left_ms"]), ({"integer": -3}, 10 ** 9))
-        removed = self.done("dict_remove", b"ana", want_before=True)
+        removed = self.commit("dict_remove", b"ana", want_before=True)
         self.assertEqual((removed["found"], removed["entry"]["value"]), (True, {"integer": -3}))
-        self.assertFalse(self.done("dict_remove", b"ana")["found"])
-        allowed = [self.done("dict_allow", b"addr", count=1, limit=3, period_ms=10 ** 9)["allowance"] for _ in range(4)]
+        self.assertFalse(self.commit("dict_remove", b"ana")["found"])
+        allowed = [self.commit("dict_allow", b"addr", count=1, limit=3, period_ms=10 ** 9)["allowance"] for _ in range(4)]
         self.assertEqual([(one["allowed"], one["left"]) for one in allowed], [(True, 2), (True, 1), (True, 0), (False, 0)])
         self.assertEqual(set(self.scan()), {b"most", b"addr"})
 
-    def test_an_entry_ends(self) -> None:
+    def test_entry_expires(self) -> None:
         self.open()
-        self.done("dict_put", b"ana", value={"integer": 7}, expire_ms=1)
-        while self.get(b"ana"):  # the node's clock says when
+        self.commit("dict_put", b"ana", value={"integer": 7}, expire_ms=1)
+        while self.get(b"ana"):  # expiry follows the node's clock
             pass
         self.assertEqual(self.scan(), {})
-        self.assertEqual(self.done("dict_add", b"ana", integer=1)["sum"], {"integer": 1})
+        self.assertEqual(self.commit("dict_add", b"ana", integer=1)["sum"], {"integer": 1})
 
     def test_counts_leave_out_expired_entries(self) -> None:
         def counts() -> tuple[int, int]:
-            state = self.make(count=True)["dict"]
+            state = self.open_part(count=True)["dict"]
             return state["entries"], state["used_bytes"]
         self.open()
-        self.done("dict_put", b"stays", value={"integer": 7})
-        self.done("dict_put", b"ends later", value={"data": bytes(9000)}, expire_ms=10 ** 9)
+        self.commit("dict_put", b"stays", value={"integer": 7})
+        self.commit("dict_put", b"ends later", value={"data": bytes(9000)}, expire_ms=10 ** 9)
         before = counts()
         for number, length in enumerate((0, 100, 4001, 7808, 100000)):
-            self.done("dict_put", b"%d" % number, value={"data": bytes(length)}, expire_ms=1)
-        self.done("dict_allow_strict", b"address", count=1, limit=3, period_ms=1)
+            self.commit("dict_put", b"%d" % number, value={"data": bytes(length)}, expire_ms=1)
+        self.commit("dict_allow_strict", b"address", count=1, limit=3, period_ms=1)
         wait_until(lambda: len(self.scan()) == 2)
         self.assertEqual(counts(), before)
 
     def test_a_strict_limiter_survives_a_kill_and_locks_out_older_servers(self) -> None:
         def allow() -> Any:
-            return self.done("dict_allow_strict", b"address", count=1, limit=300, period_ms=10 ** 9)["allowance"]
+            return self.commit("dict_allow_strict", b"address", count=1, limit=300, period_ms=10 ** 9)["allowance"]
         self.open()
         self.assertEqual([allow()["left"] for _ in range(300)], list(range(299, -1, -1)))
         self.grid.kill()
@@ -83,25 +83,25 @@ class Steps(DictionaryTestCase):
         self.connect()
         self.assertGreater(allow()["retry_after_ms"], 0.9e9)
         self.assertEqual(list(self.scan()[b"address"]), ["limited_until"])
-        self.done("dict_put", b"long", value={"data": bytes(9000)})
-        self.assertEqual(self.ask("read", address=self.part["address"] + 12, length=4)["data"], b"\3\0\0\0", "the features that a server must know")
+        self.commit("dict_put", b"long", value={"data": bytes(9000)})
+        self.assertEqual(self.call_ok("read", address=self.part["address"] + 12, length=4)["data"], b"\3\0\0\0", "the features that a server must know")
 
     def test_each_strict_step_of_a_transaction_sees_those_before_it(self) -> None:
         self.open()
         step = {"part": self.part, "dict_allow_strict": {"key": b"address", "count": 1, "limit": 60, "period_ms": 10 ** 9}}
-        results = self.ask("execute_steps", items={"steps": [step] * 100})["steps"]
+        results = self.call_ok("execute_steps", items={"steps": [step] * 100})["steps"]
         self.assertEqual([bool(result["allowance"]["allowed"]) for result in results], [True] * 60 + [False] * 40)
 
-    def test_a_repeated_step_gets_its_first_answer(self) -> None:
+    def test_repeated_step_gets_its_first_result(self) -> None:
         self.open()
         session = txn.Session(self.connection)
-        self.assertEqual([self.done("dict_add", b"n", session.id(1), integer=5)["sum"] for _ in range(2)], [{"integer": 5}] * 2)
-        self.done("dict_put", b"ana", session.id(1, lane=1), value={"text": b"x" * 4000})
-        first = self.done("dict_remove", b"ana", session.id(2, lane=1), want_before=True)
+        self.assertEqual([self.commit("dict_add", b"n", session.id(1), integer=5)["sum"] for _ in range(2)], [{"integer": 5}] * 2)
+        self.commit("dict_put", b"ana", session.id(1, lane=1), value={"text": b"x" * 4000})
+        first = self.commit("dict_remove", b"ana", session.id(2, lane=1), want_before=True)
         self.assertEqual(first["entry"]["value"], {"text": b"x" * 4000})
-        self.assertEqual(self.done("dict_remove", b"ana", session.id(2, lane=1), want_before=True), first)
+        self.assertEqual(self.commit("dict_remove", b"ana", session.id(2, lane=1), want_before=True), first)
         refused = self.step("dict_check", b"n", session.id(2))
-        self.done("dict_remove", b"n")
+        self.commit("dict_remove", b"n")
         self.assertEqual(self.step("dict_check", b"n", session.id(2)), refused)
         self.assertEqual(refused["refusal"], PRESENT)
         self.assertEqual(self.step("dict_add", b"n", session.id(1), integer=5)["outcome"], STALE)
@@ -109,23 +109,23 @@ class Steps(DictionaryTestCase):
         length, at = wire.take_varint(resolved, 0)
         self.assertEqual(wire.decode("StepResult", resolved[at:at + length]), first)
 
-    def test_a_step_counts_once_though_the_server_is_killed(self) -> None:
+    def test_step_counts_once_across_server_kills(self) -> None:
         self.open()
         session = txn.Session(self.connection)
         for sequence in range(1, 1001):
             add = {"part": self.part, "dict_add": {"key": b"n", "integer": 1}}
-            if sequence % 100 == 0:  # nobody waits for the answer; it is asked for again
+            if sequence % 100 == 0:  # kill the server before the response, then resend the step
                 self.connection.send("execute_steps", id=session.id(sequence), items={"steps": [add]})
                 self.grid.kill(0)
                 self.grid.start(0)
                 self.connect()
-            self.assertEqual(self.done("dict_add", b"n", session.id(sequence), integer=1)["sum"], {"integer": sequence})
-            self.done("dict_put", b"%d" % sequence, value={"data": bytes(500)})
+            self.assertEqual(self.commit("dict_add", b"n", session.id(sequence), integer=1)["sum"], {"integer": sequence})
+            self.commit("dict_put", b"%d" % sequence, value={"data": bytes(500)})
         self.assertEqual(len(self.scan()), 1001)
 
 
-class Rooms(DictionaryTestCase):
-    def test_a_full_dictionary_refuses_and_a_cache_drops(self) -> None:
+class Capacity(DictionaryTestCase):
+    def test_full_dictionary_refuses_and_full_cache_evicts(self) -> None:
         for cache in (False, True):
             with self.subTest(cache=cache):
                 self.open(cache=cache)
@@ -133,7 +133,7 @@ class Rooms(DictionaryTestCase):
                 for number in range(2000):
                     result = self.step("dict_put", b"%d" % number, value={"data": bytes(1000)})
                     refused += result["refusal"] == FULL
-                state = self.make(cache, count=True)["dict"]
+                state = self.open_part(cache, count=True)["dict"]
                 self.assertEqual(state["entries"], len(self.scan()))
                 self.assertGreater(state["used_bytes"], state["room_bytes"] * 3 // 4)
                 self.assertEqual((refused > 0, state["dropped"] > 0), (not cache, cache))
@@ -160,16 +160,16 @@ class Rights(unittest.TestCase):
                 kind = change[0]
                 grid.mcomp(kind, "list", "one")
                 self.assertIn(b"may not write", grid.mcomp(*change, check=False).stderr)
-                for address, status in (index * MIB, "OK"), (3 * MIB, "PERMISSION_DENIED"):  # Clients always ask to create what is not there.
+                for address, status in (index * MIB, "OK"), (3 * MIB, "PERMISSION_DENIED"):  # clients always request creation if it is missing
                     self.assertEqual(connection.call("open_part", part={"address": address, "length": MIB}, **{kind: {}})["status"], status, kind)
 
 
-class Refused(DictionaryTestCase):
+class InvalidRequests(DictionaryTestCase):
     def status(self, operation: str, **fields: Any) -> str:
-        answer = self.connection.call(operation, **fields)
-        found: str = answer["status"]
+        response = self.connection.call(operation, **fields)
+        found: str = response["status"]
         if found != "OK":
-            self.assertGreater(len(answer["message"]), 20)
+            self.assertGreater(len(response["message"]), 20)
         return found
 
     def test_bad_requests(self) -> None:
@@ -205,23 +205,23 @@ class Refused(DictionaryTestCase):
     def test_parts_of_one_dictionary(self) -> None:
         self.open()
         first, later = {"address": 2 * MIB, "length": MIB}, {"address": 3 * MIB, "length": 64 * KIB * 15}
-        made = self.ask("open_part", part=first, dict={"parts": 3})
-        self.assertEqual(made["dict"]["options"].get("parts"), 3)
-        self.assertEqual(self.ask("open_part", part=first, dict={"parts": 5}), made, "the first one decides")
-        self.assertEqual(self.status("open_part", part={**later, "id": made["id"]}), "NOT_FOUND")
+        created = self.call_ok("open_part", part=first, dict={"parts": 3})
+        self.assertEqual(created["dict"]["options"].get("parts"), 3)
+        self.assertEqual(self.call_ok("open_part", part=first, dict={"parts": 5}), created, "the first one decides")
+        self.assertEqual(self.status("open_part", part={**later, "id": created["id"]}), "NOT_FOUND")
         for _ in range(2):
-            self.assertEqual(self.ask("open_part", part={**later, "id": made["id"]}, dict={})["id"], made["id"])
-        self.assertEqual(self.status("open_part", part={**later, "id": made["id"] ^ 1}, dict={}), "NOT_FOUND")
-        self.assertEqual(self.ask("open_part", part=later)["id"], made["id"])
+            self.assertEqual(self.call_ok("open_part", part={**later, "id": created["id"]}, dict={})["id"], created["id"])
+        self.assertEqual(self.status("open_part", part={**later, "id": created["id"] ^ 1}, dict={}), "NOT_FOUND")
+        self.assertEqual(self.call_ok("open_part", part=later)["id"], created["id"])
         self.assertEqual(self.status("open_part", part=later, dict={"parts": 257}), "INVALID_ARGUMENT")
 
-    def test_bytes_that_a_program_wrote_over(self) -> None:
+    def test_overwritten_bytes_are_reported_as_data_loss(self) -> None:
         self.open()
         for number in range(500):
-            self.done("dict_put", b"%d" % number, value={"integer": number})
+            self.commit("dict_put", b"%d" % number, value={"integer": number})
         beyond = self.connection.call("read", address=64 * KIB + MIB, length=MIB)["read"]["data"]
-        for place, data in ((4096, b"\xff" * 32768), (64 * KIB, b"\xff" * 64), (128 * KIB + 64, b"\x84\0" * 1024), (36, b"\xff" * 28)):
-            self.connection.call("write", address=self.part["address"] + place, data=data)
+        for location, data in ((4096, b"\xff" * 32768), (64 * KIB, b"\xff" * 64), (128 * KIB + 64, b"\x84\0" * 1024), (36, b"\xff" * 28)):
+            self.connection.call("write", address=self.part["address"] + location, data=data)
             seen = {self.status("dict_get", part=self.part, key=b"%d" % number) for number in range(100)}
             seen |= {self.status("execute_steps", items={"steps": [{"part": self.part, "dict_put": {"key": b"%d" % number, "value": {"integer": 1}}}]})
                      for number in range(100)}

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Queues of jobs at the level of the protocol: each step, what is refused, who is served when several wait, and servers that are killed."""
+"""Job queues at the protocol level: every step, refusals, the order of waiting workers, and server kills."""
 from __future__ import annotations
 
 import unittest
@@ -17,31 +17,31 @@ WAITING, TAKEN, FAILED = 1, 2, 3
 HOUR_MS, LONG_MS = 3600000, 60000
 
 
-class Jobs(unittest.TestCase):
+class JobQueueTestCase(unittest.TestCase):
     def open(self, length: int = MIB, attempts: int = 0, **options: Any) -> None:
         self.grid = self.enterContext(Grid(nodes=1, segment_size=4 * MIB, **options))
         self.part: dict[str, int] = {"address": 64 * KIB, "length": length}
         self.connection = self.connect()
-        self.part["id"] = self.ask("open_part", part=self.part, jobs={"attempts": attempts})["id"]
+        self.part["id"] = self.call_ok("open_part", part=self.part, jobs={"attempts": attempts})["id"]
 
     def connect(self) -> wire.Connection:
         connection: wire.Connection = self.enterContext(wire.Connection(self.grid.port(0)))
         return connection
 
-    def result(self, answer: dict[str, Any]) -> dict[str, Any]:
-        self.assertEqual(answer["status"], "OK", answer)
-        return next(value for value in answer.values() if isinstance(value, dict))
+    def result(self, response: dict[str, Any]) -> dict[str, Any]:
+        self.assertEqual(response["status"], "OK", response)
+        return next(value for value in response.values() if isinstance(value, dict))
 
-    def ask(self, operation: str, **fields: Any) -> dict[str, Any]:
+    def call_ok(self, operation: str, **fields: Any) -> dict[str, Any]:
         return self.result(self.connection.call(operation, **fields))
 
     def request(self, kind: str, txn_id: Any = None, wait_ms: int = 0, **fields: Any) -> dict[str, Any]:
         return {**({"id": txn_id} if txn_id else {}), "wait_ms": wait_ms, "items": {"steps": [{"part": self.part, kind: fields}]}}
 
     def step(self, kind: str, txn_id: Any = None, wait_ms: int = 0, **fields: Any) -> dict[str, Any]:
-        return self.ask("execute_steps", **self.request(kind, txn_id, wait_ms, **fields))
+        return self.call_ok("execute_steps", **self.request(kind, txn_id, wait_ms, **fields))
 
-    def done(self, kind: str, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
+    def commit(self, kind: str, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
         result = self.step(kind, txn_id, **fields)
         self.assertEqual(result["outcome"], COMMITTED, result)
         found: dict[str, Any] = result["steps"][0]
@@ -54,31 +54,31 @@ class Jobs(unittest.TestCase):
         return found
 
     def put(self, text: str, txn_id: Any = None, **fields: Any) -> int:
-        number: int = self.done("job_put", txn_id, value={"text": text.encode()}, **fields)["number"]
+        number: int = self.commit("job_put", txn_id, value={"text": text.encode()}, **fields)["number"]
         return number
 
     def take(self, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
-        job: dict[str, Any] = self.done("job_take", txn_id, **fields)["jobs"][0]
+        job: dict[str, Any] = self.commit("job_take", txn_id, **fields)["jobs"][0]
         return job
 
     @staticmethod
-    def named(job: dict[str, Any]) -> dict[str, int]:
+    def job_ref(job: dict[str, Any]) -> dict[str, int]:
         return {"number": job["number"], "token": job["token"]}
 
     def counts(self) -> tuple[int, ...]:
-        state = self.ask("open_part", part=self.part, count=True)["jobs"]
+        state = self.call_ok("open_part", part=self.part, count=True)["jobs"]
         return tuple(state[name] for name in ("waiting", "delayed", "taken", "failed"))
 
     def scan(self) -> list[dict[str, Any]]:
         found, position = [], -1
         while position:
-            result = self.ask("job_scan", part=self.part, **{"from": max(position, 0)})
+            result = self.call_ok("job_scan", part=self.part, **{"from": max(position, 0)})
             found += result["jobs"]
             position = result["next"]
         return sorted(found, key=lambda job: job["number"])
 
 
-class Steps(Jobs):
+class Steps(JobQueueTestCase):
     def test_each_step(self) -> None:
         self.open()
         self.assertEqual(self.refusal("job_take"), NO_JOB)
@@ -87,40 +87,40 @@ class Steps(Jobs):
         first = self.take()
         self.assertEqual((first["number"], first["attempts"], first["value"], first["phase"], first["due_ms"]), (1, 1, {"text": b"a"}, TAKEN, 30000))
         self.assertEqual(self.counts(), (2, 1, 1, 0))
-        self.done("job_keep", **self.named(first), lease_ms=HOUR_MS)
+        self.commit("job_keep", **self.job_ref(first), lease_ms=HOUR_MS)
         self.assertGreater(self.scan()[0]["due_ms"], 60000)
-        self.done("job_done", **self.named(first))
+        self.commit("job_done", **self.job_ref(first))
         for kind in ("job_done", "job_keep", "job_retry"):
-            self.assertEqual(self.refusal(kind, **self.named(first)), JOB_LOST, kind)
+            self.assertEqual(self.refusal(kind, **self.job_ref(first)), JOB_LOST, kind)
         second = self.take()
-        self.done("job_retry", **self.named(second))
-        self.assertEqual(self.refusal("job_done", **self.named(second)), JOB_LOST)  # it was given back
+        self.commit("job_retry", **self.job_ref(second))
+        self.assertEqual(self.refusal("job_done", **self.job_ref(second)), JOB_LOST)  # the retry invalidated the token
         self.assertEqual([self.take()["number"] for _ in range(2)], [3, 2])
         self.assertEqual(self.refusal("job_take"), NO_JOB)
         self.assertEqual([(job["number"], job["phase"], job["attempts"]) for job in self.scan()], [(2, TAKEN, 2), (3, TAKEN, 1), (4, WAITING, 0)])
         for value in ({"data": b""}, {"integer": -5}, {"real": 1.5}, {"json": b"[1]"}, {"data": b"x" * 4000}):
-            self.done("job_put", value=value)
+            self.commit("job_put", value=value)
             self.assertEqual(self.take()["value"], value)
 
-    def test_a_job_fails_after_so_many_attempts(self) -> None:
+    def test_job_fails_after_its_last_attempt(self) -> None:
         self.open(attempts=2)
         self.put("x")
         for attempts in (1, 2):
             job = self.take()
             self.assertEqual(job["attempts"], attempts)
-            self.done("job_retry", **self.named(job))
+            self.commit("job_retry", **self.job_ref(job))
         self.assertEqual((self.refusal("job_take"), self.counts()), (NO_JOB, (0, 0, 0, 1)))
-        self.done("job_retry", **self.named(self.scan()[0]))  # by an operator
+        self.commit("job_retry", **self.job_ref(self.scan()[0]))  # as an operator would
         unused = self.take()
-        self.done("job_retry", **self.named(unused), unused=True)
+        self.commit("job_retry", **self.job_ref(unused), unused=True)
         self.assertEqual([self.take(lease_ms=1000)["attempts"]], [1])
-        self.assertEqual(self.step("job_take", wait_ms=LONG_MS, lease_ms=1000)["steps"][0]["jobs"][0]["attempts"], 2)  # the worker said nothing
+        self.assertEqual(self.step("job_take", wait_ms=LONG_MS, lease_ms=1000)["steps"][0]["jobs"][0]["attempts"], 2)  # the first lease expired
         wait_until(lambda: self.refusal("job_take") == NO_JOB and self.counts() == (0, 0, 0, 1))
-        self.done("job_done", **self.named(self.scan()[0]))
+        self.commit("job_done", **self.job_ref(self.scan()[0]))
         self.assertEqual(self.scan(), [])
 
     def test_many_jobs_fail_at_the_same_time(self) -> None:
-        """Their workers have taken them for the last time, and said nothing."""
+        """The leases of their last attempts all expire."""
         self.open(attempts=1)
         for number in range(300):
             self.put(str(number))
@@ -128,7 +128,7 @@ class Steps(Jobs):
         wait_until(lambda: self.counts()[2] == 0)
         self.assertEqual((self.refusal("job_take"), self.counts()), (NO_JOB, (0, 0, 0, 300)))
 
-    def test_a_job_has_failed_when_its_last_lease_ends_although_no_worker_asks(self) -> None:
+    def test_job_fails_when_its_last_lease_expires_even_without_a_take(self) -> None:
         self.open(attempts=1)
         for text in "retry", "remove", "finish late", "retry later":
             self.put(text)
@@ -136,22 +136,22 @@ class Steps(Jobs):
         wait_until(lambda: self.counts()[2] == 0)
         failed = self.scan()
         self.assertEqual((self.counts(), [job["phase"] for job in failed]), ((0, 0, 0, 4), [FAILED] * 4))
-        self.done("job_retry", **self.named(failed[0]))
-        self.done("job_done", **self.named(failed[1]))
-        self.done("job_done", **self.named(taken[2]))
-        self.assertEqual(self.refusal("job_keep", **self.named(failed[3])), JOB_LOST)
+        self.commit("job_retry", **self.job_ref(failed[0]))
+        self.commit("job_done", **self.job_ref(failed[1]))
+        self.commit("job_done", **self.job_ref(taken[2]))
+        self.assertEqual(self.refusal("job_keep", **self.job_ref(failed[3])), JOB_LOST)
         self.assertEqual(self.counts(), (1, 0, 0, 1))
         self.assertEqual(self.take(lease_ms=HOUR_MS)["number"], 1)  # This stores the last job's failure, which leaves its listed token valid.
-        self.assertEqual(self.refusal("job_done", **self.named(taken[3])), JOB_LOST)
-        self.done("job_retry", **self.named(failed[3]))
+        self.assertEqual(self.refusal("job_done", **self.job_ref(taken[3])), JOB_LOST)
+        self.commit("job_retry", **self.job_ref(failed[3]))
         self.assertEqual(self.counts(), (1, 0, 1, 0))
 
-    def test_a_worker_that_gives_up_late_does_not_restart_its_failed_job(self) -> None:
+    def test_late_retry_by_the_worker_does_not_restart_a_failed_job(self) -> None:
         self.open(attempts=1)
         self.put("slow")
         job = self.take(lease_ms=1000)
         wait_until(lambda: self.counts()[2] == 0)
-        self.done("job_retry", **self.named(job))
+        self.commit("job_retry", **self.job_ref(job))
         self.assertEqual(self.counts(), (0, 0, 0, 1))
 
     def test_many_jobs_keep_their_order(self) -> None:
@@ -166,10 +166,10 @@ class Steps(Jobs):
         for number in range(1, count + 1):
             job = self.take()
             self.assertEqual((job["number"], job["value"]["data"].rstrip(b"\0")), (number, b"%d" % (number - 1)))
-            self.done("job_done", **self.named(job))
+            self.commit("job_done", **self.job_ref(job))
         self.assertEqual(self.counts(), (0, 0, 0, 0))
 
-    def test_a_full_queue_refuses_and_forgets_nothing(self) -> None:
+    def test_full_queue_refuses_puts_and_keeps_its_jobs(self) -> None:
         self.open()
         while True:
             result = self.step("job_put", value={"data": bytes(1000)})
@@ -178,43 +178,43 @@ class Steps(Jobs):
             count = result["steps"][0]["number"]
         self.assertEqual((result["refusal"], len(self.scan())), (FULL, count))
         for _ in range(count):
-            self.done("job_done", **self.named(self.take()))
+            self.commit("job_done", **self.job_ref(self.take()))
         self.put("there is room again")
 
 
-class Waiting(Jobs):
-    def test_those_who_wait_are_served_in_their_order_one_for_each_job(self) -> None:
+class Waiting(JobQueueTestCase):
+    def test_waiting_workers_are_served_in_order_one_per_job(self) -> None:
         self.open()
         workers = [self.connect() for _ in range(4)]
         waits = [self.connection.send("execute_steps", **self.request("job_take", wait_ms=LONG_MS)) for _ in range(4)]
-        self.connection.call("status")  # by now, the node has them
-        for worker in workers:  # behind the others
+        self.connection.call("status")  # ensures that the node has received the takes
+        for worker in workers:  # these queue up after the first four
             worker.send("execute_steps", **self.request("job_take", wait_ms=LONG_MS))
         for number, wait in enumerate(waits, 1):
             put = self.connection.send("execute_steps", **self.request("job_put", value={"integer": number}))
-            both = {answer["id"]: self.result(answer) for answer in (self.connection.receive(), self.connection.receive())}
+            both = {response["id"]: self.result(response) for response in (self.connection.receive(), self.connection.receive())}
             self.assertEqual([result["outcome"] for result in both.values()], [COMMITTED] * 2, both)
-            answers = {name: result["steps"][0] for name, result in both.items()}
-            self.assertEqual(set(answers), {put, wait})
-            self.assertEqual(answers[wait]["jobs"][0]["number"], number)
+            responses = {name: result["steps"][0] for name, result in both.items()}
+            self.assertEqual(set(responses), {put, wait})
+            self.assertEqual(responses[wait]["jobs"][0]["number"], number)
         for number in range(5, 9):
             self.put("x")
         self.assertEqual({self.result(worker.receive())["steps"][0]["jobs"][0]["number"] for worker in workers}, set(range(5, 9)))
 
-    def test_a_job_is_taken_in_the_moment_when_it_can_be(self) -> None:
+    def test_take_racing_with_the_end_of_a_delay(self) -> None:
         self.open()
         for number in range(1, 301):
             self.put("soon", delay_ms=1)
             taken: list[Any] = []
             while not taken:
-                for _ in range(50):  # one of them comes in that moment
+                for _ in range(50):  # one of these arrives just as the delay ends
                     self.connection.send("execute_steps", **self.request("job_take"))
-                answers = [self.result(self.connection.receive()) for _ in range(50)]
-                taken = [answer["steps"][0]["jobs"][0] for answer in answers if answer["outcome"] == COMMITTED]
+                responses = [self.result(self.connection.receive()) for _ in range(50)]
+                taken = [response["steps"][0]["jobs"][0] for response in responses if response["outcome"] == COMMITTED]
             self.assertEqual([job["number"] for job in taken], [number])
-            self.done("job_done", **self.named(taken[0]))
+            self.commit("job_done", **self.job_ref(taken[0]))
 
-    def test_takes_wait_behind_others_whatever_the_connection_has_asked_before(self) -> None:
+    def test_waiting_take_works_after_any_other_request_on_the_connection(self) -> None:
         self.open()
         self.connect().send("execute_steps", **self.request("job_take", wait_ms=LONG_MS))
         others: tuple[tuple[str, dict[str, Any]], ...] = (("status", {}), ("stats", {}), ("clients", {}), ("holders", {"address": 3 * MIB}),
@@ -223,20 +223,20 @@ class Waiting(Jobs):
         for operation, fields in 5 * others:
             self.connection.send(operation, **fields)
             self.connection.send("execute_steps", **self.request("job_take", wait_ms=1))
-            answers = [self.connection.receive() for _ in range(2)]
-            self.assertEqual([answer["status"] for answer in answers], ["OK", "OK"])
+            responses = [self.connection.receive() for _ in range(2)]
+            self.assertEqual([response["status"] for response in responses], ["OK", "OK"])
 
-    def test_a_delayed_job_and_an_ended_lease_wake_at_their_time(self) -> None:
+    def test_waiting_worker_wakes_when_a_delay_or_a_lease_expires(self) -> None:
         self.open()
         self.put("x", delay_ms=300)
         self.assertEqual(self.refusal("job_take"), NO_JOB)
         taken = self.step("job_take", wait_ms=LONG_MS, lease_ms=1000)["steps"][0]["jobs"][0]
         again = self.step("job_take", wait_ms=LONG_MS)["steps"][0]["jobs"][0]
         self.assertEqual((taken["attempts"], again["number"], again["attempts"]), (1, taken["number"], 2))
-        self.assertEqual(self.refusal("job_done", **self.named(taken)), JOB_LOST)
+        self.assertEqual(self.refusal("job_done", **self.job_ref(taken)), JOB_LOST)
         self.assertEqual(self.step("job_take", wait_ms=50)["refusal"], NO_JOB)
 
-    def test_a_worker_that_goes_while_it_waits_takes_no_job(self) -> None:
+    def test_worker_that_disconnects_while_waiting_takes_no_job(self) -> None:
         self.open()
         gone = self.connect()
         gone.send("execute_steps", **self.request("job_take", wait_ms=LONG_MS))
@@ -245,31 +245,31 @@ class Waiting(Jobs):
         watcher = self.connect()
         wait_until(lambda: watcher.call("status")["node_status"]["connections"] == 2)
         self.connection.send("execute_steps", **self.request("job_put", value={"integer": 1}))
-        answers = [self.result(self.connection.receive())["steps"][0] for _ in range(2)]
-        self.assertEqual(sum(len(answer["jobs"]) for answer in answers), 1)
+        responses = [self.result(self.connection.receive())["steps"][0] for _ in range(2)]
+        self.assertEqual(sum(len(response["jobs"]) for response in responses), 1)
 
-    def test_a_repeated_take_gets_its_first_answer_though_others_wait(self) -> None:
+    def test_repeated_take_gets_its_first_result_while_others_wait(self) -> None:
         self.open()
         session = txn.Session(self.connection)
         self.put("a")
         first = self.take(session.id(1))
         other = self.connect()
         other.send("execute_steps", **self.request("job_take", wait_ms=LONG_MS))
-        other.call("status")  # by now, the node has it
+        other.call("status")  # ensures that the node has received the take
         take = self.connection.send("execute_steps", **self.request("job_take", session.id(1), wait_ms=LONG_MS))
         self.connection.send("status")
-        answer = self.connection.receive()
-        self.assertEqual(answer["id"], take)  # it did not wait
-        self.assertEqual(self.result(answer)["steps"][0]["jobs"], [first])
+        response = self.connection.receive()
+        self.assertEqual(response["id"], take)  # it did not wait
+        self.assertEqual(self.result(response)["steps"][0]["jobs"], [first])
 
 
-class Killed(Jobs):
-    def test_no_job_is_lost_and_none_done_twice_though_the_server_is_killed(self) -> None:
+class ServerKills(JobQueueTestCase):
+    def test_no_job_is_lost_or_duplicated_across_server_kills(self) -> None:
         self.open()
         session, done, sequence = txn.Session(self.connection), [], 0
 
-        def surely(kind: str, **fields: Any) -> dict[str, Any]:
-            """Every seventh time the server is killed, and the step repeated."""
+        def commit_with_kills(kind: str, **fields: Any) -> dict[str, Any]:
+            """Commits a step. For every seventh step, kills the server first and resends the step."""
             nonlocal sequence
             sequence += 1
             request = self.request(kind, session.id(sequence), **fields)
@@ -278,17 +278,17 @@ class Killed(Jobs):
                 self.grid.kill(0)
                 self.grid.start(0)
                 self.connection = self.connect()
-            result = self.ask("execute_steps", **request)
+            result = self.call_ok("execute_steps", **request)
             self.assertEqual(result["outcome"], COMMITTED, result)
             found: dict[str, Any] = result["steps"][0]
             return found
 
         count = case.scale(60, 10)
-        numbers = [surely("job_put", value={"integer": number})["number"] for number in range(count)]
+        numbers = [commit_with_kills("job_put", value={"integer": number})["number"] for number in range(count)]
         self.assertEqual(numbers, list(range(1, count + 1)))
         for _ in numbers:
-            job = surely("job_take", lease_ms=HOUR_MS)["jobs"][0]
-            surely("job_done", **self.named(job))
+            job = commit_with_kills("job_take", lease_ms=HOUR_MS)["jobs"][0]
+            commit_with_kills("job_done", **self.job_ref(job))
             done.append(job["number"])
         self.assertEqual((done, self.scan()), (numbers, []))
 
@@ -296,21 +296,21 @@ class Killed(Jobs):
         self.open()
         self.put("x")
         job = self.take(lease_ms=1000)
-        wait_until(lambda: self.counts() == (1, 0, 0, 0))  # the lease is over, but no worker asks for the job
+        wait_until(lambda: self.counts() == (1, 0, 0, 0))  # the lease has expired, but no worker has taken the job
         self.grid.kill(0)
         self.grid.start(0)
         self.connection = self.connect()
         self.assertEqual(self.refusal("job_take"), NO_JOB)
-        self.done("job_keep", **self.named(job))
-        self.done("job_done", **self.named(job))
+        self.commit("job_keep", **self.job_ref(job))
+        self.commit("job_done", **self.job_ref(job))
 
 
-class Refused(Jobs):
+class InvalidRequests(JobQueueTestCase):
     def status(self, operation: str, **fields: Any) -> str:
-        answer = self.connection.call(operation, **fields)
-        found: str = answer["status"]
+        response = self.connection.call(operation, **fields)
+        found: str = response["status"]
         if found != "OK":
-            self.assertGreater(len(answer["message"]), 20)
+            self.assertGreater(len(response["message"]), 20)
         return found
 
     def test_bad_requests(self) -> None:
@@ -327,19 +327,19 @@ class Refused(Jobs):
         self.assertEqual(self.status("dict_get", part=part, key=b"x"), "FAILED_PRECONDITION")
         self.assertEqual(self.status("dict_scan", part=part), "FAILED_PRECONDITION")
         self.assertEqual(self.status("execute_steps", items={"steps": [{"part": part, "dict_check": {"key": b"x"}}]}), "FAILED_PRECONDITION")
-        self.ask("open_part", part=other, dict={})
+        self.call_ok("open_part", part=other, dict={})
         self.assertEqual(self.status("job_scan", part=other), "FAILED_PRECONDITION")
         self.assertEqual(self.status("execute_steps", items={"steps": [{"part": other, "job_take": {}}]}), "FAILED_PRECONDITION")
         self.assertEqual(self.status("job_scan", part={**part, "id": 1}), "NOT_FOUND")
 
-    def test_bytes_that_a_program_wrote_over(self) -> None:
+    def test_overwritten_bytes_are_reported_as_data_loss(self) -> None:
         self.open()
         beyond = self.connection.call("read", address=64 * KIB + MIB, length=MIB)["read"]["data"]
         for number in range(300):
             self.put(str(number))
-        for place, data in ((64 * KIB + 2200, b"\xff" * 64), (4096 + 32768, b"\1" * 64), (64, b"\xff" * 16), (64 * KIB + 64, b"\x84\0" * 1024),
+        for location, data in ((64 * KIB + 2200, b"\xff" * 64), (4096 + 32768, b"\1" * 64), (64, b"\xff" * 16), (64 * KIB + 64, b"\x84\0" * 1024),
                             (4096, b"\xff" * 32768), (64 * KIB, b"\xff" * 64), (36, b"\xff" * 28)):
-            self.connection.call("write", address=self.part["address"] + place, data=data)
+            self.connection.call("write", address=self.part["address"] + location, data=data)
             seen = set()
             for _ in range(20):
                 for kind, fields in (("job_take", {}), ("job_put", {"value": {"integer": 1}}), ("job_done", {"number": 7, "token": 7})):

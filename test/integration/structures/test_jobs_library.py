@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Queues of jobs in the C library: each call, waits, regions that grow, move or are full, and workers while servers are killed."""
+"""Job queues in the C library: every call, waiting, regions that grow, move or fill up, and workers during server kills."""
 from __future__ import annotations
 
 import subprocess
@@ -25,7 +25,7 @@ class Library(unittest.TestCase):
                 done = subprocess.run([program("jobs_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
                 self.assertEqual((done.returncode, done.stderr), (0, ""))
 
-    def test_a_worker_outlasts_an_outage(self) -> None:
+    def test_worker_survives_an_outage(self) -> None:
         self.open(1)
         with subprocess.Popen([program("jobs_user"), self.grid.config, "outage"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as user:
             assert user.stdin is not None and user.stdout is not None
@@ -44,7 +44,7 @@ class Library(unittest.TestCase):
                 done = subprocess.run([program("together_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
                 self.assertEqual((done.returncode, done.stderr), (0, ""))
 
-    def test_each_job_counts_once_though_the_server_is_killed(self) -> None:
+    def test_each_job_counts_once_across_server_kills(self) -> None:
         self.open(1)
         with subprocess.Popen([program("together_user"), self.grid.config, "work", "3000"], stdout=subprocess.PIPE, text=True) as user:
             assert user.stdout is not None
@@ -54,7 +54,7 @@ class Library(unittest.TestCase):
                 self.grid.start(0)
             self.assertEqual(user.wait(PATIENCE_S), 0)
 
-    def test_each_job_is_ended_once_though_the_server_is_killed(self) -> None:
+    def test_each_job_is_completed_once_across_server_kills(self) -> None:
         self.open(1)
         for _ in range(5):
             with subprocess.Popen([program("jobs_user"), self.grid.config, "work", "3000"], stdout=subprocess.PIPE, text=True) as user:

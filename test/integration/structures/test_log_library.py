@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Logs of events in the C library: each call, regions that grow or move, and a reader that waits while servers are killed."""
+"""Event logs in the C library: every call, regions that grow or move, and a waiting reader during server kills."""
 from __future__ import annotations
 
 import subprocess
@@ -24,7 +24,7 @@ class Library(unittest.TestCase):
                 done = subprocess.run([program("log_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
                 self.assertEqual((done.returncode, done.stderr), (0, ""))
 
-    def test_each_entry_is_appended_and_read_once_though_the_server_is_killed(self) -> None:
+    def test_each_entry_is_appended_and_read_once_across_server_kills(self) -> None:
         self.open(1)
         with subprocess.Popen([program("log_user"), self.grid.config, "append", "3000"], stdout=subprocess.PIPE, text=True) as user:
             assert user.stdout is not None

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Logs of events at the level of the protocol: appending, reading, those who wait, what is overwritten, and servers that are killed."""
+"""Event logs at the protocol level: appending, reading, waiting readers, overwriting, and server kills."""
 from __future__ import annotations
 
 import threading
@@ -17,29 +17,29 @@ COMMITTED = 1
 LONG_MS = 60000
 
 
-class Logs(unittest.TestCase):
+class EventLogTestCase(unittest.TestCase):
     def open(self, length: int = MIB, **options: Any) -> None:
         self.grid = self.enterContext(Grid(nodes=1, segment_size=4 * MIB, **options))
         self.part: dict[str, int] = {"address": 64 * KIB, "length": length}
         self.connection = self.connect()
-        self.part["id"] = self.ask("open_part", part=self.part, log={})["id"]
+        self.part["id"] = self.call_ok("open_part", part=self.part, log={})["id"]
 
     def connect(self) -> wire.Connection:
         connection: wire.Connection = self.enterContext(wire.Connection(self.grid.port(0)))
         return connection
 
-    def result(self, answer: dict[str, Any]) -> dict[str, Any]:
-        self.assertEqual(answer["status"], "OK", answer)
-        return next(value for value in answer.values() if isinstance(value, dict))
+    def result(self, response: dict[str, Any]) -> dict[str, Any]:
+        self.assertEqual(response["status"], "OK", response)
+        return next(value for value in response.values() if isinstance(value, dict))
 
-    def ask(self, operation: str, **fields: Any) -> dict[str, Any]:
+    def call_ok(self, operation: str, **fields: Any) -> dict[str, Any]:
         return self.result(self.connection.call(operation, **fields))
 
     def request(self, value: dict[str, Any], txn_id: Any = None) -> dict[str, Any]:
         return {**({"id": txn_id} if txn_id else {}), "items": {"steps": [{"part": self.part, "log_append": {"value": value}}]}}
 
     def append(self, value: dict[str, Any], txn_id: Any = None) -> int:
-        result = self.ask("execute_steps", **self.request(value, txn_id))
+        result = self.call_ok("execute_steps", **self.request(value, txn_id))
         self.assertEqual(result["outcome"], COMMITTED, result)
         number: int = result["steps"][0]["number"]
         return number
@@ -50,7 +50,7 @@ class Logs(unittest.TestCase):
         return sorted(self.result(self.connection.receive())["steps"][0]["number"] for _ in values)
 
     def read(self, after: int = 0, **fields: Any) -> list[tuple[int, dict[str, Any]]]:
-        return [(entry["number"], entry["value"]) for entry in self.ask("log_read", part=self.part, after=after, **fields)["entries"]]
+        return [(entry["number"], entry["value"]) for entry in self.call_ok("log_read", part=self.part, after=after, **fields)["entries"]]
 
     def read_all(self, after: int = 0) -> list[tuple[int, dict[str, Any]]]:
         found: list[tuple[int, dict[str, Any]]] = []
@@ -59,11 +59,11 @@ class Logs(unittest.TestCase):
         return found
 
     def state(self) -> dict[str, int]:
-        state: dict[str, int] = self.ask("open_part", part=self.part)["log"]
+        state: dict[str, int] = self.call_ok("open_part", part=self.part)["log"]
         return state
 
 
-class Entries(Logs):
+class Entries(EventLogTestCase):
     def test_appending_and_reading(self) -> None:
         self.open()
         self.assertEqual((self.read(), self.state()["first"], self.state()["next"], self.state()["used_bytes"]), ([], 1, 1, 0))
@@ -73,29 +73,29 @@ class Entries(Logs):
         found = self.read_all()
         self.assertEqual(found, list(enumerate(values, 1)))
         self.assertEqual((self.read(2, most=2), self.read(6)), (found[2:4], []))
-        result = self.ask("log_read", part=self.part, after=4, most=1)
+        result = self.call_ok("log_read", part=self.part, after=4, most=1)
         self.assertEqual((len(result["entries"]), result["next"]), (1, 7))
         self.assertLess(abs(result["entries"][0]["time_ms"] / 1000 - begin), 3600)
         state = self.state()
         self.assertEqual((state["first"], state["next"], state["room_bytes"]), (1, 7, 15 * 64 * KIB))
         self.assertLessEqual(state["first_ms"], result["entries"][0]["time_ms"])
 
-    def test_the_time_of_the_last_entry_is_compared(self) -> None:
+    def test_after_time_ms_must_match_the_last_entry_read(self) -> None:
         self.open()
         for _ in range(3):
-            self.append({"data": bytes(40000)})  # one in each block
+            self.append({"data": bytes(40000)})  # one entry per block
         for after in (1, 2, 3):
-            time_ms = self.ask("log_read", part=self.part, after=after - 1)["entries"][0]["time_ms"]
+            time_ms = self.call_ok("log_read", part=self.part, after=after - 1)["entries"][0]["time_ms"]
             self.assertEqual(self.read(after, after_time_ms=time_ms), self.read(after))
             for wait_ms in (0, LONG_MS):
-                answer = self.connection.call("log_read", part=self.part, after=after, after_time_ms=time_ms - 1, wait_ms=wait_ms)
-                self.assertEqual(answer["status"], "OUT_OF_RANGE", answer)
-        self.assertEqual(self.ask("log_read", part=self.part, after=3)["after_time_ms"], time_ms)
+                response = self.connection.call("log_read", part=self.part, after=after, after_time_ms=time_ms - 1, wait_ms=wait_ms)
+                self.assertEqual(response["status"], "OUT_OF_RANGE", response)
+        self.assertEqual(self.call_ok("log_read", part=self.part, after=3)["after_time_ms"], time_ms)
         for _ in range(20):
             self.append({"data": bytes(40000)})
-        self.assertGreater(self.read(3, after_time_ms=time_ms)[0][0], 4)  # it was overwritten, which the gap shows
+        self.assertGreater(self.read(3, after_time_ms=time_ms)[0][0], 4)  # entry 3 was overwritten, and the gap in the numbers shows that
 
-    def test_the_oldest_make_room(self) -> None:
+    def test_oldest_entries_are_overwritten(self) -> None:
         self.open()
         count, seen = 30000, 0
         for first in range(0, count, 1000):
@@ -114,7 +114,7 @@ class Entries(Logs):
         self.assertEqual(seen, 4)
 
     def test_many_clients_append_at_once(self) -> None:
-        """With transactions that are on record, as libraries send them."""
+        """The transactions have ids, as those of the client libraries do."""
         self.open()
         count, numbers = 1500, []
 
@@ -136,56 +136,57 @@ class Entries(Logs):
     def test_appends_together_with_other_steps(self) -> None:
         self.open()
         other = {"address": 2 * MIB, "length": MIB}
-        other["id"] = self.ask("open_part", part=other, dict={})["id"]
+        other["id"] = self.call_ok("open_part", part=other, dict={})["id"]
         first, count = 1, 40
-        for number in range(count):  # so many that they fill blocks, and go on in others
+        for number in range(count):  # enough to fill several blocks
             steps: list[dict[str, Any]] = [{"part": self.part, "log_append": {"value": {"data": bytes(size) + b"%d" % number}}} for size in (20000, 0, 10000)]
             steps.insert(1, {"part": other, "dict_add": {"key": b"n", "integer": 1}})
-            result = self.ask("execute_steps", items={"steps": steps})
+            result = self.call_ok("execute_steps", items={"steps": steps})
             self.assertEqual((result["outcome"], [step["number"] for step in result["steps"]]), (COMMITTED, [first, 0, first + 1, first + 2]))
             self.assertEqual(result["steps"][1]["sum"], {"integer": number + 1})
             first += 3
         found = self.read_all()
         self.assertEqual([number for number, _ in found], list(range(found[0][0], 3 * count + 1)))
         self.assertTrue(all(value["data"].lstrip(b"\0") == b"%d" % ((number - 1) // 3) for number, value in found))
-        refused = self.ask("execute_steps", items={"steps": [steps[0], {"part": other, "dict_put": {"key": b"n", "value": {"integer": 1}, "if_absent": True}}]})
+        duplicate = {"part": other, "dict_put": {"key": b"n", "value": {"integer": 1}, "if_absent": True}}
+        refused = self.call_ok("execute_steps", items={"steps": [steps[0], duplicate]})
         self.assertEqual((refused["refused_step"], self.state()["next"]), (1, 3 * count + 1))
         long = {"part": self.part, "log_append": {"value": {"data": bytes(40000)}}}
         self.assertEqual(self.connection.call("execute_steps", items={"steps": [long, long]})["status"], "INVALID_ARGUMENT")
 
-    def test_a_job_behind_an_append(self) -> None:
-        """Each step has its own limits: the job's value is not appended, and may be long."""
+    def test_job_put_after_an_append(self) -> None:
+        """Each step has its own limits: the job's value may be longer than a log entry."""
         self.open()
         jobs = {"address": 2 * MIB, "length": MIB}
-        jobs["id"] = self.ask("open_part", part=jobs, jobs={})["id"]
+        jobs["id"] = self.call_ok("open_part", part=jobs, jobs={})["id"]
         event, *values = {"data": b"x" * 40000}, {"data": b"y" * 100}, {"data": b"z" * 150000}
         steps = [{"part": self.part, "log_append": {"value": event}}, *[{"part": jobs, "job_put": {"value": value}} for value in values]]
-        self.assertEqual(self.ask("execute_steps", items={"steps": steps})["outcome"], COMMITTED)
+        self.assertEqual(self.call_ok("execute_steps", items={"steps": steps})["outcome"], COMMITTED)
         self.assertEqual(self.read(), [(1, event)])
-        taken = [self.ask("execute_steps", items={"steps": [{"part": jobs, "job_take": {}}]})["steps"][0]["jobs"][0]["value"] for _ in values]
+        taken = [self.call_ok("execute_steps", items={"steps": [{"part": jobs, "job_take": {}}]})["steps"][0]["jobs"][0]["value"] for _ in values]
         self.assertCountEqual(taken, values)
 
-    def test_a_longer_region_keeps_all_and_has_more_room(self) -> None:
+    def test_growing_the_region_keeps_all_entries_and_adds_capacity(self) -> None:
         self.open()
-        first = self.append_many([{"data": bytes(50000)}] * 15)  # it is full
+        first = self.append_many([{"data": bytes(50000)}] * 15)  # the log is now full
         self.part = {**self.part, "length": 2 * MIB}
         numbers = first + self.append_many([{"data": bytes(50000)}] * 16)
         self.assertEqual([number for number, _ in self.read_all()], numbers)
         self.append({"data": bytes(50000)})
         self.assertEqual([number for number, _ in self.read_all()], list(range(2, 33)))
-        answer = self.connection.call("log_read", part={**self.part, "length": MIB})
-        self.assertEqual(answer["status"], "NOT_FOUND")  # look the name up
-        self.assertIn("longer", answer["message"])
+        response = self.connection.call("log_read", part={**self.part, "length": MIB})
+        self.assertEqual(response["status"], "NOT_FOUND")  # the client must look the name up again
+        self.assertIn("longer", response["message"])
 
 
-class Waiting(Logs):
-    def test_all_who_wait_get_the_next_entry(self) -> None:
+class Waiting(EventLogTestCase):
+    def test_all_waiting_readers_get_the_next_entry(self) -> None:
         self.open()
         self.append({"integer": 1})
         readers = [self.connect() for _ in range(5)]
         for reader in readers:
             reader.send("log_read", part=self.part, after=1, wait_ms=LONG_MS)
-            reader.call("status")  # by now, the node has it
+            reader.call("status")  # ensures that the node has received the read
         self.append({"integer": 2})
         for reader in readers:
             result = self.result(reader.receive())
@@ -193,30 +194,30 @@ class Waiting(Logs):
         self.assertEqual(self.read(2, wait_ms=20), [])
 
     def test_no_entry_is_missed_while_others_append(self) -> None:
-        """The log goes on in other blocks all the time, and most reads come between two appends."""
+        """The log keeps moving to new blocks, and most reads fall between two appends."""
         self.open()
         count, failures = case.scale(3000, 500), []
 
         def follow(reader: wire.Connection) -> None:
             after = 0
             while after < count:
-                answer = reader.call("log_read", part=self.part, after=after, wait_ms=LONG_MS)
-                numbers = [entry["number"] for entry in answer.get("log_read", {}).get("entries", [])]
+                response = reader.call("log_read", part=self.part, after=after, wait_ms=LONG_MS)
+                numbers = [entry["number"] for entry in response.get("log_read", {}).get("entries", [])]
                 if numbers != list(range(after + 1, after + 1 + len(numbers))) or not numbers:
-                    failures.append((after, answer["status"], numbers))
+                    failures.append((after, response["status"], numbers))
                     return
                 after = numbers[-1]
         threads = [threading.Thread(target=follow, args=(self.connect(),)) for _ in range(3)]
         for thread in threads:
             thread.start()
-        for number in range(1, count + 1):  # all of it fits: nothing is gone before a slow reader has it
+        for number in range(1, count + 1):  # everything fits, so a slow reader loses nothing
             self.assertEqual(self.append({"data": bytes(2000 if number % 10 == 0 else 10)}), number)
         for thread in threads:
             thread.join()
         self.assertEqual(failures, [])
 
-    def test_readers_that_are_too_slow_see_whole_entries_in_their_order(self) -> None:
-        """Most of what they look for is being overwritten."""
+    def test_slow_readers_see_complete_entries_in_order(self) -> None:
+        """Most entries are being overwritten when the readers request them."""
         self.open()
         count, failures, gaps = case.scale(3000, 600), [], []
 
@@ -231,7 +232,7 @@ class Waiting(Logs):
                     if entry["number"] <= after or entry["value"]["data"].strip(b"\0") != b"%d" % entry["number"]:
                         failures.append((after, entry["number"]))
                     after = entry["number"]
-        append(1)  # which is more than there is room for
+        append(1)  # already more than the log holds
         threads = [threading.Thread(target=follow, args=(self.connect(),)) for _ in range(2)]
         for thread in threads:
             thread.start()
@@ -247,12 +248,12 @@ class Waiting(Logs):
         wait = self.connection.send("log_read", part=self.part, wait_ms=LONG_MS)
         other = self.connect()
         other.call("write", address=self.part["address"], data=bytes(128 * KIB))
-        answer = self.connection.receive()
-        self.assertEqual((answer["id"], answer["status"]), (wait, "NOT_FOUND"))
+        response = self.connection.receive()
+        self.assertEqual((response["id"], response["status"]), (wait, "NOT_FOUND"))
 
 
-class Killed(Logs):
-    def test_each_append_is_done_once_though_the_server_is_killed(self) -> None:
+class ServerKills(EventLogTestCase):
+    def test_each_append_is_applied_once_across_server_kills(self) -> None:
         self.open()
         session, count = txn.Session(self.connection), case.scale(60, 10)
         for number in range(1, count + 1):
@@ -262,9 +263,9 @@ class Killed(Logs):
                 self.grid.kill(0)
                 self.grid.start(0)
                 self.connection = self.connect()
-                self.ask("open_part", part=self.part)  # before entries are overwritten, the node wants to know how long the region is
-            for _ in range(2):  # the second is a repetition
-                self.assertEqual(self.ask("execute_steps", **request)["steps"][0]["number"], number)
+                self.call_ok("open_part", part=self.part)  # the node must know the region's length before it overwrites entries
+            for _ in range(2):  # the second request is a duplicate
+                self.assertEqual(self.call_ok("execute_steps", **request)["steps"][0]["number"], number)
         found = self.read_all()
         self.assertEqual([number for number, _ in found], list(range(found[0][0], count + 1)))
         self.assertTrue(all(value["data"].rstrip(b"\0") == b"%d" % number for number, value in found))
@@ -273,7 +274,7 @@ class Killed(Logs):
         self.grid = self.enterContext(Journaled(segment_size=4 * MIB))
         self.part = {"address": 64 * KIB, "length": MIB}
         self.connection = self.connect()
-        self.part["id"] = self.ask("open_part", part=self.part, log={})["id"]
+        self.part["id"] = self.call_ok("open_part", part=self.part, log={})["id"]
         numbers = self.append_many([{"data": bytes(5000)} for _ in range(60)])
         self.assertEqual([number for number, _ in self.read_all()], numbers)
         self.grid.cut_power(0)
@@ -282,23 +283,23 @@ class Killed(Logs):
         self.assertEqual([number for number, _ in self.read_all()], numbers)
         self.assertEqual(self.append({"integer": 1}), 61)
 
-    def test_a_repeated_append_gets_its_answer_though_the_region_was_lengthened(self) -> None:
+    def test_repeated_append_gets_its_result_after_the_region_has_grown(self) -> None:
         self.open()
         request = self.request({"integer": 1}, txn.Session(self.connection).id(1))
-        first = self.ask("execute_steps", **request)["steps"]
-        self.ask("open_part", part={**self.part, "length": 2 * MIB})
+        first = self.call_ok("execute_steps", **request)["steps"]
+        self.call_ok("open_part", part={**self.part, "length": 2 * MIB})
         self.assertEqual(self.connection.call("log_read", part=self.part)["status"], "NOT_FOUND")
-        self.assertEqual(self.ask("execute_steps", **request)["steps"], first)
+        self.assertEqual(self.call_ok("execute_steps", **request)["steps"], first)
         self.part["length"] = 2 * MIB
         self.assertEqual(self.read(), [(1, {"integer": 1})])
 
 
-class Refused(Logs):
+class InvalidRequests(EventLogTestCase):
     def status(self, operation: str, **fields: Any) -> str:
-        answer = self.connection.call(operation, **fields)
-        found: str = answer["status"]
+        response = self.connection.call(operation, **fields)
+        found: str = response["status"]
         if found != "OK":
-            self.assertGreater(len(answer["message"]), 20)
+            self.assertGreater(len(response["message"]), 20)
         return found
 
     def test_bad_requests(self) -> None:
@@ -309,7 +310,7 @@ class Refused(Logs):
         self.assertEqual(self.status("execute_steps", **self.request({"data": b""}), wait_ms=1), "INVALID_ARGUMENT")
         self.assertEqual(self.status("log_read", part=self.part, wait_ms=60001), "INVALID_ARGUMENT")
         self.assertEqual(self.status("log_read"), "INVALID_ARGUMENT")
-        self.assertEqual(self.status("log_read", part=self.part, after=2), "OUT_OF_RANGE")  # it would miss entry 2
+        self.assertEqual(self.status("log_read", part=self.part, after=2), "OUT_OF_RANGE")  # the reader would miss entry 2
         self.assertEqual(self.status("log_read", part=self.part, after=(1 << 64) - 1), "OUT_OF_RANGE")
         other = {"address": 2 * MIB, "length": MIB}
         self.assertEqual(self.status("open_part", part=other, log={}, jobs={}), "INVALID_ARGUMENT")
@@ -320,18 +321,18 @@ class Refused(Logs):
             self.assertEqual(self.status("open_part", part=self.part, **fields), "FAILED_PRECONDITION")
         for operation, fields in (("dict_get", {"key": b"x"}), ("dict_scan", {}), ("job_scan", {})):
             self.assertEqual(self.status(operation, part=self.part, **fields), "FAILED_PRECONDITION")
-        self.ask("open_part", part=other, jobs={})
+        self.call_ok("open_part", part=other, jobs={})
         self.assertEqual(self.status("log_read", part=other), "FAILED_PRECONDITION")
         self.assertEqual(self.status("execute_steps", items={"steps": [{"part": other, "log_append": {"value": {"integer": 1}}}]}), "FAILED_PRECONDITION")
 
-    def test_bytes_that_a_program_wrote_over(self) -> None:
+    def test_overwritten_bytes_are_reported_as_data_loss(self) -> None:
         self.open()
         beyond = self.connection.call("read", address=64 * KIB + MIB, length=MIB)["read"]["data"]
         self.append_many([{"data": bytes(1000)}] * 100)
         seen = set()
-        for place, data in ((64 * KIB + 30000, b"\xff" * 64), (64 * KIB + 24, b"\xff" * 8), (64 * KIB, b"\xff" * 8), (128 * KIB, b"\xff" * 24),
+        for location, data in ((64 * KIB + 30000, b"\xff" * 64), (64 * KIB + 24, b"\xff" * 8), (64 * KIB, b"\xff" * 8), (128 * KIB, b"\xff" * 24),
                             (44, b"\1\0\0\0"), (40, b"\xff" * 4), (48, b"\xff" * 8)):
-            self.connection.call("write", address=self.part["address"] + place, data=data)
+            self.connection.call("write", address=self.part["address"] + location, data=data)
             for after in (0, 5, 40, 62, 99, 100):
                 seen.add(self.status("log_read", part=self.part, after=after))
                 seen.add(self.status("execute_steps", **self.request({"data": bytes(3000)})))

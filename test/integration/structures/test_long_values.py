@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Values of more than 4,000 bytes: against a model, with servers that are killed, in full dictionaries and caches, and after stray writes."""
+"""Values of more than 4,000 bytes: checked against a model, with server kills, in full dictionaries and caches, and after stray writes."""
 from __future__ import annotations
 
 import os
@@ -19,26 +19,26 @@ KEYS = [b"ana", b"bo", b"carl", b"dora", b"emil"]
 LONGEST = MIB
 
 
-def value_of(rng: random.Random, most: int = 200 * KIB) -> dict[str, bytes]:
+def random_value(rng: random.Random, most: int = 200 * KIB) -> dict[str, bytes]:
     length = rng.choice([rng.randrange(100), rng.randrange(3990, 4010), rng.randrange(most)])
     return {rng.choice(["data", "text", "json"]): rng.randbytes(16).hex().encode() * (length // 32 + 1)}
 
 
-class Long(DictionaryTestCase):
-    def used(self, cache: bool = False) -> tuple[int, int]:
-        state = self.make(cache, count=True)["dict"]
+class LongValueTestCase(DictionaryTestCase):
+    def usage(self, cache: bool = False) -> tuple[int, int]:
+        state = self.open_part(cache, count=True)["dict"]
         return state["entries"], state["used_bytes"]
 
 
-class Model(Long):
-    def change(self, rng: random.Random, session: Any, sequence: int, model: dict[bytes, Any]) -> None:
-        """One step, which may be asked for again, also after the server was killed in the middle of it."""
-        key, value = rng.choice(KEYS), value_of(rng)
+class Model(LongValueTestCase):
+    def random_step(self, rng: random.Random, session: Any, sequence: int, model: dict[bytes, Any]) -> None:
+        """Runs a random step and updates the model. The step may be resent, also after a kill of the server while it is in flight."""
+        key, value = rng.choice(KEYS), random_value(rng)
         kind, fields = rng.choice([("dict_put", {"value": value}), ("dict_put", {"value": value, "want_before": True}),
                                    ("dict_put", {"value": value, "if_absent": True}), ("dict_put", {"value": value, "if_present": True}),
                                    ("dict_remove", {}), ("dict_remove", {"want_before": True}), ("dict_renew", {"expire_ms": 10 ** 9})])
         before = model.get(key)
-        if rng.randrange(25) == 0:  # nobody waits for the answer
+        if rng.randrange(25) == 0:  # kill the server before the response
             self.connection.send("execute_steps", id=session.id(sequence), items={"steps": [{"part": self.part, kind: {"key": key, **fields}}]})
             if rng.randrange(2):
                 self.connection.send("dict_get", part=self.part, key=key)
@@ -69,52 +69,52 @@ class Model(Long):
             rng, model = random.Random(seed), {key: value for key, value in self.scan().items()}
             for sequence in range(seed * 400 + 1, seed * 400 + 401):
                 with self.subTest(seed=seed, sequence=sequence):
-                    self.change(rng, session, sequence, model)
+                    self.random_step(rng, session, sequence, model)
                     key = rng.choice(KEYS)
                     self.assertEqual(self.get(key), model.get(key))
             self.assertEqual(self.scan(), model)
-            self.assertEqual(self.used()[0], len(model))
+            self.assertEqual(self.usage()[0], len(model))
         for key in KEYS:
-            self.done("dict_remove", key)
-        for number in range(3):  # what kills have left behind makes room for this
-            self.done("dict_put", b"longest", value={"data": b"%d" % number * LONGEST}, if_absent=True)
+            self.commit("dict_remove", key)
+        for number in range(3):  # this fits only if the pieces orphaned by the kills are reclaimed
+            self.commit("dict_put", b"longest", value={"data": b"%d" % number * LONGEST}, if_absent=True)
             self.assertEqual(self.get(b"longest"), {"data": b"%d" % number * LONGEST})
-            self.done("dict_remove", b"longest")
+            self.commit("dict_remove", b"longest")
 
     def test_conditions_and_numbers(self) -> None:
         self.open(length=2 * MIB)
-        version = self.done("dict_put", b"ana", value={"text": b"x" * 5000})["version"]
+        version = self.commit("dict_put", b"ana", value={"text": b"x" * 5000})["version"]
         self.assertEqual(self.refusal("dict_put", b"ana", value={"text": b"y" * 5000}, if_version=version + 1), VERSION)
         self.assertEqual(self.refusal("dict_add", b"ana", integer=1), TYPE)
-        self.assertGreater(self.done("dict_put", b"ana", value={"text": b"y" * 5000}, if_version=version)["version"], version)
+        self.assertGreater(self.commit("dict_put", b"ana", value={"text": b"y" * 5000}, if_version=version)["version"], version)
         self.assertEqual(self.get(b"ana"), {"text": b"y" * 5000})
         self.assertEqual(self.refusal("dict_remove", b"ana", if_version=version), VERSION)
-        self.done("dict_put", b"ana", value={"integer": 5})
-        self.assertEqual(self.done("dict_add", b"ana", integer=1)["sum"], {"integer": 6})
-        self.assertEqual(self.used(), (1, 48))
+        self.commit("dict_put", b"ana", value={"integer": 5})
+        self.assertEqual(self.commit("dict_add", b"ana", integer=1)["sum"], {"integer": 6})
+        self.assertEqual(self.usage(), (1, 48))
 
     def test_several_steps_in_one_transaction(self) -> None:
         self.open(length=2 * MIB)
         session = txn.Session(self.connection)
         values = [{"data": b"%d" % number * 50000} for number in range(4)]
-        self.done("dict_put", b"ana", value=values[0])
+        self.commit("dict_put", b"ana", value=values[0])
 
         def put(key: bytes, number: int, **fields: Any) -> dict[str, Any]:
             return {"part": self.part, "dict_put": {"key": key, "value": values[number], **fields}}
         steps = [put(b"ana", 1, want_before=True), put(b"ana", 2, want_before=True), put(b"bo", 3), {"part": self.part, "dict_renew": {"key": b"bo"}}]
         for _ in range(2):
-            result = self.ask("execute_steps", id=session.id(1), items={"steps": steps})
+            result = self.call_ok("execute_steps", id=session.id(1), items={"steps": steps})
             self.assertEqual([one["entry"]["value"] for one in result["steps"] if "entry" in one], [values[0], values[1], values[3]])
             self.assertEqual(self.scan(), {b"ana": values[2], b"bo": values[3]})
-        used = self.used()
-        refused = self.ask("execute_steps", id=session.id(2), items={"steps": [put(b"ana", 3), put(b"bo", 0, if_absent=True)]})
+        used = self.usage()
+        refused = self.call_ok("execute_steps", id=session.id(2), items={"steps": [put(b"ana", 3), put(b"bo", 0, if_absent=True)]})
         self.assertEqual((refused["refused_step"], refused["refusal"]), (1, PRESENT))
-        self.assertEqual((self.scan(), self.used()), ({b"ana": values[2], b"bo": values[3]}, used))
+        self.assertEqual((self.scan(), self.usage()), ({b"ana": values[2], b"bo": values[3]}, used))
 
-    def test_a_reader_sees_whole_values(self) -> None:
+    def test_reader_never_sees_a_torn_value(self) -> None:
         self.open(length=2 * MIB)
-        self.done("dict_put", b"ana", value={"data": b"a" * 100000})
-        running = threading.Event()
+        self.commit("dict_put", b"ana", value={"data": b"a" * 100000})
+        finished = threading.Event()
 
         def write() -> None:
             with wire.Connection(self.grid.port(0)) as connection:
@@ -122,17 +122,17 @@ class Model(Long):
                     value = {"data": b"%c" % (97 + number % 26) * (5000 + number * 997 % 150000)}
                     step = {"part": self.part, "dict_put": {"key": b"ana", "value": value}}
                     connection.call("execute_steps", items={"steps": [step]})
-            running.set()
+            finished.set()
         thread = threading.Thread(target=write)
         thread.start()
-        while not running.is_set():
+        while not finished.is_set():
             for data in (self.get(b"ana")["data"], self.scan()[b"ana"]["data"]):
                 self.assertEqual(len(set(data)), 1)
         thread.join()
 
 
-class Rooms(Long):
-    def test_a_full_dictionary_keeps_what_it_has(self) -> None:
+class Capacity(LongValueTestCase):
+    def test_full_dictionary_keeps_its_entries(self) -> None:
         self.open(length=2 * MIB)
         model = {}
         for number in range(60):
@@ -146,19 +146,19 @@ class Rooms(Long):
         self.assertEqual(self.refusal("dict_put", b"0", value={"data": b"y" * LONGEST}), FULL)
         self.assertEqual(self.refusal("dict_put", b"0", value={"data": b"y" * LONGEST}, if_absent=True), PRESENT)
         self.assertEqual(self.scan(), model)
-        self.assertGreater(self.used()[1], 3 * MIB // 2)
+        self.assertGreater(self.usage()[1], 3 * MIB // 2)
         for key in model:
-            self.done("dict_remove", key)
-        self.assertEqual(self.used(), (0, 0))
+            self.commit("dict_remove", key)
+        self.assertEqual(self.usage(), (0, 0))
 
     def test_many_values_in_one_transaction(self) -> None:
         self.open(length=2 * MIB)
         values = {b"%d" % key: {"data": b"%03d" % key * 3000} for key in range(100)}
         steps = [{"part": self.part, "dict_put": {"key": key, "value": value}} for key, value in values.items()]
-        self.assertEqual(self.ask("execute_steps", items={"steps": steps})["outcome"], COMMITTED)
+        self.assertEqual(self.call_ok("execute_steps", items={"steps": steps})["outcome"], COMMITTED)
         self.assertEqual(self.scan(), values)
 
-    def test_many_values_without_room_in_one_transaction(self) -> None:
+    def test_transaction_whose_values_do_not_fit_changes_nothing(self) -> None:
         self.open(length=MIB)
         number = 0
         while self.step("dict_put", b"%d" % number, value={"data": bytes(5000)})["outcome"] == COMMITTED:
@@ -166,40 +166,40 @@ class Rooms(Long):
         found = self.scan()
         steps = [{"part": self.part, "dict_put": {"key": b"new %d" % key, "value": {"data": bytes(5000)}}} for key in range(100)]
         for _ in range(2):
-            result = self.ask("execute_steps", items={"steps": steps})
+            result = self.call_ok("execute_steps", items={"steps": steps})
             self.assertEqual((result["outcome"], result["refusal"]), (ABORTED, FULL))
         self.assertEqual(self.scan(), found)
 
-    def test_a_transaction_returns_no_more_than_a_message(self) -> None:
+    def test_transaction_result_is_limited_to_max_message(self) -> None:
         self.open(server='max_message = "256KiB"')
         values = {b"%d" % key: {"data": b"%d" % key * 100000} for key in range(3)}
         for key, value in values.items():
-            self.done("dict_put", key, value=value)
+            self.commit("dict_put", key, value=value)
         steps = [{"part": self.part, "dict_remove": {"key": key, "want_before": True}} for key in values]
-        answer = self.connection.call("execute_steps", items={"steps": steps})
-        self.assertEqual(answer["status"], "INVALID_ARGUMENT")
-        self.assertIn("would return more than max_message", answer["message"])
+        response = self.connection.call("execute_steps", items={"steps": steps})
+        self.assertEqual(response["status"], "INVALID_ARGUMENT")
+        self.assertIn("would return more than max_message", response["message"])
         self.assertEqual(self.scan(), values)
-        result = self.ask("execute_steps", items={"steps": steps[:2]})
+        result = self.call_ok("execute_steps", items={"steps": steps[:2]})
         self.assertEqual([one["entry"]["value"] for one in result["steps"]], [values[b"0"], values[b"1"]])
 
-    def test_expired_values_make_room(self) -> None:
+    def test_space_of_expired_values_is_reused(self) -> None:
         self.open(length=2 * MIB)
         for number in range(12):
-            self.done("dict_put", b"%d" % number, value={"data": b"%d" % number * 300000}, expire_ms=1)
-            while self.get(b"%d" % number):  # the node's clock says when
+            self.commit("dict_put", b"%d" % number, value={"data": b"%d" % number * 300000}, expire_ms=1)
+            while self.get(b"%d" % number):  # expiry follows the node's clock
                 pass
         self.assertEqual(self.scan(), {})
 
-    def test_a_cache_drops_whole_values(self) -> None:
+    def test_cache_evicts_values_completely(self) -> None:
         self.open(length=3 * MIB, cache=True)
         rng = random.Random(1)
         for number in range(400):
             value = {"data": b"%c" % (number % 256) * rng.choice([100, 3000, 20000, 60000, 200000])}
-            self.done("dict_put", b"%d" % number, value=value)
+            self.commit("dict_put", b"%d" % number, value=value)
             self.assertEqual(self.get(b"%d" % number), value)
         found = self.scan()
-        state = self.make(True, count=True)["dict"]
+        state = self.open_part(True, count=True)["dict"]
         self.assertEqual((state["entries"], state["entries"] + state["dropped"]), (len(found), 400))
         self.assertGreater(sum(len(value["data"]) for value in found.values()), 3 * MIB // 2)
         for key, value in found.items():
@@ -208,30 +208,30 @@ class Rooms(Long):
     def test_a_value_that_is_too_long_for_the_cache(self) -> None:
         self.open(length=MIB, cache=True)
         for key in b"a", b"b", b"c":
-            self.done("dict_put", key, value={"data": key * (MIB // 2)})
+            self.commit("dict_put", key, value={"data": key * (MIB // 2)})
             self.assertEqual(self.get(key), {"data": key * (MIB // 2)})
         step = {"part": self.part, "dict_put": {"key": b"x", "value": {"data": bytes(MIB // 2 + 1)}}}
-        answer = self.connection.call("execute_steps", items={"steps": [step]})
-        self.assertEqual(answer["status"], "FAILED_PRECONDITION")
-        self.assertIn("region grow", answer["message"])
+        response = self.connection.call("execute_steps", items={"steps": [step]})
+        self.assertEqual(response["status"], "FAILED_PRECONDITION")
+        self.assertIn("region grow", response["message"])
 
-    def test_a_message_has_to_hold_the_value(self) -> None:
+    def test_value_must_fit_into_max_message(self) -> None:
         self.open(server='max_message = "256KiB"')
         step = {"part": self.part, "dict_put": {"key": b"x", "value": {"data": bytes(253 * KIB)}}}
-        answer = self.connection.call("execute_steps", items={"steps": [step]})
-        self.assertEqual(answer["status"], "INVALID_ARGUMENT")
-        self.assertIn("max_message", answer["message"])
+        response = self.connection.call("execute_steps", items={"steps": [step]})
+        self.assertEqual(response["status"], "INVALID_ARGUMENT")
+        self.assertIn("max_message", response["message"])
         longest = {"data": b"x" * 252 * KIB}
-        self.done("dict_put", b"x", value=longest)
-        self.done("dict_put", b"y", value=longest)
-        self.assertEqual(self.done("dict_remove", b"x", want_before=True)["entry"]["value"], longest)
+        self.commit("dict_put", b"x", value=longest)
+        self.commit("dict_put", b"y", value=longest)
+        self.assertEqual(self.commit("dict_remove", b"x", want_before=True)["entry"]["value"], longest)
         self.assertEqual(self.scan(), {b"y": longest})
 
 
-class Jobs(Long):
-    def jobs(self, kind: str, txn_id: Any = None, wait_ms: int = 0, **fields: Any) -> dict[str, Any]:
-        """The result of a step, which must succeed."""
-        result = self.ask("execute_steps", **({"id": txn_id} if txn_id else {}), wait_ms=wait_ms, items={"steps": [{"part": self.part, kind: fields}]})
+class Jobs(LongValueTestCase):
+    def job_step(self, kind: str, txn_id: Any = None, wait_ms: int = 0, **fields: Any) -> dict[str, Any]:
+        """Runs a step that must commit, and returns its result."""
+        result = self.call_ok("execute_steps", **({"id": txn_id} if txn_id else {}), wait_ms=wait_ms, items={"steps": [{"part": self.part, kind: fields}]})
         self.assertEqual(result["outcome"], COMMITTED, result)
         found: dict[str, Any] = result["steps"][0]
         return found
@@ -239,13 +239,13 @@ class Jobs(Long):
     def test_long_jobs(self) -> None:
         self.open(length=2 * MIB)
         self.connection.call("write", address=self.part["address"], data=bytes(64))
-        self.part["id"] = self.ask("open_part", part=self.part, jobs={"attempts": 3})["id"]
+        self.part["id"] = self.call_ok("open_part", part=self.part, jobs={"attempts": 3})["id"]
         session = txn.Session(self.connection)
-        for number in range(1, 21):  # they have ten times the room of the queue
+        for number in range(1, 21):  # in total, ten times the queue's capacity
             value = {"data": b"%c" % (96 + number) * (LONGEST - number)}
-            put = self.jobs("job_put", session.id(2 * number), value=value)
-            self.assertEqual(self.jobs("job_put", session.id(2 * number), value=value), put)
-            taken = [self.jobs("job_take", session.id(2 * number + 1)) for _ in range(2)]
+            put = self.job_step("job_put", session.id(2 * number), value=value)
+            self.assertEqual(self.job_step("job_put", session.id(2 * number), value=value), put)
+            taken = [self.job_step("job_take", session.id(2 * number + 1)) for _ in range(2)]
             self.assertEqual(taken[0], taken[1])
             job = taken[0]["jobs"][0]
             self.assertEqual((job["number"], job["value"]), (put["number"], value))
@@ -253,34 +253,34 @@ class Jobs(Long):
                 self.grid.kill(0)
                 self.grid.start(0)
                 self.connect()
-            self.jobs("job_retry", number=job["number"], token=job["token"])
-            job = self.jobs("job_take")["jobs"][0]
+            self.job_step("job_retry", number=job["number"], token=job["token"])
+            job = self.job_step("job_take")["jobs"][0]
             self.assertEqual((job["attempts"], job["value"]), (2, value))
-            self.assertEqual(self.ask("job_scan", part=self.part)["jobs"][0]["value"], value)
-            self.jobs("job_done", number=job["number"], token=job["token"])
-        self.assertEqual(self.ask("job_scan", part=self.part)["jobs"], [])
+            self.assertEqual(self.call_ok("job_scan", part=self.part)["jobs"][0]["value"], value)
+            self.job_step("job_done", number=job["number"], token=job["token"])
+        self.assertEqual(self.call_ok("job_scan", part=self.part)["jobs"], [])
 
     def test_a_worker_waits_for_a_long_job(self) -> None:
         self.open(length=2 * MIB)
         self.connection.call("write", address=self.part["address"], data=bytes(64))
-        self.part["id"] = self.ask("open_part", part=self.part, jobs={})["id"]
+        self.part["id"] = self.call_ok("open_part", part=self.part, jobs={})["id"]
         value = {"text": b"x" * 200000}
         with wire.Connection(self.grid.port(0)) as worker:
             worker.send("execute_steps", wait_ms=60000, items={"steps": [{"part": self.part, "job_take": {}}]})
-            self.jobs("job_put", value=value)
+            self.job_step("job_put", value=value)
             self.assertEqual(worker.receive()["transaction"]["steps"][0]["jobs"][0]["value"], value)
 
 
-class Elsewhere(Long):
-    def begin(self, grid: Grid) -> None:
+class SnapshotsAndCopies(LongValueTestCase):
+    def open_in(self, grid: Grid) -> None:
         self.grid, self.part = grid, {"address": 64 * KIB, "length": 2 * MIB}
         self.connect()
-        self.part["id"] = self.make()["id"]
+        self.part["id"] = self.open_part()["id"]
 
-    def test_a_snapshot_between_two_pieces(self) -> None:
-        """It has the old or the new value, and pieces that no entry names make room after the restore."""
+    def test_snapshot_during_a_long_put(self) -> None:
+        """The snapshot has the old or the new value. Orphaned pieces are reclaimed after the restore."""
         with Grid(nodes=1, segment_size=4 * MIB, snapd=True) as grid:
-            self.begin(grid)
+            self.open_in(grid)
             ended = threading.Event()
 
             def write() -> None:
@@ -294,50 +294,50 @@ class Elsewhere(Long):
             thread.start()
             files = []
             for _ in range(4):
-                answer = take(grid)
-                self.assertEqual(answer["status"], "OK", answer["message"])
-                files.append(answer["take_snapshot"]["file"])
+                response = take(grid)
+                self.assertEqual(response["status"], "OK", response["message"])
+                files.append(response["take_snapshot"]["file"])
             ended.set()
             thread.join()
             for name in files:
                 grid.mcomp("snapshot", "restore", "--yes", os.path.join(directory(grid), name))
                 value = (self.get(b"ana") or {"data": b"a"})["data"]
                 self.assertEqual(len(set(value)), 1)
-                self.done("dict_remove", b"ana")
-                self.done("dict_put", b"longest", value={"data": b"y" * LONGEST})
-                self.done("dict_remove", b"longest")
+                self.commit("dict_remove", b"ana")
+                self.commit("dict_put", b"longest", value={"data": b"y" * LONGEST})
+                self.commit("dict_remove", b"longest")
 
-    def test_the_second_copy_has_them(self) -> None:
+    def test_long_values_survive_a_takeover(self) -> None:
         with Pairs(nodes=3, segment_size="4MiB") as grid:
-            self.begin(grid)
+            self.open_in(grid)
             session, rng, model = txn.Session(self.connection), random.Random(3), {}
             for sequence in range(1, 101):
-                key, value = rng.choice(KEYS), value_of(rng)
+                key, value = rng.choice(KEYS), random_value(rng)
                 last = {"id": session.id(sequence), "items": {"steps": [{"part": self.part, "dict_put": {"key": key, "value": value, "want_before": True}}]}}
-                answer = self.ask("execute_steps", **last)
+                response = self.call_ok("execute_steps", **last)
                 model[key] = value
             grid.wait_for_copies(0)
             grid.lose()
             wait_until(lambda: grid.serves(second=True))
             with wire.Connection(grid.second_port()) as self.connection:
-                self.assertEqual(self.ask("execute_steps", **last), answer)  # from the record
+                self.assertEqual(self.call_ok("execute_steps", **last), response)  # the recorded result
                 self.assertEqual(self.scan(), model)
-                self.done("dict_put", b"ana", value={"data": b"x" * 100000})
+                self.commit("dict_put", b"ana", value={"data": b"x" * 100000})
                 self.assertEqual(self.get(b"ana"), {"data": b"x" * 100000})
 
 
-class Damage(Long):
+class Damage(LongValueTestCase):
     def test_stray_writes(self) -> None:
-        """They lead to errors at most, and nothing outside the region changes."""
+        """Stray writes cause errors at worst, and nothing outside the region changes."""
         self.open(length=MIB)
         rng = random.Random(7)
         beyond = self.connection.call("read", address=64 * KIB + MIB, length=MIB)["read"]["data"]
         statuses = set()
         for number in range(400):
             key = rng.choice(KEYS)
-            place = rng.randrange(64 * KIB, MIB - 64)
-            self.connection.call("write", address=self.part["address"] + place, data=rng.randbytes(rng.randrange(1, 64)))
-            put = {"key": key, "value": value_of(rng, 100 * KIB), "want_before": rng.randrange(2) == 1}
+            location = rng.randrange(64 * KIB, MIB - 64)
+            self.connection.call("write", address=self.part["address"] + location, data=rng.randbytes(rng.randrange(1, 64)))
+            put = {"key": key, "value": random_value(rng, 100 * KIB), "want_before": rng.randrange(2) == 1}
             for request in (("dict_get", {"part": self.part, "key": key}), ("dict_scan", {"part": self.part}),
                             ("execute_steps", {"items": {"steps": [{"part": self.part, "dict_put": put}]}})):
                 statuses.add(self.connection.call(request[0], **request[1])["status"])
@@ -345,15 +345,15 @@ class Damage(Long):
         self.assertLessEqual(statuses, {"OK", "DATA_LOSS"})
         self.assertEqual(self.connection.call("read", address=64 * KIB + MIB, length=MIB)["read"]["data"], beyond)
 
-    def test_a_lost_piece_is_told(self) -> None:
+    def test_missing_piece_is_reported_as_data_loss(self) -> None:
         self.open(length=MIB)
-        self.done("dict_put", b"ana", value={"data": b"x" * 10000})
+        self.commit("dict_put", b"ana", value={"data": b"x" * 10000})
         data = self.connection.call("read", address=self.part["address"], length=MIB)["read"]["data"]
-        piece = data.index(b"x" * 3904)  # behind its key: the id of the value comes first
+        piece = data.index(b"x" * 3904)  # a piece's data follows its key, which starts with the value's id
         self.connection.call("write", address=self.part["address"] + piece - 24, data=b"other id")
-        answer = self.connection.call("dict_get", part=self.part, key=b"ana")
-        self.assertEqual(answer["status"], "DATA_LOSS")
-        self.done("dict_put", b"ana", value={"data": b"y" * 10000})
+        response = self.connection.call("dict_get", part=self.part, key=b"ana")
+        self.assertEqual(response["status"], "DATA_LOSS")
+        self.commit("dict_put", b"ana", value={"data": b"y" * 10000})
         self.assertEqual(self.get(b"ana"), {"data": b"y" * 10000})
 
 

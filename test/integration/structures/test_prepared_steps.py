@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Steps in transactions on several nodes: each node keeps its part back until the decision, and others wait for it, or are busy."""
+"""Steps in multi-node transactions. Each node withholds its changes until the decision, and conflicting requests wait or abort as busy."""
 from __future__ import annotations
 
 import os
@@ -21,39 +21,39 @@ DICT, JOBS, LOG, WORDS = 64 * KIB, 64 * KIB + 2 * MIB, 64 * KIB + 4 * MIB, 7 * M
 KINDS = {DICT: "dict", JOBS: "jobs", LOG: "log"}
 
 
-class Prepared(unittest.TestCase):
-    """A client with a session at each of two nodes."""
+class PreparedStepsTestCase(unittest.TestCase):
+    """A client with a session on each of two nodes."""
 
     def open(self, grid: Any = None) -> None:
         self.grid = grid or self.enterContext(Grid(nodes=2, segment_size=SIZE))
         self.connect()
         self.parts = {}
         for node in range(2):
-            for place, kind in KINDS.items():
-                part = {"address": node * SIZE + place, "length": MIB}
-                self.parts[node, place] = {**part, "id": self.ask(node, "open_part", part=part, **{kind: {}})["id"]}
+            for location, kind in KINDS.items():
+                part = {"address": node * SIZE + location, "length": MIB}
+                self.parts[node, location] = {**part, "id": self.call_ok(node, "open_part", part=part, **{kind: {}})["id"]}
         self.sessions = [txn.Session(connection) for connection in self.connections]
 
     def connect(self) -> None:
         self.connections = [self.enterContext(wire.Connection(self.grid.port(node))) for node in range(2)]
 
-    def ask(self, node: int, operation: str, **fields: Any) -> dict[str, Any]:
-        answer = self.connections[node].call(operation, **fields)
-        self.assertEqual(answer["status"], "OK", answer)
-        result: dict[str, Any] = answer[operation if operation in answer else "transaction"]
+    def call_ok(self, node: int, operation: str, **fields: Any) -> dict[str, Any]:
+        response = self.connections[node].call(operation, **fields)
+        self.assertEqual(response["status"], "OK", response)
+        result: dict[str, Any] = response[operation if operation in response else "transaction"]
         return result
 
-    def step(self, node: int, place: int, kind: str, **fields: Any) -> dict[str, Any]:
-        return {"part": self.parts[node, place], kind: fields}
+    def step(self, node: int, location: int, kind: str, **fields: Any) -> dict[str, Any]:
+        return {"part": self.parts[node, location], kind: fields}
 
-    def fields(self, node: int, sequence: int, *steps: dict[str, Any], lane: int = 0, **items: Any) -> dict[str, Any]:
+    def prepare_fields(self, node: int, sequence: int, *steps: dict[str, Any], lane: int = 0, **items: Any) -> dict[str, Any]:
         ids = [session.id(sequence, lane) for session in self.sessions]
         return {"id": ids[node], "participants": [{"node": there, "id": ids[there]} for there in range(2)], "items": {"steps": list(steps), **items}}
 
     def prepare(self, node: int, sequence: int, *steps: dict[str, Any], lane: int = 0, **items: Any) -> dict[str, Any]:
-        return self.ask(node, "prepare_steps", **self.fields(node, sequence, *steps, lane=lane, **items))
+        return self.call_ok(node, "prepare_steps", **self.prepare_fields(node, sequence, *steps, lane=lane, **items))
 
-    def prepared(self, node: int, sequence: int, *steps: dict[str, Any], lane: int = 0, **items: Any) -> list[dict[str, Any]]:
+    def prepare_ok(self, node: int, sequence: int, *steps: dict[str, Any], lane: int = 0, **items: Any) -> list[dict[str, Any]]:
         result = self.prepare(node, sequence, *steps, lane=lane, **items)
         self.assertEqual((result["outcome"], len(result["steps"])), (PREPARED, len(steps)), result)
         found: list[dict[str, Any]] = result["steps"]
@@ -61,17 +61,17 @@ class Prepared(unittest.TestCase):
 
     def decide(self, sequence: int, commit: bool, lane: int = 0) -> None:
         for node in range(2):
-            result = self.ask(node, "decide", id=self.sessions[node].id(sequence, lane), commit=commit)
+            result = self.call_ok(node, "decide", id=self.sessions[node].id(sequence, lane), commit=commit)
             self.assertEqual(result["outcome"], COMMITTED if commit else ABORTED)
 
     def execute(self, node: int, *steps: dict[str, Any]) -> list[dict[str, Any]]:
-        result = self.ask(node, "execute_steps", items={"steps": list(steps)})
+        result = self.call_ok(node, "execute_steps", items={"steps": list(steps)})
         self.assertEqual(result["outcome"], COMMITTED, result)
         found: list[dict[str, Any]] = result["steps"]
         return found
 
     def get(self, node: int, key: bytes) -> Any:
-        entry = self.ask(node, "dict_get", part=self.parts[node, DICT], key=key).get("entry")
+        entry = self.call_ok(node, "dict_get", part=self.parts[node, DICT], key=key).get("entry")
         return entry and entry["value"]
 
     def put(self, node: int, key: bytes, value: int, **fields: Any) -> dict[str, Any]:
@@ -82,18 +82,19 @@ class Prepared(unittest.TestCase):
         return {"number": job["number"], "token": job["token"]}
 
 
-class Decisions(Prepared):
+class Decisions(PreparedStepsTestCase):
     def test_a_job_moves_to_a_dictionary_on_another_node(self) -> None:
         self.open()
         self.execute(0, self.step(0, JOBS, "job_put", value={"text": b"mail"}))
         job = self.take(0)
         steps = [self.step(0, JOBS, "job_done", **job)], [self.put(1, b"mail", 7), self.step(1, LOG, "log_append", value={"text": b"sent"})]
         for sequence, commit in ((1, False), (2, True)):
-            self.prepared(0, sequence, *steps[0])
-            first = self.prepared(1, sequence, *steps[1], adds=[txn.add(SIZE + WORDS, 5)], reads=[txn.read(SIZE + WORDS)])
-            self.assertEqual(self.prepared(1, sequence, *steps[1], adds=[txn.add(SIZE + WORDS, 5)], reads=[txn.read(SIZE + WORDS)]), first)  # recorded
+            self.prepare_ok(0, sequence, *steps[0])
+            first = self.prepare_ok(1, sequence, *steps[1], adds=[txn.add(SIZE + WORDS, 5)], reads=[txn.read(SIZE + WORDS)])
+            # The recorded result
+            self.assertEqual(self.prepare_ok(1, sequence, *steps[1], adds=[txn.add(SIZE + WORDS, 5)], reads=[txn.read(SIZE + WORDS)]), first)
             self.assertEqual(first[1]["number"], 1)
-            with wire.Connection(self.grid.port(1)) as other:  # sees nothing of it before the decision, and then all
+            with wire.Connection(self.grid.port(1)) as other:  # blocks until the decision, then sees all or nothing
                 other.send("dict_get", part=self.parts[1, DICT], key=b"mail")
                 self.assertEqual(other.call("read", address=SIZE + WORDS + 64, length=8)["status"], "OK")
                 self.decide(sequence, commit)
@@ -101,15 +102,15 @@ class Decisions(Prepared):
         again = self.prepare(1, 2, *steps[1], adds=[txn.add(SIZE + WORDS, 5)], reads=[txn.read(SIZE + WORDS)])
         self.assertEqual((again["outcome"], again["steps"], again["answer"]), (COMMITTED, first, bytes(16)))
         self.assertEqual(self.get(1, b"mail"), {"integer": 7})
-        self.assertEqual([entry["value"] for entry in self.ask(1, "log_read", part=self.parts[1, LOG])["entries"]], [{"text": b"sent"}])
+        self.assertEqual([entry["value"] for entry in self.call_ok(1, "log_read", part=self.parts[1, LOG])["entries"]], [{"text": b"sent"}])
         self.assertEqual(self.connections[1].call("read", address=SIZE + WORDS, length=8)["read"]["data"], txn.word(5))
         result = self.prepare(0, 3, *steps[0])
         self.assertEqual((result["outcome"], result["reason"], result["refusal"]), (ABORTED, COMPARE, JOB_LOST))
 
-    def test_a_refused_step_tells_its_index(self) -> None:
+    def test_refused_step_is_reported_with_its_index(self) -> None:
         self.open()
         fields = [self.put(0, b"a", 1), self.step(0, DICT, "dict_renew", key=b"a"), self.put(0, b"b", 1, if_present=True)]
-        for _ in range(2):  # the second answer is from the record
+        for _ in range(2):  # the second response is the recorded one
             result = self.prepare(0, 1, *fields)
             self.assertEqual((result["outcome"], result["reason"], result["refused_step"], result["refusal"]), (ABORTED, COMPARE, 2, ABSENT))
         result = self.prepare(0, 2, self.put(0, b"a", 1), compares=[txn.compare(WORDS, bytes(8)), txn.compare(WORDS, b"x")])
@@ -127,26 +128,26 @@ class Decisions(Prepared):
         for name, step in steps.items():
             with self.subTest(name=name):
                 sequence += 1
-                self.prepared(0, sequence, step)
+                self.prepare_ok(0, sequence, step)
                 other = self.step(0, DICT, "dict_put", key=b"none", value={"integer": 1}) if name == "check" else step
                 result = self.prepare(0, sequence, other, lane=1)
                 self.assertEqual((result["outcome"], result["reason"]), (ABORTED, BUSY))
-                self.assertEqual(self.ask(0, "decide", id=self.sessions[0].id(sequence), commit=False)["outcome"], ABORTED)
-                self.prepared(0, sequence + 100, other, lane=1)
-                self.assertEqual(self.ask(0, "decide", id=self.sessions[0].id(sequence + 100, 1), commit=False)["outcome"], ABORTED)
+                self.assertEqual(self.call_ok(0, "decide", id=self.sessions[0].id(sequence), commit=False)["outcome"], ABORTED)
+                self.prepare_ok(0, sequence + 100, other, lane=1)
+                self.assertEqual(self.call_ok(0, "decide", id=self.sessions[0].id(sequence + 100, 1), commit=False)["outcome"], ABORTED)
                 sequence += 100
 
-    def test_numbers_of_jobs_are_used_once(self) -> None:
-        """A job that is given back stores the head of its queue, where the number of the newest job stands."""
+    def test_job_numbers_stay_unique(self) -> None:
+        """A prepared retry stores the queue's header, which also holds the newest job number."""
         self.open()
         put = self.step(0, JOBS, "job_put", value={"data": bytes(4000)})
         self.execute(0, *[put] * 60)  # in several blocks
-        self.prepared(0, 1, self.step(0, JOBS, "job_retry", **self.take(0), delay_ms=10 ** 6))
+        self.prepare_ok(0, 1, self.step(0, JOBS, "job_retry", **self.take(0), delay_ms=10 ** 6))
         with wire.Connection(self.grid.port(0)) as other:
             for _ in range(5):
                 other.send("execute_steps", items={"steps": [put]})
             self.assertEqual(other.call("read", address=WORDS, length=8)["status"], "OK")
-            self.assertEqual(self.ask(0, "decide", id=self.sessions[0].id(1), commit=True)["outcome"], COMMITTED)
+            self.assertEqual(self.call_ok(0, "decide", id=self.sessions[0].id(1), commit=True)["outcome"], COMMITTED)
             numbers = sorted(other.receive()["transaction"]["steps"][0]["number"] for _ in range(5))
         self.assertEqual([*numbers, self.execute(0, put)[0]["number"]], list(range(61, 67)))
 
@@ -154,37 +155,38 @@ class Decisions(Prepared):
         self.open()
         with wire.Connection(self.grid.port(0)) as worker:
             worker.send("execute_steps", wait_ms=60000, items={"steps": [self.step(0, JOBS, "job_take")]})
-            self.prepared(0, 1, self.step(0, JOBS, "job_put", value={"integer": 5}))
-            self.prepared(1, 1, self.put(1, b"a", 1))
+            self.prepare_ok(0, 1, self.step(0, JOBS, "job_put", value={"integer": 5}))
+            self.prepare_ok(1, 1, self.put(1, b"a", 1))
             self.decide(1, True)
             self.assertEqual(worker.receive()["transaction"]["steps"][0]["jobs"][0]["value"], {"integer": 5})
 
 
-class Rooms(Prepared):
-    def test_room_is_made_beside_prepared_steps(self) -> None:
-        """Entries come and go, and blocks are written anew, while a transaction holds one back."""
+class Capacity(PreparedStepsTestCase):
+    def test_dictionary_grows_around_prepared_steps(self) -> None:
+        """Other puts add entries and rewrite blocks while a prepared transaction holds one block."""
         self.open()
         values = {b"%d" % number: bytes([number % 251]) * 700 for number in range(700)}
         self.execute(0, self.put(0, b"mine", 1), self.put(0, b"gone", 1))
         for sequence in range(1, 30, 2):
-            self.prepared(0, sequence, self.put(0, b"mine", sequence), self.put(0, b"new %d" % sequence, sequence))
+            self.prepare_ok(0, sequence, self.put(0, b"mine", sequence), self.put(0, b"new %d" % sequence, sequence))
             with wire.Connection(self.grid.port(0)) as other:
                 some = list(values.items())[sequence * 23:(sequence + 2) * 23]
                 for key, value in some:
                     other.send("execute_steps", items={"steps": [self.step(0, DICT, "dict_put", key=key, value={"data": value})]})
-                self.assertEqual(self.ask(0, "decide", id=self.sessions[0].id(sequence), commit=sequence % 4 == 1)["outcome"], 1 if sequence % 4 == 1 else 3)
+                commit = sequence % 4 == 1
+                self.assertEqual(self.call_ok(0, "decide", id=self.sessions[0].id(sequence), commit=commit)["outcome"], COMMITTED if commit else ABORTED)
                 self.assertEqual({other.receive()["transaction"]["outcome"] for _ in some}, {COMMITTED})
         for key, value in list(values.items())[23:31 * 23]:
             self.assertEqual(self.get(0, key), {"data": value}, key)
         self.assertEqual(self.get(0, b"mine"), {"integer": 29})
         self.assertEqual([number for number in range(1, 30, 2) if self.get(0, b"new %d" % number)], list(range(1, 30, 4)))
 
-    def test_prepared_steps_make_room(self) -> None:
+    def test_prepared_steps_grow_the_dictionary(self) -> None:
         self.open()
         for sequence in range(1, 61):
-            self.prepared(0, sequence, *[self.step(0, DICT, "dict_put", key=b"%d %d" % (sequence, number), value={"data": bytes([number]) * 1000})
+            self.prepare_ok(0, sequence, *[self.step(0, DICT, "dict_put", key=b"%d %d" % (sequence, number), value={"data": bytes([number]) * 1000})
                                          for number in range(10)])
-            self.assertEqual(self.ask(0, "decide", id=self.sessions[0].id(sequence), commit=True)["outcome"], COMMITTED)
+            self.assertEqual(self.call_ok(0, "decide", id=self.sessions[0].id(sequence), commit=True)["outcome"], COMMITTED)
         for sequence in range(1, 61):
             self.assertEqual(self.get(0, b"%d 7" % sequence), {"data": bytes([7]) * 1000})
 
@@ -192,59 +194,59 @@ class Rooms(Prepared):
         self.open()
         long, other = os.urandom(300000), os.urandom(200000)
         for sequence, value, commit in ((1, long, True), (2, other, False), (3, other, True)):
-            before = self.prepared(0, sequence, self.step(0, DICT, "dict_put", key=b"a", value={"data": value}, want_before=True),
+            before = self.prepare_ok(0, sequence, self.step(0, DICT, "dict_put", key=b"a", value={"data": value}, want_before=True),
                                    self.step(0, JOBS, "job_put", value={"data": value}))[0].get("entry")
             self.assertEqual(before and before["value"], {"data": long} if sequence > 1 else None)
-            self.assertEqual(self.ask(0, "decide", id=self.sessions[0].id(sequence), commit=commit)["outcome"], COMMITTED if commit else ABORTED)
+            self.assertEqual(self.call_ok(0, "decide", id=self.sessions[0].id(sequence), commit=commit)["outcome"], COMMITTED if commit else ABORTED)
             self.assertEqual(self.get(0, b"a"), {"data": other if sequence == 3 else long})
         jobs = [self.execute(0, self.step(0, JOBS, "job_take"))[0]["jobs"][0]["value"] for _ in range(2)]
         self.assertEqual(jobs, [{"data": long}, {"data": other}])
 
 
-class Failures(Prepared):
+class Failures(PreparedStepsTestCase):
     def changes(self) -> list[dict[str, Any]]:
         return [self.step(0, DICT, "dict_add", key=b"a", integer=10), self.step(0, JOBS, "job_put", value={"integer": 7}),
                 self.step(0, LOG, "log_append", value={"integer": 8})]
 
-    def again(self, client: wire.Connection) -> tuple[int, Any]:
-        result = client.call("prepare_steps", **self.fields(0, 1, *self.changes()))["transaction"]
+    def repeat_prepare(self, client: wire.Connection) -> tuple[int, Any]:
+        result = client.call("prepare_steps", **self.prepare_fields(0, 1, *self.changes()))["transaction"]
         self.assertEqual([step["number"] for step in result["steps"]], [0, 1, 1])
         return result["outcome"], result["steps"][0]["sum"]
 
-    def check(self) -> None:
+    def assert_committed(self) -> None:
         self.assertEqual((self.get(0, b"a"), self.get(1, b"b")), ({"integer": 11}, {"integer": 1}))
         self.assertEqual(self.execute(0, self.step(0, JOBS, "job_take"))[0]["jobs"][0]["value"], {"integer": 7})
-        self.assertEqual([entry["value"] for entry in self.ask(0, "log_read", part=self.parts[0, LOG])["entries"]], [{"integer": 8}])
+        self.assertEqual([entry["value"] for entry in self.call_ok(0, "log_read", part=self.parts[0, LOG])["entries"]], [{"integer": 8}])
 
     def prepare_both(self) -> None:
         self.execute(0, self.put(0, b"a", 1))
-        self.prepared(0, 1, *self.changes())
-        self.prepared(1, 1, self.put(1, b"b", 1))
+        self.prepare_ok(0, 1, *self.changes())
+        self.prepare_ok(1, 1, self.put(1, b"b", 1))
 
-    def test_a_killed_server_still_holds_them_back(self) -> None:
+    def test_steps_stay_prepared_across_a_server_kill(self) -> None:
         self.open()
         self.prepare_both()
         for node in (1, 0):
             self.grid.kill(node)
-        self.grid.start(0)  # alone, it cannot know the outcome
+        self.grid.start(0)  # without node 1, it cannot learn the outcome
         with wire.Connection(self.grid.port(0)) as client, wire.Connection(self.grid.port(0)) as other:
             other.send("execute_steps", items={"steps": [self.step(0, DICT, "dict_add", key=b"a", integer=1)]})
-            self.assertEqual(self.again(client), (PREPARED, {"integer": 11}))
-            busy = client.call("prepare_steps", **self.fields(0, 1, self.step(0, DICT, "dict_add", key=b"a", integer=1), lane=2))["transaction"]
+            self.assertEqual(self.repeat_prepare(client), (PREPARED, {"integer": 11}))
+            busy = client.call("prepare_steps", **self.prepare_fields(0, 1, self.step(0, DICT, "dict_add", key=b"a", integer=1), lane=2))["transaction"]
             self.assertEqual((busy["outcome"], busy["reason"]), (ABORTED, BUSY))
             self.assertEqual(client.call("decide", id=self.sessions[0].id(1), commit=True)["transaction"]["outcome"], COMMITTED)
             self.assertEqual(other.receive()["transaction"]["steps"][0]["sum"], {"integer": 12})
 
-    def test_nodes_finish_what_all_have_prepared(self) -> None:
+    def test_nodes_commit_a_transaction_that_all_have_prepared(self) -> None:
         self.open()
         self.prepare_both()
         self.grid.kill(0)
         self.grid.start(0)
         self.connect()
-        wait_until(lambda: self.again(self.connections[0]) == (COMMITTED, {"integer": 11}))
-        self.check()
+        wait_until(lambda: self.repeat_prepare(self.connections[0]) == (COMMITTED, {"integer": 11}))
+        self.assert_committed()
 
-    def test_the_second_copy_has_them(self) -> None:
+    def test_prepared_steps_survive_a_takeover(self) -> None:
         with Pairs(nodes=3, segment_size="8MiB") as grid:
             self.open(grid)
             self.prepare_both()
@@ -252,28 +254,28 @@ class Failures(Prepared):
             grid.lose()
             wait_until(lambda: grid.serves(second=True))
             self.connections[0] = self.enterContext(wire.Connection(grid.second_port()))
-            wait_until(lambda: self.again(self.connections[0]) == (COMMITTED, {"integer": 11}))
-            self.check()
+            wait_until(lambda: self.repeat_prepare(self.connections[0]) == (COMMITTED, {"integer": 11}))
+            self.assert_committed()
 
 
-class Refused(Prepared):
+class InvalidRequests(PreparedStepsTestCase):
     def test_bad_requests(self) -> None:
         self.open()
         put = self.put(0, b"a", 1)
 
         def refused(words: str, fields: dict[str, Any], status: str = "INVALID_ARGUMENT", operation: str = "prepare_steps") -> None:
-            answer = self.connections[0].call(operation, **fields)
-            self.assertEqual(answer["status"], status, answer)
-            self.assertIn(words, answer["message"])
-        refused("takes 1 to 100", self.fields(0, 1))
-        refused("take a job in a transaction of its own", self.fields(0, 1, self.step(0, JOBS, "job_take")))
-        refused("send each node its own part", self.fields(0, 1, put, self.put(1, b"a", 1)))
-        refused("", self.fields(0, 1, self.put(1, b"a", 1)), status="WRONG_NODE")
-        refused("send it as execute_steps or prepare_steps", self.fields(0, 1, put), operation="prepare")
-        refused("not among the participants", {**self.fields(0, 1, put), "participants": self.fields(0, 1)["participants"][1:]})
-        refused("no transaction id", {name: value for name, value in self.fields(0, 1, put).items() if name != "id"})
-        refused("look its name up", self.fields(0, 1, {**put, "part": {**put["part"], "id": 1}}), status="NOT_FOUND")
-        self.prepared(0, 1, put)  # none of them was recorded
+            response = self.connections[0].call(operation, **fields)
+            self.assertEqual(response["status"], status, response)
+            self.assertIn(words, response["message"])
+        refused("takes 1 to 100", self.prepare_fields(0, 1))
+        refused("take a job in a transaction of its own", self.prepare_fields(0, 1, self.step(0, JOBS, "job_take")))
+        refused("send each node its own part", self.prepare_fields(0, 1, put, self.put(1, b"a", 1)))
+        refused("", self.prepare_fields(0, 1, self.put(1, b"a", 1)), status="WRONG_NODE")
+        refused("send it as execute_steps or prepare_steps", self.prepare_fields(0, 1, put), operation="prepare")
+        refused("not among the participants", {**self.prepare_fields(0, 1, put), "participants": self.prepare_fields(0, 1)["participants"][1:]})
+        refused("no transaction id", {name: value for name, value in self.prepare_fields(0, 1, put).items() if name != "id"})
+        refused("look its name up", self.prepare_fields(0, 1, {**put, "part": {**put["part"], "id": 1}}), status="NOT_FOUND")
+        self.prepare_ok(0, 1, put)  # none of the refusals was recorded
 
 
 if __name__ == "__main__":

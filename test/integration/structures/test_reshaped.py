@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Dictionaries and queues in a grid that gets more nodes, or fewer: each of them is on one node again, with all that it had.
+"""Dictionaries and queues in a grid that is resized to more or fewer nodes. Each region ends up on a single node again, with all its data.
 
-usage: test_reshaped.py, or by hand, also with many entries: MCOMP_ENTRIES=1000000 test_reshaped.py -k snapshot"""
+MCOMP_ENTRIES=1000000 runs the tests with more entries."""
 from __future__ import annotations
 
 import json
@@ -15,12 +15,12 @@ from lib.snapshots import take
 
 MIB = 1 << 20
 ENTRIES = int(os.environ.get("MCOMP_ENTRIES", "10000"))
-SCALE = max(1, ENTRIES // 10000)  # of all sizes
+SCALE = max(1, ENTRIES // 10000)  # multiplies all sizes
 JOBS = 100
-SHAPES = [(4, 8), (3, 12), (1, 32), (8, 5)]  # nodes, and MiB of each
+SHAPES = [(4, 8), (3, 12), (1, 32), (8, 5)]  # (nodes, MiB per node)
 
 
-class Reshaped(unittest.TestCase):
+class Resizing(unittest.TestCase):
     def setUp(self) -> None:
         self.grid = self.enterContext(Grid(nodes=2, segment_size=f"{16 * SCALE}MiB", snapd=True))
         for name, at, size in (("dict/first", 6, 4), ("dict/second", 10, 4), ("jobs/mails", 14, 2), ("dict/third", 23, 2)):
@@ -33,8 +33,8 @@ class Reshaped(unittest.TestCase):
         for number in range(JOBS):
             self.grid.mcomp("jobs", "put", "mails", number)
 
-    def check(self, grid: Grid, moved: bool) -> None:
-        """Nothing is lost, and all can be used."""
+    def assert_intact(self, grid: Grid, moved: bool) -> None:
+        """Asserts that no data is lost, and that every structure is usable."""
         regions = {region["name"]: region for region in json.loads(grid.mcomp("--json", "region", "list").stdout)["regions"]}
         self.assertEqual([region["nodes"] for region in regions.values() if len(region["nodes"]) != 1], [])
         self.assertEqual(regions["dict/first"]["address"] != 6 * SCALE * MIB, moved)
@@ -51,11 +51,11 @@ class Reshaped(unittest.TestCase):
         for nodes, size in SHAPES:
             with self.subTest(nodes=nodes, size=size), Grid(nodes=nodes, segment_size=f"{size * SCALE}MiB") as grid:
                 grid.mcomp("snapshot", "restore", "--yes", file)
-                self.check(grid, moved=size == 8)
+                self.assert_intact(grid, moved=size == 8)
         with Grid(nodes=4, segment_size=f"{8 * SCALE}MiB", start=False) as grid:
             grid.arguments = [f"--restore={file}"]
             grid.start()
-            self.check(grid, moved=True)
+            self.assert_intact(grid, moved=True)
 
     def test_file(self) -> None:
         file = self.grid.path("grid.bin")
@@ -63,9 +63,9 @@ class Reshaped(unittest.TestCase):
         for nodes, size in SHAPES:
             with self.subTest(nodes=nodes, size=size), Grid(nodes=nodes, segment_size=f"{size * SCALE}MiB") as grid:
                 grid.mcomp("load", file, 0)
-                self.check(grid, moved=size == 8)
+                self.assert_intact(grid, moved=size == 8)
 
-    def test_a_dictionary_that_fits_on_no_node_is_told(self) -> None:
+    def test_dictionary_that_fits_on_no_node_is_reported(self) -> None:
         file = os.path.join(self.grid.path("snapshots"), take(self.grid)["take_snapshot"]["file"])
         with Grid(nodes=16, segment_size=f"{2 * SCALE}MiB") as grid:
             done = grid.mcomp("snapshot", "restore", "--yes", file)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Expiry, delays, leases and limiters go by elapsed time, and log entries by the wall clock, whenever and however far the wall clock is stepped."""
+"""Expiry, delays, leases and limiters follow elapsed time, and log timestamps follow the wall clock, however the wall clock is stepped."""
 from __future__ import annotations
 
 import struct
@@ -24,24 +24,24 @@ LONG_MS = 10 * HOUR_MS  # Outlasts the test, but not a step of the wall clock.
 CLOCK_AT, CLOCK = 80, struct.Struct("<QQQQ")  # The stored clock: its time, the boot id, the uptime and the wall-clock time.
 
 
-class Structures(unittest.TestCase):
+class ClockTestCase(unittest.TestCase):
     def setUp(self) -> None:
         self.clock = self.enterContext(WallClock())
 
     def connect(self, port: int) -> None:
         self.connection = self.enterContext(wire.Connection(port))
 
-    def ask(self, operation: str, **fields: Any) -> dict[str, Any]:
-        answer = self.connection.call(operation, **fields)
-        self.assertEqual(answer["status"], "OK", answer)
-        return next((value for value in answer.values() if isinstance(value, dict)), {})
+    def call_ok(self, operation: str, **fields: Any) -> dict[str, Any]:
+        response = self.connection.call(operation, **fields)
+        self.assertEqual(response["status"], "OK", response)
+        return next((value for value in response.values() if isinstance(value, dict)), {})
 
     def step(self, part: dict[str, int], kind: str, **fields: Any) -> Any:
         """Returns the step's result, or None if it was refused."""
-        return next(iter(self.ask("execute_steps", items={"steps": [{"part": part, kind: fields}]})["steps"]), None)
+        return next(iter(self.call_ok("execute_steps", items={"steps": [{"part": part, kind: fields}]})["steps"]), None)
 
     def get(self, key: bytes) -> Any:
-        return self.ask("dict_get", part=DICT, key=key).get("entry")
+        return self.call_ok("dict_get", part=DICT, key=key).get("entry")
 
     def allow(self, kind: str, period_ms: int = LONG_MS) -> Any:
         return self.step(DICT, kind, key=f"{kind} {period_ms}".encode(), count=1, limit=1, period_ms=period_ms)["allowance"]
@@ -49,7 +49,7 @@ class Structures(unittest.TestCase):
     def fill(self) -> None:
         """Stores one of each kind of time."""
         for part, kind in (DICT, "dict"), (QUEUE, "jobs"), (LOG, "log"):
-            self.ask("open_part", part=part, **{kind: {}})
+            self.call_ok("open_part", part=part, **{kind: {}})
         self.step(DICT, "dict_put", key=b"session", value={"integer": 1}, expire_ms=LONG_MS)
         self.step(DICT, "dict_put", key=b"expired", value={"integer": 1}, expire_ms=1)
         wait_until(lambda: not self.get(b"expired"))
@@ -60,7 +60,7 @@ class Structures(unittest.TestCase):
 
     def check(self, offset_s: int) -> None:
         """Checks that the times from fill() are unchanged, that new ones elapse, and that the times for clients are those of the wall clock."""
-        jobs = self.ask("job_scan", part=QUEUE)["jobs"]
+        jobs = self.call_ok("job_scan", part=QUEUE)["jobs"]
         left = [self.get(b"session")["left_ms"], *(self.allow(kind)["retry_after_ms"] for kind in ("dict_allow", "dict_allow_strict")),
                 *(job["due_ms"] for job in jobs)]
         self.assertEqual([round(ms / HOUR_MS) for ms in left], [10] * 5)
@@ -79,8 +79,8 @@ class Structures(unittest.TestCase):
             return round((seconds - time.time() - offset_s) / 3600)
         append = {"part": LOG, "log_append": {"value": {"integer": 1}}}
         for steps in [append], [append, append]:
-            number = self.ask("execute_steps", items={"steps": steps})["steps"][-1]["number"]
-            self.assertEqual(hours_ahead(self.ask("log_read", part=LOG, after=number - 1)["entries"][0]["time_ms"] / 1000), 0)
+            number = self.call_ok("execute_steps", items={"steps": steps})["steps"][-1]["number"]
+            self.assertEqual(hours_ahead(self.call_ok("log_read", part=LOG, after=number - 1)["entries"][0]["time_ms"] / 1000), 0)
         wait_until(lambda: hours_ahead(self.get(b"dict_allow %d" % LONG_MS)["value"]["limited_until"] / 10 ** 6) == 10, what="limited_until to follow")
 
     def check_after_steps(self, interrupt: Callable[[], object]) -> None:
@@ -99,7 +99,7 @@ class Structures(unittest.TestCase):
         return self.start(Grid(segment_size=4 * MIB, environment=self.clock.environment, **options))
 
 
-class SameBoot(Structures):
+class SameBoot(ClockTestCase):
     def test_while_the_server_runs(self) -> None:
         self.new_grid()
         self.check_after_steps(lambda: None)
@@ -156,20 +156,20 @@ class SameBoot(Structures):
         self.assertEqual(grid.mcomp("dict", "get", "sessions", "ana").stdout.strip(), b"cart")
 
 
-class OtherBoot(Structures):
+class OtherBoot(ClockTestCase):
     """A reboot is simulated by giving the stored clocks another boot id."""
 
     def stored_clock(self, part: dict[str, int]) -> tuple[int, ...]:
-        return CLOCK.unpack(self.ask("read", address=part["address"] + CLOCK_AT, length=CLOCK.size)["data"])
+        return CLOCK.unpack(self.call_ok("read", address=part["address"] + CLOCK_AT, length=CLOCK.size)["data"])
 
     def reboot(self, offset_s: int) -> None:
-        """The machine comes back with this wall clock."""
+        """Simulates a reboot after which the wall clock has this offset."""
         stored = [(part, self.stored_clock(part)) for part in (DICT, QUEUE)]
         self.clock.set(offset_s)
         for part, (time_us, boot_id, uptime_us, wall_us) in stored:
-            self.ask("write", address=part["address"] + CLOCK_AT, data=CLOCK.pack(time_us, boot_id ^ 2, uptime_us, wall_us))
+            self.call_ok("write", address=part["address"] + CLOCK_AT, data=CLOCK.pack(time_us, boot_id ^ 2, uptime_us, wall_us))
 
-    def test_a_step_before_the_reboot_does_not_count_although_nothing_was_stored_since(self) -> None:
+    def test_clock_step_before_a_reboot_is_ignored_even_without_later_writes(self) -> None:
         self.new_grid()
         self.fill()
         self.clock.set(DAY_S)
@@ -177,7 +177,7 @@ class OtherBoot(Structures):
         self.reboot(DAY_S)
         self.check(DAY_S)
 
-    def test_time_goes_on_after_a_reboot_into_the_past(self) -> None:
+    def test_time_advances_after_a_reboot_into_the_past(self) -> None:
         self.new_grid()
         self.fill()
         self.step(DICT, "dict_remove", key=b"expired")  # It may have expired after the clock was last saved.
@@ -196,8 +196,8 @@ class OtherBoot(Structures):
         self.new_grid()
         self.fill()
         for part in DICT, QUEUE:
-            self.ask("write", address=part["address"] + CLOCK_AT, data=bytes(CLOCK.size))
-        self.assertEqual(self.ask("open_part", part=DICT, count=True)["dict"]["entries"], 3)
+            self.call_ok("write", address=part["address"] + CLOCK_AT, data=bytes(CLOCK.size))
+        self.assertEqual(self.call_ok("open_part", part=DICT, count=True)["dict"]["entries"], 3)
         self.check(0)
         self.clock.set(DAY_S)
         self.check(DAY_S)

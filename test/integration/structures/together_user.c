@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Uses transactions of the C library that change dictionaries and queues, for test_jobs_library.py:
+/** Tests C library transactions that change dictionaries and job queues, for test_jobs_library.py:
  *
- *      together_user CONFIG calls|grows|gone|long|nodes    checks these calls, and says which result is wrong
- *      together_user CONFIG work JOBS           does so many jobs in several threads, and counts each in the transaction that ends it
+ *      together_user CONFIG calls|grows|gone|long|nodes   Runs that group of checks, and prints the first failure.
+ *      together_user CONFIG work JOBS                     Runs jobs in several threads, and counts each in the transaction that completes it.
  *
- *  Exits 0 if all was right. */
+ *  Exits with 0 if all checks pass. */
 #include <pthread.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -14,31 +14,31 @@
 #include "mcomp_region.h"
 #include "mcomp_txn.h"
 
-#define T 120000u /* ms: only a hang takes so long */
+#define T 120000u /* timeout in ms; only a hang reaches it */
 #define THREADS 4u
-#define WORD ((uint64_t)7 << 20) /* behind the regions */
+#define WORD ((uint64_t)7 << 20) /* an address past all regions */
 
 static struct mcomp *grid;
 static _Thread_local struct mcomp_error error;
 
 #define CHECK(condition) ((condition) ? (void)0 : (void)(fprintf(stderr, "%s:%d: %s: %s\n", __FILE__, __LINE__, #condition, error.text), exit(1)))
-#define SAYS(expected, call) CHECK((call) == (expected))
+#define EXPECT(expected, call) CHECK((call) == (expected))
 
 static struct mcomp_dict *open_dict(const char *name, uint64_t bytes)
 {
     struct mcomp_dict *dict;
-    SAYS(MCOMP_OK, mcomp_dict_open(grid, name, &(struct mcomp_dict_options){.bytes = bytes}, &dict, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_open(grid, name, &(struct mcomp_dict_options){.bytes = bytes}, &dict, T, &error));
     return dict;
 }
 
 static struct mcomp_jobs *open_jobs(const char *name)
 {
     struct mcomp_jobs *jobs;
-    SAYS(MCOMP_OK, mcomp_jobs_open(grid, name, NULL, &jobs, T, &error));
+    EXPECT(MCOMP_OK, mcomp_jobs_open(grid, name, NULL, &jobs, T, &error));
     return jobs;
 }
 
-static int64_t get(struct mcomp_dict *dict, const char *key)
+static int64_t get_integer(struct mcomp_dict *dict, const char *key)
 {
     struct mcomp_value value = {0};
     enum mcomp_status status = mcomp_dict_get(dict, key, strlen(key), &value, T, &error);
@@ -54,23 +54,23 @@ static void test_refusals(struct mcomp_txn *txn, struct mcomp_dict *one, struct 
     const uint64_t zero = 0;
     size_t step;
     mcomp_txn_reset(txn);
-    SAYS(MCOMP_OK, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_integer(1), 0, NULL, &error));
-    SAYS(MCOMP_OK, mcomp_txn_jobs_done(txn, mails, job, &error));
-    SAYS(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_integer(1), 0, NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_jobs_done(txn, mails, job, &error));
+    EXPECT(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
     CHECK(result.outcome == MCOMP_TXN_COMPARE_FAILED && result.failed_compares == 0 && mcomp_txn_refused(txn, &step) == MCOMP_NOT_FOUND && step == 1);
     mcomp_txn_reset(txn);
-    SAYS(MCOMP_OK, mcomp_txn_dict_put(txn, one, "ana", 3, mcomp_integer(1), 0, MCOMP_PUT_IF_ABSENT, &error));
-    SAYS(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_put(txn, one, "ana", 3, mcomp_integer(1), 0, MCOMP_PUT_IF_ABSENT, &error));
+    EXPECT(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
     CHECK(mcomp_txn_refused(txn, &step) == MCOMP_ALREADY_EXISTS && step == 0);
     mcomp_txn_reset(txn);
-    SAYS(MCOMP_OK, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_integer(1), 0, NULL, &error));
-    SAYS(MCOMP_OK, mcomp_txn_compare(txn, WORD, &zero, sizeof zero, &error));
-    SAYS(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_integer(1), 0, NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_compare(txn, WORD, &zero, sizeof zero, &error));
+    EXPECT(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
     CHECK(result.outcome == MCOMP_TXN_COMPARE_FAILED && result.failed_compares == 1 && mcomp_txn_refused(txn, NULL) == MCOMP_OK);
     mcomp_txn_wait(txn, 1);
-    SAYS(MCOMP_INVALID_ARGUMENT, mcomp_txn_commit(txn, T, NULL, &error));
-    SAYS(MCOMP_INVALID_ARGUMENT, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_text("1"), 0, NULL, &error));
-    CHECK(get(one, "n") == 2);
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_txn_commit(txn, T, NULL, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_text("1"), 0, NULL, &error));
+    CHECK(get_integer(one, "n") == 2);
 }
 
 static void test_calls(void)
@@ -81,19 +81,19 @@ static void test_calls(void)
     struct mcomp_value sum = {0};
     struct mcomp_txn *txn;
     uint64_t before = 1, number = 0, word = 9;
-    SAYS(MCOMP_OK, mcomp_jobs_put(mails, mcomp_text("x"), 0, NULL, T, &error));
-    SAYS(MCOMP_OK, mcomp_jobs_take(mails, 0, 0, &job, T, &error));
-    SAYS(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
-    SAYS(MCOMP_OK, mcomp_txn_jobs_done(txn, mails, &job, &error));
-    SAYS(MCOMP_OK, mcomp_txn_dict_put(txn, one, "ana", 3, mcomp_text("sent"), 0, MCOMP_PUT_IF_ABSENT, &error));
-    SAYS(MCOMP_OK, mcomp_txn_add(txn, WORD, 5, &before, &error));
-    SAYS(MCOMP_OK, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_integer(2), 0, &sum, &error));
-    SAYS(MCOMP_OK, mcomp_txn_read(txn, WORD, &word, sizeof word, &error));
-    SAYS(MCOMP_OK, mcomp_txn_jobs_put(txn, mails, mcomp_text("next"), 0, &number, &error));
-    SAYS(MCOMP_OK, mcomp_txn_dict_remove(txn, other, "bo", 2, &error));
-    SAYS(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_jobs_put(mails, mcomp_text("x"), 0, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_jobs_take(mails, 0, 0, &job, T, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_jobs_done(txn, mails, &job, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_put(txn, one, "ana", 3, mcomp_text("sent"), 0, MCOMP_PUT_IF_ABSENT, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_add(txn, WORD, 5, &before, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_integer(2), 0, &sum, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_read(txn, WORD, &word, sizeof word, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_jobs_put(txn, mails, mcomp_text("next"), 0, &number, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_remove(txn, other, "bo", 2, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
     CHECK(before == 0 && word == 0 && sum.type == MCOMP_VALUE_INTEGER && sum.integer == 2 && number == 2);
-    SAYS(MCOMP_NOT_FOUND, mcomp_jobs_done(mails, &job, T, &error));
+    EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_done(mails, &job, T, &error));
     test_refusals(txn, one, mails, &job);
     mcomp_txn_end(txn);
     mcomp_value_free(&sum);
@@ -103,21 +103,21 @@ static void test_calls(void)
     mcomp_dict_close(other);
 }
 
-static struct mcomp_dict *open_on(const char *region, uint32_t node)
+static struct mcomp_dict *open_dict_on_node(const char *region, uint32_t node)
 {
-    struct mcomp_region *made;
-    enum mcomp_status status = mcomp_region_create(grid, region, 1 << 20, &(struct mcomp_region_options){.on_node = 1, .node = node}, &made, T, &error);
+    struct mcomp_region *created;
+    enum mcomp_status status = mcomp_region_create(grid, region, 1 << 20, &(struct mcomp_region_options){.on_node = 1, .node = node}, &created, T, &error);
     CHECK(status == MCOMP_OK || status == MCOMP_ALREADY_EXISTS);
     if (status == MCOMP_OK)
-        mcomp_region_close(made);
+        mcomp_region_close(created);
     return open_dict(region + strlen("dict/"), 0);
 }
 
-/** Dictionaries on two nodes, and a job on one of them. */
+/** One transaction changes dictionaries on two nodes, and completes a job. */
 static void test_nodes(void)
 {
     static const char value[1500];
-    struct mcomp_dict *north = open_on("dict/north", 0), *south = open_on("dict/south", 1);
+    struct mcomp_dict *north = open_dict_on_node("dict/north", 0), *south = open_dict_on_node("dict/south", 1);
     struct mcomp_jobs *mails = open_jobs("mails");
     struct mcomp_job job = {0};
     struct mcomp_value sums[2] = {{0}, {0}};
@@ -126,42 +126,42 @@ static void test_nodes(void)
     uint64_t far = (UINT64_C(8) << 20) + WORD, before = 1, zero = 0, number = 0, word = 9;
     char key[32];
     size_t step;
-    SAYS(MCOMP_OK, mcomp_jobs_put(mails, mcomp_text("x"), 0, NULL, T, &error));
-    SAYS(MCOMP_OK, mcomp_jobs_take(mails, 0, 0, &job, T, &error));
-    SAYS(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
-    SAYS(MCOMP_OK, mcomp_txn_dict_add(txn, north, "n", 1, mcomp_integer(-5), 0, &sums[0], &error));
-    SAYS(MCOMP_OK, mcomp_txn_dict_add(txn, south, "n", 1, mcomp_integer(5), 0, &sums[1], &error));
-    SAYS(MCOMP_OK, mcomp_txn_jobs_done(txn, mails, &job, &error));
-    SAYS(MCOMP_OK, mcomp_txn_jobs_put(txn, mails, mcomp_text("next"), 0, &number, &error));
-    SAYS(MCOMP_OK, mcomp_txn_add(txn, far, 7, &before, &error));
-    SAYS(MCOMP_OK, mcomp_txn_read(txn, WORD, &word, sizeof word, &error));
-    SAYS(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_jobs_put(mails, mcomp_text("x"), 0, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_jobs_take(mails, 0, 0, &job, T, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, north, "n", 1, mcomp_integer(-5), 0, &sums[0], &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, south, "n", 1, mcomp_integer(5), 0, &sums[1], &error));
+    EXPECT(MCOMP_OK, mcomp_txn_jobs_done(txn, mails, &job, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_jobs_put(txn, mails, mcomp_text("next"), 0, &number, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_add(txn, far, 7, &before, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_read(txn, WORD, &word, sizeof word, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
     CHECK(sums[0].integer == -5 && sums[1].integer == 5 && number == 2 && before == 0 && word == 0);
-    SAYS(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
+    EXPECT(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
     CHECK(result.outcome == MCOMP_TXN_COMPARE_FAILED && mcomp_txn_refused(txn, &step) == MCOMP_NOT_FOUND && step == 2);
     mcomp_txn_reset(txn);
-    SAYS(MCOMP_OK, mcomp_txn_dict_add(txn, north, "n", 1, mcomp_integer(1), 0, NULL, &error));
-    SAYS(MCOMP_OK, mcomp_txn_dict_put(txn, south, "n", 1, mcomp_integer(1), 0, MCOMP_PUT_IF_ABSENT, &error));
-    SAYS(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, north, "n", 1, mcomp_integer(1), 0, NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_put(txn, south, "n", 1, mcomp_integer(1), 0, MCOMP_PUT_IF_ABSENT, &error));
+    EXPECT(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
     CHECK(mcomp_txn_refused(txn, &step) == MCOMP_ALREADY_EXISTS && step == 1);
     mcomp_txn_reset(txn);
-    SAYS(MCOMP_OK, mcomp_txn_dict_add(txn, north, "n", 1, mcomp_integer(1), 0, NULL, &error));
-    SAYS(MCOMP_OK, mcomp_txn_compare(txn, far, &zero, sizeof zero, &error)); /* its node has nothing else to do */
-    SAYS(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, north, "n", 1, mcomp_integer(1), 0, NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_compare(txn, far, &zero, sizeof zero, &error)); /* the only item for its node */
+    EXPECT(MCOMP_ABORTED, mcomp_txn_commit(txn, T, &result, &error));
     CHECK(result.failed_compares == 1 && mcomp_txn_refused(txn, NULL) == MCOMP_OK);
-    CHECK(get(north, "n") == -5 && get(south, "n") == 5);
-    for (int turn = 0; turn < 60; turn++) { /* a full one grows */
+    CHECK(get_integer(north, "n") == -5 && get_integer(south, "n") == 5);
+    for (int turn = 0; turn < 60; turn++) { /* the dictionary fills up and grows */
         mcomp_txn_reset(txn);
-        SAYS(MCOMP_OK, mcomp_txn_dict_add(txn, north, "turns", 5, mcomp_integer(1), 0, NULL, &error));
+        EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, north, "turns", 5, mcomp_integer(1), 0, NULL, &error));
         for (int i = 0; i < 20; i++) {
             size_t bytes = (size_t)snprintf(key, sizeof key, "%d %d", turn, i);
-            SAYS(MCOMP_OK, mcomp_txn_dict_put(txn, south, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value), 0, MCOMP_PUT_ALWAYS, &error));
+            EXPECT(MCOMP_OK, mcomp_txn_dict_put(txn, south, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value), 0, MCOMP_PUT_ALWAYS, &error));
         }
-        SAYS(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
+        EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
     }
     struct mcomp_dict_state state;
-    SAYS(MCOMP_OK, mcomp_dict_status(south, &state, T, &error));
-    CHECK(state.entries == 1201 && get(north, "turns") == 60);
+    EXPECT(MCOMP_OK, mcomp_dict_status(south, &state, T, &error));
+    CHECK(state.entries == 1201 && get_integer(north, "turns") == 60);
     mcomp_txn_end(txn);
     mcomp_value_free(&sums[0]);
     mcomp_value_free(&sums[1]);
@@ -171,21 +171,21 @@ static void test_nodes(void)
     mcomp_dict_close(south);
 }
 
-/** The transaction is for a region that is gone. */
-static void test_gone(void)
+/** A region transaction fails without effect once its region is dropped. */
+static void test_test_dropped_region(void)
 {
     struct mcomp_dict *one = open_dict("one", 0);
     struct mcomp_region *region;
     struct mcomp_txn *txn;
-    int64_t before = get(one, "n");
-    SAYS(MCOMP_OK, mcomp_region_create(grid, "gone", 1 << 16, NULL, &region, T, &error));
-    SAYS(MCOMP_OK, mcomp_region_txn_begin(region, &txn, &error));
-    SAYS(MCOMP_OK, mcomp_txn_add(txn, 0, 1, NULL, &error));
-    SAYS(MCOMP_OK, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_integer(1), 0, NULL, &error));
-    SAYS(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
-    SAYS(MCOMP_OK, mcomp_region_drop(grid, "gone", T, &error));
-    SAYS(MCOMP_NOT_FOUND, mcomp_txn_commit(txn, T, NULL, NULL));
-    CHECK(get(one, "n") == before + 1);
+    int64_t before = get_integer(one, "n");
+    EXPECT(MCOMP_OK, mcomp_region_create(grid, "gone", 1 << 16, NULL, &region, T, &error));
+    EXPECT(MCOMP_OK, mcomp_region_txn_begin(region, &txn, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_add(txn, 0, 1, NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, one, "n", 1, mcomp_integer(1), 0, NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_region_drop(grid, "gone", T, &error));
+    EXPECT(MCOMP_NOT_FOUND, mcomp_txn_commit(txn, T, NULL, NULL));
+    CHECK(get_integer(one, "n") == before + 1);
     mcomp_txn_end(txn);
     mcomp_region_close(region);
     mcomp_dict_close(one);
@@ -197,55 +197,55 @@ static void test_long(void)
     static const char value[1 << 20];
     struct mcomp_dict *one = open_dict("one", 0);
     struct mcomp_txn *txn;
-    SAYS(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
     for (uint64_t i = 0; i <= mcomp_max_message(grid) / sizeof value; i++)
-        SAYS(MCOMP_OK, mcomp_txn_dict_put(txn, one, &i, sizeof i, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value), 0, MCOMP_PUT_ALWAYS, &error));
-    SAYS(MCOMP_INVALID_ARGUMENT, mcomp_txn_commit(txn, T, NULL, &error));
+        EXPECT(MCOMP_OK, mcomp_txn_dict_put(txn, one, &i, sizeof i, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value), 0, MCOMP_PUT_ALWAYS, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_txn_commit(txn, T, NULL, &error));
     CHECK(strstr(error.text, "max_message"));
     mcomp_txn_end(txn);
     mcomp_dict_close(one);
 }
 
-/** Full dictionaries grow, and one that was dropped is made again. */
+/** Full dictionaries grow, and a dropped one is recreated. */
 static void test_grows(void)
 {
     static const char value[1500];
-    struct mcomp_dict *other = open_dict("other", 1 << 20), *one = open_dict("one", 1 << 20); /* which has free memory behind it */
+    struct mcomp_dict *other = open_dict("other", 1 << 20), *one = open_dict("one", 1 << 20); /* `one` is created last, so it has free space after it */
     struct mcomp_txn *txn;
     char key[32];
-    SAYS(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
     for (int turn = 0; turn < 60; turn++) {
         mcomp_txn_reset(txn);
-        SAYS(MCOMP_OK, mcomp_txn_dict_add(txn, other, "turns", 5, mcomp_integer(1), 0, NULL, &error));
+        EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, other, "turns", 5, mcomp_integer(1), 0, NULL, &error));
         for (int i = 0; i < 20; i++) {
             size_t bytes = (size_t)snprintf(key, sizeof key, "%d %d", turn, i);
-            SAYS(MCOMP_OK, mcomp_txn_dict_put(txn, one, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value), 0, MCOMP_PUT_ALWAYS, &error));
+            EXPECT(MCOMP_OK, mcomp_txn_dict_put(txn, one, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, value, sizeof value), 0, MCOMP_PUT_ALWAYS, &error));
         }
-        SAYS(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
+        EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
     }
     struct mcomp_dict_state state;
-    SAYS(MCOMP_OK, mcomp_dict_status(one, &state, T, &error));
-    CHECK(state.entries == 1200 && get(other, "turns") == 60);
-    SAYS(MCOMP_OK, mcomp_region_drop(grid, "dict/other", T, &error));
-    SAYS(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
-    CHECK(get(other, "turns") == 1);
+    EXPECT(MCOMP_OK, mcomp_dict_status(one, &state, T, &error));
+    CHECK(state.entries == 1200 && get_integer(other, "turns") == 60);
+    EXPECT(MCOMP_OK, mcomp_region_drop(grid, "dict/other", T, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
+    CHECK(get_integer(other, "turns") == 1);
     mcomp_txn_end(txn);
     mcomp_dict_close(one);
     mcomp_dict_close(other);
 }
 
-static void *work(void *arg)
+static void *worker_main(void *arg)
 {
     struct mcomp_jobs *jobs = arg;
     struct mcomp_dict *counts = open_dict("counts", 0);
     struct mcomp_job job = {0};
     struct mcomp_txn *txn;
-    SAYS(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
     while (mcomp_jobs_take(jobs, 0, 0, &job, T, &error) == MCOMP_OK) {
         mcomp_txn_reset(txn);
-        SAYS(MCOMP_OK, mcomp_txn_jobs_done(txn, jobs, &job, &error));
-        SAYS(MCOMP_OK, mcomp_txn_dict_add(txn, counts, job.value.data, job.value.bytes, mcomp_integer(1), 0, NULL, &error));
-        SAYS(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
+        EXPECT(MCOMP_OK, mcomp_txn_jobs_done(txn, jobs, &job, &error));
+        EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, counts, job.value.data, job.value.bytes, mcomp_integer(1), 0, NULL, &error));
+        EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
     }
     mcomp_txn_end(txn);
     mcomp_value_free(&job.value);
@@ -260,18 +260,18 @@ static void do_jobs(long count)
     char key[32];
     for (long i = 0; i < count; i++) {
         (void)snprintf(key, sizeof key, "%ld", i);
-        SAYS(MCOMP_OK, mcomp_jobs_put(jobs, mcomp_text(key), 0, NULL, T, &error));
+        EXPECT(MCOMP_OK, mcomp_jobs_put(jobs, mcomp_text(key), 0, NULL, T, &error));
     }
     puts("at work");
     fflush(stdout);
     for (size_t i = 0; i < THREADS; i++)
-        CHECK(pthread_create(&thread[i], NULL, work, jobs) == 0);
+        CHECK(pthread_create(&thread[i], NULL, worker_main, jobs) == 0);
     for (size_t i = 0; i < THREADS; i++)
         CHECK(pthread_join(thread[i], NULL) == 0);
     struct mcomp_dict *counts = open_dict("counts", 0);
     for (long i = 0; i < count; i++) {
         (void)snprintf(key, sizeof key, "%ld", i);
-        CHECK(get(counts, key) == 1);
+        CHECK(get_integer(counts, key) == 1);
     }
     mcomp_dict_close(counts);
     mcomp_jobs_close(jobs);
@@ -281,13 +281,13 @@ int main(int argc, char **argv)
 {
     if (argc < 3)
         return 2;
-    SAYS(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
     if (strcmp(argv[2], "work") == 0 && argc == 4)
         do_jobs(strtol(argv[3], NULL, 10));
     else if (strcmp(argv[2], "grows") == 0)
         test_grows();
     else if (strcmp(argv[2], "gone") == 0)
-        test_gone();
+        test_test_dropped_region();
     else if (strcmp(argv[2], "long") == 0)
         test_long();
     else if (strcmp(argv[2], "nodes") == 0)
