@@ -340,7 +340,7 @@ class Failures(unittest.TestCase):
         armed, wait = threading.Event(), _Session.wait
 
         def signal_and_wait(session, seconds):
-            if armed.is_set():  # from another thread, it could come between two waits
+            if armed.is_set() and threading.current_thread() is threading.main_thread():  # from another thread, it could come between two waits
                 signal.raise_signal(signal.SIGUSR1)
             return wait(session, seconds)
         self.enterContext(mock.patch.object(_Session, "wait", signal_and_wait))
