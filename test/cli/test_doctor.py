@@ -13,7 +13,7 @@ from cli import run
 from lib import case
 from lib.grid import Grid
 from lib.pairs import Pairs
-from lib.twofold import Twofold
+from lib.replicated import ReplicatedGrid
 from lib.waiting import idle, wait_until
 
 MADV_COLLAPSE = 25  # of Linux 6.1
@@ -39,7 +39,7 @@ class Doctor(unittest.TestCase):
             self.assertRegex(text, r"(?m)^ok    servers        2 of 2 answer$")
 
     def test_two_copies_on_one_machine_are_not_called_safe(self):
-        with Twofold(segment_size=1 << 20) as grid:
+        with ReplicatedGrid(segment_size=1 << 20) as grid:
             self.assertEqual([(state, "node 0 has both on one machine" in text) for state, text in self.findings(grid)[1]["copies"]], [("hint", True)])
 
     def test_another_configuration_and_a_dead_node(self):

@@ -22,7 +22,7 @@ from languages import environment, programs
 from lib import case
 from lib.grid import Grid, program
 from lib.journaled import Journaled
-from lib.twofold import Twofold
+from lib.replicated import ReplicatedGrid
 from lib.waiting import wait_until
 
 ROUNDS = int(os.environ.get("MCOMP_ROUNDS", "1"))
@@ -101,13 +101,13 @@ class AcrossNodes(unittest.TestCase):
         def take_over(node: int) -> None:
             lose(grid, node, random.choice(["SIGKILL", "SIGSTOP"]))
             bring_back(grid, node)
-        with Twofold(segment_size="32MiB") as grid:
+        with ReplicatedGrid(segment_size="32MiB") as grid:
             self.run_all(grid, take_over)
 
     def test_journals(self) -> None:
         def cut_power(node: int) -> None:
             grid.cut_power(node)
-            grid.come_back(node)
+            grid.restart_with_power_cuts(node)
         with Journaled(nodes=2, segment_size="32MiB", seed=SEED) as grid:
             self.run_all(grid, cut_power)
 

@@ -3,8 +3,8 @@
 """usage: test/clients/grid_host.py [OPTIONS]
 
 A grid of real processes (test/lib/grid.py) for tests in any language. OPTIONS are those of class Grid as JSON: '{"nodes": 3, "snapd": true}'. With "copies": 2
-each node has a second process (test/lib/twofold.py). With "journal": "always" each node has a journal (test/lib/journaled.py). With "unknown":
-[OPERATION, ...] node 0 answers as one of an earlier release (test/lib/older.py).
+each node has a second process (test/lib/replicated.py). With "journal": "always" each node has a journal (test/lib/journaled.py). With "unknown":
+[OPERATION, ...] node 0 answers as one of an earlier release (test/lib/old_release.py).
 When the grid serves, a line of JSON on standard output has "config", the path of its mcomp.cfg, "directory", where its files lie, and "environment",
 variables that a client needs: those of its certificate if the grid is secured. Then each line of standard input is a command, answered by one
 line: {"ok": RESULT} or {"error": TEXT}.
@@ -30,8 +30,8 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 from lib.grid import Grid  # noqa: E402
 from lib.journaled import Journaled  # noqa: E402
-from lib.older import Older  # noqa: E402
-from lib.twofold import HOME, PRIMARY, SECOND, Twofold  # noqa: E402
+from lib.old_release import OldReleaseRelay  # noqa: E402
+from lib.replicated import HOME, PRIMARY, SECOND, ReplicatedGrid  # noqa: E402
 from lib.waiting import wait_until  # noqa: E402
 
 
@@ -82,11 +82,11 @@ def say(message):
 def main():
     options = json.loads(sys.argv[1] if len(sys.argv) > 1 else "{}")
     unknown, journal = options.pop("unknown", ()), options.pop("journal", None)
-    kind = Twofold if options.pop("copies", 1) > 1 else functools.partial(Journaled, root=f'journal = "{journal}"') if journal else Grid
+    kind = ReplicatedGrid if options.pop("copies", 1) > 1 else functools.partial(Journaled, root=f'journal = "{journal}"') if journal else Grid
     with contextlib.ExitStack() as stack:
         grid = stack.enter_context(kind(**options))
         if unknown:
-            stack.enter_context(Older(grid, *unknown))
+            stack.enter_context(OldReleaseRelay(grid, *unknown))
         files = ("MCOMP_CA", "MCOMP_CERT", "MCOMP_KEY")
         say({"config": grid.config, "directory": grid.directory, "environment": {name: os.environ[name] for name in files if grid.tls}})
         for line in sys.stdin:

@@ -21,7 +21,7 @@ from languages import TOP, environment, programs
 
 from lib import case
 from lib.grid import Grid, program
-from lib.twofold import Twofold
+from lib.replicated import ReplicatedGrid
 from lib.waiting import wait_until
 
 ROUNDS = int(os.environ.get("MCOMP_ROUNDS", "1"))
@@ -106,7 +106,7 @@ class UnderFaults(unittest.TestCase):
         def take_over(node: int) -> None:
             lose(grid, node, self.random.choice(["SIGKILL", "SIGSTOP"]))
             bring_back(grid, node)
-        with Twofold(segment_size="32MiB") as grid:
+        with ReplicatedGrid(segment_size="32MiB") as grid:
             self.run_all(grid, take_over)
 
     def test_programs_are_short(self) -> None:

@@ -13,7 +13,7 @@ from lib.waiting import wait_until
 ROOT = "/sys/fs/cgroup"
 
 
-class NoGroups(Exception):
+class CgroupsUnavailable(Exception):
     """Control groups cannot be created on this machine. The message gives the reason."""
 
 
@@ -26,12 +26,12 @@ class MemoryGroup:
         try:
             self.folder = tempfile.mkdtemp(prefix="mcomp-test-", dir=v1_root if self.version == 1 else ROOT)
         except OSError as error:
-            raise NoGroups(f"no control group can be made: {error}") from error
+            raise CgroupsUnavailable(f"no control group can be made: {error}") from error
         try:
             self.set_limit(limit)
         except OSError as error:
             os.rmdir(self.folder)
-            raise NoGroups(f"control groups have no limit of memory here: {error}") from error
+            raise CgroupsUnavailable(f"control groups have no limit of memory here: {error}") from error
         self.launcher = ("sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"', self.folder)
 
     def set_limit(self, limit: int) -> None:

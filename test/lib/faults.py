@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 
 from lib.machines import Machines
-from lib.twofold import HOME, SECOND
+from lib.replicated import HOME, SECOND
 from lib.waiting import idle
 
 LONG_S = 4  # longer than any failover timeout
@@ -122,7 +122,7 @@ class Faults:
             self.grid.cut(*pair)
         how_long = self._pause()
         for pair in pairs:
-            self.grid.mend(*pair)
+            self.grid.heal(*pair)
         return f"{pairs} {how_long}"
 
     def cut_off(self) -> str:

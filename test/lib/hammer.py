@@ -28,11 +28,11 @@ class Hammer:
             self.process.kill()
         self.process.communicate()
 
-    def say(self, command):
+    def send(self, command):
         self.process.stdin.write(command + "\n")
         self.process.stdin.flush()
 
-    def answer(self):
+    def receive(self):
         line = self.process.stdout.readline()
         if not line:
             raise AssertionError(f"the writers ended with {self.process.wait()}: {self.process.stderr.read()}")

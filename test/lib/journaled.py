@@ -82,7 +82,7 @@ class Journaled(Grid):
             self.forget_memory(node)
             self.lose_unsynced(node)
 
-    def come_back(self, *nodes: int) -> int:
+    def restart_with_power_cuts(self, *nodes: int) -> int:
         """Starts nodes that have lost their memory, with random further power cuts during startup. Returns the number of those cuts."""
         cuts = 0
         while self.rng.random() < .4:

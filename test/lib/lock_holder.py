@@ -24,10 +24,10 @@ class LockHolder:
         assert self.process.stdin
         print(line, file=self.process.stdin, flush=True)
 
-    def answer(self) -> str:
+    def receive(self) -> str:
         assert self.process.stdout
         return self.process.stdout.readline().strip()
 
     def call(self, line: str) -> str:
         self.send(line)
-        return self.answer()
+        return self.receive()

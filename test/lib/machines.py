@@ -13,13 +13,13 @@ import signal
 import subprocess
 
 from lib.network import Network
-from lib.twofold import Twofold
+from lib.replicated import ReplicatedGrid
 
 NODES = 3
 DISK_BYTES = 4 << 20
 
 
-class Machines(Twofold):
+class Machines(ReplicatedGrid):
     def __init__(self, **options) -> None:
         super().__init__(nodes=NODES, **options)
 
@@ -63,7 +63,7 @@ class Machines(Twofold):
         """Silently drops all packets from `sender` to `receiver`."""
         self.network.lose_all(sender, self.network.host(receiver))
 
-    def mend(self, sender: int, receiver: int) -> None:
+    def heal(self, sender: int, receiver: int) -> None:
         self.network.lose_no_more(sender, self.network.host(receiver))
 
     # ---- disks ----

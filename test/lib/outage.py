@@ -27,7 +27,7 @@ class Clients:
         if kind is None and code != 0:
             raise AssertionError("a client found something wrong")
 
-    def tell(self) -> dict[str, tuple[int, int]]:
+    def report(self) -> dict[str, tuple[int, int]]:
         """Returns (calls, longest call in ms) for each kind of client since the last report. Adds writes with an unknown outcome to `unknown`."""
         self.process.stdin.write("\n")
         self.process.stdin.flush()
@@ -39,11 +39,11 @@ class Clients:
 
     def wait_until_all_are_served(self) -> int:
         """Waits until every node has served every kind of client. Returns the longest call meanwhile, in milliseconds."""
-        longest, left = 0, {kind: CALLS for kind in self.tell()}
+        longest, left = 0, {kind: CALLS for kind in self.report()}
 
         def are_served() -> bool:
             nonlocal longest
-            for kind, (calls, most) in self.tell().items():
+            for kind, (calls, most) in self.report().items():
                 left[kind] -= calls
                 longest = max(longest, most)
             return all(count <= 0 for count in left.values())

@@ -24,7 +24,7 @@ SCHEMA["Sender"] = {1: ("grid", "string"), 2: ("node", "uint"), 3: ("nodes", "ui
 SCHEMA["RecordsResult"] = {1: ("applied", "uint"), 2: ("follows", "bool"), 3: ("differ", "*uint")}
 
 
-def data_of(path: str) -> bytes:
+def segment_data(path: str) -> bytes:
     """Returns the data and counter sections of a segment file (docs/segment.md#layout)."""
     with open(path, "rb") as file:
         header = file.read(512)
@@ -117,7 +117,7 @@ class Pairs(Grid):
         """Waits until each second process has the same bytes as its home process. No client may be writing."""
         for node in range(self.nodes):
             home, second = (f"/dev/shm/mcomp.{self.name}.{node}{end}" for end in ("", ".second"))
-            wait_until(lambda home=home, second=second: data_of(home) == data_of(second), what=f"the copies of node {node} to be equal")
+            wait_until(lambda home=home, second=second: segment_data(home) == segment_data(second), what=f"the copies of node {node} to be equal")
 
     def _end_all(self) -> list[str]:
         for second in self.seconds.values():

@@ -11,7 +11,7 @@ from typing import Any
 
 import support
 from lib import grid as real
-from lib.older import Older
+from lib.old_release import OldReleaseRelay
 from lib.pairs import Pairs
 from lib.waiting import PATIENCE_S
 
@@ -60,7 +60,7 @@ class Dictionaries(unittest.TestCase):
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
 
     def test_a_server_of_an_earlier_release(self) -> None:
-        with real.Grid(segment_size=8 * MIB, tls=False) as grid, Older(grid, "open_part"), mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
+        with real.Grid(segment_size=8 * MIB, tls=False) as grid, OldReleaseRelay(grid, "open_part"), mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
             with self.assertRaisesRegex(mcomp.Error, "the server of node 0 is of an earlier release.*: upgrade it") as caught:
                 client.dict("x")["key"] = 1
             self.assertIs(caught.exception.status, mcomp.Status.UNIMPLEMENTED)

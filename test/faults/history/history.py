@@ -185,7 +185,7 @@ class PowerCampaign(Campaign):
         nodes = self.chance.sample(range(self.grid.nodes), self.chance.randrange(1, self.grid.nodes + 1))
         self.grid.cut_power(*nodes)
         self.server_kills += len(nodes)
-        self.grid.come_back(*nodes)
+        self.grid.restart_with_power_cuts(*nodes)
 
     def is_through(self):
         return self.client_kills and self.server_kills

@@ -9,7 +9,7 @@ import unittest
 
 from lib import case
 from lib.grid import Daemon
-from lib.twofold import HOME, SECOND, Twofold
+from lib.replicated import HOME, SECOND, ReplicatedGrid
 from lib.waiting import idle, wait_until
 from lib.wire import Closed, Connection, Malformed
 
@@ -19,7 +19,7 @@ FAILBACK_S = 10  # a node fails back to its home process this long after it has 
 DRAIN_S = 5  # at shutdown, a server waits this long for clients that do not read their responses
 
 
-def terminate(grid: Twofold, daemon: Daemon) -> int:
+def terminate(grid: ReplicatedGrid, daemon: Daemon) -> int:
     """Sends SIGTERM and returns the daemon's exit code."""
     daemon.kill(signal.SIGTERM)
     code = daemon.wait()
@@ -30,7 +30,7 @@ def terminate(grid: Twofold, daemon: Daemon) -> int:
     return code
 
 
-def terminate_slowly(grid: Twofold, node: int, side: int) -> int:
+def terminate_slowly(grid: ReplicatedGrid, node: int, side: int) -> int:
     """Like terminate(), but with a client that does not read its responses, which prolongs the shutdown."""
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError, Closed, Malformed):  # the process may not be serving
@@ -43,7 +43,7 @@ def terminate_slowly(grid: Twofold, node: int, side: int) -> int:
 class Shutdown(unittest.TestCase):
     def test_sigterm_just_before_failback(self) -> None:
         """The failback falls due while the second process is shutting down."""
-        with Twofold() as grid:
+        with ReplicatedGrid() as grid:
             node, serves = grid.nodes - 1, f"serving node {grid.nodes - 1} "
 
             def is_in_time() -> bool:
@@ -62,7 +62,7 @@ class Shutdown(unittest.TestCase):
 
     def test_sigterm_to_the_old_primary_during_takeover(self) -> None:
         """A stalled primary gets SIGTERM during or after the takeover. The new primary serves all that was written."""
-        with Twofold() as grid:
+        with ReplicatedGrid() as grid:
             for turn, delay_s in enumerate((0, 0.1, 0.3, 0.6, 1, 1.5, 2, 4)):
                 with self.subTest(delay_s):
                     side = grid.primary(0)
@@ -79,7 +79,7 @@ class Shutdown(unittest.TestCase):
 
     def test_sigterm_to_the_new_primary_during_takeover(self) -> None:
         """The backup gets SIGTERM while it takes over, and the old primary resumes. Once both run again, the newest data is served."""
-        with Twofold() as grid:
+        with ReplicatedGrid() as grid:
             for turn, delay_s in enumerate((0.1, 0.3, 0.6, 1, 1.5, 2, 4)):
                 with self.subTest(delay_s):
                     side = grid.primary(0)
@@ -97,7 +97,7 @@ class Shutdown(unittest.TestCase):
     def test_sigterm_at_random_times(self) -> None:
         print(f"MCOMP_TEST_SEED={SEED}", flush=True)
         rng = random.Random(SEED)
-        with Twofold(snapd=True, snapshot='interval = "300ms" keep = 2') as grid:
+        with ReplicatedGrid(snapd=True, snapshot='interval = "300ms" keep = 2') as grid:
             for _ in range(case.scale(60, least=6)):
                 node, side = which = rng.randrange(grid.nodes), rng.choice((HOME, SECOND))
                 idle(rng.random() * rng.choice((0.02, 0.2, 2, FAILBACK_S)))

@@ -6,9 +6,9 @@ import subprocess
 import unittest
 
 from lib import case
-from lib.control import MemoryGroup, NoGroups
+from lib.control import MemoryGroup, CgroupsUnavailable
 from lib.grid import Grid, program, sanitized
-from lib.twofold import HOME, SECOND, Twofold
+from lib.replicated import HOME, SECOND, ReplicatedGrid
 from lib.waiting import PATIENCE, wait_until
 
 MIB = 1 << 20
@@ -22,7 +22,7 @@ class MemoryLimit(unittest.TestCase):
     def setUp(self) -> None:
         try:
             self.group = self.enterContext(MemoryGroup(TOO_SMALL))
-        except NoGroups as why:
+        except CgroupsUnavailable as why:
             self.skipTest(str(why))
 
     def test_snapshot_failure_names_the_limit_and_the_server_survives(self) -> None:
@@ -69,7 +69,7 @@ class MemoryLimit(unittest.TestCase):
             self.assertGreater(oom_score_adjustment(grid.snapds[0].pid), oom_score_adjustment(grid.servers[0].pid))
 
 
-class MemoryLimitedGrid(Twofold):
+class MemoryLimitedGrid(ReplicatedGrid):
     """Runs the second process of node 0 in a control group."""
 
     def __init__(self, group: MemoryGroup) -> None:
@@ -86,7 +86,7 @@ class Takeover(unittest.TestCase):
         """A takeover must not need much more memory: otherwise a low limit would go unnoticed until the other machine fails."""
         try:
             group = self.enterContext(MemoryGroup(1 << 30))
-        except NoGroups as why:
+        except CgroupsUnavailable as why:
             self.skipTest(str(why))
         with MemoryLimitedGrid(group) as grid:
             group.set_limit(group.usage() + (32 << 20))
@@ -100,7 +100,7 @@ class Takeover(unittest.TestCase):
 class SharedMemoryTooSmall(unittest.TestCase):
     def test_process_keeps_running_without_space_for_its_copy(self) -> None:
         """This happens when a reboot resets the size of /dev/shm. The process may be a voter, which the council needs while a copy is missing."""
-        class GridWithLauncher(Twofold):
+        class GridWithLauncher(ReplicatedGrid):
             launcher_now: tuple[str, ...] = ()
 
             def launcher_of(self, node: int, side: int) -> list[str]:

@@ -19,7 +19,7 @@ import unittest
 from lib import case
 from lib.accounts import K, NODES, balances, operation_count, prepared_transactions
 from lib.grid import SHARED_MEMORY, Grid, program, sanitized
-from lib.older import Older
+from lib.old_release import OldReleaseRelay
 from lib.snapshots import take
 from lib.waiting import wait_until
 
@@ -125,7 +125,7 @@ class Upgrade(unittest.TestCase):
             self.assertEqual(segment_ids(grid), before)
 
     def test_server_without_dictionaries_prompts_an_upgrade(self) -> None:
-        with Grid(segment_size="8MiB", tls=False) as grid, Older(grid, "open_part"):
+        with Grid(segment_size="8MiB", tls=False) as grid, OldReleaseRelay(grid, "open_part"):
             for command in (("dict", "put", "x", "key", "value"), ("jobs", "put", "x", "value"), ("log", "append", "x", "value")):
                 done = grid.mcomp(*command, check=False)
                 self.assertEqual(done.returncode, 1)

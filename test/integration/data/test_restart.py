@@ -30,15 +30,15 @@ class Restart(unittest.TestCase):
                     print(f"going on after {rounds} rounds: {total}", flush=True)
                 rounds += 1
                 grid.servers[0].killed = True
-                second.say(f"round {NEVER} 0")
-                first.say(f"round {chance.randrange(1, ACKNOWLEDGED_MAX)} {grid.servers[0].pid}")
-                answers = [first.answer()]
+                second.send(f"round {NEVER} 0")
+                first.send(f"round {chance.randrange(1, ACKNOWLEDGED_MAX)} {grid.servers[0].pid}")
+                answers = [first.receive()]
                 grid.kill(0)  # a second kill, in case all calls failed before so many were acknowledged
-                answers.append(second.answer())
+                answers.append(second.receive())
                 grid.restart(0)
                 for hammer in (first, second):
-                    hammer.say("verify")
-                    answers.append(hammer.answer())
+                    hammer.send("verify")
+                    answers.append(hammer.receive())
                 with Connection(grid.port()) as node:
                     total["finished"] += node.call("status")["node_status"]["writes_finished_at_start"]
                 for counts in answers:

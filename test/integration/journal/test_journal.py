@@ -47,19 +47,19 @@ class PowerCuts(unittest.TestCase):
                 Hammer(grid, 12345 + WRITERS * LANE_BYTES, WRITERS, SEED + 1) as second:
             for number in range(ROUNDS):
                 grid.servers[0].killed = True
-                second.say(f"round {NEVER} 0")
-                first.say(f"round {self.rng.randrange(1, 300)} {grid.servers[0].pid}")
-                responses = [first.answer()]
+                second.send(f"round {NEVER} 0")
+                first.send(f"round {self.rng.randrange(1, 300)} {grid.servers[0].pid}")
+                responses = [first.receive()]
                 if number % 4 == 3:
                     grid.kill(0)  # the memory survives, and the journal catches up from it
                     grid.start(0)
                     idle(self.rng.random() * .05)
                 grid.cut_power(0)
-                responses.append(second.answer())
-                again += grid.come_back(0)
+                responses.append(second.receive())
+                again += grid.restart_with_power_cuts(0)
                 for hammer in (first, second):
-                    hammer.say("verify")
-                    responses.append(hammer.answer())
+                    hammer.send("verify")
+                    responses.append(hammer.receive())
                 for counts in responses:
                     for key, value in counts.items():
                         total[key] += value
@@ -79,7 +79,7 @@ class PowerCuts(unittest.TestCase):
                         seen = operation_count(grid, which[0])
                         wait_until(lambda: clients.poll() is not None or operation_count(grid, which[0]) > seen + 50)  # pylint: disable=cell-var-from-loop
                         grid.cut_power(*which)
-                        grid.come_back(*which)
+                        grid.restart_with_power_cuts(*which)
                         cuts += 1
                     out, err = clients.communicate()
                 finally:
@@ -107,7 +107,7 @@ class OtherState(unittest.TestCase):
             wait_until(lambda: json.loads(grid.mcomp("--json", "lock", "list", "64").stdout)["total"] == 1)  # the holder has reconnected
             other.send("take 64")
             self.assertEqual((holder.call("write 0xa000 after"), holder.call("held"), holder.call("release")), ("OK", "1", "released"))
-            self.assertEqual(other.answer()[:6], "taken ")
+            self.assertEqual(other.receive()[:6], "taken ")
 
     def test_dictionaries_and_queues_outlive_a_power_cut(self) -> None:
         with Journaled(nodes=2, segment_size="8MiB") as grid:
@@ -223,7 +223,7 @@ class AsyncJournal(unittest.TestCase):
                         self.assertEqual(self.count_changes(node), number)
                         self.write_change(node, number := number + 1)
                 grid.cut_power(0)
-                grid.come_back(0)
+                grid.restart_with_power_cuts(0)
                 with Connection(grid.port()) as node:
                     last = self.count_changes(node)
                 self.assertTrue(kept <= last <= number, f"{last} changes are left of {number}, and {kept} were on the disk")

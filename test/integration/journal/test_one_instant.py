@@ -42,7 +42,7 @@ class PowerCutGrid(Journaled):
                 self.kill_snapd(node)
         super().cut_power(*nodes)
 
-    def come_back(self, *nodes: int) -> int:
+    def restart_with_power_cuts(self, *nodes: int) -> int:
         """Starts the nodes, with random further power cuts and kills during recovery. Returns the number of those interruptions."""
         again = 0
         while self.rng.random() < .4:
@@ -120,7 +120,7 @@ class OneInstant(unittest.TestCase):
                 cut_ns = time.time_ns()
                 grid.cut_power(*range(NODES))
                 load.stop()
-                again = grid.come_back(*range(NODES))
+                again = grid.restart_with_power_cuts(*range(NODES))
                 numbers = self.assert_consistent(grid)
                 self.assertGreaterEqual(numbers[2], load.chain.first, "changes from before a mark are lost")
                 lost_s = load.chain.lost_s(numbers[0], cut_ns)
@@ -142,7 +142,7 @@ class OneInstant(unittest.TestCase):
                     grid.cut_power(*range(NODES))
                     command_process.kill()
                 load.stop()
-                again = grid.come_back(*range(NODES))
+                again = grid.restart_with_power_cuts(*range(NODES))
                 print(f"power cut during 'snapshot {command[0]}', {again} more: {self.assert_consistent(grid)}", flush=True)
 
     def test_snapshot_is_used_only_if_newer_than_the_mark(self) -> None:
@@ -152,14 +152,14 @@ class OneInstant(unittest.TestCase):
                 grid.mcomp("write", K, "--text", text)
                 self.assertEqual(take(grid)["status"], "OK")
                 grid.cut_power(*range(NODES))
-                grid.come_back(*range(NODES))
+                grid.restart_with_power_cuts(*range(NODES))
                 self.assertEqual(grid.mcomp("read", K, 5, "--raw").stdout, text.encode())
             self.assertEqual(take(grid)["status"], "OK")
             grid.mcomp("write", K, "--text", "later")
             grid.wait_for_mark()
             grid.wait_for_mark()
             grid.cut_power(*range(NODES))
-            grid.come_back(*range(NODES))
+            grid.restart_with_power_cuts(*range(NODES))
             self.assertEqual(grid.mcomp("read", K, 5, "--raw").stdout, b"later")
 
     def test_all_wait_for_a_missing_node(self) -> None:
@@ -241,7 +241,7 @@ class OneInstant(unittest.TestCase):
             load = Load(grid)
             grid.cut_power(*range(NODES))
             load.stop()
-            grid.come_back(*range(NODES))
+            grid.restart_with_power_cuts(*range(NODES))
             self.assert_consistent(grid)
 
 

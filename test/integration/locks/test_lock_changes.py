@@ -144,7 +144,7 @@ class Restarts(LockTestCase):
             self.assert_order(line)
 
     def test_lock_granted_by_release_0_2(self) -> None:
-        """Those servers put the id of their own segment into TakeResult.memory, and the node's other process does not know it."""
+        """Servers of release 0.2 put the id of their own segment into TakeResult.memory, and the node's other process does not know it."""
         with Pairs(nodes=3) as grid:
             ticket = {"address": 8, "owner": os.urandom(16), "ticket": 1, "lease_ms": 30000}
             with Connection(grid.port()) as home:

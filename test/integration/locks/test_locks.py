@@ -234,7 +234,7 @@ class Library(unittest.TestCase):
             self.assertEqual((first[:6], other.call("take killed now")), ("taken ", "DEADLINE_EXCEEDED"))
             other.send("take killed")
             holder.process.kill()
-            second = other.answer()
+            second = other.receive()
             self.assertGreater(int(second.split()[1]), int(first.split()[1]))
             self.assertEqual(other.call("write 0x8000 mine"), "OK")
 
@@ -278,7 +278,7 @@ class Library(unittest.TestCase):
             wait_until(lambda: json.loads(self.grid.mcomp("--json", "lock", "list", "64").stdout)["total"] == 1)  # the holder has reconnected
             other.send("take 64")
             self.assertEqual((holder.call("write 0xa000 after"), holder.call("held"), holder.call("release")), ("OK", "1", "released"))
-            self.assertEqual(other.answer()[:6], "taken ")
+            self.assertEqual(other.receive()[:6], "taken ")
 
     def test_a_holder_that_cannot_reach_the_node_gives_up(self) -> None:
         with LockHolder(self.grid) as holder, LockHolder(self.grid) as other:
@@ -296,7 +296,7 @@ class Library(unittest.TestCase):
             self.grid.kill()  # the client retries with the restarted server
             self.grid.start()
             self.grid.mcomp("write", 0xc000, stdin=b"job")
-            self.assertEqual(worker.answer(), "OK")
+            self.assertEqual(worker.receive(), "OK")
             self.assertEqual(self.grid.mcomp("read", 0xc000, 3).stdout, b"xxx")
 
     def test_restore_revokes_all_locks(self) -> None:
@@ -312,7 +312,7 @@ class Library(unittest.TestCase):
             self.assertEqual((other.call("take 128 now")[:6], holder.call("write 0xb000 late")), ("taken ", "ABORTED"))
             wait_until(lambda: holder.call("held") == "0")
             holder.send("take 136")  # the client can still take other locks
-            self.assertEqual(holder.answer()[:6], "taken ")
+            self.assertEqual(holder.receive()[:6], "taken ")
 
 
 if __name__ == "__main__":

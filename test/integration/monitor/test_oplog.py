@@ -11,7 +11,7 @@ import unittest
 
 from lib import case
 from lib.grid import Grid
-from lib.twofold import HOME, SECOND, Twofold
+from lib.replicated import HOME, SECOND, ReplicatedGrid
 from lib.txn import Session, add, compare, read, said, write
 from lib.waiting import wait_until
 from lib.wire import Connection, request
@@ -165,7 +165,7 @@ class OperationLog(unittest.TestCase):
         with tempfile.TemporaryDirectory() as above:
             folder = os.path.join(above, "logs")
             os.mkdir(folder)
-            with Twofold(oplog=f'file = "{folder}/ops.log"') as grid:
+            with ReplicatedGrid(oplog=f'file = "{folder}/ops.log"') as grid:
                 shutil.rmtree(folder)
                 grid.mcomp("write", 0, "--text", "kept")
                 grid.kill_process(0, HOME)

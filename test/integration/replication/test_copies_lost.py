@@ -11,14 +11,14 @@ import signal
 import unittest
 
 from lib import case
-from lib.twofold import HOME, PRIMARY, SECOND, Twofold
+from lib.replicated import HOME, PRIMARY, SECOND, ReplicatedGrid
 from lib.waiting import wait_until
 
 K = 1 << 20
 LOST = 4  # StatusResult.restore_state
 
 
-def lose_memory(grid: Twofold, *which: tuple[int, int]) -> None:
+def lose_memory(grid: ReplicatedGrid, *which: tuple[int, int]) -> None:
     """Kills these processes at once, and deletes their memory."""
     for process in which:
         grid.processes[process].kill(signal.SIGKILL)
@@ -29,26 +29,26 @@ def lose_memory(grid: Twofold, *which: tuple[int, int]) -> None:
                 os.unlink(path)
 
 
-def read_image(grid: Twofold) -> bytes:
+def read_image(grid: ReplicatedGrid) -> bytes:
     """Reads the whole grid, retrying for as long as nodes refuse."""
     return grid.mcomp("read", 0, "all", "--raw").stdout
 
 
 class LostCopies(unittest.TestCase):
-    def fill(self, grid: Twofold, text: bytes) -> bytes:
+    def fill(self, grid: ReplicatedGrid, text: bytes) -> bytes:
         """Writes the text to every node, and returns the expected contents of the grid."""
         for node in range(grid.nodes):
             grid.mcomp("write", node * K + 100, stdin=text)
         return (bytes(100) + text + bytes(K - 100 - len(text))) * grid.nodes
 
     def test_power_cut_restores_the_newest_snapshot(self) -> None:
-        with Twofold(snapd=True, segment_size=K) as grid:
+        with ReplicatedGrid(snapd=True, segment_size=K) as grid:
             self.fill(grid, b"old")
             grid.mcomp("snapshot", "now")
             expected = self.fill(grid, b"new")
             grid.mcomp("snapshot", "now")
             self.fill(grid, b"behind it")
-            order = grid.everyone()
+            order = grid.all_processes()
             for _ in range(case.scale(2)):
                 lose_memory(grid, *order)
                 random.shuffle(order)
@@ -59,7 +59,7 @@ class LostCopies(unittest.TestCase):
                 grid.assert_copies_are_equal()
 
     def test_both_processes_know_which_snapshot_a_restore_superseded(self) -> None:
-        with Twofold(snapd=True, segment_size=K) as grid:
+        with ReplicatedGrid(snapd=True, segment_size=K) as grid:
             expected = self.fill(grid, b"wanted")
             name = json.loads(grid.mcomp("snapshot", "now", "--json").stdout)["file"]
             self.fill(grid, b"by mistake")
@@ -71,12 +71,12 @@ class LostCopies(unittest.TestCase):
                 wait_until(lambda: grid.status(node, SECOND).get("copy_role") == PRIMARY, what="the second process")  # pylint: disable=cell-var-from-loop
                 grid.start_processes((node, HOME))
                 grid.wait_for_two_copies()
-            lose_memory(grid, *grid.everyone())
-            grid.start_processes(*grid.everyone())
+            lose_memory(grid, *grid.all_processes())
+            grid.start_processes(*grid.all_processes())
             self.assertTrue(read_image(grid) == expected)
 
     def test_one_lost_copy_is_resynced(self) -> None:
-        with Twofold(segment_size=K) as grid:
+        with ReplicatedGrid(segment_size=K) as grid:
             expected = self.fill(grid, b"kept")
             for node, side in itertools.product((0, 1), (HOME, SECOND)):
                 start = len(grid.past)
@@ -88,7 +88,7 @@ class LostCopies(unittest.TestCase):
                 self.assertNotIn("lost its memory", grid.past[start].log())
 
     def test_recovery_is_automatic_if_the_others_have_not_changed(self) -> None:
-        with Twofold(snapd=True, segment_size=K) as grid:
+        with ReplicatedGrid(snapd=True, segment_size=K) as grid:
             expected = self.fill(grid, b"saved")
             grid.mcomp("snapshot", "now")
             lose_memory(grid, (1, HOME), (1, SECOND))
@@ -98,7 +98,7 @@ class LostCopies(unittest.TestCase):
             grid.assert_copies_are_equal()
 
     def test_operator_decides_if_some_nodes_have_changed(self) -> None:
-        with Twofold(snapd=True, segment_size=K) as grid:
+        with ReplicatedGrid(snapd=True, segment_size=K) as grid:
             expected = self.fill(grid, b"saved")
             grid.mcomp("snapshot", "now")
             grid.mcomp("write", 0, "--text", "later")

@@ -7,7 +7,7 @@ import unittest
 
 from lib import case
 from lib.grid import program
-from lib.twofold import HOME, SECOND, Twofold
+from lib.replicated import HOME, SECOND, ReplicatedGrid
 from lib.waiting import PATIENCE, wait_until
 
 K = 1 << 20
@@ -17,7 +17,7 @@ PART = 2  # StatusResult.restore_state
 
 class Restore(unittest.TestCase):
     def test_both_copies_get_the_bytes(self) -> None:
-        with Twofold(snapd=True, segment_size=K) as grid:
+        with ReplicatedGrid(snapd=True, segment_size=K) as grid:
             saved = os.urandom(3 * K)
             grid.mcomp("write", 0, stdin=saved)
             grid.mcomp("snapshot", "now")
@@ -34,7 +34,7 @@ class Restore(unittest.TestCase):
                 grid.wait_for_two_copies()
 
     def test_failover_during_a_restore(self) -> None:
-        with Twofold(snapd=True, segment_size=BIG) as grid:
+        with ReplicatedGrid(snapd=True, segment_size=BIG) as grid:
             saved = os.urandom(BIG)
             for node in range(grid.nodes):
                 grid.mcomp("write", node * BIG, stdin=saved)

@@ -10,8 +10,8 @@ import unittest
 
 from faults.bank.bank import Clients
 from lib import case
+from lib.replicated import HOME, SECOND, ReplicatedGrid
 from lib.snapshots import directory
-from lib.twofold import HOME, SECOND, Twofold
 from lib.waiting import wait_until
 
 K = 1 << 20
@@ -21,7 +21,7 @@ SNAPSHOTS = 3
 CLIENTS = 8
 
 
-def take_snapshot(grid: Twofold) -> str:
+def take_snapshot(grid: ReplicatedGrid) -> str:
     """Takes a snapshot and returns its path."""
     taken = json.loads(grid.mcomp("snapshot", "now", "--json").stdout)
     return os.path.join(directory(grid), taken["file"])
@@ -29,7 +29,7 @@ def take_snapshot(grid: Twofold) -> str:
 
 class Snapshots(unittest.TestCase):
     def test_snapshots_work_with_either_process_as_primary(self) -> None:
-        with Twofold(snapd=True, segment_size=K) as grid:
+        with ReplicatedGrid(snapd=True, segment_size=K) as grid:
             for node in range(grid.nodes):
                 grid.mcomp("write", node * K, stdin=b"first")
             names = [os.path.basename(take_snapshot(grid))]
@@ -49,7 +49,7 @@ class Snapshots(unittest.TestCase):
 
     def test_frozen_server_is_bypassed(self) -> None:
         """The frozen server's snapshot process keeps running, and cannot know about the failover."""
-        with Twofold(snapd=True, segment_size=K) as grid:
+        with ReplicatedGrid(snapd=True, segment_size=K) as grid:
             for node in (0, 1):
                 side = grid.primary(node)
                 grid.processes[node, side].kill(signal.SIGSTOP)
@@ -62,7 +62,7 @@ class Snapshots(unittest.TestCase):
         """Runs the transfers of test/faults/bank/bank.h, and checks that each snapshot shows a single instant."""
         rng = random.Random(SEED)
         taken = killed = 0
-        with Twofold(snapd=True, segment_size=K, snapshot="interval = 0 keep = 1000") as grid, Clients(grid, "accounts", SEED, CLIENTS) as load:
+        with ReplicatedGrid(snapd=True, segment_size=K, snapshot="interval = 0 keep = 1000") as grid, Clients(grid, "accounts", SEED, CLIENTS) as load:
             for _ in range(TURNS):
                 node, snapshots_too = rng.randrange(grid.nodes), rng.random() < .5
                 side = grid.primary(node)

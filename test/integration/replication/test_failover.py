@@ -6,14 +6,14 @@ import unittest
 
 from lib import case
 from lib.outage import Clients
-from lib.twofold import Twofold
+from lib.replicated import ReplicatedGrid
 
 TURNS = case.scale(2)
 
 
 class Failover(unittest.TestCase):
     def test_clients_continue_after_a_kill_or_a_freeze(self) -> None:
-        with Twofold() as grid, Clients(grid) as clients:
+        with ReplicatedGrid() as grid, Clients(grid) as clients:
             for turn in range(TURNS):
                 for number in (signal.SIGKILL, signal.SIGSTOP):
                     node = turn % grid.nodes
@@ -28,7 +28,7 @@ class Failover(unittest.TestCase):
                     grid.wait_for_two_copies()
 
     def test_clean_shutdown_leaves_no_write_with_an_unknown_outcome(self) -> None:
-        with Twofold() as grid, Clients(grid) as clients:
+        with ReplicatedGrid() as grid, Clients(grid) as clients:
             for turn in range(TURNS):
                 node = turn % grid.nodes
                 side = grid.primary(node)

@@ -17,8 +17,8 @@ import unittest
 from lib import case
 from lib.clock import SteppingClocks
 from lib.grid import program
+from lib.replicated import ReplicatedGrid
 from lib.snapshots import File
-from lib.twofold import Twofold
 from lib.waiting import PATIENCE, idle, wait_until
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1, 1 << 40))
@@ -28,7 +28,7 @@ MACHINES = range(3)
 LOST = 4  # StatusResult.restore_state
 
 
-class Machines(Twofold):
+class Machines(ReplicatedGrid):
     """A grid in which each machine has its own disk and its own clock."""
 
     def __init__(self, clocks: SteppingClocks, **options: object) -> None:
@@ -42,7 +42,7 @@ class Machines(Twofold):
 class Disks:
     """The snapshot directories of all machines."""
 
-    def __init__(self, grid: Twofold) -> None:
+    def __init__(self, grid: ReplicatedGrid) -> None:
         self.grid = grid
         self.damaged: set[str] = set()
 
@@ -70,14 +70,14 @@ class PowerCuts(unittest.TestCase):
     def setUp(self) -> None:
         self.rng = random.Random(SEED)
 
-    def read_image(self, grid: Twofold) -> bytes:
+    def read_image(self, grid: ReplicatedGrid) -> bytes:
         """Reads the whole grid, retrying for as long as nodes refuse."""
         return grid.mcomp("read", 0, "all", "--raw").stdout
 
-    def start(self, grid: Twofold, *machines: int) -> None:
+    def start(self, grid: ReplicatedGrid, *machines: int) -> None:
         grid.start_processes(*[process for machine in machines for process in grid.processes_of(machine)])
 
-    def snapshot(self, grid: Twofold, disks: Disks) -> str:
+    def snapshot(self, grid: ReplicatedGrid, disks: Disks) -> str:
         """Changes some bytes on each node, takes a snapshot, and returns its file name."""
         before = max((os.path.basename(path) for path in disks.files()), default="")
         for node in range(grid.nodes):
@@ -103,14 +103,14 @@ class PowerCuts(unittest.TestCase):
                 os.unlink(path)
         os.unlink(content)
 
-    def start_in_random_order(self, grid: Twofold) -> list[int]:
+    def start_in_random_order(self, grid: ReplicatedGrid) -> list[int]:
         order = self.rng.sample(MACHINES, len(MACHINES))
         for machine in order:
             self.start(grid, machine)
             idle(self.rng.choice((0, .05, .5, 3)) * self.rng.random())
         return order
 
-    def cut_power_during_a_command(self, grid: Twofold, disks: Disks) -> list[str]:
+    def cut_power_during_a_command(self, grid: ReplicatedGrid, disks: Disks) -> list[str]:
         """Cuts the power during a status request, a snapshot or a restore. Returns the files from which the grid may recover."""
         older = self.rng.choice([path for path in disks.files() if path not in disks.damaged])
         command = self.rng.choice((["status"], ["snapshot", "now"], ["snapshot", "restore", "--yes", older]))
@@ -144,7 +144,7 @@ class PowerCuts(unittest.TestCase):
                 self.assertIn(self.read_image(grid), [File(path).image() for path in expected], "these are other bytes")
                 grid.wait_for_two_copies()
                 grid.assert_copies_are_equal()
-                grid.start_snapshot_processes(*grid.everyone())
+                grid.start_snapshot_processes(*grid.all_processes())
 
     def test_a_machine_that_never_returns_is_replaced(self) -> None:
         with SteppingClocks(len(MACHINES), SEED) as clocks, Machines(clocks) as grid:
@@ -167,7 +167,7 @@ class PowerCuts(unittest.TestCase):
                 content = self.read_image(grid)
                 self.assertEqual([content[node * K:node * K + 7] for node in range(grid.nodes)], expected)
                 grid.wait_for_two_copies()
-                grid.start_snapshot_processes(*grid.everyone())
+                grid.start_snapshot_processes(*grid.all_processes())
 
 
 if __name__ == "__main__":

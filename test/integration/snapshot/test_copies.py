@@ -260,7 +260,7 @@ class ByName(unittest.TestCase):
             self.assertIn(b"snapshot of grid " + grid.name.encode(), self.mcomp(grid, "snapshot", "show", "x" + name, code=1).stderr)
             self.assertIn(b"none.mcsnap", self.mcomp(grid, "snapshot", "show", "none.mcsnap", code=1).stderr)
             self.mcomp(grid, "--json", "snapshot", "fetch", name, "-", code=2)
-            for path in ("none/", "none/file"):  # told before anything is fetched
+            for path in ("none/", "none/file"):  # reported before anything is fetched
                 self.assertIn(b"cannot create a file in folder", self.mcomp(grid, "snapshot", "fetch", missing, grid.path(path), code=1).stderr)
             grid.kill_snapd(2)
             self.assertIn(b"node 2 ", self.mcomp(grid, "snapshot", "show", missing, code=4).stderr)

@@ -278,7 +278,7 @@ class ServerKills(EventLogTestCase):
         numbers = self.append_many([{"data": bytes(5000)} for _ in range(60)])
         self.assertEqual([number for number, _ in self.read_all()], numbers)
         self.grid.cut_power(0)
-        self.grid.come_back(0)
+        self.grid.restart_with_power_cuts(0)
         self.connection = self.connect()
         self.assertEqual([number for number, _ in self.read_all()], numbers)
         self.assertEqual(self.append({"integer": 1}), 61)

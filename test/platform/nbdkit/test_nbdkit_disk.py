@@ -14,7 +14,7 @@ from lib.grid import Grid
 from lib.nbd import (DISCONNECT, FAST_ZERO, FLUSH, FUA, MULTI_CONN, PLUGIN, READ_ONLY, TRIM, WITH_FAST_ZERO, WITH_FUA, WRITE, WRITE_ZEROES,
                  Disk, Nbdkit, missing, plain_environment)
 from lib.snapshots import directory, files
-from lib.twofold import Twofold
+from lib.replicated import ReplicatedGrid
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until, with_growing_time_outs
 
 TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..")
@@ -296,7 +296,7 @@ class Failures(Checks):
             for node, side in which:
                 self.assertEqual(grid.run(*(["--second"] if side else []), "--reset", node=node).returncode, 0)
         count, size = 56, PIECE + 4096
-        with Twofold(segment_size=K) as grid, serve(grid) as nbdkit, Disk(nbdkit) as disk:
+        with ReplicatedGrid(segment_size=K) as grid, serve(grid) as nbdkit, Disk(nbdkit) as disk:
             for turn in range(2):
                 side = grid.primary(1)
                 tickets = [disk.send(WRITE, K + i * size, data=pattern(size, i + turn)) for i in range(8)]
@@ -309,8 +309,8 @@ class Failures(Checks):
                 grid.wait_for_two_copies()
                 for i in range(count):
                     self.assertEqual(disk.read(K + i * size, size), pattern(size, i + turn), (turn, i))
-            lose(grid, *grid.everyone())
-            grid.start_processes(*grid.everyone())
+            lose(grid, *grid.all_processes())
+            grid.start_processes(*grid.all_processes())
             grid.wait_for_two_copies()
             self.fails(errno.EIO, disk.read, K, 4)
             self.assertIn("it has lost its memory", nbdkit.log())

@@ -7,7 +7,7 @@ from lib.grid import Grid
 from lib.relay import Relay
 
 
-class Older(Relay):
+class OldReleaseRelay(Relay):
     """A relay that makes node 0 treat these operations as unknown."""
 
     def __init__(self, grid: Grid, *unknown: str) -> None:

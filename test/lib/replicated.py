@@ -5,7 +5,7 @@ import os
 import signal
 
 from lib.grid import SHARED_MEMORY, Daemon, Grid, Port
-from lib.pairs import data_of
+from lib.pairs import segment_data
 from lib.waiting import wait_until
 from lib.wire import Closed, Connection
 
@@ -16,7 +16,7 @@ PRIMARY, BACKUP = 2, 3  # StatusResult.copy_role
 STATUS_S = 20  # timeout of a status request: the process may be frozen or partitioned
 
 
-class Twofold(Grid):
+class ReplicatedGrid(Grid):
     """Processes are identified by (node, side). Machine i runs the home process of node i and the second process of node i - 1. With `own_disks`, each machine
     has its own directory for snapshots and state."""
 
@@ -28,19 +28,19 @@ class Twofold(Grid):
         self.snapshot_processes: dict[tuple[int, int], Daemon] = {}
         self.processes: dict[tuple[int, int], Daemon] = {}
 
-    def __enter__(self) -> "Twofold":
+    def __enter__(self) -> "ReplicatedGrid":
         super().__enter__()
         try:
-            self.start_processes(*self.everyone())
+            self.start_processes(*self.all_processes())
             if self.snapd:
-                self.start_snapshot_processes(*self.everyone())
+                self.start_snapshot_processes(*self.all_processes())
             self.wait_for_two_copies()
         except BaseException:
             self.__exit__(AssertionError)
             raise
         return self
 
-    def everyone(self) -> list[tuple[int, int]]:
+    def all_processes(self) -> list[tuple[int, int]]:
         return [(node, side) for node in range(self.nodes) for side in (HOME, SECOND)]
 
     def write_config(self, name: str | None = None, segment_size: str | None = None, **options: str) -> None:
@@ -149,7 +149,8 @@ class Twofold(Grid):
     def assert_copies_are_equal(self) -> None:
         """Waits until both copies of each node are equal. No client may be writing."""
         for node in range(self.nodes):
-            wait_until(lambda node=node: data_of(self.memory(node, HOME)) == data_of(self.memory(node, SECOND)), what=f"the copies of node {node} to be equal")
+            wait_until(lambda node=node: segment_data(self.memory(node, HOME)) == segment_data(self.memory(node, SECOND)),
+                       what=f"the copies of node {node} to be equal")
 
     def kill_process(self, node: int, side: int, number: int = signal.SIGKILL) -> None:
         self.processes[node, side].kill(number)
