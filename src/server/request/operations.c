@@ -47,10 +47,9 @@ const struct operation server_operations[WIRE_OP_COUNT] = {
     [WIRE_OP_RESOLVE] = {"resolve", COUNTER(transaction), LOOK, RIGHT_TO_ENTER, check_outcome, size_none, size_items_reply, run_outcome},
     [WIRE_OP_LIST_TRANSACTIONS] = {"list-transactions", OTHER, LOOK | OP_SLOW, RIGHT_TO_ENTER, check_nothing, size_none, size_list_reply, run_list},
 
-    [WIRE_OP_EXECUTE_STEPS] = {"steps", COUNTER(transaction), CHANGE | OP_CLIENT, RIGHT_TO_REGION, check_several, size_steps, size_several_reply,
-                                run_several},
-    [WIRE_OP_PREPARE_STEPS] = {"prepare-steps", COUNTER(transaction), CHANGE | OP_CLIENT | OP_REPEATABLE, RIGHT_TO_REGION, check_several, size_steps,
-                               size_several_reply, run_several},
+    [WIRE_OP_EXECUTE_STEPS] = {"steps", COUNTER(transaction), CHANGE | OP_CLIENT, RIGHT_TO_REGION, check_steps, size_steps, size_steps_reply, run_steps},
+    [WIRE_OP_PREPARE_STEPS] = {"prepare-steps", COUNTER(transaction), CHANGE | OP_CLIENT | OP_REPEATABLE, RIGHT_TO_REGION, check_steps, size_steps,
+                               size_steps_reply, run_steps},
     [WIRE_OP_OPEN_PART] = {"open-part", OTHER, CHANGE | OP_REPEATABLE | OP_SLOW, RIGHT_TO_REGION, check_open_part, size_none, size_small, run_open_part},
     [WIRE_OP_DICT_GET] = {"dict-get", OTHER, LOOK | OP_LOGGED, RIGHT_TO_REGION, check_dict_get, size_none, size_dict_get_reply, run_dict_get},
     [WIRE_OP_DICT_SCAN] = {"dict-scan", OTHER, LOOK | OP_LOGGED | OP_SLOW, RIGHT_TO_REGION, check_dict_scan, size_none, size_dict_scan_reply,

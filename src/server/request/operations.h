@@ -109,14 +109,10 @@ operation_run run_job_scan;
 /* op_event_log.c */
 operation_check check_log_read;
 operation_run run_log_read;
-/* op_steps.c: execute_steps with one step; its size with all */
+/* op_steps.c */
 operation_check check_steps;
 operation_size size_steps, size_steps_reply;
 operation_run run_steps;
-/* op_multi_step.c: execute_steps, also with several steps or other items, and prepare_steps */
-operation_check check_several;
-operation_size size_several_reply;
-operation_run run_several;
 /* op_map.c */
 operation_check check_map;
 operation_size size_map, size_map_reply;

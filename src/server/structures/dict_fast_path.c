@@ -139,12 +139,9 @@ static unsigned look_ahead(struct batch *batch, const struct request *requests, 
 
 /* ---- executing. False: nothing was done, and that is for execute() ---- */
 
-/** Sets batch->time to the time of the key's dictionary, or to the wall-clock time for a log. Returns false if the clock was being saved. */
-static bool read_clock(struct batch *batch, const struct wire_key *key, const struct spot *spot)
+static __attribute__((noinline)) bool load_clock(struct batch *batch, const struct wire_key *key, const struct spot *spot)
 {
     struct dict_clock clock;
-    if (batch->time_region == spot->region)
-        return true;
     if (key->kind == WIRE_STEP_APPEND) {
         batch->time = (struct structure_time){.now_us = system_wall_us()};
     } else {
@@ -155,6 +152,12 @@ static bool read_clock(struct batch *batch, const struct wire_key *key, const st
     }
     batch->time_region = spot->region;
     return true;
+}
+
+/** Sets batch->time to the time of the key's dictionary, or to the wall-clock time for a log. Returns false if the clock was being saved. */
+static inline bool read_clock(struct batch *batch, const struct wire_key *key, const struct spot *spot)
+{
+    return batch->time_region == spot->region || load_clock(batch, key, spot);
 }
 
 static bool get(struct batch *batch, const struct request *request, const struct wire_key *key, struct spot *spot, uint8_t **out)

@@ -4,7 +4,7 @@
 #define SERVER_STRUCTURES_DICT_LOOKUP_H
 
 #include "server/structures/cache_reads.h"
-#include "server/structures/dictionary.h"
+#include "server/structures/step.h"
 
 #define DICT_WORD_BYTES 4u /* of the table */
 
@@ -29,6 +29,20 @@ struct dict_lookup {
     bool is_hopeless;      /* and none can be made */
     uint32_t attempts;     /* to make some */
 };
+
+/** Initializes the lookup for a step, and clears *err. The caller sets now_us, and for a job also the key. */
+static inline void dict_lookup_init(struct dict_lookup *spot, const struct executor *with, const struct step *step, struct err *err)
+{
+    spot->with = with;
+    spot->at = &step->at;
+    spot->err = err;
+    spot->key = step->dict.key;
+    spot->key_bytes = step->dict.key_bytes;
+    spot->entry_bytes = step_entry_bytes(step);
+    spot->is_hopeless = step->is_full;
+    spot->attempts = 0;
+    err->code = MCOMP_OK;
+}
 
 /** Set *err: the bytes from there on are damaged. */
 void dict_lookup_damaged(const struct executor *with, uint64_t offset, struct err *err);

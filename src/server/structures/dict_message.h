@@ -24,18 +24,19 @@ void dict_put_value(Mcomp__V1__Value *to, const struct dict_value *value);
 /** Like dict_put_value(), for the value of a dictionary's entry. The time in a limiter's entry is converted to wall-clock time. */
 void dict_put_entry_value(Mcomp__V1__Value *to, const struct dict_value *value, const struct structure_time *time);
 
-/** Bytes and text as they are, up to so many bytes; numbers become eight bytes, in the message itself. In op_steps.c. */
+/* In step_message.c. */
+
+/** Maximum size of an encoded StepResult with its length prefix, not counting a value that is not a number. */
+#define STEP_RESULT_BYTES 64u
+
+/** Validates a Value message of at most bytes_max bytes and converts it. to->data points into the message. */
 MUST_CHECK enum mcomp_status dict_take_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err);
 
-/** Check a step, and make of it one of several (multi_step.h): all but where it is done, and its answer. In op_steps.c. */
-MUST_CHECK enum mcomp_status steps_take(const Mcomp__V1__Step *from, struct job_queue_txn *txn, struct err *err);
+/** Validates a Step message and converts it. Its part must have passed dict_check_part(). Keys and values point into the message. */
+MUST_CHECK enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *message, struct step *step, struct err *err);
 
-/** The steps of a transaction cannot be done now, for example because a region was lengthened. But they may have been done before, and only the answer was
- *  lost: then *said is what the record says. message: EXECUTE or PREPARE. The session is locked. In op_steps.c. */
-bool steps_were_done(const struct executor *with, enum txn_message message, const struct lane_id *id, uint64_t owner, struct txn_said *said);
-
-/** Does this node take a value of this length? */
-MUST_CHECK enum mcomp_status steps_check_length(const struct node *node, const struct job_queue_txn *txn, struct err *err);
+/** Returns true if the step's result may contain an entry or a job. */
+bool step_returns_value(const Mcomp__V1__Step *message);
 
 /** For each entry of some blocks, from the slot *from on, which becomes that of the next call; 0: that was all. False from visit(): out of memory.
  *  only_keys: long values are not read, and `visit` must not look at values. */

@@ -8,7 +8,7 @@
 
 #include "base/le.h"
 #include "server/structures/dict_lookup.h"
-#include "server/structures/long_value/long_value_refs.h"
+#include "server/structures/step.h"
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_table.h"
 #include "storage/segment/changes/journaled.h"
@@ -115,8 +115,8 @@ struct doing {
     struct dict_lookup spot;
     struct dictionary_value *value; /* of a read */
     bool *found;
-    const struct dict_step *step; /* of a change */
-    const struct dictionary_txn *txn;
+    struct step *step;              /* For a change, like the next two. */
+    struct step_txn *txn;
     struct dict_change change;
 };
 
@@ -150,7 +150,7 @@ static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
     const uint8_t *block = dict_lookup_look(&doing->spot, bytes);
     if (!block)
         return STEP_NOTHING;
-    enum dict_says says = dict_do(block, doing->step, doing->spot.now_us, change, &answer);
+    enum dict_says says = dict_do(block, &doing->step->dict, doing->spot.now_us, change, &answer);
     doing->spot.is_full = says == DICT_NO_ROOM;
     if (says == DICT_DAMAGED)
         dict_lookup_damaged(doing->spot.with, (uint64_t)(block - bytes), doing->spot.err);
@@ -161,15 +161,15 @@ static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
     step->refusal = change->refusal;
     if (says != DICT_DONE)
         return says == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
-    if (__builtin_expect(doing->spot.dict.has_pieces && doing->txn->meeting, 0) &&
-        !long_refs_note(doing->txn->meeting, doing->spot.with->may_sleep, doing->step->hash, answer.has_value ? &answer.value : NULL, &answer.gone))
+    if (__builtin_expect(doing->spot.dict.has_pieces, 0) &&
+        !long_refs_note(&doing->step->refs, doing->spot.with->may_sleep, doing->spot.hash, answer.has_value ? &answer.value : NULL, &answer.gone))
         return STEP_NOTHING;
-    if (doing->step->kind == DICT_RENEW && answer.has_value)
-        dict_lookup_note_read(&doing->spot, block, answer.value.data - doing->step->key_bytes);
+    if (doing->step->dict.kind == DICT_RENEW && answer.has_value)
+        dict_lookup_note_read(&doing->spot, block, answer.value.data - doing->spot.key_bytes);
     for (uint32_t i = 0; i < change->store_count; i++)
         step->store[i] = (struct step_store){(uint64_t)(block - bytes) + change->store[i].at, change->store[i].bytes, change->store[i].data};
     step->store_count = change->store_count;
-    doing->txn->encode(doing->txn, &answer);
+    doing->step->encode(doing->step, &answer, NULL);
     return STEP_DONE;
 }
 _Static_assert(DICT_STORES_MAX <= STEP_STORES_MAX, "all stores of a dictionary fit");
@@ -280,56 +280,48 @@ enum segment_outcome dictionary_get(const struct executor *with, const struct di
 
 /* ---- changes ---- */
 
-static enum segment_outcome execute_step(struct doing *doing, struct dictionary_txn *txn)
+static enum segment_outcome find_block(void *arg)
 {
-    const struct executor *with = doing->spot.with;
-    struct segment_step step;
-    make_step(&step, doing, true);
-    step.answer_bytes = txn->answer_bytes;
-    step.store_bytes = sizeof doing->change;
-    struct segment_items items = {.step = &step, .answer = txn->answer};
-    doing->spot.moved = doing->spot.is_full = false;
-    if (!txn->id)
-        return txn_sessions_execute_once(with->node->sessions, with->writer, with->may_sleep, &items, &txn->said);
-    const struct txn_work work = {.message = TXN_EXECUTE, .id = *txn->id, .items = &items, .owner = txn->owner};
-    return txn_sessions_act(with->node->sessions, with->writer, with->may_sleep, &work, &txn->said);
+    struct doing *doing = arg;
+    return dict_lookup_find(&doing->spot);
 }
 
-enum segment_outcome dictionary_do(const struct executor *with, struct dictionary_txn *txn, struct err *err)
+static enum segment_outcome attempt_change(void *arg, enum step_retry *retry)
+{
+    struct doing *doing = arg;
+    struct segment_step step;
+    doing->step->dict.hash = doing->spot.hash;
+    make_step(&step, doing, true);
+    step.answer_bytes = doing->txn->answer_bytes;
+    step.store_bytes = sizeof doing->change;
+    struct segment_items items = {.step = &step, .answer = doing->txn->answer};
+    doing->spot.moved = doing->spot.is_full = false;
+    enum segment_outcome outcome = step_txn_submit(doing->spot.with, doing->txn, &items);
+    *retry = doing->spot.is_full ? STEP_RETRY_CLEANUP : doing->spot.moved ? STEP_RETRY_LOOKUP : STEP_RETRY_NO;
+    return outcome;
+}
+
+static enum segment_outcome free_space(void *arg)
+{
+    struct doing *doing = arg;
+    return dict_lookup_make_room(&doing->spot);
+}
+
+enum segment_outcome dictionary_execute(const struct executor *with, struct step_txn *txn, struct err *err)
 {
     struct doing doing;
-    struct dict_step *step = &txn->step;
-    doing.spot.with = with;
-    doing.spot.at = &txn->at;
-    doing.spot.err = err;
-    doing.spot.key = step->key;
-    doing.spot.key_bytes = step->key_bytes;
+    struct step *step = txn->steps;
+    dict_lookup_init(&doing.spot, with, step, err);
     doing.step = step;
     doing.txn = txn;
-    doing.spot.entry_bytes = dict_step_bytes(step);
-    doing.spot.is_hopeless = txn->is_full;
-    doing.spot.attempts = 0;
-    err->code = MCOMP_OK;
-    enum segment_outcome outcome = dictionary_prepare_for(with, &txn->at, step, err);
+    step->answer = txn->answer;
+    enum segment_outcome outcome = dictionary_prepare_for(with, &step->at, &step->dict, err);
     if (outcome == SEGMENT_DONE)
-        outcome = structure_clock_read_for_change(with, &txn->at, dict_step_stores_time(step), &txn->time, err);
+        outcome = structure_clock_read_for_change(with, &step->at, dict_step_stores_time(&step->dict), &step->time, err);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    doing.spot.now_us = txn->time.now_us;
-    for (;;) {
-        outcome = dict_lookup_find(&doing.spot);
-        if (outcome != SEGMENT_DONE)
-            return outcome;
-        step->hash = doing.spot.hash;
-        outcome = execute_step(&doing, txn);
-        if (outcome != SEGMENT_UNDONE || (!doing.spot.moved && !doing.spot.is_full))
-            return outcome;
-        if (!doing.spot.is_full)
-            continue;
-        outcome = dict_lookup_make_room(&doing.spot);
-        if (outcome != SEGMENT_DONE)
-            return outcome;
-    }
+    doing.spot.now_us = step->time.now_us;
+    return step_retry_loop(with, (struct step_callbacks){find_block, attempt_change, free_space}, &doing);
 }
 
 /* ---- all entries ---- */

@@ -58,24 +58,10 @@ struct dictionary_value {
 MUST_CHECK enum segment_outcome dictionary_get(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes,
                                                struct dictionary_value *value, bool *found, struct err *err);
 
-struct long_refs;
+struct step_txn;
 
-/** A transaction that consists of one step. */
-struct dictionary_txn {
-    struct dictionary at;
-    struct dict_step step;     /* its hash is set here */
-    const struct lane_id *id;  /* its session is locked; NULL: nothing is recorded */
-    uint64_t owner;            /* as in struct txn_work */
-    uint8_t *answer;           /* out, if the transaction is committed and fresh: what encode() has made, and what is recorded */
-    uint32_t answer_bytes;
-    void (*encode)(const struct dictionary_txn *txn, const struct dict_answer *answer); /* fill all answer_bytes. Must not wait */
-    bool is_full;              /* there is no room: refuse the step if it needs some */
-    struct long_refs *meeting; /* what it has met of long values; NULL: none is there */
-    struct structure_time time; /* Out: when the step was executed. It is set before encode() is called. */
-    struct txn_said said;      /* out. COMPARE: failed_compare is the enum dict_refusal, with STEP_REFUSAL */
-};
-/** Makes room if there is none. Long values: call long_steps_do() instead. */
-MUST_CHECK enum segment_outcome dictionary_do(const struct executor *with, struct dictionary_txn *txn, struct err *err);
+/** Executes a transaction that is one step on a dictionary, freeing space if necessary. Call long_steps_do() instead if long values may be involved. */
+MUST_CHECK enum segment_outcome dictionary_execute(const struct executor *with, struct step_txn *txn, struct err *err);
 
 /** Slots from `slot` on whose entries are in the same block. */
 struct dictionary_run {

@@ -60,7 +60,7 @@ bool event_log_stands(struct dict_lookup *spot, const uint8_t *bytes)
 
 struct appending {
     struct dict_lookup spot;
-    struct dictionary_txn *txn;
+    struct step_txn *txn;
     uint64_t now_ms;
     bool is_full;
     struct events_change change;
@@ -73,7 +73,7 @@ static enum step_says run_append(struct segment_step *step, const uint8_t *bytes
     uint64_t place = place_of(&appending->spot, appending->spot.dict.current);
     if (!event_log_stands(&appending->spot, bytes))
         return STEP_NOTHING;
-    enum dict_says says = events_append(bytes + place, &appending->txn->step.value, appending->now_ms, change);
+    enum dict_says says = events_append(bytes + place, &appending->txn->steps->dict.value, appending->now_ms, change);
     appending->is_full = says == DICT_NO_ROOM;
     if (says == DICT_DAMAGED || says == DICT_REFUSED) /* the head names this block, so the log has not gone on */
         (void)say_damaged(&appending->spot, appending->spot.dict.current);
@@ -81,25 +81,24 @@ static enum step_says run_append(struct segment_step *step, const uint8_t *bytes
         return STEP_NOTHING;
     for (uint32_t i = 0; i < EVENTS_STORES && change->store[i].bytes > 0; i++)
         step->store[step->store_count++] = (struct step_store){place + change->store[i].at, change->store[i].bytes, change->store[i].data};
-    appending->txn->encode(appending->txn, &(struct dict_answer){.number = change->number});
+    appending->txn->steps->encode(appending->txn->steps, &(struct dict_answer){.number = change->number}, NULL);
     return STEP_DONE;
 }
 _Static_assert(EVENTS_STORES <= STEP_STORES_MAX, "all stores of an append fit");
 
-static enum segment_outcome execute_append(struct appending *appending)
+static enum segment_outcome attempt_append(void *arg, enum step_retry *retry)
 {
+    struct appending *appending = arg;
     const struct dict_lookup *spot = &appending->spot;
-    const struct executor *with = spot->with;
-    struct dictionary_txn *txn = appending->txn;
+    struct step_txn *txn = appending->txn;
     struct segment_step step = {.span = {{spot->at->offset, DICT_HEAD_BYTES, false}, {place_of(spot, spot->dict.current), DICT_BLOCK_BYTES, true}},
-                                .span_count = 2, .answer_bytes = txn->answer_bytes, .store_bytes = sizeof appending->change + txn->step.value.bytes,
+                                .span_count = 2, .answer_bytes = txn->answer_bytes, .store_bytes = sizeof appending->change + txn->steps->dict.value.bytes,
                                 .run = run_append, .arg = appending};
     struct segment_items items = {.step = &step, .answer = txn->answer};
     appending->is_full = appending->spot.moved = false;
-    if (!txn->id)
-        return txn_sessions_execute_once(with->node->sessions, with->writer, with->may_sleep, &items, &txn->said);
-    const struct txn_work work = {.message = TXN_EXECUTE, .id = *txn->id, .items = &items, .owner = txn->owner};
-    return txn_sessions_act(with->node->sessions, with->writer, with->may_sleep, &work, &txn->said);
+    enum segment_outcome outcome = step_txn_submit(spot->with, txn, &items);
+    *retry = appending->is_full ? STEP_RETRY_CLEANUP : spot->moved ? STEP_RETRY_LOOKUP : STEP_RETRY_NO;
+    return outcome;
 }
 
 /* The log goes on in the next block. */
@@ -145,28 +144,26 @@ enum segment_outcome event_log_go_on(struct dict_lookup *spot)
     return outcome == SEGMENT_UNDONE && spot->moved ? SEGMENT_DONE : outcome;
 }
 
-enum segment_outcome event_log_append(const struct executor *with, struct dictionary_txn *txn, struct err *err)
+static enum segment_outcome find_current_block(void *arg)
+{
+    struct appending *appending = arg;
+    return event_log_find(&appending->spot);
+}
+
+static enum segment_outcome start_next_block(void *arg)
+{
+    struct appending *appending = arg;
+    return event_log_go_on(&appending->spot);
+}
+
+enum segment_outcome event_log_append(const struct executor *with, struct step_txn *txn, struct err *err)
 {
     struct appending appending;
-    appending.spot.with = with;
-    appending.spot.at = &txn->at;
-    appending.spot.err = err;
+    dict_lookup_init(&appending.spot, with, txn->steps, err);
     appending.txn = txn;
     appending.now_ms = system_wall_us() / US_PER_MS;
-    err->code = MCOMP_OK;
-    for (;;) {
-        enum segment_outcome outcome = event_log_find(&appending.spot);
-        if (outcome != SEGMENT_DONE)
-            return outcome;
-        outcome = execute_append(&appending);
-        if (outcome != SEGMENT_UNDONE || (!appending.spot.moved && !appending.is_full))
-            return outcome;
-        if (!appending.is_full)
-            continue;
-        outcome = event_log_go_on(&appending.spot);
-        if (outcome != SEGMENT_DONE)
-            return outcome;
-    }
+    txn->steps->answer = txn->answer;
+    return step_retry_loop(with, (struct step_callbacks){find_current_block, attempt_append, start_next_block}, &appending);
 }
 
 /* ---- reading ---- */

@@ -6,8 +6,8 @@
 #include "core/structures/event_log.h"
 #include "server/structures/dict_lookup.h"
 
-/** As dictionary_do(), for the step DICT_APPEND. The number of the new entry is in the answer. */
-MUST_CHECK enum segment_outcome event_log_append(const struct executor *with, struct dictionary_txn *txn, struct err *err);
+/** Executes a transaction that is one DICT_APPEND step. The step's result holds the number of the new entry. */
+MUST_CHECK enum segment_outcome event_log_append(const struct executor *with, struct step_txn *txn, struct err *err);
 
 /* What multi_step.h needs of an append. */
 

@@ -5,13 +5,11 @@
 
 #include "base/le.h"
 #include "server/structures/dict_lookup.h"
-#include "server/structures/long_value/long_value_refs.h"
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_table.h"
 
 #define DUE_BYTES 8u        /* the word of a block */
 #define DUES_READ_MAX 1024u /* words that are read at once */
-#define ROUNDS_MAX 16u      /* that an I/O thread makes; then a worker goes on, since thousands of jobs may have to be marked as failed */
 #define HEAD_BYTES (JOBS_HEAD_AT + sizeof(struct jobs_head))
 
 uint64_t job_queue_started_us(const struct node *node, const struct structure_time *time)
@@ -33,7 +31,8 @@ static enum segment_outcome read_head(const struct executor *with, const struct 
 /* What is done while the head, a block and its words stand still. */
 struct doing {
     struct dict_lookup spot;
-    struct job_queue_txn *txn;
+    struct step_txn *txn;
+    struct step *step;
     uint8_t key[JOBS_KEY_BYTES];
     uint64_t number;         /* PUT: of the new job */
     uint64_t due_us;         /* TAKE: the block's word; 0: there is no block with a job */
@@ -44,7 +43,7 @@ struct doing {
 
 static bool is_take(const struct doing *doing)
 {
-    return doing->txn->step.kind == JOB_TAKE;
+    return doing->step->job.kind == JOB_TAKE;
 }
 
 /* NULL: do nothing. */
@@ -67,8 +66,8 @@ static const uint8_t *look(struct doing *doing, const uint8_t *bytes, struct job
     memcpy(&view->head, region + JOBS_HEAD_AT, sizeof view->head);
     view->due_us = le64_get(region + dict_due_at(&spot->dict, spot->block));
     view->now_us = spot->now_us;
-    view->started_us = job_queue_started_us(spot->with->node, &doing->txn->txn.time);
-    spot->moved = doing->txn->step.kind == JOB_PUT && !doing->txn->step.number && view->head.last + 1 != doing->number; /* another one was faster */
+    view->started_us = job_queue_started_us(spot->with->node, &doing->step->time);
+    spot->moved = doing->step->job.kind == JOB_PUT && !doing->step->job.number && view->head.last + 1 != doing->number; /* another one was faster */
     return spot->moved ? NULL : view->block;
 }
 
@@ -91,10 +90,8 @@ static bool meet_long(struct doing *doing)
 {
     struct jobs_change *change = &doing->change;
     uint8_t key[JOBS_KEY_BYTES];
-    if (!doing->txn->txn.meeting)
-        return true;
     jobs_key(is_take(doing) ? change->job.number : doing->number, key);
-    return long_refs_note(doing->txn->txn.meeting, doing->spot.with->may_sleep, dict_hash(&doing->spot.dict, key, sizeof key),
+    return long_refs_note(&doing->step->refs, doing->spot.with->may_sleep, dict_hash(&doing->spot.dict, key, sizeof key),
                           is_take(doing) ? &change->job.value : NULL, &change->gone);
 }
 
@@ -105,7 +102,7 @@ static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
     const uint8_t *block = look(doing, bytes, &view);
     if (!block)
         return STEP_NOTHING;
-    enum dict_says says = jobs_do(&view, &doing->txn->step, &doing->change);
+    enum dict_says says = jobs_do(&view, &doing->step->job, &doing->change);
     doing->is_untidy = says == DICT_TIDY;
     doing->spot.is_full = says == DICT_NO_ROOM;
     if (says == DICT_DAMAGED)
@@ -117,7 +114,7 @@ static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
     if (says != DICT_DONE || (__builtin_expect(doing->spot.dict.has_pieces, 0) && !meet_long(doing)))
         return STEP_NOTHING;
     store(doing, bytes, block, step);
-    doing->txn->encode(doing->txn, &doing->change.job);
+    doing->step->encode(doing->step, NULL, &doing->change.job);
     return STEP_DONE;
 }
 
@@ -169,9 +166,9 @@ static enum segment_outcome find_earliest(struct doing *doing)
     struct dict_lookup *spot = &doing->spot;
     const struct executor *with = spot->with;
     uint8_t words[DUES_READ_MAX * DUE_BYTES];
-    struct job_queue_news *news = &doing->txn->news;
-    struct structure_time *time = &doing->txn->txn.time;
-    news->seen = segment_page_writes(with->node->segment, job_queue_place(spot->at));
+    struct job_wakeup *wakeup = &doing->txn->wakeup;
+    struct structure_time *time = &doing->step->time;
+    wakeup->page_writes = segment_page_writes(with->node->segment, job_queue_place(spot->at));
     enum segment_outcome outcome = dictionary_read(with, spot->at, &spot->dict, spot->err);
     if (outcome == SEGMENT_DONE)
         outcome = structure_clock_read(with, spot->at, time);
@@ -191,25 +188,26 @@ static enum segment_outcome find_earliest(struct doing *doing)
             }
         }
     }
-    news->due_us = doing->due_us;
+    wakeup->due_us = doing->due_us;
     if (doing->due_us > time->now_us)
         doing->due_us = 0; /* its time has not come */
     if (outcome == SEGMENT_DONE && doing->due_us != 0 && time->is_stale) /* Workers that only wait do not change the queue. */
         outcome = structure_clock_save(with, spot->at, time, spot->err);
-    spot->now_us = news->now_us = time->now_us; /* a job that is due here is due in the step, too: otherwise this would never end */
+    spot->now_us = wakeup->now_us = time->now_us; /* a job that is due here is due in the step, too: otherwise this would never end */
     return outcome;
 }
 
-static enum segment_outcome find(struct doing *doing)
+static enum segment_outcome find_block(void *arg)
 {
-    const struct job_step *step = &doing->txn->step;
+    struct doing *doing = arg;
+    const struct job_step *step = &doing->step->job;
     struct jobs_head head;
     if (step->kind == JOB_TAKE)
         return find_earliest(doing);
-    enum segment_outcome outcome = structure_clock_read_for_change(doing->spot.with, doing->spot.at, true, &doing->txn->txn.time, doing->spot.err);
+    enum segment_outcome outcome = structure_clock_read_for_change(doing->spot.with, doing->spot.at, true, &doing->step->time, doing->spot.err);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    doing->spot.now_us = doing->txn->txn.time.now_us;
+    doing->spot.now_us = doing->step->time.now_us;
     doing->number = step->number;
     if (step->kind == JOB_PUT && !step->number) {
         outcome = read_head(doing->spot.with, doing->spot.at, &head);
@@ -223,20 +221,6 @@ static enum segment_outcome find(struct doing *doing)
 
 /* ---- transactions ---- */
 
-static enum segment_outcome execute_step(struct doing *doing)
-{
-    const struct executor *with = doing->spot.with;
-    struct dictionary_txn *txn = &doing->txn->txn;
-    struct segment_step step = make_step(doing);
-    step.answer_bytes = txn->answer_bytes;
-    struct segment_items items = {.step = &step, .answer = txn->answer, .waits = doing->txn->waits && step.run == run_without_job};
-    doing->spot.moved = doing->spot.is_full = doing->is_untidy = false;
-    if (!txn->id)
-        return txn_sessions_execute_once(with->node->sessions, with->writer, with->may_sleep, &items, &txn->said);
-    const struct txn_work work = {.message = TXN_EXECUTE, .id = *txn->id, .items = &items, .owner = txn->owner};
-    return txn_sessions_act(with->node->sessions, with->writer, with->may_sleep, &work, &txn->said);
-}
-
 /* It is a transaction of its own, which is not remembered. */
 static enum segment_outcome tidy(struct doing *doing)
 {
@@ -249,45 +233,41 @@ static enum segment_outcome tidy(struct doing *doing)
     return outcome == SEGMENT_UNDONE && doing->spot.err->code == MCOMP_OK ? SEGMENT_DONE : outcome;
 }
 
-/* Of a take that was done: when the next job can be taken. */
-static void tell_news(struct doing *doing)
+static enum segment_outcome attempt_step(void *arg, enum step_retry *retry)
 {
-    uint64_t next_us = doing->change.due_us, others_us = doing->others_due_us;
-    doing->txn->news.due_us = next_us == 0 || (others_us != 0 && others_us < next_us) ? others_us : next_us;
+    struct doing *doing = arg;
+    struct step_txn *txn = doing->txn;
+    struct segment_step step = make_step(doing);
+    bool has_no_job = step.run == run_without_job;
+    step.answer_bytes = txn->answer_bytes;
+    struct segment_items items = {.step = &step, .answer = txn->answer, .waits = txn->may_wait && has_no_job};
+    doing->spot.moved = doing->spot.is_full = doing->is_untidy = false;
+    enum segment_outcome outcome = step_txn_submit(doing->spot.with, txn, &items);
+    if (outcome == SEGMENT_DONE && is_take(doing) && !has_no_job && txn->said.fresh) {
+        uint64_t next_us = doing->change.due_us, others_us = doing->others_due_us;
+        txn->wakeup.due_us = next_us == 0 || (others_us != 0 && others_us < next_us) ? others_us : next_us;
+    }
+    txn->must_wait = outcome == SEGMENT_UNDONE && has_no_job;
+    *retry = doing->spot.moved ? STEP_RETRY_LOOKUP : doing->spot.is_full || doing->is_untidy ? STEP_RETRY_CLEANUP : STEP_RETRY_NO;
+    return outcome;
 }
 
-enum segment_outcome job_queue_do(const struct executor *with, struct job_queue_txn *txn, struct err *err)
+static enum segment_outcome clean_up_block(void *arg)
+{
+    struct doing *doing = arg;
+    return doing->is_untidy ? tidy(doing) : dict_lookup_make_room(&doing->spot);
+}
+
+enum segment_outcome job_queue_execute(const struct executor *with, struct step_txn *txn, struct err *err)
 {
     struct doing doing;
     doing.txn = txn;
-    doing.spot.with = with;
-    doing.spot.at = &txn->txn.at;
-    doing.spot.err = err;
-    txn->txn.time = (struct structure_time){0};
+    doing.step = txn->steps;
+    doing.step->answer = txn->answer;
+    doing.step->time = (struct structure_time){0};
+    dict_lookup_init(&doing.spot, with, doing.step, err);
     doing.spot.key = doing.key;
     doing.spot.key_bytes = sizeof doing.key;
-    doing.spot.entry_bytes = JOBS_KEY_BYTES + DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX + txn->step.value.bytes;
-    doing.spot.is_hopeless = txn->txn.is_full;
-    doing.spot.attempts = 0;
-    txn->has_to_wait = false;
-    err->code = MCOMP_OK;
-    for (uint32_t rounds = 0; with->may_sleep || rounds < ROUNDS_MAX; rounds++) {
-        enum segment_outcome outcome = find(&doing);
-        if (outcome != SEGMENT_DONE)
-            return outcome;
-        outcome = execute_step(&doing);
-        if (outcome == SEGMENT_DONE && is_take(&doing) && doing.due_us != 0 && txn->txn.said.fresh)
-            tell_news(&doing);
-        if (outcome != SEGMENT_UNDONE)
-            return outcome;
-        txn->has_to_wait = is_take(&doing) && doing.due_us == 0;
-        if (txn->has_to_wait || !(doing.spot.moved || doing.spot.is_full || doing.is_untidy))
-            return outcome;
-        if (doing.spot.moved)
-            continue;
-        outcome = doing.is_untidy ? tidy(&doing) : dict_lookup_make_room(&doing.spot);
-        if (outcome != SEGMENT_DONE)
-            return outcome;
-    }
-    return SEGMENT_BUSY;
+    txn->must_wait = false;
+    return step_retry_loop(with, (struct step_callbacks){find_block, attempt_step, clean_up_block}, &doing);
 }

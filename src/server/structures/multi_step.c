@@ -10,11 +10,9 @@
 #include "base/varint.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/event_log.h"
-#include "server/structures/long_value/long_value_refs.h"
 #include "server/structures/structure_clock.h"
 
 #define HEAD_BYTES (JOBS_HEAD_AT + sizeof(struct jobs_head))
-#define ROUNDS_MAX 16u /* that an I/O thread makes; then a worker goes on */
 #define SPANS_OF_STEP 4u
 #define STORES_OF_STEP (DICT_STORES_MAX + 2)
 _Static_assert(EVENTS_STORES <= STORES_OF_STEP, "an append has no more");
@@ -46,7 +44,7 @@ struct block {
 /* A step. */
 struct one {
     struct dict_lookup spot;
-    struct job_queue_txn *txn;
+    struct step *step;
     struct place *place;
     struct block *block;
     uint8_t key[JOBS_KEY_BYTES];
@@ -61,7 +59,7 @@ struct one {
 
 struct doing {
     const struct executor *with;
-    struct multi_step *several;
+    struct step_txn *txn;
     struct err *err;
     struct one *one;       /* as many as steps, like the next three */
     struct place *place;
@@ -79,12 +77,12 @@ struct doing {
 
 static bool is_job(const struct one *one)
 {
-    return one->txn->step.kind != 0;
+    return one->step->job.kind != 0;
 }
 
 static bool is_append(const struct one *one)
 {
-    return !is_job(one) && one->txn->txn.step.kind == DICT_APPEND;
+    return !is_job(one) && one->step->dict.kind == DICT_APPEND;
 }
 
 /* ---- what stands still ---- */
@@ -125,7 +123,7 @@ static struct block *block_of(struct doing *doing, const struct one *one)
 
 static enum segment_outcome find_one(struct doing *doing, struct one *one)
 {
-    const struct job_step *job = &one->txn->step;
+    const struct job_step *job = &one->step->job;
     if (is_job(one)) {
         one->number = job->kind == JOB_PUT && !job->number ? ++one->place->last : job->number;
         jobs_key(one->number, one->key);
@@ -133,7 +131,7 @@ static enum segment_outcome find_one(struct doing *doing, struct one *one)
     enum segment_outcome outcome = (is_append(one) ? event_log_find : dict_lookup_find)(&one->spot);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    one->txn->txn.step.hash = one->spot.hash;
+    one->step->dict.hash = one->spot.hash;
     one->block = block_of(doing, one);
     if (one->block)
         return SEGMENT_DONE;
@@ -142,8 +140,9 @@ static enum segment_outcome find_one(struct doing *doing, struct one *one)
 }
 
 /* Look up the blocks of all steps. */
-static enum segment_outcome find(struct doing *doing)
+static enum segment_outcome find_blocks(void *arg)
 {
+    struct doing *doing = arg;
     const struct executor *with = doing->with;
     enum segment_outcome outcome = SEGMENT_DONE;
     doing->block_count = doing->copy_count = 0;
@@ -154,7 +153,7 @@ static enum segment_outcome find(struct doing *doing)
             outcome = segment_read(with->node->segment, job_queue_place(place->at), sizeof head, (uint8_t *)&head, with->may_sleep);
         place->last = head.last;
     }
-    for (uint32_t i = 0; outcome == SEGMENT_DONE && i < doing->several->step_count; i++)
+    for (uint32_t i = 0; outcome == SEGMENT_DONE && i < doing->txn->step_count; i++)
         outcome = find_one(doing, &doing->one[i]);
     return outcome;
 }
@@ -167,26 +166,26 @@ static void add_span(struct doing *doing, uint64_t offset, uint64_t length, bool
 
 static void make_spans(struct doing *doing)
 {
-    const struct multi_step *several = doing->several;
+    const struct step_txn *txn = doing->txn;
     doing->span_count = 0;
     for (const struct place *place = doing->place; place < doing->place + doing->place_count; place++)
         add_span(doing, place->at->offset, place->is_log ? DICT_HEAD_BYTES : HEAD_BYTES, place->is_queue);
-    for (const struct one *one = doing->one; one < doing->one + several->step_count; one++)
+    for (const struct one *one = doing->one; one < doing->one + txn->step_count; one++)
         add_span(doing, one->spot.at->offset + dict_slot_at(one->spot.slot), is_append(one) ? 0 : DICT_WORD_BYTES, false);
     for (const struct block *block = doing->block; block < doing->block + doing->block_count; block++) {
         add_span(doing, block->offset, DICT_BLOCK_BYTES, true);
         if (block->place->is_queue)
             add_span(doing, block->due_at, sizeof block->due_us, true);
     }
-    for (const struct txn_item *item = several->items; item < several->items + several->item_count; item++)
+    for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++)
         add_span(doing, item->address - doing->with->node->base, item->length, txn_item_changes(item));
 }
 
 /* ---- addresses ---- */
 
-static void note_difference(struct multi_step *several, uint32_t compare, const struct txn_item *item, const uint8_t *found)
+static void note_difference(struct step_txn *txn, uint32_t compare, const struct txn_item *item, const uint8_t *found)
 {
-    struct segment_difference *difference = &several->differences[several->difference_count++];
+    struct segment_difference *difference = &txn->differences[txn->difference_count++];
     difference->compare = compare;
     difference->bytes = item->length <= TXN_FOUND_BYTES_MAX ? (uint32_t)item->length : 0;
     memcpy(difference->found, found, difference->bytes);
@@ -195,18 +194,18 @@ static void note_difference(struct multi_step *several, uint32_t compare, const 
 /* Make all compares. False: some do not hold; *failed is the first. */
 static bool compare(struct doing *doing, const uint8_t *bytes, uint32_t *failed)
 {
-    struct multi_step *several = doing->several;
+    struct step_txn *txn = doing->txn;
     uint32_t compares = 0;
-    several->difference_count = 0;
-    for (const struct txn_item *item = several->items; item < several->items + several->item_count; item++) {
+    txn->difference_count = 0;
+    for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++) {
         const uint8_t *found = bytes + (item->address - doing->with->node->base);
         if (item->kind == TXN_ITEM_COMPARE && item->length > 0 && memcmp(found, item->data, item->length) != 0)
-            note_difference(several, compares, item, found);
+            note_difference(txn, compares, item, found);
         compares += item->kind == TXN_ITEM_COMPARE;
     }
-    if (several->difference_count > 0)
-        *failed = several->differences[0].compare | STEP_REFUSAL;
-    return several->difference_count == 0;
+    if (txn->difference_count > 0)
+        *failed = txn->differences[0].compare | STEP_REFUSAL;
+    return txn->difference_count == 0;
 }
 
 static void add_store(struct doing *doing, uint64_t offset, uint64_t length, const void *data)
@@ -217,17 +216,17 @@ static void add_store(struct doing *doing, uint64_t offset, uint64_t length, con
 /* Reads and adds put what they find into the answer, whose end is returned. */
 static uint8_t *read_and_write(struct doing *doing, const uint8_t *bytes)
 {
-    const struct multi_step *several = doing->several;
-    const struct txn_item *behind = several->items + several->item_count;
-    uint8_t *answer = several->answer;
+    const struct step_txn *txn = doing->txn;
+    const struct txn_item *behind = txn->items + txn->item_count;
+    uint8_t *answer = txn->answer;
     uint64_t *sum = doing->sum;
-    for (const struct txn_item *item = several->items; item < behind; item++) {
+    for (const struct txn_item *item = txn->items; item < behind; item++) {
         if (item->kind != TXN_ITEM_READ || item->length == 0)
             continue;
         memcpy(answer, bytes + (item->address - doing->with->node->base), item->length);
         answer += item->length;
     }
-    for (const struct txn_item *item = several->items; item < behind; item++) {
+    for (const struct txn_item *item = txn->items; item < behind; item++) {
         uint64_t offset = item->address - doing->with->node->base;
         if (item->kind == TXN_ITEM_WRITE && item->length > 0)
             add_store(doing, offset, item->length, item->data);
@@ -276,8 +275,7 @@ static void change_block(struct doing *doing, struct one *one, const struct dict
 static bool meet_long(const struct one *one, struct dict_value *value, const struct dict_long *gone)
 {
     const struct dict_lookup *spot = &one->spot;
-    struct long_refs *meeting = one->txn->txn.meeting;
-    return !spot->dict.has_pieces || !meeting || long_refs_note(meeting, spot->with->may_sleep, spot->hash, value, gone);
+    return !spot->dict.has_pieces || long_refs_note(&one->step->refs, spot->with->may_sleep, spot->hash, value, gone);
 }
 
 /* DICT_TIDY, also of the next one: do nothing, because of a long value. */
@@ -288,11 +286,11 @@ static enum dict_says do_job(struct doing *doing, struct one *one, uint32_t *ref
     struct jobs_change *change = &one->change.job;
     const struct jobs_view view = {.dict = &one->spot.dict, .block = block->now, .head = place->head, .due_us = block->due_us, .now_us = one->spot.now_us,
                                    .started_us = job_queue_started_us(doing->with->node, &place->time)};
-    enum dict_says says = jobs_do(&view, &one->txn->step, change);
+    enum dict_says says = jobs_do(&view, &one->step->job, change);
     *refusal = change->block.refusal;
     if (says != DICT_DONE || !meet_long(one, NULL, &change->gone))
         return says == DICT_DONE ? DICT_TIDY : says;
-    one->txn->encode(one->txn, &change->job);
+    one->step->encode(one->step, NULL, &change->job);
     change_block(doing, one, change->block.store, change->block.store_count);
     block->due_us = change->due_us;
     place->head = change->head;
@@ -302,25 +300,23 @@ static enum dict_says do_job(struct doing *doing, struct one *one, uint32_t *ref
 
 static enum dict_says do_entry(struct doing *doing, struct one *one, uint32_t *refusal)
 {
-    struct dictionary_txn *txn = &one->txn->txn;
     struct dict_answer answer;
-    enum dict_says says = dict_do(one->block->now, &txn->step, one->spot.now_us, &one->change.dict, &answer);
+    enum dict_says says = dict_do(one->block->now, &one->step->dict, one->spot.now_us, &one->change.dict, &answer);
     *refusal = one->change.dict.refusal;
     if (says != DICT_DONE || !meet_long(one, answer.has_value ? &answer.value : NULL, &answer.gone))
         return says == DICT_DONE ? DICT_TIDY : says;
-    txn->encode(txn, &answer);
+    one->step->encode(one->step, &answer, NULL);
     change_block(doing, one, one->change.dict.store, one->change.dict.store_count);
     return DICT_DONE;
 }
 
 static enum dict_says do_append(struct doing *doing, struct one *one)
 {
-    struct dictionary_txn *txn = &one->txn->txn;
     struct events_change *change = &one->change.event;
-    enum dict_says says = events_append(one->block->now, &txn->step.value, one->spot.now_us / 1000, change);
+    enum dict_says says = events_append(one->block->now, &one->step->dict.value, one->spot.now_us / 1000, change);
     if (says != DICT_DONE)
         return says == DICT_REFUSED ? DICT_DAMAGED : says; /* the head names this block, so the log has not gone on */
-    txn->encode(txn, &(struct dict_answer){.number = change->number});
+    one->step->encode(one->step, &(struct dict_answer){.number = change->number}, NULL);
     change_block(doing, one, change->store, EVENTS_STORES);
     return DICT_DONE;
 }
@@ -329,7 +325,7 @@ static enum dict_says do_append(struct doing *doing, struct one *one)
 static enum step_says do_one(struct doing *doing, struct one *one, const uint8_t *bytes, uint32_t *refusal)
 {
     struct dict_lookup *spot = &one->spot;
-    bool is_next = one->txn->step.kind == JOB_PUT && !one->txn->step.number;
+    bool is_next = one->step->job.kind == JOB_PUT && !one->step->job.number;
     if (!(is_append(one) ? event_log_stands(spot, bytes) : dict_lookup_look(spot, bytes) != NULL) || (is_next && one->place->head.last + 1 != one->number)) {
         doing->moved = doing->err->code == MCOMP_OK;
         return STEP_NOTHING;
@@ -408,7 +404,7 @@ static void keep(struct doing *doing, uint64_t offset, uint64_t length, bool wri
  * whole ones. No slot of theirs can go to another block without a store here, so the table need not be kept. */
 static void keep_all(struct doing *doing)
 {
-    const struct multi_step *several = doing->several;
+    const struct step_txn *txn = doing->txn;
     doing->kept_count = 0;
     for (const struct place *place = doing->place; place < doing->place + doing->place_count; place++)
         keep(doing, job_queue_place(place->at), place->has_head ? sizeof place->head : 0, true);
@@ -416,77 +412,65 @@ static void keep_all(struct doing *doing)
         keep(doing, block->offset, DICT_BLOCK_BYTES, block->is_changed);
         keep(doing, block->due_at, block->due_us != block->found_due_us ? sizeof block->due_us : 0, true);
     }
-    for (const struct txn_item *item = several->items; item < several->items + several->item_count; item++)
+    for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++)
         keep(doing, item->address - doing->with->node->base, item->length, txn_item_changes(item));
 }
 
 static enum step_says run(struct segment_step *step, const uint8_t *bytes)
 {
     struct doing *doing = step->arg;
-    const struct multi_step *several = doing->several;
+    const struct step_txn *txn = doing->txn;
     look(doing, bytes);
     if (!compare(doing, bytes, &step->refusal))
         return STEP_REFUSED;
     uint8_t *answer = read_and_write(doing, bytes);
-    for (uint32_t i = 0; i < several->step_count; i++) {
+    for (uint32_t i = 0; i < txn->step_count; i++) {
         struct one *one = &doing->one[i];
         uint32_t refusal = 0;
         uint64_t length;
-        one->txn->txn.answer = answer;
+        one->step->answer = answer;
         enum step_says says = do_one(doing, one, bytes, &refusal);
         step->refusal = multi_step_refused_step(i, refusal);
         if (says != STEP_DONE)
             return says;
-        struct varint_cursor made = {answer, answer + one->txn->txn.answer_bytes};
+        struct varint_cursor made = {answer, answer + one->step->answer_bytes};
         MC_ASSERT(varint_take(&made, &length));
         answer = (uint8_t *)made.at + length;
     }
-    memset(answer, 0, (size_t)(several->answer + several->answer_bytes - answer));
+    memset(answer, 0, (size_t)(txn->answer + txn->answer_bytes - answer));
     put_stores(doing);
     step->store_count = doing->store_count;
-    if (several->participants)
+    if (txn->participants)
         keep_all(doing);
     step->kept_count = doing->kept_count;
     return STEP_DONE;
 }
 
-static uint64_t store_bytes(const struct multi_step *several)
+static uint64_t store_bytes(const struct step_txn *txn)
 {
     uint64_t bytes = 0;
-    for (uint32_t i = 0; i < several->step_count; i++)
-        if (!several->step[i].txn.is_full) /* this one is refused, and its value is longer than what was checked */
-            bytes += multi_step_entry_bytes(&several->step[i]) + MULTI_STEP_STORED_BYTES;
-    for (uint32_t i = 0; i < several->item_count; i++)
-        bytes += txn_item_changes(&several->items[i]) ? several->items[i].length : 0;
+    for (uint32_t i = 0; i < txn->step_count; i++)
+        if (!txn->steps[i].is_full) /* this one is refused, and its value is longer than what was checked */
+            bytes += step_entry_bytes(&txn->steps[i]) + MULTI_STEP_STORED_BYTES;
+    for (uint32_t i = 0; i < txn->item_count; i++)
+        bytes += txn_item_changes(&txn->items[i]) ? txn->items[i].length : 0;
     return bytes;
 }
 
-/* Execute or prepare a transaction that has an id. */
-static enum segment_outcome act(const struct executor *with, struct multi_step *several, struct segment_items *items)
+static enum segment_outcome attempt_steps(void *arg, enum step_retry *retry)
 {
-    const struct txn_work work = {.message = several->participants ? TXN_PREPARE : TXN_EXECUTE,
-                                  .id = *several->id,
-                                  .items = items,
-                                  .participants = several->participants,
-                                  .participant_count = several->participant_count,
-                                  .owner = several->owner};
-    return txn_sessions_act(with->node->sessions, with->writer, with->may_sleep, &work, &several->said);
-}
-
-static enum segment_outcome execute_all(struct doing *doing)
-{
-    struct multi_step *several = doing->several;
-    const struct executor *with = doing->with;
+    struct doing *doing = arg;
+    struct step_txn *txn = doing->txn;
     make_spans(doing);
-    struct segment_step step = {.span_count = doing->span_count, .answer_bytes = several->answer_bytes, .store_bytes = store_bytes(several), .run = run,
+    struct segment_step step = {.span_count = doing->span_count, .answer_bytes = txn->answer_bytes, .store_bytes = store_bytes(txn), .run = run,
                                 .arg = doing};
     const struct step_wide wide = {doing->span, doing->store, doing->kept};
-    struct segment_items items = {.step = &step, .wide = &wide, .answer = several->answer};
+    struct segment_items items = {.step = &step, .wide = &wide, .answer = txn->answer};
     doing->moved = false;
     doing->full = NULL;
-    if (!several->id)
-        return txn_sessions_execute_once(with->node->sessions, with->writer, with->may_sleep, &items, &several->said);
-    return act(with, several, &items);
+    enum segment_outcome outcome = step_txn_submit(doing->with, txn, &items);
+    *retry = doing->full ? STEP_RETRY_CLEANUP : doing->moved ? STEP_RETRY_LOOKUP : STEP_RETRY_NO;
+    return outcome;
 }
 
 static enum step_says give_up(struct segment_step *step, const uint8_t *bytes)
@@ -496,16 +480,17 @@ static enum step_says give_up(struct segment_step *step, const uint8_t *bytes)
     return STEP_BUSY;
 }
 
-enum segment_outcome multi_step_give_up(const struct executor *with, struct multi_step *several)
+enum segment_outcome multi_step_give_up(const struct executor *with, struct step_txn *txn)
 {
     struct segment_step step = {.run = give_up};
     struct segment_items items = {.step = &step, .wide = &(struct step_wide){0}};
-    return act(with, several, &items);
+    return step_txn_submit(with, txn, &items);
 }
 
 /* For the step that found none, and for those before it in the same block. */
-static enum segment_outcome make_room(struct doing *doing)
+static enum segment_outcome free_space(void *arg)
 {
+    struct doing *doing = arg;
     struct one *full = doing->full;
     struct dict_planned planned[MULTI_STEP_MAX];
     uint32_t count = 0;
@@ -520,9 +505,9 @@ static enum segment_outcome make_room(struct doing *doing)
 /* False: out of memory. */
 static bool prepare(struct doing *doing)
 {
-    struct multi_step *several = doing->several;
+    struct step_txn *txn = doing->txn;
     struct arena *arena = doing->with->arena;
-    uint32_t steps = several->step_count, items = several->item_count;
+    uint32_t steps = txn->step_count, items = txn->item_count;
     doing->one = arena_alloc(arena, steps * sizeof *doing->one);
     doing->place = arena_alloc(arena, steps * sizeof *doing->place);
     doing->block = arena_alloc(arena, steps * sizeof *doing->block);
@@ -536,16 +521,16 @@ static bool prepare(struct doing *doing)
     memset(doing->copy, 0, steps * sizeof *doing->copy);
     for (uint32_t i = 0; i < steps; i++) {
         struct one *one = &doing->one[i];
-        struct job_queue_txn *txn = &several->step[i];
-        const struct dict_step *step = &txn->txn.step;
-        one->txn = txn;
-        one->place = place_of(doing, &txn->txn.at);
-        one->spot = (struct dict_lookup){.with = doing->with, .at = &txn->txn.at, .err = doing->err};
-        one->place->stores_time |= is_job(one) || dict_step_stores_time(step);
-        one->spot.key = is_job(one) ? one->key : step->key;
-        one->spot.key_bytes = is_job(one) ? sizeof one->key : step->key_bytes;
-        one->spot.entry_bytes = multi_step_entry_bytes(txn);
-        one->spot.is_hopeless = txn->txn.is_full;
+        struct step *step = &txn->steps[i];
+        one->step = step;
+        one->place = place_of(doing, &step->at);
+        one->place->stores_time |= is_job(one) || dict_step_stores_time(&step->dict);
+        dict_lookup_init(&one->spot, doing->with, step, doing->err);
+        one->spot.hash = one->spot.slot = 0; /* Appends have neither. */
+        if (is_job(one)) {
+            one->spot.key = one->key;
+            one->spot.key_bytes = sizeof one->key;
+        }
     }
     return true;
 }
@@ -560,36 +545,22 @@ static enum segment_outcome read_clocks(struct doing *doing)
         else
             outcome = structure_clock_read_for_change(doing->with, place->at, place->stores_time, &place->time, doing->err);
     }
-    for (struct one *one = doing->one; one < doing->one + doing->several->step_count; one++) {
-        one->txn->txn.time = one->place->time;
+    for (struct one *one = doing->one; one < doing->one + doing->txn->step_count; one++) {
+        one->step->time = one->place->time;
         one->spot.now_us = one->place->time.now_us;
     }
     return outcome;
 }
 
-enum segment_outcome multi_step_do(const struct executor *with, struct multi_step *several, struct err *err)
+enum segment_outcome multi_step_execute(const struct executor *with, struct step_txn *txn, struct err *err)
 {
-    struct doing doing = {.with = with, .several = several, .err = err};
-    err->code = MCOMP_OK;
+    struct doing doing = {.with = with, .txn = txn, .err = err};
     if (!prepare(&doing)) {
         (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         return SEGMENT_UNDONE;
     }
     enum segment_outcome outcome = read_clocks(&doing);
-    for (uint32_t i = 0; outcome == SEGMENT_DONE && i < several->step_count; i++)
-        outcome = dictionary_prepare_for(with, &several->step[i].txn.at, &several->step[i].txn.step, err);
-    if (outcome != SEGMENT_DONE)
-        return outcome;
-    for (uint32_t rounds = 0; with->may_sleep || rounds < ROUNDS_MAX; rounds++) {
-        outcome = find(&doing);
-        if (outcome != SEGMENT_DONE)
-            return outcome;
-        outcome = execute_all(&doing);
-        if (outcome != SEGMENT_UNDONE || !(doing.moved || doing.full))
-            return outcome;
-        outcome = doing.full ? make_room(&doing) : SEGMENT_DONE;
-        if (outcome != SEGMENT_DONE)
-            return outcome;
-    }
-    return SEGMENT_BUSY;
+    for (uint32_t i = 0; outcome == SEGMENT_DONE && i < txn->step_count; i++)
+        outcome = dictionary_prepare_for(with, &txn->steps[i].at, &txn->steps[i].dict, err);
+    return outcome == SEGMENT_DONE ? step_retry_loop(with, (struct step_callbacks){find_blocks, attempt_steps, free_space}, &doing) : outcome;
 }

@@ -54,8 +54,7 @@ enum mcomp_status jobs_take_step(const Mcomp__V1__Step *from, struct job_step *s
         step->unused = from->job_retry->unused;
         return take_delay(from->job_retry->delay_ms, step, err);
     default:
-        step->kind = (enum job_step_kind)0;
-        return MCOMP_UNIMPLEMENTED; /* the caller says more */
+        return MCOMP_UNIMPLEMENTED;
     }
 }
 _Static_assert((int)MCOMP__V1__STEP__STEP_JOB_PUT == (int)JOB_PUT && (int)MCOMP__V1__STEP__STEP_JOB_TAKE == (int)JOB_TAKE &&

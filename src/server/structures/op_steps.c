@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** execute_steps: a transaction that consists of a step on a dictionary or a queue. op_multi_step.c has those with several steps, or with other items. */
+/** The requests execute_steps and prepare_steps. request->txn holds the id and the other items; it is NULL if execute_steps has one step and nothing else. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -8,414 +8,302 @@
 #include "server/request/request.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/event_log.h"
-#include "server/structures/long_value/long_value.h"
 #include "server/structures/long_value/long_value_step.h"
+
+static const Mcomp__V1__Items *items_of(const struct wire_request *request)
+{
+    return wire_steps(request->full);
+}
+
+static bool is_prepare(const struct wire_request *request)
+{
+    return request->op == WIRE_OP_PREPARE_STEPS;
+}
 
 /* ---- checks ---- */
 
-static enum mcomp_status take_expiry(uint64_t expire_ms, struct dict_step *step, struct err *err)
+static bool meets(uint64_t address, uint64_t length, const Mcomp__V1__Part *part)
 {
-    step->expire_ms = expire_ms;
-    if (expire_ms <= DICT_EXPIRE_MS_MAX)
-        return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "expire_ms %" PRIu64 " is more than a hundred years: use 0 for an entry without an end", expire_ms);
+    return length > 0 && address < part->address + part->length && part->address < address + length;
 }
 
-enum mcomp_status dict_take_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err)
+/** The region of a step lies on this node, and is the same as those of the steps before it, or none of their bytes is in it. */
+static enum mcomp_status check_part(const struct node *node, const Mcomp__V1__Items *items, uint32_t step, struct err *err)
 {
-    if (!value || value->value_case == MCOMP__V1__VALUE__VALUE__NOT_SET || value->value_case == MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the step has no value that can be stored: use data, text, integer, real or json");
-    *to = (struct dict_value){(enum dict_type)value->value_case, DICT_NUMBER_BYTES, (const uint8_t *)&value->integer};
-    if (to->type == DICT_INTEGER || to->type == DICT_REAL) /* they have the same place */
-        return MCOMP_OK;
-    if (value->data.len > bytes_max)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "a value of %zu bytes: values have up to %u. Store it in parts, or in a region of its own", value->data.len,
-                       bytes_max);
-    to->bytes = (uint32_t)value->data.len;
-    to->data = value->data.data;
-    return MCOMP_OK;
-}
-_Static_assert(offsetof(Mcomp__V1__Value, integer) == offsetof(Mcomp__V1__Value, real) &&
-                   offsetof(Mcomp__V1__Value, data) == offsetof(Mcomp__V1__Value, text) && offsetof(Mcomp__V1__Value, data) == offsetof(Mcomp__V1__Value, json),
-               "they are a union");
-
-static enum mcomp_status take_put(const Mcomp__V1__DictPut *put, struct dict_step *step, struct err *err)
-{
-    step->if_absent = put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_ABSENT && put->if_absent;
-    step->if_present = put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_PRESENT && put->if_present;
-    step->if_version = put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_VERSION ? put->if_version : 0;
-    step->want_before = put->want_before;
-    enum mcomp_status code = take_expiry(put->expire_ms, step, err);
-    return code == MCOMP_OK ? dict_take_value(put->value, DICT_LONG_BYTES_MAX, &step->value, err) : code;
-}
-
-static enum mcomp_status take_add(const Mcomp__V1__DictAdd *add, struct dict_step *step, struct err *err)
-{
-    bool is_real = add->delta_case == MCOMP__V1__DICT_ADD__DELTA_REAL;
-    step->value = (struct dict_value){is_real ? DICT_REAL : DICT_INTEGER, DICT_NUMBER_BYTES, (const uint8_t *)&add->integer};
-    return take_expiry(add->expire_ms, step, err);
-}
-_Static_assert(offsetof(Mcomp__V1__DictAdd, integer) == offsetof(Mcomp__V1__DictAdd, real), "they are a union");
-
-static enum mcomp_status take_allow(const Mcomp__V1__DictAllow *allow, struct dict_step *step, struct err *err)
-{
-    step->count = allow->count;
-    step->limit = allow->limit;
-    step->period_ms = allow->period_ms;
-    if (allow->count == 0 || allow->count > allow->limit)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "count %" PRIu32 " and limit %" PRIu32 ": at least 1, and at most the limit, can be allowed at once",
-                       allow->count, allow->limit);
-    if (allow->period_ms == 0 || allow->period_ms > DICT_EXPIRE_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms %" PRIu64 ": use 1 to %" PRIu64, allow->period_ms, DICT_EXPIRE_MS_MAX);
-    return MCOMP_OK;
-}
-
-/* Check the step, and take it from the message; all is borrowed. */
-static enum mcomp_status take_step(const Mcomp__V1__Step *from, struct dict_step *step, struct err *err)
-{
-    const ProtobufCBinaryData *key;
-    enum mcomp_status code = MCOMP_OK;
-    *step = (struct dict_step){.kind = (enum dict_step_kind)from->step_case};
-    switch (from->step_case) {
-    case MCOMP__V1__STEP__STEP_LOG_APPEND:
-        return dict_take_value(from->log_append->value, EVENTS_VALUE_BYTES_MAX, &step->value, err);
-    case MCOMP__V1__STEP__STEP_DICT_PUT:
-        key = &from->dict_put->key;
-        code = take_put(from->dict_put, step, err);
-        break;
-    case MCOMP__V1__STEP__STEP_DICT_REMOVE:
-        key = &from->dict_remove->key;
-        step->if_version = from->dict_remove->if_version;
-        step->want_before = from->dict_remove->want_before;
-        break;
-    case MCOMP__V1__STEP__STEP_DICT_ADD:
-        key = &from->dict_add->key;
-        code = take_add(from->dict_add, step, err);
-        break;
-    case MCOMP__V1__STEP__STEP_DICT_ALLOW:
-        key = &from->dict_allow->key;
-        code = take_allow(from->dict_allow, step, err);
-        break;
-    case MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT:
-        key = &from->dict_allow_strict->key;
-        code = take_allow(from->dict_allow_strict, step, err);
-        break;
-    case MCOMP__V1__STEP__STEP_DICT_RENEW:
-        key = &from->dict_renew->key;
-        code = take_expiry(from->dict_renew->expire_ms, step, err);
-        break;
-    case MCOMP__V1__STEP__STEP_DICT_CHECK:
-        key = &from->dict_check->key;
-        step->if_version = from->dict_check->if_version;
-        step->if_absent = step->if_version == 0;
-        break;
-    default:
-        return err_set(err, MCOMP_UNIMPLEMENTED, "%s does not know this step", SERVER_NAME);
+    const Mcomp__V1__Part *part = items->steps[step]->part;
+    enum mcomp_status code = dict_check_part(node, part, err);
+    if (code == MCOMP_WRONG_NODE && step > 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "steps 0 and %" PRIu32 " are about structures on nodes %" PRIu32 " and %" PRIu64 ": send each node its own part, as prepare_steps", step,
+                       node->number, part->address / node->size);
+    for (uint32_t i = 0; code == MCOMP_OK && i < step; i++) {
+        const Mcomp__V1__Part *other = items->steps[i]->part;
+        if (meets(part->address, part->length, other) && (part->address != other->address || part->length != other->length))
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "the regions of steps %" PRIu32 " and %" PRIu32 " overlap: look their names up again", i, step);
     }
-    step->key = key->data;
-    step->key_bytes = (uint32_t)key->len;
-    return code == MCOMP_OK ? dict_check_key(key, err) : code;
-}
-_Static_assert((int)MCOMP__V1__STEP__STEP_DICT_PUT == (int)DICT_PUT && (int)MCOMP__V1__STEP__STEP_DICT_REMOVE == (int)DICT_REMOVE &&
-                   (int)MCOMP__V1__STEP__STEP_DICT_ADD == (int)DICT_ADD && (int)MCOMP__V1__STEP__STEP_DICT_ALLOW == (int)DICT_ALLOW &&
-                   (int)MCOMP__V1__STEP__STEP_DICT_RENEW == (int)DICT_RENEW && (int)MCOMP__V1__STEP__STEP_DICT_CHECK == (int)DICT_CHECK &&
-                   (int)MCOMP__V1__STEP__STEP_LOG_APPEND == (int)DICT_APPEND && (int)MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT == (int)DICT_ALLOW_STRICT,
-               "steps have the same numbers in messages and in src/core/structures");
-_Static_assert((int)MCOMP__V1__REFUSAL__REFUSAL_PRESENT == (int)DICT_PRESENT && (int)MCOMP__V1__REFUSAL__REFUSAL_ABSENT == (int)DICT_ABSENT &&
-                   (int)MCOMP__V1__REFUSAL__REFUSAL_VERSION == (int)DICT_VERSION && (int)MCOMP__V1__REFUSAL__REFUSAL_FULL == (int)DICT_FULL &&
-                   (int)MCOMP__V1__REFUSAL__REFUSAL_TYPE == (int)DICT_TYPE && (int)MCOMP__V1__REFUSAL__REFUSAL_RANGE == (int)DICT_RANGE,
-               "so have refusals");
-
-/** What the request wants: one of them. */
-struct wanted {
-    struct dict_step dict;
-    struct job_step job; /* kind 0: it is about a dictionary */
-};
-
-/** Of the structure that it is for. */
-static enum dictionary_kind kind_of(const struct wanted *wanted)
-{
-    return wanted->job.kind ? DICTIONARY_QUEUE : wanted->dict.kind == DICT_APPEND ? DICTIONARY_LOG : DICTIONARY_PLAIN;
+    return code;
 }
 
-static enum mcomp_status take_wanted(const Mcomp__V1__Step *from, struct wanted *wanted, struct err *err)
+/** The other items lie on this node, and do not change a structure whose steps would not see that. */
+static enum mcomp_status check_others(const struct node *node, const struct wire_request *request, struct err *err)
 {
-    *wanted = (struct wanted){0}; /* a job's step has no kind of a dictionary's */
-    enum mcomp_status code = jobs_take_step(from, &wanted->job, err);
-    return code == MCOMP_UNIMPLEMENTED ? take_step(from, &wanted->dict, err) : code;
+    const struct wire_txn *txn = request->txn;
+    const Mcomp__V1__Items *items = items_of(request);
+    if (txn->item_count > MULTI_STEP_ITEMS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu32 " ranges beside steps; the maximum is %u: make the transaction smaller", txn->item_count,
+                       MULTI_STEP_ITEMS_MAX);
+    enum mcomp_status code = check_txn_items(node, txn, "make the transaction smaller", err);
+    if (code == MCOMP_WRONG_NODE)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the steps are about structures on node %" PRIu32 ", and a range is on another node: send each node its "
+                       "own part, as prepare_steps or prepare", node->number);
+    for (uint32_t i = 0; code == MCOMP_OK && i < txn->item_count; i++)
+        for (size_t step = 0; txn_item_changes(&txn->items[i]) && step < items->n_steps; step++)
+            if (meets(txn->items[i].address, txn->items[i].length, items->steps[step]->part))
+                return err_set(err, MCOMP_INVALID_ARGUMENT, "the range at %#" PRIx64 " lies in the structure of step %zu: change that only with steps",
+                               txn->items[i].address, step);
+    return code;
 }
 
-enum mcomp_status steps_check_length(const struct node *node, const struct job_queue_txn *txn, struct err *err)
+/** What is stored and what is answered fits into one message. */
+static enum mcomp_status check_sizes(const struct node *node, const struct wire_request *request, uint64_t stored, uint64_t answer, struct err *err)
 {
-    const struct dict_value *value = txn->step.kind ? &txn->step.value : &txn->txn.step.value;
-    if (txn->txn.step.kind == DICT_APPEND || value->bytes <= DICT_VALUE_BYTES_MAX || value->bytes <= long_value_most(node))
+    const struct wire_txn *txn = request->txn;
+    stored += txn->length[TXN_ITEM_WRITE] + txn->length[TXN_ITEM_ADD];
+    answer += wire_txn_answer_bytes(txn);
+    if (stored <= node->max_message && answer <= node->max_message)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "a value of %" PRIu32 " bytes: with server.max_message = %" PRIu64 ", values have up to %" PRIu64
-                   ". Use 2MiB or more", value->bytes, node->max_message, long_value_most(node));
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "the transaction may change %" PRIu64 " bytes and return %" PRIu64 ", max_message is %" PRIu64
+                   ": make it smaller", stored, answer, node->max_message);
 }
 
-enum mcomp_status check_steps(const struct node *node, const struct wire_request *request, struct err *err)
+static enum mcomp_status check_all(const struct node *node, const struct wire_request *request, struct err *err)
 {
-    const Mcomp__V1__Execute *execute = request->full->execute_steps;
-    const Mcomp__V1__Items *items = execute->items;
-    struct wanted wanted;
+    const Mcomp__V1__Items *items = items_of(request);
+    const char *kind = is_prepare(request) ? "prepare" : "execute";
+    uint64_t stored = 0, answer = 0, appended = 0;
+    if (!items || items->n_steps == 0 || items->n_steps > MULTI_STEP_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%zu steps: %s_steps takes 1 to %u. Send a transaction without steps as %s",
+                       items ? items->n_steps : 0, kind, MULTI_STEP_MAX, kind);
+    if (!is_prepare(request) && request->full->execute_steps->wait_ms)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms: only a transaction that consists of job_take can wait");
+    enum mcomp_status code = MCOMP_OK;
+    if (is_prepare(request))
+        code = check_participants(node, request->txn, err);
+    else if (request->txn->has_id)
+        code = check_txn_id(request->full->execute_steps->id, err);
+    for (uint32_t i = 0; code == MCOMP_OK && i < items->n_steps; i++) {
+        struct step step;
+        code = check_part(node, items, i, err);
+        if (code == MCOMP_OK)
+            code = step_parse(node, items->steps[i], &step, err);
+        if (code != MCOMP_OK)
+            return items->n_steps == 1 ? code : err_wrap(err, code, "step %" PRIu32, i);
+        if (step.job.kind == JOB_TAKE)
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "step %" PRIu32 " is job_take: take a job in a transaction of its own", i);
+        appended += step.dict.kind == DICT_APPEND ? step.dict.value.bytes : 0;
+        stored += step_entry_bytes(&step) + MULTI_STEP_STORED_BYTES;
+        answer += step.answer_bytes;
+    }
+    if (appended > EVENTS_VALUE_BYTES_MAX) /* all of it has to fit into one block */
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " bytes are appended to logs: a transaction takes up to %u", appended, EVENTS_VALUE_BYTES_MAX);
+    if (code == MCOMP_OK)
+        code = check_others(node, request, err);
+    return code == MCOMP_OK ? check_sizes(node, request, stored, answer, err) : code;
+}
+
+static enum mcomp_status check_single_step(const struct node *node, const Mcomp__V1__Execute *execute, struct err *err)
+{
+    const Mcomp__V1__Step *message = execute->items->steps[0];
+    struct step step;
     enum mcomp_status code = execute->id ? check_txn_id(execute->id, err) : MCOMP_OK;
     if (code == MCOMP_OK)
-        code = dict_check_part(node, items->steps[0]->part, err);
+        code = dict_check_part(node, message->part, err);
     if (code == MCOMP_OK)
-        code = take_wanted(items->steps[0], &wanted, err);
-    if (code == MCOMP_OK)
-        code = steps_check_length(node, &(struct job_queue_txn){.txn.step = wanted.dict, .step = wanted.job}, err);
-    if (code == MCOMP_OK && execute->wait_ms && wanted.job.kind != JOB_TAKE)
+        code = step_parse(node, message, &step, err);
+    if (code == MCOMP_OK && execute->wait_ms && step.job.kind != JOB_TAKE)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms: only job_take can wait");
     if (code == MCOMP_OK && execute->wait_ms > WAIT_MS_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between", execute->wait_ms, WAIT_MS_MAX);
     return code;
 }
 
+enum mcomp_status check_steps(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    return request->txn ? check_all(node, request, err) : check_single_step(node, request->full->execute_steps, err);
+}
+
 /* ---- results ---- */
-
-#define RESULT_BYTES 64u /* of an encoded StepResult but for a value that is no number; with its length */
-_Static_assert(WIRE_STEP_ANSWER_BYTES <= RESULT_BYTES, "it has room");
-
-/** Does the step answer with an entry or a job? */
-static bool has_value(const Mcomp__V1__Step *step)
-{
-    switch (step->step_case) {
-    case MCOMP__V1__STEP__STEP_DICT_PUT: return step->dict_put->want_before;
-    case MCOMP__V1__STEP__STEP_DICT_REMOVE: return step->dict_remove->want_before;
-    case MCOMP__V1__STEP__STEP_DICT_RENEW:
-    case MCOMP__V1__STEP__STEP_JOB_TAKE: return true;
-    default: return false;
-    }
-}
-
-static uint64_t size_step(const Mcomp__V1__Step *step)
-{
-    const Mcomp__V1__Value *value = step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT  ? step->dict_put->value
-                                    : step->step_case == MCOMP__V1__STEP__STEP_JOB_PUT ? step->job_put->value
-                                    : step->step_case == MCOMP__V1__STEP__STEP_LOG_APPEND ? step->log_append->value
-                                                                                       : NULL;
-    uint64_t key = step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT ? step->dict_put->key.len : 0;
-    if (!value)
-        return sizeof(uint64_t);
-    switch (value->value_case) {
-    case MCOMP__V1__VALUE__VALUE_DATA: return key + value->data.len;
-    case MCOMP__V1__VALUE__VALUE_TEXT: return key + value->text.len;
-    case MCOMP__V1__VALUE__VALUE_JSON: return key + value->json.len;
-    default: return key + sizeof(uint64_t);
-    }
-}
-
-/** Bytes that the client gives, as the sum of what it writes is to say how much it changes. */
-uint64_t size_steps(const struct wire_request *request)
-{
-    const Mcomp__V1__Items *items = wire_steps(request->full);
-    uint64_t bytes = request->txn ? wire_txn_payload(request->txn) : 0;
-    for (size_t i = 0; i < items->n_steps; i++)
-        bytes += size_step(items->steps[i]);
-    return bytes;
-}
 
 uint64_t size_steps_reply(const struct wire_request *request)
 {
-    return REPLY_SMALL_BYTES + (has_value(request->full->execute_steps->items->steps[0]) ? DICT_VALUE_BYTES_MAX : 0);
+    const struct wire_txn *txn = request->txn;
+    const Mcomp__V1__Items *items = items_of(request);
+    if (!txn)
+        return REPLY_SMALL_BYTES + (step_returns_value(items->steps[0]) ? DICT_VALUE_BYTES_MAX : 0);
+    uint64_t answer = wire_txn_answer_bytes(txn), failed = txn->of_kind[TXN_ITEM_COMPARE] * (TXN_FOUND_BYTES_MAX + 8u);
+    for (size_t i = 0; i < items->n_steps; i++)
+        answer += STEP_RESULT_BYTES + (step_returns_value(items->steps[i]) ? DICT_VALUE_BYTES_MAX : 0);
+    return REPLY_SMALL_BYTES + (failed > answer ? failed : answer);
 }
 
-/** Fill the answer of a transaction with the result, preceded by its length as a varint, and followed by zeros. */
-static void put_answer(const struct dictionary_txn *txn, const Mcomp__V1__StepResult *result)
+/** The results of the steps, from what their encode() functions have made. False: it is not theirs, or out of memory. */
+static bool take_steps(struct arena *arena, const uint8_t *answer, uint64_t bytes, size_t count, Mcomp__V1__TransactionResult *result)
 {
-    size_t bytes = mcomp__v1__step_result__get_packed_size(result);
-    MC_ASSERT(varint_size(bytes) + bytes <= txn->answer_bytes);
-    uint8_t *at = varint_put(txn->answer, bytes);
-    at += mcomp__v1__step_result__pack(result, at);
-    memset(at, 0, (size_t)(txn->answer + txn->answer_bytes - at));
-}
-
-static void encode_job(const struct job_queue_txn *txn, const struct job *job)
-{
-    Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
-    struct jobs_shown shown;
-    Mcomp__V1__Job *jobs = &shown.job;
-    result.number = txn->step.kind == JOB_PUT ? job->number : 0;
-    if (txn->step.kind == JOB_TAKE) {
-        jobs_show(&shown, job, job->due_us - txn->step.after_ms * 1000);
-        result.n_jobs = 1;
-        result.jobs = &jobs;
+    struct varint_cursor in = {answer, answer + bytes};
+    result->n_steps = count;
+    result->steps = arena_alloc(arena, count * sizeof(void *));
+    for (size_t i = 0; result->steps && i < count; i++) {
+        uint64_t length;
+        if (!varint_take(&in, &length) || length > (uint64_t)(in.end - in.at))
+            return false;
+        result->steps[i] = mcomp__v1__step_result__unpack(&arena->allocator, length, in.at);
+        if (!result->steps[i])
+            return false;
+        in.at += length;
     }
-    put_answer(&txn->txn, &result);
+    return result->steps;
 }
 
-static void encode(const struct dictionary_txn *txn, const struct dict_answer *answer)
+/** Which compares failed, and what they found. Of one that was recorded before, no more is known than its number. False: out of memory. */
+static bool take_failed(struct arena *arena, const struct step_txn *txn, uint32_t first, Mcomp__V1__TransactionResult *result)
 {
-    Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
-    Mcomp__V1__DictEntry entry = MCOMP__V1__DICT_ENTRY__INIT;
-    Mcomp__V1__Allowance allowance = MCOMP__V1__ALLOWANCE__INIT;
-    Mcomp__V1__Value value;
-    result.found = answer->found;
-    result.version = answer->version;
-    result.number = answer->number;
-    if (answer->has_value)
-        dict_put_entry_value(&value, &answer->value, &txn->time);
-    if (answer->has_value && txn->step.kind == DICT_ADD) {
-        result.sum = &value;
-    } else if (answer->has_value) {
-        entry.value = &value;
-        entry.version = answer->value_version;
-        entry.left_ms = answer->value_left_ms;
-        result.entry = &entry;
+    uint32_t count = txn->said.fresh ? txn->difference_count : 1;
+    result->failed_compares = arena_alloc(arena, count * sizeof *result->failed_compares);
+    result->found = arena_alloc(arena, count * sizeof *result->found);
+    if (!result->failed_compares || !result->found)
+        return false;
+    result->n_failed_compares = result->n_found = count;
+    result->failed_compares[0] = first;
+    result->found[0] = (ProtobufCBinaryData){0};
+    for (uint32_t i = 0; txn->said.fresh && i < count; i++) {
+        struct segment_difference *difference = &txn->differences[i];
+        result->failed_compares[i] = difference->compare;
+        result->found[i] = (ProtobufCBinaryData){difference->bytes, difference->found};
     }
-    if (!result.entry && !dict_step_is_allow(&txn->step)) { /* as most steps: without generated code */
-        uint8_t *end = wire_put_step_answer(txn->answer, &result);
-        memset(end, 0, (size_t)(txn->answer + txn->answer_bytes - end));
-        return;
-    }
-    if (dict_step_is_allow(&txn->step)) {
-        allowance.allowed = answer->allowed;
-        allowance.left = answer->left;
-        allowance.retry_after_ms = answer->retry_ms;
-        result.allowance = &allowance;
-    }
-    put_answer(txn, &result);
+    return true;
 }
 
-enum mcomp_status steps_take(const Mcomp__V1__Step *from, struct job_queue_txn *txn, struct err *err)
+/** What a committed or prepared transaction has read, and the results of its steps. False: the record is forgotten, or belongs to
+ *  another request; or out of memory. */
+static bool take_answer(const struct executor *with, const struct wire_request *request, const struct step_txn *txn,
+                        Mcomp__V1__TransactionResult *result)
 {
-    struct wanted wanted;
-    enum mcomp_status code = take_wanted(from, &wanted, err);
-    if (code != MCOMP_OK)
-        return code;
-    txn->step = wanted.job;
-    txn->encode = encode_job;
-    txn->txn.step = wanted.dict;
-    txn->txn.encode = encode;
-    txn->txn.at.kind = kind_of(&wanted);
-    txn->txn.answer_bytes = RESULT_BYTES + (has_value(from) ? DICT_VALUE_BYTES_MAX : 0);
-    return MCOMP_OK;
+    uint64_t bytes = txn->answer_bytes, read = request->txn ? wire_txn_answer_bytes(request->txn) : 0;
+    const uint8_t *answer = txn->answer;
+    if (!txn->said.fresh)
+        answer = segment_lane_answer(with->node->segment, txn->id->session, txn->id->lane, &bytes);
+    bool may_be_longer = request->txn || txn->answer_bytes > STEP_RESULT_BYTES; /* Long values enlarge the recorded answer. */
+    if (!answer || bytes < txn->answer_bytes || (bytes > txn->answer_bytes && !may_be_longer))
+        return false;
+    result->answer = (ProtobufCBinaryData){read, (uint8_t *)answer};
+    return take_steps(with->arena, answer + read, bytes - read, txn->step_count, result);
 }
 
-/** What put_answer() made. NULL: it did not make this, or out of memory. */
-static Mcomp__V1__StepResult *decode(struct arena *arena, const struct dictionary_txn *txn, const uint8_t *answer)
+/** After the transaction, or its part: tell what became of it. Its session is locked, if it has one. */
+static enum executed tell(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct step_txn *txn)
 {
-    struct varint_cursor in = {answer, answer + txn->answer_bytes};
-    uint64_t bytes;
-    if (!varint_take(&in, &bytes) || bytes > (uint64_t)(in.end - in.at))
-        return NULL;
-    return mcomp__v1__step_result__unpack(&arena->allocator, bytes, in.at);
-}
-
-/** step: NULL, there is none. */
-static enum executed put_result(const struct wire_request *request, struct reply *reply, const struct txn_answer *says, Mcomp__V1__StepResult *step)
-{
+    const struct txn_answer *says = &txn->said.answer;
     Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
     result.outcome = (Mcomp__V1__TransactionResult__Outcome)says->says;
     result.reason = (Mcomp__V1__TransactionResult__Reason)says->reason;
-    reply->aborted = says->says != TXN_COMMITTED;
-    if (says->says == TXN_ABORTED && says->reason == LANE_COMPARE)
-        result.refusal = (Mcomp__V1__Refusal)(says->failed_compare & ~STEP_REFUSAL);
-    result.n_steps = step != NULL;
-    result.steps = &step;
+    bool is_done = says->says == TXN_COMMITTED || says->says == TXN_PREPARED;
+    reply->aborted = !is_done;
+    if (is_done && !take_answer(with, request, txn, &result)) {
+        reply->aborted = true;
+        mcomp__v1__transaction_result__init(&result);
+        result.outcome = (Mcomp__V1__TransactionResult__Outcome)TXN_STALE; /* as good as a lane that has gone on */
+    } else if (says->says == TXN_ABORTED && says->reason == LANE_COMPARE) {
+        if (says->failed_compare & STEP_REFUSAL)
+            result.refusal = (Mcomp__V1__Refusal)multi_step_refusal(says->failed_compare, &result.refused_step);
+        else if (!take_failed(with->arena, txn, says->failed_compare, &result))
+            return reply_fail_memory(with->node, request, reply);
+    }
+    struct err err;
+    bool is_small = result.n_steps == 0 && result.n_found == 0;
+    enum segment_outcome outcome = is_small ? SEGMENT_DONE : long_reply_room(reply, REPLY_SMALL_BYTES + protobuf_c_message_get_packed_size(&result.base), &err);
+    if (outcome != SEGMENT_DONE)
+        return dict_not_done(with->node, request, reply, outcome, &err);
     return reply_put_long(request, reply, MCOMP__V1__RESPONSE__RESULT_TRANSACTION, &result);
 }
 
 /* ---- running ---- */
 
-/** The answer on record, which the session's lock protects. NULL: it is forgotten, or belongs to another request. */
-static const uint8_t *recorded_answer(const struct node *node, struct dictionary_txn *txn)
+/** Returns true, and sets txn->said, if the session has a record of this transaction. A client may resend one after its reply was lost, and get the recorded
+ *  outcome although the steps would fail now, for example because the region has grown. The session must be locked. */
+static bool find_recorded_outcome(const struct executor *with, struct step_txn *txn)
 {
-    uint64_t bytes;
-    const uint8_t *answer = segment_lane_answer(node->segment, txn->id->session, txn->id->lane, &bytes);
-    bool has_long = txn->answer_bytes > RESULT_BYTES && bytes > txn->answer_bytes;
-    txn->answer_bytes = answer && has_long ? (uint32_t)bytes : txn->answer_bytes;
-    return answer && bytes == txn->answer_bytes ? answer : NULL;
+    struct lane_view view;
+    if (!txn->id)
+        return false;
+    const struct txn_work work = {.message = txn->participants ? TXN_PREPARE : TXN_EXECUTE, .id = *txn->id, .owner = txn->owner};
+    segment_lane_view(with->node->segment, txn->id->session, txn->id->lane, &view);
+    return view.generation == txn->id->generation && view.sequence >= txn->id->sequence &&
+           txn_sessions_act(with->node->sessions, with->writer, with->may_sleep, &work, &txn->said) == SEGMENT_DONE;
 }
 
-/** After a transaction: tell what became of it. */
-static enum executed tell(const struct executor *with, const struct wire_request *request, struct reply *reply, struct dictionary_txn *txn)
+/** Reports when the queue's next job is due, for the requests that wait for one. */
+static void set_wakeup(const struct step_txn *txn, struct wait_for *wait)
+{
+    const struct job_wakeup *wakeup = &txn->wakeup;
+    wait->kind = WAIT_JOB;
+    wait->place = job_queue_place(&txn->steps->at);
+    wait->seen = wakeup->page_writes;
+    wait->due_ns = wakeup->due_us == 0 ? 0 : clock_mono_ns() + (wakeup->due_us > wakeup->now_us ? (wakeup->due_us - wakeup->now_us) * 1000 : 0);
+}
+
+/** Runs the transaction and writes the reply. Its session, if it has one, must be locked. */
+static enum executed run_locked(const struct executor *with, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
+{
+    struct err err;
+    enum segment_outcome outcome = long_steps_do(with, reply, txn, &err);
+    if (txn->steps->job.kind == JOB_TAKE && (txn->must_wait || (outcome == SEGMENT_DONE && txn->said.fresh)))
+        set_wakeup(txn, &reply->wait);
+    if (txn->must_wait)
+        return EXECUTED_WAIT;
+    if (txn->participants && (outcome == SEGMENT_LOCKED || outcome == SEGMENT_FROZEN))
+        outcome = multi_step_give_up(with, txn); /* Waiting would hold up the other nodes. */
+    if (outcome != SEGMENT_DONE && !(outcome == SEGMENT_UNDONE && find_recorded_outcome(with, txn)))
+        return dict_not_done(with->node, request, reply, outcome, &err);
+    if (txn->id && txn->said.answer.says != TXN_NO_SESSION)
+        txn_sessions_touch(with->node->sessions, txn->id->session, reply->caller->connection, true);
+    if (request->txn || txn->said.answer.says != TXN_COMMITTED || !txn->said.fresh)
+        return tell(with, request, reply, txn);
+    struct varint_cursor in = {txn->answer, txn->answer + txn->answer_bytes}; /* Send a lone step's encoded result without decoding it. */
+    uint64_t bytes = 0;
+    MC_ASSERT(varint_take(&in, &bytes));
+    return reply_end(reply, wire_put_step_result(reply->at, request->id, TXN_COMMITTED, in.at, bytes));
+}
+
+/** Returns true if earlier requests wait for a job of the same queue, and so go first. */
+static bool must_queue_up(const struct executor *with, const struct step_txn *txn, const struct reply *reply)
+{
+    bool is_first = reply->grow && reply->kept->waiter.row; /* reply->kept is valid only if reply->grow is set. */
+    return !is_first && waiting_has_row(with->node->waiting, job_queue_place(&txn->steps->at)) && (!txn->id || txn_is_new(with->node, txn->id));
+}
+
+static enum executed run_txn(const struct executor *with, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
 {
     const struct node *node = with->node;
-    struct txn_answer *says = &txn->said.answer;
-    Mcomp__V1__StepResult *step = NULL;
-    if (txn->id && says->says != TXN_NO_SESSION)
-        txn_sessions_touch(node->sessions, txn->id->session, reply->caller->connection, true);
-    if (says->says == TXN_COMMITTED && txn->said.fresh) { /* what encode() made is sent as it is */
-        struct varint_cursor in = {txn->answer, txn->answer + txn->answer_bytes};
-        uint64_t bytes = 0;
-        MC_ASSERT(varint_take(&in, &bytes));
-        return reply_end(reply, wire_put_step_result(reply->at, request->id, TXN_COMMITTED, in.at, bytes));
-    }
-    if (says->says == TXN_COMMITTED) {
-        const uint8_t *answer = recorded_answer(node, txn);
-        struct err err;
-        enum segment_outcome outcome = long_reply_room(reply, REPLY_SMALL_BYTES + (uint64_t)txn->answer_bytes, &err);
-        if (outcome != SEGMENT_DONE)
-            return dict_not_done(node, request, reply, outcome, &err);
-        step = answer ? decode(with->arena, txn, answer) : NULL;
-        says->says = step ? TXN_COMMITTED : TXN_STALE; /* as good as a lane that has gone on */
-    }
-    return put_result(request, reply, says, step);
-}
-
-bool steps_were_done(const struct executor *with, enum txn_message message, const struct lane_id *id, uint64_t owner, struct txn_said *said)
-{
-    const struct txn_work work = {.message = message, .id = id ? *id : (struct lane_id){0}, .owner = owner};
-    struct lane_view view;
-    if (!id)
-        return false;
-    segment_lane_view(with->node->segment, id->session, id->lane, &view);
-    return view.generation == id->generation && view.sequence >= id->sequence &&
-           txn_sessions_act(with->node->sessions, with->writer, with->may_sleep, &work, said) == SEGMENT_DONE;
-}
-
-/** err: why, if nothing was done now. */
-static enum executed finish(const struct executor *with, const struct wire_request *request, struct reply *reply, struct dictionary_txn *txn,
-                            enum segment_outcome outcome, const struct err *err)
-{
-    if (outcome == SEGMENT_DONE || (outcome == SEGMENT_UNDONE && steps_were_done(with, TXN_EXECUTE, txn->id, txn->owner, &txn->said)))
+    if (txn->id && !txn_sessions_has_session(node->sessions, txn->id->session)) {
+        txn->said = (struct txn_said){.answer.says = TXN_NO_SESSION};
         return tell(with, request, reply, txn);
-    return dict_not_done(with->node, request, reply, outcome, err);
-}
-
-/** What is known of the queue by now, as the waiting requests need it. */
-static void note_news(const struct job_queue_txn *txn, struct wait_for *wait)
-{
-    const struct job_queue_news *news = &txn->news;
-    wait->kind = WAIT_JOB;
-    wait->place = job_queue_place(&txn->txn.at);
-    wait->seen = news->seen;
-    wait->due_ns = news->due_us == 0 ? 0 : clock_mono_ns() + (news->due_us > news->now_us ? (news->due_us - news->now_us) * 1000 : 0);
-}
-
-/** Other requests that wait for the same queue have come earlier. */
-static bool has_to_stand_in_row(const struct executor *with, const struct job_queue_txn *txn, const struct reply *reply)
-{
-    bool has_turn = reply->grow && reply->kept->waiter.row; /* without grow() nothing was kept */
-    return txn->waits && !has_turn && waiting_has_row(with->node->waiting, job_queue_place(&txn->txn.at)) &&
-           (!txn->txn.id || txn_is_new(with->node, txn->txn.id));
-}
-
-static enum executed run_job(const struct executor *with, const struct wire_request *request, struct reply *reply, struct job_queue_txn *txn)
-{
-    struct err err;
-    enum segment_outcome outcome = long_steps_do(with, reply, &(struct long_steps){txn, 1, NULL}, &err);
-    if (txn->has_to_wait || (outcome == SEGMENT_DONE && txn->step.kind == JOB_TAKE && txn->txn.said.fresh))
-        note_news(txn, &reply->wait);
-    if (txn->has_to_wait)
+    }
+    if (txn->may_wait && must_queue_up(with, txn, reply)) {
+        reply->wait = (struct wait_for){.kind = WAIT_JOB, .place = job_queue_place(&txn->steps->at), .until_ns = reply->wait.until_ns, .due_ns = 1};
         return EXECUTED_WAIT;
-    return finish(with, request, reply, &txn->txn, outcome, &err);
+    }
+    if (txn->id && !segment_session_lock_try(node->segment, txn->id->session)) {
+        if (!with->may_sleep)
+            return EXECUTED_WORKER;
+        segment_session_lock(node->segment, txn->id->session);
+    }
+    enum executed executed = run_locked(with, request, reply, txn);
+    if (txn->id)
+        segment_session_unlock(node->segment, txn->id->session);
+    return executed;
 }
 
-static enum executed run(const struct executor *with, const struct wire_request *request, struct reply *reply, struct job_queue_txn *txn)
-{
-    struct err err;
-    if (txn->step.kind)
-        return run_job(with, request, reply, txn);
-    enum segment_outcome outcome = txn->txn.step.kind == DICT_APPEND ? event_log_append(with, &txn->txn, &err)
-                                                                     : long_steps_do(with, reply, &(struct long_steps){txn, 1, NULL}, &err);
-    return finish(with, request, reply, &txn->txn, outcome, &err);
-}
-
-/** May the request wait, and how long? */
+/** Returns true if the request's wait time has not run out. The first call sets the deadline. */
 static bool may_wait(const Mcomp__V1__Execute *execute, struct wait_for *wait)
 {
     uint64_t now_ns = clock_mono_ns();
@@ -424,43 +312,40 @@ static bool may_wait(const Mcomp__V1__Execute *execute, struct wait_for *wait)
     return now_ns < wait->until_ns;
 }
 
-enum executed run_steps(const struct executor *with, const struct wire_request *request, struct reply *reply)
+/** Runs an execute_steps request that has one step and nothing else. Needs no memory from the arena. */
+static enum executed run_single_step(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
     const Mcomp__V1__Execute *execute = request->full->execute_steps;
-    const Mcomp__V1__Step *step = execute->items->steps[0];
-    uint8_t answer[RESULT_BYTES + DICT_VALUE_BYTES_MAX];
-    struct job_queue_txn txn = {.txn = {.at = dict_place(node, step->part), .owner = reply->caller->owner, .answer = answer, .encode = encode},
-                            .encode = encode_job};
-    struct long_refs meeting;
-    struct wanted wanted;
+    uint8_t answer[STEP_RESULT_BYTES + DICT_VALUE_BYTES_MAX];
+    struct step step;
     struct lane_id id;
     struct err err;
-    MC_ASSERT(take_wanted(step, &wanted, &err) == MCOMP_OK); /* it was checked */
-    txn.txn.meeting = &meeting;
-    txn.txn.step = wanted.dict;
-    txn.step = wanted.job;
-    txn.txn.at.kind = kind_of(&wanted);
-    txn.txn.answer_bytes = has_value(step) ? sizeof answer : RESULT_BYTES;
+    MC_ASSERT(step_parse(with->node, execute->items->steps[0], &step, &err) == MCOMP_OK); /* check_steps() has accepted it. */
+    struct step_txn txn = {.steps = &step, .step_count = 1, .owner = reply->caller->owner, .answer = answer, .answer_bytes = step.answer_bytes};
     if (execute->id) {
         id = (struct lane_id){execute->id->session, execute->id->lane, execute->id->generation, execute->id->sequence};
-        txn.txn.id = &id;
-        if (!txn_sessions_has_session(node->sessions, id.session))
-            return put_result(request, reply, &(struct txn_answer){.says = TXN_NO_SESSION}, NULL);
+        txn.id = &id;
     }
-    txn.waits = execute->wait_ms && may_wait(execute, &reply->wait);
-    if (has_to_stand_in_row(with, &txn, reply)) {
-        reply->wait = (struct wait_for){.kind = WAIT_JOB, .place = job_queue_place(&txn.txn.at), .until_ns = reply->wait.until_ns, .due_ns = 1};
-        return EXECUTED_WAIT;
+    txn.may_wait = execute->wait_ms && may_wait(execute, &reply->wait);
+    return run_txn(with, request, reply, &txn);
+}
+
+enum executed run_steps(const struct executor *with, const struct wire_request *request, struct reply *reply)
+{
+    const struct wire_txn *wire = request->txn;
+    if (!wire)
+        return run_single_step(with, request, reply);
+    const Mcomp__V1__Items *items = items_of(request);
+    struct err err;
+    struct step_txn txn = {.step_count = (uint32_t)items->n_steps, .items = wire->items, .item_count = wire->item_count,
+                           .participants = is_prepare(request) ? wire->participants : NULL, .participant_count = wire->participant_count,
+                           .id = wire->has_id ? &wire->id : NULL, .owner = reply->caller->owner, .answer_bytes = (uint32_t)wire_txn_answer_bytes(wire)};
+    txn.steps = arena_alloc(with->arena, txn.step_count * sizeof *txn.steps);
+    txn.differences = arena_alloc(with->arena, wire->of_kind[TXN_ITEM_COMPARE] * sizeof *txn.differences);
+    for (uint32_t i = 0; txn.steps && i < txn.step_count; i++) {
+        MC_ASSERT(step_parse(with->node, items->steps[i], &txn.steps[i], &err) == MCOMP_OK); /* check_steps() has accepted it. */
+        txn.answer_bytes += txn.steps[i].answer_bytes;
     }
-    if (!execute->id)
-        return run(with, request, reply, &txn);
-    if (!segment_session_lock_try(node->segment, id.session)) {
-        if (!with->may_sleep)
-            return EXECUTED_WORKER;
-        segment_session_lock(node->segment, id.session);
-    }
-    enum executed executed = run(with, request, reply, &txn);
-    segment_session_unlock(node->segment, id.session);
-    return executed;
+    txn.answer = arena_alloc(with->arena, txn.answer_bytes);
+    return txn.steps && txn.differences && txn.answer ? run_txn(with, request, reply, &txn) : reply_fail_memory(with->node, request, reply);
 }

@@ -78,21 +78,20 @@ static void make_batch(struct batch *batch, enum wire_step_kind kind, uint32_t n
     }
 }
 
-static void encode_nothing(const struct dictionary_txn *txn, const struct dict_answer *answer)
+static void encode_nothing(const struct step *step UNUSED, const struct dict_answer *result UNUSED, const struct job *job UNUSED)
 {
-    (void)txn;
-    (void)answer;
 }
 
 /** The same by the general way, which is what follows where the short one ends. It must find the key absent, and the transaction new. */
 static void put_otherwise(const struct executor *with, const struct wire_key *key)
 {
     uint8_t answer[8] = {0};
-    struct dictionary_txn txn = {.at = at, .id = &key->lane, .answer = answer, .answer_bytes = sizeof answer, .encode = encode_nothing};
+    struct step step = {.at = at, .encode = encode_nothing};
+    struct step_txn txn = {.steps = &step, .step_count = 1, .id = &key->lane, .answer = answer, .answer_bytes = sizeof answer};
     struct err err;
-    txn.step = (struct dict_step){.kind = DICT_PUT, .key = key->key, .key_bytes = key->key_bytes, .value = {DICT_DATA, VALUE_BYTES, value}, .if_absent = true};
+    step.dict = (struct dict_step){.kind = DICT_PUT, .key = key->key, .key_bytes = key->key_bytes, .value = {DICT_DATA, VALUE_BYTES, value}, .if_absent = true};
     segment_session_lock(with->node->segment, key->lane.session);
-    DONE(dictionary_do(with, &txn, &err));
+    DONE(dictionary_execute(with, &txn, &err));
     segment_session_unlock(with->node->segment, key->lane.session);
     MC_ASSERT(txn.said.fresh && txn.said.answer.says == TXN_COMMITTED);
 }

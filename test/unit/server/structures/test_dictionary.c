@@ -21,10 +21,8 @@ struct filler {
     struct dictionary at;
 };
 
-static void encode_nothing(const struct dictionary_txn *txn, const struct dict_answer *answer)
+static void encode_nothing(const struct step *step UNUSED, const struct dict_answer *result UNUSED, const struct job *job UNUSED)
 {
-    (void)txn;
-    (void)answer;
 }
 
 static void *fill(void *arg)
@@ -36,10 +34,11 @@ static void *fill(void *arg)
     uint8_t answer[8] = {0};
     struct err err;
     for (uint32_t i = 0; i < KEYS; i++) {
-        struct dictionary_txn txn = {.at = filler->at, .answer = answer, .answer_bytes = sizeof answer, .encode = encode_nothing};
-        txn.step = (struct dict_step){.kind = DICT_PUT, .key = (const uint8_t *)key, .value = {DICT_DATA, VALUE_BYTES, value}, .if_absent = true};
-        txn.step.key_bytes = (uint32_t)snprintf(key, sizeof key, "%u %u", filler->number, i);
-        DONE(dictionary_do(&with, &txn, &err));
+        struct step step = {.at = filler->at, .encode = encode_nothing};
+        struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
+        step.dict = (struct dict_step){.kind = DICT_PUT, .key = (const uint8_t *)key, .value = {DICT_DATA, VALUE_BYTES, value}, .if_absent = true};
+        step.dict.key_bytes = (uint32_t)snprintf(key, sizeof key, "%u %u", filler->number, i);
+        DONE(dictionary_execute(&with, &txn, &err));
         MC_ASSERT(txn.said.answer.says == TXN_COMMITTED);
     }
     return NULL;
@@ -111,10 +110,11 @@ static void *put_again_and_again(void *arg)
     struct err err;
     for (uint32_t i = 0; i < PUTS; i++) {
         uint8_t key = (uint8_t)(i % FEW_KEYS), byte = (uint8_t)(i * 7 + writer->filler.number);
-        struct dictionary_txn txn = {.at = writer->filler.at, .answer = answer, .answer_bytes = sizeof answer, .encode = encode_nothing};
+        struct step step = {.at = writer->filler.at, .encode = encode_nothing};
+        struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
         memset(value, byte, length_for(byte));
-        txn.step = (struct dict_step){.kind = DICT_PUT, .key = &key, .key_bytes = 1, .value = {DICT_DATA, length_for(byte), value}};
-        DONE(dictionary_do(&with, &txn, &err));
+        step.dict = (struct dict_step){.kind = DICT_PUT, .key = &key, .key_bytes = 1, .value = {DICT_DATA, length_for(byte), value}};
+        DONE(dictionary_execute(&with, &txn, &err));
     }
     atomic_fetch_sub(writer->running, 1);
     return NULL;

@@ -27,13 +27,14 @@ struct actor {
 };
 
 struct found {
-    struct job_queue_txn txn; /* first */
+    struct step step; /* Must be first: encode() casts it to this struct. */
+    struct step_txn txn;
     uint64_t number, token;
 };
 
-static void encode(const struct job_queue_txn *txn, const struct job *job)
+static void encode(const struct step *step, const struct dict_answer *result UNUSED, const struct job *job)
 {
-    struct found *found = (struct found *)(uintptr_t)txn;
+    struct found *found = (struct found *)(uintptr_t)step;
     found->number = job->number;
     found->token = job->token;
 }
@@ -44,11 +45,11 @@ static bool step(const struct actor *actor, struct job_step step, bool waits, st
     const struct executor with = {.node = &actor->play->node, .writer = actor->number, .may_sleep = true};
     uint8_t answer[8] = {0};
     struct err err;
-    *found = (struct found){.txn = {.txn = {.at = actor->play->at, .answer = answer, .answer_bytes = sizeof answer}, .step = step, .encode = encode,
-                                    .waits = waits}};
-    enum segment_outcome outcome = job_queue_do(&with, &found->txn, &err);
-    MC_ASSERT(outcome == SEGMENT_DONE || (outcome == SEGMENT_UNDONE && found->txn.has_to_wait));
-    return outcome == SEGMENT_DONE && found->txn.txn.said.answer.says == TXN_COMMITTED;
+    *found = (struct found){.step = {.at = actor->play->at, .job = step, .encode = encode},
+                            .txn = {.steps = &found->step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer, .may_wait = waits}};
+    enum segment_outcome outcome = job_queue_execute(&with, &found->txn, &err);
+    MC_ASSERT(outcome == SEGMENT_DONE || (outcome == SEGMENT_UNDONE && found->txn.must_wait));
+    return outcome == SEGMENT_DONE && found->txn.said.answer.says == TXN_COMMITTED;
 }
 
 static void *put_jobs(void *arg)
@@ -73,7 +74,7 @@ static void *work(void *arg)
     struct found found, end;
     while (atomic_load(&play->done) < PUTTERS * JOBS) {
         if (!step(actor, take, true, &found)) {
-            uint64_t seen = found.txn.news.seen;
+            uint64_t seen = found.txn.wakeup.page_writes;
             if (!step(actor, take, false, &found))
                 continue;
             MC_ASSERT(segment_page_writes(play->node.segment, job_queue_place(&play->at)) != seen); /* else it would wait beside a job */

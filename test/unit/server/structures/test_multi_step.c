@@ -24,10 +24,9 @@ struct mover {
     const struct dictionary *at; /* two */
 };
 
-static void encode_nothing(const struct dictionary_txn *txn, const struct dict_answer *answer)
+static void encode_nothing(const struct step *step, const struct dict_answer *result UNUSED, const struct job *job UNUSED)
 {
-    (void)answer;
-    txn->answer[0] = 0; /* its length */
+    step->answer[0] = 0; /* The result's length. */
 }
 
 static void *move(void *arg)
@@ -39,23 +38,23 @@ static void *move(void *arg)
     const struct executor with = {.node = mover->node, .writer = mover->number, .may_sleep = true, .arena = &arena};
     struct err err;
     for (uint32_t i = 0; i < MOVES; i++) {
-        struct job_queue_txn step[STEPS];
+        struct step step[STEPS];
         uint8_t account[2] = {(uint8_t)(i * 7 % ACCOUNTS), (uint8_t)(i % ACCOUNTS)}, delta[2][8], answer[STEPS];
         char key[NOTES][32];
         for (uint32_t k = 0; k < STEPS; k++)
-            step[k] = (struct job_queue_txn){.txn = {.at = mover->at[k % 2], .answer_bytes = 1, .encode = encode_nothing}};
+            step[k] = (struct step){.at = mover->at[k % 2], .answer_bytes = 1, .encode = encode_nothing};
         for (uint32_t k = 0; k < 2; k++) {
             le64_put(delta[k], k ? i : UINT64_C(0) - i);
-            step[k].txn.step = (struct dict_step){.kind = DICT_ADD, .key = &account[k], .key_bytes = 1, .value = {DICT_INTEGER, 8, delta[k]}};
+            step[k].dict = (struct dict_step){.kind = DICT_ADD, .key = &account[k], .key_bytes = 1, .value = {DICT_INTEGER, 8, delta[k]}};
         }
         for (uint32_t k = 0; k < NOTES; k++) {
             uint32_t bytes = (uint32_t)snprintf(key[k], sizeof key[k], "%u %u %u", mover->number, i, k);
-            step[2 + k].txn.step = (struct dict_step){.kind = DICT_PUT, .key = (const uint8_t *)key[k], .key_bytes = bytes,
-                                                      .value = {DICT_DATA, NOTE_BYTES, note}, .if_absent = true};
+            step[2 + k].dict = (struct dict_step){.kind = DICT_PUT, .key = (const uint8_t *)key[k], .key_bytes = bytes,
+                                                  .value = {DICT_DATA, NOTE_BYTES, note}, .if_absent = true};
         }
-        struct multi_step several = {.step = step, .step_count = STEPS, .answer = answer, .answer_bytes = STEPS};
-        DONE(multi_step_do(&with, &several, &err));
-        MC_ASSERT(several.said.answer.says == TXN_COMMITTED);
+        struct step_txn txn = {.steps = step, .step_count = STEPS, .answer = answer, .answer_bytes = STEPS};
+        DONE(multi_step_execute(&with, &txn, &err));
+        MC_ASSERT(txn.said.answer.says == TXN_COMMITTED);
         arena_reset(&arena);
     }
     arena_close(&arena);

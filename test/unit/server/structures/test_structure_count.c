@@ -10,16 +10,8 @@
 #define REGION_BYTES (UINT64_C(1) << 20)
 #define JOBS 1500u /* more than a block has room for */
 
-static void encode(const struct job_queue_txn *txn, const struct job *job)
+static void encode_nothing(const struct step *step UNUSED, const struct dict_answer *result UNUSED, const struct job *job UNUSED)
 {
-    (void)txn;
-    (void)job;
-}
-
-static void encode_nothing(const struct dictionary_txn *txn, const struct dict_answer *answer)
-{
-    (void)txn;
-    (void)answer;
 }
 
 static void put_entry(const struct executor *with, const struct dictionary *at)
@@ -27,9 +19,9 @@ static void put_entry(const struct executor *with, const struct dictionary *at)
     static const uint8_t value[100];
     uint8_t answer[8] = {0};
     struct err err;
-    struct dictionary_txn txn = {.at = *at, .answer = answer, .answer_bytes = sizeof answer, .encode = encode_nothing,
-                                 .step = {.kind = DICT_PUT, .key = value, .key_bytes = 1, .value = {DICT_DATA, sizeof value, value}}};
-    assert_int_equal(dictionary_do(with, &txn, &err), SEGMENT_DONE);
+    struct step step = {.at = *at, .encode = encode_nothing, .dict = {.kind = DICT_PUT, .key = value, .key_bytes = 1, .value = {DICT_DATA, 100, value}}};
+    struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
+    assert_int_equal(dictionary_execute(with, &txn, &err), SEGMENT_DONE);
     assert_int_equal(txn.said.answer.says, TXN_COMMITTED);
 }
 
@@ -39,10 +31,11 @@ static void put_jobs(const struct executor *with, const struct dictionary *at)
     uint8_t answer[8] = {0};
     struct err err;
     for (uint32_t i = 0; i < JOBS; i++) {
-        struct job_queue_txn txn = {.txn = {.at = *at, .answer = answer, .answer_bytes = sizeof answer}, .encode = encode,
-                                .step = {.kind = JOB_PUT, .value = {DICT_DATA, sizeof value, value}, .after_ms = i % 3 == 0 ? 3600000 : 0}};
-        assert_int_equal(job_queue_do(with, &txn, &err), SEGMENT_DONE);
-        assert_int_equal(txn.txn.said.answer.says, TXN_COMMITTED);
+        struct step step = {.at = *at, .encode = encode_nothing,
+                            .job = {.kind = JOB_PUT, .value = {DICT_DATA, sizeof value, value}, .after_ms = i % 3 == 0 ? 3600000 : 0}};
+        struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
+        assert_int_equal(job_queue_execute(with, &txn, &err), SEGMENT_DONE);
+        assert_int_equal(txn.said.answer.says, TXN_COMMITTED);
     }
 }
 

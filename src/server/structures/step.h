@@ -1,0 +1,114 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Transactions that consist of steps on dictionaries, job queues and event logs. This layer does not depend on the protocol's messages.
+ *
+ *  There are two executors. multi_step.h handles any transaction. A lone step goes to dictionary_execute(), job_queue_execute() or event_log_append(), which
+ *  need about 2,600 instructions fewer. This header has what they share: the types, the submission to the segment, and the retry loop. */
+#ifndef SERVER_STRUCTURES_STEP_H
+#define SERVER_STRUCTURES_STEP_H
+
+#include "core/structures/jobs.h"
+#include "server/structures/dictionary.h"
+#include "server/structures/long_value/long_value_refs.h"
+
+/** One operation on one structure. */
+struct step {
+    struct dictionary at;
+    struct dict_step dict;      /* Operation on a dictionary or log; its kind is 0 for a queue. The executor sets its hash. */
+    struct job_step job;        /* Operation on a job queue; its kind is 0 for other structures. */
+    /** Encodes the result into all `answer_bytes` of `answer`. A step on a queue gets `job`, any other gets `result`. Must not block. */
+    void (*encode)(const struct step *step, const struct dict_answer *result, const struct job *job);
+    uint8_t *answer;            /* This step's part of the transaction's answer. Set by the executor. */
+    uint32_t answer_bytes;
+    bool is_full;               /* The region is known to be full, so refuse the step if it needs space. */
+    struct long_refs refs;      /* Long values that the step has encountered. */
+    struct structure_time time; /* Out: when the step was executed. Set before encode() is called. */
+};
+
+/** Tells requests that wait for a job when to try again. */
+struct job_wakeup {
+    uint64_t page_writes; /* segment_page_writes() at job_queue_place() before the search. A job that is added later changes it. */
+    uint64_t due_us;      /* When the next job is due, by the queue's clock, or 0 if there is none. */
+    uint64_t now_us;      /* Current time by the queue's clock. */
+};
+
+/** A transaction with steps, or this node's part of one. It is atomic. The steps run in order, and each sees the changes of the earlier ones.
+ *  Compares, reads and adds see the state before the transaction. They must not change the region of a step. */
+struct step_txn {
+    struct step *steps;                          /* Their regions are identical or disjoint. JOB_TAKE must be the transaction's only content. */
+    uint32_t step_count;                         /* 1 to MULTI_STEP_MAX. */
+    uint32_t item_count;                         /* At most MULTI_STEP_ITEMS_MAX. */
+    const struct txn_item *items;                /* Compares, reads, writes and adds of addresses. */
+    struct segment_difference *differences;      /* Out: the failed compares, as in struct segment_items. */
+    uint32_t difference_count;
+    uint32_t participant_count;
+    const struct lane_participant *participants; /* NULL to execute the transaction. Otherwise it is prepared, and `id` is required. */
+    const struct lane_id *id;                    /* The caller holds this session's lock. If NULL, the outcome is not recorded. */
+    uint64_t owner;                              /* User who must own the session, or 0 for any. */
+    uint8_t *answer;                             /* Out, also recorded: the bytes read, the old values of adds, each step's result, then zeros. */
+    uint32_t answer_bytes;
+    bool may_wait;                               /* JOB_TAKE: if no job is due, set must_wait and return UNDONE instead of aborting. */
+    bool must_wait;                              /* Out. */
+    struct job_wakeup wakeup;                    /* Out: set if JOB_TAKE succeeded or must wait. */
+    struct txn_said said;                        /* Out: the outcome. failed_compare is a compare's index, or a refusal with the bit STEP_REFUSAL. */
+};
+
+/** Returns true if the transaction is one step and nothing else, and is not being prepared. */
+static inline bool step_txn_is_single(const struct step_txn *txn)
+{
+    return txn->step_count == 1 && txn->item_count == 0 && !txn->participants;
+}
+
+/** Returns the maximum size of the key and value that the step stores. */
+static inline uint32_t step_entry_bytes(const struct step *step)
+{
+    return step->job.kind ? JOBS_KEY_BYTES + DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX + step->job.value.bytes : dict_step_bytes(&step->dict);
+}
+
+/** Executes or prepares `items` in the segment, and sets txn->said. The outcome is recorded in the session if the transaction has an id. */
+static inline enum segment_outcome step_txn_submit(const struct executor *with, struct step_txn *txn, struct segment_items *items)
+{
+    if (!txn->id)
+        return txn_sessions_execute_once(with->node->sessions, with->writer, with->may_sleep, items, &txn->said);
+    const struct txn_work work = {.message = txn->participants ? TXN_PREPARE : TXN_EXECUTE, .id = *txn->id, .items = items,
+                                  .participants = txn->participants, .participant_count = txn->participant_count, .owner = txn->owner};
+    return txn_sessions_act(with->node->sessions, with->writer, with->may_sleep, &work, &txn->said);
+}
+
+/* ---- the retry loop ---- */
+
+/** Attempts on an I/O thread before a worker takes over. There may be many, for example if thousands of jobs must be marked as failed. */
+#define STEP_INLINE_ATTEMPTS 20u
+
+/** What to do after an attempt has returned SEGMENT_UNDONE. */
+enum step_retry {
+    STEP_RETRY_NO,
+    STEP_RETRY_LOOKUP, /* The data has moved since the lookup. */
+    STEP_RETRY_CLEANUP /* A block is full or out of date, so call clean_up() first. */
+};
+
+/** The phases of an executor. Each gets the executor's context. */
+struct step_callbacks {
+    enum segment_outcome (*find)(void *context);                            /* Looks up the blocks, without locking them. */
+    enum segment_outcome (*attempt)(void *context, enum step_retry *retry); /* Runs the transaction on these blocks. */
+    enum segment_outcome (*clean_up)(void *context);                        /* Frees space or tidies a block, in a separate transaction. */
+};
+
+/** Runs a transaction until it has an outcome or fails. Returns SEGMENT_BUSY if an I/O thread has used up its attempts. */
+static ALWAYS_INLINE enum segment_outcome step_retry_loop(const struct executor *with, const struct step_callbacks callbacks, void *context)
+{
+    for (uint32_t attempts = 0; attempts < STEP_INLINE_ATTEMPTS || with->may_sleep; attempts++) {
+        enum step_retry retry;
+        enum segment_outcome outcome = callbacks.find(context);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+        outcome = callbacks.attempt(context, &retry);
+        if (outcome != SEGMENT_UNDONE || retry == STEP_RETRY_NO)
+            return outcome;
+        outcome = retry == STEP_RETRY_CLEANUP ? callbacks.clean_up(context) : SEGMENT_DONE;
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+    }
+    return SEGMENT_BUSY;
+}
+
+#endif

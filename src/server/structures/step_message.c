@@ -1,0 +1,244 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Converts Step messages to struct step, and the results of steps to StepResult messages. */
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/varint.h"
+#include "server/request/request.h"
+#include "server/structures/dict_message.h"
+#include "server/structures/event_log.h"
+#include "server/structures/long_value/long_value.h"
+
+/* ---- checks ---- */
+
+static enum mcomp_status take_expiry(uint64_t expire_ms, struct dict_step *step, struct err *err)
+{
+    step->expire_ms = expire_ms;
+    if (expire_ms <= DICT_EXPIRE_MS_MAX)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "expire_ms %" PRIu64 " is more than a hundred years: use 0 for an entry without an end", expire_ms);
+}
+
+enum mcomp_status dict_take_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err)
+{
+    if (!value || value->value_case == MCOMP__V1__VALUE__VALUE__NOT_SET || value->value_case == MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the step has no value that can be stored: use data, text, integer, real or json");
+    *to = (struct dict_value){(enum dict_type)value->value_case, DICT_NUMBER_BYTES, (const uint8_t *)&value->integer};
+    if (to->type == DICT_INTEGER || to->type == DICT_REAL) /* they have the same place */
+        return MCOMP_OK;
+    if (value->data.len > bytes_max)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a value of %zu bytes: values have up to %u. Store it in parts, or in a region of its own", value->data.len,
+                       bytes_max);
+    to->bytes = (uint32_t)value->data.len;
+    to->data = value->data.data;
+    return MCOMP_OK;
+}
+_Static_assert(offsetof(Mcomp__V1__Value, integer) == offsetof(Mcomp__V1__Value, real) &&
+                   offsetof(Mcomp__V1__Value, data) == offsetof(Mcomp__V1__Value, text) && offsetof(Mcomp__V1__Value, data) == offsetof(Mcomp__V1__Value, json),
+               "they are a union");
+
+static enum mcomp_status take_put(const Mcomp__V1__DictPut *put, struct dict_step *step, struct err *err)
+{
+    step->if_absent = put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_ABSENT && put->if_absent;
+    step->if_present = put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_PRESENT && put->if_present;
+    step->if_version = put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_VERSION ? put->if_version : 0;
+    step->want_before = put->want_before;
+    enum mcomp_status code = take_expiry(put->expire_ms, step, err);
+    return code == MCOMP_OK ? dict_take_value(put->value, DICT_LONG_BYTES_MAX, &step->value, err) : code;
+}
+
+static enum mcomp_status take_add(const Mcomp__V1__DictAdd *add, struct dict_step *step, struct err *err)
+{
+    bool is_real = add->delta_case == MCOMP__V1__DICT_ADD__DELTA_REAL;
+    step->value = (struct dict_value){is_real ? DICT_REAL : DICT_INTEGER, DICT_NUMBER_BYTES, (const uint8_t *)&add->integer};
+    return take_expiry(add->expire_ms, step, err);
+}
+_Static_assert(offsetof(Mcomp__V1__DictAdd, integer) == offsetof(Mcomp__V1__DictAdd, real), "they are a union");
+
+static enum mcomp_status take_allow(const Mcomp__V1__DictAllow *allow, struct dict_step *step, struct err *err)
+{
+    step->count = allow->count;
+    step->limit = allow->limit;
+    step->period_ms = allow->period_ms;
+    if (allow->count == 0 || allow->count > allow->limit)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "count %" PRIu32 " and limit %" PRIu32 ": at least 1, and at most the limit, can be allowed at once",
+                       allow->count, allow->limit);
+    if (allow->period_ms == 0 || allow->period_ms > DICT_EXPIRE_MS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms %" PRIu64 ": use 1 to %" PRIu64, allow->period_ms, DICT_EXPIRE_MS_MAX);
+    return MCOMP_OK;
+}
+
+/* Check the step, and take it from the message; all is borrowed. */
+static enum mcomp_status take_step(const Mcomp__V1__Step *from, struct dict_step *step, struct err *err)
+{
+    const ProtobufCBinaryData *key;
+    enum mcomp_status code = MCOMP_OK;
+    step->kind = (enum dict_step_kind)from->step_case;
+    switch (from->step_case) {
+    case MCOMP__V1__STEP__STEP_LOG_APPEND:
+        return dict_take_value(from->log_append->value, EVENTS_VALUE_BYTES_MAX, &step->value, err);
+    case MCOMP__V1__STEP__STEP_DICT_PUT:
+        key = &from->dict_put->key;
+        code = take_put(from->dict_put, step, err);
+        break;
+    case MCOMP__V1__STEP__STEP_DICT_REMOVE:
+        key = &from->dict_remove->key;
+        step->if_version = from->dict_remove->if_version;
+        step->want_before = from->dict_remove->want_before;
+        break;
+    case MCOMP__V1__STEP__STEP_DICT_ADD:
+        key = &from->dict_add->key;
+        code = take_add(from->dict_add, step, err);
+        break;
+    case MCOMP__V1__STEP__STEP_DICT_ALLOW:
+        key = &from->dict_allow->key;
+        code = take_allow(from->dict_allow, step, err);
+        break;
+    case MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT:
+        key = &from->dict_allow_strict->key;
+        code = take_allow(from->dict_allow_strict, step, err);
+        break;
+    case MCOMP__V1__STEP__STEP_DICT_RENEW:
+        key = &from->dict_renew->key;
+        code = take_expiry(from->dict_renew->expire_ms, step, err);
+        break;
+    case MCOMP__V1__STEP__STEP_DICT_CHECK:
+        key = &from->dict_check->key;
+        step->if_version = from->dict_check->if_version;
+        step->if_absent = step->if_version == 0;
+        break;
+    default:
+        return err_set(err, MCOMP_UNIMPLEMENTED, "%s does not know this step", SERVER_NAME);
+    }
+    step->key = key->data;
+    step->key_bytes = (uint32_t)key->len;
+    return code == MCOMP_OK ? dict_check_key(key, err) : code;
+}
+_Static_assert((int)MCOMP__V1__STEP__STEP_DICT_PUT == (int)DICT_PUT && (int)MCOMP__V1__STEP__STEP_DICT_REMOVE == (int)DICT_REMOVE &&
+                   (int)MCOMP__V1__STEP__STEP_DICT_ADD == (int)DICT_ADD && (int)MCOMP__V1__STEP__STEP_DICT_ALLOW == (int)DICT_ALLOW &&
+                   (int)MCOMP__V1__STEP__STEP_DICT_RENEW == (int)DICT_RENEW && (int)MCOMP__V1__STEP__STEP_DICT_CHECK == (int)DICT_CHECK &&
+                   (int)MCOMP__V1__STEP__STEP_LOG_APPEND == (int)DICT_APPEND && (int)MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT == (int)DICT_ALLOW_STRICT,
+               "steps have the same numbers in messages and in src/core/structures");
+_Static_assert((int)MCOMP__V1__REFUSAL__REFUSAL_PRESENT == (int)DICT_PRESENT && (int)MCOMP__V1__REFUSAL__REFUSAL_ABSENT == (int)DICT_ABSENT &&
+                   (int)MCOMP__V1__REFUSAL__REFUSAL_VERSION == (int)DICT_VERSION && (int)MCOMP__V1__REFUSAL__REFUSAL_FULL == (int)DICT_FULL &&
+                   (int)MCOMP__V1__REFUSAL__REFUSAL_TYPE == (int)DICT_TYPE && (int)MCOMP__V1__REFUSAL__REFUSAL_RANGE == (int)DICT_RANGE,
+               "so have refusals");
+
+/* ---- results ---- */
+
+_Static_assert(WIRE_STEP_ANSWER_BYTES <= STEP_RESULT_BYTES, "it has room");
+
+bool step_returns_value(const Mcomp__V1__Step *step)
+{
+    switch (step->step_case) {
+    case MCOMP__V1__STEP__STEP_DICT_PUT: return step->dict_put->want_before;
+    case MCOMP__V1__STEP__STEP_DICT_REMOVE: return step->dict_remove->want_before;
+    case MCOMP__V1__STEP__STEP_DICT_RENEW:
+    case MCOMP__V1__STEP__STEP_JOB_TAKE: return true;
+    default: return false;
+    }
+}
+
+static uint64_t size_step(const Mcomp__V1__Step *step)
+{
+    const Mcomp__V1__Value *value = step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT  ? step->dict_put->value
+                                    : step->step_case == MCOMP__V1__STEP__STEP_JOB_PUT ? step->job_put->value
+                                    : step->step_case == MCOMP__V1__STEP__STEP_LOG_APPEND ? step->log_append->value
+                                                                                       : NULL;
+    uint64_t key = step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT ? step->dict_put->key.len : 0;
+    if (!value)
+        return sizeof(uint64_t);
+    switch (value->value_case) {
+    case MCOMP__V1__VALUE__VALUE_DATA: return key + value->data.len;
+    case MCOMP__V1__VALUE__VALUE_TEXT: return key + value->text.len;
+    case MCOMP__V1__VALUE__VALUE_JSON: return key + value->json.len;
+    default: return key + sizeof(uint64_t);
+    }
+}
+
+/** Bytes that the client gives, as the sum of what it writes is to say how much it changes. */
+uint64_t size_steps(const struct wire_request *request)
+{
+    const Mcomp__V1__Items *items = wire_steps(request->full);
+    uint64_t bytes = request->txn ? wire_txn_payload(request->txn) : 0;
+    for (size_t i = 0; i < items->n_steps; i++)
+        bytes += size_step(items->steps[i]);
+    return bytes;
+}
+
+/** Fill the answer of a transaction with the result, preceded by its length as a varint, and followed by zeros. */
+static void put_answer(const struct step *step, const Mcomp__V1__StepResult *result)
+{
+    size_t bytes = mcomp__v1__step_result__get_packed_size(result);
+    MC_ASSERT(varint_size(bytes) + bytes <= step->answer_bytes);
+    uint8_t *at = varint_put(step->answer, bytes);
+    at += mcomp__v1__step_result__pack(result, at);
+    memset(at, 0, (size_t)(step->answer + step->answer_bytes - at));
+}
+
+static void encode_job(const struct step *step, const struct dict_answer *answer UNUSED, const struct job *job)
+{
+    Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
+    struct jobs_shown shown;
+    Mcomp__V1__Job *jobs = &shown.job;
+    result.number = step->job.kind == JOB_PUT ? job->number : 0;
+    if (step->job.kind == JOB_TAKE) {
+        jobs_show(&shown, job, job->due_us - step->job.after_ms * 1000);
+        result.n_jobs = 1;
+        result.jobs = &jobs;
+    }
+    put_answer(step, &result);
+}
+
+static void encode(const struct step *step, const struct dict_answer *answer, const struct job *job UNUSED)
+{
+    Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
+    Mcomp__V1__DictEntry entry = MCOMP__V1__DICT_ENTRY__INIT;
+    Mcomp__V1__Allowance allowance = MCOMP__V1__ALLOWANCE__INIT;
+    Mcomp__V1__Value value;
+    result.found = answer->found;
+    result.version = answer->version;
+    result.number = answer->number;
+    if (answer->has_value)
+        dict_put_entry_value(&value, &answer->value, &step->time);
+    if (answer->has_value && step->dict.kind == DICT_ADD) {
+        result.sum = &value;
+    } else if (answer->has_value) {
+        entry.value = &value;
+        entry.version = answer->value_version;
+        entry.left_ms = answer->value_left_ms;
+        result.entry = &entry;
+    }
+    if (!result.entry && !dict_step_is_allow(&step->dict)) { /* as most steps: without generated code */
+        uint8_t *end = wire_put_step_answer(step->answer, &result);
+        memset(end, 0, (size_t)(step->answer + step->answer_bytes - end));
+        return;
+    }
+    if (dict_step_is_allow(&step->dict)) {
+        allowance.allowed = answer->allowed;
+        allowance.left = answer->left;
+        allowance.retry_after_ms = answer->retry_ms;
+        result.allowance = &allowance;
+    }
+    put_answer(step, &result);
+}
+
+enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *message, struct step *step, struct err *err)
+{
+    bool is_job = message->step_case >= MCOMP__V1__STEP__STEP_JOB_PUT && message->step_case <= MCOMP__V1__STEP__STEP_JOB_RETRY;
+    step->dict = (struct dict_step){0};
+    step->job.kind = (enum job_step_kind)0;
+    enum mcomp_status code = is_job ? jobs_take_step(message, &step->job, err) : take_step(message, &step->dict, err);
+    if (code != MCOMP_OK)
+        return code;
+    step->at = dict_place(node, message->part);
+    step->at.kind = is_job ? DICTIONARY_QUEUE : step->dict.kind == DICT_APPEND ? DICTIONARY_LOG : DICTIONARY_PLAIN;
+    step->encode = is_job ? encode_job : encode;
+    step->answer_bytes = STEP_RESULT_BYTES + (step_returns_value(message) ? DICT_VALUE_BYTES_MAX : 0);
+    step->is_full = false;
+    uint32_t value_bytes = is_job ? step->job.value.bytes : step->dict.value.bytes;
+    if (value_bytes <= DICT_VALUE_BYTES_MAX || step->dict.kind == DICT_APPEND || value_bytes <= long_value_most(node))
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "a value of %" PRIu32 " bytes: with server.max_message = %" PRIu64 ", values have up to %" PRIu64
+                   ". Use 2MiB or more", value_bytes, node->max_message, long_value_most(node));
+}
