@@ -29,6 +29,7 @@ struct snapd {
     struct director *director;   /* owned */
     struct files *files;         /* owned */
     _Atomic uint64_t doubt_ns;   /* where the node has two processes: until then the server beside this one is taken not to serve it, monotonic */
+    _Atomic uint64_t leader_offset_ns; /* the leader's wall clock minus this machine's at the last mark, modulo 2^64 */
     _Atomic bool hurries;        /* this node's capture has to: see yield.h */
     _Atomic bool director_ended; /* the main loop may end; set before the last inbox_wake */
 };
@@ -43,6 +44,12 @@ static inline uint32_t snapd_memory(const struct snapd *snapd)
 static inline bool snapd_acts(const struct snapd *snapd)
 {
     return snapd->config->copies < 2 || (clock_mono_ns() >= atomic_load(&snapd->doubt_ns) && segment_is_served(snapd->config->grid, snapd_memory(snapd)));
+}
+
+/** Returns the current time of the wall clock that points in the past refer to: the leader's, or without marks this machine's. Any thread. */
+static inline uint64_t snapd_grid_utc_ns(const struct snapd *snapd)
+{
+    return clock_utc_ns() + atomic_load(&snapd->leader_offset_ns);
 }
 
 #define SNAPD_DOUBT_NS UINT64_C(2000000000)

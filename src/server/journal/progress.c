@@ -5,11 +5,16 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "storage/journal/scrub.h"
 
 #define INTERVAL_NS UINT64_C(1000000000)
+#define SCRUB_BYTES (UINT64_C(2) << 20) /* verified in each interval */
 
 struct journal_progress {
-    const struct journal_writer *writer;
+    struct journal_writer *writer;
+    const char *directory;
+    char name[JOURNAL_NAME_BYTES];
+    struct journal_scrub scrub;
     struct state_note *note;
     pthread_t thread;
     pthread_mutex_t lock; /* guards `stopping` */
@@ -27,6 +32,13 @@ static bool wait_interval(struct journal_progress *progress)
     return !progress->stopping;
 }
 
+static void scrub_journal(struct journal_progress *progress)
+{
+    uint64_t bad_offset = journal_scrub_step(&progress->scrub, progress->directory, progress->name, SCRUB_BYTES);
+    if (bad_offset)
+        journal_writer_report_damage(progress->writer, progress->scrub.base_position, bad_offset);
+}
+
 static void *progress_main(void *arg)
 {
     struct journal_progress *progress = arg;
@@ -34,6 +46,8 @@ static void *progress_main(void *arg)
     for (bool running = true; running;) {
         running = wait_interval(progress);
         state_note_set_journal_position(progress->note, journal_writer_noted_position(progress->writer));
+        if (running)
+            scrub_journal(progress);
     }
     return NULL;
 }
@@ -45,12 +59,14 @@ static void free_progress(struct journal_progress *progress)
     free(progress);
 }
 
-enum mcomp_status journal_progress_start(struct journal_progress **out, const struct journal_writer *writer, struct state_note *note, struct err *err)
+enum mcomp_status journal_progress_start(struct journal_progress **out, struct journal_writer *writer, const struct config *config, uint32_t node,
+                                         struct state_note *note, struct err *err)
 {
     struct journal_progress *progress = malloc(sizeof *progress);
     if (!progress)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
-    *progress = (struct journal_progress){.writer = writer, .note = note};
+    *progress = (struct journal_progress){.writer = writer, .directory = config->journal.directory, .note = note};
+    journal_name(progress->name, config->grid, node);
     pthread_mutex_init(&progress->lock, NULL);
     clock_cond_init(&progress->changed);
     int rc = pthread_create(&progress->thread, NULL, progress_main, progress);

@@ -145,7 +145,7 @@ static void report_loss(const struct salvage *salvage)
     fprintf(salvage->report, "\n");
     if (salvage->config->nodes > 1)
         fprintf(salvage->report, "         Other nodes keep their part of lost transactions, unless all nodes go back.\n"
-                                 "next:    start the server, then run 'mcomp recover', unless on_loss decides\n");
+                                 "next:    start the server, then run 'mcomp recover', unless the nodes recover by themselves\n");
     else
         fprintf(salvage->report, "next:    start the server. If 'mcomp snapshot list' shows a later snapshot, restore that\n");
 }

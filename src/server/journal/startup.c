@@ -138,7 +138,8 @@ static enum mcomp_status fill_segment(struct node_journal *self, struct segment 
         log_line(LOG_WARN, "journal", "replay", "", "all nodes go back to %s: later changes are missing, as journal = \"1s\" allows",
                  clock_format_utc(journal_mark_to_utc(self->file, mark->last_ns), when));
     else if (facts->lags)
-        log_line(LOG_WARN, "journal", "replay", "", "changes of the last second before the power cut may be missing, as journal = \"1s\" allows");
+        log_line(LOG_WARN, "journal", "replay", "", "the last changes may be missing: up to one second with journal = \"1s\", or what --salvage-journal "
+                 "has reported as lost");
     if (mark || facts->lags)
         segment_replay_lacks(segment);
     segment_replay_end(segment, &(struct segment_journal){.id = facts->id, .last = journal_synced(self->file)});
@@ -212,7 +213,8 @@ static enum mcomp_status resume_journal(struct node_journal *self, const struct 
 
 static enum mcomp_status fail_foreign(const struct config *config, uint32_t node, const char *owner, struct err *err)
 {
-    return err_set(err, MCOMP_FAILED_PRECONDITION, "the journal in %s belongs to other data than %s of node %" PRIu32 ": move it away if it is not needed",
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "the journal in %s belongs to other data than %s of node %" PRIu32 ", or the state file is an old copy. "
+                   "Put the right file back, or run 'mcompd --salvage-journal', which keeps this one",
                    config->journal.directory, owner, node);
 }
 
@@ -227,11 +229,11 @@ static enum mcomp_status fail_missing(const struct config *config, uint32_t node
 {
     if (memory)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "the journal of node %" PRIu32 " is not in %s: mount that disk. If it is gone, start the server once with journal = \"off\", which "
-                       "keeps the memory", node, config->journal.directory);
+                       "the journal of node %" PRIu32 " is not in %s: mount that disk. If it is gone, run 'mcompd --salvage-journal', or start the "
+                       "server once with journal = \"off\". Both keep the memory", node, config->journal.directory);
     return err_set(err, MCOMP_FAILED_PRECONDITION,
-                   "node %" PRIu32 " lost its memory, and its journal is not in %s: mount that disk. If it is gone, set journal = \"off\", start the server, "
-                   "and run 'mcomp recover'", node, config->journal.directory);
+                   "node %" PRIu32 " lost its memory, and its journal is not in %s: mount that disk. If it is gone, run 'mcompd --salvage-journal' and "
+                   "start the server. It then uses a snapshot, or waits for 'mcomp recover'", node, config->journal.directory);
 }
 
 /** Resumes or creates the journal for a segment that survived. */
@@ -380,7 +382,7 @@ enum mcomp_status node_journal_open(struct node_journal *self, const struct conf
     }
     self->file = NULL;
     code = journal_writer_open(&self->writer, &options, err);
-    return code == MCOMP_OK ? journal_progress_start(&self->progress, self->writer, note, err) : code;
+    return code == MCOMP_OK ? journal_progress_start(&self->progress, self->writer, config, note->node, note, err) : code;
 }
 
 void node_journal_close(struct node_journal *self)

@@ -51,6 +51,8 @@ struct journal_writer {
     uint64_t verified_ns, noted_ns; /* when the file was last checked, and when its header last got the durable position; monotonic */
     /* Shared between threads. */
     _Atomic uint64_t noted_position; /* copy of journal_noted_position() */
+    _Atomic uint64_t bad_offset, bad_base_position; /* arguments of a pending journal_writer_report_damage(); the offset is 0 if there is none */
+    _Atomic bool damaged;      /* a replay from the newest base would fail */
     _Atomic bool sleeps, job_done, is_whole;
     _Atomic bool expedited;      /* async mode: a reply is waiting, so sync now */
     _Atomic bool stopping;     /* the server is shutting down */
@@ -379,11 +381,32 @@ uint64_t journal_writer_noted_position(const struct journal_writer *writer)
     return atomic_load(&writer->noted_position);
 }
 
+void journal_writer_report_damage(struct journal_writer *writer, uint64_t base_position, uint64_t offset)
+{
+    atomic_store(&writer->bad_base_position, base_position);
+    atomic_store(&writer->bad_offset, offset);
+}
+
+/** Accepts a pending report of damage, unless a newer base has made the block unnecessary. */
+static void check_damage(struct journal_writer *writer)
+{
+    uint64_t offset = atomic_load(&writer->bad_offset) ? atomic_exchange(&writer->bad_offset, 0) : 0;
+    if (!offset || atomic_load(&writer->bad_base_position) != journal_facts(writer->options.journal)->base.position || atomic_exchange(&writer->damaged, true))
+        return;
+    log_line(LOG_ERROR, "journal", "scrub", "", "the journal is damaged at offset %" PRIu64 ": check its disk. The memory has all data, and is now written "
+             "to the journal again. Do not reboot before that is complete", offset);
+}
+
 /* ---- bases ---- */
 
 static uint64_t used(const struct journal *journal)
 {
     return journal_bytes(journal) - journal_room(journal);
+}
+
+static bool has_usable_base(const struct journal_writer *writer)
+{
+    return atomic_load(&writer->is_whole) && !atomic_load(&writer->damaged);
 }
 
 static void set_complete(struct journal_writer *writer)
@@ -416,14 +439,15 @@ static void finish_base(struct journal_writer *writer)
     facts.base = writer->begin;
     facts.base_end = end;
     uint64_t now_ns = journal_now(journal);
-    journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = end, .since_ns = now_ns, .served_ns = writer->paused ? 0 : now_ns});
+    journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = end, .since_ns = now_ns, .served_ns = writer->paused ? 0 : now_ns,
+                                                        .follows_damage = atomic_load(&writer->damaged)});
     if (journal_note(journal, &facts, &err) != MCOMP_OK) {
         report_failure(writer, &err);
         return;
     }
     clear_failure(writer);
     writer->job = JOURNAL_JOB_NONE;
-    if (!atomic_load(&writer->is_whole))
+    if (atomic_exchange(&writer->damaged, false) || !atomic_load(&writer->is_whole))
         set_complete(writer);
 }
 
@@ -454,7 +478,8 @@ static void manage_bases(struct journal_writer *writer)
     atomic_store_explicit(&writer->used, used(journal), memory_order_relaxed);
     if (writer->job == JOURNAL_JOB_BASE)
         finish_base(writer);
-    if (writer->job != JOURNAL_JOB_NONE || atomic_load(&writer->stopping) || (atomic_load(&writer->is_whole) && has_room))
+    check_damage(writer);
+    if (writer->job != JOURNAL_JOB_NONE || atomic_load(&writer->stopping) || (has_usable_base(writer) && has_room))
         return;
     writer->begin = *journal_next(journal);
     writer->job = JOURNAL_JOB_BASE;
@@ -559,7 +584,7 @@ void journal_writer_get_status(struct journal_writer *writer, struct journal_wri
     memcpy(status->problem, writer->problem.text, sizeof status->problem);
     status->unmarked_ns = clock_mono_ns() - writer->marked_ns;
     pthread_mutex_unlock(&writer->lock);
-    status->state = fails ? JOURNAL_STATE_FAILS : atomic_load(&writer->is_whole) ? JOURNAL_STATE_WHOLE : JOURNAL_STATE_FIRST;
+    status->state = fails ? JOURNAL_STATE_FAILS : has_usable_base(writer) ? JOURNAL_STATE_WHOLE : JOURNAL_STATE_FIRST;
     uint64_t lax_until_ns = atomic_load(&writer->receiver.lax_until_ns);
     status->late = status->state == JOURNAL_STATE_WHOLE && lax_until_ns != 0 && clock_coarse_ns() >= lax_until_ns; /* the clock that replies use */
     status->percent = journal_base_percent(writer->base);

@@ -55,6 +55,9 @@ void journal_writer_look(struct journal_writer *writer);
 /** Returns a position that the file's header calls durable. It follows the last change within a second. Any thread. */
 uint64_t journal_writer_noted_position(const struct journal_writer *writer);
 
+/** Reports a bad block that journal_scrub_step() has found. The writer then appends a new base, so that a replay no longer needs the block. Any thread. */
+void journal_writer_report_damage(struct journal_writer *writer, uint64_t base_position, uint64_t offset);
+
 /** Returns true if changes must be refused because the journal cannot store them. Returns false for NULL. Any thread. */
 static inline bool journal_writer_refuses(const struct journal_writer *writer)
 {
@@ -75,7 +78,7 @@ uint64_t journal_writer_newest_mark(struct journal_writer *writer, uint64_t *shi
 uint64_t journal_writer_mark_utc(struct journal_writer *writer, uint64_t time_ns);
 
 enum journal_state {
-    JOURNAL_STATE_FIRST, /* the first base is being written, so the journal protects nothing yet */
+    JOURNAL_STATE_FIRST, /* the first base, or one after damage, is being written, so the journal protects nothing yet */
     JOURNAL_STATE_WHOLE, /* all acknowledged changes are durable */
     JOURNAL_STATE_FAILS  /* the disk fails, so changes are refused */
 };

@@ -64,14 +64,15 @@ static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, s
     return out;
 }
 
-struct outgoing *listing_answer(const struct config *config, uint32_t node, uint64_t id)
+struct outgoing *listing_answer(const struct snapd *snapd, uint64_t id)
 {
+    const struct config *config = snapd->config;
     struct snapshot_entry *entries = NULL;
     size_t count = 0;
     struct err err;
     if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &err) != MCOMP_OK)
         return exchange_answer(id, exchange_status_of_work(err.code), err.text);
-    struct outgoing *out = make_list(id, entries, count < LISTING_FILES_MAX ? count : LISTING_FILES_MAX, config->grid, past_since_ns(config, node));
+    struct outgoing *out = make_list(id, entries, count < LISTING_FILES_MAX ? count : LISTING_FILES_MAX, config->grid, past_since_ns(snapd));
     free(entries);
     return out;
 }

@@ -3,8 +3,8 @@
 #ifndef SNAPD_FILES_LISTING_H
 #define SNAPD_FILES_LISTING_H
 
-#include "config/config.h"
 #include "net/link/outgoing.h"
+#include "snapd/snapd.h"
 #include "storage/snapshot/file.h"
 
 #define LISTING_FILES_MAX 4096u /* the newest; an answer stays below 4 MiB */
@@ -13,6 +13,6 @@
 void listing_fill_header(Mcomp__Snapshot__V1__Header *header, const struct snapshot_entry *entry, const char *grid);
 
 /** Read the directory (blocks) and answer. NULL: out of memory. */
-struct outgoing *listing_answer(const struct config *config, uint32_t node, uint64_t id);
+struct outgoing *listing_answer(const struct snapd *snapd, uint64_t id);
 
 #endif

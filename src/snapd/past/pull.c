@@ -26,14 +26,14 @@ struct past {
     struct chunk_builder builder;
 };
 
-uint64_t past_since_ns(const struct config *config, uint32_t node)
+uint64_t past_since_ns(const struct snapd *snapd)
 {
     struct journal_source source;
     uint64_t since_ns;
     struct err ignored;
-    if (journal_source_find(&source, config, node, &ignored) != MCOMP_OK)
+    if (journal_source_find(&source, snapd->config, snapd->node, &ignored) != MCOMP_OK)
         return 0;
-    return journal_get_past(source.directory, source.name, config->nodes > 1, &since_ns, &ignored) == MCOMP_OK ? since_ns : 0;
+    return journal_get_past(source.directory, source.name, snapd->config->nodes > 1, snapd_grid_utc_ns(snapd), &since_ns, &ignored) == MCOMP_OK ? since_ns : 0;
 }
 
 /* ---- answers ---- */
@@ -144,7 +144,7 @@ static bool have(struct past *past, struct timeline_query query, const struct sn
     if (past->replay)
         return replay_has_ended(past->replay, percent);
     past->read = false;
-    return replay_start(&past->replay, past->snapd->config, past->snapd->node, query, ranges, ended_cb, past, err) != MCOMP_OK;
+    return replay_start(&past->replay, past->snapd, query, ranges, ended_cb, past, err) != MCOMP_OK;
 }
 
 /** Answer the task, or return false. */

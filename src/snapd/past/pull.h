@@ -12,7 +12,7 @@
 struct past;
 
 /** Since when there is data of the past, in ns since 1970; 0: there is none. Reads a little of the journal. Any thread. */
-uint64_t past_since_ns(const struct config *config, uint32_t node);
+uint64_t past_since_ns(const struct snapd *snapd);
 
 /** snapd and the thread's inbox are borrowed. NULL: out of memory. */
 struct past *past_make(struct snapd *snapd, struct inbox *inbox);

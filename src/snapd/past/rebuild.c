@@ -12,6 +12,7 @@
 #include "base/steady_clock.h"
 #include "config/config.h"
 #include "snapd/past/journal_source.h"
+#include "snapd/snapd.h"
 #include "storage/journal/journal.h"
 #include "storage/segment/changes/apply_data.h"
 #include "storage/snapshot/chunk.h"
@@ -22,6 +23,7 @@
 _Static_assert(SEGMENT_PAST_PART_BYTES == SNAPSHOT_CHUNK_BYTES, "a chunk for each part");
 
 struct replay {
+    const struct snapd *snapd;   /* borrowed */
     const struct config *config; /* borrowed */
     uint32_t node;
     struct timeline_query query;
@@ -39,6 +41,7 @@ struct replay {
     struct journal_time time; /* of the query */
     struct journal_mark mark; /* nothing has changed between its times */
     uint64_t restore_ns;      /* if the data is in the middle of a restore: the time of the block at which that began */
+    uint64_t last_block_ns;   /* time of the last block that was applied */
     struct segment_past past;
     struct window_store *store; /* owned */
     uint64_t pages;
@@ -92,6 +95,7 @@ static enum mcomp_status apply_all(struct replay *replay, struct journal *journa
         if (code != MCOMP_OK || end)
             return code;
         first_ns = first_ns ? first_ns : block.time_ns;
+        replay->last_block_ns = block.time_ns;
         note_progress(replay, first_ns, block.time_ns);
         if (segment_past_is_whole(&replay->past))
             replay->restore_ns = block.time_ns;
@@ -124,7 +128,7 @@ static enum mcomp_status open_moment(struct replay *replay, struct journal **jou
     const struct journal_time *time = &replay->time;
     bool by_marks = replay->config->nodes > 1;
     *is_final = true;
-    enum mcomp_status code = journal_find_time(source->directory, source->name, by_marks, replay->query, &replay->time, err);
+    enum mcomp_status code = journal_find_time(source->directory, source->name, by_marks, snapd_grid_utc_ns(replay->snapd), replay->query, &replay->time, err);
     if (code != MCOMP_OK)
         return code == MCOMP_NOT_FOUND ? err_wrap(err, code, "the snapshot process needs access to the server's journal") : code;
     replay->mark = (struct journal_mark){time->steady_ns, time->steady_ns, 0};
@@ -182,6 +186,10 @@ static enum mcomp_status build(struct replay *replay, struct journal *journal, s
         code = get_memory(replay, err);
     if (code == MCOMP_OK)
         code = apply_all(replay, journal, err);
+    /* Only a running server vouches that nothing has changed since the last block. Otherwise the file may be an old copy. */
+    if (code == MCOMP_OK && config->nodes == 1 && !journal_has_later_block(journal) && replay->last_block_ns < replay->mark.last_ns &&
+        !segment_is_served(config->grid, replay->node))
+        replay->mark = (struct journal_mark){replay->last_block_ns, replay->last_block_ns, 0};
     journal_close(journal);
     return code;
 }
@@ -204,6 +212,8 @@ static enum mcomp_status make(struct replay *replay, struct err *err)
     }
     if (code == MCOMP_OK)
         replay->pages = window_store_count_pages(replay->store);
+    if (code == MCOMP_DATA_LOSS)
+        err_append(err, ". Choose another time: 'mcomp snapshot list' shows from when on all can be read");
     return code;
 }
 
@@ -261,15 +271,16 @@ const struct snapshot_ranges *replay_ranges(const struct replay *replay)
     return &replay->ranges;
 }
 
-enum mcomp_status replay_start(struct replay **out, const struct config *config, uint32_t node, struct timeline_query query,
+enum mcomp_status replay_start(struct replay **out, const struct snapd *snapd, struct timeline_query query,
                                const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg, struct err *err)
 {
     struct replay *replay = calloc(1, sizeof *replay);
     *out = NULL;
     if (!replay)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    replay->config = config;
-    replay->node = node;
+    replay->snapd = snapd;
+    replay->config = snapd->config;
+    replay->node = snapd->node;
     replay->query = query;
     replay->ranges = *ranges;
     replay->ended_cb = ended;

@@ -11,12 +11,12 @@
 #include "snapd/past/window_store.h"
 #include "storage/journal/timeline.h"
 
-struct config;
 struct replay;
+struct snapd;
 
-/** Starts a replay of the windows that overlap `ranges`, which is copied. config is borrowed. The thread calls `ended` when it has finished.
+/** Starts a replay of the windows that overlap `ranges`, which is copied. `snapd` is borrowed. The thread calls `ended` when it has finished.
  *  Errors: RESOURCE_EXHAUSTED, those of pthread_create(3). */
-MUST_CHECK enum mcomp_status replay_start(struct replay **replay, const struct config *config, uint32_t node, struct timeline_query query,
+MUST_CHECK enum mcomp_status replay_start(struct replay **replay, const struct snapd *snapd, struct timeline_query query,
                                           const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg, struct err *err);
 
 /** Returns the ranges that were given to replay_start(). */

@@ -362,7 +362,7 @@ static void due_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UN
     bool quick = holds_writers(director) || marker_is_busy(&director->marker);
     struct task *list = quick ? NULL : task_list_take(&director->lists);
     if (list) {
-        list->reply = listing_answer(director->config, director->snapd->node, list->id);
+        list->reply = listing_answer(director->snapd, list->id);
         snapd_return(director->snapd, list);
     }
     if (director->lists.first && !quick)

@@ -227,6 +227,8 @@ static void run_mark(struct member *member, struct task *task)
     Mcomp__Snapshot__V1__MarkResult result = MCOMP__SNAPSHOT__V1__MARK_RESULT__INIT;
     struct err err;
     bool done = false;
+    if (command.kind == SEGMENT_COMMAND_MARK)
+        atomic_store(&member->snapd->leader_offset_ns, task->time_ns - task->shift_ns - clock_utc_ns());
     enum mcomp_status code = command.kind ? attach(member, &err) : err_set(&err, MCOMP_INVALID_ARGUMENT, "a mark has no such step");
     if (code == MCOMP_OK)
         code = capture_mark(member->capture, &command, MARK_MS, &done, &answer, &err);

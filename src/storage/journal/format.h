@@ -17,7 +17,7 @@
 struct journal_stored_start {
     uint64_t offset, position, end, since_ns;
     uint32_t before;
-    uint32_t unused;
+    uint32_t follows_damage;
 };
 
 /** Fields of a base that were added after version 0.3.0. */

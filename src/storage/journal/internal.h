@@ -47,6 +47,7 @@ struct journal {
     bool has_clock;                /* journal_now() has been called */
     uint64_t now_ns;               /* last result of journal_now() */
     /* Read buffer. */
+    bool unbuffered;               /* read only the bytes that are needed */
     uint8_t *buffer;               /* owned */
     uint64_t buffer_bytes;         /* capacity of `buffer` */
     uint64_t buffer_at, buffer_end; /* range of the file that is in `buffer` */
@@ -60,6 +61,9 @@ MUST_CHECK enum mcomp_status journal_read_header(struct journal *journal, struct
 
 /** Like journal_open(), but accepts any file with one valid header page. *damage gets the error that journal_open() would have returned, or MCOMP_OK. */
 MUST_CHECK enum mcomp_status journal_open_damaged(struct journal **journal, const char *folder, const char *name, struct err *damage, struct err *err);
+
+/** Opens the file without locking it, and reads its header. Errors: as journal_open(). */
+MUST_CHECK enum mcomp_status journal_open_read_only(struct journal **journal, const char *folder, const char *name, struct err *err);
 
 /** Appends a block of another journal, with its flags, time and marks. Errors: as journal_append(). */
 MUST_CHECK enum mcomp_status journal_append_copy(struct journal *journal, const struct journal_block_header *block, struct err *err);

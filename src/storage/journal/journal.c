@@ -129,7 +129,8 @@ static void encode_header(struct journal_header *header, const struct journal_fa
                                                          .position = start->base.position,
                                                          .end = start->end,
                                                          .since_ns = start->since_ns,
-                                                         .before = start->base.before};
+                                                         .before = start->base.before,
+                                                         .follows_damage = start->follows_damage};
         header->moments[i] = (struct journal_stored_moments){.served_ns = start->served_ns, .first_mark_ns = start->first_mark_ns};
     }
     memcpy(header->segment, facts->segment, sizeof header->segment);
@@ -152,7 +153,8 @@ static void decode_header(struct journal *journal)
                                                  .end = start->end,
                                                  .since_ns = start->since_ns,
                                                  .served_ns = header->clocks.origin_ns ? header->moments[i].served_ns : start->since_ns,
-                                                 .first_mark_ns = header->moments[i].first_mark_ns};
+                                                 .first_mark_ns = header->moments[i].first_mark_ns,
+                                                 .follows_damage = start->follows_damage != 0};
     }
     journal->clocks = header->clocks;
     journal->clocks_changed = false;

@@ -42,6 +42,7 @@ struct journal_start {
     uint64_t since_ns;         /* when the base was completed; it can be used to rebuild any later time */
     uint64_t served_ns;        /* first time after that at which the node served clients, or 0 if it never did before the next base */
     uint64_t first_mark_ns;    /* time of the first mark known to follow the base, or 0 */
+    bool follows_damage;       /* a block between the previous base and this one is damaged */
 };
 #define JOURNAL_STARTS 16u
 
@@ -137,26 +138,31 @@ MUST_CHECK enum mcomp_status journal_read(struct journal *journal, struct journa
 /* ---- the past ----
  * These functions may be used by another process while a server writes to the journal. */
 
-/** Sets *since_ns to the wall time from which every point in time can be read. Set `by_marks` if the grid has several nodes.
+/** Sets *since_ns to the wall time from which every point in time can be read. Set `by_marks` if the grid has several nodes. `now_utc_ns` is the
+ *  current time of the clock in question: the leader's with `by_marks`, otherwise this machine's.
  *  Errors: NOT_FOUND if there is no journal, or no such time yet; as journal_open(). */
-MUST_CHECK enum mcomp_status journal_get_past(const char *folder, const char *name, bool by_marks, uint64_t *since_ns, struct err *err);
+MUST_CHECK enum mcomp_status journal_get_past(const char *folder, const char *name, bool by_marks, uint64_t now_utc_ns, uint64_t *since_ns, struct err *err);
 
 /** A wall time from a request, translated to the steady time of the journal. */
 struct journal_time {
     uint64_t steady_ns;
     uint64_t shift_ns; /* subtract it from a steady time near this one to get the wall time */
-    bool is_future;    /* the time is in the future by this machine's clock */
+    bool is_future;    /* the time is after now_utc_ns */
     bool has_steps;    /* the wall clock was stepped at some time */
     bool just_stepped; /* this machine's clock was stepped so recently that the marks may not show it yet */
 };
 
-/** Translates a wall time for journal_open_past(), or with by_marks for journal_open_mark(). Errors: as journal_open(), timeline_resolve(). */
-MUST_CHECK enum mcomp_status journal_find_time(const char *folder, const char *name, bool by_marks, struct timeline_query query, struct journal_time *time,
-                                               struct err *err);
+/** Translates a wall time for journal_open_past(), or with by_marks for journal_open_mark(). `now_utc_ns` is as for journal_get_past().
+ *  Errors: as journal_open(), timeline_resolve(). */
+MUST_CHECK enum mcomp_status journal_find_time(const char *folder, const char *name, bool by_marks, uint64_t now_utc_ns, struct timeline_query query,
+                                               struct journal_time *time, struct err *err);
 
 /** Opens the journal read-only. journal_read() then returns the blocks from the newest base before `until_ns` up to that time, and journal_facts() describes
  *  that base. Errors: as journal_get_past(); OUT_OF_RANGE if the journal does not reach back that far. */
 MUST_CHECK enum mcomp_status journal_open_past(struct journal **journal, const char *folder, const char *name, uint64_t until_ns, struct err *err);
+
+/** Returns true if journal_read() has stopped at a block after `until_ns`, and false if it has reached the end of the journal. */
+bool journal_has_later_block(const struct journal *journal);
 
 /** Like journal_open_past(), but stops at the last mark at or before `until_ns`, and returns it in *found, with last_ns clamped to `until_ns`. *is_final is
  *  false if a closer mark may not have reached the file yet. Errors: also OUT_OF_RANGE if there is no such mark. */

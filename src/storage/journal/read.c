@@ -23,7 +23,7 @@ static enum mcomp_status read_range(struct journal *journal, uint64_t offset, ui
         *at = journal->buffer + (offset - journal->buffer_at);
         return MCOMP_OK;
     }
-    uint64_t length = bytes > READ_BYTES ? bytes : READ_BYTES, rest = journal->bytes - offset;
+    uint64_t length = bytes > READ_BYTES || journal->unbuffered ? bytes : READ_BYTES, rest = journal->bytes - offset;
     length = length < rest ? length : rest;
     journal->buffer_at = journal->buffer_end = 0;
     if (length > journal->buffer_bytes) {
@@ -39,7 +39,8 @@ static enum mcomp_status read_range(struct journal *journal, uint64_t offset, ui
         if (!journal_pread(journal->fd, journal->buffer, length, offset))
             return err_sys(err, errno, "read the journal %s", journal->path);
     }
-    (void)posix_fadvise(journal->fd, (off_t)(offset + length), AHEAD_BYTES, POSIX_FADV_WILLNEED);
+    if (!journal->unbuffered)
+        (void)posix_fadvise(journal->fd, (off_t)(offset + length), AHEAD_BYTES, POSIX_FADV_WILLNEED);
     journal->buffer_at = offset;
     journal->buffer_end = offset + length;
     *at = journal->buffer;

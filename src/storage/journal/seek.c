@@ -24,6 +24,23 @@ static enum mcomp_status open_file(struct journal *journal, const char *folder, 
     return journal_read_header(journal, err);
 }
 
+enum mcomp_status journal_open_read_only(struct journal **out, const char *folder, const char *name, struct err *err)
+{
+    struct journal *journal = calloc(1, sizeof *journal);
+    *out = NULL;
+    if (!journal)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
+    journal->fd = journal->direct = -1;
+    journal->until_ns = journal->until_position = UINT64_MAX;
+    journal->is_past = true;
+    enum mcomp_status code = open_file(journal, folder, name, err);
+    if (code == MCOMP_OK)
+        *out = journal;
+    else
+        journal_close(journal);
+    return code;
+}
+
 /** Sets *intact if a base and all records after it are still there, given that this holds for the next newer base. */
 static enum mcomp_status check_start(struct journal *journal, uint32_t index, bool *intact, struct err *err)
 {
@@ -44,15 +61,10 @@ static enum mcomp_status check_start(struct journal *journal, uint32_t index, bo
 /** Opens the file, and sets *count to the number of bases that are not overwritten yet. Errors: NOT_FOUND if there is none. */
 static enum mcomp_status open_reader(struct journal **out, const char *folder, const char *name, uint32_t *count, struct err *err)
 {
-    struct journal *journal = calloc(1, sizeof *journal);
+    struct journal *journal;
     *out = NULL;
     *count = 0;
-    if (!journal)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
-    journal->fd = journal->direct = -1;
-    journal->until_ns = journal->until_position = UINT64_MAX;
-    journal->is_past = true;
-    enum mcomp_status code = open_file(journal, folder, name, err);
+    enum mcomp_status code = journal_open_read_only(&journal, folder, name, err);
     while (code == MCOMP_OK && *count < JOURNAL_STARTS && journal->facts.start[*count].base.offset) {
         bool intact;
         code = check_start(journal, *count, &intact, err);
@@ -117,7 +129,7 @@ static enum mcomp_status fail_too_early(const struct journal *journal, uint32_t 
     return err_set(err, MCOMP_OUT_OF_RANGE, "the journal reaches back to %s: choose a time from then on. A larger journal_size keeps more", since);
 }
 
-enum mcomp_status journal_get_past(const char *folder, const char *name, bool by_marks, uint64_t *since_ns, struct err *err)
+enum mcomp_status journal_get_past(const char *folder, const char *name, bool by_marks, uint64_t now_utc_ns, uint64_t *since_ns, struct err *err)
 {
     struct journal *journal;
     uint32_t count;
@@ -125,16 +137,19 @@ enum mcomp_status journal_get_past(const char *folder, const char *name, bool by
     if (code != MCOMP_OK)
         return code;
     (void)journal_now(journal); /* the server may not have noticed a step yet */
+    for (uint32_t i = 0; i < count; i++)
+        if (journal->facts.start[i].follows_damage)
+            count = i + 1;
     uint64_t first_ns = journal->facts.ended ? 0 : first_readable_time(journal, count, by_marks);
-    *since_ns = first_ns ? timeline_resolves_since(timeline_of(journal, by_marks), first_ns, clock_utc_ns()) : 0;
+    *since_ns = first_ns ? timeline_resolves_since(timeline_of(journal, by_marks), first_ns, now_utc_ns) : 0;
     if (!*since_ns)
         code = err_set(err, MCOMP_NOT_FOUND, "the journal %s has no readable period that reaches to the present", journal->path);
     journal_close(journal);
     return code;
 }
 
-enum mcomp_status journal_find_time(const char *folder, const char *name, bool by_marks, struct timeline_query query, struct journal_time *time,
-                                    struct err *err)
+enum mcomp_status journal_find_time(const char *folder, const char *name, bool by_marks, uint64_t now_utc_ns, struct timeline_query query,
+                                    struct journal_time *time, struct err *err)
 {
     struct journal *journal;
     uint32_t count;
@@ -143,7 +158,7 @@ enum mcomp_status journal_find_time(const char *folder, const char *name, bool b
         return code;
     const struct timeline *timeline = timeline_of(journal, by_marks);
     const struct timeline_span *local = journal->clocks.blocks.span;
-    uint64_t now_ns = journal_now(journal), now_utc_ns = clock_utc_ns(); /* the server may not have noticed a step yet */
+    uint64_t now_ns = journal_now(journal); /* the server may not have noticed a step yet */
     *time = (struct journal_time){.just_stepped = local[1].from_ns && local[1].shift_ns != local[0].shift_ns && now_ns < local[1].until_ns + JOURNAL_MARK_NS};
     code = timeline_resolve(timeline, query, now_utc_ns, &time->steady_ns, err);
     time->shift_ns = time->steady_ns - query.utc_ns;
@@ -168,6 +183,11 @@ enum mcomp_status journal_open_past(struct journal **out, const char *folder, co
     rewind_to(journal, &journal->facts.start[i]);
     journal->until_ns = until_ns;
     return return_reader(out, journal, MCOMP_OK);
+}
+
+bool journal_has_later_block(const struct journal *journal)
+{
+    return journal->is_over;
 }
 
 /* ---- marks ---- */

@@ -248,6 +248,44 @@ class Journals(unittest.TestCase):
             grid.start()
             self.assertEqual(count(grid), 4)
 
+    def test_damage_under_a_running_server_is_repaired_from_memory(self):
+        for restarts in (False, True):
+            with self.subTest(restarts=restarts), Journaled() as grid:
+                count(grid, 3)
+                grid.mcomp("write", 1000, "--text", "DAMAGED ON DISK")
+                count(grid, 3)
+                if restarts:
+                    grid.stop()
+                with open(grid.journal(), "r+b") as file:
+                    file.seek(read_head(grid.journal()).index(b"DAMAGED ON DISK"))
+                    file.write(b"?")
+                if restarts:
+                    grid.start()
+                wait_until(lambda grid=grid: re.search("(?s)is damaged at offset.*has all data of the node", grid.servers[0].log()))
+                self.assertEqual(count(grid, 1), 7)
+                self.assertEqual(grid.servers[0].log().count("is damaged at offset"), 1)
+                grid.cut_power(0)
+                grid.start()
+                self.assertEqual((count(grid), grid.mcomp("read", 1000, 15, "--raw").stdout), (7, b"DAMAGED ON DISK"))
+
+    def test_old_state_file_does_not_cost_a_newer_journal(self):
+        with Journaled() as grid:
+            count(grid, 3)
+            grid.stop()
+            shutil.copy(state_file(grid), grid.path("state.saved"))
+            for mode in ("off", "always"):
+                set_journal(grid, mode)
+                grid.start()
+                count(grid, 1)
+                wait_until(lambda mode=mode: mode == "off" or "has all data" in grid.servers[0].log())
+                grid.stop()
+            grid.forget_memory()
+            shutil.copy(grid.path("state.saved"), state_file(grid))
+            self.assertIn("--salvage-journal", try_start(grid))
+            self.salvage(grid)
+            grid.start()
+            self.assertEqual(count(grid), 5)
+
     def test_directory_in_memory_is_refused_before_it_is_filled(self):
         with Grid(start=False) as grid:
             directory = f"/dev/shm/{grid.name}-journal"

@@ -156,6 +156,19 @@ class Clocks(unittest.TestCase):
             wait_until(lambda: grid.now() > since)
             self.assertEqual(grid.read(since), "\0\0\0")
 
+    def test_only_the_clock_of_the_leader_is_set_back(self) -> None:
+        """The clock of node 1 has passed the times before the step, which the leader's has not shown again yet."""
+        with ClockedGrid(2) as grid:
+            old = grid.store("old")
+            grid.clocks[0].set(-3600)
+            grid.offset_s = -3600
+            grid.store("new")
+            since = wait_until(grid.listed_since)
+            self.assertLess(since, old - 1800)
+            wait_until(lambda: grid.now() > since)
+            self.assertIn(grid.read(since), ("old", "new"))
+            self.assertEqual(grid.read(old), "old")
+
 
 class Incidents(unittest.TestCase):
     def test_past_outlives_a_power_cut_just_after_a_snapshot(self) -> None:
@@ -216,6 +229,32 @@ class Incidents(unittest.TestCase):
             advice = wait_until(lambda: re.search(r"'mcomp snapshot restore (\S+)' uses it", grid.mcomp("recover", check=False).stdout.decode()))
             grid.mcomp("snapshot", "restore", "--yes", advice[1])
             self.assertEqual(grid.mcomp("read", 0, 3, "--raw").stdout, b"two")
+
+    def test_old_copy_of_the_journal_is_not_shown_as_current(self) -> None:
+        with ClockedGrid(1) as grid:
+            grid.store("old")
+            with open(grid.journal(), "rb") as file:
+                head = file.read(1 << 20)
+            new = grid.store("new")
+            grid.kill(0, signal.SIGTERM)
+            with open(grid.journal(), "r+b") as file:
+                file.write(head)
+            wait_until(lambda: grid.now() > new + 3)
+            self.assertIn(b"older than the requested time", grid.mcomp("snapshot", "read", "@now", 0, 3).stderr)
+
+    def test_list_names_no_moment_that_damage_hides(self) -> None:
+        with ClockedGrid(1) as grid:
+            grid.store("DAMAGED ON DISK")
+            hidden = grid.store("new")
+            with open(grid.journal(), "r+b") as file:
+                file.seek(file.read(1 << 20).index(b"DAMAGED ON DISK"))
+                file.write(b"?")
+            wait_until(lambda: re.search("(?s)is damaged at offset.*has all data of the node", grid.servers[0].log()))
+            self.assertIn("Choose another time", grid.read(hidden))
+            since = grid.listed_since()
+            self.assertGreater(since, hidden)
+            wait_until(lambda: grid.now() > since)
+            self.assertEqual(grid.read(since), "new")
 
     def test_journal_is_switched_on_without_the_snapshot_processes(self) -> None:
         with ClockedGrid(2, root="") as grid:

@@ -143,7 +143,7 @@ static void old_bases_count_until_they_are_overwritten(void **state)
         for (unsigned i = 0; i < 6; i++)
             fixture_append(fixture, 0, seed++, OTHER);
         fixture_sync(fixture);
-        assert_ok(journal_get_past(fixture->folder, FIXTURE_NAME, false, &seen_ns, &err), err);
+        assert_ok(journal_get_past(fixture->folder, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
         for (unsigned i = 0; i <= lap; i++) {
             struct journal *past;
             if (since_ns[i] < seen_ns) {
@@ -299,7 +299,7 @@ static void base_that_the_writer_skipped_is_not_offered(void **state)
         fixture_append(fixture, 0, 3, 5 * BASE);
         fixture_sync(fixture);
         assert_true(journal_next(fixture->journal)->offset < end / 2);
-        assert_ok(journal_get_past(fixture->folder, FIXTURE_NAME, false, &seen_ns, &err), err);
+        assert_ok(journal_get_past(fixture->folder, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
         assert_int_equal(seen_ns, middle_ns);
     }
 }
