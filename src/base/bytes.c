@@ -3,7 +3,7 @@
 
 #define PART_BYTES (BYTES_LONG / 2)
 
-void bytes_copy_in_parts(void *to, const void *from, size_t bytes)
+void bytes_copy_chunked(void *to, const void *from, size_t bytes)
 {
     uint8_t *at = to;
     const uint8_t *next = from;

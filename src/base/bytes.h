@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Copying what may be a page or longer. From 4,096 bytes on the C library's memcpy uses the instruction `rep movsb`. AMD's processors take 14 times as long
- *  for it where `to` lies 1 to 31 bytes behind `from`, seen within a page. That is common: long buffers from malloc
- *  begin 16 bytes behind the beginning of a page, and data that was received stands behind a short header. */
+/** memcpy variants that avoid slow string instructions.
+ *
+ *  From 4,096 bytes up, the C library's memcpy uses `rep movsb`. On AMD CPUs that is 14 times slower if the destination's page offset is 1
+ *  to 31 bytes above the source's. This case is common: large malloc buffers start 16 bytes into a page, and received data follows a short
+ *  header. */
 #ifndef BASE_BYTES_H
 #define BASE_BYTES_H
 
@@ -11,24 +13,24 @@
 
 #define BYTES_LONG 4096u
 
-/** The same as memcpy, without that instruction. */
-void bytes_copy_in_parts(void *to, const void *from, size_t bytes);
+/** Like memcpy, but copies in chunks that are too small for `rep movsb`. */
+void bytes_copy_chunked(void *to, const void *from, size_t bytes);
 
-/** memcpy, at full speed wherever the two lie. */
+/** Like memcpy, but fast for any relative alignment of the buffers. */
 static inline void bytes_copy(void *to, const void *from, size_t bytes)
 {
     if (__builtin_expect(bytes >= BYTES_LONG, 0) && ((uintptr_t)to - (uintptr_t)from - 1) % 4096u < 31u)
-        bytes_copy_in_parts(to, from, bytes);
+        bytes_copy_chunked(to, from, bytes);
     else
         memcpy(to, from, bytes);
 }
 
-/** memcpy for fewer than 128 bytes. Where a compiler knows that bound, it makes `rep movsq` of memcpy, which takes longer to begin than to copy. */
+/** memcpy for fewer than 128 bytes. Given that bound, compilers emit `rep movsq`, whose startup costs more than the copy itself. */
 static inline __attribute__((always_inline)) void bytes_copy_short(void *to, const void *from, size_t bytes)
 {
     const uint8_t *in = from;
     uint8_t *out = to;
-    if (bytes >= 16) { /* parts from both ends, which overlap in the middle */
+    if (bytes >= 16) { /* copy from both ends, overlapping in the middle */
         memcpy(out, in, 16);
         if (bytes > 32) {
             memcpy(out + 16, in + 16, 16);

@@ -3,15 +3,15 @@
 
 uint32_t crc32_of(const void *bytes, size_t length)
 {
-    static const uint32_t of_half[16] = { /* of a byte */
+    static const uint32_t nibble_table[16] = { /* one entry per 4-bit value */
         0x00000000, 0x1db71064, 0x3b6e20c8, 0x26d930ac, 0x76dc4190, 0x6b6b51f4, 0x4db26158, 0x5005713c,
         0xedb88320, 0xf00f9344, 0xd6d6a3e8, 0xcb61b38c, 0x9b64c2b0, 0x86d3d2d4, 0xa00ae278, 0xbdbdf21c,
     };
     uint32_t crc = UINT32_MAX;
     for (size_t i = 0; i < length; i++) {
         crc ^= ((const uint8_t *)bytes)[i];
-        crc = crc >> 4 ^ of_half[crc & 15];
-        crc = crc >> 4 ^ of_half[crc & 15];
+        crc = crc >> 4 ^ nibble_table[crc & 15];
+        crc = crc >> 4 ^ nibble_table[crc & 15];
     }
     return ~crc;
 }

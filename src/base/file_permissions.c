@@ -13,7 +13,7 @@
 
 #include "base/text.h"
 
-#define PATH_SHOWN 160u /* bytes */
+#define SHOWN_PATH_BYTES 160u /* bytes */
 
 const char *access_user(uid_t user, char text[ACCESS_USER_BYTES])
 {
@@ -32,13 +32,13 @@ bool access_close(int fd)
     return fstat(fd, &st) == 0 && ((st.st_mode & (S_IROTH | S_IWOTH)) == 0 || fchmod(fd, st.st_mode & S_IRWXU) == 0);
 }
 
-static bool may(const char *path, int mode)
+static bool can_access(const char *path, int mode)
 {
     return faccessat(AT_FDCWD, path, mode, AT_EACCESS) == 0;
 }
 
-/** Cut the last name off. false: there is none. */
-static bool go_up(char path[PATH_MAX])
+/** Removes the last component of the path. Returns false if there is none left. */
+static bool strip_last_component(char path[PATH_MAX])
 {
     char *slash = strrchr(path, '/');
     if (!slash && strcmp(path, ".") != 0)
@@ -52,23 +52,23 @@ static bool go_up(char path[PATH_MAX])
     return true;
 }
 
-/** Leave in `path` what keeps us out: the first folder that we may not enter, else the file itself, else the folder that it is in or would be in.
- *  false: none of these does. */
+/** Truncates `path` to the component that denies access: the first directory we cannot enter, else the file itself, else its parent
+ *  directory. Returns false if there is no such component. */
 static bool find_obstacle(char path[PATH_MAX])
 {
     for (char *slash = path[0] ? strchr(path + 1, '/') : NULL; slash; slash = strchr(slash + 1, '/')) {
         *slash = 0;
-        if (!may(path, X_OK) && errno == EACCES)
+        if (!can_access(path, X_OK) && errno == EACCES)
             return true;
         *slash = '/';
     }
-    while (may(path, F_OK) ? may(path, R_OK | W_OK) : errno == ENOENT)
-        if (!go_up(path))
+    while (can_access(path, F_OK) ? can_access(path, R_OK | W_OK) : errno == ENOENT)
+        if (!strip_last_component(path))
             return false;
     return true;
 }
 
-static void explain(const char *given, char *text, size_t room)
+static void explain_denied(const char *given, char *text, size_t capacity)
 {
     char path[PATH_MAX], owner[ACCESS_USER_BYTES], self[ACCESS_USER_BYTES];
     struct stat st;
@@ -77,26 +77,26 @@ static void explain(const char *given, char *text, size_t room)
     if (!find_obstacle(path) || stat(path, &st) != 0)
         return;
     const char *kind = S_ISDIR(st.st_mode) ? "folder" : "file";
-    if (strlen(path) > PATH_SHOWN)
-        path[text_whole(path, PATH_SHOWN)] = 0;
+    if (strlen(path) > SHOWN_PATH_BYTES)
+        path[text_whole(path, SHOWN_PATH_BYTES)] = 0;
     if (st.st_uid == geteuid())
-        snprintf(text, room, "; %s %.160s belongs to this user, but has the mode %04o: change it (chmod)", kind, path, (unsigned)st.st_mode & 07777);
+        snprintf(text, capacity, "; %s %.160s belongs to this user, but has the mode %04o: change it (chmod)", kind, path, (unsigned)st.st_mode & 07777);
     else
-        snprintf(text, room, "; %s %.160s belongs to %s, this process runs as %s: run it as that user, or give the %s to this one (chown)", kind, path,
+        snprintf(text, capacity, "; %s %.160s belongs to %s, this process runs as %s: run it as that user, or give the %s to this one (chown)", kind, path,
                  access_user(st.st_uid, owner), access_user(geteuid(), self), kind);
 }
 
-/** Name the first folder on the way that is missing, if one is. */
-static void explain_missing(const char *given, char *text, size_t room)
+/** Describes the first missing directory in the path, if any. */
+static void explain_missing(const char *given, char *text, size_t capacity)
 {
     char path[PATH_MAX];
     snprintf(path, sizeof path, "%s", given);
     for (char *slash = path[0] ? strchr(path + 1, '/') : NULL; slash; slash = strchr(slash + 1, '/')) {
         *slash = 0;
-        if (!may(path, F_OK) && errno == ENOENT) {
-            if (strlen(path) > PATH_SHOWN)
-                path[text_whole(path, PATH_SHOWN)] = 0;
-            snprintf(text, room, "; there is no folder %.160s: make it, or correct the path", path);
+        if (!can_access(path, F_OK) && errno == ENOENT) {
+            if (strlen(path) > SHOWN_PATH_BYTES)
+                path[text_whole(path, SHOWN_PATH_BYTES)] = 0;
+            snprintf(text, capacity, "; there is no folder %.160s: make it, or correct the path", path);
             return;
         }
         *slash = '/';
@@ -105,33 +105,33 @@ static void explain_missing(const char *given, char *text, size_t room)
 
 enum mcomp_status err_path(struct err *err, int sys_errno, const char *path, const char *format, ...)
 {
-    char what[ERR_TEXT_BYTES + 1], why[ERR_TEXT_BYTES] = "";
+    char message[ERR_TEXT_BYTES + 1], hint[ERR_TEXT_BYTES] = "";
     va_list args;
     va_start(args, format);
-    vsnprintf(what, sizeof what, format, args);
+    vsnprintf(message, sizeof message, format, args);
     va_end(args);
-    enum mcomp_status code = err_sys(err, sys_errno, "%s", what);
+    enum mcomp_status code = err_sys(err, sys_errno, "%s", message);
     if (sys_errno == EROFS)
-        snprintf(why, sizeof why, "; take another folder, or allow it (systemd: ReadWritePaths=; a container: a volume)");
+        snprintf(hint, sizeof hint, "; take another folder, or allow it (systemd: ReadWritePaths=; a container: a volume)");
     else if (sys_errno == EACCES || sys_errno == EPERM)
-        explain(path, why, sizeof why);
+        explain_denied(path, hint, sizeof hint);
     else if (sys_errno == ENOENT)
-        explain_missing(path, why, sizeof why);
-    err_append(err, why);
+        explain_missing(path, hint, sizeof hint);
+    err_append(err, hint);
     return code;
 }
 
 void err_add_place(struct err *err, const char *path)
 {
-    char text[ERR_TEXT_BYTES] = "", here[PATH_MAX];
+    char text[ERR_TEXT_BYTES] = "", cwd[PATH_MAX];
     if (!err || err->sys_errno != ENOENT)
         return;
     explain_missing(path, text, sizeof text);
-    if (*text) /* err_path() has said so */
+    if (*text) /* err_path() already reported the missing directory */
         return;
-    if (*path == '/' || !getcwd(here, sizeof here))
+    if (*path == '/' || !getcwd(cwd, sizeof cwd))
         snprintf(text, sizeof text, "; correct the path");
     else
-        snprintf(text, sizeof text, "; correct the path, which begins at %.160s", here);
+        snprintf(text, sizeof text, "; correct the path, which begins at %.160s", cwd);
     err_append(err, text);
 }

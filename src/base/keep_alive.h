@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What a TCP connection does while the other machine is silent. */
+/** TCP keepalive settings, for detecting an unresponsive peer. */
 #ifndef BASE_KEEP_ALIVE_H
 #define BASE_KEEP_ALIVE_H
 
@@ -12,14 +12,15 @@
 #ifndef TCP_RTO_MAX_MS
 #define TCP_RTO_MAX_MS 44 /* since Linux 6.15 */
 #endif
-#define RESEND_MS 1000 /* the least that the kernel permits */
+#define RESEND_MS 1000 /* the minimum that the kernel allows */
 
-/** End the connection when the other machine has acknowledged nothing for so many seconds (at least 6), neither data nor the probes that an idle connection
- *  sends. Until then, send unacknowledged data again every second, so that the connection goes on as soon as the network is back. By default, the pauses double
- *  up to 2 minutes. false: errno says why.
+/** Makes the connection fail once the peer has acknowledged neither data nor keepalive probes for `seconds` (at least 6). Until then, data
+ *  is retransmitted every second, so the connection resumes as soon as the network is back; by default the interval would double up to 2
+ *  minutes. Returns false and sets errno on failure.
  *
- *  TCP_USER_TIMEOUT also ends idle connections, whatever TCP_KEEPCNT says (tcp(7)): from then on, one unanswered probe is enough. So the probes begin after
- *  half of the time, and several may get lost. Besides, it ends the connection if the other side has not read for so long, and data waits for it. */
+ *  TCP_USER_TIMEOUT overrides TCP_KEEPCNT for idle connections (tcp(7)): once it has expired, one unanswered probe closes the connection.
+ *  Probes therefore start at half the timeout, so that several may be lost. The timeout also fires if data is pending and the peer does not
+ *  read for that long. */
 static inline bool keep_alive(int fd, int seconds)
 {
     const struct {
@@ -35,7 +36,7 @@ static inline bool keep_alive(int fd, int seconds)
         if (setsockopt(fd, options[i].level, options[i].name, &options[i].value, sizeof options[i].value) != 0)
             return false;
     }
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_RTO_MAX_MS, &resend_ms, sizeof resend_ms); /* older kernels do not know it */
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_RTO_MAX_MS, &resend_ms, sizeof resend_ms); /* not supported by older kernels */
     return true;
 }
 

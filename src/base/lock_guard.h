@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A mutex that is held until the end of the block, however that is left. */
+/** Scoped locking: holds a mutex until the enclosing block exits, by any path. */
 #ifndef BASE_LOCK_GUARD_H
 #define BASE_LOCK_GUARD_H
 
@@ -20,7 +20,7 @@ static inline void lock_guard_end(pthread_mutex_t *const *mutex)
 #define LOCK_GUARD_IN(mutex, line) \
     pthread_mutex_t *LOCK_GUARD_NAME(line) __attribute__((cleanup(lock_guard_end), unused)) = lock_guard_begin(mutex)
 
-/** Take the mutex here. A value that is returned from the block is read before the mutex is released. */
+/** Locks the mutex until the end of the block. A return value is evaluated before the mutex is released. */
 #define LOCK_GUARD(mutex) LOCK_GUARD_IN(mutex, __LINE__)
 
 #endif

@@ -1,22 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Keeps clients from filling the log: a thread writes at most 10 lines a second about single connections, and tells how many it has left out. */
+/** Log rate limiting, so that clients cannot flood the log. Each thread writes at most 10 per-connection lines a second, and reports how
+ *  many it suppressed. */
 #ifndef BASE_LOG_LIMIT_H
 #define BASE_LOG_LIMIT_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-/** Zeroed: nothing was logged. One thread uses it. */
+/** Rate limiter state for one thread. Zero-initialize before use. */
 struct log_limit {
-    uint64_t second_ns;  /* monotonic: when the current second began */
-    uint32_t lines;      /* written since then */
-    uint64_t suppressed; /* left out, and not yet told */
+    uint64_t second_ns;  /* start of the current one-second window (monotonic clock) */
+    uint32_t lines;      /* lines written in this window */
+    uint64_t suppressed; /* lines dropped but not yet reported */
 };
 
-/** May one more line be logged? mod: the part of the program that the line with `suppressed=` names. */
+/** Returns true if another line may be logged now. `mod` is the module name to use in the `suppressed=` line. */
 bool log_limit_take(struct log_limit *limit, const char *mod);
 
-/** Tell what was left out, once the second is over. To be called each second or so. Returns whether something is left to tell. */
+/** Reports suppressed lines once the window has ended. Call about once a second. Returns true if a report is still pending. */
 bool log_limit_tick(struct log_limit *limit, const char *mod);
 
 #endif

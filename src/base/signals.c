@@ -6,12 +6,12 @@
 
 void signals_block(sigset_t *before)
 {
-    static const int own[] = {SIGBUS, SIGSEGV, SIGFPE, SIGILL, SIGTRAP, SIGSYS};
-    sigset_t sent;
-    sigfillset(&sent);
-    for (size_t i = 0; i < sizeof own / sizeof *own; i++)
-        sigdelset(&sent, own[i]);
-    pthread_sigmask(SIG_SETMASK, &sent, before);
+    static const int synchronous[] = {SIGBUS, SIGSEGV, SIGFPE, SIGILL, SIGTRAP, SIGSYS};
+    sigset_t blocked;
+    sigfillset(&blocked);
+    for (size_t i = 0; i < sizeof synchronous / sizeof *synchronous; i++)
+        sigdelset(&blocked, synchronous[i]);
+    pthread_sigmask(SIG_SETMASK, &blocked, before);
 }
 
 bool signals_ask_to_end(void)

@@ -1,16 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Signals and threads: those that others send are one thread's affair. */
+/** Signal masks. Asynchronous signals are handled by one thread and blocked in all others. */
 #ifndef BASE_SIGNALS_H
 #define BASE_SIGNALS_H
 
 #include <signal.h>
 #include <stdbool.h>
 
-/** The calling thread takes no signals that others send; threads that it makes take over its mask. *before: its mask until now, for pthread_sigmask(); may be
- *  NULL. What a thread's own instructions cause, such as SIGBUS, still comes: where that is blocked, the kernel ends the process whatever the handler. */
+/** Blocks all asynchronous signals in the calling thread; threads that it creates inherit the mask. Stores the old mask in *before, unless
+ *  NULL. Synchronous signals such as SIGBUS stay unblocked, because the kernel would otherwise kill the process without running the
+ *  handler. */
 void signals_block(sigset_t *before);
 
-/** The process was asked to end, by SIGTERM or SIGINT, while the calling thread blocked them. */
+/** Returns true if SIGTERM or SIGINT is pending, having arrived while the calling thread blocked it. */
 bool signals_ask_to_end(void);
 
 #endif

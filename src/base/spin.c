@@ -6,8 +6,8 @@
 bool spin_begin(struct spin *spin, uint64_t now_ns)
 {
     spin->began_ns = now_ns;
-    spin->looks = spin->pays && now_ns >= spin->rest_until_ns;
-    return spin->looks;
+    spin->polling = spin->was_short && now_ns >= spin->rest_until_ns;
+    return spin->polling;
 }
 
 bool spin_again(struct spin *spin, uint64_t now_ns)
@@ -16,8 +16,8 @@ bool spin_again(struct spin *spin, uint64_t now_ns)
         (void)sched_yield();
         return true;
     }
-    spin->looks = false;
-    spin->rest_ns = spin->rest_ns ? 2 * spin->rest_ns : SPIN_REST_FIRST_NS;
+    spin->polling = false;
+    spin->rest_ns = spin->rest_ns ? 2 * spin->rest_ns : SPIN_BACKOFF_MIN_NS;
     if (spin->rest_ns > SPIN_REST_LAST_NS)
         spin->rest_ns = SPIN_REST_LAST_NS;
     spin->rest_until_ns = now_ns + spin->rest_ns;
@@ -28,8 +28,8 @@ void spin_end(struct spin *spin, uint64_t now_ns)
 {
     if (!spin->began_ns)
         return;
-    if (spin->looks)
-        spin->rest_ns = spin->rest_ns > SPIN_REST_FIRST_NS ? spin->rest_ns / 2 : 0;
-    spin->pays = now_ns - spin->began_ns <= 2 * SPIN_NS; /* who sleeps has to wake up, too */
+    if (spin->polling)
+        spin->rest_ns = spin->rest_ns > SPIN_BACKOFF_MIN_NS ? spin->rest_ns / 2 : 0;
+    spin->was_short = now_ns - spin->began_ns <= 2 * SPIN_NS; /* allow for the wakeup latency of a thread that slept */
     spin->began_ns = 0;
 }

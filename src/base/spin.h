@@ -1,34 +1,35 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Whether a thread looks again and again for what it waits for, before it sleeps.
+/** Adaptive spinning: decides whether a thread polls for an event before it sleeps.
  *
- *  DESIGN. To wake a sleeping core takes longer than most waits between the two processes of a node, above all in a virtual machine. So a thread whose last
- *  wait was short looks for a while first, as KVM does before it halts a core. It lets others go first on its core between any two looks. Once it has looked in
- *  vain, or the core had other work, it sleeps at once for some time: for longer each time, and for less after each time that looking has paid. */
+ *  DESIGN. Waking a sleeping core takes longer than most waits between a node's two processes, especially in a virtual machine. So a thread
+ *  whose last wait was short polls for a while first, like KVM's halt polling, and yields the CPU between polls. If polling times out, or
+ *  the core had other work, the thread backs off and sleeps immediately for a while. The backoff doubles after each failure and halves
+ *  after each success. */
 #ifndef BASE_SPIN_H
 #define BASE_SPIN_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define SPIN_NS UINT64_C(100000) /* a thread looks for so long, at most */
-#define SPIN_REST_FIRST_NS UINT64_C(1000000)
+#define SPIN_NS UINT64_C(100000) /* maximum polling time per wait */
+#define SPIN_BACKOFF_MIN_NS UINT64_C(1000000)
 #define SPIN_REST_LAST_NS UINT64_C(1000000000)
 
-/** Of one thread. Zeroed: it does not wait, and never has. */
+/** Spin state of one thread. Zero-initialize before use. */
 struct spin {
-    uint64_t began_ns; /* of this wait; 0: none */
+    uint64_t began_ns; /* start of the current wait, or 0 if not waiting */
     uint64_t rest_until_ns, rest_ns;
-    bool looks;
-    bool pays;         /* the last wait was short */
+    bool polling;
+    bool was_short;         /* the last wait was short */
 };
 
-/** A wait begins, or begins anew. Returns whether to look; false: sleep at once. */
+/** Starts or restarts a wait. Returns true if the caller should poll, false if it should sleep immediately. */
 bool spin_begin(struct spin *spin, uint64_t now_ns);
 
-/** What it waits for is not there: let others go first. Returns whether to look again; false: sleep. */
+/** Call after an unsuccessful poll; yields the CPU. Returns true to poll again, false to sleep. */
 bool spin_again(struct spin *spin, uint64_t now_ns);
 
-/** It has come, whether the thread has looked or slept. Nothing happens if it did not wait. */
+/** Ends the wait once the event has arrived, whether by polling or sleeping. Does nothing if no wait is in progress. */
 void spin_end(struct spin *spin, uint64_t now_ns);
 
 #endif

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A clock that shows nanoseconds since 1970, but does not follow steps of the wall clock. Its times can be stored, ordered and subtracted. The difference to
- *  the wall clock is the shift: steady time = wall time + shift, modulo 2^64. The shift is 0 until the wall clock is stepped. */
+/** A clock in nanoseconds since 1970 that ignores steps of the wall clock, so its timestamps can be stored, ordered and subtracted. Its
+ *  offset from the wall clock is the shift: steady time = wall time + shift, modulo 2^64. The shift is 0 until the wall clock is stepped. */
 #ifndef BASE_STEADY_CLOCK_H
 #define BASE_STEADY_CLOCK_H
 
 #include "base/clock.h"
 
-/** Smaller steps are followed, until they add up to this much. */
+/** The clock follows smaller steps of the wall clock until they add up to this much. */
 #define STEADY_CLOCK_TOLERANCE_NS INT64_C(10000000)
 
-/** Valid until the machine reboots. One thread at a time. */
+/** Clock state. Valid until the machine reboots. Not thread-safe. */
 struct steady_clock {
     uint64_t origin_ns; /* steady time minus CLOCK_BOOTTIME */
     uint64_t shift_ns;  /* steady time minus wall time, at the last reading */

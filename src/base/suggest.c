@@ -4,12 +4,12 @@
 #include <stdint.h>
 #include <string.h>
 
-static unsigned least(unsigned a, unsigned b)
+static unsigned min_unsigned(unsigned a, unsigned b)
 {
     return a < b ? a : b;
 }
 
-/* Damerau and Levenshtein, restricted: no letter takes part in two edits. */
+/* Restricted Damerau-Levenshtein distance: no letter is edited twice. */
 unsigned suggest_distance(const char *a, const char *b)
 {
     size_t a_length = strlen(a), b_length = strlen(b);
@@ -23,9 +23,9 @@ unsigned suggest_distance(const char *a, const char *b)
     for (size_t i = 1; i <= a_length; i++) {
         for (size_t j = 1; j <= b_length; j++) {
             unsigned replace = rows[i - 1][j - 1] + (a[i - 1] != b[j - 1]);
-            unsigned best = least(replace, least(rows[i - 1][j], rows[i][j - 1]) + 1);
+            unsigned best = min_unsigned(replace, min_unsigned(rows[i - 1][j], rows[i][j - 1]) + 1);
             if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1])
-                best = least(best, rows[i - 2][j - 2] + 1);
+                best = min_unsigned(best, rows[i - 2][j - 2] + 1);
             rows[i][j] = (uint8_t)best;
         }
     }

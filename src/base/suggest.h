@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** "Did you mean": the known word nearest to a mistyped one. */
+/** Spelling suggestions ("did you mean") for mistyped words. */
 #ifndef BASE_SUGGEST_H
 #define BASE_SUGGEST_H
 
@@ -7,15 +7,15 @@
 
 #define SUGGEST_WORD_MAX 66u /* longer words are not compared */
 
-/** Insertions, deletions, replacements and swaps of neighbours that make b out of a; SUGGEST_WORD_MAX if a word is too long. */
+/** Returns the edit distance from a to b (insertions, deletions, substitutions and adjacent swaps), or SUGGEST_WORD_MAX if a word is too long. */
 unsigned suggest_distance(const char *a, const char *b);
 
 struct suggestion {
-    const char *word; /* best so far, NULL at the start */
+    const char *word; /* best match so far, initially NULL */
     unsigned distance;
 };
 
-/** Consider one known word for what was typed; keeps the nearest that is near enough: at most a third of the letters differ, or one. */
+/** Updates `best` if `known` is a closer match for `typed`. A match may differ in at most a third of the letters, or in one. */
 void suggest_consider(struct suggestion *best, const char *typed, const char *known);
 
 #endif

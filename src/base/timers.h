@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What is to happen at a certain time: a heap of timers that are members of other structs. One thread at a time. */
+/** A min-heap of timers, which are embedded in the caller's structs. Not thread-safe. */
 #ifndef BASE_TIMERS_H
 #define BASE_TIMERS_H
 
@@ -8,31 +8,31 @@
 
 struct timer {
     uint64_t due_ns;
-    uint32_t place; /* in the heap, from 1 on; 0: it does not run */
-    uint32_t kind;  /* the user's: what it is a member of */
+    uint32_t place; /* 1-based heap index, or 0 if the timer is stopped */
+    uint32_t kind;  /* caller-defined tag that identifies the enclosing struct */
 };
 
 struct timers {
-    struct timer **heap; /* owned; [1] is the first that is due */
-    uint32_t count, room;
+    struct timer **heap; /* owned; heap[1] expires first */
+    uint32_t count, capacity;
 };
 
-/** Make sure that so many timers can run at once; timers_set() then always finds room. false: out of memory. */
+/** Reserves space for `count` running timers, so that timers_set() cannot fail. Returns false if out of memory. */
 bool timers_reserve(struct timers *timers, uint32_t count);
 void timers_free(struct timers *timers);
 
-/** Start the timer, or let it run to another time. */
+/** Starts the timer, or reschedules it if it is already running. */
 void timers_set(struct timers *timers, struct timer *timer, uint64_t due_ns);
-/** Safe on one that does not run. */
+/** Stops the timer. Does nothing if it is not running. */
 void timers_stop(struct timers *timers, struct timer *timer);
 
-/** UINT64_MAX: none runs. */
+/** Returns the earliest expiry time, or UINT64_MAX if no timer is running. */
 static inline uint64_t timers_due_ns(const struct timers *timers)
 {
     return timers->count ? timers->heap[1]->due_ns : UINT64_MAX;
 }
 
-/** Stop the first timer if it is due, and return it; NULL: none is. */
+/** Stops and returns the earliest timer if it has expired. Otherwise returns NULL. */
 struct timer *timers_take(struct timers *timers, uint64_t now_ns);
 
 #endif

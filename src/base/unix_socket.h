@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Where a server also listens for clients on its machine (docs/protocol.md, "Unix sockets"). */
+/** Helpers for the Unix socket on which a server accepts local clients (docs/protocol.md, "Unix sockets"). */
 #ifndef BASE_UNIX_SOCKET_H
 #define BASE_UNIX_SOCKET_H
 
@@ -9,7 +9,8 @@
 #include <sys/socket.h>
 #include <sys/un.h>
 
-/** The address with this number, in the abstract namespace: no file, and gone with its owner. Returns its length. */
+/** Builds the address of socket `number` and returns its length. The address is in the abstract namespace: it has no file, and vanishes
+ *  with its owner. */
 static inline socklen_t unix_name(struct sockaddr_un *address, uint64_t number)
 {
     *address = (struct sockaddr_un){.sun_family = AF_UNIX};
@@ -17,7 +18,7 @@ static inline socklen_t unix_name(struct sockaddr_un *address, uint64_t number)
     return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)length);
 }
 
-/** Let a batch of 256 KiB go at once, if the system permits: by default less does. TCP adapts by itself. */
+/** Enlarges the send buffer, if the system allows, so that a 256 KiB batch fits in one write. TCP sockets tune this automatically. */
 static inline void unix_widen(int fd)
 {
     const int bytes = 256 << 10;

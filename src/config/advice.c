@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What a file may say, but hardly means. Tests do: they have one machine. */
+/* Warnings about settings that are valid but probably unintended. They are not errors because tests run everything on one machine. */
 #include <arpa/inet.h>
 #include <string.h>
 
 #include "base/text.h"
 #include "config/internal.h"
 
-#define VOTERS_MAX 5u /* consensus_voters() */
+#define VOTERS_MAX 5u /* must match consensus_voters() */
 
-/** The first node of which both processes are on one machine, as far as names tell, and how many there are. */
-static uint32_t find_pair(const struct config *config, uint32_t *first)
+/** Counts the nodes whose two processes have the same host name, and stores the first such node in *first. */
+static uint32_t count_colocated_nodes(const struct config *config, uint32_t *first)
 {
     uint32_t found = 0;
     for (uint32_t i = config->nodes; i-- > 0;) {
@@ -21,8 +21,8 @@ static uint32_t find_pair(const struct config *config, uint32_t *first)
     return found;
 }
 
-/** A machine that has a majority of the processes that decide; NULL: none. */
-static const char *find_majority(const struct config *config)
+/** Returns a host that runs a majority of the voters, or NULL. */
+static const char *find_majority_host(const struct config *config)
 {
     uint32_t voters = config->nodes < VOTERS_MAX ? 3 : VOTERS_MAX;
     for (uint32_t i = 0; config->nodes >= voters && i < voters; i++) {
@@ -35,8 +35,8 @@ static const char *find_majority(const struct config *config)
     return NULL;
 }
 
-/** A node whose snapshots end when its second process serves it; config->nodes: none. */
-static uint32_t find_lonely(const struct config *config)
+/** Returns the first node that cannot take snapshots while its second process is primary, or config->nodes if there is none. */
+static uint32_t find_node_without_second_snapd(const struct config *config)
 {
     uint32_t i = 0;
     while (i < config->nodes && (!config->node[i].snapshot_address.host[0] || config->node[i].second_snapshot_address.host[0]))
@@ -44,15 +44,15 @@ static uint32_t find_lonely(const struct config *config)
     return i;
 }
 
-/** Where the advice of one index goes. */
+/** Counts warnings, and stores the text of the requested one. */
 struct advice {
-    size_t wanted, count;
+    size_t requested, count;
     char *text;
 };
 
-static void PRINTF_LIKE(2, 3) add(struct advice *advice, const char *format, ...)
+static void PRINTF_LIKE(2, 3) add_advice(struct advice *advice, const char *format, ...)
 {
-    if (advice->count++ != advice->wanted)
+    if (advice->count++ != advice->requested)
         return;
     va_list args;
     va_start(args, format);
@@ -75,19 +75,19 @@ static void advise_on_paths(const struct config *config, struct advice *advice)
 {
     for (size_t i = 0; i < SCHEMA_KEYS; i++)
         if (config->literal_paths >> i & 1)
-            add(advice, "%s.%s is %s, since ~ and $ are not replaced: write the whole path", schema_section_name(schema_keys[i].section), schema_keys[i].name,
+            add_advice(advice, "%s.%s is %s, since ~ and $ are not replaced: write the whole path", schema_section_name(schema_keys[i].section), schema_keys[i].name,
                 (const char *)config + schema_keys[i].offset);
     for (size_t i = 0; i < SCHEMA_KEYS; i++) {
         const char *path = (const char *)config + schema_keys[i].offset;
         uint32_t code = schema_keys[i].kind == KIND_PATH ? find_invisible(path) : 0;
         if (code)
-            add(advice, "the path of %s has the invisible character U+%04X: remove it, unless it is part of the name", schema_keys[i].name, code);
+            add_advice(advice, "the path of %s has the invisible character U+%04X: remove it, unless it is part of the name", schema_keys[i].name, code);
     }
 }
 
 /* ---- a server and its snapshot process ---- */
 
-enum place { SAME_MACHINE, OTHER_MACHINE, UNKNOWN_MACHINE };
+enum host_match { SAME_MACHINE, OTHER_MACHINE, UNKNOWN_MACHINE };
 
 static bool is_loopback(const char *host)
 {
@@ -100,16 +100,17 @@ static bool is_ip(const char *host)
     return strchr(host, ':') || inet_pton(AF_INET, host, address) == 1;
 }
 
-/** As far as the addresses tell. One machine may have several names: in compose, each container has its own. */
-static enum place compare_hosts(const char *server, const char *snapshots)
+/** Guesses from the addresses whether two hosts are the same machine. A machine may have several names: under Compose, each container has its own. */
+static enum host_match compare_hosts(const char *server, const char *snapshots)
 {
     if (!snapshots[0] || strcmp(server, snapshots) == 0 || (is_loopback(server) && is_loopback(snapshots)))
         return SAME_MACHINE;
     return is_ip(server) && is_ip(snapshots) ? OTHER_MACHINE : UNKNOWN_MACHINE;
 }
 
-/** Names differ where others of the file are the same, or the snapshot process is where another node's server is. */
-static bool is_name_forgotten(const struct config *config, const char *snapshots)
+/** Returns true if a differing snapshot host name looks like an oversight: it is the host of some server, or some node uses one name for
+ *  both processes. */
+static bool is_likely_misconfigured(const struct config *config, const char *snapshots)
 {
     for (uint32_t i = 0; i < config->nodes; i++) {
         const struct config_node *node = &config->node[i];
@@ -122,9 +123,9 @@ static bool is_name_forgotten(const struct config *config, const char *snapshots
 static void advise_on_pair(const struct config *config, struct advice *advice, uint32_t node, const struct config_endpoint *server,
                            const struct config_endpoint *snapshots, const char *second)
 {
-    enum place place = compare_hosts(server->host, snapshots->host);
-    if (place == OTHER_MACHINE || (place == UNKNOWN_MACHINE && is_name_forgotten(config, snapshots->host)))
-        add(advice,
+    enum host_match match = compare_hosts(server->host, snapshots->host);
+    if (match == OTHER_MACHINE || (match == UNKNOWN_MACHINE && is_likely_misconfigured(config, snapshots->host)))
+        add_advice(advice,
             "node %u has %saddress = %s and %ssnapshot_address = %s, but a snapshot process reads the memory of its server, so both must run on one machine: "
             "correct one of the addresses",
             node, second, server->text, second, snapshots->text);
@@ -148,27 +149,27 @@ static void advise_on_one_copy(const struct config *config, struct advice *advic
     while (i < config->nodes && !config->node[i].second_address.host[0])
         i++;
     if (i < config->nodes)
-        add(advice, "node %u has a second_address, but there is one copy of each byte: write copies = 2, or remove second_address", i);
+        add_advice(advice, "node %u has a second_address, but there is one copy of each byte: write copies = 2, or remove second_address", i);
 }
 
 static void advise_on_two_copies(const struct config *config, struct advice *advice)
 {
-    uint32_t node = 0, pairs = find_pair(config, &node), lonely = find_lonely(config);
-    const char *majority = find_majority(config);
+    uint32_t node = 0, pairs = count_colocated_nodes(config, &node), without_snapd = find_node_without_second_snapd(config);
+    const char *majority = find_majority_host(config);
     if (pairs > 0)
-        add(advice, "node %u has address and second_address on one machine%s, so both copies are lost with it: give each node two machines", node,
+        add_advice(advice, "node %u has address and second_address on one machine%s, so both copies are lost with it: give each node two machines", node,
             pairs > 1 ? ", and others have, too" : "");
     if (majority)
-        add(advice,
+        add_advice(advice,
             "without %s no process can take over, since the servers that decide are then in the minority: spread the first %u nodes over more machines",
             majority, config->nodes < VOTERS_MAX ? 3 : VOTERS_MAX);
-    if (lonely < config->nodes)
-        add(advice, "node %u has no second_snapshot_address, so there are no snapshots while its second process serves it", lonely);
+    if (without_snapd < config->nodes)
+        add_advice(advice, "node %u has no second_snapshot_address, so there are no snapshots while its second process serves it", without_snapd);
 }
 
 bool config_advice(const struct config *config, size_t index, char text[ERR_TEXT_BYTES])
 {
-    struct advice advice = {.wanted = index, .text = text};
+    struct advice advice = {.requested = index, .text = text};
     advise_on_paths(config, &advice);
     advise_on_snapshot_processes(config, &advice);
     if (config->copies > 1)

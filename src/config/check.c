@@ -135,7 +135,7 @@ static bool parse_number(struct check *check, const struct setting *setting, uin
 
 static bool set_grid(struct check *check, const struct setting *setting)
 {
-    const char *wrong = users_wrong_name(setting->value);
+    const char *wrong = users_check_name(setting->value);
     char what[128];
     if (!wrong) {
         memcpy(check->config->grid, setting->value, strlen(setting->value) + 1);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A file for programs of an earlier version: only what that version knows, and written so that each of its readers takes it: no comments, no characters that
- * one of them refused, each value in its plainest form. */
+/* Exports the configuration for an older release. The output has only the settings that this release knows, in a form that all its parsers
+ * accept: no comments from the original, no characters that any of them rejects, and each value in its simplest notation. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -14,7 +14,7 @@ struct unit {
     const char *name;
 };
 
-/** "64MiB": the largest unit that gives a whole number. */
+/** Writes a quantity such as "64MiB", using the largest unit that divides it evenly. */
 static void write_amount(FILE *out, uint64_t value, const struct unit *units)
 {
     while (units->size > 1 && (value == 0 || value % units->size != 0))
@@ -22,7 +22,7 @@ static void write_amount(FILE *out, uint64_t value, const struct unit *units)
     fprintf(out, "\"%" PRIu64 "%s\"", value / units->size, units->name);
 }
 
-static void write_path(FILE *out, const char *path)
+static void write_quoted(FILE *out, const char *path)
 {
     fputc('"', out);
     for (; *path; path++)
@@ -30,7 +30,7 @@ static void write_path(FILE *out, const char *path)
     fputc('"', out);
 }
 
-/** The value has been checked. */
+/** Writes the value of a setting, which must already be validated. */
 static void write_value(FILE *out, const struct config *config, const struct setting *setting)
 {
     static const struct unit bytes[] = {{UINT64_C(1) << 40, "TiB"}, {1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}, {1, ""}};
@@ -55,7 +55,7 @@ static void write_value(FILE *out, const struct config *config, const struct set
         return;
     case KIND_FLAG:
         if (setting->key->section == SECTION_USER)
-            write_path(out, setting->value);
+            write_quoted(out, setting->value);
         else
             fputs(*(const bool *)field ? "true" : "false", out);
         return;
@@ -65,29 +65,29 @@ static void write_value(FILE *out, const struct config *config, const struct set
         return;
     case KIND_GRID:
     case KIND_PATH:
-        write_path(out, setting->value);
+        write_quoted(out, setting->value);
         return;
     case KIND_ENDPOINT:
         (void)!endpoint_parse(&endpoint, setting->value, NULL);
-        write_path(out, endpoint.text);
+        write_quoted(out, endpoint.text);
         return;
     case KIND_RANGES:
     case KIND_SERIAL:
     case KIND_SERIALS:
-        write_path(out, setting->value);
+        write_quoted(out, setting->value);
         return;
     }
 }
 
-/** Version 0.1 put snapshots beside the file in any case. */
+/** Returns true if the snapshot directory must be written explicitly, because version 0.1 always defaults to the one next to the file. */
 static bool needs_directory(const struct config *config, const struct reading *reading)
 {
-    char beside[CONFIG_PATH_BYTES];
+    char old_default[CONFIG_PATH_BYTES];
     return !reading_find(reading, schema_find_key(SECTION_SNAPSHOT, "directory")) &&
-           paths_resolve(config->path, "snapshots", beside, sizeof beside) && strcmp(beside, config->snapshot.directory) != 0;
+           paths_resolve(config->path, "snapshots", old_default, sizeof old_default) && strcmp(old_default, config->snapshot.directory) != 0;
 }
 
-/** The settings of a section, or those outside of all. */
+/** Writes the settings of one section, or the top-level settings for IN_ROOT. */
 static void write_settings(FILE *out, const struct config *config, const struct reading *reading, uint32_t section, uint32_t minor)
 {
     const char *indent = section == IN_ROOT ? "" : "    ";
@@ -105,8 +105,8 @@ static void write_settings(FILE *out, const struct config *config, const struct 
     }
 }
 
-/** A version knows a section if it knows a key in it. */
-static bool is_known(enum schema_section section, uint32_t minor)
+/** Returns true if version 0.`minor` knows at least one key of the section. */
+static bool is_section_known(enum schema_section section, uint32_t minor)
 {
     for (size_t i = 0; i < SCHEMA_KEYS; i++) {
         if (schema_keys[i].section == section && schema_keys[i].since <= minor)
@@ -115,8 +115,8 @@ static bool is_known(enum schema_section section, uint32_t minor)
     return false;
 }
 
-/** A path that version 0.1 knows, and refuses for a tab in it; NULL if there is none. */
-static const struct setting *find_tab(const struct reading *reading)
+/** Returns a path setting that version 0.1 would reject because it contains a tab, or NULL. */
+static const struct setting *find_path_with_tab(const struct reading *reading)
 {
     for (size_t i = 0; i < reading->setting_count; i++) {
         const struct setting *setting = &reading->settings[i];
@@ -128,7 +128,7 @@ static const struct setting *find_tab(const struct reading *reading)
 
 enum mcomp_status export_write(FILE *out, const struct config *config, const struct reading *reading, uint32_t minor, struct err *err)
 {
-    const struct setting *tab = minor == 1 ? find_tab(reading) : NULL;
+    const struct setting *tab = minor == 1 ? find_path_with_tab(reading) : NULL;
     if (tab)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "line %u: version 0.1 takes no path with a tab in it: give %s another one", tab->line, tab->name);
     if (minor == 1 && config->security.on)
@@ -140,7 +140,7 @@ enum mcomp_status export_write(FILE *out, const struct config *config, const str
     for (uint32_t i = 0; i < reading->section_count; i++) {
         const struct section *section = &reading->sections[i];
         uint64_t node = 0;
-        if (!is_known(section->kind, minor)) {
+        if (!is_section_known(section->kind, minor)) {
             fprintf(out, "\n# without %s\n", section->name);
             continue;
         }

@@ -205,7 +205,7 @@ MUST_CHECK bool users_parse_serials(const char *text, char out[CONFIG_REVOKED_BY
 MUST_CHECK bool users_parse_serial(const char *text, char out[CONFIG_SERIAL_BYTES]);
 
 /** What is wrong with the name of a grid or user; NULL if nothing is. */
-const char *users_wrong_name(const char *name);
+const char *users_check_name(const char *name);
 
 /* ---- check ---- */
 

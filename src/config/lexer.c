@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The text of a file as words, strings and the marks = { }. docs/configuration.md has the rules. What is wrong with the text itself is a problem, is left out,
- * and does not end the reading. */
+/* Splits a configuration file into words, strings and the punctuation = { }; see docs/configuration.md. Invalid text is reported and
+ * skipped, and lexing continues. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -10,15 +10,15 @@
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 #define NO_BREAK_SPACE "\xc2\xa0"
 
-static bool is_word(char c)
+static bool is_word_char(char c)
 {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || (c && strchr("_-.:/%[]~@", c));
 }
 
-static bool begins(const struct lexer *lexer, const char *with)
+static bool looking_at(const struct lexer *lexer, const char *prefix)
 {
-    size_t bytes = strlen(with);
-    return (size_t)(lexer->end - lexer->at) >= bytes && memcmp(lexer->at, with, bytes) == 0;
+    size_t bytes = strlen(prefix);
+    return (size_t)(lexer->end - lexer->at) >= bytes && memcmp(lexer->at, prefix, bytes) == 0;
 }
 
 static void add_problem(struct lexer *lexer, uint32_t line, const char *text)
@@ -27,8 +27,8 @@ static void add_problem(struct lexer *lexer, uint32_t line, const char *text)
     problems_add(lexer->problems, line, "%s", text);
 }
 
-/** Read no further: what follows would be told wrong for the same reason. */
-static void refuse_file(struct lexer *lexer, const char *text)
+/** Reports an error and stops lexing, because the rest of the file would only repeat the same error. */
+static void reject_file(struct lexer *lexer, const char *text)
 {
     add_problem(lexer, lexer->line, text);
     lexer->stopped = true;
@@ -37,16 +37,16 @@ static void refuse_file(struct lexer *lexer, const char *text)
 
 enum mcomp_status lexer_open(struct lexer *lexer, const char *text, size_t bytes, struct problems *problems, struct err *err)
 {
-    /* Each token has at least as many bytes in the file as its text has, and one more for the final NUL. */
+    /* A token's text is never longer than its source, plus one byte for the terminating NUL. */
     *lexer = (struct lexer){.at = text, .end = text + bytes, .line = 1, .first = true, .problems = problems, .pool = malloc(2 * bytes + 1)};
     if (!lexer->pool)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     lexer->free = lexer->pool;
     lexer->line_end = bytes > 0 && !memchr(text, '\n', bytes) ? '\r' : '\n';
-    if (begins(lexer, BYTE_ORDER_MARK))
+    if (looking_at(lexer, BYTE_ORDER_MARK))
         lexer->at += strlen(BYTE_ORDER_MARK);
-    else if (begins(lexer, "\xff\xfe") || begins(lexer, "\xfe\xff"))
-        refuse_file(lexer, "the file is in UTF-16: save it as UTF-8 (in Notepad: Save As, Encoding: UTF-8)");
+    else if (looking_at(lexer, "\xff\xfe") || looking_at(lexer, "\xfe\xff"))
+        reject_file(lexer, "the file is in UTF-16: save it as UTF-8 (in Notepad: Save As, Encoding: UTF-8)");
     return MCOMP_OK;
 }
 
@@ -62,7 +62,7 @@ static void skip_long_comment(struct lexer *lexer)
 {
     uint32_t first_line = lexer->line;
     for (lexer->at += 2; lexer->at < lexer->end; lexer->at++) {
-        if (begins(lexer, "*/")) {
+        if (looking_at(lexer, "*/")) {
             lexer->at += 2;
             return;
         }
@@ -71,7 +71,7 @@ static void skip_long_comment(struct lexer *lexer)
     add_problem(lexer, first_line, "the comment that begins here is not closed: put */ at its end");
 }
 
-/** Go to the next token, or to the end. */
+/** Skips white space and comments. */
 static void skip_blanks(struct lexer *lexer)
 {
     while (lexer->at < lexer->end) {
@@ -81,11 +81,11 @@ static void skip_blanks(struct lexer *lexer)
             lexer->at++;
         } else if (strchr(" \t\r", *lexer->at) && *lexer->at) {
             lexer->at++;
-        } else if (begins(lexer, NO_BREAK_SPACE)) {
+        } else if (looking_at(lexer, NO_BREAK_SPACE)) {
             lexer->at += strlen(NO_BREAK_SPACE);
-        } else if (*lexer->at == '#' || begins(lexer, "//")) {
+        } else if (*lexer->at == '#' || looking_at(lexer, "//")) {
             skip_line(lexer);
-        } else if (begins(lexer, "/*")) {
+        } else if (looking_at(lexer, "/*")) {
             skip_long_comment(lexer);
         } else {
             return;
@@ -93,10 +93,10 @@ static void skip_blanks(struct lexer *lexer)
     }
 }
 
-/* ---- characters that have no place ---- */
+/* ---- invalid characters ---- */
 
-/** Tell what is wrong with the character at lexer->at, once for each line, and go behind it. */
-static void refuse_character(struct lexer *lexer)
+/** Reports the invalid character at lexer->at (at most once per line) and skips it. */
+static void reject_character(struct lexer *lexer)
 {
     size_t bytes = text_char_bytes(lexer->at, (size_t)(lexer->end - lexer->at));
     uint32_t code;
@@ -104,7 +104,7 @@ static void refuse_character(struct lexer *lexer)
     char shown[16], text[160];
     text_escape(shown, sizeof shown, lexer->at, bytes ? bytes : 1);
     if (!*lexer->at) {
-        refuse_file(lexer, "byte \\x00 is not text: if the file is in UTF-16, save it as UTF-8");
+        reject_file(lexer, "byte \\x00 is not text: if the file is in UTF-16, save it as UTF-8");
         return;
     }
     if (bytes == 0)
@@ -125,8 +125,8 @@ static void refuse_character(struct lexer *lexer)
 
 /* ---- tokens ---- */
 
-/** What is wrong with the character at lexer->at, inside a string of that quote, or NULL; *bytes to go on by. */
-static const char *check_in_string(const struct lexer *lexer, char quote, size_t *bytes)
+/** Validates the character at lexer->at, inside a string delimited by `quote`. Returns an error message or NULL, and sets *bytes to its length. */
+static const char *check_string_char(const struct lexer *lexer, char quote, size_t *bytes)
 {
     const char *in = lexer->at;
     *bytes = *in == '\t' ? 1 : text_char_bytes(in, (size_t)(lexer->end - in));
@@ -148,11 +148,11 @@ static const char *check_in_string(const struct lexer *lexer, char quote, size_t
 static void read_string(struct lexer *lexer, struct token *token)
 {
     char quote = *lexer->at++;
-    const char *wrong = NULL;
+    const char *problem = NULL;
     while (lexer->at < lexer->end && *lexer->at != quote && *lexer->at != '\n' && *lexer->at != '\r') {
         size_t bytes;
-        const char *found = check_in_string(lexer, quote, &bytes);
-        wrong = wrong ? wrong : found;
+        const char *found = check_string_char(lexer, quote, &bytes);
+        problem = problem ? problem : found;
         bool escape = bytes == 2 && *lexer->at == '\\';
         memcpy(lexer->free, lexer->at + escape, bytes - escape);
         lexer->free += bytes - escape;
@@ -160,17 +160,17 @@ static void read_string(struct lexer *lexer, struct token *token)
     }
     bool closed = lexer->at < lexer->end && *lexer->at == quote;
     lexer->at += closed;
-    if (!closed && !wrong)
-        wrong = quote == '"' ? "string not closed: put a \" at its end, on the same line" : "string not closed: put a ' at its end, on the same line";
-    if (wrong)
-        add_problem(lexer, token->line, wrong);
+    if (!closed && !problem)
+        problem = quote == '"' ? "string not closed: put a \" at its end, on the same line" : "string not closed: put a ' at its end, on the same line";
+    if (problem)
+        add_problem(lexer, token->line, problem);
     token->kind = TOKEN_STRING;
-    token->refused = wrong != NULL;
+    token->refused = problem != NULL;
 }
 
 static void read_word(struct lexer *lexer, struct token *token)
 {
-    while (lexer->at < lexer->end && is_word(*lexer->at) && !begins(lexer, "/*"))
+    while (lexer->at < lexer->end && is_word_char(*lexer->at) && !looking_at(lexer, "/*"))
         *lexer->free++ = *lexer->at++;
     token->kind = TOKEN_WORD;
 }
@@ -192,10 +192,10 @@ struct token lexer_next(struct lexer *lexer)
             lexer->at++;
         } else if (c == '"' || c == '\'') {
             read_string(lexer, &token);
-        } else if (is_word(c)) {
+        } else if (is_word_char(c)) {
             read_word(lexer, &token);
         } else {
-            refuse_character(lexer);
+            reject_character(lexer);
             continue;
         }
         *lexer->free++ = 0;

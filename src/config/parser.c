@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tokens → settings and sections. After a mistake the reading goes on with the next line, or behind the '}' that the mistake belongs to.
+/* Parses tokens into settings and sections. After an error, parsing resumes at the next line, or after the matching '}'.
  *
  *    file    = { setting | section }
  *    section = WORD [ WORD | STRING ] "{" { setting } "}"
@@ -10,18 +10,18 @@
 #include "base/text.h"
 #include "config/internal.h"
 
-#define AHEAD 3u
+#define LOOKAHEAD 3u
 
 struct parser {
     struct lexer lexer;
-    struct token ahead[AHEAD];
+    struct token ahead[LOOKAHEAD];
     size_t ahead_count;
     struct reading *reading;
     struct problems *problems;
     uint32_t section;   /* index into reading->sections, or IN_ROOT */
-    uint32_t too_many;  /* '}' that belong to sections inside sections, which have been told */
-    uint32_t told_line; /* of the last mistake: one for each line is enough */
-    struct problems told_already;
+    uint32_t nested_depth;  /* '}' still expected for nested sections, which were already reported */
+    uint32_t error_line; /* line of the last error; only one error is reported per line */
+    struct problems discarded;
     bool out_of_memory;
 };
 
@@ -32,7 +32,7 @@ static const struct token *peek(struct parser *parser, size_t index)
     return &parser->ahead[index];
 }
 
-static struct token take(struct parser *parser)
+static struct token next_token(struct parser *parser)
 {
     struct token token = *peek(parser, 0);
     parser->ahead_count--;
@@ -45,17 +45,18 @@ static bool is_value(const struct token *token)
     return token->kind == TOKEN_WORD || token->kind == TOKEN_STRING;
 }
 
-/** Where to tell a mistake on that line: one for each line is enough. */
-static struct problems *mistake(struct parser *parser, uint32_t line)
+/** Returns the list to which an error on `line` should be added. Only the first error of a line is reported; others go to a list that is
+ *  discarded. */
+static struct problems *error_list(struct parser *parser, uint32_t line)
 {
-    bool news = !parser->lexer.stopped && line != parser->told_line && line != parser->lexer.refused_line;
+    bool is_new = !parser->lexer.stopped && line != parser->error_line && line != parser->lexer.refused_line;
     parser->reading->complete = false;
-    parser->told_line = line;
-    return news ? parser->problems : &parser->told_already;
+    parser->error_line = line;
+    return is_new ? parser->problems : &parser->discarded;
 }
 
-/** Make room for one more element. */
-static bool grow(struct parser *parser, void **items, size_t count, size_t *capacity, size_t item_bytes)
+/** Grows an array, if needed, to hold one more element. */
+static bool grow_array(struct parser *parser, void **items, size_t count, size_t *capacity, size_t item_bytes)
 {
     if (count < *capacity)
         return true;
@@ -70,8 +71,8 @@ static bool grow(struct parser *parser, void **items, size_t count, size_t *capa
     return true;
 }
 
-/** Go to the next token that begins a line or closes the section, over sections that begin before it. */
-static void recover(struct parser *parser)
+/** Error recovery: skips to the next token that starts a line or closes the section. Sections opened on the way are skipped entirely. */
+static void skip_after_error(struct parser *parser)
 {
     uint32_t depth = 0, open_line = 0;
     for (const struct token *next = peek(parser, 0); next->kind != TOKEN_END; next = peek(parser, 0)) {
@@ -80,10 +81,10 @@ static void recover(struct parser *parser)
         if (next->kind == TOKEN_OPEN && depth++ == 0)
             open_line = next->line;
         depth -= next->kind == TOKEN_CLOSE;
-        (void)take(parser);
+        (void)next_token(parser);
     }
     if (depth > 0)
-        problems_add(mistake(parser, open_line), open_line, "the section that begins here is not closed: put } at its end");
+        problems_add(error_list(parser, open_line), open_line, "the section that begins here is not closed: put } at its end");
 }
 
 static bool is_section(const struct token *token)
@@ -91,9 +92,9 @@ static bool is_section(const struct token *token)
     return token->kind == TOKEN_WORD && schema_find_section(token->text) != SECTION_UNKNOWN;
 }
 
-/** Whether a value that should be next is missing, although it may be on a later line: what is there is the next setting or section, or the end of this one.
- *  "grid =", "demo", "server {" on three lines has all its values. */
-static bool is_left_out(struct parser *parser)
+/** Returns true if the expected value is missing. A value may be on a later line, so it counts as missing only if the next tokens start a
+ *  setting or section, or close this one. For example, "grid =", "demo", "server {" on three lines is valid. */
+static bool is_value_missing(struct parser *parser)
 {
     const struct token *next = peek(parser, 0), *second = peek(parser, 1);
     if (!is_value(next))
@@ -106,26 +107,26 @@ static bool is_left_out(struct parser *parser)
 static void read_setting(struct parser *parser)
 {
     struct reading *reading = parser->reading;
-    struct token name = take(parser), equal = take(parser), value = *peek(parser, 0);
-    if (value.line > equal.line && is_left_out(parser)) {
-        problems_add(mistake(parser, name.line), name.line, "%s has no value: write %s = VALUE", name.text, name.text);
+    struct token name = next_token(parser), equal = next_token(parser), value = *peek(parser, 0);
+    if (value.line > equal.line && is_value_missing(parser)) {
+        problems_add(error_list(parser, name.line), name.line, "%s has no value: write %s = VALUE", name.text, name.text);
         return;
     }
     if (value.kind == TOKEN_END) {
-        problems_add(mistake(parser, name.line), name.line, "the file ends in the middle of a setting: write %s = VALUE", name.text);
+        problems_add(error_list(parser, name.line), name.line, "the file ends in the middle of a setting: write %s = VALUE", name.text);
         return;
     }
     if (!is_value(&value)) {
-        problems_add(mistake(parser, value.line), value.line, "unexpected %s: write %s = VALUE", value.text, name.text);
+        problems_add(error_list(parser, value.line), value.line, "unexpected %s: write %s = VALUE", value.text, name.text);
         if (value.kind == TOKEN_EQUAL)
-            (void)take(parser);
-        recover(parser);
+            (void)next_token(parser);
+        skip_after_error(parser);
         return;
     }
-    (void)take(parser);
-    (void)peek(parser, 0); /* finds characters behind the value that have no place there */
+    (void)next_token(parser);
+    (void)peek(parser, 0); /* makes the lexer report invalid characters after the value */
     void *items = reading->settings;
-    if (!grow(parser, &items, reading->setting_count, &reading->setting_capacity, sizeof *reading->settings))
+    if (!grow_array(parser, &items, reading->setting_count, &reading->setting_capacity, sizeof *reading->settings))
         return;
     reading->settings = items;
     enum schema_section kind = parser->section == IN_ROOT ? SECTION_ROOT : reading->sections[parser->section].kind;
@@ -140,21 +141,21 @@ static void read_setting(struct parser *parser)
     };
 }
 
-/** From the name to the '{'. */
+/** Parses a section header, from its name to the '{'. */
 static void open_section(struct parser *parser)
 {
     struct reading *reading = parser->reading;
-    struct token name = take(parser), title = {0};
+    struct token name = next_token(parser), title = {0};
     if (is_value(peek(parser, 0)))
-        title = take(parser);
-    struct token open = take(parser);
+        title = next_token(parser);
+    struct token open = next_token(parser);
     if (parser->section != IN_ROOT) {
-        problems_add(mistake(parser, open.line), open.line, "a section begins inside the one of line %u: close that with } first (sections do not nest)",
+        problems_add(error_list(parser, open.line), open.line, "a section begins inside the one of line %u: close that with } first (sections do not nest)",
                     reading->sections[parser->section].line);
-        parser->too_many++;
+        parser->nested_depth++;
     }
     void *items = reading->sections;
-    if (!grow(parser, &items, reading->section_count, &reading->section_capacity, sizeof *reading->sections))
+    if (!grow_array(parser, &items, reading->section_count, &reading->section_capacity, sizeof *reading->sections))
         return;
     reading->sections = items;
     parser->section = (uint32_t)reading->section_count++;
@@ -164,17 +165,17 @@ static void open_section(struct parser *parser)
 
 static void close_section(struct parser *parser)
 {
-    struct token close = take(parser);
+    struct token close = next_token(parser);
     if (parser->section != IN_ROOT)
         parser->section = IN_ROOT;
-    else if (parser->too_many > 0)
-        parser->too_many--;
+    else if (parser->nested_depth > 0)
+        parser->nested_depth--;
     else
-        problems_add(mistake(parser, close.line), close.line, "} closes nothing: remove it, or write the NAME { that it belongs to");
+        problems_add(error_list(parser, close.line), close.line, "} closes nothing: remove it, or write the NAME { that it belongs to");
 }
 
-/** The name that is meant where other formats are used: "nodes: 3", or "[server]". */
-static const char *plain_name(const char *word, char plain[TEXT_QUOTE_BYTES])
+/** Strips the syntax of other formats from a word, as in "nodes: 3" or "[server]". Returns `plain`. */
+static const char *strip_foreign_syntax(const char *word, char plain[TEXT_QUOTE_BYTES])
 {
     size_t bytes = strlen(word + (*word == '['));
     snprintf(plain, TEXT_QUOTE_BYTES, "%s", word + (*word == '['));
@@ -184,21 +185,21 @@ static const char *plain_name(const char *word, char plain[TEXT_QUOTE_BYTES])
     return plain;
 }
 
-/** A word that is followed by neither = nor {, with or without a title. */
-static void refuse_word(struct parser *parser)
+/** Reports a word that is not followed by = or by {, with or without a title. */
+static void reject_word(struct parser *parser)
 {
-    struct token name = take(parser);
+    struct token name = next_token(parser);
     char quoted[TEXT_QUOTE_BYTES], plain[TEXT_QUOTE_BYTES];
     text_quote(name.text, quoted);
-    plain_name(name.text, plain);
+    strip_foreign_syntax(name.text, plain);
     if (schema_find_section(plain) != SECTION_UNKNOWN)
-        problems_add(mistake(parser, name.line), name.line, "%s is a section: write %s { KEY = VALUE ... }", quoted,
+        problems_add(error_list(parser, name.line), name.line, "%s is a section: write %s { KEY = VALUE ... }", quoted,
                      schema_section_form(schema_find_section(plain)));
     else if (peek(parser, 0)->kind == TOKEN_END)
-        problems_add(mistake(parser, name.line), name.line, "the file ends in the middle of a setting: write KEY = VALUE, or NAME { ... }");
+        problems_add(error_list(parser, name.line), name.line, "the file ends in the middle of a setting: write KEY = VALUE, or NAME { ... }");
     else
-        problems_add(mistake(parser, name.line), name.line, "%s needs a value: write %s = VALUE; a value with spaces needs quotes", quoted, plain);
-    recover(parser);
+        problems_add(error_list(parser, name.line), name.line, "%s needs a value: write %s = VALUE; a value with spaces needs quotes", quoted, plain);
+    skip_after_error(parser);
 }
 
 static void read_item(struct parser *parser)
@@ -213,17 +214,17 @@ static void read_item(struct parser *parser)
         else if (second->kind == TOKEN_OPEN || (is_value(second) && peek(parser, 2)->kind == TOKEN_OPEN))
             open_section(parser);
         else
-            refuse_word(parser);
+            reject_word(parser);
     } else {
-        struct token token = take(parser);
+        struct token token = next_token(parser);
         if (token.refused)
-            parser->told_line = token.line;
+            parser->error_line = token.line;
         else if (token.kind == TOKEN_STRING)
-            problems_add(mistake(parser, token.line), token.line,
+            problems_add(error_list(parser, token.line), token.line,
                          "a string may only follow \"=\": write keys and section names without quotes, and one value for each key");
         else
-            problems_add(mistake(parser, token.line), token.line, "unexpected %s: write KEY = VALUE, or NAME { ... }", token.text);
-        recover(parser);
+            problems_add(error_list(parser, token.line), token.line, "unexpected %s: write KEY = VALUE, or NAME { ... }", token.text);
+        skip_after_error(parser);
     }
 }
 
@@ -240,13 +241,13 @@ enum mcomp_status parser_read(const char *text, size_t bytes, struct reading *re
         read_item(&parser);
     uint32_t open_line = parser.section != IN_ROOT ? reading->sections[parser.section].line : 0;
     if (open_line)
-        problems_add(mistake(&parser, open_line), open_line, "the section that begins here is not closed: put } at its end");
+        problems_add(error_list(&parser, open_line), open_line, "the section that begins here is not closed: put } at its end");
     reading->complete = reading->complete && !parser.lexer.refused && !empty;
     if (empty && !parser.lexer.refused)
         problems_add(problems, 1,
                      "the file is empty: it needs grid, segment_size, nodes and a section node I { address = \"HOST:PORT\" } for each node");
     reading->lines = parser.lexer.line - (bytes > 0 && text[bytes - 1] == parser.lexer.line_end);
-    problems_free(&parser.told_already);
+    problems_free(&parser.discarded);
     if (!parser.out_of_memory)
         return MCOMP_OK;
     reading_free(reading);

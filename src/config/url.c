@@ -13,13 +13,13 @@
 #include "config/internal.h"
 
 #define TIME_MS_MAX 86400000u /* 24h */
-#define NAME_BYTES_MAX 32u    /* of an option */
+#define NAME_BYTES_MAX 32u    /* longest option name */
 #define CLIENT_NAME_BYTES_MAX 64u
 
 static const struct option {
     const char *name;
     size_t offset;
-    size_t bytes_max; /* 0: a time */
+    size_t bytes_max; /* maximum length of a string value, or 0 for a duration */
 } options[] = {
     {"timeout", offsetof(struct url, timeout_ms), 0},
     {"connect_timeout", offsetof(struct url, connect_timeout_ms), 0},
@@ -42,26 +42,26 @@ const char *url_variable(void)
     return text && *text ? text : NULL;
 }
 
-static int digit(char c)
+static int hex_value(char c)
 {
     static const char digits[] = "0123456789abcdef";
     const char *at = c ? strchr(digits, c >= 'A' && c <= 'F' ? c | 0x20 : c) : NULL;
     return at ? (int)(at - digits) : -1;
 }
 
-/** In place. */
-static void decode(char *text)
+/** Percent-decodes the text in place. */
+static void percent_decode(char *text)
 {
     char *to = text;
     for (; *text; text++) {
         bool encoded = *text == '%';
-        *to++ = (char)(encoded ? digit(text[1]) << 4 | digit(text[2]) : *text);
+        *to++ = (char)(encoded ? hex_value(text[1]) << 4 | hex_value(text[2]) : *text);
         text += encoded ? 2 : 0;
     }
     *to = 0;
 }
 
-/** The characters of the whole text. NULL, or what is wrong. */
+/** Checks a connection string for invalid characters. Returns an error message, or NULL. */
 static const char *check_text(const char *text)
 {
     if (strchr(text, '@'))
@@ -71,13 +71,13 @@ static const char *check_text(const char *text)
             return "write spaces, # and characters outside ASCII as percent-encoded UTF-8, such as %20";
     }
     for (const char *at = text; (at = strchr(at, '%')); at += 3) {
-        if (digit(at[1]) < 0 || digit(at[2]) < 0)
+        if (hex_value(at[1]) < 0 || hex_value(at[2]) < 0)
             return "a % without two hexadecimal digits behind it: write % itself as %25";
     }
     return NULL;
 }
 
-/** text: decoded; bytes: its length, since it may have a NUL. */
+/** Returns true if the decoded text is UTF-8 without control characters. Takes a length because the text may contain a NUL. */
 static bool is_plain_text(const char *text, size_t bytes)
 {
     for (size_t at = 0, step; at < bytes; at += step) {
@@ -96,7 +96,7 @@ static enum mcomp_status check_encoding(const char *text, struct err *err)
     char *copy = strdup(text);
     if (!copy)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    decode(copy);
+    percent_decode(copy);
     bool plain = is_plain_text(copy, strlen(text) - 2 * escapes);
     free(copy);
     return plain ? MCOMP_OK : err_set(err, MCOMP_INVALID_ARGUMENT, "its percent-encoded bytes are not text: write UTF-8 without control characters");
@@ -124,8 +124,8 @@ static enum mcomp_status check_addresses(const char *addresses, struct err *err)
     return status;
 }
 
-/** "500ms", "10s", "2min", "1h". 0: it is none, or too long. */
-static uint32_t parse_time(const char *text)
+/** Parses a duration such as "500ms", "10s", "2min" or "1h" into milliseconds. Returns 0 if it is invalid or too long. */
+static uint32_t parse_duration_ms(const char *text)
 {
     static const struct {
         const char *name;
@@ -142,7 +142,7 @@ static uint32_t parse_time(const char *text)
     return 0;
 }
 
-static enum mcomp_status refuse_name(const char *name, struct err *err)
+static enum mcomp_status reject_unknown_option(const char *name, struct err *err)
 {
     struct suggestion best = {0};
     for (size_t i = 0; i < OPTIONS; i++)
@@ -151,8 +151,8 @@ static enum mcomp_status refuse_name(const char *name, struct err *err)
                      : err_set(err, MCOMP_INVALID_ARGUMENT, "unknown option \"%s\": write timeout, connect_timeout, client_name, ca, cert or key", name);
 }
 
-/** NAME=VALUE, the number-th. */
-static enum mcomp_status take_option(struct url *url, char *text, unsigned number, struct err *err)
+/** Parses one NAME=VALUE option. `number` is its position, for error messages. */
+static enum mcomp_status parse_option(struct url *url, char *text, unsigned number, struct err *err)
 {
     size_t bytes = strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-");
     if (bytes == 0 || bytes > NAME_BYTES_MAX || text[bytes] != '=' || !text[bytes + 1])
@@ -163,29 +163,29 @@ static enum mcomp_status take_option(struct url *url, char *text, unsigned numbe
     while (option < options + OPTIONS && strcmp(option->name, text) != 0)
         option++;
     if (option == options + OPTIONS)
-        return refuse_name(text, err);
+        return reject_unknown_option(text, err);
     void *field = (char *)url + option->offset;
-    decode(value);
+    percent_decode(value);
     if (option->bytes_max == 0) {
         uint32_t *time = field;
         if (*time)
             return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is given twice", text);
-        *time = parse_time(value);
+        *time = parse_duration_ms(value);
         return *time ? MCOMP_OK : err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a time from 1ms to 24h: write it as in 500ms, 10s or 2min", text);
     }
-    const char **words = field;
-    if (*words)
+    const char **string = field;
+    if (*string)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is given twice", text);
-    *words = value;
+    *string = value;
     return strlen(value) <= option->bytes_max ? MCOMP_OK
                                               : err_set(err, MCOMP_INVALID_ARGUMENT, "%s is longer than %zu bytes", text, option->bytes_max);
 }
 
-static enum mcomp_status take_options(struct url *url, char *text, struct err *err)
+static enum mcomp_status parse_options(struct url *url, char *text, struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;
     for (unsigned number = 1; status == MCOMP_OK && text; number++)
-        status = take_option(url, strsep(&text, "&"), number, err);
+        status = parse_option(url, strsep(&text, "&"), number, err);
     if (status == MCOMP_OK && !url->cert != !url->key)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "cert and key belong together: give both");
     if (status == MCOMP_OK && url->cert && !url->ca)
@@ -193,38 +193,38 @@ static enum mcomp_status take_options(struct url *url, char *text, struct err *e
     return status;
 }
 
-/** Removes `last` from the end of a text that has more than that. */
-static void drop_last(char *text, char last)
+/** Removes a trailing `last` character, unless it is the only character. */
+static void strip_trailing(char *text, char last)
 {
     size_t bytes = strlen(text);
     if (bytes > 1 && text[bytes - 1] == last)
         text[bytes - 1] = 0;
 }
 
-/** url->text is a copy of what stands behind the scheme. */
+/** Parses url->text, a copy of the string after the scheme. */
 static enum mcomp_status parse(struct url *url, struct err *err)
 {
-    const char *wrong = check_text(url->text);
-    enum mcomp_status status = wrong ? err_set(err, MCOMP_INVALID_ARGUMENT, "%s", wrong) : check_encoding(url->text, err);
-    char *rest = url->text, *front = strsep(&rest, "?"), *grid = front, *addresses = strsep(&grid, "/");
+    const char *problem = check_text(url->text);
+    enum mcomp_status status = problem ? err_set(err, MCOMP_INVALID_ARGUMENT, "%s", problem) : check_encoding(url->text, err);
+    char *query = url->text, *front = strsep(&query, "?"), *grid = front, *addresses = strsep(&grid, "/");
     if (status != MCOMP_OK)
         return status;
-    decode(addresses);
+    percent_decode(addresses);
     url->addresses = addresses;
     status = check_addresses(addresses, err);
     if (status != MCOMP_OK)
         return status;
     if (grid && *grid) {
-        drop_last(grid, '/');
-        decode(grid);
+        strip_trailing(grid, '/');
+        percent_decode(grid);
         url->grid = grid;
-        if (users_wrong_name(grid))
+        if (users_check_name(grid))
             return err_set(err, MCOMP_INVALID_ARGUMENT, "the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, "
                            "without a dot in front");
     }
-    if (rest)
-        drop_last(rest, '&');
-    return take_options(url, rest && *rest ? rest : NULL, err);
+    if (query)
+        strip_trailing(query, '&');
+    return parse_options(url, query && *query ? query : NULL, err);
 }
 
 /** Skips the white space around a text, and one pair of quotes, which `docker run --env-file` keeps. Returns the start, and sets the length. */

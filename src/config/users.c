@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sections of users: names, ranges of addresses, serial numbers. */
+/* Parses the `user` sections: names, address ranges and certificate serial numbers. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,7 +9,7 @@
 #include "base/units.h"
 #include "config/internal.h"
 
-const char *users_wrong_name(const char *name)
+const char *users_check_name(const char *name)
 {
     static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
     size_t bytes = strlen(name);
@@ -20,15 +20,15 @@ const char *users_wrong_name(const char *name)
 
 /* ---- sections ---- */
 
-static void take_name(struct users *users, const struct reading *reading, uint32_t index, struct problems *problems)
+static void add_user(struct users *users, const struct reading *reading, uint32_t index, struct problems *problems)
 {
     const struct section *section = &reading->sections[index];
     char quoted[TEXT_QUOTE_BYTES];
-    const char *wrong = section->title ? users_wrong_name(section->title) : NULL;
+    const char *problem = section->title ? users_check_name(section->title) : NULL;
     if (!section->title) {
         problems_add(problems, section->line, "a section user needs the user's name: write user \"ana\" { read = \"all\" }");
-    } else if (wrong) {
-        problems_add(problems, section->line, "user %s is no name for a user: %s, such as \"ana\"", text_quote(section->title, quoted), wrong);
+    } else if (problem) {
+        problems_add(problems, section->line, "user %s is no name for a user: %s, such as \"ana\"", text_quote(section->title, quoted), problem);
     } else {
         struct config_user *user = &users->item[users->count];
         users->section[users->count++] = index;
@@ -51,7 +51,7 @@ enum mcomp_status users_read(struct users *users, const struct reading *reading,
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     for (uint32_t i = 0; i < reading->section_count; i++) {
         if (reading->sections[i].kind == SECTION_USER)
-            take_name(users, reading, i, problems);
+            add_user(users, reading, i, problems);
     }
     return MCOMP_OK;
 }
@@ -122,23 +122,23 @@ static char *trim(char *text)
     return text;
 }
 
-/** "0..64MiB". Changes text. */
-static bool parse_range(char *text, uint64_t grid_bytes, struct config_range *range, char *what, size_t what_bytes)
+/** Parses a range such as "0..64MiB". Modifies `text`. On failure, writes the reason to `message`. */
+static bool parse_range(char *text, uint64_t grid_bytes, struct config_range *range, char *message, size_t message_bytes)
 {
     char quoted[TEXT_QUOTE_BYTES], *dots = strstr(text, "..");
     struct err err;
     text_quote(text, quoted);
     if (!dots) {
-        snprintf(what, what_bytes, "%s is no range: write FROM..TO, as in 0..64MiB, or all or none", quoted);
+        snprintf(message, message_bytes, "%s is no range: write FROM..TO, as in 0..64MiB, or all or none", quoted);
         return false;
     }
     *dots = 0;
     if (units_parse_bytes(trim(text), &range->from, &err) != MCOMP_OK || units_parse_bytes(trim(dots + 2), &range->to, &err) != MCOMP_OK)
-        snprintf(what, what_bytes, "%s", err.text);
+        snprintf(message, message_bytes, "%s", err.text);
     else if (range->from >= range->to)
-        snprintf(what, what_bytes, "%s has no address in it: write the end, which is not part of the range, after the start", quoted);
+        snprintf(message, message_bytes, "%s has no address in it: write the end, which is not part of the range, after the start", quoted);
     else if (grid_bytes && range->to > grid_bytes)
-        snprintf(what, what_bytes, "%s ends outside the grid, which has %" PRIu64 " bytes: write a smaller end, or all", quoted, grid_bytes);
+        snprintf(message, message_bytes, "%s ends outside the grid, which has %" PRIu64 " bytes: write a smaller end, or all", quoted, grid_bytes);
     else
         return true;
     return false;
@@ -150,63 +150,63 @@ static int compare_ranges(const void *a, const void *b)
     return (left->from > right->from) - (left->from < right->from);
 }
 
-/** Join what overlaps or touches. */
-static void merge(struct config_ranges *ranges)
+/** Sorts the ranges and merges those that overlap or are adjacent. */
+static void merge_ranges(struct config_ranges *ranges)
 {
-    size_t kept = 0;
+    size_t last_index = 0;
     qsort(ranges->item, ranges->count, sizeof *ranges->item, compare_ranges);
     for (size_t i = 1; i < ranges->count; i++) {
-        struct config_range *last = &ranges->item[kept], next = ranges->item[i];
+        struct config_range *last = &ranges->item[last_index], next = ranges->item[i];
         if (next.from > last->to)
-            ranges->item[++kept] = next;
+            ranges->item[++last_index] = next;
         else if (next.to > last->to)
             last->to = next.to;
     }
-    ranges->count = kept + 1;
+    ranges->count = last_index + 1;
 }
 
-static bool parse_list(char *text, uint64_t grid_bytes, struct config_ranges *ranges, char *what, size_t what_bytes)
+static bool parse_range_list(char *text, uint64_t grid_bytes, struct config_ranges *ranges, char *message, size_t message_bytes)
 {
     for (char *next = text; next; ranges->count++) {
         char *part = next, *comma = strchr(next, ',');
         next = comma ? comma + 1 : NULL;
         if (comma)
             *comma = 0;
-        if (!parse_range(trim(part), grid_bytes, &ranges->item[ranges->count], what, what_bytes))
+        if (!parse_range(trim(part), grid_bytes, &ranges->item[ranges->count], message, message_bytes))
             return false;
     }
-    merge(ranges);
+    merge_ranges(ranges);
     return true;
 }
 
-bool users_parse_ranges(const char *text, uint64_t grid_bytes, struct config_ranges *ranges, char *what, size_t what_bytes)
+bool users_parse_ranges(const char *text, uint64_t grid_bytes, struct config_ranges *ranges, char *message, size_t message_bytes)
 {
-    size_t most = 1;
+    size_t max_ranges = 1;
     for (const char *c = text; *c; c++)
-        most += *c == ',';
+        max_ranges += *c == ',';
     *ranges = (struct config_ranges){0};
     if (strcmp(text, "none") == 0)
         return true;
     char *copy = strdup(text);
-    ranges->item = calloc(most, sizeof *ranges->item);
-    bool right = false;
+    ranges->item = calloc(max_ranges, sizeof *ranges->item);
+    bool valid = false;
     if (!copy || !ranges->item) {
-        snprintf(what, what_bytes, "does not fit into memory");
+        snprintf(message, message_bytes, "does not fit into memory");
     } else if (strcmp(text, "all") == 0) {
         ranges->item[ranges->count++] = (struct config_range){0, grid_bytes ? grid_bytes : UINT64_MAX};
-        right = true;
+        valid = true;
     } else {
-        right = parse_list(copy, grid_bytes, ranges, what, what_bytes);
+        valid = parse_range_list(copy, grid_bytes, ranges, message, message_bytes);
     }
     free(copy);
-    if (!right) {
+    if (!valid) {
         free(ranges->item);
         *ranges = (struct config_ranges){0};
     }
-    return right;
+    return valid;
 }
 
-/** "64MiB": the largest unit that gives a whole number. */
+/** Prints a size such as "64MiB", using the largest unit that divides it evenly. */
 static void print_size(uint64_t bytes, FILE *out)
 {
     static const char *const units[] = {"", "KiB", "MiB", "GiB", "TiB"};

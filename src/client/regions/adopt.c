@@ -23,7 +23,7 @@ static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint6
 }
 
 /** Copy a region that is moved, which may overlap its old place, and clear what it leaves. */
-static enum mcomp_status shift(const struct region_call *call, const struct region_shift *shift, uint8_t *room, uint64_t piece)
+static enum mcomp_status shift(const struct region_call *call, const struct region_relocation *shift, uint8_t *room, uint64_t piece)
 {
     enum mcomp_status status = MCOMP_OK;
     bool down = shift->to < shift->from;

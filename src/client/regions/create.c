@@ -203,7 +203,7 @@ static enum mcomp_status attempt(struct creation *creation, const struct region_
     bool found = true, has_remains = false;
     for (size_t i = 0; i < directory->count; i++)
         has_remains |= directory->entries[i].state == REGION_DROPPED;
-    entry->place = region_free_place(directory);
+    entry->place = region_find_free_slot(directory);
     if (entry->info.in_place) {
         if (check_place(creation, directory, &err) != MCOMP_OK)
             return region_fail(&creation->call, &err);

@@ -8,7 +8,7 @@
 #include "base/suggest.h"
 #include "base/text.h"
 
-static int by_address(const void *a, const void *b)
+static int compare_by_address(const void *a, const void *b)
 {
     uint64_t left = ((const struct region_entry *)a)->info.address, right = ((const struct region_entry *)b)->info.address;
     return left < right ? -1 : left > right;
@@ -21,7 +21,7 @@ static enum mcomp_status read_header(const struct region_source *source, struct 
     return status == MCOMP_OK ? region_header_decode(bytes, source->segment_bytes, header, err) : status;
 }
 
-/** The entries of all places that were ever used into bytes, the last place first; each of them whole. */
+/** Reads the `used` directory slots into `bytes`, last slot first. Each entry is read atomically. */
 static enum mcomp_status read_entries(const struct region_source *source, uint32_t used, uint8_t *bytes, struct err *err)
 {
     uint64_t from = region_header_address(source->grid_bytes) - (uint64_t)used * REGION_ENTRY_BYTES, length = (uint64_t)used * REGION_ENTRY_BYTES;
@@ -44,7 +44,7 @@ static enum mcomp_status decode_entries(struct region_directory *directory, cons
             return status;
         directory->count += entry->state != REGION_FREE;
     }
-    qsort(directory->entries, directory->count, sizeof *directory->entries, by_address);
+    qsort(directory->entries, directory->count, sizeof *directory->entries, compare_by_address);
     return MCOMP_OK;
 }
 
@@ -55,19 +55,19 @@ enum mcomp_status region_directory_read(struct region_directory *directory, cons
     enum mcomp_status status = read_header(source, header, err);
     if (status != MCOMP_OK)
         return status;
-    size_t room = header->places;
-    uint8_t *bytes = malloc(room * REGION_ENTRY_BYTES);
-    directory->entries = calloc(room + 1, sizeof *directory->entries);
+    size_t capacity = header->places;
+    uint8_t *bytes = malloc(capacity * REGION_ENTRY_BYTES);
+    directory->entries = calloc(capacity + 1, sizeof *directory->entries);
     if (!bytes || !directory->entries)
         status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the directory of regions");
-    /* Whoever changes it changes the generation in the same instant: if that is the same before and behind, nothing changed in between. */
+    /* Every update increments the generation atomically, so the entries are consistent if it is the same before and after reading them. */
     while (status == MCOMP_OK) {
         status = read_entries(source, header->used, bytes, err);
         if (status == MCOMP_OK)
             status = read_header(source, &after, err);
         if (status != MCOMP_OK || after.generation == header->generation)
             break;
-        if (after.places != room)
+        if (after.places != capacity)
             status = err_set(err, MCOMP_ABORTED, "the directory of regions was recreated while it was being read: try again");
         *header = after;
     }
@@ -122,7 +122,7 @@ enum mcomp_status region_look_up(const struct region_directory *directory, const
                    named ? "'mcomp region list' shows those there are" : "the grid has none");
 }
 
-uint32_t region_free_place(const struct region_directory *directory)
+uint32_t region_find_free_slot(const struct region_directory *directory)
 {
     uint32_t places = directory->header.places;
     for (uint32_t place = 0; place < places; place++) {

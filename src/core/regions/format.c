@@ -10,12 +10,12 @@
 #include "base/text.h"
 
 #define VERSION 1u
-#define ITEM_BYTES_MAX UINT64_C(0x7fffffff) /* numpy's */
+#define ITEM_BYTES_MAX UINT64_C(0x7fffffff) /* numpy's limit */
 
 static const char magic[8] = "mcompdir";
 
-enum header_at { VERSION_AT = 8, PLACES_AT = 12, GENERATION_AT = 16, NEXT_ID_AT = 24, USED_AT = 32 };
-enum entry_at {
+enum header_offset { VERSION_AT = 8, PLACES_AT = 12, GENERATION_AT = 16, NEXT_ID_AT = 24, USED_AT = 32 };
+enum entry_offset {
     ID_AT = 0,
     STATE_AT = 8,
     FLAGS_AT = 12,
@@ -89,8 +89,8 @@ void region_header_encode(const struct region_header *header, uint8_t bytes[REGI
 
 /* ---- entries ---- */
 
-/** A text that fills its field or ends with a NUL, with nothing but NULs behind it. */
-static bool take_text(char *text, const uint8_t *field, size_t field_bytes)
+/** Copies a NUL-padded field into `text`. Returns false if the padding contains other bytes. */
+static bool decode_text_field(char *text, const uint8_t *field, size_t field_bytes)
 {
     memcpy(text, field, field_bytes);
     text[field_bytes] = 0;
@@ -101,7 +101,7 @@ static bool take_text(char *text, const uint8_t *field, size_t field_bytes)
     return true;
 }
 
-static bool is_array_whole(const struct mcomp_region_info *info)
+static bool is_array_consistent(const struct mcomp_region_info *info)
 {
     uint64_t bytes;
     struct err ignored;
@@ -132,9 +132,9 @@ enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], u
     for (uint32_t i = 0; i < MCOMP_REGION_DIMENSIONS_MAX; i++)
         info->shape[i] = le64_get(bytes + SHAPE_AT + i * sizeof(uint64_t));
     entry->state = (enum region_state)state;
-    bool whole = take_text(info->name, bytes + NAME_AT, NAME_BYTES) && take_text(info->type, bytes + TYPE_AT, TYPE_BYTES);
-    if (whole && info->id != 0 && (state == REGION_IN_USE || state == REGION_DROPPED) && info->bytes > 0 && info->address < limit &&
-        info->bytes <= limit - info->address && region_check_name(info->name, &ignored) == MCOMP_OK && is_array_whole(info))
+    bool valid = decode_text_field(info->name, bytes + NAME_AT, NAME_BYTES) && decode_text_field(info->type, bytes + TYPE_AT, TYPE_BYTES);
+    if (valid && info->id != 0 && (state == REGION_IN_USE || state == REGION_DROPPED) && info->bytes > 0 && info->address < limit &&
+        info->bytes <= limit - info->address && region_check_name(info->name, &ignored) == MCOMP_OK && is_array_consistent(info))
         return MCOMP_OK;
     return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu32 " of the directory of regions is damaged: a program wrote over it", entry->place);
 }
@@ -184,7 +184,7 @@ enum mcomp_status region_check_name(const char *name, struct err *err)
 
 #define PART_PREFIX "dict-"
 
-uint32_t region_later_part(const char *name, char whole[MCOMP_REGION_NAME_BYTES])
+uint32_t region_later_part(const char *name, char base_name[MCOMP_REGION_NAME_BYTES])
 {
     const char *at = name + sizeof PART_PREFIX - 1;
     uint32_t part = 0;
@@ -194,30 +194,30 @@ uint32_t region_later_part(const char *name, char whole[MCOMP_REGION_NAME_BYTES]
         part = part * 10 + (uint32_t)(*at - '0');
     if (*at != '/' || at[1] == 0 || part >= REGION_DICT_PARTS_MAX)
         return 0;
-    if (whole)
-        (void)snprintf(whole, MCOMP_REGION_NAME_BYTES, "%s%s", REGION_DICT_PREFIX, at + 1);
+    if (base_name)
+        (void)snprintf(base_name, MCOMP_REGION_NAME_BYTES, "%s%s", REGION_DICT_PREFIX, at + 1);
     return part;
 }
 
-uint32_t region_part_of(const struct mcomp_region_info *info, char whole[MCOMP_REGION_NAME_BYTES])
+uint32_t region_part_of(const struct mcomp_region_info *info, char base_name[MCOMP_REGION_NAME_BYTES])
 {
     bool is_for_part = info->one_node && !info->in_place && !info->type[0] && info->alignment >= REGION_PART_ALIGNMENT;
-    return is_for_part ? region_later_part(info->name, whole) : 0;
+    return is_for_part ? region_later_part(info->name, base_name) : 0;
 }
 
-enum mcomp_status region_name_part(const char *whole, uint32_t part, char name[MCOMP_REGION_NAME_BYTES], struct err *err)
+enum mcomp_status region_name_part(const char *base_name, uint32_t part, char name[MCOMP_REGION_NAME_BYTES], struct err *err)
 {
-    const char *own = whole + sizeof REGION_DICT_PREFIX - 1;
-    int length = part == 0 ? snprintf(name, MCOMP_REGION_NAME_BYTES, "%s", whole) :
-                             snprintf(name, MCOMP_REGION_NAME_BYTES, "%s%" PRIu32 "/%s", PART_PREFIX, part, own);
+    const char *dict_name = base_name + sizeof REGION_DICT_PREFIX - 1;
+    int length = part == 0 ? snprintf(name, MCOMP_REGION_NAME_BYTES, "%s", base_name) :
+                             snprintf(name, MCOMP_REGION_NAME_BYTES, "%s%" PRIu32 "/%s", PART_PREFIX, part, dict_name);
     if (length < (int)MCOMP_REGION_NAME_BYTES)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "the name %s is too long for a dictionary on several nodes: use up to %zu characters", own,
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "the name %s is too long for a dictionary on several nodes: use up to %zu characters", dict_name,
                    MCOMP_REGION_NAME_BYTES - sizeof PART_PREFIX - sizeof "255/" + 1);
 }
 
-/** The number at *at, which is moved behind it. 0: there is none, it begins with 0, or is too large. */
-static uint64_t take_number(const char **at)
+/** Parses the decimal number at *at and advances past it. Returns 0 if it is missing, has a leading zero or is too large. */
+static uint64_t parse_number(const char **at)
 {
     uint64_t number = 0;
     if (**at == '0')
@@ -230,8 +230,8 @@ static uint64_t take_number(const char **at)
     return number;
 }
 
-/** The unit of a time, "[ns]" or "[25s]"; nothing is one, too. */
-static bool is_unit(const char *text)
+/** Returns true if `text` is empty or a time unit such as "[ns]" or "[25s]". */
+static bool is_time_unit(const char *text)
 {
     size_t length = strlen(text);
     if (length == 0)
@@ -249,12 +249,12 @@ uint64_t region_type_bytes(const char *type)
 {
     if (strnlen(type, TYPE_BYTES + 1) > TYPE_BYTES || !type[0] || !strchr("<>|", type[0]) || !type[1] || !strchr("biufcmMSUV", type[1]))
         return 0;
-    const char *behind = type + 2;
-    uint64_t bytes = take_number(&behind);
+    const char *suffix = type + 2;
+    uint64_t bytes = parse_number(&suffix);
     bool is_time = type[1] == 'm' || type[1] == 'M';
-    if (is_time ? !is_unit(behind) : *behind != 0)
+    if (is_time ? !is_time_unit(suffix) : *suffix != 0)
         return 0;
-    return type[1] == 'U' ? bytes * 4 : bytes; /* characters */
+    return type[1] == 'U' ? bytes * 4 : bytes; /* 4 bytes per character */
 }
 
 enum mcomp_status region_array_bytes(const char *type, const uint64_t *shape, uint32_t dimensions, uint64_t *bytes, struct err *err)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The directory of regions as bytes; docs/regions.md describes it. No I/O.
+/** Encoding of the region directory, as specified in docs/regions.md. No I/O.
  *
- *  The last page of the grid is the header. The entries lie before it: place i, counted from 0, begins (i + 1)·256 bytes before the header. */
+ *  The header is the last page of the grid. The entries precede it: slot i, counted from 0, starts (i + 1)·256 bytes before the header. */
 #ifndef CORE_REGIONS_FORMAT_H
 #define CORE_REGIONS_FORMAT_H
 
@@ -12,28 +12,29 @@
 #include "mcomp_region.h"
 
 #define REGION_PAGE_BYTES 4096u
-#define REGION_HEADER_BYTES 40u /* that mean something */
+#define REGION_HEADER_BYTES 40u /* used part of the header page */
 #define REGION_ENTRY_BYTES 256u
-#define REGION_ID_BYTES 12u     /* of an entry: id and state */
-#define REGION_PLACE_BYTES 24u  /* id, state, flags and address */
-#define REGION_CREATED_AT 40u   /* time of creation */
-#define REGION_DICT_PREFIX "dict/" /* of the names of regions that hold dictionaries, */
-#define REGION_JOBS_PREFIX "jobs/" /* or queues of jobs, */
-#define REGION_LOG_PREFIX "log/"   /* or logs of events */
-#define REGION_DICT_PARTS_MAX 256u /* of a dictionary on several nodes: "dict/NAME", "dict-1/NAME", "dict-2/NAME" … */
-#define REGION_PART_ALIGNMENT ((uint64_t)64 << 10) /* that all clients give their regions, or more */
-#define REGION_PLACES_MAX 1008u /* that we make room for: together with the header 256 KiB */
+#define REGION_ID_BYTES 12u     /* entry prefix with id and state */
+#define REGION_PLACE_BYTES 24u  /* entry prefix with id, state, flags and address */
+#define REGION_CREATED_AT 40u   /* offset of the creation time in an entry */
+#define REGION_DICT_PREFIX "dict/" /* name prefix of dictionary regions */
+#define REGION_JOBS_PREFIX "jobs/" /* name prefix of job queue regions */
+#define REGION_LOG_PREFIX "log/"   /* name prefix of event log regions */
+#define REGION_DICT_PARTS_MAX 256u /* parts of a multi-node dictionary: "dict/NAME", "dict-1/NAME", "dict-2/NAME" … */
+#define REGION_PART_ALIGNMENT ((uint64_t)64 << 10) /* minimum alignment that every client gives a part's region */
+#define REGION_PLACES_MAX 1008u /* slots in a new directory: 256 KiB including the header */
 
-/** If this is a later part of a dictionary on several nodes: its number, and the name of part 0 in `whole`, which may be NULL. Else 0. */
-uint32_t region_later_part(const char *name, char whole[MCOMP_REGION_NAME_BYTES]);
+/** Parses a name of the form "dict-N/NAME". Returns the part number N, and stores the name of part 0 in `base_name` unless that is NULL.
+ *  Returns 0 for other names. */
+uint32_t region_later_part(const char *name, char base_name[MCOMP_REGION_NAME_BYTES]);
 
-/** The same for a region that exists: programs may have chosen such a name for data of their own, and that is no part. */
-uint32_t region_part_of(const struct mcomp_region_info *info, char whole[MCOMP_REGION_NAME_BYTES]);
+/** Like region_later_part(), but also checks the region's attributes, since an application may use such a name for its own data. */
+uint32_t region_part_of(const struct mcomp_region_info *info, char base_name[MCOMP_REGION_NAME_BYTES]);
 
-/** The name of a part of the dictionary whose part 0 is the region `whole`. Errors: INVALID_ARGUMENT: it is too long. */
-MUST_CHECK enum mcomp_status region_name_part(const char *whole, uint32_t part, char name[MCOMP_REGION_NAME_BYTES], struct err *err);
+/** Builds the region name of a dictionary part, given the name of part 0. Errors: INVALID_ARGUMENT if the name is too long. */
+MUST_CHECK enum mcomp_status region_name_part(const char *base_name, uint32_t part, char name[MCOMP_REGION_NAME_BYTES], struct err *err);
 
-/** Such a region lies on one node, also if it was created without `on_node`. */
+/** Returns true if the name belongs to a dictionary, job queue or event log. Such a region is always on one node, even without `on_node`. */
 static inline bool region_is_for_structure(const char *name)
 {
     return strncmp(name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) == 0 || strncmp(name, REGION_JOBS_PREFIX, sizeof REGION_JOBS_PREFIX - 1) == 0 ||
@@ -41,15 +42,15 @@ static inline bool region_is_for_structure(const char *name)
 }
 
 struct region_header {
-    uint32_t places, used; /* entries there is room for; places from 0 on that were ever used */
-    uint64_t generation;   /* grows with each change of the directory */
+    uint32_t places, used; /* total number of slots; number of leading slots that have ever been used */
+    uint64_t generation;   /* incremented by every change to the directory */
     uint64_t next_id;
 };
 
 enum region_state {
     REGION_FREE = 0,
     REGION_IN_USE = 1,
-    REGION_DROPPED = 2 /* it has no name any more, and its bytes are not zero yet */
+    REGION_DROPPED = 2 /* deleted, but its memory has not been zeroed yet */
 };
 
 struct region_entry {
@@ -58,32 +59,33 @@ struct region_entry {
     struct mcomp_region_info info;
 };
 
-/** Where the header of a grid begins. grid_bytes: a multiple of the page. */
+/** Returns the address of the directory header. `grid_bytes` must be a multiple of the page size. */
 uint64_t region_header_address(uint64_t grid_bytes);
 uint64_t region_entry_address(uint64_t grid_bytes, uint32_t place);
 
-/** Places of a new directory, which lies on one node and takes at most a sixteenth of it, or two pages. 0: the nodes are too small. */
+/** Returns the number of slots in a new directory, or 0 if the nodes are too small. The directory is stored on one node, and uses at most a
+ *  sixteenth of it, or two pages. */
 uint32_t region_places_for(uint64_t segment_bytes);
 
-/** Errors: NOT_FOUND: this is no header, so the grid has no directory; FAILED_PRECONDITION: a later format; DATA_LOSS: it contradicts itself. */
+/** Decodes the header. Errors: NOT_FOUND if the grid has no directory, FAILED_PRECONDITION for a newer format, DATA_LOSS if it is inconsistent. */
 MUST_CHECK enum mcomp_status region_header_decode(const uint8_t bytes[REGION_HEADER_BYTES], uint64_t segment_bytes, struct region_header *header,
                                                   struct err *err);
 void region_header_encode(const struct region_header *header, uint8_t bytes[REGION_HEADER_BYTES]);
 
-/** limit: where the directory begins, which no region reaches into. Errors: DATA_LOSS: this is no entry, somebody wrote over it. */
+/** Decodes an entry. `limit` is the directory's start address, which no region may cross. Errors: DATA_LOSS if the entry is corrupt. */
 MUST_CHECK enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], uint64_t limit, struct region_entry *entry, struct err *err);
 void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_ENTRY_BYTES]);
 
-/** Errors: INVALID_ARGUMENT; the text says what a name consists of. */
+/** Validates a region name. Errors: INVALID_ARGUMENT, with a message that lists the allowed characters. */
 MUST_CHECK enum mcomp_status region_check_name(const char *name, struct err *err);
 
-/** Bytes of an element of this type in numpy's notation ("<f8", "|S16", "<M8[ns]"); 0: not such a type, or one whose elements are no plain bytes. */
+/** Returns the element size of a numpy type string ("<f8", "|S16", "<M8[ns]"), or 0 if the type is invalid or its elements are not plain data. */
 uint64_t region_type_bytes(const char *type);
 
-/** That notation of what numpy also calls "f8", "float64" or "double". Returns false if there is no such type. */
+/** Converts a numpy type name such as "f8", "float64" or "double" to its type string. Returns false if the type is unknown. */
 MUST_CHECK bool region_type_find(const char *name, char type[MCOMP_REGION_TYPE_BYTES]);
 
-/** What an array takes. Errors: INVALID_ARGUMENT: type, number of dimensions, an empty array, or more than 2^64 bytes. */
+/** Computes the size of an array. Errors: INVALID_ARGUMENT for a bad type, too many dimensions, an empty array, or more than 2^64 bytes. */
 MUST_CHECK enum mcomp_status region_array_bytes(const char *type, const uint64_t *shape, uint32_t dimensions, uint64_t *bytes, struct err *err);
 
 #endif

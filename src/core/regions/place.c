@@ -1,22 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/regions/place.h"
 
-/** The lowest multiple of alignment from `from` on at which `bytes` fit before `to` without meeting anything; UINT64_MAX: none. */
-static uint64_t fit(const struct region_directory *directory, const struct region_wish *wish, const struct region_span *used, size_t used_count, uint64_t from,
+/** Returns the lowest aligned address in [from, to) at which the region fits without overlapping anything, or UINT64_MAX. */
+static uint64_t first_fit(const struct region_directory *directory, const struct region_wish *spec, const struct region_span *used, size_t used_count, uint64_t from,
                     uint64_t to)
 {
     for (uint64_t at = from;;) {
-        at = (at + wish->alignment - 1) & ~(wish->alignment - 1);
-        if (at < from || at > to || to - at < wish->bytes)
+        at = (at + spec->alignment - 1) & ~(spec->alignment - 1);
+        if (at < from || at > to || to - at < spec->bytes)
             return UINT64_MAX;
         uint64_t next = at;
         for (size_t i = 0; i < directory->count; i++) {
             const struct mcomp_region_info *info = &directory->entries[i].info;
-            if (info->address < at + wish->bytes && info->address + info->bytes > next)
+            if (info->address < at + spec->bytes && info->address + info->bytes > next)
                 next = info->address + info->bytes;
         }
         for (size_t i = 0; i < used_count; i++) {
-            if (used[i].from < at + wish->bytes && used[i].to > next)
+            if (used[i].from < at + spec->bytes && used[i].to > next)
                 next = used[i].to;
         }
         if (next == at)
@@ -25,18 +25,18 @@ static uint64_t fit(const struct region_directory *directory, const struct regio
     }
 }
 
-bool region_place(const struct region_directory *directory, const struct region_wish *wish, const struct region_span *used, size_t used_count,
+bool region_place(const struct region_directory *directory, const struct region_wish *spec, const struct region_span *used, size_t used_count,
                   uint64_t *address)
 {
     uint64_t segment = directory->segment_bytes, end = region_directory_begin(directory);
     *address = UINT64_MAX;
-    for (uint64_t node = 0; node * segment < end && *address == UINT64_MAX && wish->bytes <= segment; node++) {
-        uint64_t border = (node + 1) * segment;
-        if (wish->node == MCOMP_NO_NODE || wish->node == node)
-            *address = fit(directory, wish, used, used_count, node * segment, border < end ? border : end);
+    for (uint64_t node = 0; node * segment < end && *address == UINT64_MAX && spec->bytes <= segment; node++) {
+        uint64_t node_end = (node + 1) * segment;
+        if (spec->node == MCOMP_NO_NODE || spec->node == node)
+            *address = first_fit(directory, spec, used, used_count, node * segment, node_end < end ? node_end : end);
     }
-    if (*address == UINT64_MAX && wish->node == MCOMP_NO_NODE)
-        *address = fit(directory, wish, used, used_count, 0, end);
+    if (*address == UINT64_MAX && spec->node == MCOMP_NO_NODE)
+        *address = first_fit(directory, spec, used, used_count, 0, end);
     return *address != UINT64_MAX;
 }
 

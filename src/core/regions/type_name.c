@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The names that numpy has for types besides its exact notation. */
+/* Converts numpy's type aliases, such as "float64", to type strings. */
 #include <stdio.h>
 #include <string.h>
 
 #include "core/regions/format.h"
 
-/** Numbers, with their names on 64-bit Linux. */
+/** Numeric types and their aliases on 64-bit Linux. */
 static const struct {
     const char *code, *names;
 } numbers[] = {
@@ -27,8 +27,8 @@ static const struct {
     {"c32", " G clongdouble complex256 "},
 };
 
-/** "float64" or "f8" → "f8"; NULL: it is no number of numpy's. */
-static const char *find_number(const char *name)
+/** Maps "float64" or "f8" to "f8". Returns NULL if the name is not a numeric numpy type. */
+static const char *find_numeric_type(const char *name)
 {
     char word[MCOMP_REGION_TYPE_BYTES + 2];
     snprintf(word, sizeof word, " %s ", name);
@@ -47,7 +47,7 @@ bool region_type_find(const char *name, char type[MCOMP_REGION_TYPE_BYTES])
         snprintf(type, MCOMP_REGION_TYPE_BYTES, "%s", name);
         return true;
     }
-    const char order = *name && strchr("<>=|", *name) ? *name++ : '=', *code = find_number(name), *unit = "";
+    const char order = *name && strchr("<>=|", *name) ? *name++ : '=', *code = find_numeric_type(name), *unit = "";
     for (size_t i = 0; i < sizeof times / sizeof *times && !code; i++) {
         if (strncmp(name, times[i].name, strlen(times[i].name)) == 0) {
             code = times[i].code;
@@ -58,7 +58,7 @@ bool region_type_find(const char *name, char type[MCOMP_REGION_TYPE_BYTES])
         code = name;
     if (!code)
         return false;
-    bool is_of_bytes = strcmp(code + 1, "1") == 0 || *code == 'S' || *code == 'V';
-    int n = snprintf(type, MCOMP_REGION_TYPE_BYTES, "%c%s%s", is_of_bytes && *code != 'U' ? '|' : order == '>' ? '>' : '<', code, unit);
+    bool has_no_byte_order = strcmp(code + 1, "1") == 0 || *code == 'S' || *code == 'V';
+    int n = snprintf(type, MCOMP_REGION_TYPE_BYTES, "%c%s%s", has_no_byte_order && *code != 'U' ? '|' : order == '>' ? '>' : '<', code, unit);
     return n > 0 && n < (int)MCOMP_REGION_TYPE_BYTES && region_type_bytes(type) != 0;
 }
