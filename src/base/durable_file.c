@@ -12,9 +12,9 @@
 
 #define PATH_BYTES 4352u
 
-bool durable_file_sync_folder(const char *folder)
+bool durable_file_sync_folder(const char *directory)
 {
-    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     bool ok = fd >= 0 && (fsync(fd) == 0 || errno == EINVAL); /* EINVAL: this file system cannot sync directories */
     int reason = errno;
     if (fd >= 0)
@@ -23,10 +23,10 @@ bool durable_file_sync_folder(const char *folder)
     return ok;
 }
 
-bool durable_file_make_folder(const char *folder)
+bool durable_file_make_folder(const char *directory)
 {
     char path[PATH_BYTES];
-    snprintf(path, sizeof path, "%s", folder);
+    snprintf(path, sizeof path, "%s", directory);
     for (char *at = path + 1;; at++) {
         char end = *at;
         if (end != '/' && end != 0)
@@ -34,16 +34,16 @@ bool durable_file_make_folder(const char *folder)
         *at = 0;
         if (mkdir(path, end == 0 ? 0700 : 0755) == 0) {
             char *name = strrchr(path, '/');
-            char kept = name ? *name : 0;
+            char saved = name ? *name : 0;
             if (name)
                 *name = 0;
             bool ok = durable_file_sync_folder(!name ? "." : path[0] ? path : "/");
             if (name)
-                *name = kept;
+                *name = saved;
             if (!ok)
                 return false;
         } else if (errno != EEXIST && end == 0) {
-            return false; /* of one above it the next mkdir tells whether that matters */
+            return false; /* failures on parents are ignored: the next mkdir fails too if they matter */
         }
         if (end == 0)
             return true;
@@ -76,7 +76,7 @@ static bool write_file(const char *path, const void *content, size_t bytes)
     int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd < 0)
         return false;
-    errno = ENOSPC; /* of a write that stores a part */
+    errno = ENOSPC; /* reported for a short write */
     bool ok = write(fd, content, bytes) == (ssize_t)bytes && fsync(fd) == 0;
     int reason = errno;
     if (close(fd) != 0 && ok) {
@@ -87,14 +87,14 @@ static bool write_file(const char *path, const void *content, size_t bytes)
     return ok;
 }
 
-enum mcomp_status durable_file_write(const char *folder, const char *name, const void *content, size_t bytes, struct err *err)
+enum mcomp_status durable_file_write(const char *directory, const char *name, const void *content, size_t bytes, struct err *err)
 {
     char path[PATH_BYTES], temporary[PATH_BYTES + 8];
-    if (snprintf(path, sizeof path, "%s/%s", folder, name) >= (int)sizeof path)
-        return err_sys(err, ENAMETOOLONG, "cannot write %s in %s", name, folder);
+    if (snprintf(path, sizeof path, "%s/%s", directory, name) >= (int)sizeof path)
+        return err_sys(err, ENAMETOOLONG, "cannot write %s in %s", name, directory);
     snprintf(temporary, sizeof temporary, "%s.tmp", path);
-    if (!durable_file_make_folder(folder))
-        return err_path(err, errno, folder, "cannot make the folder %s", folder);
+    if (!durable_file_make_folder(directory))
+        return err_path(err, errno, directory, "cannot make the folder %s", directory);
     if (write_file(temporary, content, bytes) && durable_file_publish(temporary, path, true) == DURABLE_OK)
         return MCOMP_OK;
     int reason = errno;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Small files that outlive a power cut: whole at any instant, with the old or with the new content. Blocking file I/O; any thread. */
+/** Crash-safe updates of small files: after a power cut, a file has either its old or its new content. Blocking file I/O; thread-safe. */
 #ifndef BASE_DURABLE_FILE_H
 #define BASE_DURABLE_FILE_H
 
@@ -8,11 +8,11 @@
 
 #include "base/err.h"
 
-/** Make the folder, which only its owner may enter, and those above it that are missing. False: errno says why. */
-MUST_CHECK bool durable_file_make_folder(const char *folder);
+/** Creates a directory with mode 0700, and any missing parents. Returns false and sets errno on failure. */
+MUST_CHECK bool durable_file_make_folder(const char *directory);
 
-/** What stands in a folder is as lasting as its entry there. False: errno says why. */
-MUST_CHECK bool durable_file_sync_folder(const char *folder);
+/** Syncs a directory, which makes its entries durable. Returns false and sets errno on failure. */
+MUST_CHECK bool durable_file_sync_folder(const char *directory);
 
 enum durable_result {
     DURABLE_OK,
@@ -24,8 +24,9 @@ enum durable_result {
  *  existing file stays, and errno is EEXIST. Sets errno on failure. */
 MUST_CHECK enum durable_result durable_file_publish(const char *temporary, const char *path, bool replace);
 
-/** Make or replace the file NAME in the folder, which is made if it is missing. It is on the disk when this returns. NAME.tmp must be nobody else's.
+/** Atomically creates or replaces the file `name` in a directory, which is created if missing. The file is on disk when this returns. Uses
+ *  `name`.tmp as scratch.
  *  Errors: those of open(2), write(2), fsync(2) and rename(2), with the path. */
-MUST_CHECK enum mcomp_status durable_file_write(const char *folder, const char *name, const void *content, size_t bytes, struct err *err);
+MUST_CHECK enum mcomp_status durable_file_write(const char *directory, const char *name, const void *content, size_t bytes, struct err *err);
 
 #endif

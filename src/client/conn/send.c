@@ -122,7 +122,7 @@ static ALWAYS_INLINE uint8_t *put_range(uint8_t *at, struct piece *piece, const 
     uint64_t address = piece->range.address, length = piece->length;
     if (piece->kind == WIRE_OP_READ)
         return wire_put_short_read(at, piece->id, &batch->timeout, address, length);
-    if (length >= WIRE_LONG_DATA_LEAST && length <= WIRE_LONG_DATA_MOST)
+    if (length >= WIRE_LONG_DATA_MIN && length <= WIRE_LONG_DATA_MAX)
         return piece_put_data(wire_put_long_write(at, piece->id, &batch->timeout, address, length), piece);
     if (length > WIRE_SHORT_DATA_BYTES)
         return piece_put_data(wire_put_write_header(at, piece->id, batch->left_ms, address, length), piece);

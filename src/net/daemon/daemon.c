@@ -266,7 +266,7 @@ static enum mcomp_status find_files(struct context_files *files, struct err *err
     if (config_load(&config, secured.config->path, NULL, NULL) != MCOMP_OK)
         return code;
     if (config.security.on && strcmp(config.grid, secured.config->grid) == 0)
-        code = files_of_node(files, &config, secured.node, err);
+        code = files_locate_node(files, &config, secured.node, err);
     config_free(&config);
     return code;
 }

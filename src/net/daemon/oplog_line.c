@@ -26,7 +26,7 @@ size_t oplog_line_format(const struct oplog_line *line, char text[OPLOG_LINE_BYT
         n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, " who=%s", line->who);
         char *space = strrchr(text + from, ' ');
         if (space > text + from)
-            *space = '/'; /* values have no spaces */
+            *space = '/'; /* values must not contain spaces */
     }
     n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, "\n");
     MC_ASSERT(n > 0 && (unsigned)n < OPLOG_LINE_BYTES);
@@ -45,8 +45,8 @@ enum mcomp_status oplog_line_append(const char *path, const struct oplog_line *l
     int fd = oplog_line_open(path, O_NONBLOCK);
     if (fd < 0)
         return err_path(err, errno, path, "cannot open operation log %s", path);
-    errno = ENOSPC; /* of a write that stores a part */
-    bool ok = write(fd, text, bytes) == (ssize_t)bytes; /* at once, so that lines of several processes do not mix */
+    errno = ENOSPC; /* reported for a short write */
+    bool ok = write(fd, text, bytes) == (ssize_t)bytes; /* a single write, so that lines from different processes do not interleave */
     int reason = errno;
     close(fd);
     return ok ? MCOMP_OK : err_sys(err, reason, "write %s", path);

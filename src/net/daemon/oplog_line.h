@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A line of the operation log, which servers and snapshot processes write to the same file. docs/operations.md */
+/** Formats and appends lines of the operation log, a file that servers and snapshot processes share. See docs/operations.md. */
 #ifndef NET_DAEMON_OPLOG_LINE_H
 #define NET_DAEMON_OPLOG_LINE_H
 
@@ -12,22 +12,22 @@
 
 struct oplog_line {
     uint64_t utc_ns;
-    const char *client;          /* its address */
+    const char *client;          /* client's network address */
     const char *op;
     uint64_t address, length;
     enum mcomp_status status;
-    const char *who;             /* "user ana"; "" if unknown */
-    const char *file;            /* name of a snapshot; NULL: it is not about one */
+    const char *who;             /* identity such as "user ana", or "" if unknown */
+    const char *file;            /* snapshot file name, or NULL */
 };
 
-/** Write the line, with its newline, to text. Returns its length. */
+/** Formats the line, including its newline, into `text`. Returns its length. */
 size_t oplog_line_format(const struct oplog_line *line, char text[OPLOG_LINE_BYTES]);
 
-/** Open the file for lines at its end, and make it if it is missing. flags: further ones of open(2). -1: errno says why. */
+/** Opens the log for appending, creating it if needed. `flags` are extra open(2) flags. Returns -1 and sets errno on failure. */
 int oplog_line_open(const char *path, int flags);
 
-/** Add one line to the file at `path`, for a process that writes few of them. Does not wait for a pipe that is not read. Errors: those of open(2) and
- *  write(2). */
+/** Opens the log, appends one line and closes it; meant for processes that log rarely. Does not block on a pipe with no reader. Errors:
+ *  those of open(2) and write(2). */
 MUST_CHECK enum mcomp_status oplog_line_append(const char *path, const struct oplog_line *line, struct err *err);
 
 #endif

@@ -5,69 +5,69 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#define WAY_BYTES 16384u
-#define FAREWELL_S 2. /* for the other side to close, once all has been said */
+#define BUFFER_BYTES 16384u
+#define LINGER_S 2. /* how long to wait for the peer to close after we have sent everything */
 
-/** What goes in one direction: [at, end) was received and is not sent yet. */
-struct way {
-    uint8_t bytes[WAY_BYTES];
+/** One direction of a relay. Bytes [at, end) have been received but not yet forwarded. */
+struct direction {
+    uint8_t bytes[BUFFER_BYTES];
     size_t at, end;
-    bool over; /* the source has closed … */
-    bool told; /* … and the sink knows */
+    bool eof; /* the source has reached EOF */
+    bool eof_sent; /* the EOF has been forwarded to the destination */
 };
 
 struct relay {
     struct relay *next, *prev;
     struct relays *relays;     /* borrowed */
     struct ev_loop *loop;      /* borrowed */
-    struct channel far, near;  /* owned; near is our end of the pair */
-    struct way in, out;        /* from far to near, and back */
-    ev_io far_io, near_io;
-    ev_timer farewell;
+    struct channel remote, local;  /* owned; `local` is our end of the socket pair */
+    struct direction in, out;        /* `in` flows from remote to local, `out` from local to remote */
+    ev_io remote_io, local_io;
+    ev_timer linger;
 };
 
 static void close_relay(struct relay *relay)
 {
-    ev_io_stop(relay->loop, &relay->far_io);
-    ev_io_stop(relay->loop, &relay->near_io);
-    ev_timer_stop(relay->loop, &relay->farewell);
-    channel_close(&relay->far);
-    channel_close(&relay->near);
+    ev_io_stop(relay->loop, &relay->remote_io);
+    ev_io_stop(relay->loop, &relay->local_io);
+    ev_timer_stop(relay->loop, &relay->linger);
+    channel_close(&relay->remote);
+    channel_close(&relay->local);
     *(relay->prev ? &relay->prev->next : &relay->relays->first) = relay->next;
     if (relay->next)
         relay->next->prev = relay->prev;
     free(relay);
 }
 
-/** Move what there is. false: one of the two is broken. */
-static bool carry(struct way *way, struct channel *from, struct channel *to)
+/** Forwards available data in one direction. Returns false if either channel has failed. */
+static bool forward_data(struct direction *direction, struct channel *from, struct channel *to)
 {
     ssize_t n;
-    if (way->at == way->end && !way->over) {
-        n = channel_recv(from, way->bytes, sizeof way->bytes);
+    if (direction->at == direction->end && !direction->eof) {
+        n = channel_recv(from, direction->bytes, sizeof direction->bytes);
         if (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK)
             return false;
-        way->at = 0;
-        way->end = n > 0 ? (size_t)n : 0;
-        way->over = n == 0;
+        direction->at = 0;
+        direction->end = n > 0 ? (size_t)n : 0;
+        direction->eof = n == 0;
     }
-    if (way->at < way->end) {
-        const struct iovec part = {way->bytes + way->at, way->end - way->at};
+    if (direction->at < direction->end) {
+        const struct iovec part = {direction->bytes + direction->at, direction->end - direction->at};
         n = channel_send(to, &part, 1);
         if (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK)
             return false;
-        way->at += n > 0 ? (size_t)n : 0;
+        direction->at += n > 0 ? (size_t)n : 0;
     }
-    if (way->at == way->end && way->over && !way->told) {
-        way->told = true;
+    if (direction->at == direction->end && direction->eof && !direction->eof_sent) {
+        direction->eof_sent = true;
         return channel_finish(to) == 0;
     }
     return true;
 }
 
-static void watch(struct relay *relay, ev_io *watcher, int fd, const struct way *from, const struct way *to)
+static void update_watcher(struct relay *relay, ev_io *watcher, int fd, const struct direction *from, const struct direction *to)
 {
-    int events = (from->at == from->end && !from->over ? EV_READ : 0) | (to->at < to->end ? EV_WRITE : 0);
+    int events = (from->at == from->end && !from->eof ? EV_READ : 0) | (to->at < to->end ? EV_WRITE : 0);
     ev_io_stop(relay->loop, watcher);
     ev_io_set(watcher, fd, events);
     if (events)
@@ -77,19 +77,19 @@ static void watch(struct relay *relay, ev_io *watcher, int fd, const struct way 
 static void relay_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSED)
 {
     struct relay *relay = watcher->data;
-    if (!carry(&relay->in, &relay->far, &relay->near) || !carry(&relay->out, &relay->near, &relay->far) || (relay->in.told && relay->out.told)) {
+    if (!forward_data(&relay->in, &relay->remote, &relay->local) || !forward_data(&relay->out, &relay->local, &relay->remote) || (relay->in.eof_sent && relay->out.eof_sent)) {
         close_relay(relay);
         return;
     }
-    watch(relay, &relay->far_io, relay->far.fd, &relay->in, &relay->out);
-    watch(relay, &relay->near_io, relay->near.fd, &relay->out, &relay->in);
-    if (channel_has_more(&relay->far) && relay->in.at == relay->in.end)
-        ev_feed_event(loop, &relay->far_io, EV_READ);
-    if (relay->out.told && !ev_is_active(&relay->farewell))
-        ev_timer_start(loop, &relay->farewell);
+    update_watcher(relay, &relay->remote_io, relay->remote.fd, &relay->in, &relay->out);
+    update_watcher(relay, &relay->local_io, relay->local.fd, &relay->out, &relay->in);
+    if (channel_has_more(&relay->remote) && relay->in.at == relay->in.end)
+        ev_feed_event(loop, &relay->remote_io, EV_READ);
+    if (relay->out.eof_sent && !ev_is_active(&relay->linger))
+        ev_timer_start(loop, &relay->linger);
 }
 
-static void farewell_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+static void linger_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     close_relay(watcher->data);
 }
@@ -106,19 +106,19 @@ enum mcomp_status relay_open(struct relays *relays, struct channel *channel, str
     }
     relay->relays = relays;
     relay->loop = loop;
-    relay->far = *channel;
-    relay->near = channel_plain(pair[0]);
+    relay->remote = *channel;
+    relay->local = channel_plain(pair[0]);
     relay->next = relays->first;
     if (relay->next)
         relay->next->prev = relay;
     relays->first = relay;
-    ev_io_init(&relay->far_io, relay_cb, relay->far.fd, EV_READ);
-    ev_io_init(&relay->near_io, relay_cb, relay->near.fd, EV_READ);
-    ev_timer_init(&relay->farewell, farewell_cb, FAREWELL_S, 0.);
-    relay->far_io.data = relay->near_io.data = relay->farewell.data = relay;
-    ev_io_start(loop, &relay->far_io);
-    ev_io_start(loop, &relay->near_io);
-    ev_feed_event(loop, &relay->far_io, EV_READ);
+    ev_io_init(&relay->remote_io, relay_cb, relay->remote.fd, EV_READ);
+    ev_io_init(&relay->local_io, relay_cb, relay->local.fd, EV_READ);
+    ev_timer_init(&relay->linger, linger_cb, LINGER_S, 0.);
+    relay->remote_io.data = relay->local_io.data = relay->linger.data = relay;
+    ev_io_start(loop, &relay->remote_io);
+    ev_io_start(loop, &relay->local_io);
+    ev_feed_event(loop, &relay->remote_io, EV_READ);
     *fd = pair[1];
     return MCOMP_OK;
 }

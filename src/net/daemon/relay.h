@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** For libraries that want a socket of their own and know nothing of channels: one end of a pair of sockets, whose other end is carried over a channel. */
+/** Proxies a channel through a socket pair, for libraries that need a plain socket and cannot use a TLS channel. */
 #ifndef NET_DAEMON_RELAY_H
 #define NET_DAEMON_RELAY_H
 
@@ -9,16 +9,17 @@
 
 struct relay;
 
-/** All relays of a loop. Owner: the loop's thread. Zeroed: there are none. */
+/** List of the relays on one event loop. Used only by the loop's thread. Zero-initialize before use. */
 struct relays {
     struct relay *first;
 };
 
-/** Carry a channel's bytes on this loop. *fd is the caller's, the channel is the relay's from here on; it is closed when both sides are at their end.
- *  Errors: RESOURCE_EXHAUSTED, those of socketpair(2); the channel is still the caller's. */
+/** Starts relaying a channel on this loop. The caller owns the returned *fd. The relay takes over the channel, and closes it once both
+ *  directions have reached EOF.
+ *  Errors: RESOURCE_EXHAUSTED, those of socketpair(2). On failure the caller keeps the channel. */
 MUST_CHECK enum mcomp_status relay_open(struct relays *relays, struct channel *channel, struct ev_loop *loop, int *fd, struct err *err);
 
-/** Close all at once. */
+/** Closes all relays immediately. */
 void relays_close(struct relays *relays);
 
 #endif

@@ -11,16 +11,16 @@
 #include "base/log.h"
 #include "net/tls/tag.h"
 
-#define RANGES_BYTES 200u /* of a list in an error message; a longer one is not repeated there */
+#define RANGES_BYTES 200u /* maximum length of a range list in an error message; longer lists are elided */
 
 _Atomic uint32_t rights_version = 1;
 
 static struct {
-    pthread_mutex_t lock;        /* guards the rest */
-    const struct config *config; /* as last read without errors */
-    const struct config *started; /* borrowed: as the process began */
-    struct config read;          /* owned: all zero until the file was read again */
-    struct stat file;            /* as it was before it was last read */
+    pthread_mutex_t lock;        /* guards the fields below */
+    const struct config *config; /* most recent valid configuration */
+    const struct config *started; /* borrowed; the configuration at startup */
+    struct config read;          /* owned; all zero until the first reload */
+    struct stat file;            /* file status just before the last read */
 } rules = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 void rights_start(const struct config *config)
@@ -29,7 +29,7 @@ void rights_start(const struct config *config)
     (void)stat(config->path, &rules.file);
 }
 
-/* ---- making ---- */
+/* ---- computing rights ---- */
 
 static bool copy_ranges(struct config_ranges *to, const struct config_ranges *from)
 {
@@ -44,46 +44,46 @@ static bool copy_ranges(struct config_ranges *to, const struct config_ranges *fr
     return true;
 }
 
-static bool has_all(const struct config_ranges *ranges, uint64_t grid_bytes)
+static bool covers_grid(const struct config_ranges *ranges, uint64_t grid_bytes)
 {
     return ranges->count == 1 && ranges->item[0].from == 0 && ranges->item[0].to == grid_bytes;
 }
 
-static const char *file_name(void)
+static const char *config_file_name(void)
 {
     const char *path = rules.config->path, *slash = strrchr(path, '/');
     return slash ? slash + 1 : path;
 }
 
-/** The section of a user, whose certificate must be the one that it names, if it names one. The lock is held. */
+/** Returns the user's section, after checking the certificate's serial number if the section specifies one. The caller holds the lock. */
 static const struct config_user *find_user(const struct identity *who, struct err *err)
 {
     const struct config_user *user = config_user_find(rules.config, who->name);
     if (!user) {
         err_set(err, MCOMP_UNAUTHENTICATED, "user \"%s\" has no rights: add  user \"%s\" { read = \"all\" }  or the like to %s, and send the servers SIGHUP",
-                who->name, who->name, file_name());
+                who->name, who->name, config_file_name());
         return NULL;
     }
     if (user->serial[0] && strcmp(user->serial, who->serial) != 0) {
         err_set(err, MCOMP_UNAUTHENTICATED, "user \"%s\" comes with the certificate %s, and %s:%" PRIu32 " lets in only %s: use that one, or correct serial",
-                who->name, who->serial, file_name(), user->line, user->serial);
+                who->name, who->serial, config_file_name(), user->line, user->serial);
         return NULL;
     }
     return user;
 }
 
-/** The lock is held. */
-static bool take_user(struct rights *rights, const struct config_user *user)
+/** Grants the rights from a user's section. The caller holds the lock. Returns false if out of memory. */
+static bool grant_user_rights(struct rights *rights, const struct config_user *user)
 {
     uint64_t grid_bytes = config_grid_bytes(rules.config);
-    bool reads_all = has_all(&user->read, grid_bytes), writes_all = has_all(&user->write, grid_bytes);
+    bool reads_all = covers_grid(&user->read, grid_bytes), writes_all = covers_grid(&user->write, grid_bytes);
     rights->may = (user->monitor || reads_all ? MAY_MONITOR : 0u) | (user->snapshots ? MAY_SNAPSHOT : 0u) |
                   (user->snapshots && reads_all ? MAY_FETCH : 0u) | (user->snapshots && writes_all ? MAY_RESTORE : 0u);
     return copy_ranges(&rights->read, &user->read) && copy_ranges(&rights->write, &user->write);
 }
 
-/** Nodes restore each other's memory, but have no business with single bytes. */
-static bool take_role(struct rights *rights)
+/** Grants the rights of an admin or a node. Nodes may restore each other's memory, but may not read or write individual ranges. */
+static bool grant_role_rights(struct rights *rights)
 {
     struct config_range all = {0, config_grid_bytes(rules.config)};
     const struct config_ranges whole = {&all, 1};
@@ -108,7 +108,7 @@ enum mcomp_status rights_make(struct rights **out, const struct identity *who, s
         rights->who = *who;
         rights->owner = identity_tag(who);
         rights->version = atomic_load_explicit(&rights_version, memory_order_relaxed);
-        if (!(user ? take_user(rights, user) : take_role(rights)))
+        if (!(user ? grant_user_rights(rights, user) : grant_role_rights(rights)))
             code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
     }
     pthread_mutex_unlock(&rules.lock);
@@ -147,10 +147,10 @@ bool rights_admit_monitor(void *unused UNUSED, const struct identity *who, struc
     return may;
 }
 
-/* ---- reading the file again ---- */
+/* ---- reloading ---- */
 
-/** Of a process that began without TLS. */
-static void look_for_section(void)
+/** Logs a warning if the file has gained a `security` section since the process started without TLS. */
+static void warn_if_security_added(void)
 {
     struct config config;
     if (!rules.started || config_load(&config, rules.started->path, NULL, NULL) != MCOMP_OK)
@@ -160,8 +160,8 @@ static void look_for_section(void)
     config_free(&config);
 }
 
-/** What cannot change while the process runs. The lock is held. */
-static enum mcomp_status check_grid(const struct config *config, struct err *err)
+/** Rejects changes to settings that are fixed while the process runs. The caller holds the lock. */
+static enum mcomp_status check_fixed_settings(const struct config *config, struct err *err)
 {
     const struct config *started = rules.started;
     if (strcmp(config->grid, started->grid) != 0 || config->segment_size != started->segment_size || config->nodes != started->nodes)
@@ -171,8 +171,8 @@ static enum mcomp_status check_grid(const struct config *config, struct err *err
     return MCOMP_OK;
 }
 
-/** Note what the file is like, and return whether it was different. */
-static bool see_file(void)
+/** Records the file's current status. Returns true if it has changed. */
+static bool update_file_status(void)
 {
     struct stat now = {0};
     (void)stat(rules.started->path, &now);
@@ -187,7 +187,7 @@ static bool see_file(void)
 
 void rights_follow(void)
 {
-    if (rules.started && rules.started->security.on && see_file())
+    if (rules.started && rules.started->security.on && update_file_status())
         (void)rights_reload();
 }
 
@@ -196,14 +196,14 @@ bool rights_reload(void)
     struct config config;
     struct err err;
     if (!rules.started || !rules.started->security.on) {
-        look_for_section();
+        warn_if_security_added();
         return false;
     }
-    (void)see_file();
+    (void)update_file_status();
     enum mcomp_status code = config_load(&config, rules.started->path, NULL, &err);
     pthread_mutex_lock(&rules.lock);
     if (code == MCOMP_OK)
-        code = check_grid(&config, &err);
+        code = check_fixed_settings(&config, &err);
     if (code == MCOMP_OK) {
         config_free(&rules.read);
         rules.read = config;
@@ -224,7 +224,7 @@ bool rights_reload(void)
 uint32_t rights_config_hash(const struct config *config)
 {
     pthread_mutex_lock(&rules.lock);
-    bool same = rules.config && rules.config->hash_start == config->hash_start; /* but for rights, which count at once */
+    bool same = rules.config && rules.config->hash_start == config->hash_start; /* identical except for rights, which take effect on reload */
     uint32_t hash = same ? rules.config->hash : config->hash;
     pthread_mutex_unlock(&rules.lock);
     return hash;
@@ -232,10 +232,10 @@ uint32_t rights_config_hash(const struct config *config)
 
 /* ---- checking ---- */
 
-/** The first part of [from, to) that is missing. false: none is. */
+/** Narrows [*from, *to) to its first part that `ranges` do not cover. Returns false if it is fully covered. */
 static bool find_missing(const struct config_ranges *ranges, uint64_t *from, uint64_t *to)
 {
-    size_t low = 0, high = ranges->count; /* the first range that ends behind from */
+    size_t low = 0, high = ranges->count; /* binary search for the first range that ends after *from */
     while (low < high) {
         size_t middle = low + (high - low) / 2;
         if (ranges->item[middle].to <= *from)
@@ -252,7 +252,7 @@ static bool find_missing(const struct config_ranges *ranges, uint64_t *from, uin
     return true;
 }
 
-static bool includes(const struct config_ranges *ranges, const struct config_ranges *others)
+static bool ranges_include(const struct config_ranges *ranges, const struct config_ranges *others)
 {
     for (size_t i = 0; i < others->count; i++) {
         uint64_t from = others->item[i].from, to = others->item[i].to;
@@ -264,13 +264,12 @@ static bool includes(const struct config_ranges *ranges, const struct config_ran
 
 bool rights_include(const struct rights *rights, const struct rights *others)
 {
-    return !(others->may & ~rights->may) && includes(&rights->read, &others->read) && includes(&rights->write, &others->write);
+    return !(others->may & ~rights->may) && ranges_include(&rights->read, &others->read) && ranges_include(&rights->write, &others->write);
 }
 
-/** "0..64MiB, 4096..8192": what the setting says, and what it lacks. To use names of regions and locks takes the whole directory, though each request needs
- *  only
- *  a part of it. The lock is held. */
-static void put_wanted(const struct config_ranges *ranges, uint64_t from, uint64_t to, char out[RANGES_BYTES])
+/** Formats the current ranges plus the missing one, e.g. "0..64MiB, 4096..8192". A missing range inside the region directory is widened to
+ *  the whole directory, because named regions and locks need all of it. The caller holds the lock. */
+static void format_required_ranges(const struct config_ranges *ranges, uint64_t from, uint64_t to, char out[RANGES_BYTES])
 {
     uint64_t end = config_grid_bytes(rules.config), directory = end - directory_bytes_for(rules.config->segment_size);
     if (from >= directory) {
@@ -281,15 +280,15 @@ static void put_wanted(const struct config_ranges *ranges, uint64_t from, uint64
     FILE *file = ranges->count ? fmemopen(text, sizeof text, "w") : NULL;
     if (file) {
         config_ranges_print(ranges, 0, file);
-        bool whole = fflush(file) == 0 && ftell(file) < (long)sizeof text - 1;
+        bool fits = fflush(file) == 0 && ftell(file) < (long)sizeof text - 1;
         fclose(file);
-        if (!whole)
+        if (!fits)
             snprintf(text, sizeof text, "...");
     }
     snprintf(out, RANGES_BYTES, "%s%s0x%" PRIx64 "..0x%" PRIx64, text, *text ? ", " : "", from, to);
 }
 
-/** Where to put the missing setting: "mcomp.cfg:12", and its line. */
+/** Appends the missing setting to the error, with the location of the user's section ("mcomp.cfg:12"). */
 static void PRINTF_LIKE(3, 4) add_remedy(const struct rights *rights, struct err *err, const char *format, ...)
 {
     char setting[RANGES_BYTES + 32], text[ERR_TEXT_BYTES];
@@ -299,7 +298,7 @@ static void PRINTF_LIKE(3, 4) add_remedy(const struct rights *rights, struct err
     va_end(args);
     pthread_mutex_lock(&rules.lock);
     const struct config_user *user = config_user_find(rules.config, rights->who.name);
-    snprintf(text, sizeof text, ": it takes  %s  in the section  user \"%s\"  (%.64s:%" PRIu32 ")", setting, rights->who.name, file_name(),
+    snprintf(text, sizeof text, ": it takes  %s  in the section  user \"%s\"  (%.64s:%" PRIu32 ")", setting, rights->who.name, config_file_name(),
              user ? user->line : 0);
     pthread_mutex_unlock(&rules.lock);
     err_append(err, text);
@@ -308,23 +307,23 @@ static void PRINTF_LIKE(3, 4) add_remedy(const struct rights *rights, struct err
 enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err)
 {
     const struct config_ranges *ranges = write ? &rights->write : &rights->read;
-    char who[IDENTITY_TEXT_BYTES], wanted[RANGES_BYTES];
+    char who[IDENTITY_TEXT_BYTES], required[RANGES_BYTES];
     if (from >= to || !find_missing(ranges, &from, &to))
         return MCOMP_OK;
     err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s 0x%" PRIx64 "..0x%" PRIx64, identity_text(&rights->who, who), write ? "write" : "read", from, to);
     if (rights->who.role == IDENTITY_USER) {
         pthread_mutex_lock(&rules.lock);
-        put_wanted(ranges, from, to, wanted);
+        format_required_ranges(ranges, from, to, required);
         pthread_mutex_unlock(&rules.lock);
-        add_remedy(rights, err, "%s = \"%s\"", write ? "write" : "read", wanted);
+        add_remedy(rights, err, "%s = \"%s\"", write ? "write" : "read", required);
     } else {
         err_append(err, ": use the certificate of a user or administrator");
     }
     return MCOMP_PERMISSION_DENIED;
 }
 
-/** What gives it; where one of several is enough, the first. */
-static const char *setting_of(enum rights_may may)
+/** Returns the setting that grants a privilege. If any of several would do, returns the first. */
+static const char *setting_for_privilege(enum rights_may may)
 {
     if (may & MAY_SNAPSHOT)
         return "snapshots = true";
@@ -333,15 +332,15 @@ static const char *setting_of(enum rights_may may)
     return may & MAY_FETCH ? "snapshots = true  read = \"all\"" : "snapshots = true  write = \"all\"";
 }
 
-enum mcomp_status rights_check_may(const struct rights *rights, enum rights_may may, const char *doing, struct err *err)
+enum mcomp_status rights_check_may(const struct rights *rights, enum rights_may may, const char *action, struct err *err)
 {
     char who[IDENTITY_TEXT_BYTES];
     if (rights->may & may)
         return MCOMP_OK;
-    err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s", identity_text(&rights->who, who), doing);
+    err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s", identity_text(&rights->who, who), action);
     if (may == MAY_BE_NODE)
         err_append(err, ": only nodes do that");
     else
-        add_remedy(rights, err, "%s", setting_of(may));
+        add_remedy(rights, err, "%s", setting_for_privilege(may));
     return MCOMP_PERMISSION_DENIED;
 }

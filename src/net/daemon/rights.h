@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What somebody may do: by his certificate, and by the sections `user` of mcomp.cfg. Worked out once for each connection, and again when the file changed.
+/** Authorization: derives a peer's rights from its certificate and the `user` sections of mcomp.cfg. Rights are computed once per
+ *  connection, and again after the file is reloaded.
  *
- *  Without a section security there are no rights and nothing to check: where a connection has NULL for its rights, everything is allowed. */
+ *  Without a `security` section nothing is checked: a connection whose rights are NULL may do everything. */
 #ifndef NET_DAEMON_RIGHTS_H
 #define NET_DAEMON_RIGHTS_H
 
@@ -12,61 +13,62 @@
 #include "config/config.h"
 #include "net/tls/identity.h"
 
-#define RIGHTS_ENDED_S 60 /* after the end of its certificate a client is cut off, whatever it is doing */
+#define RIGHTS_ENDED_S 60 /* seconds after its certificate expires at which a client is disconnected, even if it is busy */
 
 enum rights_may {
-    MAY_MONITOR = 1 << 0,   /* see what others do: counters, latencies, diagnosis, who is connected */
+    MAY_MONITOR = 1 << 0,   /* view counters, latencies, diagnostics and connected clients */
     MAY_SNAPSHOT = 1 << 1,  /* take and list snapshots */
-    MAY_FETCH = 1 << 2,     /* read whole snapshot files */
-    MAY_RESTORE = 1 << 3,   /* replace all bytes */
-    MAY_BE_NODE = 1 << 4    /* say what only nodes say to each other */
+    MAY_FETCH = 1 << 2,     /* download snapshot files */
+    MAY_RESTORE = 1 << 3,   /* overwrite the entire grid */
+    MAY_BE_NODE = 1 << 4    /* send node-to-node requests */
 };
 
-/** Belongs to one connection. */
+/** The rights of one connection. */
 struct rights {
     struct identity who;
     unsigned may;                     /* enum rights_may */
     struct config_ranges read, write; /* owned */
-    uint64_t owner;                   /* tells his sessions from those of others; never 0 */
-    uint32_t version;                 /* of mcomp.cfg when they were worked out */
+    uint64_t owner;                   /* identity tag that marks this user's sessions; never 0 */
+    uint32_t version;                 /* value of rights_version when these rights were computed */
 };
 
-/** Before there are other threads. The config is borrowed for as long as the process lives. */
+/** Initializes the module. Call before starting other threads. `config` is borrowed for the life of the process. */
 void rights_start(const struct config *config);
 
-/** Read the sections `user` again. When the file has errors all stays as it was; the log says so. Blocks on file I/O. Returns whether there are new rights. */
+/** Reloads the `user` sections. If the file has errors, logs them and keeps the old rights. Blocks on file I/O. Returns true if it was reloaded. */
 bool rights_reload(void);
 
-/** The same, if the file has changed since it was last read, which costs one stat(2). For a process with few requests: a right that was taken away is gone
- *  there, too, though only the servers were sent SIGHUP. Any thread. */
+/** Calls rights_reload() if the file has changed since it was last read, at the cost of one stat(2). This lets a process with few requests
+ *  notice revoked rights even if only the servers were sent SIGHUP. Thread-safe. */
 void rights_follow(void);
 
-/** Those of somebody with a good certificate. Owns: on OK the caller calls rights_free(). Any thread.
- *  Errors: UNAUTHENTICATED: he has none at all, and err says what mcomp.cfg lacks; RESOURCE_EXHAUSTED. */
+/** Computes the rights of an authenticated peer. Owns: on OK the caller calls rights_free(). Thread-safe.
+ *  Errors: UNAUTHENTICATED if the peer has no rights at all (the message names what mcomp.cfg lacks); RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status rights_make(struct rights **rights, const struct identity *who, struct err *err);
 void rights_free(struct rights *rights); /* NULL is allowed */
 
-/** For struct listener_calls: may he come in? */
+/** Listener callback: returns true if the certificate's user may connect. */
 bool rights_admit(void *unused, const struct identity *who, struct err *err);
-/** The same where only statistics are served. */
+/** Like rights_admit(), for the metrics port: also requires the monitor right. */
 bool rights_admit_monitor(void *unused, const struct identity *who, struct err *err);
 
 extern _Atomic uint32_t rights_version;
 
-/** Whether mcomp.cfg was read again since they were worked out. */
+/** Returns true if mcomp.cfg has been reloaded since these rights were computed. */
 static inline bool rights_are_old(const struct rights *rights)
 {
     return rights->version != atomic_load_explicit(&rights_version, memory_order_relaxed);
 }
 
-/** May he read or write all of [from, to)? Errors: PERMISSION_DENIED; the text names him, the range and the line that would allow it. */
+/** Checks read or write access to all of [from, to). Errors: PERMISSION_DENIED; the message names the user, the range, and the setting that
+ *  would allow it. */
 MUST_CHECK enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err);
 
-/** Whether they allow all that others do. */
+/** Returns true if `rights` allow everything that `others` allow. */
 bool rights_include(const struct rights *rights, const struct rights *others);
 
-/** One of enum rights_may. Errors: the same. doing: "list snapshots". */
-MUST_CHECK enum mcomp_status rights_check_may(const struct rights *rights, enum rights_may may, const char *doing, struct err *err);
+/** Checks for a privilege from enum rights_may. `action` describes the request in the error, e.g. "list snapshots". Errors: PERMISSION_DENIED. */
+MUST_CHECK enum mcomp_status rights_check_may(const struct rights *rights, enum rights_may may, const char *action, struct err *err);
 
 /** CRC-32C of the settings in effect, as `mcomp config check` prints them. */
 uint32_t rights_config_hash(const struct config *config);

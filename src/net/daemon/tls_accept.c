@@ -17,65 +17,65 @@
 #include "base/log_limit.h"
 #include "base/priority.h"
 
-#define PATIENCE_NS UINT64_C(10000000000) /* for a handshake */
-#define FAREWELL_NS UINT64_C(2000000000)  /* how long we wait for somebody to read why he is refused */
+#define HANDSHAKE_TIMEOUT_NS UINT64_C(10000000000) /* time limit for a handshake */
+#define LINGER_NS UINT64_C(2000000000)  /* time that a rejected peer gets to read the error */
 #define TICK_S 1.0
 
-/** Somebody who has just connected. Where he comes from is asked at once: of a connection that he has reset, nobody can say it any more. */
-struct caller {
+/** A newly accepted socket. The peer address is fetched immediately, because it is unavailable once the peer has reset the connection. */
+struct accepted_socket {
     int fd;
-    socklen_t bytes; /* 0: unknown */
+    socklen_t bytes; /* length of `from`, or 0 if the address is unknown */
     struct sockaddr_storage from;
 };
 
-/** Guests from one address; of IPv6, from one network of 64 bits, since whoever has one address there has all. */
-struct crowd {
+/** Counts the handshakes from one source: an IPv4 address, or an IPv6 /64 network, since one host controls all of that. */
+struct source_count {
     struct in6_addr from;
-    uint32_t count; /* 0: free */
+    uint32_t count; /* 0 marks a free slot */
 };
 
-/** Owner: the door's thread, alone. */
+/** A connection whose handshake is in progress. Used only by the acceptor thread. */
 struct handshake {
     struct handshake *next, *prev;
     struct tls_accept *acceptor;
-    struct crowd *crowd; /* the door's */
+    struct source_count *source; /* points into acceptor->sources */
     struct channel channel;
-    struct caller caller;
+    struct accepted_socket peer;
     ev_io io;
-    uint64_t until_ns; /* he is sent away then */
-    bool leaving;      /* he was refused or answered; what he still sends is thrown away, so that he can read why */
+    uint64_t deadline_ns; /* deadline at which the connection is closed */
+    bool lingering;      /* the peer was rejected or answered; further input is discarded, so that it can read our reply */
 };
 
-struct handshakes {
-    struct handshake *first, *last; /* the oldest first */
+struct handshake_list {
+    struct handshake *first, *last; /* ordered oldest first */
     uint32_t count;
 };
 
 struct tls_accept {
     struct context *context;  /* borrowed */
-    struct tls_accept_calls calls;
+    struct tls_accept_callbacks calls;
     struct ev_loop *main_loop; /* borrowed */
-    struct ev_loop *loop;      /* owned; the thread's */
+    struct ev_loop *loop;      /* owned; the acceptor thread's loop */
     pthread_t thread;
-    ev_async wake;    /* of the thread */
-    ev_async entered; /* of the main loop */
-    ev_timer tick;    /* while somebody is there */
+    ev_async wake;    /* wakes the acceptor thread */
+    ev_async completion; /* wakes the main loop */
+    ev_timer tick;    /* runs while there are handshakes */
 
-    pthread_mutex_t lock; /* guards the next three */
-    struct caller knocking[DOOR_GUESTS_MAX]; /* a ring; their sockets are owned */
+    pthread_mutex_t lock; /* guards the fields from `incoming` to `stop` */
+    struct accepted_socket incoming[DOOR_GUESTS_MAX]; /* ring buffer of new sockets, which it owns */
     uint32_t first, count;
-    struct handshakes in; /* on their way to the main loop */
+    struct handshake_list completed; /* authenticated, waiting for the main loop */
     bool stop;
 
-    struct handshakes handshakes; /* the thread's, as the rest */
-    struct crowd crowds[DOOR_GUESTS_MAX + 1]; /* one comes before another goes */
-    uint64_t ticked_ns; /* the last tick */
+    struct handshake_list handshakes; /* this and the fields below belong to the acceptor thread */
+    struct source_count sources[DOOR_GUESTS_MAX + 1]; /* one extra, since a new connection is counted before one is evicted */
+    uint64_t ticked_ns; /* time of the last tick */
     struct log_limit log_limit;
 };
 
 /* ---- lists ---- */
 
-static void append(struct handshakes *handshakes, struct handshake *handshake)
+static void list_append(struct handshake_list *handshakes, struct handshake *handshake)
 {
     handshake->next = NULL;
     handshake->prev = handshakes->last;
@@ -84,50 +84,50 @@ static void append(struct handshakes *handshakes, struct handshake *handshake)
     handshakes->count++;
 }
 
-static void take_out(struct handshakes *handshakes, struct handshake *handshake)
+static void list_remove(struct handshake_list *handshakes, struct handshake *handshake)
 {
     *(handshake->prev ? &handshake->prev->next : &handshakes->first) = handshake->next;
     *(handshake->next ? &handshake->next->prev : &handshakes->last) = handshake->prev;
     handshakes->count--;
 }
 
-static void drop_all(struct handshakes *handshakes)
+static void list_close_all(struct handshake_list *handshakes)
 {
     for (struct handshake *handshake = handshakes->first, *next; handshake; handshake = next) {
         next = handshake->next;
         channel_close(&handshake->channel);
         free(handshake);
     }
-    *handshakes = (struct handshakes){0};
+    *handshakes = (struct handshake_list){0};
 }
 
-/* ---- crowds ---- */
+/* ---- counting by source address ---- */
 
-static struct in6_addr address_of(const struct caller *caller)
+static struct in6_addr source_address(const struct accepted_socket *peer)
 {
     struct in6_addr from = {0};
-    if (caller->from.ss_family == AF_INET) { /* as a socket for both families would say it */
+    if (peer->from.ss_family == AF_INET) { /* convert to an IPv4-mapped IPv6 address */
         from.s6_addr[10] = from.s6_addr[11] = 0xff;
-        memcpy(from.s6_addr + 12, &((const struct sockaddr_in *)&caller->from)->sin_addr, 4);
-    } else if (caller->from.ss_family == AF_INET6) {
-        from = ((const struct sockaddr_in6 *)&caller->from)->sin6_addr;
+        memcpy(from.s6_addr + 12, &((const struct sockaddr_in *)&peer->from)->sin_addr, 4);
+    } else if (peer->from.ss_family == AF_INET6) {
+        from = ((const struct sockaddr_in6 *)&peer->from)->sin6_addr;
         if (!IN6_IS_ADDR_V4MAPPED(&from))
             memset(from.s6_addr + 8, 0, 8);
     }
     return from;
 }
 
-static struct crowd *join_crowd(struct tls_accept *acceptor, const struct caller *caller)
+static struct source_count *count_source(struct tls_accept *acceptor, const struct accepted_socket *peer)
 {
-    struct in6_addr from = address_of(caller);
-    struct crowd *found = NULL;
-    for (struct crowd *crowd = acceptor->crowds; crowd < acceptor->crowds + DOOR_GUESTS_MAX + 1; crowd++) {
-        if (crowd->count > 0 && memcmp(&crowd->from, &from, sizeof from) == 0) {
-            found = crowd;
+    struct in6_addr from = source_address(peer);
+    struct source_count *found = NULL;
+    for (struct source_count *source = acceptor->sources; source < acceptor->sources + DOOR_GUESTS_MAX + 1; source++) {
+        if (source->count > 0 && memcmp(&source->from, &from, sizeof from) == 0) {
+            found = source;
             break;
         }
-        if (crowd->count == 0 && !found)
-            found = crowd;
+        if (source->count == 0 && !found)
+            found = source;
     }
     MC_ASSERT(found);
     found->from = from;
@@ -135,55 +135,55 @@ static struct crowd *join_crowd(struct tls_accept *acceptor, const struct caller
     return found;
 }
 
-/** The oldest handshake of the largest crowd: nobody can push out others by coming often. */
-static struct handshake *who_must_go(const struct tls_accept *acceptor)
+/** Picks the handshake to evict: the oldest from the busiest source. A flood from one address therefore cannot displace others. */
+static struct handshake *pick_eviction_victim(const struct tls_accept *acceptor)
 {
     struct handshake *found = acceptor->handshakes.first;
     for (struct handshake *handshake = found; handshake; handshake = handshake->next)
-        if (handshake->crowd->count > found->crowd->count)
+        if (handshake->source->count > found->source->count)
             found = handshake;
     return found;
 }
 
 /* ---- handshakes ---- */
 
-static void log_handshake(struct tls_accept *acceptor, const struct handshake *handshake, const struct err *why)
+static void log_rejection(struct tls_accept *acceptor, const struct handshake *handshake, const struct err *reason)
 {
-    const struct caller *caller = &handshake->caller;
+    const struct accepted_socket *peer = &handshake->peer;
     char host[64] = "?", port[16] = "?", keys[128];
     if (!log_limit_take(&acceptor->log_limit, "door"))
         return;
-    if (caller->bytes > 0)
-        (void)getnameinfo((const struct sockaddr *)&caller->from, caller->bytes, host, sizeof host, port, sizeof port, NI_NUMERICHOST | NI_NUMERICSERV);
+    if (peer->bytes > 0)
+        (void)getnameinfo((const struct sockaddr *)&peer->from, peer->bytes, host, sizeof host, port, sizeof port, NI_NUMERICHOST | NI_NUMERICSERV);
     snprintf(keys, sizeof keys, "client=%s:%s", host, port);
-    log_err(LOG_WARN, "door", "refuse", keys, why);
+    log_err(LOG_WARN, "door", "refuse", keys, reason);
 }
 
-static void leave_door(struct handshake *handshake)
+static void unregister_handshake(struct handshake *handshake)
 {
     ev_io_stop(handshake->acceptor->loop, &handshake->io);
-    take_out(&handshake->acceptor->handshakes, handshake);
-    handshake->crowd->count--;
+    list_remove(&handshake->acceptor->handshakes, handshake);
+    handshake->source->count--;
 }
 
-static void send_away(struct handshake *handshake)
+static void close_handshake(struct handshake *handshake)
 {
-    leave_door(handshake);
+    unregister_handshake(handshake);
     channel_close(&handshake->channel);
     free(handshake);
 }
 
-static void let_in(struct handshake *handshake)
+static void hand_to_main_loop(struct handshake *handshake)
 {
     struct tls_accept *acceptor = handshake->acceptor;
-    leave_door(handshake);
+    unregister_handshake(handshake);
     pthread_mutex_lock(&acceptor->lock);
-    append(&acceptor->in, handshake);
+    list_append(&acceptor->completed, handshake);
     pthread_mutex_unlock(&acceptor->lock);
-    ev_async_send(acceptor->main_loop, &acceptor->entered);
+    ev_async_send(acceptor->main_loop, &acceptor->completion);
 }
 
-static void wait_for(struct handshake *handshake, int events)
+static void watch_events(struct handshake *handshake, int events)
 {
     if (handshake->io.events & events)
         return;
@@ -192,137 +192,138 @@ static void wait_for(struct handshake *handshake, int events)
     ev_io_start(handshake->acceptor->loop, &handshake->io);
 }
 
-/** He has been told all that he will be told. */
-static void see_off(struct handshake *handshake)
+/** Half-closes the connection after our last message, and waits briefly for the peer to close. */
+static void start_lingering(struct handshake *handshake)
 {
     (void)channel_finish(&handshake->channel); /* if this fails, so does the next receive */
-    handshake->leaving = true;
-    handshake->until_ns = clock_mono_ns() + FAREWELL_NS;
-    wait_for(handshake, EV_READ);
+    handshake->lingering = true;
+    handshake->deadline_ns = clock_mono_ns() + LINGER_NS;
+    watch_events(handshake, EV_READ);
 }
 
-static void refuse(struct handshake *handshake, const struct err *why)
+static void reject_peer(struct handshake *handshake, const struct err *reason)
 {
     struct tls_accept *acceptor = handshake->acceptor;
-    log_handshake(acceptor, handshake, why);
-    acceptor->calls.refuse(acceptor->calls.arg, &handshake->channel, why->code, why->text);
-    see_off(handshake);
+    log_rejection(acceptor, handshake, reason);
+    acceptor->calls.refuse(acceptor->calls.arg, &handshake->channel, reason->code, reason->text);
+    start_lingering(handshake);
 }
 
-static void discard(struct handshake *handshake)
+static void discard_input(struct handshake *handshake)
 {
     char unread[4096];
     ssize_t n = recv(handshake->channel.fd, unread, sizeof unread, MSG_DONTWAIT);
     if (n == 0 || (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR))
-        send_away(handshake);
+        close_handshake(handshake);
 }
 
-/** Has he hung up? Then the handshake would only cost those who still wait. */
-static bool is_gone(const struct handshake *handshake)
+/** Returns true if the peer has hung up, in which case a handshake would only delay others. */
+static bool has_peer_closed(const struct handshake *handshake)
 {
-    struct pollfd look = {.fd = handshake->channel.fd, .events = POLLRDHUP};
-    return poll(&look, 1, 0) > 0;
+    struct pollfd probe = {.fd = handshake->channel.fd, .events = POLLRDHUP};
+    return poll(&probe, 1, 0) > 0;
 }
 
-/** Look at the first byte: does he speak TLS? false: not yet known, or he is gone. */
-static bool greet(struct handshake *handshake)
+/** Peeks at the first byte, and starts TLS if the peer speaks it. Returns false if no data has arrived, or if the peer was answered,
+ *  rejected or closed. */
+static bool detect_tls(struct handshake *handshake)
 {
-    struct err why;
+    struct err reason;
     uint8_t first;
     ssize_t n = recv(handshake->channel.fd, &first, 1, MSG_PEEK | MSG_DONTWAIT);
     if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR))
         return false;
-    if (n <= 0) { /* somebody looked whether the port is open */
-        send_away(handshake);
+    if (n <= 0) { /* closed without sending anything, e.g. a port probe */
+        close_handshake(handshake);
         return false;
     }
     if (first != CHANNEL_TLS_BYTE && handshake->acceptor->calls.answer(handshake->acceptor->calls.arg, &handshake->channel)) {
-        see_off(handshake);
+        start_lingering(handshake);
         return false;
     }
     if (first != CHANNEL_TLS_BYTE) {
-        err_set(&why, MCOMP_UNAUTHENTICATED, "this grid accepts only connections with TLS. Copy the section security of the servers' mcomp.cfg to the "
+        err_set(&reason, MCOMP_UNAUTHENTICATED, "this grid accepts only connections with TLS. Copy the section security of the servers' mcomp.cfg to the "
                 "client's, or add ca= to its connection string, and make a certificate with 'mcomp cert user NAME'. Clients of version 0.1 know no TLS");
-        refuse(handshake, &why);
+        reject_peer(handshake, &reason);
         return false;
     }
-    if (is_gone(handshake)) {
-        send_away(handshake);
+    if (has_peer_closed(handshake)) {
+        close_handshake(handshake);
         return false;
     }
     if (channel_accept(&handshake->channel, handshake->acceptor->context))
         return true;
-    err_set(&why, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a handshake");
-    log_handshake(handshake->acceptor, handshake, &why);
-    send_away(handshake);
+    err_set(&reason, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a handshake");
+    log_rejection(handshake->acceptor, handshake, &reason);
+    close_handshake(handshake);
     return false;
 }
 
-/** He has sent something. May free him. */
-static void attend(struct handshake *handshake)
+/** Advances the handshake when its socket is ready. May free it. */
+static void advance_handshake(struct handshake *handshake)
 {
-    struct err why;
-    if (handshake->leaving) {
-        discard(handshake);
+    struct err reason;
+    if (handshake->lingering) {
+        discard_input(handshake);
         return;
     }
-    if (!handshake->channel.tls && !greet(handshake))
+    if (!handshake->channel.tls && !detect_tls(handshake))
         return;
-    switch (channel_handshake(&handshake->channel, &why)) {
+    switch (channel_handshake(&handshake->channel, &reason)) {
     case CHANNEL_READY:
-        if (handshake->acceptor->calls.admit(handshake->acceptor->calls.arg, channel_peer(&handshake->channel), &why))
-            let_in(handshake);
+        if (handshake->acceptor->calls.admit(handshake->acceptor->calls.arg, channel_peer(&handshake->channel), &reason))
+            hand_to_main_loop(handshake);
         else
-            refuse(handshake, &why);
+            reject_peer(handshake, &reason);
         break;
-    case CHANNEL_WANTS_READ: wait_for(handshake, EV_READ); break;
-    case CHANNEL_WANTS_WRITE: wait_for(handshake, EV_WRITE); break;
-    case CHANNEL_REFUSED: refuse(handshake, &why); break;
+    case CHANNEL_WANTS_READ: watch_events(handshake, EV_READ); break;
+    case CHANNEL_WANTS_WRITE: watch_events(handshake, EV_WRITE); break;
+    case CHANNEL_REFUSED: reject_peer(handshake, &reason); break;
     case CHANNEL_FAILED:
-        log_handshake(handshake->acceptor, handshake, &why);
-        send_away(handshake);
+        log_rejection(handshake->acceptor, handshake, &reason);
+        close_handshake(handshake);
         break;
     }
 }
 
-static void take_knocking(struct tls_accept *acceptor);
+static void drain_incoming(struct tls_accept *acceptor);
 
 static void handshake_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UNUSED)
 {
     struct handshake *handshake = watcher->data;
     struct tls_accept *acceptor = handshake->acceptor;
-    attend(handshake);
-    take_knocking(acceptor); /* many handshakes in a row take long enough for the ring to fill */
+    advance_handshake(handshake);
+    drain_incoming(acceptor); /* the ring could fill up during a long run of handshakes */
 }
 
-static void start_ticking(struct tls_accept *acceptor)
+static void start_tick_timer(struct tls_accept *acceptor)
 {
     acceptor->ticked_ns = clock_mono_ns();
     ev_timer_again(acceptor->loop, &acceptor->tick);
 }
 
-static void admit(struct tls_accept *acceptor, const struct caller *caller)
+static void start_handshake(struct tls_accept *acceptor, const struct accepted_socket *peer)
 {
-    int on = 1, fd = caller->fd;
+    int on = 1, fd = peer->fd;
     struct handshake *handshake = calloc(1, sizeof *handshake);
     if (!handshake) {
         close(fd);
         return;
     }
-    handshake->crowd = join_crowd(acceptor, caller);
+    handshake->source = count_source(acceptor, peer);
     if (acceptor->handshakes.count >= DOOR_GUESTS_MAX)
-        send_away(who_must_go(acceptor));
+        close_handshake(pick_eviction_victim(acceptor));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     handshake->acceptor = acceptor;
-    handshake->caller = *caller;
+    handshake->peer = *peer;
     handshake->channel = channel_plain(fd);
-    handshake->until_ns = clock_mono_ns() + PATIENCE_NS;
-    append(&acceptor->handshakes, handshake);
+    handshake->deadline_ns = clock_mono_ns() + HANDSHAKE_TIMEOUT_NS;
+    list_append(&acceptor->handshakes, handshake);
     ev_io_init(&handshake->io, handshake_cb, fd, EV_READ);
     handshake->io.data = handshake;
     ev_io_start(acceptor->loop, &handshake->io);
     if (!ev_is_active(&acceptor->tick))
-        start_ticking(acceptor);
+        start_tick_timer(acceptor);
 }
 
 /* ---- the thread ---- */
@@ -330,41 +331,41 @@ static void admit(struct tls_accept *acceptor, const struct caller *caller)
 static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct tls_accept *acceptor = watcher->data;
-    struct err why;
+    struct err reason;
     uint64_t now_ns = clock_mono_ns();
     bool has_more_to_log = log_limit_tick(&acceptor->log_limit, "door");
     uint64_t passed_ns = now_ns - acceptor->ticked_ns, tick_ns = (uint64_t)(TICK_S * 1e9), late_ns = passed_ns > tick_ns ? passed_ns - tick_ns : 0;
     acceptor->ticked_ns = now_ns;
     for (struct handshake *handshake = acceptor->handshakes.first, *next; handshake; handshake = next) {
         next = handshake->next;
-        handshake->until_ns += late_ns; /* while this thread had no processor, nobody could finish */
-        if (now_ns < handshake->until_ns)
+        handshake->deadline_ns += late_ns; /* do not count the time in which this thread got no CPU */
+        if (now_ns < handshake->deadline_ns)
             continue;
-        if (!handshake->leaving) {
-            err_set(&why, MCOMP_DEADLINE_EXCEEDED, "connected, but did not finish the TLS handshake within %" PRIu64 " s", PATIENCE_NS / 1000000000u);
-            log_handshake(acceptor, handshake, &why);
+        if (!handshake->lingering) {
+            err_set(&reason, MCOMP_DEADLINE_EXCEEDED, "connected, but did not finish the TLS handshake within %" PRIu64 " s", HANDSHAKE_TIMEOUT_NS / 1000000000u);
+            log_rejection(acceptor, handshake, &reason);
         }
-        send_away(handshake);
+        close_handshake(handshake);
     }
     if (acceptor->handshakes.count == 0 && !has_more_to_log)
         ev_timer_stop(loop, watcher);
 }
 
-static void take_knocking(struct tls_accept *acceptor)
+static void drain_incoming(struct tls_accept *acceptor)
 {
     for (;;) {
         pthread_mutex_lock(&acceptor->lock);
-        struct caller caller;
+        struct accepted_socket peer;
         bool any = acceptor->count > 0;
         if (any) {
-            caller = acceptor->knocking[acceptor->first];
+            peer = acceptor->incoming[acceptor->first];
             acceptor->first = (acceptor->first + 1) % DOOR_GUESTS_MAX;
             acceptor->count--;
         }
         pthread_mutex_unlock(&acceptor->lock);
         if (!any)
             return;
-        admit(acceptor, &caller);
+        start_handshake(acceptor, &peer);
     }
 }
 
@@ -376,7 +377,7 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
     pthread_mutex_unlock(&acceptor->lock);
     if (stop)
         ev_break(loop, EVBREAK_ALL);
-    take_knocking(acceptor);
+    drain_incoming(acceptor);
 }
 
 static void *tls_accept_main(void *arg)
@@ -389,56 +390,56 @@ static void *tls_accept_main(void *arg)
     return NULL;
 }
 
-/* ---- the main loop's side ---- */
+/* ---- main loop side ---- */
 
-static void entered_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+static void completion_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
     struct tls_accept *acceptor = watcher->data;
     pthread_mutex_lock(&acceptor->lock);
-    struct handshakes in = acceptor->in;
-    acceptor->in = (struct handshakes){0};
+    struct handshake_list completed = acceptor->completed;
+    acceptor->completed = (struct handshake_list){0};
     pthread_mutex_unlock(&acceptor->lock);
-    for (struct handshake *handshake = in.first, *next; handshake; handshake = next) {
+    for (struct handshake *handshake = completed.first, *next; handshake; handshake = next) {
         next = handshake->next;
         acceptor->calls.enter(acceptor->calls.arg, handshake->channel);
         free(handshake);
     }
 }
 
-void tls_accept_knock(struct tls_accept *acceptor, int fd)
+void tls_accept_submit(struct tls_accept *acceptor, int fd)
 {
     int oldest = -1;
-    struct caller caller = {.fd = fd, .bytes = sizeof caller.from};
-    if (getpeername(fd, (struct sockaddr *)&caller.from, &caller.bytes) != 0)
-        caller.bytes = 0;
+    struct accepted_socket peer = {.fd = fd, .bytes = sizeof peer.from};
+    if (getpeername(fd, (struct sockaddr *)&peer.from, &peer.bytes) != 0)
+        peer.bytes = 0;
     pthread_mutex_lock(&acceptor->lock);
     if (acceptor->count == DOOR_GUESTS_MAX) {
-        oldest = acceptor->knocking[acceptor->first].fd;
+        oldest = acceptor->incoming[acceptor->first].fd;
         acceptor->first = (acceptor->first + 1) % DOOR_GUESTS_MAX;
         acceptor->count--;
     }
-    acceptor->knocking[(acceptor->first + acceptor->count++) % DOOR_GUESTS_MAX] = caller;
+    acceptor->incoming[(acceptor->first + acceptor->count++) % DOOR_GUESTS_MAX] = peer;
     pthread_mutex_unlock(&acceptor->lock);
     if (oldest >= 0)
         close(oldest);
     ev_async_send(acceptor->loop, &acceptor->wake);
 }
 
-/* ---- life ---- */
+/* ---- setup and teardown ---- */
 
-static void free_door(struct tls_accept *acceptor)
+static void free_acceptor(struct tls_accept *acceptor)
 {
-    drop_all(&acceptor->handshakes);
-    drop_all(&acceptor->in);
+    list_close_all(&acceptor->handshakes);
+    list_close_all(&acceptor->completed);
     for (; acceptor->count > 0; acceptor->count--)
-        close(acceptor->knocking[(acceptor->first + acceptor->count - 1) % DOOR_GUESTS_MAX].fd);
+        close(acceptor->incoming[(acceptor->first + acceptor->count - 1) % DOOR_GUESTS_MAX].fd);
     if (acceptor->loop)
         ev_loop_destroy(acceptor->loop);
     pthread_mutex_destroy(&acceptor->lock);
     free(acceptor);
 }
 
-enum mcomp_status tls_accept_open(struct tls_accept **out, struct context *context, const struct tls_accept_calls *calls, struct ev_loop *loop, struct err *err)
+enum mcomp_status tls_accept_open(struct tls_accept **out, struct context *context, const struct tls_accept_callbacks *calls, struct ev_loop *loop, struct err *err)
 {
     struct tls_accept *acceptor = calloc(1, sizeof *acceptor);
     if (!acceptor)
@@ -447,21 +448,21 @@ enum mcomp_status tls_accept_open(struct tls_accept **out, struct context *conte
     acceptor->calls = *calls;
     acceptor->main_loop = loop;
     pthread_mutex_init(&acceptor->lock, NULL);
-    acceptor->loop = ev_loop_new(EVBACKEND_POLL); /* epoll would go on reporting sockets that have become another thread's */
+    acceptor->loop = ev_loop_new(EVBACKEND_POLL); /* epoll would keep reporting sockets that were handed to another thread */
     if (!acceptor->loop) {
-        free_door(acceptor);
+        free_acceptor(acceptor);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop for handshakes");
     }
     ev_async_init(&acceptor->wake, wake_cb);
-    ev_async_init(&acceptor->entered, entered_cb);
+    ev_async_init(&acceptor->completion, completion_cb);
     ev_timer_init(&acceptor->tick, tick_cb, 0., TICK_S);
-    acceptor->wake.data = acceptor->entered.data = acceptor->tick.data = acceptor;
+    acceptor->wake.data = acceptor->completion.data = acceptor->tick.data = acceptor;
     ev_async_start(acceptor->loop, &acceptor->wake);
-    ev_async_start(loop, &acceptor->entered);
+    ev_async_start(loop, &acceptor->completion);
     int rc = pthread_create(&acceptor->thread, NULL, tls_accept_main, acceptor);
     if (rc != 0) {
-        ev_async_stop(loop, &acceptor->entered);
-        free_door(acceptor);
+        ev_async_stop(loop, &acceptor->completion);
+        free_acceptor(acceptor);
         return err_thread(err, rc, "start the thread for handshakes");
     }
     *out = acceptor;
@@ -477,6 +478,6 @@ void tls_accept_close(struct tls_accept *acceptor)
     pthread_mutex_unlock(&acceptor->lock);
     ev_async_send(acceptor->loop, &acceptor->wake);
     pthread_join(acceptor->thread, NULL);
-    ev_async_stop(acceptor->main_loop, &acceptor->entered);
-    free_door(acceptor);
+    ev_async_stop(acceptor->main_loop, &acceptor->completion);
+    free_acceptor(acceptor);
 }

@@ -7,28 +7,28 @@
 #include "base/keep_alive.h"
 #include "net/link/connector.h"
 
-#define ADDRESS_S 3.              /* for one address to connect and to greet back; then it is the next one's turn */
-#define PROCESS_S .4              /* the same where another process may serve the node; each failure adds a quarter, for slow machines */
-#define SILENT_S 10               /* a machine that acknowledges nothing for so long is gone */
-#define PAUSE_FIRST_NS 50000000ull
-#define PAUSE_LAST_NS 2000000000ull
-#define PAUSE_TWOFOLD_NS 200000000ull /* the last, where another process takes over soon */
+#define ADDRESS_TIMEOUT_S 3.              /* time for one address to connect and answer the greeting before the next is tried */
+#define FAILOVER_TIMEOUT_S .4              /* shorter limit if another process may serve the node; grows by a quarter per failure, for slow machines */
+#define KEEPALIVE_S 10               /* a peer that acknowledges nothing for this long is considered dead */
+#define BACKOFF_MIN_NS 50000000ull
+#define BACKOFF_MAX_NS 2000000000ull
+#define BACKOFF_MAX_FAILOVER_NS 200000000ull /* maximum backoff for a node with two processes, since failover is quick */
 
-/* ---- losing ---- */
+/* ---- failures ---- */
 
 void dialler_forget(struct dialler *dialler, uint32_t node)
 {
     struct dial *dial = &dialler->dial[node];
-    while (dial->held) {
-        struct outgoing *out = dial->held;
-        dial->held = out->next;
+    while (dial->queued) {
+        struct outgoing *out = dial->queued;
+        dial->queued = out->next;
         free(out);
     }
-    dial->held_last = NULL;
+    dial->queued_last = NULL;
 }
 
-/** Leave the present address, connected or not. */
-static void hang_up(struct dial *dial)
+/** Closes the connection or attempt to the current address. */
+static void disconnect(struct dial *dial)
 {
     struct ev_loop *loop = dial->dialler->loop;
     ev_timer_stop(loop, &dial->failing);
@@ -38,22 +38,22 @@ static void hang_up(struct dial *dial)
     stream_close(&dial->stream);
 }
 
-static void lose(struct dial *dial, const struct err *err)
+static void report_lost(struct dial *dial, const struct err *err)
 {
     struct dialler *dialler = dial->dialler;
-    struct err told = *err;
-    uint64_t last_ns = dial->resolved.twofold ? PAUSE_TWOFOLD_NS : PAUSE_LAST_NS;
-    hang_up(dial);
+    struct err reported = *err;
+    uint64_t max_ns = dial->resolved.twofold ? BACKOFF_MAX_FAILOVER_NS : BACKOFF_MAX_NS;
+    disconnect(dial);
     dialler_forget(dialler, dial->node);
-    dial->keeps = dial->resolved.twofold && dial->resolved.count > 0 && (dial->state == DIAL_OPEN || dial->answered);
+    dial->reuse_addresses = dial->resolved.twofold && dial->resolved.count > 0 && (dial->state == DIAL_OPEN || dial->answered);
     dial->state = DIAL_CLOSED;
     dial->failures++;
-    dial->rest_until_ns = clock_mono_ns() + dial->pause_ns;
-    dial->pause_ns = 2 * dial->pause_ns < last_ns ? 2 * dial->pause_ns : last_ns;
-    dialler->calls.lost(dialler->calls.arg, dial->node, &told);
+    dial->backoff_until_ns = clock_mono_ns() + dial->backoff_ns;
+    dial->backoff_ns = 2 * dial->backoff_ns < max_ns ? 2 * dial->backoff_ns : max_ns;
+    dialler->calls.lost(dialler->calls.arg, dial->node, &reported);
 }
 
-/** Have `failing` report err, outside of whatever found it. */
+/** Defers the handling of dial->err to the next loop iteration, outside the caller's stack. */
 static void fail_later(struct dial *dial)
 {
     ev_feed_event(dial->dialler->loop, &dial->failing, EV_CUSTOM);
@@ -61,14 +61,14 @@ static void fail_later(struct dial *dial)
 
 static void connect_next(struct dial *dial);
 
-/** The present address is of no use, or the connection is lost; err says why. */
-static void give_up(struct dial *dial)
+/** Handles the failure in dial->err: tries the next address, or reports the node as lost. */
+static void handle_failure(struct dial *dial)
 {
     if (dial->state == DIAL_OPEN || dial->next_address >= dial->resolved.count) {
-        lose(dial, &dial->err);
+        report_lost(dial, &dial->err);
         return;
     }
-    hang_up(dial);
+    disconnect(dial);
     connect_next(dial);
 }
 
@@ -77,36 +77,36 @@ static void failing_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int event
     struct dial *dial = watcher->data;
     if (!(events & EV_CUSTOM))
         err_set(&dial->err, MCOMP_UNAVAILABLE, "it does not answer%s", dial->connect_ns ? ", although it accepts connections" : "");
-    give_up(dial);
+    handle_failure(dial);
 }
 
-/* ---- the stream's calls ---- */
+/* ---- stream callbacks ---- */
 
 static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
 {
     struct dial *dial = arg;
-    if (!ev_is_pending(&dial->failing)) /* else it is given up already */
+    if (!ev_is_pending(&dial->failing)) /* ignore frames once a failure is pending */
         dial->dialler->calls.frame(dial->dialler->calls.arg, dial->node, body, bytes);
 }
 
 static void ended_cb(void *arg, const struct err *err)
 {
     struct dial *dial = arg;
-    if (!ev_is_pending(&dial->failing)) /* else there is a better reason */
+    if (!ev_is_pending(&dial->failing)) /* a pending failure has the more specific reason */
         dial->err = *err;
-    give_up(dial);
+    handle_failure(dial);
 }
 
 static const struct stream_calls stream_calls = {.frame = frame_cb, .ended = ended_cb};
 
 /* ---- connecting ---- */
 
-static double patience_s(const struct dial *dial)
+static double address_timeout_s(const struct dial *dial)
 {
     if (dial->dialler->address_timeout_s > 0)
         return dial->dialler->address_timeout_s;
-    double seconds = PROCESS_S * (1 + dial->failures / 4.);
-    return dial->resolved.twofold && seconds < ADDRESS_S ? seconds : ADDRESS_S;
+    double seconds = FAILOVER_TIMEOUT_S * (1 + dial->failures / 4.);
+    return dial->resolved.twofold && seconds < ADDRESS_TIMEOUT_S ? seconds : ADDRESS_TIMEOUT_S;
 }
 
 static void connect_next(struct dial *dial)
@@ -123,14 +123,14 @@ static void connect_next(struct dial *dial)
         ev_io_set(&dial->connecting, dial->channel.fd, EV_WRITE);
         ev_io_start(loop, &dial->connecting);
         ev_now_update(loop);
-        ev_timer_set(&dial->failing, patience_s(dial), 0.);
+        ev_timer_set(&dial->failing, address_timeout_s(dial), 0.);
         ev_timer_start(loop, &dial->failing);
         return;
     }
     fail_later(dial);
 }
 
-static void greet(struct dial *dial)
+static void send_greeting(struct dial *dial)
 {
     struct dialler *dialler = dial->dialler;
     struct outgoing *greeting = dialler->calls.greet(dialler->calls.arg, dial->node);
@@ -141,7 +141,7 @@ static void greet(struct dial *dial)
         fail_later(dial);
         return;
     }
-    (void)keep_alive(fd, SILENT_S);
+    (void)keep_alive(fd, KEEPALIVE_S);
     dial->channel = channel_plain(-1);
     dial->state = DIAL_GREETING;
     stream_send(&dial->stream, greeting);
@@ -155,9 +155,9 @@ static void connecting_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSE
         dial->connect_ns = clock_mono_ns() - dial->started_ns + 1;
     enum channel_step step = connector_step(&dial->channel, context_own(), dial->node, &dial->err);
     if (step == CHANNEL_READY) {
-        greet(dial);
+        send_greeting(dial);
     } else if (step == CHANNEL_FAILED) {
-        give_up(dial);
+        handle_failure(dial);
     } else {
         ev_io_set(watcher, dial->channel.fd, step == CHANNEL_WANTS_READ ? EV_READ : EV_WRITE);
         ev_io_start(loop, watcher);
@@ -173,7 +173,7 @@ static void resolved_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int even
         struct dial *dial = &dialler->dial[node];
         if (dial->state != DIAL_LOOKING_UP)
             continue;
-        if (resolved.code == MCOMP_OK || !resolved.twofold || dial->resolved.count == 0) { /* else what was known may still be right */
+        if (resolved.code == MCOMP_OK || !resolved.twofold || dial->resolved.count == 0) { /* if the lookup failed, the cached addresses may still be valid */
             dial->resolved = resolved;
             dial->first_address = 0;
         }
@@ -195,8 +195,8 @@ void dialler_send(struct dialler *dialler, uint32_t node, struct outgoing *out)
         return;
     }
     out->next = NULL;
-    *(dial->held_last ? &dial->held_last->next : &dial->held) = out;
-    dial->held_last = out;
+    *(dial->queued_last ? &dial->queued_last->next : &dial->queued) = out;
+    dial->queued_last = out;
     dialler_connect(dialler, node);
 }
 
@@ -207,7 +207,7 @@ void dialler_connect(struct dialler *dialler, uint32_t node)
         return;
     dial->next_address = 0;
     dial->answered = false;
-    if (dial->keeps) {
+    if (dial->reuse_addresses) {
         connect_next(dial);
         return;
     }
@@ -215,7 +215,7 @@ void dialler_connect(struct dialler *dialler, uint32_t node)
     lookup_ask(dialler->lookup, node);
 }
 
-/* ---- what the node's answers lead to ---- */
+/* ---- accepting or rejecting the peer ---- */
 
 void dialler_accept(struct dialler *dialler, uint32_t node)
 {
@@ -223,16 +223,16 @@ void dialler_accept(struct dialler *dialler, uint32_t node)
     MC_ASSERT(dial->state == DIAL_GREETING);
     ev_timer_stop(dialler->loop, &dial->failing);
     dial->state = DIAL_OPEN;
-    dial->pause_ns = PAUSE_FIRST_NS;
+    dial->backoff_ns = BACKOFF_MIN_NS;
     dial->failures = 0;
-    dial->told = 0;
+    dial->reported = 0;
     dial->first_address = (dial->first_address + dial->next_address - 1) % dial->resolved.count;
     dial->next_address = dial->resolved.count;
-    for (struct outgoing *out = dial->held, *next; out; out = next) {
+    for (struct outgoing *out = dial->queued, *next; out; out = next) {
         next = out->next;
         stream_send(&dial->stream, out);
     }
-    dial->held = dial->held_last = NULL;
+    dial->queued = dial->queued_last = NULL;
 }
 
 void dialler_refuse(struct dialler *dialler, uint32_t node, const struct err *err)
@@ -246,22 +246,22 @@ void dialler_refuse(struct dialler *dialler, uint32_t node, const struct err *er
 void dialler_drop(struct dialler *dialler, uint32_t node, const struct err *err)
 {
     if (dialler->dial[node].state != DIAL_CLOSED)
-        lose(&dialler->dial[node], err);
+        report_lost(&dialler->dial[node], err);
 }
 
 bool dialler_is_news(struct dialler *dialler, uint32_t node, const struct err *err)
 {
-    uint32_t told = dialler->dial[node].told;
-    dialler->dial[node].told |= UINT32_C(1) << err->code;
-    return dialler->dial[node].told != told;
+    uint32_t reported = dialler->dial[node].reported;
+    dialler->dial[node].reported |= UINT32_C(1) << err->code;
+    return dialler->dial[node].reported != reported;
 }
 
-/* ---- about all ---- */
+/* ---- queries and maintenance ---- */
 
 bool dialler_rests(const struct dialler *dialler, uint32_t node, uint64_t now_ns)
 {
     const struct dial *dial = &dialler->dial[node];
-    return dial->state == DIAL_CLOSED && now_ns < dial->rest_until_ns;
+    return dial->state == DIAL_CLOSED && now_ns < dial->backoff_until_ns;
 }
 
 bool dialler_is_drained(const struct dialler *dialler)
@@ -278,7 +278,7 @@ void dialler_trim(struct dialler *dialler)
         stream_trim(&dialler->dial[i].stream);
 }
 
-/* ---- life ---- */
+/* ---- setup and teardown ---- */
 
 enum mcomp_status dialler_open(struct dialler *dialler, const struct config *config, enum lookup_of of, struct ev_loop *loop, size_t frame_limit,
                                const struct dialler_calls *calls, struct err *err)
@@ -292,7 +292,7 @@ enum mcomp_status dialler_open(struct dialler *dialler, const struct config *con
         dial->dialler = dialler;
         dial->node = i;
         dial->channel.fd = dial->stream.channel.fd = -1;
-        dial->pause_ns = PAUSE_FIRST_NS;
+        dial->backoff_ns = BACKOFF_MIN_NS;
         ev_init(&dial->connecting, connecting_cb);
         ev_init(&dial->failing, failing_cb);
         dial->connecting.data = dial->failing.data = dial;
@@ -310,7 +310,7 @@ void dialler_close(struct dialler *dialler)
     if (!dialler->dial)
         return;
     for (uint32_t i = 0; i < dialler->config->nodes; i++) {
-        hang_up(&dialler->dial[i]);
+        disconnect(&dialler->dial[i]);
         dialler_forget(dialler, i);
     }
     lookup_stop(dialler->lookup);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Certificates: who they are for, and in plain words what is wrong with them. */
+/** Extracts identities from certificates, verifies them, and explains verification failures. */
 #include <inttypes.h>
 #include <openssl/x509v3.h>
 #include <stdio.h>
@@ -14,7 +14,7 @@
 
 /* ---- reading ---- */
 
-int64_t certificate_seconds(const ASN1_TIME *at)
+int64_t certificate_time_to_unix(const ASN1_TIME *at)
 {
     struct tm tm;
     return ASN1_TIME_to_tm(at, &tm) ? (int64_t)timegm(&tm) : 0;
@@ -37,8 +37,8 @@ void certificate_serial(const X509 *cert, char out[2 * IDENTITY_SERIAL_BYTES_MAX
     out[used] = '\0';
 }
 
-/** Read the one URI of ours. Errors: UNAUTHENTICATED. */
-static enum mcomp_status read_names(struct identity *identity, const GENERAL_NAMES *names, struct err *err)
+/** Parses the identity from the certificate's mcomp:// URI, of which there must be exactly one. Errors: UNAUTHENTICATED. */
+static enum mcomp_status parse_alt_names(struct identity *identity, const GENERAL_NAMES *names, struct err *err)
 {
     unsigned found = 0;
     enum mcomp_status code = MCOMP_OK;
@@ -48,7 +48,7 @@ static enum mcomp_status read_names(struct identity *identity, const GENERAL_NAM
             continue;
         const char *uri = (const char *)ASN1_STRING_get0_data(name->d.uniformResourceIdentifier);
         size_t bytes = (size_t)ASN1_STRING_length(name->d.uniformResourceIdentifier);
-        if (!identity_is_ours(uri, bytes))
+        if (!identity_is_mcomp_uri(uri, bytes))
             continue;
         found++;
         code = identity_parse(identity, uri, bytes, err);
@@ -65,65 +65,65 @@ enum mcomp_status certificate_identity(struct identity *identity, const X509 *ce
 {
     GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
     *identity = (struct identity){0};
-    enum mcomp_status code = read_names(identity, names, err);
+    enum mcomp_status code = parse_alt_names(identity, names, err);
     GENERAL_NAMES_free(names);
     if (code != MCOMP_OK) {
         *identity = (struct identity){0};
         return code;
     }
     certificate_serial(cert, identity->serial);
-    identity->not_after_s = certificate_seconds(X509_get0_notAfter(cert));
+    identity->not_after_s = certificate_time_to_unix(X509_get0_notAfter(cert));
     return MCOMP_OK;
 }
 
-/* ---- judging ---- */
+/* ---- verifying ---- */
 
-/** The command that makes a new certificate in place of this one. */
-static const char *remedy(const struct identity *identity, char command[COMMAND_BYTES])
+/** Formats the command that issues a replacement certificate. Returns `command`. */
+static const char *format_reissue_command(const struct identity *identity, char command[COMMAND_BYTES])
 {
     char text[IDENTITY_TEXT_BYTES];
     snprintf(command, COMMAND_BYTES, "mcomp cert %s", identity->role == IDENTITY_NONE ? "user NAME" : identity_text(identity, text));
     return command;
 }
 
-enum mcomp_status certificate_judge(const struct certificate_judge *judge, const struct identity *identity, struct err *err)
+enum mcomp_status certificate_check_identity(const struct peer_policy *policy, const struct identity *identity, struct err *err)
 {
     char text[IDENTITY_TEXT_BYTES], command[COMMAND_BYTES];
     identity_text(identity, text);
-    if (strcmp(identity->grid, judge->self.grid) != 0 && judge->node == CERTIFICATE_ANYBODY)
+    if (strcmp(identity->grid, policy->self.grid) != 0 && policy->node == CERTIFICATE_ANYBODY)
         return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate of %s is for grid \"%s\", and this is grid \"%s\": make one for this grid with '%s'", text,
-                       identity->grid, judge->self.grid, remedy(identity, command));
-    if (strcmp(identity->grid, judge->self.grid) != 0)
+                       identity->grid, policy->self.grid, format_reissue_command(identity, command));
+    if (strcmp(identity->grid, policy->self.grid) != 0)
         return err_set(err, MCOMP_UNAUTHENTICATED, "%s of grid \"%s\" answers there, and this is grid \"%s\": compare the addresses in both grids' mcomp.cfg",
-                       text, identity->grid, judge->self.grid);
-    bool any = judge->node == CHANNEL_ANY_NODE;
-    if (judge->node == CERTIFICATE_ANYBODY || (identity->role == IDENTITY_NODE && (any || identity->node == judge->node)))
+                       text, identity->grid, policy->self.grid);
+    bool any = policy->node == CHANNEL_ANY_NODE;
+    if (policy->node == CERTIFICATE_ANYBODY || (identity->role == IDENTITY_NODE && (any || identity->node == policy->node)))
         return MCOMP_OK;
     if (any)
         return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate of %s answers there, not that of a node", text);
     if (identity->role == IDENTITY_NODE)
         return err_set(err, MCOMP_UNAUTHENTICATED, "%s answers there, not node %" PRIu32 ": compare the addresses in mcomp.cfg with the nodes' certificates",
-                       text, judge->node);
+                       text, policy->node);
     return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate of %s answers there, not that of node %" PRIu32 ": give the node its own, made by "
-                   "'mcomp cert node %" PRIu32 "'", text, judge->node, judge->node);
+                   "'mcomp cert node %" PRIu32 "'", text, policy->node, policy->node);
 }
 
-enum mcomp_status certificate_check_dates(const struct certificate_judge *judge, const X509 *cert, struct err *err)
+enum mcomp_status certificate_check_dates(const struct peer_policy *policy, const X509 *cert, struct err *err)
 {
     struct identity identity;
     char text[IDENTITY_TEXT_BYTES], command[COMMAND_BYTES], begin[CLOCK_TEXT_BYTES], end[CLOCK_TEXT_BYTES], now[CLOCK_TEXT_BYTES], here[IDENTITY_TEXT_BYTES];
-    int64_t from_s = certificate_seconds(X509_get0_notBefore(cert)), to_s = certificate_seconds(X509_get0_notAfter(cert));
+    int64_t from_s = certificate_time_to_unix(X509_get0_notBefore(cert)), to_s = certificate_time_to_unix(X509_get0_notAfter(cert));
     uint64_t now_ns = clock_utc_ns();
     int64_t now_s = (int64_t)(now_ns / 1000000000u);
     if (now_s >= from_s && now_s <= to_s)
         return MCOMP_OK;
     if (certificate_identity(&identity, cert, NULL) != MCOMP_OK)
-        snprintf(text, sizeof text, "an authority"); /* nobody else has no name */
+        snprintf(text, sizeof text, "an authority"); /* only CA certificates lack an identity */
     else
         identity_text(&identity, text);
     clock_format_utc(now_ns, now);
-    if (judge->self.role == IDENTITY_NODE)
-        identity_text(&judge->self, here);
+    if (policy->self.role == IDENTITY_NODE)
+        identity_text(&policy->self, here);
     else
         snprintf(here, sizeof here, "this machine");
     if (now_s < from_s)
@@ -131,14 +131,14 @@ enum mcomp_status certificate_check_dates(const struct certificate_judge *judge,
                        text, clock_format_utc((uint64_t)from_s * 1000000000u, begin), here, now);
     return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate of %s expired at %s, and the clock of %s says %s: make a new one with '%s', unless "
                    "the clock is "
-                   "wrong", text, clock_format_utc(to_s > 0 ? (uint64_t)to_s * 1000000000u : 0, end), here, now, remedy(&identity, command));
+                   "wrong", text, clock_format_utc(to_s > 0 ? (uint64_t)to_s * 1000000000u : 0, end), here, now, format_reissue_command(&identity, command));
 }
 
-void certificate_explain(const struct certificate_judge *judge, const X509 *shown, const X509 *cert, int fault, struct err *err)
+void certificate_describe_error(const struct peer_policy *policy, const X509 *shown, const X509 *cert, int fault, struct err *err)
 {
     struct identity identity = {0};
     char text[IDENTITY_TEXT_BYTES], whose[IDENTITY_TEXT_BYTES + 8] = "", command[COMMAND_BYTES];
-    if (cert && certificate_check_dates(judge, cert, err) != MCOMP_OK)
+    if (cert && certificate_check_dates(policy, cert, err) != MCOMP_OK)
         return;
     if (shown && certificate_identity(&identity, shown, NULL) == MCOMP_OK)
         snprintf(whose, sizeof whose, " of %s", identity_text(&identity, text));
@@ -149,14 +149,14 @@ void certificate_explain(const struct certificate_judge *judge, const X509 *show
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
     case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
     case X509_V_ERR_CERT_SIGNATURE_FAILURE:
-        if (identity.role == IDENTITY_NONE || strcmp(identity.grid, judge->self.grid) == 0 || certificate_judge(judge, &identity, err) == MCOMP_OK)
+        if (identity.role == IDENTITY_NONE || strcmp(identity.grid, policy->self.grid) == 0 || certificate_check_identity(policy, &identity, err) == MCOMP_OK)
             err_set(err, MCOMP_UNAUTHENTICATED, "the certificate%s was not issued by the authority of grid \"%s\": check that both sides have the same "
                     "ca.crt; if so, make a new certificate with '%s' on the machine that has the authority's key",
-                    whose, judge->self.grid, remedy(&identity, command));
+                    whose, policy->self.grid, format_reissue_command(&identity, command));
         break;
     case X509_V_ERR_INVALID_PURPOSE:
         err_set(err, MCOMP_UNAUTHENTICATED, "the certificate%s may not be used for this: its extended key usage must have %s, or be absent", whose,
-                judge->node == CERTIFICATE_ANYBODY ? "clientAuth" : "serverAuth");
+                policy->node == CERTIFICATE_ANYBODY ? "clientAuth" : "serverAuth");
         break;
     default:
         err_set(err, MCOMP_UNAUTHENTICATED, "the certificate%s is refused: %s", whose, X509_verify_cert_error_string(fault));

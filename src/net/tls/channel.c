@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** TLS on a socket that never blocks.
+/** TLS over a non-blocking socket.
  *
- *  OpenSSL makes the handshake. Then our own records take over with its keys (records.h); where they cannot, OpenSSL's session goes on.
- *  It reads from the socket itself. Whatever is to be sent goes to a buffer here (out), which is sent when a batch is encrypted: one system call for many
- *  records. So a write never waits for anything, and a read never wants to write. The buffer lives as long as the socket has not taken all of it. */
+ *  OpenSSL performs the handshake. Our own record layer (records.h) then takes over with its keys; if that is not possible, the OpenSSL
+ *  session stays in use. OpenSSL reads directly from the socket. All output goes to the `out` buffer, which is flushed after each batch, so
+ *  one system call sends many records. As a result a write never has to wait, and a read never has to write. The buffer is kept until the
+ *  socket has taken all of it. */
 #include "net/tls/channel.h"
 
 #include <openssl/err.h>
@@ -16,53 +17,53 @@
 #include "net/tls/internal.h"
 #include "net/tls/records.h"
 
-#define BATCH_BYTES 131072u     /* encrypted and sent at a time, while it is in the processor's cache */
-#define IN_BYTES (2u * (RECORD_HEAD_BYTES + RECORD_SEALED_BYTES)) /* received at a time … */
-#define IN_LONG_BYTES (4u * IN_BYTES)                             /* … once that was not enough */
-#define SEALING_BYTES 17408u     /* OpenSSL's buffer for the record that it encrypts */
-#define OWN_BYTES 16384u        /* of a buffer that a connection keeps between its batches */
-#define OUT_BYTES_MAX (BATCH_BYTES + 65536u) /* a batch, and what TLS says by itself: whoever asks for more of that and reads none of it is cut off */
-#define READS_MAX 2u            /* in a row that bring no data: others have their turn, too, and the socket stays readable */
-#define HANDSHAKE_READS_MAX 32u /* two for each record */
+#define BATCH_BYTES 131072u     /* bytes encrypted and sent at a time, while they are still in the CPU cache */
+#define IN_BYTES (2u * (RECORD_HEAD_BYTES + RECORD_SEALED_BYTES)) /* initial size of the receive buffer */
+#define IN_LARGE_BYTES (4u * IN_BYTES)                             /* size of the receive buffer once a read has filled it */
+#define SESSION_WRITE_BYTES 17408u     /* size of OpenSSL's write buffer */
+#define OUT_RETAINED_BYTES 16384u        /* size of the output buffer that is kept between batches */
+#define OUT_BYTES_MAX (BATCH_BYTES + 65536u) /* one batch plus TLS control messages; a peer that triggers more without reading is disconnected */
+#define READS_MAX 2u            /* consecutive reads without application data before we yield to other connections */
+#define HANDSHAKE_READS_MAX 32u /* two reads per record */
 
 struct channel_tls {
-    SSL *session;            /* owned; NULL once our own records have taken over … */
-    struct records *records; /* … these, owned */
-    struct keys_secrets secrets; /* during the handshake */
-    int fd;       /* the channel's */
+    SSL *session;            /* owned; NULL once our record layer has taken over */
+    struct records *records; /* owned; our record layer, or NULL while OpenSSL handles records */
+    struct keys_secrets secrets; /* traffic secrets, collected during the handshake */
+    int fd;       /* borrowed from the channel */
     bool accepting;
-    bool read_any, met_no_tls; /* the first byte has come; it was none of TLS */
-    bool dry;      /* the last read from the socket found nothing, or had to wait for its turn */
-    uint8_t reads; /* how often OpenSSL may still read from the socket before there is data */
-    bool full;     /* it brought as much as there was room for */
-    bool waits;    /* the next read may wait for bytes; only with `records` */
-    bool ended;    /* the other side closed, or reading failed with `error` */
-    bool buffers;  /* the session may have its own */
-    bool held;     /* the last byte of what was sent last is in out, and was not reported as accepted */
+    bool read_any, not_tls; /* the first byte has arrived; that byte was not TLS */
+    bool would_block;      /* the last socket read found no data, or was skipped because `reads` ran out */
+    uint8_t reads; /* socket reads that OpenSSL may still make before it must yield */
+    bool full;     /* the last socket read filled the buffer */
+    bool may_block;    /* the next read may block; only with `records` */
+    bool eof;    /* the peer closed the connection, or a read failed with `error` */
+    bool buffers;  /* the OpenSSL session may have buffers allocated */
+    bool held;     /* the last byte of the previous send is in `out`, but was not reported as accepted */
     int error;
-    uint8_t *in;   /* owned, or NULL; only with `records`: [in_at, in_end) was received and is still encrypted */
-    size_t in_at, in_end, in_room;
-    size_t data_at, data_end; /* of it, before in_at: data that nobody has taken yet */
-    uint8_t *out;  /* owned: [out_at, out_end) is encrypted and not sent yet */
-    size_t out_at, out_end, out_room;
-    int fault;     /* X509_V_ERR_…, of the first certificate that was found wrong */
-    struct certificate_judge judge;
+    uint8_t *in;   /* owned, or NULL; only with `records`. [in_at, in_end) is received ciphertext */
+    size_t in_at, in_end, in_capacity;
+    size_t data_at, data_end; /* range of `in`, before in_at, with decrypted data that has not been consumed */
+    uint8_t *out;  /* owned; [out_at, out_end) is ciphertext that has not been sent */
+    size_t out_at, out_end, out_capacity;
+    int fault;     /* first certificate verification error (X509_V_ERR_…), or 0 */
+    struct peer_policy policy;
     struct identity peer;
-    struct err why; /* code OK: no better reason than errno */
+    struct err failure; /* reason for the failure; its code is OK if only errno is known */
 };
 
-/* ---- between OpenSSL and the socket ---- */
+/* ---- the BIO between OpenSSL and the socket ---- */
 
-static bool make_room(struct channel_tls *tls, size_t bytes)
+static bool reserve_output(struct channel_tls *tls, size_t bytes)
 {
-    if (tls->out_room - tls->out_end >= bytes)
+    if (tls->out_capacity - tls->out_end >= bytes)
         return true;
-    size_t room = tls->out_end + (bytes > OWN_BYTES ? bytes : OWN_BYTES);
-    uint8_t *larger = realloc(tls->out, room);
+    size_t capacity = tls->out_end + (bytes > OUT_RETAINED_BYTES ? bytes : OUT_RETAINED_BYTES);
+    uint8_t *larger = realloc(tls->out, capacity);
     if (!larger)
         return false;
     tls->out = larger;
-    tls->out_room = room;
+    tls->out_capacity = capacity;
     return true;
 }
 
@@ -74,41 +75,41 @@ static int bio_write(BIO *bio, const char *bytes, int count)
         errno = EPROTO;
         return -1;
     }
-    if (count <= 0 || !make_room(tls, (size_t)count))
+    if (count <= 0 || !reserve_output(tls, (size_t)count))
         return -1;
     memcpy(tls->out + tls->out_end, bytes, (size_t)count);
     tls->out_end += (size_t)count;
     return count;
 }
 
-static int bio_read(BIO *bio, char *to, int room)
+static int bio_read(BIO *bio, char *to, int capacity)
 {
     struct channel_tls *tls = BIO_get_data(bio);
     ssize_t n;
     BIO_clear_retry_flags(bio);
     if (tls->reads-- == 0) {
         tls->reads = 0;
-        tls->dry = true;
+        tls->would_block = true;
         BIO_set_retry_read(bio);
         return -1;
     }
     do
-        n = recv(tls->fd, to, room > 0 ? (size_t)room : 0, MSG_DONTWAIT);
+        n = recv(tls->fd, to, capacity > 0 ? (size_t)capacity : 0, MSG_DONTWAIT);
     while (n < 0 && errno == EINTR);
-    tls->dry = n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK);
-    tls->full = n == room;
-    if (tls->dry)
+    tls->would_block = n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK);
+    tls->full = n == capacity;
+    if (tls->would_block)
         BIO_set_retry_read(bio);
     if (n > 0 && !tls->read_any) {
         tls->read_any = true;
-        tls->met_no_tls = to[0] < 0x14 || to[0] > 0x17; /* kinds of records */
+        tls->not_tls = to[0] < 0x14 || to[0] > 0x17; /* range of TLS content types */
     }
     return (int)n;
 }
 
 static long bio_control(BIO *bio UNUSED, int command, long number UNUSED, void *pointer UNUSED)
 {
-    return command == BIO_CTRL_FLUSH; /* the rest concerns other kinds of BIO */
+    return command == BIO_CTRL_FLUSH; /* the other commands apply to other BIO types */
 }
 
 static int bio_create(BIO *bio)
@@ -120,18 +121,18 @@ static int bio_create(BIO *bio)
 static BIO_METHOD *method;
 static pthread_once_t method_once = PTHREAD_ONCE_INIT;
 
-static void make_method(void)
+static void create_bio_method(void)
 {
-    BIO_METHOD *made = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "mcomp");
-    if (made && BIO_meth_set_write(made, bio_write) && BIO_meth_set_read(made, bio_read) && BIO_meth_set_ctrl(made, bio_control) &&
-        BIO_meth_set_create(made, bio_create))
-        method = made;
+    BIO_METHOD *created = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "mcomp");
+    if (created && BIO_meth_set_write(created, bio_write) && BIO_meth_set_read(created, bio_read) && BIO_meth_set_ctrl(created, bio_control) &&
+        BIO_meth_set_create(created, bio_create))
+        method = created;
     else
-        BIO_meth_free(made);
+        BIO_meth_free(created);
 }
 
-/** Send what is encrypted. more: the next batch follows at once, so the end of this one need not leave alone. Returns 0 when all is sent; else -1 and errno,
- *  EAGAIN if the socket takes no more for now. */
+/** Sends the buffered ciphertext. Set `more` if another batch follows immediately (MSG_MORE). Returns 0 if everything was sent, otherwise
+ *  -1 and errno, which is EAGAIN if the socket is full. */
 static int flush_batch(struct channel_tls *tls, bool more)
 {
     while (tls->out_at < tls->out_end) {
@@ -149,62 +150,62 @@ static int flush(struct channel_tls *tls)
     return flush_batch(tls, false);
 }
 
-/** Give back the buffer of encrypted bytes if all have left, and it has more than `kept` bytes. */
-static void drop_out(struct channel_tls *tls, size_t kept)
+/** Frees the output buffer if it is empty and larger than `retained` bytes. */
+static void release_output(struct channel_tls *tls, size_t retained)
 {
-    if (tls->out_end > 0 || tls->out_room <= kept)
+    if (tls->out_end > 0 || tls->out_capacity <= retained)
         return;
     free(tls->out);
     tls->out = NULL;
-    tls->out_room = 0;
+    tls->out_capacity = 0;
 }
 
-/* ---- who is there ---- */
+/* ---- peer verification ---- */
 
-/** The side that accepts takes any certificate for now, so that its owner can be told in plain words what is wrong with it; channel_handshake() then refuses.
- *  The side that connected ends the handshake here, and the other one is told by an alert. */
-static int verify_cb(int fine, X509_STORE_CTX *store)
+/** OpenSSL verify callback. A server accepts any certificate at this point, so that it can send the client a readable error;
+ *  channel_handshake() rejects it afterwards. A client aborts the handshake here, which sends the server an alert. */
+static int verify_cb(int ok, X509_STORE_CTX *store)
 {
     const SSL *session = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
     struct channel_tls *tls = SSL_get_app_data(session);
     const X509 *cert = X509_STORE_CTX_get_current_cert(store);
-    if (!fine && !tls->fault) {
+    if (!ok && !tls->fault) {
         tls->fault = X509_STORE_CTX_get_error(store);
-        certificate_explain(&tls->judge, X509_STORE_CTX_get0_cert(store), cert, tls->fault, &tls->why);
+        certificate_describe_error(&tls->policy, X509_STORE_CTX_get0_cert(store), cert, tls->fault, &tls->failure);
     }
     if (tls->accepting)
         return 1;
-    if (!fine)
+    if (!ok)
         return 0;
     if (X509_STORE_CTX_get_error_depth(store) > 0)
         return 1;
     struct identity identity;
-    if (certificate_identity(&identity, cert, &tls->why) == MCOMP_OK && certificate_judge(&tls->judge, &identity, &tls->why) == MCOMP_OK &&
-        context_check_revoked(session, &identity, &tls->why) == MCOMP_OK)
+    if (certificate_identity(&identity, cert, &tls->failure) == MCOMP_OK && certificate_check_identity(&tls->policy, &identity, &tls->failure) == MCOMP_OK &&
+        context_check_revoked(session, &identity, &tls->failure) == MCOMP_OK)
         return 1;
     X509_STORE_CTX_set_error(store, tls->fault = X509_V_ERR_HOSTNAME_MISMATCH);
     return 0;
 }
 
-/** The handshake is over: does the certificate hold? Everything that is not proven here is refused. */
-static enum mcomp_status judge_peer(struct channel_tls *tls)
+/** Verifies the peer's certificate after the handshake. Rejects the peer unless every check passes. */
+static enum mcomp_status verify_peer(struct channel_tls *tls)
 {
     const X509 *cert = SSL_get0_peer_certificate(tls->session);
     struct identity identity;
     if (!cert)
-        return err_set(&tls->why, MCOMP_UNAUTHENTICATED, "grid \"%s\" accepts only clients with a certificate: make one with 'mcomp cert user NAME', and give "
-                       "its two files to the client", tls->judge.self.grid);
+        return err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "grid \"%s\" accepts only clients with a certificate: make one with 'mcomp cert user NAME', and give "
+                       "its two files to the client", tls->policy.self.grid);
     if (tls->fault)
-        return MCOMP_UNAUTHENTICATED; /* why is there already */
+        return MCOMP_UNAUTHENTICATED; /* verify_cb() has stored the reason */
     if (SSL_get_verify_result(tls->session) != X509_V_OK) {
-        certificate_explain(&tls->judge, cert, cert, (int)SSL_get_verify_result(tls->session), &tls->why);
+        certificate_describe_error(&tls->policy, cert, cert, (int)SSL_get_verify_result(tls->session), &tls->failure);
         return MCOMP_UNAUTHENTICATED;
     }
-    enum mcomp_status code = certificate_identity(&identity, cert, &tls->why);
+    enum mcomp_status code = certificate_identity(&identity, cert, &tls->failure);
     if (code == MCOMP_OK)
-        code = certificate_judge(&tls->judge, &identity, &tls->why);
+        code = certificate_check_identity(&tls->policy, &identity, &tls->failure);
     if (code == MCOMP_OK)
-        code = context_check_revoked(tls->session, &identity, &tls->why);
+        code = context_check_revoked(tls->session, &identity, &tls->failure);
     if (code == MCOMP_OK)
         tls->peer = identity;
     return code;
@@ -212,14 +213,14 @@ static enum mcomp_status judge_peer(struct channel_tls *tls)
 
 /* ---- the handshake ---- */
 
-void channel_take_keys(const SSL *session, const char *line)
+void channel_keylog_cb(const SSL *session, const char *line)
 {
     struct channel_tls *tls = SSL_get_app_data(session);
     keys_take_line(&tls->secrets, line);
 }
 
-/** The handshake is over, and OpenSSL has read nothing beyond it. */
-static void take_over(struct channel_tls *tls)
+/** Switches to our record layer after the handshake, provided that OpenSSL has buffered no further input. */
+static void switch_record_layer(struct channel_tls *tls)
 {
     if (!SSL_has_pending(tls->session))
         tls->records = records_open(tls->session, &tls->secrets, tls->accepting);
@@ -232,16 +233,16 @@ static void take_over(struct channel_tls *tls)
     }
 }
 
-static bool begin(struct channel *channel, struct context *context, bool accepting, uint32_t node)
+static bool start_tls(struct channel *channel, struct context *context, bool accepting, uint32_t node)
 {
     struct channel_tls *tls = calloc(1, sizeof *tls);
-    pthread_once(&method_once, make_method);
+    pthread_once(&method_once, create_bio_method);
     BIO *bio = tls && method ? BIO_new(method) : NULL;
     if (!bio) {
         free(tls);
         return false;
     }
-    tls->session = context_session(context, &tls->judge.self);
+    tls->session = context_session(context, &tls->policy.self);
     if (!tls->session) {
         BIO_free(bio);
         free(tls);
@@ -250,11 +251,11 @@ static bool begin(struct channel *channel, struct context *context, bool accepti
     tls->fd = channel->fd;
     tls->accepting = accepting;
     tls->buffers = true;
-    tls->judge.node = node;
+    tls->policy.node = node;
     BIO_set_data(bio, tls);
     SSL_set_bio(tls->session, bio, bio);
     SSL_set_app_data(tls->session, tls);
-    SSL_set_read_ahead(tls->session, 0); /* see take_over() */
+    SSL_set_read_ahead(tls->session, 0); /* see switch_record_layer() */
     SSL_set_verify(tls->session, SSL_VERIFY_PEER, verify_cb);
     if (accepting)
         SSL_set_accept_state(tls->session);
@@ -266,20 +267,20 @@ static bool begin(struct channel *channel, struct context *context, bool accepti
 
 bool channel_accept(struct channel *channel, struct context *context)
 {
-    return begin(channel, context, true, CERTIFICATE_ANYBODY);
+    return start_tls(channel, context, true, CERTIFICATE_ANYBODY);
 }
 
 bool channel_connect(struct channel *channel, struct context *context, uint32_t node)
 {
-    return begin(channel, context, false, node);
+    return start_tls(channel, context, false, node);
 }
 
-/** What an alert of the other side means, or an error of our own; NULL: nothing special. */
-static const char *reason_text(int reason)
+/** Returns an explanation for an OpenSSL reason code (a peer's alert or a local error), or NULL if there is no specific one. */
+static const char *describe_ssl_reason(int reason)
 {
     switch (reason) {
     case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
-    case SSL_R_TLSV1_ALERT_DECRYPT_ERROR: /* it knows another one of the same name */
+    case SSL_R_TLSV1_ALERT_DECRYPT_ERROR: /* the peer knows a different CA with the same name */
         return "the other side does not know the authority that issued our certificate: check that both sides have the same ca.crt";
     case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED:
         return "the other side says that our certificate has expired, or is not valid yet: make a new one with 'mcomp cert', or set the clock that is wrong";
@@ -299,23 +300,23 @@ static const char *reason_text(int reason)
     }
 }
 
-/** After SSL_get_error said so: put why into tls->why. */
+/** Stores the reason for a failure in tls->failure, unless one is already set. `kind` is the result of SSL_get_error(). */
 static void explain_failure(struct channel_tls *tls, int kind, int error)
 {
     unsigned long first = ERR_peek_error();
-    const char *known = reason_text(ERR_GET_REASON(first));
-    if (tls->why.code != MCOMP_OK)
+    const char *known = describe_ssl_reason(ERR_GET_REASON(first));
+    if (tls->failure.code != MCOMP_OK)
         return;
-    if (tls->met_no_tls)
-        err_set(&tls->why, MCOMP_UNAUTHENTICATED, "it answers without TLS: either its mcomp.cfg has no section security, or another program has this port");
+    if (tls->not_tls)
+        err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "it answers without TLS: either its mcomp.cfg has no section security, or another program has this port");
     else if (kind == SSL_ERROR_SSL && known)
-        err_set(&tls->why, MCOMP_UNAUTHENTICATED, "%s", known);
+        err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "%s", known);
     else if (kind == SSL_ERROR_SSL && first)
-        err_set(&tls->why, MCOMP_UNAUTHENTICATED, "TLS failed: %s", ERR_reason_error_string(first) ? ERR_reason_error_string(first) : "no reason given");
+        err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "TLS failed: %s", ERR_reason_error_string(first) ? ERR_reason_error_string(first) : "no reason given");
     else if (kind == SSL_ERROR_SYSCALL && error)
-        err_sys(&tls->why, error, "connection lost");
+        err_sys(&tls->failure, error, "connection lost");
     else
-        err_set(&tls->why, MCOMP_UNAVAILABLE, "the other side closed the connection");
+        err_set(&tls->failure, MCOMP_UNAVAILABLE, "the other side closed the connection");
 }
 
 enum channel_step channel_handshake(struct channel *channel, struct err *err)
@@ -330,7 +331,7 @@ enum channel_step channel_handshake(struct channel *channel, struct err *err)
     if (kind != SSL_ERROR_NONE && kind != SSL_ERROR_WANT_READ) {
         explain_failure(tls, kind, error);
         ERR_clear_error();
-        *err = tls->why;
+        *err = tls->failure;
         return CHANNEL_FAILED;
     }
     if (!sent && errno != EAGAIN && errno != EWOULDBLOCK) {
@@ -341,11 +342,11 @@ enum channel_step channel_handshake(struct channel *channel, struct err *err)
         return CHANNEL_WANTS_WRITE;
     if (kind == SSL_ERROR_WANT_READ)
         return CHANNEL_WANTS_READ;
-    bool fine = judge_peer(tls) == MCOMP_OK;
-    take_over(tls);
-    if (fine)
+    bool ok = verify_peer(tls) == MCOMP_OK;
+    switch_record_layer(tls);
+    if (ok)
         return CHANNEL_READY;
-    *err = tls->why;
+    *err = tls->failure;
     return tls->accepting ? CHANNEL_REFUSED : CHANNEL_FAILED;
 }
 
@@ -361,40 +362,42 @@ const struct identity *channel_peer(const struct channel *channel)
 
 /* ---- receiving ---- */
 
-/** Send what TLS says by itself, now or with the next bytes. Not while something waits there that was not reported as accepted: nobody may obey it. */
-static void flush_own(struct channel_tls *tls)
+/** Tries to send pending TLS control messages. Does nothing while the buffer holds data that was not reported as accepted, since the peer
+ *  must not act on that data. */
+static void flush_control_messages(struct channel_tls *tls)
 {
     if (tls->out_at < tls->out_end && !tls->held)
         (void)flush(tls);
 }
 
-static void say_alert(struct channel_tls *tls, uint8_t alert)
+static void queue_alert(struct channel_tls *tls, uint8_t alert)
 {
-    if (make_room(tls, RECORD_MORE_BYTES))
+    if (reserve_output(tls, RECORD_MORE_BYTES))
         tls->out_end += records_seal_alert(tls->records, alert, tls->out + tls->out_end);
 }
 
-/** The records are not what they should be, or the other side says so of ours. */
-static void end_records(struct channel_tls *tls)
+/** Fails the connection after an invalid record or a fatal alert from the peer. */
+static void fail_record_layer(struct channel_tls *tls)
 {
     const struct records *records = tls->records;
-    const char *known = records->alerted ? reason_text(SSL_AD_REASON_OFFSET + records->alert) : NULL;
-    tls->ended = true;
+    const char *known = records->alerted ? describe_ssl_reason(SSL_AD_REASON_OFFSET + records->alert) : NULL;
+    tls->eof = true;
     tls->error = EPROTO;
     if (known)
-        err_set(&tls->why, MCOMP_UNAUTHENTICATED, "%s", known);
+        err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "%s", known);
     else
-        err_set(&tls->why, MCOMP_UNAUTHENTICATED, "TLS failed: %s%s", records->alerted ? "the other side reports: " : "",
+        err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "TLS failed: %s%s", records->alerted ? "the other side reports: " : "",
                 SSL_alert_desc_string_long(records->alert));
     if (!records->alerted)
-        say_alert(tls, records->alert);
+        queue_alert(tls, records->alert);
 }
 
-/** Have a buffer with what has come of a record at its beginning, and a larger one if the last was filled. false: out of memory. */
-static bool make_in(struct channel_tls *tls)
+/** Prepares the receive buffer: moves a partial record to the front, and enlarges the buffer if the last read filled it. Returns false if
+ *  out of memory. */
+static bool prepare_input(struct channel_tls *tls)
 {
-    size_t part = tls->in_end - tls->in_at, room = tls->in && tls->full ? IN_LONG_BYTES : IN_BYTES;
-    uint8_t *larger = tls->in_room < room ? malloc(room) : NULL;
+    size_t part = tls->in_end - tls->in_at, capacity = tls->in && tls->full ? IN_LARGE_BYTES : IN_BYTES;
+    uint8_t *larger = tls->in_capacity < capacity ? malloc(capacity) : NULL;
     if (!tls->in && !larger)
         return false;
     if (part > 0)
@@ -402,46 +405,46 @@ static bool make_in(struct channel_tls *tls)
     if (larger) {
         free(tls->in);
         tls->in = larger;
-        tls->in_room = room;
+        tls->in_capacity = capacity;
     }
     tls->in_at = 0;
     tls->in_end = part;
     return true;
 }
 
-/** Receive more behind what has come of a record. false: nothing for now, or it is over. */
-static bool fill(struct channel_tls *tls)
+/** Reads more ciphertext from the socket. Returns false if none is available, or on EOF or error. */
+static bool read_ciphertext(struct channel_tls *tls)
 {
     ssize_t n;
-    if (!make_in(tls)) {
-        tls->ended = true;
+    if (!prepare_input(tls)) {
+        tls->eof = true;
         tls->error = ENOMEM;
         return false;
     }
-    size_t room = tls->in_room - tls->in_end;
+    size_t capacity = tls->in_capacity - tls->in_end;
     do {
-        n = recv(tls->fd, tls->in + tls->in_end, room, tls->waits ? 0 : MSG_DONTWAIT);
-        tls->waits = false;
+        n = recv(tls->fd, tls->in + tls->in_end, capacity, tls->may_block ? 0 : MSG_DONTWAIT);
+        tls->may_block = false;
     } while (n < 0 && errno == EINTR);
-    tls->full = n == (ssize_t)room;
+    tls->full = n == (ssize_t)capacity;
     tls->in_end += n > 0 ? (size_t)n : 0;
-    tls->ended = n == 0 || (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK);
-    tls->error = n < 0 && tls->ended ? errno : 0;
+    tls->eof = n == 0 || (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK);
+    tls->error = n < 0 && tls->eof ? errno : 0;
     return n > 0;
 }
 
-/** Open the next record, which has come: to `to` if there is room, else in place. Returns bytes at `to`. */
-static size_t open_record(struct channel_tls *tls, size_t bytes, uint8_t *to, size_t room)
+/** Decrypts the next complete record: into `to` if it fits, otherwise in place. Returns the number of bytes written to `to`. */
+static size_t decrypt_record(struct channel_tls *tls, size_t bytes, uint8_t *to, size_t capacity)
 {
     uint8_t *at = tls->in + tls->in_at, *data = at + RECORD_HEAD_BYTES;
-    bool direct = records_room(bytes) <= room;
+    bool direct = records_room(bytes) <= capacity;
     size_t count;
     enum record_kind kind = records_unseal(tls->records, at, bytes, direct ? to : data, &count);
     if (kind == RECORD_FAILED) {
-        end_records(tls);
+        fail_record_layer(tls);
         return 0;
     }
-    tls->ended = kind == RECORD_END;
+    tls->eof = kind == RECORD_END;
     tls->in_at += bytes;
     if (direct)
         return count;
@@ -450,38 +453,38 @@ static size_t open_record(struct channel_tls *tls, size_t bytes, uint8_t *to, si
     return 0;
 }
 
-static size_t take_data(struct channel_tls *tls, uint8_t *to, size_t room)
+static size_t consume_plaintext(struct channel_tls *tls, uint8_t *to, size_t capacity)
 {
     size_t bytes = tls->data_end - tls->data_at;
-    bytes = bytes < room ? bytes : room;
+    bytes = bytes < capacity ? bytes : capacity;
     memcpy(to, tls->in + tls->data_at, bytes);
     tls->data_at += bytes;
     return bytes;
 }
 
-/** Returns bytes received. *more: there are others already. */
-static size_t receive_records(struct channel_tls *tls, uint8_t *to, size_t room, bool *more)
+/** Receives through our record layer, and returns the number of bytes. Sets *more if further input is already buffered. */
+static size_t receive_records(struct channel_tls *tls, uint8_t *to, size_t capacity, bool *more)
 {
     size_t got = 0, bytes = 0;
-    for (unsigned reads = 0; !tls->ended; ) {
+    for (unsigned reads = 0; !tls->eof; ) {
         bytes = !tls->in || tls->data_at < tls->data_end ? 0 : records_measure(tls->in + tls->in_at, tls->in_end - tls->in_at);
-        if (got == room)
+        if (got == capacity)
             break;
         if (tls->data_at < tls->data_end)
-            got += take_data(tls, to + got, room - got);
+            got += consume_plaintext(tls, to + got, capacity - got);
         else if (bytes > 0)
-            got += open_record(tls, bytes, to + got, room - got);
-        else if ((got > 0 && !tls->full) || reads++ == READS_MAX || !fill(tls))
+            got += decrypt_record(tls, bytes, to + got, capacity - got);
+        else if ((got > 0 && !tls->full) || reads++ == READS_MAX || !read_ciphertext(tls))
             break;
     }
     *more = tls->data_at < tls->data_end || bytes > 0;
     return got;
 }
 
-/** Nothing more will come. */
-static void end_input(struct channel_tls *tls, int kind, int error)
+/** Records EOF or a read error from the OpenSSL session. */
+static void record_session_eof(struct channel_tls *tls, int kind, int error)
 {
-    tls->ended = true;
+    tls->eof = true;
     if (kind == SSL_ERROR_ZERO_RETURN || (kind == SSL_ERROR_SYSCALL && error == 0))
         return;
     tls->error = kind == SSL_ERROR_SYSCALL ? error : EPROTO;
@@ -489,167 +492,167 @@ static void end_input(struct channel_tls *tls, int kind, int error)
     ERR_clear_error();
 }
 
-static size_t receive_by_session(struct channel_tls *tls, uint8_t *to, size_t room, bool *more)
+static size_t receive_with_openssl(struct channel_tls *tls, uint8_t *to, size_t capacity, bool *more)
 {
     size_t got = 0;
     tls->buffers = true;
-    while (!tls->ended && got < room) {
+    while (!tls->eof && got < capacity) {
         size_t n = 0;
         errno = 0;
         tls->reads = READS_MAX;
-        if (SSL_read_ex(tls->session, to + got, room - got, &n) == 1) {
+        if (SSL_read_ex(tls->session, to + got, capacity - got, &n) == 1) {
             got += n;
             if (!SSL_has_pending(tls->session) && !tls->full)
                 break;
             continue;
         }
-        if (tls->dry && SSL_want_read(tls->session)) /* asking for the error would cost more, and find those of others in this thread */
+        if (tls->would_block && SSL_want_read(tls->session)) /* SSL_get_error() is slower, and would see unrelated errors on this thread's queue */
             break;
         int error = errno;
-        end_input(tls, SSL_get_error(tls->session, 0), error);
+        record_session_eof(tls, SSL_get_error(tls->session, 0), error);
     }
-    *more = got == room && SSL_has_pending(tls->session);
+    *more = got == capacity && SSL_has_pending(tls->session);
     return got;
 }
 
 bool channel_tls_wait(struct channel *channel)
 {
-    return channel->tls->waits = channel->tls->records != NULL;
+    return channel->tls->may_block = channel->tls->records != NULL;
 }
 
-ssize_t channel_tls_recv(struct channel *channel, void *to, size_t room)
+ssize_t channel_tls_recv(struct channel *channel, void *to, size_t capacity)
 {
     struct channel_tls *tls = channel->tls;
     bool more = false;
-    size_t got = tls->records ? receive_records(tls, to, room, &more) : receive_by_session(tls, to, room, &more);
-    tls->waits = false;
-    flush_own(tls);
-    channel->more = got > 0 && (more || tls->ended);
+    size_t got = tls->records ? receive_records(tls, to, capacity, &more) : receive_with_openssl(tls, to, capacity, &more);
+    tls->may_block = false;
+    flush_control_messages(tls);
+    channel->more = got > 0 && (more || tls->eof);
     if (got > 0)
         return (ssize_t)got;
-    if (tls->ended && tls->error == 0)
+    if (tls->eof && tls->error == 0)
         return 0;
-    errno = tls->ended ? tls->error : EAGAIN;
+    errno = tls->eof ? tls->error : EAGAIN;
     return -1;
 }
 
 /* ---- sending ---- */
 
-/** Where we are in what is to be sent. */
-struct source {
+/** Cursor over the buffers to be sent. */
+struct send_cursor {
     const struct iovec *part;
-    size_t at;   /* in *part */
-    size_t left; /* bytes of all parts */
+    size_t at;   /* offset in *part */
+    size_t left; /* bytes remaining in all parts */
 };
 
-/** Go on by `bytes`, which are copied to `to` if that is not NULL. */
-static void advance(struct source *source, uint8_t *to, size_t bytes)
+/** Advances the cursor by `bytes`, copying them to `to` unless it is NULL. */
+static void cursor_advance(struct send_cursor *cursor, uint8_t *to, size_t bytes)
 {
-    source->left -= bytes;
+    cursor->left -= bytes;
     while (bytes > 0) {
-        size_t here = source->part->iov_len - source->at, now = here < bytes ? here : bytes;
+        size_t here = cursor->part->iov_len - cursor->at, now = here < bytes ? here : bytes;
         if (to && now)
-            memcpy(to, (const uint8_t *)source->part->iov_base + source->at, now);
+            memcpy(to, (const uint8_t *)cursor->part->iov_base + cursor->at, now);
         to = to ? to + now : NULL;
         bytes -= now;
-        source->at += now;
-        if (source->at == source->part->iov_len) {
-            source->part++;
-            source->at = 0;
+        cursor->at += now;
+        if (cursor->at == cursor->part->iov_len) {
+            cursor->part++;
+            cursor->at = 0;
         }
     }
 }
 
-/** Where the next bytes are, if they are in one place; else NULL. */
-static const uint8_t *find(struct source *source, size_t bytes)
+/** Returns a pointer to the next `bytes` bytes if they are contiguous, otherwise NULL. */
+static const uint8_t *cursor_peek(struct send_cursor *cursor, size_t bytes)
 {
-    while (source->at == source->part->iov_len) { /* parts may be empty */
-        source->part++;
-        source->at = 0;
+    while (cursor->at == cursor->part->iov_len) { /* parts may be empty */
+        cursor->part++;
+        cursor->at = 0;
     }
-    return source->part->iov_len - source->at >= bytes ? (const uint8_t *)source->part->iov_base + source->at : NULL;
+    return cursor->part->iov_len - cursor->at >= bytes ? (const uint8_t *)cursor->part->iov_base + cursor->at : NULL;
 }
 
-/** Encrypt one record into the buffer, which has room. false: out of memory. */
-static bool encrypt(struct channel_tls *tls, struct source *source)
+/** Encrypts one record into the output buffer, which must have space for it. Returns false if out of memory. */
+static bool encrypt_record(struct channel_tls *tls, struct send_cursor *cursor)
 {
-    size_t bytes = source->left < RECORD_BYTES ? source->left : RECORD_BYTES;
+    size_t bytes = cursor->left < RECORD_BYTES ? cursor->left : RECORD_BYTES;
     if (records_are_due(tls->records)) {
         size_t more = records_renew(tls->records, tls->out + tls->out_end);
         if (more == 0)
             return false;
         tls->out_end += more;
     }
-    uint8_t *to = tls->out + tls->out_end, *place = to + RECORD_HEAD_BYTES;
-    const uint8_t *from = find(source, bytes);
-    advance(source, from ? NULL : place, bytes);
-    size_t sealed = records_seal(tls->records, from ? from : place, bytes, to);
+    uint8_t *to = tls->out + tls->out_end, *payload = to + RECORD_HEAD_BYTES;
+    const uint8_t *from = cursor_peek(cursor, bytes);
+    cursor_advance(cursor, from ? NULL : payload, bytes);
+    size_t sealed = records_seal(tls->records, from ? from : payload, bytes, to);
     tls->out_end += sealed;
     return sealed > 0;
 }
 
-static bool encrypt_by_session(struct channel_tls *tls, struct source *source)
+static bool encrypt_with_openssl(struct channel_tls *tls, struct send_cursor *cursor)
 {
     uint8_t staging[RECORD_BYTES];
-    size_t bytes = source->left < RECORD_BYTES ? source->left : RECORD_BYTES, written;
-    const uint8_t *from = find(source, bytes);
+    size_t bytes = cursor->left < RECORD_BYTES ? cursor->left : RECORD_BYTES, written;
+    const uint8_t *from = cursor_peek(cursor, bytes);
     tls->buffers = true;
-    advance(source, from ? NULL : staging, bytes);
+    cursor_advance(cursor, from ? NULL : staging, bytes);
     return SSL_write_ex(tls->session, from ? from : staging, bytes, &written) == 1 && written == bytes;
 }
 
-static ssize_t fail(struct channel_tls *tls, int error)
+static ssize_t fail_send(struct channel_tls *tls, int error)
 {
     if (error == ENOMEM)
-        err_set(&tls->why, MCOMP_RESOURCE_EXHAUSTED, "out of memory for what is to be sent");
+        err_set(&tls->failure, MCOMP_RESOURCE_EXHAUSTED, "out of memory for what is to be sent");
     ERR_clear_error();
     errno = error;
     return -1;
 }
 
-/** false: out of memory, and nobody will see any of it. */
-static bool encrypt_batch(struct channel_tls *tls, struct source *source, size_t bytes)
+/** Encrypts the next `bytes` into the output buffer. Returns false, and discards the batch, if out of memory. */
+static bool encrypt_batch(struct channel_tls *tls, struct send_cursor *cursor, size_t bytes)
 {
-    size_t end = source->left - bytes;
-    bool fine = make_room(tls, bytes + (bytes / RECORD_BYTES + 1) * RECORD_MORE_BYTES);
-    while (fine && source->left > end)
-        fine = tls->records ? encrypt(tls, source) : encrypt_by_session(tls, source);
-    if (!fine)
+    size_t end = cursor->left - bytes;
+    bool ok = reserve_output(tls, bytes + (bytes / RECORD_BYTES + 1) * RECORD_MORE_BYTES);
+    while (ok && cursor->left > end)
+        ok = tls->records ? encrypt_record(tls, cursor) : encrypt_with_openssl(tls, cursor);
+    if (!ok)
         tls->out_at = tls->out_end = 0;
-    return fine;
+    return ok;
 }
 
 ssize_t channel_tls_send(struct channel *channel, const struct iovec *parts, size_t count)
 {
     struct channel_tls *tls = channel->tls;
-    struct source source = {.part = parts};
+    struct send_cursor cursor = {.part = parts};
     for (size_t i = 0; i < count; i++)
-        source.left += parts[i].iov_len;
-    size_t total = source.left;
+        cursor.left += parts[i].iov_len;
+    size_t total = cursor.left;
     if (total == 0)
         return 0;
     if (flush(tls) != 0)
         return -1;
     if (tls->held) {
         tls->held = false;
-        advance(&source, NULL, 1);
+        cursor_advance(&cursor, NULL, 1);
     }
-    while (source.left > 0 && tls->out_at == tls->out_end) {
-        size_t before = source.left, batch = before < BATCH_BYTES + RECORD_BYTES ? before : BATCH_BYTES; /* no end goes alone */
-        if (!encrypt_batch(tls, &source, batch)) {
+    while (cursor.left > 0 && tls->out_at == tls->out_end) {
+        size_t before = cursor.left, batch = before < BATCH_BYTES + RECORD_BYTES ? before : BATCH_BYTES; /* avoid a short final batch */
+        if (!encrypt_batch(tls, &cursor, batch)) {
             if (before == total)
-                return fail(tls, ENOMEM);
-            source.left = before;
+                return fail_send(tls, ENOMEM);
+            cursor.left = before;
             break;
         }
-        if (flush_batch(tls, source.left > 0) != 0 && errno != EAGAIN && errno != EWOULDBLOCK && before == total && tls->out_at == 0) {
-            tls->out_end = 0; /* nothing has left, nor may it later. Else the next call fails */
+        if (flush_batch(tls, cursor.left > 0) != 0 && errno != EAGAIN && errno != EWOULDBLOCK && before == total && tls->out_at == 0) {
+            tls->out_end = 0; /* nothing was sent, so discard the batch. After a partial send, the next call fails instead */
             return -1;
         }
     }
-    drop_out(tls, OWN_BYTES);
-    tls->held = source.left == 0 && tls->out_at < tls->out_end;
-    total -= source.left + tls->held;
+    release_output(tls, OUT_RETAINED_BYTES);
+    tls->held = cursor.left == 0 && tls->out_at < tls->out_end;
+    total -= cursor.left + tls->held;
     if (total > 0)
         return (ssize_t)total;
     errno = EAGAIN;
@@ -658,7 +661,7 @@ ssize_t channel_tls_send(struct channel *channel, const struct iovec *parts, siz
 
 size_t channel_unsent(const struct channel *channel)
 {
-    return channel->tls && channel->tls->out_end > 0 ? channel->tls->out_room : 0;
+    return channel->tls && channel->tls->out_end > 0 ? channel->tls->out_capacity : 0;
 }
 
 bool channel_has_part(const struct channel *channel)
@@ -667,7 +670,8 @@ bool channel_has_part(const struct channel *channel)
     const SSL *session = tls ? tls->session : NULL;
     if (tls && tls->records)
         return tls->data_at < tls->data_end || tls->in_at < tls->in_end;
-    return session && (SSL_has_pending(session) || strcmp(SSL_rstate_string(session), "RB") == 0); /* RB: of a record, only the header may have come */
+    /* state "RB": a record's header may have arrived without its body */
+    return session && (SSL_has_pending(session) || strcmp(SSL_rstate_string(session), "RB") == 0);
 }
 
 size_t channel_buffers(const struct channel *channel)
@@ -675,7 +679,7 @@ size_t channel_buffers(const struct channel *channel)
     const struct channel_tls *tls = channel->tls;
     if (!tls)
         return 0;
-    return tls->in_room + (tls->session && tls->buffers ? SESSION_READ_BYTES + SEALING_BYTES : 0) + (tls->out_end > 0 ? 0 : tls->out_room);
+    return tls->in_capacity + (tls->session && tls->buffers ? SESSION_READ_BYTES + SESSION_WRITE_BYTES : 0) + (tls->out_end > 0 ? 0 : tls->out_capacity);
 }
 
 void channel_trim(struct channel *channel)
@@ -683,46 +687,46 @@ void channel_trim(struct channel *channel)
     struct channel_tls *tls = channel->tls;
     if (!tls)
         return;
-    drop_out(tls, 0);
-    if (channel_has_part(channel)) /* before 3.0.14, OpenSSL would free that, and use it later */
+    release_output(tls, 0);
+    if (channel_has_part(channel)) /* OpenSSL before 3.0.14 would free the partial record and then use it */
         return;
     free(tls->in);
     tls->in = NULL;
-    tls->in_at = tls->in_end = tls->in_room = tls->data_at = tls->data_end = 0;
+    tls->in_at = tls->in_end = tls->in_capacity = tls->data_at = tls->data_end = 0;
     if (tls->session)
         tls->buffers = SSL_free_buffers(tls->session) != 1;
 }
 
-/* ---- ending ---- */
+/* ---- closing ---- */
 
 int channel_finish(struct channel *channel)
 {
     struct channel_tls *tls = channel->tls;
     if (tls && tls->records) {
-        say_alert(tls, SSL_AD_CLOSE_NOTIFY);
+        queue_alert(tls, SSL_AD_CLOSE_NOTIFY);
     } else if (tls) {
         ERR_clear_error();
         (void)SSL_shutdown(tls->session);
         ERR_clear_error();
     }
     if (tls)
-        flush_own(tls); /* a few bytes behind all that was taken; who does not get them sees the end all the same */
+        flush_control_messages(tls); /* best effort: a peer that misses the alert still sees EOF */
     return shutdown(channel->fd, SHUT_WR);
 }
 
-void channel_explain(const struct channel *channel, int error, const char *doing, struct err *err)
+void channel_explain(const struct channel *channel, int error, const char *action, struct err *err)
 {
-    if (channel->tls && channel->tls->why.code != MCOMP_OK)
-        *err = channel->tls->why;
+    if (channel->tls && channel->tls->failure.code != MCOMP_OK)
+        *err = channel->tls->failure;
     else
-        err_sys(err, error, "%s", doing);
+        err_sys(err, error, "%s", action);
 }
 
 void channel_close(struct channel *channel)
 {
     struct channel_tls *tls = channel->tls;
     if (tls) {
-        OPENSSL_cleanse(&tls->secrets, sizeof tls->secrets); /* of a handshake that came to nothing */
+        OPENSSL_cleanse(&tls->secrets, sizeof tls->secrets); /* still set if the handshake did not complete */
         records_close(tls->records);
         SSL_free(tls->session);
         free(tls->in);

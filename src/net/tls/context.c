@@ -16,14 +16,14 @@
 #include "base/file_permissions.h"
 #include "net/tls/internal.h"
 
-#define CHAIN_BYTES_MAX 32768 /* of certificates that a stranger may send */
-#define CHAIN_DEPTH_MAX 5     /* authorities between a certificate and ours */
+#define CHAIN_BYTES_MAX 32768 /* largest certificate chain that an unauthenticated peer may send */
+#define CHAIN_DEPTH_MAX 5     /* maximum number of intermediate CAs */
 #define FILES 3u
-/* All of TLS 1.3, the fastest first where the processor knows AES. */
+/* All TLS 1.3 cipher suites, fastest first on CPUs with AES instructions. */
 #define SUITES "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
 
-/** Which file it was, at which time. */
-struct stamp {
+/** File metadata, used to detect that a file has changed. */
+struct file_stamp {
     dev_t device;
     ino_t inode;
     off_t bytes;
@@ -32,27 +32,27 @@ struct stamp {
 
 struct context {
     char grid[GRID_NAME_BYTES_MAX + 1];
-    _Atomic uint32_t version;   /* counts how often the files were read */
-    pthread_mutex_t lock;       /* guards the rest */
+    _Atomic uint32_t version;   /* incremented on each reload */
+    pthread_mutex_t lock;       /* guards the fields below */
     struct context_files files;
-    SSL_CTX *tls;               /* owned; sessions hold it, too */
+    SSL_CTX *tls;               /* owned; sessions hold their own references */
     struct identity self;
-    struct stamp stamp[FILES];
+    struct file_stamp stamp[FILES];
 };
 
 /* ---- files ---- */
 
-static const char *file_of(const struct context_files *files, size_t i)
+static const char *file_path(const struct context_files *files, size_t i)
 {
     return i == 0 ? files->ca : i == 1 ? files->cert : files->key;
 }
 
-static void take_stamps(const struct context_files *files, struct stamp stamp[FILES])
+static void stat_files(const struct context_files *files, struct file_stamp stamp[FILES])
 {
     struct stat info;
-    memset(stamp, 0, FILES * sizeof *stamp); /* compared as bytes */
+    memset(stamp, 0, FILES * sizeof *stamp); /* zero the padding too, since stamps are compared with memcmp */
     for (size_t i = 0; i < FILES; i++) {
-        if (stat(file_of(files, i), &info) != 0)
+        if (stat(file_path(files, i), &info) != 0)
             continue;
         stamp[i].device = info.st_dev;
         stamp[i].inode = info.st_ino;
@@ -61,17 +61,17 @@ static void take_stamps(const struct context_files *files, struct stamp stamp[FI
     }
 }
 
-/** What OpenSSL says of a missing file is of no use to anybody. */
+/** Checks that all three files can be opened, because OpenSSL's own message for a missing file is unhelpful. */
 static enum mcomp_status check_readable(const struct context_files *files, struct err *err)
 {
     static const char *const what[] = {"the authority's certificate", "the certificate", "the certificate's key"};
     for (size_t i = 0; i < FILES; i++) {
-        int fd = open(file_of(files, i), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+        int fd = open(file_path(files, i), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
         if (fd < 0) {
             int error = errno;
             if (error != ENOENT)
-                return err_path(err, error, file_of(files, i), "cannot read %s, %s", what[i], file_of(files, i));
-            err_sys(err, error, "cannot read %s, %s", what[i], file_of(files, i));
+                return err_path(err, error, file_path(files, i), "cannot read %s, %s", what[i], file_path(files, i));
+            err_sys(err, error, "cannot read %s, %s", what[i], file_path(files, i));
             err_append(err, i == 0 ? ". Copy it from where 'mcomp cert init' made it, or run that first"
                                    : ". Make it with 'mcomp cert user NAME', and put its two files there, or name them in MCOMP_CERT and MCOMP_KEY. "
                                      "For a node, run 'mcomp cert node I'");
@@ -82,13 +82,13 @@ static enum mcomp_status check_readable(const struct context_files *files, struc
     return MCOMP_OK;
 }
 
-/** Nobody is there to type it. */
-static int no_passphrase(char *out UNUSED, int room UNUSED, int writing UNUSED, void *arg UNUSED)
+/** Passphrase callback that always fails, since there is no terminal to prompt on. */
+static int no_passphrase_cb(char *out UNUSED, int capacity UNUSED, int writing UNUSED, void *arg UNUSED)
 {
     return -1;
 }
 
-static enum mcomp_status refuse_file(const char *path, const char *what, struct err *err)
+static enum mcomp_status report_bad_file(const char *path, const char *what, struct err *err)
 {
     unsigned long reason = ERR_peek_last_error();
     ERR_clear_error();
@@ -97,40 +97,41 @@ static enum mcomp_status refuse_file(const char *path, const char *what, struct 
 
 static enum mcomp_status load_key(SSL_CTX *tls, const char *path, struct err *err)
 {
-    /* OpenSSL compares a key of the certificate's type with it at once. One of another type it keeps, and the check then finds no certificate for it. */
+    /* OpenSSL immediately rejects a mismatched key of the certificate's type. It accepts a key of another type, which only the explicit
+     * check catches. */
     bool is_key = SSL_CTX_use_PrivateKey_file(tls, path, SSL_FILETYPE_PEM) == 1;
     if (is_key && SSL_CTX_check_private_key(tls) == 1)
         return MCOMP_OK;
     if (is_key || ERR_GET_LIB(ERR_peek_last_error()) == ERR_LIB_X509)
-        return refuse_file(path, "this key belongs to another certificate: copy the two files that were made together", err);
-    return refuse_file(path, "no private key in PEM form without a passphrase", err);
+        return report_bad_file(path, "this key belongs to another certificate: copy the two files that were made together", err);
+    return report_bad_file(path, "no private key in PEM form without a passphrase", err);
 }
 
-static enum mcomp_status load(SSL_CTX *tls, const struct context_files *files, struct err *err)
+static enum mcomp_status load_certificates(SSL_CTX *tls, const struct context_files *files, struct err *err)
 {
     enum mcomp_status code = check_readable(files, err);
     if (code != MCOMP_OK)
         return code;
     ERR_clear_error();
-    SSL_CTX_set_default_passwd_cb(tls, no_passphrase);
+    SSL_CTX_set_default_passwd_cb(tls, no_passphrase_cb);
     if (SSL_CTX_load_verify_file(tls, files->ca) != 1)
-        return refuse_file(files->ca, "no certificate of an authority in PEM form", err);
+        return report_bad_file(files->ca, "no certificate of an authority in PEM form", err);
     if (SSL_CTX_use_certificate_chain_file(tls, files->cert) != 1)
-        return refuse_file(files->cert, "no certificate in PEM form: name the .crt file, or make one with 'mcomp cert'", err);
+        return report_bad_file(files->cert, "no certificate in PEM form: name the .crt file, or make one with 'mcomp cert'", err);
     return load_key(tls, files->key, err);
 }
 
 static void set_options(SSL_CTX *tls, enum config_records records)
 {
     SSL_CTX_set_options(tls, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION | SSL_OP_CIPHER_SERVER_PREFERENCE |
-                             SSL_OP_IGNORE_UNEXPECTED_EOF); /* frames have lengths, so that nobody can cut one unseen */
+                             SSL_OP_IGNORE_UNEXPECTED_EOF); /* frames carry their length, so truncation is detected anyway */
     SSL_CTX_set_session_cache_mode(tls, SSL_SESS_CACHE_OFF);
     if (records == CONFIG_RECORDS_MCOMP) /* without the keys, OpenSSL handles the records itself */
-        SSL_CTX_set_keylog_callback(tls, channel_take_keys);
+        SSL_CTX_set_keylog_callback(tls, channel_keylog_cb);
     SSL_CTX_set_default_read_buffer_len(tls, SESSION_READ_BYTES);
     SSL_CTX_set_max_cert_list(tls, CHAIN_BYTES_MAX);
     SSL_CTX_set_verify_depth(tls, CHAIN_DEPTH_MAX);
-    X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(tls), X509_V_FLAG_PARTIAL_CHAIN); /* ca.crt may hold an authority below another */
+    X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(tls), X509_V_FLAG_PARTIAL_CHAIN); /* ca.crt may contain an intermediate CA */
 }
 
 /* ---- revoked certificates ---- */
@@ -143,15 +144,15 @@ static void free_revoked(void *parent UNUSED, void *text, CRYPTO_EX_DATA *data U
     free(text);
 }
 
-static void make_index(void)
+static void allocate_ex_data_index(void)
 {
     revoked_index = SSL_CTX_get_ex_new_index(0, NULL, NULL, NULL, free_revoked);
 }
 
-/** They belong to the SSL_CTX, which sessions keep for as long as they need it. */
+/** Attaches a copy of the revocation list to the SSL_CTX, so that it lives as long as any session needs it. */
 static bool set_revoked(SSL_CTX *tls, const char *revoked)
 {
-    (void)pthread_once(&revoked_once, make_index);
+    (void)pthread_once(&revoked_once, allocate_ex_data_index);
     char *text = strdup(revoked);
     if (text && SSL_CTX_set_ex_data(tls, revoked_index, text) == 1)
         return true;
@@ -165,8 +166,8 @@ enum mcomp_status context_check_revoked(const SSL *session, const struct identit
     return revoked ? identity_check_revoked(who, revoked, err) : MCOMP_OK;
 }
 
-/** A new SSL_CTX in *out. */
-static enum mcomp_status make(const struct context_files *files, const char *grid, SSL_CTX **out, struct identity *self, struct err *err)
+/** Creates an SSL_CTX from the files, and stores our identity in *self. */
+static enum mcomp_status create_ssl_ctx(const struct context_files *files, const char *grid, SSL_CTX **out, struct identity *self, struct err *err)
 {
     SSL_CTX *tls = SSL_CTX_new(TLS_method());
     if (!tls || SSL_CTX_set_min_proto_version(tls, TLS1_3_VERSION) != 1 || SSL_CTX_set_num_tickets(tls, 0) != 1 ||
@@ -176,7 +177,7 @@ static enum mcomp_status make(const struct context_files *files, const char *gri
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "OpenSSL cannot begin: out of memory, or its own configuration allows no TLS 1.3");
     }
     set_options(tls, files->records);
-    enum mcomp_status code = load(tls, files, err);
+    enum mcomp_status code = load_certificates(tls, files, err);
     if (code == MCOMP_OK && certificate_identity(self, SSL_CTX_get0_certificate(tls), err) != MCOMP_OK)
         code = err_wrap(err, MCOMP_INVALID_ARGUMENT, "%s", files->cert);
     else if (code == MCOMP_OK && strcmp(self->grid, grid) != 0)
@@ -191,7 +192,7 @@ static enum mcomp_status make(const struct context_files *files, const char *gri
     return code;
 }
 
-/* ---- life ---- */
+/* ---- setup and teardown ---- */
 
 enum mcomp_status context_open(struct context **out, const struct context_files *files, const char *grid, struct err *err)
 {
@@ -208,7 +209,7 @@ enum mcomp_status context_open(struct context **out, const struct context_files 
     return code;
 }
 
-/** A node stays who it is. */
+/** Checks that a reload does not change a node's identity. */
 static enum mcomp_status check_same_node(const struct identity *before, const struct identity *now, const char *cert, struct err *err)
 {
     char text[IDENTITY_TEXT_BYTES];
@@ -222,9 +223,9 @@ enum mcomp_status context_move(struct context *context, const struct context_fil
 {
     SSL_CTX *tls = NULL;
     struct identity self, before;
-    struct stamp stamp[FILES];
-    take_stamps(files, stamp); /* before they are read: a change in between is found the next time */
-    enum mcomp_status code = make(files, context->grid, &tls, &self, err);
+    struct file_stamp stamp[FILES];
+    stat_files(files, stamp); /* stat before reading, so that a concurrent change triggers another reload */
+    enum mcomp_status code = create_ssl_ctx(files, context->grid, &tls, &self, err);
     if (code != MCOMP_OK)
         return code;
     context_self(context, &before);
@@ -248,9 +249,9 @@ enum mcomp_status context_move(struct context *context, const struct context_fil
 enum mcomp_status context_refresh(struct context *context, struct err *err)
 {
     struct context_files files;
-    struct stamp stamp[FILES];
+    struct file_stamp stamp[FILES];
     context_files(context, &files);
-    take_stamps(&files, stamp);
+    stat_files(&files, stamp);
     pthread_mutex_lock(&context->lock);
     bool same = memcmp(context->stamp, stamp, sizeof stamp) == 0;
     pthread_mutex_unlock(&context->lock);
@@ -266,18 +267,18 @@ void context_close(struct context *context)
     free(context);
 }
 
-/* ---- use ---- */
+/* ---- accessors ---- */
 
-static struct context *own;
+static struct context *process_context;
 
 void context_set_own(struct context *context)
 {
-    own = context;
+    process_context = context;
 }
 
 struct context *context_own(void)
 {
-    return own;
+    return process_context;
 }
 
 void context_files(struct context *context, struct context_files *files)
@@ -307,14 +308,14 @@ enum mcomp_status context_recheck_peer(struct context *context, const struct ide
 
 enum mcomp_status context_check_dates(struct context *context, struct err *err)
 {
-    struct certificate_judge judge = {.node = CERTIFICATE_ANYBODY};
+    struct peer_policy policy = {.node = CERTIFICATE_ANYBODY};
     struct context_files files;
     context_files(context, &files);
     pthread_mutex_lock(&context->lock);
     SSL_CTX *tls = context->tls;
     SSL_CTX_up_ref(tls);
     pthread_mutex_unlock(&context->lock);
-    enum mcomp_status code = certificate_check_dates(&judge, SSL_CTX_get0_certificate(tls), err);
+    enum mcomp_status code = certificate_check_dates(&policy, SSL_CTX_get0_certificate(tls), err);
     SSL_CTX_free(tls);
     return code == MCOMP_OK ? code : err_wrap(err, code, "%s", files.cert);
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What a process needs to speak TLS: the authority that it trusts, its own certificate and its key, from three PEM files.
+/** TLS context: the trusted CA, and this process's certificate and key, loaded from three PEM files.
  *
- *  TLS 1.3 only, certificates on both sides, no resumption: whoever connects shows who he is each time. */
+ *  Only TLS 1.3 is allowed. Both sides present certificates, and sessions are never resumed, so every connection is authenticated afresh. */
 #ifndef NET_TLS_CONTEXT_H
 #define NET_TLS_CONTEXT_H
 
@@ -9,47 +9,49 @@
 #include "net/tls/identity.h"
 
 struct context_files {
-    char ca[CONFIG_PATH_BYTES];   /* one or more authorities */
-    char cert[CONFIG_PATH_BYTES]; /* our certificate, perhaps with those between it and the authority behind it */
+    char ca[CONFIG_PATH_BYTES];   /* one or more CA certificates */
+    char cert[CONFIG_PATH_BYTES]; /* our certificate, optionally followed by intermediate CAs */
     char key[CONFIG_PATH_BYTES];
-    char revoked[CONFIG_REVOKED_BYTES]; /* certificates of others that are refused; as in struct config */
+    char revoked[CONFIG_REVOKED_BYTES]; /* serial numbers of peer certificates to reject, as in struct config */
     enum config_records records;
 };
 
-/** Any thread may use it at any time. */
+/** A TLS context. Thread-safe. */
 struct context;
 
-/** Read the files and check that they fit together and are for this grid. Blocks on file I/O. Owns: on OK the caller calls context_close(), at
- *  any time: channels that were made from it live on.
- *  Errors: those of open(2), INVALID_ARGUMENT, RESOURCE_EXHAUSTED; the text names the file and a remedy. */
+/** Loads the files, and checks that they match each other and `grid`. Blocks on file I/O.
+ *  Owns: on OK the caller calls context_close(), which it may do while channels created from the context are still open.
+ *  Errors: those of open(2), INVALID_ARGUMENT, RESOURCE_EXHAUSTED; the message names the file and a remedy. */
 MUST_CHECK enum mcomp_status context_open(struct context **context, const struct context_files *files, const char *grid, struct err *err);
 
-/** Read these files, or the same again. Connections that exist go on; new ones take the new certificates. On failure all stays as it was.
- *  Errors: as context_open(); INVALID_ARGUMENT: it was a node's, and is not that node's any more. */
+/** Reloads the context from `files`. Existing connections are unaffected; new ones use the new certificates. On failure the context is
+ *  unchanged.
+ *  Errors: those of context_open(); INVALID_ARGUMENT if a node's certificate would be replaced with another identity's. */
 MUST_CHECK enum mcomp_status context_move(struct context *context, const struct context_files *files, struct err *err);
 
-/** Read the files again if one of them is not the one that was read last: costs three stat(2) else. */
+/** Reloads the files if any of them has changed. Otherwise costs three stat(2) calls. */
 MUST_CHECK enum mcomp_status context_refresh(struct context *context, struct err *err);
 
-/** The context of the whole process, which all of a daemon's connections use. Like the log, it is set before there are other threads. NULL, as at first:
- *  without TLS. */
+/** Sets and gets the process-wide context, which all connections of a daemon use. Set it before starting other threads. NULL, the default,
+ *  disables TLS. */
 void context_set_own(struct context *context);
 struct context *context_own(void);
 
-/** Safe with NULL. */
+/** Frees the context. Accepts NULL. */
 void context_close(struct context *context);
 
-/** Those that it was made from last. */
+/** Copies the paths and settings from which the context was last loaded. */
 void context_files(struct context *context, struct context_files *files);
 
-/** Who we are by our own certificate. */
+/** Copies the identity in our own certificate. */
 void context_self(struct context *context, struct identity *self);
 
 /** Checks that the certificate of a connected peer has not been revoked since the handshake. `*version` starts at 0 and records which list was checked, so
  *  that further calls cost one load. Errors: UNAUTHENTICATED. */
 MUST_CHECK enum mcomp_status context_recheck_peer(struct context *context, const struct identity *peer, uint32_t *version, struct err *err);
 
-/** Whether our own certificate is valid today. Errors: UNAUTHENTICATED: it ended, or has not begun; the text has both times, since the clock may be wrong. */
+/** Checks our own certificate's validity period. Errors: UNAUTHENTICATED if it has expired or is not yet valid; the message includes the
+ *  current time, since the clock may be wrong. */
 MUST_CHECK enum mcomp_status context_check_dates(struct context *context, struct err *err);
 
 #endif

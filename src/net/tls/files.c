@@ -6,23 +6,23 @@
 #include <stdlib.h>
 #include <string.h>
 
-static enum mcomp_status too_long(struct err *err)
+static enum mcomp_status report_path_too_long(struct err *err)
 {
     return err_set(err, MCOMP_INVALID_ARGUMENT, "the path of a certificate is longer than %u bytes", CONFIG_PATH_BYTES - 1);
 }
 
-static void take_settings(struct context_files *files, const struct config *config)
+static void copy_settings(struct context_files *files, const struct config *config)
 {
     memcpy(files->revoked, config->security.revoked, sizeof files->revoked);
     files->records = config->security.records;
 }
 
-enum mcomp_status files_of_node(struct context_files *files, const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status files_locate_node(struct context_files *files, const struct config *config, uint32_t node, struct err *err)
 {
     memcpy(files->ca, config->security.ca, sizeof files->ca);
-    take_settings(files, config);
+    copy_settings(files, config);
     if (!config_security_file(config->security.cert, node, files->cert) || !config_security_file(config->security.key, node, files->key))
-        return too_long(err);
+        return report_path_too_long(err);
     return MCOMP_OK;
 }
 
@@ -33,7 +33,7 @@ enum mcomp_status files_open_node(struct context **context, const struct config 
     *context = NULL;
     if (!config->security.on)
         return MCOMP_OK;
-    enum mcomp_status code = files_of_node(&files, config, node, err);
+    enum mcomp_status code = files_locate_node(&files, config, node, err);
     if (code == MCOMP_OK)
         code = context_open(context, &files, config->grid, err);
     if (code != MCOMP_OK)
@@ -48,46 +48,46 @@ enum mcomp_status files_open_node(struct context **context, const struct config 
                    identity_text(&self, text), node, node);
 }
 
-/** An environment variable that is set and not empty; else NULL. */
-static const char *variable(const char *name)
+/** Returns an environment variable, or NULL if it is unset or empty. */
+static const char *getenv_nonempty(const char *name)
 {
     const char *value = getenv(name);
     return value && *value ? value : NULL;
 }
 
-static bool put_path(char out[CONFIG_PATH_BYTES], const char *path)
+static bool copy_path(char out[CONFIG_PATH_BYTES], const char *path)
 {
     return (size_t)snprintf(out, CONFIG_PATH_BYTES, "%s", path) < CONFIG_PATH_BYTES;
 }
 
-/** ~/.config/mcomp/GRID.crt and GRID.key */
-static enum mcomp_status find_own(struct context_files *files, const char *grid, struct err *err)
+/** Fills in the default client paths, ~/.config/mcomp/GRID.crt and GRID.key. */
+static enum mcomp_status set_default_paths(struct context_files *files, const char *grid, struct err *err)
 {
-    const char *folder = variable("XDG_CONFIG_HOME"), *home = variable("HOME");
-    const char *below = folder ? "" : "/.config";
-    folder = folder ? folder : home;
-    if (!folder)
+    const char *base = getenv_nonempty("XDG_CONFIG_HOME"), *home = getenv_nonempty("HOME");
+    const char *suffix = base ? "" : "/.config";
+    base = base ? base : home;
+    if (!base)
         return err_set(err, MCOMP_NOT_FOUND, "grid \"%s\" wants a certificate, and HOME is not set: name its files by MCOMP_CERT and MCOMP_KEY", grid);
-    size_t cert = (size_t)snprintf(files->cert, sizeof files->cert, "%s%s/mcomp/%s.crt", folder, below, grid);
-    size_t key = (size_t)snprintf(files->key, sizeof files->key, "%s%s/mcomp/%s.key", folder, below, grid);
-    return cert < sizeof files->cert && key < sizeof files->key ? MCOMP_OK : too_long(err);
+    size_t cert = (size_t)snprintf(files->cert, sizeof files->cert, "%s%s/mcomp/%s.crt", base, suffix, grid);
+    size_t key = (size_t)snprintf(files->key, sizeof files->key, "%s%s/mcomp/%s.key", base, suffix, grid);
+    return cert < sizeof files->cert && key < sizeof files->key ? MCOMP_OK : report_path_too_long(err);
 }
 
 enum mcomp_status files_open_client(struct context **context, const struct config *config, const struct url *url, struct err *err)
 {
     struct context_files files;
     bool given = url && url->cert;
-    const char *cert = given ? url->cert : variable("MCOMP_CERT"), *key = given ? url->key : variable("MCOMP_KEY");
-    const char *ca = url && url->ca ? url->ca : variable("MCOMP_CA");
+    const char *cert = given ? url->cert : getenv_nonempty("MCOMP_CERT"), *key = given ? url->key : getenv_nonempty("MCOMP_KEY");
+    const char *ca = url && url->ca ? url->ca : getenv_nonempty("MCOMP_CA");
     *context = NULL;
     if (!config->security.on)
         return MCOMP_OK;
     if (!cert != !key)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is set, but %s is not: a certificate and its key belong together", cert ? "MCOMP_CERT" : "MCOMP_KEY",
                        cert ? "MCOMP_KEY" : "MCOMP_CERT");
-    if (!put_path(files.ca, ca ? ca : config->security.ca) || (cert && (!put_path(files.cert, cert) || !put_path(files.key, key))))
-        return too_long(err);
-    take_settings(&files, config);
-    enum mcomp_status code = cert ? MCOMP_OK : find_own(&files, config->grid, err);
+    if (!copy_path(files.ca, ca ? ca : config->security.ca) || (cert && (!copy_path(files.cert, cert) || !copy_path(files.key, key))))
+        return report_path_too_long(err);
+    copy_settings(&files, config);
+    enum mcomp_status code = cert ? MCOMP_OK : set_default_paths(&files, config->grid, err);
     return code == MCOMP_OK ? context_open(context, &files, config->grid, err) : code;
 }

@@ -9,17 +9,17 @@
 
 #define SCHEME "mcomp://"
 #define SCHEME_BYTES (sizeof SCHEME - 1)
-#define RIGHT "must be mcomp://GRID/node/NUMBER, mcomp://GRID/admin/NAME or mcomp://GRID/user/NAME"
+#define EXPECTED_FORMAT "must be mcomp://GRID/node/NUMBER, mcomp://GRID/admin/NAME or mcomp://GRID/user/NAME"
 
 _Static_assert(IDENTITY_NAME_BYTES_MAX == GRID_NAME_BYTES_MAX, "names of grids and of people follow one rule");
 
-/** A piece of the URI. */
+/** A substring of the URI. */
 struct span {
     const char *at;
     size_t bytes;
 };
 
-static bool is_name(struct span span)
+static bool is_valid_name(struct span span)
 {
     if (span.bytes == 0 || span.bytes > IDENTITY_NAME_BYTES_MAX || span.at[0] == '.')
         return false;
@@ -32,8 +32,8 @@ static bool is_name(struct span span)
     return true;
 }
 
-/** The number of a node in its one way of writing it: no sign, no leading zeros. */
-static bool take_node(uint32_t *node, struct span span)
+/** Parses a node number in canonical form: no sign and no leading zeros. */
+static bool parse_node_number(uint32_t *node, struct span span)
 {
     uint32_t value = 0;
     if (span.bytes == 0 || span.bytes > 3 || (span.bytes > 1 && span.at[0] == '0'))
@@ -47,8 +47,8 @@ static bool take_node(uint32_t *node, struct span span)
     return value < GRID_NODES_MAX;
 }
 
-/** What stands before the next slash, which *rest then begins behind. false: there is no slash. */
-static bool take_part(struct span *part, struct span *rest)
+/** Splits *rest at its first slash: *part is the text before it, and *rest the text after it. Returns false if there is no slash. */
+static bool split_at_slash(struct span *part, struct span *rest)
 {
     const char *slash = rest->bytes ? memchr(rest->at, '/', rest->bytes) : NULL;
     if (!slash)
@@ -59,29 +59,29 @@ static bool take_part(struct span *part, struct span *rest)
     return true;
 }
 
-static bool is_word(struct span span, const char *word)
+static bool span_equals(struct span span, const char *word)
 {
     return span.bytes == strlen(word) && memcmp(span.at, word, span.bytes) == 0;
 }
 
-static bool parse(struct identity *identity, struct span rest)
+static bool parse_uri_path(struct identity *identity, struct span rest)
 {
     struct span grid, role;
-    if (!take_part(&grid, &rest) || !take_part(&role, &rest) || !is_name(grid))
+    if (!split_at_slash(&grid, &rest) || !split_at_slash(&role, &rest) || !is_valid_name(grid))
         return false;
     memcpy(identity->grid, grid.at, grid.bytes);
-    if (is_word(role, "node")) {
+    if (span_equals(role, "node")) {
         identity->role = IDENTITY_NODE;
-        return take_node(&identity->node, rest);
+        return parse_node_number(&identity->node, rest);
     }
-    identity->role = is_word(role, "admin") ? IDENTITY_ADMIN : IDENTITY_USER;
-    if ((identity->role == IDENTITY_USER && !is_word(role, "user")) || !is_name(rest))
+    identity->role = span_equals(role, "admin") ? IDENTITY_ADMIN : IDENTITY_USER;
+    if ((identity->role == IDENTITY_USER && !span_equals(role, "user")) || !is_valid_name(rest))
         return false;
     memcpy(identity->name, rest.at, rest.bytes);
     return true;
 }
 
-bool identity_is_ours(const char *uri, size_t bytes)
+bool identity_is_mcomp_uri(const char *uri, size_t bytes)
 {
     return bytes >= SCHEME_BYTES && memcmp(uri, SCHEME, SCHEME_BYTES) == 0;
 }
@@ -90,11 +90,11 @@ enum mcomp_status identity_parse(struct identity *identity, const char *uri, siz
 {
     char shown[TEXT_QUOTE_BYTES];
     *identity = (struct identity){0};
-    if (identity_is_ours(uri, bytes) && parse(identity, (struct span){uri + SCHEME_BYTES, bytes - SCHEME_BYTES}))
+    if (identity_is_mcomp_uri(uri, bytes) && parse_uri_path(identity, (struct span){uri + SCHEME_BYTES, bytes - SCHEME_BYTES}))
         return MCOMP_OK;
     *identity = (struct identity){0};
     text_escape(shown, sizeof shown, uri, bytes);
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" " RIGHT, shown);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" " EXPECTED_FORMAT, shown);
 }
 
 const char *identity_text(const struct identity *identity, char text[IDENTITY_TEXT_BYTES])

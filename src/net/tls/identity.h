@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Who somebody is, as the certificate says in one URI: mcomp://GRID/node/I, mcomp://GRID/admin/NAME or mcomp://GRID/user/NAME. Knows nothing of TLS. */
+/** A peer's identity, encoded in its certificate as one URI: mcomp://GRID/node/I, mcomp://GRID/admin/NAME or mcomp://GRID/user/NAME.
+ *  Independent of OpenSSL. */
 #ifndef NET_TLS_IDENTITY_H
 #define NET_TLS_IDENTITY_H
 
@@ -10,37 +11,38 @@
 #include "base/err.h"
 #include "base/limits.h"
 
-#define IDENTITY_NAME_BYTES_MAX 64u   /* of A-Z a-z 0-9 . _ -, not beginning with a dot */
-#define IDENTITY_SERIAL_BYTES_MAX 20u /* of a certificate's number; X.509 allows no more */
+#define IDENTITY_NAME_BYTES_MAX 64u   /* names use A-Z a-z 0-9 . _ - and do not start with a dot */
+#define IDENTITY_SERIAL_BYTES_MAX 20u /* longest serial number that X.509 allows */
 #define IDENTITY_TEXT_BYTES (IDENTITY_NAME_BYTES_MAX + 8u)
 
 enum identity_role {
-    IDENTITY_NONE,  /* nobody has said: without TLS */
+    IDENTITY_NONE,  /* unauthenticated: the connection has no TLS */
     IDENTITY_NODE,  /* a node's server or snapshot process */
-    IDENTITY_ADMIN, /* may do all that a person may do */
-    IDENTITY_USER   /* may do what its section `user` in mcomp.cfg says */
+    IDENTITY_ADMIN, /* has every right that a user can have */
+    IDENTITY_USER   /* has the rights of its `user` section in mcomp.cfg */
 };
 
 struct identity {
     enum identity_role role;
-    uint32_t node;                                  /* NODE */
+    uint32_t node;                                  /* only for IDENTITY_NODE */
     char grid[GRID_NAME_BYTES_MAX + 1];
-    char name[IDENTITY_NAME_BYTES_MAX + 1];         /* ADMIN, USER */
+    char name[IDENTITY_NAME_BYTES_MAX + 1];         /* only for IDENTITY_ADMIN and IDENTITY_USER */
     char serial[2 * IDENTITY_SERIAL_BYTES_MAX + 1]; /* lower-case hex without leading zeros, "0" for 0 */
-    int64_t not_after_s;                            /* when the certificate ends; seconds since 1970 */
+    int64_t not_after_s;                            /* certificate expiry, in seconds since 1970 */
 };
 
-/** Whether a URI is for mcomp at all. Other URIs may stand beside ours. */
-bool identity_is_ours(const char *uri, size_t bytes);
+/** Returns true if the URI has the mcomp scheme. A certificate may contain other URIs as well. */
+bool identity_is_mcomp_uri(const char *uri, size_t bytes);
 
-/** Read role, grid and node or name; the rest of *identity is zero. uri: `bytes` bytes, any at all, no NUL needed.
- *  Errors: INVALID_ARGUMENT, with the URI and what would be right; then *identity is all zero. */
+/** Parses the role, the grid, and the node or name from a URI, and zeroes the other fields. `uri` may contain any bytes and need not be
+ *  NUL-terminated.
+ *  Errors: INVALID_ARGUMENT, with the URI and the expected format; *identity is then all zero. */
 MUST_CHECK enum mcomp_status identity_parse(struct identity *identity, const char *uri, size_t bytes, struct err *err);
 
-/** "node 2", "admin root", "user ana", or "" for nobody. Returns text. */
+/** Formats an identity as "node 2", "admin root" or "user ana", or "" if unauthenticated. Returns `text`. */
 const char *identity_text(const struct identity *identity, char text[IDENTITY_TEXT_BYTES]);
 
-/** revoked: serial numbers, each with a space behind it. Errors: UNAUTHENTICATED: the certificate's is one of them. */
+/** Checks the certificate against `revoked`, a list of serial numbers, each followed by a space. Errors: UNAUTHENTICATED if it is listed. */
 MUST_CHECK enum mcomp_status identity_check_revoked(const struct identity *identity, const char *revoked, struct err *err);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What the files of this folder share: the only ones that know OpenSSL. */
+/** Declarations private to this directory, which contains all code that uses OpenSSL. */
 #ifndef NET_TLS_INTERNAL_H
 #define NET_TLS_INTERNAL_H
 
@@ -9,56 +9,57 @@
 
 /* ---- context.c ---- */
 
-/** What one recv(2) may bring: two whole records. Before each, OpenSSL moves all that is left to the front. */
+/** Size of OpenSSL's read buffer: two full records. Kept small because OpenSSL moves the remaining data to the front before each record. */
 #define SESSION_READ_BYTES (2u * 16406u + 16u)
 
-/** A new session, with the certificates as they are now; grid and *self: whose. NULL: out of memory. */
+/** Creates a session with the current certificates, and stores our identity in *self. Returns NULL if out of memory. */
 SSL *context_session(struct context *context, struct identity *self);
 
-/** Whether the other side's certificate counts. Errors: UNAUTHENTICATED: security.revoked names it. */
+/** Checks the peer's certificate against security.revoked. Errors: UNAUTHENTICATED if it is listed. */
 MUST_CHECK enum mcomp_status context_check_revoked(const SSL *session, const struct identity *who, struct err *err);
 
 /* ---- channel.c ---- */
 
-/** For SSL_CTX_set_keylog_callback(): the session's channel takes the keys. */
-void channel_take_keys(const SSL *session, const char *line);
+/** Callback for SSL_CTX_set_keylog_callback(): stores the traffic secrets in the session's channel. */
+void channel_keylog_cb(const SSL *session, const char *line);
 
 /* ---- certificate.c ---- */
 
-#define CERTIFICATE_ANYBODY UINT32_MAX /* no node is meant */
+#define CERTIFICATE_ANYBODY UINT32_MAX /* the peer need not be a node */
 
-/** Who judges a certificate. */
-struct certificate_judge {
-    struct identity self; /* whose grid it must be for */
-    uint32_t node;        /* whose certificate it must be */
+/** What a peer's certificate must match. */
+struct peer_policy {
+    struct identity self; /* our own identity; the peer must be in the same grid */
+    uint32_t node;        /* node that the peer must be, CHANNEL_ANY_NODE, or CERTIFICATE_ANYBODY */
 };
 
-/** Read all of *identity from a certificate. Errors: UNAUTHENTICATED: it has not just one URI of ours, or a wrong one. */
+/** Extracts the identity from a certificate. Errors: UNAUTHENTICATED unless it has exactly one valid mcomp:// URI. */
 MUST_CHECK enum mcomp_status certificate_identity(struct identity *identity, const X509 *cert, struct err *err);
 
-/** Whether it is for the grid, and of the node that is meant. Errors: UNAUTHENTICATED. */
-MUST_CHECK enum mcomp_status certificate_judge(const struct certificate_judge *judge, const struct identity *identity, struct err *err);
+/** Checks that the identity belongs to the expected grid and node. Errors: UNAUTHENTICATED. */
+MUST_CHECK enum mcomp_status certificate_check_identity(const struct peer_policy *policy, const struct identity *identity, struct err *err);
 
-/** Say why OpenSSL (X509_V_ERR_…) does not accept the certificate that was shown. cert: that at which it found the fault, perhaps an authority's.
- *  Either may be NULL. */
-void certificate_explain(const struct certificate_judge *judge, const X509 *shown, const X509 *cert, int fault, struct err *err);
+/** Turns an OpenSSL verification error (X509_V_ERR_…) into a readable message. `shown` is the peer's certificate, and `cert` the one that
+ *  failed, which may be a CA's. Either may be NULL. */
+void certificate_describe_error(const struct peer_policy *policy, const X509 *shown, const X509 *cert, int fault, struct err *err);
 
-/** Its number, as struct identity has it. */
+/** Formats the serial number as in struct identity. */
 void certificate_serial(const X509 *cert, char out[2 * IDENTITY_SERIAL_BYTES_MAX + 1]);
 
-/** Seconds since 1970; 0 if it is no time. */
-int64_t certificate_seconds(const ASN1_TIME *at);
+/** Converts an ASN.1 time to seconds since 1970. Returns 0 if it is invalid. */
+int64_t certificate_time_to_unix(const ASN1_TIME *at);
 
-/** Whether it is valid now. Errors: UNAUTHENTICATED. */
-MUST_CHECK enum mcomp_status certificate_check_dates(const struct certificate_judge *judge, const X509 *cert, struct err *err);
+/** Checks that the current time is within the certificate's validity period. Errors: UNAUTHENTICATED. */
+MUST_CHECK enum mcomp_status certificate_check_dates(const struct peer_policy *policy, const X509 *cert, struct err *err);
 
 /* ---- issue.c ---- */
 
-/** Owns: on OK the caller calls BIO_free(). Errors: those of open(2). */
+/** Opens a file as a BIO. Owns: on OK the caller calls BIO_free(). Errors: those of open(2). */
 MUST_CHECK enum mcomp_status certificate_open_file(const char *path, BIO **out, struct err *err);
 
-/** The first certificate of a file, and those behind it if others is not NULL. Owns: the caller frees both, also on failure; they may be NULL.
- *  Errors: those of open(2); INVALID_ARGUMENT: it has none. */
+/** Reads the first certificate of a PEM file, and the remaining ones into *others unless that is NULL. Owns: the caller frees both, even on
+ *  failure; they may be NULL.
+ *  Errors: those of open(2); INVALID_ARGUMENT if the file has no certificate. */
 MUST_CHECK enum mcomp_status certificate_read(const char *path, X509 **out, STACK_OF(X509) **others, struct err *err);
 
 #endif

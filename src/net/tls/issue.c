@@ -16,20 +16,20 @@
 #include "base/file_permissions.h"
 #include "net/tls/internal.h"
 
-#define SERIAL_BYTES 16u      /* chosen at random, so that no list has to be kept */
+#define SERIAL_BYTES 16u      /* serial numbers are random, so that no registry of them is needed */
 #define DAY_S 86400
-#define EARLIER_S (-DAY_S)    /* valid since yesterday: clocks differ */
+#define BACKDATE_S (-DAY_S)    /* backdate certificates by a day, to tolerate clock skew */
 
 struct issuer {
     X509 *cert;    /* owned */
     EVP_PKEY *key; /* owned */
 };
 
-static enum mcomp_status failed(const char *doing, struct err *err)
+static enum mcomp_status report_openssl_error(const char *action, struct err *err)
 {
     unsigned long reason = ERR_peek_last_error();
     ERR_clear_error();
-    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "OpenSSL cannot %s: %s", doing, reason ? ERR_reason_error_string(reason) : "out of memory");
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "OpenSSL cannot %s: %s", action, reason ? ERR_reason_error_string(reason) : "out of memory");
 }
 
 /* ---- PEM ---- */
@@ -42,8 +42,8 @@ void issue_pem_free(struct issue_pem *pem)
     *pem = (struct issue_pem){0};
 }
 
-/** One of cert and key. false: out of memory. */
-static bool put_pem(X509 *cert, EVP_PKEY *key, struct issue_pem *pem)
+/** Encodes `cert` as PEM, or `key` if `cert` is NULL. Returns false if out of memory. */
+static bool encode_pem(X509 *cert, EVP_PKEY *key, struct issue_pem *pem)
 {
     BIO *out = BIO_new(BIO_s_secmem());
     char *text = NULL;
@@ -68,7 +68,7 @@ enum mcomp_status certificate_open_file(const char *path, BIO **out, struct err 
     if (*out)
         return MCOMP_OK;
     close(fd);
-    return failed("read a file", err);
+    return report_openssl_error("read a file", err);
 }
 
 enum mcomp_status certificate_read(const char *path, X509 **out, STACK_OF(X509) **others, struct err *err)
@@ -90,26 +90,26 @@ enum mcomp_status certificate_read(const char *path, X509 **out, STACK_OF(X509) 
     return *out ? MCOMP_OK : err_set(err, MCOMP_INVALID_ARGUMENT, "%s has no certificate in PEM form", path);
 }
 
-/* ---- making ---- */
+/* ---- issuing ---- */
 
 static bool set_serial(X509 *cert)
 {
     uint8_t bytes[SERIAL_BYTES];
     if (RAND_bytes(bytes, sizeof bytes) != 1)
         return false;
-    bytes[0] = (uint8_t)((bytes[0] & 0x7f) | 0x40); /* positive, and always of the same length */
+    bytes[0] = (uint8_t)((bytes[0] & 0x7f) | 0x40); /* make it positive and of fixed length */
     BIGNUM *number = BN_bin2bn(bytes, sizeof bytes, NULL);
     bool done = number && BN_to_ASN1_INTEGER(number, X509_get_serialNumber(cert));
     BN_free(number);
     return done;
 }
 
-/** authority: which it must not outlive; NULL: none. */
+/** Sets the validity period, capped at the expiry of `authority` unless that is NULL. */
 static bool set_dates(X509 *cert, uint32_t days, const X509 *authority)
 {
     time_t now = time(NULL);
     const ASN1_TIME *last = authority ? X509_get0_notAfter(authority) : NULL;
-    if (!ASN1_TIME_adj(X509_getm_notBefore(cert), now, 0, EARLIER_S) || !ASN1_TIME_adj(X509_getm_notAfter(cert), now, (int)days, 0))
+    if (!ASN1_TIME_adj(X509_getm_notBefore(cert), now, 0, BACKDATE_S) || !ASN1_TIME_adj(X509_getm_notAfter(cert), now, (int)days, 0))
         return false;
     return !last || ASN1_TIME_compare(X509_get0_notAfter(cert), last) <= 0 || X509_set1_notAfter(cert, last);
 }
@@ -120,7 +120,7 @@ static bool set_name(X509_NAME *name, const char *grid, const char *common)
            X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_UTF8, (const unsigned char *)common, -1, -1, 0) == 1;
 }
 
-static bool add(X509 *cert, X509 *issuer, int kind, const char *value)
+static bool add_extension(X509 *cert, X509 *issuer, int kind, const char *value)
 {
     X509V3_CTX context;
     X509V3_set_ctx(&context, issuer, cert, NULL, NULL, 0);
@@ -133,12 +133,12 @@ static bool add(X509 *cert, X509 *issuer, int kind, const char *value)
 static bool sign(X509 *cert, EVP_PKEY *key)
 {
     int digest = NID_undef;
-    bool none = EVP_PKEY_get_default_digest_nid(key, &digest) == 2 && digest == NID_undef; /* Ed25519 has one of its own */
+    bool none = EVP_PKEY_get_default_digest_nid(key, &digest) == 2 && digest == NID_undef; /* Ed25519 has a built-in digest */
     return X509_sign(cert, key, none ? NULL : EVP_sha256()) > 0;
 }
 
-/** Everything but names, extensions and signature. */
-static X509 *begin(EVP_PKEY *key, uint32_t days, const X509 *authority)
+/** Creates a certificate without names, extensions or signature. Returns NULL on failure. */
+static X509 *create_certificate(EVP_PKEY *key, uint32_t days, const X509 *authority)
 {
     X509 *cert = X509_new();
     if (cert && X509_set_version(cert, X509_VERSION_3) == 1 && set_serial(cert) && set_dates(cert, days, authority) && X509_set_pubkey(cert, key) == 1)
@@ -147,31 +147,31 @@ static X509 *begin(EVP_PKEY *key, uint32_t days, const X509 *authority)
     return NULL;
 }
 
-/** Takes cert, which may be NULL. */
-static enum mcomp_status finish(X509 *cert, EVP_PKEY *key, bool done, struct issue_pem *cert_pem, struct issue_pem *key_pem, struct err *err)
+/** Encodes the certificate and key as PEM if `done` is true. Always frees both; either may be NULL. */
+static enum mcomp_status export_and_free(X509 *cert, EVP_PKEY *key, bool done, struct issue_pem *cert_pem, struct issue_pem *key_pem, struct err *err)
 {
     *cert_pem = *key_pem = (struct issue_pem){0};
-    done = done && put_pem(cert, NULL, cert_pem) && put_pem(NULL, key, key_pem);
+    done = done && encode_pem(cert, NULL, cert_pem) && encode_pem(NULL, key, key_pem);
     X509_free(cert);
     EVP_PKEY_free(key);
     if (done)
         return MCOMP_OK;
     issue_pem_free(cert_pem);
     issue_pem_free(key_pem);
-    return failed("make a certificate", err);
+    return report_openssl_error("make a certificate", err);
 }
 
 enum mcomp_status issue_authority(const char *grid, uint32_t days, struct issue_pem *cert_pem, struct issue_pem *key_pem, struct err *err)
 {
     EVP_PKEY *key = EVP_EC_gen("P-256");
-    X509 *cert = key ? begin(key, days, NULL) : NULL;
+    X509 *cert = key ? create_certificate(key, days, NULL) : NULL;
     bool done = cert && set_name(X509_get_subject_name(cert), grid, "mcomp authority") && X509_set_issuer_name(cert, X509_get_subject_name(cert)) == 1 &&
-                add(cert, cert, NID_basic_constraints, "critical,CA:TRUE") && add(cert, cert, NID_key_usage, "critical,keyCertSign,cRLSign") &&
-                add(cert, cert, NID_subject_key_identifier, "hash") && sign(cert, key);
-    return finish(cert, key, done, cert_pem, key_pem, err);
+                add_extension(cert, cert, NID_basic_constraints, "critical,CA:TRUE") && add_extension(cert, cert, NID_key_usage, "critical,keyCertSign,cRLSign") &&
+                add_extension(cert, cert, NID_subject_key_identifier, "hash") && sign(cert, key);
+    return export_and_free(cert, key, done, cert_pem, key_pem, err);
 }
 
-static bool add_name(GENERAL_NAMES *names, int kind, const char *text, size_t bytes)
+static bool add_alt_name(GENERAL_NAMES *names, int kind, const char *text, size_t bytes)
 {
     char copy[ISSUE_NAMES_BYTES];
     if (bytes == 0 || bytes >= sizeof copy)
@@ -179,36 +179,36 @@ static bool add_name(GENERAL_NAMES *names, int kind, const char *text, size_t by
     memcpy(copy, text, bytes);
     copy[bytes] = 0;
     ASN1_OCTET_STRING *address = kind == GEN_DNS ? a2i_IPADDRESS(copy) : NULL;
-    ASN1_IA5STRING *word = address ? NULL : ASN1_IA5STRING_new();
+    ASN1_IA5STRING *string = address ? NULL : ASN1_IA5STRING_new();
     GENERAL_NAME *name = GENERAL_NAME_new();
-    ERR_clear_error(); /* of what is no address */
-    if (!name || (!address && (!word || !ASN1_STRING_set(word, copy, (int)bytes))) || !sk_GENERAL_NAME_push(names, name)) {
+    ERR_clear_error(); /* a2i_IPADDRESS() leaves an error if the text is not an address */
+    if (!name || (!address && (!string || !ASN1_STRING_set(string, copy, (int)bytes))) || !sk_GENERAL_NAME_push(names, name)) {
         ASN1_OCTET_STRING_free(address);
-        ASN1_IA5STRING_free(word);
+        ASN1_IA5STRING_free(string);
         GENERAL_NAME_free(name);
         return false;
     }
-    GENERAL_NAME_set0_value(name, address ? GEN_IPADD : kind, address ? (void *)address : (void *)word);
+    GENERAL_NAME_set0_value(name, address ? GEN_IPADD : kind, address ? (void *)address : (void *)string);
     return true;
 }
 
-/** Who it is for, and what other tools look for. */
-static bool add_names(X509 *cert, const struct issue_wish *wish)
+/** Adds the subject alternative names: the identity URI, and the host names that other tools check. */
+static bool add_alt_names(X509 *cert, const struct issue_wish *spec)
 {
-    const struct identity *who = &wish->identity;
+    const struct identity *who = &spec->identity;
     char text[GRID_NAME_BYTES_MAX + IDENTITY_NAME_BYTES_MAX + 32], role[IDENTITY_TEXT_BYTES];
     identity_text(who, role);
     *strchr(role, ' ') = '/';
     GENERAL_NAMES *names = sk_GENERAL_NAME_new_null();
     int n = snprintf(text, sizeof text, "mcomp://%s/%s", who->grid, role);
-    bool done = names && add_name(names, GEN_URI, text, (size_t)n);
+    bool done = names && add_alt_name(names, GEN_URI, text, (size_t)n);
     if (done && who->role == IDENTITY_NODE) {
         n = snprintf(text, sizeof text, "%s.mcomp", who->grid);
-        done = add_name(names, GEN_DNS, text, (size_t)n);
+        done = add_alt_name(names, GEN_DNS, text, (size_t)n);
     }
-    for (const char *host = wish->hosts; done && host && *host; host += *host == ',') {
+    for (const char *host = spec->hosts; done && host && *host; host += *host == ',') {
         size_t bytes = strcspn(host, ",");
-        done = add_name(names, GEN_DNS, host, bytes);
+        done = add_alt_name(names, GEN_DNS, host, bytes);
         host += bytes;
     }
     done = done && X509_add1_ext_i2d(cert, NID_subject_alt_name, names, 0, X509V3_ADD_DEFAULT) == 1;
@@ -229,8 +229,8 @@ static enum mcomp_status check_hosts(const char *hosts, struct err *err)
     return MCOMP_OK;
 }
 
-/** What ends with its authority must not have ended before it begins. */
-static enum mcomp_status check_authority(const struct issuer *issuer, struct err *err)
+/** Fails if the CA has expired, since a certificate capped at its expiry would never be valid. */
+static enum mcomp_status check_ca_not_expired(const struct issuer *issuer, struct err *err)
 {
     if (X509_cmp_current_time(X509_get0_notAfter(issuer->cert)) >= 0)
         return MCOMP_OK;
@@ -238,30 +238,30 @@ static enum mcomp_status check_authority(const struct issuer *issuer, struct err
                    "to all machines");
 }
 
-enum mcomp_status issue_new(const struct issuer *issuer, const struct issue_wish *wish, struct issue_pem *cert_pem, struct issue_pem *key_pem,
+enum mcomp_status issue_new(const struct issuer *issuer, const struct issue_wish *spec, struct issue_pem *cert_pem, struct issue_pem *key_pem,
                             struct err *err)
 {
-    enum mcomp_status code = check_hosts(wish->hosts, err);
+    enum mcomp_status code = check_hosts(spec->hosts, err);
     if (code == MCOMP_OK)
-        code = check_authority(issuer, err);
+        code = check_ca_not_expired(issuer, err);
     if (code != MCOMP_OK)
         return code;
     char common[IDENTITY_TEXT_BYTES];
-    bool node = wish->identity.role == IDENTITY_NODE;
+    bool node = spec->identity.role == IDENTITY_NODE;
     EVP_PKEY *key = EVP_EC_gen("P-256");
-    X509 *cert = key ? begin(key, wish->days, issuer->cert) : NULL;
-    bool done = cert && set_name(X509_get_subject_name(cert), wish->identity.grid, node ? identity_text(&wish->identity, common) : wish->identity.name) &&
-                X509_set_issuer_name(cert, X509_get_subject_name(issuer->cert)) == 1 && add(cert, issuer->cert, NID_basic_constraints, "critical,CA:FALSE") &&
-                add(cert, issuer->cert, NID_key_usage, "critical,digitalSignature") &&
-                add(cert, issuer->cert, NID_ext_key_usage, node ? "serverAuth,clientAuth" : "clientAuth") &&
-                add(cert, issuer->cert, NID_subject_key_identifier, "hash") && add(cert, issuer->cert, NID_authority_key_identifier, "keyid") &&
-                add_names(cert, wish) && sign(cert, issuer->key);
-    return finish(cert, key, done, cert_pem, key_pem, err);
+    X509 *cert = key ? create_certificate(key, spec->days, issuer->cert) : NULL;
+    bool done = cert && set_name(X509_get_subject_name(cert), spec->identity.grid, node ? identity_text(&spec->identity, common) : spec->identity.name) &&
+                X509_set_issuer_name(cert, X509_get_subject_name(issuer->cert)) == 1 && add_extension(cert, issuer->cert, NID_basic_constraints, "critical,CA:FALSE") &&
+                add_extension(cert, issuer->cert, NID_key_usage, "critical,digitalSignature") &&
+                add_extension(cert, issuer->cert, NID_ext_key_usage, node ? "serverAuth,clientAuth" : "clientAuth") &&
+                add_extension(cert, issuer->cert, NID_subject_key_identifier, "hash") && add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid") &&
+                add_alt_names(cert, spec) && sign(cert, issuer->key);
+    return export_and_free(cert, key, done, cert_pem, key_pem, err);
 }
 
-/* ---- an authority ---- */
+/* ---- loading a CA ---- */
 
-/** The certificate in the file that belongs to the key: old ones may stand beside it. */
+/** Finds the certificate that matches the issuer's key. The file may also contain older CA certificates. */
 static enum mcomp_status find_cert(struct issuer *issuer, const char *cert_path, const char *key_path, struct err *err)
 {
     BIO *in;
@@ -318,7 +318,7 @@ void issuer_close(struct issuer *issuer)
     free(issuer);
 }
 
-/* ---- what exists ---- */
+/* ---- renewing ---- */
 
 static bool drop_extension(X509 *cert, int kind)
 {
@@ -335,20 +335,20 @@ enum mcomp_status issue_again(const struct issuer *issuer, const char *old_path,
     enum mcomp_status code = certificate_read(old_path, &cert, NULL, err);
     if (code != MCOMP_OK)
         return code;
-    bool own = X509_cmp(cert, issuer->cert) == 0;
+    bool is_ca = X509_cmp(cert, issuer->cert) == 0;
     if (X509_verify(cert, issuer->key) != 1) {
         ERR_clear_error();
         X509_free(cert);
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s was not issued by this authority: make a new certificate instead", old_path);
     }
-    code = own ? MCOMP_OK : check_authority(issuer, err);
+    code = is_ca ? MCOMP_OK : check_ca_not_expired(issuer, err);
     if (code != MCOMP_OK) {
         X509_free(cert);
         return code;
     }
-    bool done = set_serial(cert) && set_dates(cert, days, own ? NULL : issuer->cert) &&
-                (!drop_extension(cert, NID_authority_key_identifier) || own || add(cert, issuer->cert, NID_authority_key_identifier, "keyid")) &&
-                sign(cert, issuer->key) && put_pem(cert, NULL, cert_pem);
+    bool done = set_serial(cert) && set_dates(cert, days, is_ca ? NULL : issuer->cert) &&
+                (!drop_extension(cert, NID_authority_key_identifier) || is_ca || add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid")) &&
+                sign(cert, issuer->key) && encode_pem(cert, NULL, cert_pem);
     X509_free(cert);
-    return done ? MCOMP_OK : failed("make a certificate", err);
+    return done ? MCOMP_OK : report_openssl_error("make a certificate", err);
 }

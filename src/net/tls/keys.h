@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The keys that protect the records of one direction of a connection with TLS 1.3: RFC 8446, sections 5.2, 5.3 and 7. The ciphers are OpenSSL's. */
+/** TLS 1.3 traffic keys for one direction of a connection (RFC 8446, sections 5.2, 5.3 and 7). The ciphers come from OpenSSL. */
 #ifndef NET_TLS_KEYS_H
 #define NET_TLS_KEYS_H
 
@@ -10,19 +10,19 @@
 
 #include "base/err.h"
 
-#define KEYS_TAG_BYTES 16u    /* what proves a record, behind its bytes */
+#define KEYS_TAG_BYTES 16u    /* authentication tag at the end of each record */
 #define KEYS_NONCE_BYTES 12u
-#define KEYS_SECRET_BYTES 48u /* at most */
+#define KEYS_SECRET_BYTES 48u /* maximum length of a traffic secret */
 
-/** What everything of one direction comes from. Whoever has it can read all that follows: wipe it with OPENSSL_cleanse(). */
+/** A traffic secret, from which all keys of one direction are derived. It exposes all later traffic, so wipe it with OPENSSL_cleanse(). */
 struct keys_secret {
     uint8_t bytes[KEYS_SECRET_BYTES];
-    size_t count; /* 0: there is none */
+    size_t count; /* length, or 0 if unset */
 };
 
-/** Both directions of a connection. */
+/** The traffic secrets of both directions. */
 struct keys_secrets {
-    struct keys_secret client, server; /* who protects with it */
+    struct keys_secret client, server; /* named after the side that encrypts with the secret */
 };
 
 struct keys {
@@ -30,29 +30,32 @@ struct keys {
     const EVP_MD *digest;
     struct keys_secret secret;
     uint8_t iv[KEYS_NONCE_BYTES];
-    uint64_t records; /* that this key has protected */
+    uint64_t records; /* records processed with this key; also the next sequence number */
 };
 
-/** Take what SSL_CTX_set_keylog_callback() tells: a line of the format of SSLKEYLOGFILE. Lines about anything else change nothing. */
+/** Extracts a traffic secret from a line in SSLKEYLOGFILE format, as passed to the keylog callback. Ignores other lines. */
 void keys_take_line(struct keys_secrets *secrets, const char *line);
 
-/** Whether keys_open() knows the cipher. */
-bool keys_know(const SSL_CIPHER *cipher);
+/** Returns true if keys_open() supports the cipher. */
+bool keys_supports_cipher(const SSL_CIPHER *cipher);
 
-/** Begin with the first key. sealing: to protect, else to open. false: out of memory; keys_close() is due all the same. */
+/** Derives the first key, for encryption if `sealing` and for decryption otherwise. Returns false if out of memory; call keys_close() in
+ *  either case. */
 MUST_CHECK bool keys_open(struct keys *keys, const SSL_CIPHER *cipher, const struct keys_secret *secret, bool sealing);
 
-/** Go on with the next key, from which nobody can tell this one. false: out of memory; nothing may be protected or opened any more. */
+/** Derives the next key (TLS key update); the old key cannot be recovered from it. Returns false if out of memory, after which the keys are
+ *  unusable. */
 MUST_CHECK bool keys_renew(struct keys *keys);
 
-/** Protect the next record: `count` bytes and then `last` to `to`, which has room for one more, and the tag. from: `to`, or elsewhere. false: it failed. */
-MUST_CHECK bool keys_seal(struct keys *keys, const uint8_t *head, size_t head_bytes, const uint8_t *from, size_t count, uint8_t last, uint8_t *to);
+/** Encrypts the next record: `count` bytes at `from`, followed by the byte `last`. `to` needs space for count + 1 bytes and the tag, and
+ *  may equal `from`. Returns false on failure. */
+MUST_CHECK bool keys_seal(struct keys *keys, const uint8_t *header, size_t header_bytes, const uint8_t *from, size_t count, uint8_t last, uint8_t *to);
 
-/** Open the next record: `count` bytes, with the tag behind them, to `to`: `from`, or elsewhere. false: it is not what the other side protected, and `to` has
- *  zeros. */
-MUST_CHECK bool keys_unseal(struct keys *keys, const uint8_t *head, size_t head_bytes, const uint8_t *from, size_t count, uint8_t *to);
+/** Decrypts the next record: `count` bytes at `from`, followed by the tag. `to` may equal `from`. Returns false, and zeroes `to`, if
+ *  authentication fails. */
+MUST_CHECK bool keys_unseal(struct keys *keys, const uint8_t *header, size_t header_bytes, const uint8_t *from, size_t count, uint8_t *to);
 
-/** Wipe all. */
+/** Wipes and frees the keys. */
 void keys_close(struct keys *keys);
 
 #endif

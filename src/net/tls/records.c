@@ -5,19 +5,19 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { KIND_ALERT = 21, KIND_HANDSHAKE = 22, KIND_DATA = 23 }; /* of records */
-enum { NEW_SESSION_TICKET = 4, KEY_UPDATE = 24 };              /* of messages between the two TLS */
-#define MESSAGE_HEAD_BYTES 4u
+enum { KIND_ALERT = 21, KIND_HANDSHAKE = 22, KIND_DATA = 23 }; /* record content types */
+enum { NEW_SESSION_TICKET = 4, KEY_UPDATE = 24 };              /* post-handshake message types */
+#define MESSAGE_HEADER_BYTES 4u
 #define ALERT_WARNING 1
 #define ALERT_FATAL 2
 
-/* ---- life ---- */
+/* ---- setup and teardown ---- */
 
 struct records *records_open(const SSL *session, const struct keys_secrets *secrets, bool accepted)
 {
     const SSL_CIPHER *cipher = SSL_get_current_cipher(session);
-    bool short_wanted = SSL_SESSION_get_max_fragment_length(SSL_get0_session(session)) != TLSEXT_max_fragment_length_DISABLED;
-    if (SSL_version(session) != TLS1_3_VERSION || !keys_know(cipher) || short_wanted)
+    bool limits_fragments = SSL_SESSION_get_max_fragment_length(SSL_get0_session(session)) != TLSEXT_max_fragment_length_DISABLED;
+    if (SSL_version(session) != TLS1_3_VERSION || !keys_supports_cipher(cipher) || limits_fragments)
         return NULL;
     struct records *records = calloc(1, sizeof *records);
     if (!records)
@@ -43,13 +43,13 @@ void records_close(struct records *records)
 
 /* ---- sending ---- */
 
-static size_t seal(struct records *records, uint8_t kind, const uint8_t *from, size_t bytes, uint8_t *to)
+static size_t seal_record(struct records *records, uint8_t kind, const uint8_t *from, size_t bytes, uint8_t *to)
 {
     size_t sealed = bytes + 1 + KEYS_TAG_BYTES;
-    const uint8_t head[RECORD_HEAD_BYTES] = {KIND_DATA, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed}; /* all look like data */
-    memcpy(to, head, sizeof head);
-    if (keys_seal(&records->out, head, sizeof head, from, bytes, kind, to + sizeof head))
-        return sizeof head + sealed;
+    const uint8_t header[RECORD_HEAD_BYTES] = {KIND_DATA, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed}; /* the outer content type is always application data */
+    memcpy(to, header, sizeof header);
+    if (keys_seal(&records->out, header, sizeof header, from, bytes, kind, to + sizeof header))
+        return sizeof header + sealed;
     ERR_clear_error();
     return 0;
 }
@@ -58,7 +58,7 @@ size_t records_renew(struct records *records, uint8_t *to)
 {
     bool ask = records->in.records >= records->key_max && !records->asked;
     const uint8_t message[] = {KEY_UPDATE, 0, 0, 1, ask};
-    size_t bytes = seal(records, KIND_HANDSHAKE, message, sizeof message, to);
+    size_t bytes = seal_record(records, KIND_HANDSHAKE, message, sizeof message, to);
     records->renew = false;
     records->asked |= ask;
     return bytes && keys_renew(&records->out) ? bytes : 0;
@@ -66,51 +66,52 @@ size_t records_renew(struct records *records, uint8_t *to)
 
 size_t records_seal(struct records *records, const uint8_t *from, size_t bytes, uint8_t *to)
 {
-    return seal(records, KIND_DATA, from, bytes, to);
+    return seal_record(records, KIND_DATA, from, bytes, to);
 }
 
 size_t records_seal_alert(struct records *records, uint8_t alert, uint8_t *to)
 {
     const uint8_t message[] = {alert == SSL_AD_CLOSE_NOTIFY ? ALERT_WARNING : ALERT_FATAL, alert};
-    return seal(records, KIND_ALERT, message, sizeof message, to);
+    return seal_record(records, KIND_ALERT, message, sizeof message, to);
 }
 
 /* ---- receiving ---- */
 
-static enum record_kind fail(struct records *records, uint8_t alert)
+static enum record_kind fail_with_alert(struct records *records, uint8_t alert)
 {
     records->alert = alert;
     return RECORD_FAILED;
 }
 
-static enum record_kind take_alert(struct records *records, const uint8_t *at, size_t bytes)
+static enum record_kind handle_alert(struct records *records, const uint8_t *at, size_t bytes)
 {
     if (bytes != 2)
-        return fail(records, SSL_AD_DECODE_ERROR);
+        return fail_with_alert(records, SSL_AD_DECODE_ERROR);
     if (at[1] == SSL_AD_CLOSE_NOTIFY)
         return RECORD_END;
-    if (at[1] == SSL_AD_USER_CANCELLED) /* an end follows */
+    if (at[1] == SSL_AD_USER_CANCELLED) /* a close_notify follows */
         return RECORD_NOTHING;
     records->alerted = true;
-    return fail(records, at[1]);
+    return fail_with_alert(records, at[1]);
 }
 
-/** The other side goes on with its next key. What is behind this message has the old one, which nobody may rely on any more. */
-static enum record_kind take_key_update(struct records *records, uint8_t wanted, bool last)
+/** Handles a KeyUpdate by switching to the peer's next key. The message must be the last in its record, since anything after it would still
+ *  use the old key. */
+static enum record_kind handle_key_update(struct records *records, uint8_t update_requested, bool last)
 {
     if (!last)
-        return fail(records, SSL_AD_UNEXPECTED_MESSAGE);
-    if (wanted > 1)
-        return fail(records, SSL_AD_ILLEGAL_PARAMETER);
-    records->renew |= wanted;
+        return fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
+    if (update_requested > 1)
+        return fail_with_alert(records, SSL_AD_ILLEGAL_PARAMETER);
+    records->renew |= update_requested;
     records->asked = false;
-    return keys_renew(&records->in) ? RECORD_NOTHING : fail(records, SSL_AD_INTERNAL_ERROR);
+    return keys_renew(&records->in) ? RECORD_NOTHING : fail_with_alert(records, SSL_AD_INTERNAL_ERROR);
 }
 
-/** Messages may be cut anywhere between records, and a record may have several. */
-static enum record_kind take_messages(struct records *records, const uint8_t *at, size_t bytes)
+/** Parses post-handshake messages. A message may span records, and a record may hold several messages. */
+static enum record_kind handle_messages(struct records *records, const uint8_t *at, size_t bytes)
 {
-    enum record_kind result = bytes ? RECORD_NOTHING : fail(records, SSL_AD_UNEXPECTED_MESSAGE);
+    enum record_kind result = bytes ? RECORD_NOTHING : fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
     while (bytes > 0 && result == RECORD_NOTHING) {
         if (records->skip > 0) {
             size_t now = records->skip < bytes ? records->skip : bytes;
@@ -122,35 +123,35 @@ static enum record_kind take_messages(struct records *records, const uint8_t *at
         uint8_t *message = records->message;
         message[records->message_bytes++] = *at++;
         bytes--;
-        if (records->message_bytes < MESSAGE_HEAD_BYTES)
+        if (records->message_bytes < MESSAGE_HEADER_BYTES)
             continue;
         uint32_t length = (uint32_t)message[1] << 16 | (uint32_t)message[2] << 8 | message[3];
-        if (message[0] == NEW_SESSION_TICKET && records->connected) { /* we never resume */
+        if (message[0] == NEW_SESSION_TICKET && records->connected) { /* ignored, since we never resume sessions */
             records->skip = length;
             records->message_bytes = 0;
         } else if (message[0] != KEY_UPDATE) {
-            result = fail(records, SSL_AD_UNEXPECTED_MESSAGE);
+            result = fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
         } else if (length != 1) {
-            result = fail(records, SSL_AD_DECODE_ERROR);
-        } else if (records->message_bytes > MESSAGE_HEAD_BYTES) {
+            result = fail_with_alert(records, SSL_AD_DECODE_ERROR);
+        } else if (records->message_bytes > MESSAGE_HEADER_BYTES) {
             records->message_bytes = 0;
-            result = take_key_update(records, message[MESSAGE_HEAD_BYTES], bytes == 0);
+            result = handle_key_update(records, message[MESSAGE_HEADER_BYTES], bytes == 0);
         }
     }
     return result;
 }
 
-static enum record_kind take(struct records *records, uint8_t kind, const uint8_t *at, size_t bytes, size_t *data)
+static enum record_kind dispatch_record(struct records *records, uint8_t kind, const uint8_t *at, size_t bytes, size_t *data)
 {
     bool in_message = records->message_bytes > 0 || records->skip > 0;
     if (kind == KIND_HANDSHAKE)
-        return take_messages(records, at, bytes);
-    if (in_message) /* nothing may come between its parts */
-        return fail(records, SSL_AD_UNEXPECTED_MESSAGE);
+        return handle_messages(records, at, bytes);
+    if (in_message) /* no other record may interrupt a fragmented message */
+        return fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
     if (kind == KIND_ALERT)
-        return take_alert(records, at, bytes);
+        return handle_alert(records, at, bytes);
     if (kind != KIND_DATA)
-        return fail(records, SSL_AD_UNEXPECTED_MESSAGE);
+        return fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
     *data = bytes;
     return bytes ? RECORD_DATA : RECORD_NOTHING;
 }
@@ -159,21 +160,21 @@ enum record_kind records_unseal(struct records *records, const uint8_t *at, size
 {
     *data = 0;
     if (at[0] != KIND_DATA)
-        return fail(records, SSL_AD_UNEXPECTED_MESSAGE);
+        return fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
     if (bytes > RECORD_HEAD_BYTES + RECORD_SEALED_BYTES)
-        return fail(records, SSL_AD_RECORD_OVERFLOW);
+        return fail_with_alert(records, SSL_AD_RECORD_OVERFLOW);
     size_t count = records_room(bytes);
     if (count == 0 || !keys_unseal(&records->in, at, RECORD_HEAD_BYTES, at + RECORD_HEAD_BYTES, count, to)) {
         ERR_clear_error();
-        return fail(records, SSL_AD_BAD_RECORD_MAC);
+        return fail_with_alert(records, SSL_AD_BAD_RECORD_MAC);
     }
     while (count > 0 && to[count - 1] == 0) /* padding */
         count--;
     if (count == 0)
-        return fail(records, SSL_AD_UNEXPECTED_MESSAGE);
+        return fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
     if (--count > RECORD_BYTES)
-        return fail(records, SSL_AD_RECORD_OVERFLOW);
-    enum record_kind result = take(records, to[count], to, count, data);
+        return fail_with_alert(records, SSL_AD_RECORD_OVERFLOW);
+    enum record_kind result = dispatch_record(records, to[count], to, count, data);
     records->idle = result == RECORD_DATA ? 0 : records->idle + 1;
-    return result == RECORD_NOTHING && records->idle > RECORD_IDLE_MAX ? fail(records, SSL_AD_UNEXPECTED_MESSAGE) : result;
+    return result == RECORD_NOTHING && records->idle > RECORD_IDLE_MAX ? fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE) : result;
 }

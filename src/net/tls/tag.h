@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A number in place of a name, where there is room for no more. */
+/** Hashes an identity to 64 bits, for use where a name does not fit. */
 #ifndef NET_TLS_TAG_H
 #define NET_TLS_TAG_H
 
 #include "net/tls/identity.h"
 
-/** The same for the same role and name, whatever the certificate; another for anybody else, also for who may choose his name. Never 0. */
+/** Returns a nonzero hash of the role and name, independent of the certificate. It is cryptographic, so users cannot choose names that collide. */
 uint64_t identity_tag(const struct identity *identity);
 
 #endif

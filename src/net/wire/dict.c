@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Codec of messages about dictionaries, for clients. A get or put costs a round trip like a plain read, so its messages are written and read like those. */
+/** Hand-written client codec for dictionary messages. A get or put is a single round trip like a plain read, so it avoids generated code too. */
 #include "net/wire/dict.h"
 
 #include <string.h>
@@ -9,7 +9,7 @@
 
 #define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
 #define FIXED64_BYTES 8u
-#define STEP_HEAD_MOST 160u /* bytes of a step but for its key and its data */
+#define STEP_OVERHEAD_MAX 160u /* maximum size of a step, excluding its key and data */
 
 /* ---- writing ---- */
 
@@ -40,7 +40,7 @@ static uint8_t *bytes_put(uint8_t *out, uint8_t tag, const uint8_t *data, size_t
     return out + bytes;
 }
 
-/** A number as a field of a oneof, which is written also if it is 0. */
+/** Encodes a number as a oneof field, which is written even if it is 0. */
 static uint8_t *number_put(uint8_t *out, unsigned integer_field, const struct wire_value *value)
 {
     if (value->type == WIRE_VALUE_REAL)
@@ -68,7 +68,7 @@ static uint8_t *part_put(uint8_t *out, const struct wire_part *part)
 
 size_t wire_step_bytes_most(const struct wire_step *step)
 {
-    return STEP_HEAD_MOST + step->key_bytes + step->value.bytes;
+    return STEP_OVERHEAD_MAX + step->key_bytes + step->value.bytes;
 }
 
 uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
@@ -119,15 +119,15 @@ uint8_t *wire_put_dict_get(uint8_t *out, uint64_t id, uint32_t timeout_ms, const
     return length_fill(out, frame, bytes_put(end + 1, TAG_DICT_GET_HIGH, get, bytes), 0);
 }
 
-/* ---- reading: fields in any order, of which later versions may have more ---- */
+/* ---- reading: fields may come in any order, and unknown ones are skipped ---- */
 
 struct field {
     uint64_t number;
-    uint64_t value;             /* of a varint, or of 8 bytes */
-    struct field_cursor inner; /* of a length-delimited field */
+    uint64_t value;             /* value of a varint or fixed-width field */
+    struct field_cursor inner; /* contents of a length-delimited field */
 };
 
-/** The next field. false: there is none, and in->at is the end, or it is malformed, and in->at is not. */
+/** Reads the next field. Returns false at the end of the message (in->at == in->end) or if it is malformed (in->at != in->end). */
 static ALWAYS_INLINE bool next_field(struct field_cursor *in, struct field *field)
 {
     uint64_t tag = 0;
@@ -159,7 +159,7 @@ static ALWAYS_INLINE bool next_field(struct field_cursor *in, struct field *fiel
     return true;
 }
 
-static bool take_value(struct field_cursor in, struct wire_value *value)
+static bool decode_value(struct field_cursor in, struct wire_value *value)
 {
     struct field field;
     *value = (struct wire_value){0};
@@ -178,63 +178,63 @@ static bool take_value(struct field_cursor in, struct wire_value *value)
     return in.at == in.end;
 }
 
-static bool take_entry(struct field_cursor in, struct wire_dict_answer *answer)
+static bool decode_entry(struct field_cursor in, struct wire_dict_answer *result)
 {
     struct field field;
-    bool good = true;
-    while (good && next_field(&in, &field))
-        good = field.number != 2 || take_value(field.inner, &answer->value);
-    return good && in.at == in.end;
+    bool ok = true;
+    while (ok && next_field(&in, &field))
+        ok = field.number != 2 || decode_value(field.inner, &result->value);
+    return ok && in.at == in.end;
 }
 
-static bool take_allowance(struct field_cursor in, struct wire_dict_answer *answer)
+static bool decode_allowance(struct field_cursor in, struct wire_dict_answer *result)
 {
     struct field field;
     while (next_field(&in, &field)) {
         if (field.number == 1)
-            answer->allowed = field.value != 0;
+            result->allowed = field.value != 0;
         else if (field.number == 2)
-            answer->left = (uint32_t)field.value;
+            result->left = (uint32_t)field.value;
         else if (field.number == 3)
-            answer->retry_after_ms = field.value;
+            result->retry_after_ms = field.value;
     }
     return in.at == in.end;
 }
 
-bool wire_dict_get_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *answer)
+bool wire_dict_get_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *result)
 {
     struct field_cursor in = {message, message + bytes};
     struct field field;
-    bool good = true;
-    *answer = (struct wire_dict_answer){0};
-    while (good && next_field(&in, &field)) {
+    bool ok = true;
+    *result = (struct wire_dict_answer){0};
+    while (ok && next_field(&in, &field)) {
         if (field.number != 1)
             continue;
-        answer->found = true;
-        good = take_entry(field.inner, answer);
+        result->found = true;
+        ok = decode_entry(field.inner, result);
     }
-    return good && in.at == in.end;
+    return ok && in.at == in.end;
 }
 
-bool wire_step_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *answer)
+bool wire_step_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *result)
 {
     struct field_cursor in = {message, message + bytes};
     struct field field;
-    bool good = true;
-    *answer = (struct wire_dict_answer){0};
-    while (good && next_field(&in, &field)) {
+    bool ok = true;
+    *result = (struct wire_dict_answer){0};
+    while (ok && next_field(&in, &field)) {
         if (field.number == 1)
-            answer->found = field.value != 0;
+            result->found = field.value != 0;
         else if (field.number == 3)
-            good = take_entry(field.inner, answer);
+            ok = decode_entry(field.inner, result);
         else if (field.number == 4)
-            good = take_value(field.inner, &answer->value);
+            ok = decode_value(field.inner, &result->value);
         else if (field.number == 5)
-            good = take_allowance(field.inner, answer);
+            ok = decode_allowance(field.inner, result);
         else if (field.number == 6)
-            answer->number = field.value;
+            result->number = field.value;
     }
-    return good && in.at == in.end;
+    return ok && in.at == in.end;
 }
 
 bool wire_step_result_find(const uint8_t **message, size_t *bytes)

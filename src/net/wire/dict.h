@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Messages about dictionaries, as clients write and read them: Step, DictGet and their results. */
+/** Client-side codec for dictionary messages: Step, DictGet and their results. */
 #ifndef NET_WIRE_DICT_H
 #define NET_WIRE_DICT_H
 
@@ -9,7 +9,7 @@
 
 #include "base/txn_id.h"
 
-enum wire_value_type { /* fields of message Value */
+enum wire_value_type { /* field numbers in message Value */
     WIRE_VALUE_NONE,
     WIRE_VALUE_DATA,
     WIRE_VALUE_TEXT,
@@ -21,9 +21,9 @@ enum wire_value_type { /* fields of message Value */
 
 struct wire_value {
     enum wire_value_type type;
-    const uint8_t *data; /* borrowed; DATA, TEXT, JSON */
+    const uint8_t *data; /* borrowed; for DATA, TEXT and JSON */
     size_t bytes;
-    int64_t integer;     /* INTEGER, LIMITED_UNTIL */
+    int64_t integer;     /* for INTEGER and LIMITED_UNTIL */
     double real;
 };
 
@@ -31,24 +31,24 @@ struct wire_part {
     uint64_t address, length, id;
 };
 
-enum wire_step_kind { /* fields of message Step */
-    WIRE_STEP_GET = 0, /* none: a DictGet */
+enum wire_step_kind { /* field numbers in message Step */
+    WIRE_STEP_GET = 0, /* not a step: encoded as a DictGet */
     WIRE_STEP_PUT = 2,
     WIRE_STEP_REMOVE = 3,
     WIRE_STEP_ADD = 4,
     WIRE_STEP_ALLOW = 5,
     WIRE_STEP_RENEW = 6,
-    WIRE_STEP_APPEND = 13, /* to a log, so it has no key */
+    WIRE_STEP_APPEND = 13, /* appends to an event log, and has no key */
     WIRE_STEP_ALLOW_STRICT = 14 /* Has the fields of ALLOW. */
 };
 
-/** A step on one key. What a kind does not have is 0. */
+/** An operation on one key. Fields that do not apply to its kind are 0. */
 struct wire_step {
     enum wire_step_kind kind;
     struct wire_part part;
     const uint8_t *key; /* borrowed */
     size_t key_bytes;
-    struct wire_value value; /* PUT, APPEND; ADD: the number to add */
+    struct wire_value value; /* the value for PUT and APPEND, or the increment for ADD */
     uint64_t expire_ms;      /* PUT, ADD, RENEW */
     bool if_absent, if_present; /* PUT */
     bool want_before;           /* PUT, REMOVE */
@@ -56,33 +56,34 @@ struct wire_step {
     uint64_t period_ms;
 };
 
-/** Message Step without its length, at `out`, where there is room for wire_step_bytes_most(). Returns its end. */
+/** wire_step_put() encodes a Step, without a length prefix, and returns its end. `out` needs wire_step_bytes_most() bytes of space. */
 size_t wire_step_bytes_most(const struct wire_step *step);
 uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step);
 
-/** Message DictGet. Room: WIRE_HEADER_BYTES and the key. */
+/** Encodes a DictGet message and returns its end. `out` needs space for WIRE_HEADER_BYTES plus the key. */
 uint8_t *wire_dict_get_put(uint8_t *out, const struct wire_part *part, const uint8_t *key, size_t key_bytes);
 
-/** The whole frame of a DictGet, or of an Execute with this step. Room: WIRE_HEADER_BYTES and the message. wait_ms: as Execute.wait_ms. */
+/** These two wrap an encoded DictGet, or an Execute with one step, in a complete frame. `out` needs space for WIRE_HEADER_BYTES plus the
+ *  message. `wait_ms` is Execute.wait_ms. */
 uint8_t *wire_put_dict_get(uint8_t *out, uint64_t id, uint32_t timeout_ms, const uint8_t *get, size_t bytes);
 uint8_t *wire_put_step(uint8_t *out, uint64_t id, uint32_t timeout_ms, const struct lane_id *lane, const uint8_t *step, size_t bytes,
                        uint32_t wait_ms);
 
-/** What a node says about a key: of a DictGetResult or a StepResult. It borrows from the message. */
+/** A decoded DictGetResult or StepResult. Points into the message. */
 struct wire_dict_answer {
     bool found;
-    struct wire_value value; /* of the entry, or the sum */
-    bool allowed;            /* this and the next two: of ALLOW */
+    struct wire_value value; /* the entry's value, or the sum after an ADD */
+    bool allowed;            /* this and the next two fields are the result of ALLOW */
     uint32_t left;
     uint64_t retry_after_ms;
-    uint64_t number;         /* of APPEND */
+    uint64_t number;         /* event number assigned by APPEND */
 };
 
-/** false: malformed. */
-bool wire_dict_get_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *answer);
-bool wire_step_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *answer);
+/** Decode a DictGetResult or a StepResult. Both return false if the message is malformed. */
+bool wire_dict_get_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *result);
+bool wire_step_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *result);
 
-/** The message that a Resolve has in its answer, behind its length. false: there is none. */
+/** Strips the length prefix from the StepResult in a Resolve response. Returns false if there is none. */
 bool wire_step_result_find(const uint8_t **message, size_t *bytes);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The messages about dictionaries that nodes get most often, as encoders write them, and their results. Decoded, they are the same messages that generated
- *  code would have made, which took a third of a node's time for a put. */
+/** Hand-written server codec for the most frequent dictionary requests, in canonical encoding, and for their results. It yields the same
+ *  structs as the generated decoder, which accounted for a third of a node's time per put. */
 #include <string.h>
 
 #include "base/le.h"
@@ -12,7 +12,7 @@
 
 /* ---- requests ---- */
 
-static bool take_fixed64(struct field_cursor *in, uint8_t tag, uint64_t *value)
+static bool decode_fixed64(struct field_cursor *in, uint8_t tag, uint64_t *value)
 {
     if (!cursor_is_at(in, tag))
         return true;
@@ -23,16 +23,16 @@ static bool take_fixed64(struct field_cursor *in, uint8_t tag, uint64_t *value)
     return true;
 }
 
-static bool take_blob(struct field_cursor *in, uint8_t tag, ProtobufCBinaryData *value)
+static bool decode_blob(struct field_cursor *in, uint8_t tag, ProtobufCBinaryData *value)
 {
     struct field_cursor bytes = {0};
     if (!take_bytes(in, tag, &bytes))
         return false;
-    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at}; /* of the frame: it is only read */
+    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at}; /* points into the frame, and is never written */
     return true;
 }
 
-static bool take_flag(struct field_cursor *in, uint8_t tag, protobuf_c_boolean *value)
+static bool decode_flag(struct field_cursor *in, uint8_t tag, protobuf_c_boolean *value)
 {
     uint64_t found = 0;
     if (!take_varint(in, tag, &found))
@@ -46,13 +46,13 @@ static int64_t unzigzag(uint64_t value)
     return (int64_t)((value >> 1) ^ (value & 1 ? UINT64_MAX : 0));
 }
 
-/** The field `part`, which has to be there. */
-static bool take_part(struct field_cursor *in, Mcomp__V1__Part *part)
+/** Decodes the required field `part`. */
+static bool decode_part(struct field_cursor *in, Mcomp__V1__Part *part)
 {
     struct field_cursor inner = {0};
     *part = (Mcomp__V1__Part)MCOMP__V1__PART__INIT;
     return take_bytes(in, TAG_BYTES_1, &inner) && inner.at && take_varint(&inner, TAG_VARINT_1, &part->address) &&
-           take_varint(&inner, TAG_VARINT_2, &part->length) && take_fixed64(&inner, TAG_FIXED64(3), &part->id) && inner.at == inner.end;
+           take_varint(&inner, TAG_VARINT_2, &part->length) && decode_fixed64(&inner, TAG_FIXED64(3), &part->id) && inner.at == inner.end;
 }
 
 static bool decode_value(Mcomp__V1__Value *value, struct field_cursor in)
@@ -67,14 +67,14 @@ static bool decode_value(Mcomp__V1__Value *value, struct field_cursor in)
     case TAG_BYTES_1:
     case TAG_BYTES_2:
     case TAG_BYTES_5:
-        return take_blob(&in, tag, &value->data) && in.at == in.end; /* all three are in the same place */
+        return decode_blob(&in, tag, &value->data) && in.at == in.end; /* the three fields share one union member */
     case TAG_VARINT_3:
         if (!take_varint(&in, tag, &number))
             return false;
         value->integer = unzigzag(number);
         return in.at == in.end;
     case TAG_FIXED64(4):
-        if (!take_fixed64(&in, tag, &number))
+        if (!decode_fixed64(&in, tag, &number))
             return false;
         memcpy(&value->real, &number, sizeof value->real);
         return in.at == in.end;
@@ -88,29 +88,29 @@ static bool decode_put(Mcomp__V1__DictPut *put, Mcomp__V1__Value *value, struct 
     struct field_cursor inner = {0};
     *put = (Mcomp__V1__DictPut)MCOMP__V1__DICT_PUT__INIT;
     put->value = value;
-    if (!take_blob(&in, TAG_BYTES_1, &put->key) || !take_bytes(&in, TAG_BYTES_2, &inner) || !decode_value(value, inner) ||
+    if (!decode_blob(&in, TAG_BYTES_1, &put->key) || !take_bytes(&in, TAG_BYTES_2, &inner) || !decode_value(value, inner) ||
         !take_varint(&in, TAG_VARINT_3, &put->expire_ms))
         return false;
     if (cursor_is_at(&in, TAG_VARINT_4) || cursor_is_at(&in, WIRE_TAG_VARINT(5))) {
         put->only_case = (Mcomp__V1__DictPut__OnlyCase)(*in.at >> 3);
-        if (!take_flag(&in, *in.at, &put->if_absent)) /* the same place as if_present */
+        if (!decode_flag(&in, *in.at, &put->if_absent)) /* shares a union with if_present */
             return false;
     }
-    return take_flag(&in, WIRE_TAG_VARINT(7), &put->want_before) && in.at == in.end;
+    return decode_flag(&in, WIRE_TAG_VARINT(7), &put->want_before) && in.at == in.end;
 }
 
 static bool decode_add(Mcomp__V1__DictAdd *add, struct field_cursor in)
 {
     uint64_t number = 0;
     *add = (Mcomp__V1__DictAdd)MCOMP__V1__DICT_ADD__INIT;
-    if (!take_blob(&in, TAG_BYTES_1, &add->key) || !cursor_is_at(&in, TAG_VARINT_2) || !take_varint(&in, TAG_VARINT_2, &number))
+    if (!decode_blob(&in, TAG_BYTES_1, &add->key) || !cursor_is_at(&in, TAG_VARINT_2) || !take_varint(&in, TAG_VARINT_2, &number))
         return false;
     add->delta_case = MCOMP__V1__DICT_ADD__DELTA_INTEGER;
     add->integer = unzigzag(number);
     return take_varint(&in, TAG_VARINT_4, &add->expire_ms) && in.at == in.end;
 }
 
-/** All messages of an Execute with one step. */
+/** Storage for all the messages of a single-step Execute, in one allocation. */
 struct step_request {
     Mcomp__V1__Request request;
     Mcomp__V1__Execute execute;
@@ -129,11 +129,11 @@ static bool decode_id(Mcomp__V1__TransactionId *id, struct field_cursor in)
 {
     uint64_t session = 0, number = 0;
     *id = (Mcomp__V1__TransactionId)MCOMP__V1__TRANSACTION_ID__INIT;
-    bool good = take_varint(&in, TAG_VARINT_1, &session) && take_varint(&in, TAG_VARINT_2, &number) && take_fixed64(&in, TAG_FIXED64(3), &id->generation) &&
+    bool ok = take_varint(&in, TAG_VARINT_1, &session) && take_varint(&in, TAG_VARINT_2, &number) && decode_fixed64(&in, TAG_FIXED64(3), &id->generation) &&
                 take_varint(&in, TAG_VARINT_4, &id->sequence) && in.at == in.end && session <= UINT32_MAX && number <= UINT32_MAX;
     id->session = (uint32_t)session;
     id->lane = (uint32_t)number;
-    return good;
+    return ok;
 }
 
 static bool decode_step(struct step_request *all, struct field_cursor in)
@@ -141,13 +141,13 @@ static bool decode_step(struct step_request *all, struct field_cursor in)
     struct field_cursor inner = {0};
     all->step = (Mcomp__V1__Step)MCOMP__V1__STEP__INIT;
     all->step.part = &all->part;
-    if (!take_part(&in, &all->part) || in.at == in.end)
+    if (!decode_part(&in, &all->part) || in.at == in.end)
         return false;
     uint8_t tag = *in.at;
     if (!take_bytes(&in, tag, &inner) || in.at != in.end)
         return false;
     all->step.step_case = (Mcomp__V1__Step__StepCase)(tag >> 3);
-    all->step.dict_put = &all->put; /* the same place as dict_add */
+    all->step.dict_put = &all->put; /* shares a union with dict_add */
     return tag == TAG_BYTES_2 ? decode_put(&all->put, &all->value, inner) : tag == TAG_BYTES_4 && decode_add(&all->add, inner);
 }
 
@@ -185,7 +185,7 @@ static Mcomp__V1__Request *decode_get(struct field_cursor in, struct arena *aren
     all->request.op_case = MCOMP__V1__REQUEST__OP_DICT_GET;
     all->request.dict_get = &all->get;
     all->get.part = &all->part;
-    return take_part(&in, &all->part) && take_blob(&in, TAG_BYTES_2, &all->get.key) && in.at == in.end ? &all->request : NULL;
+    return decode_part(&in, &all->part) && decode_blob(&in, TAG_BYTES_2, &all->get.key) && in.at == in.end ? &all->request : NULL;
 }
 
 bool dict_decode(struct wire_request *request, uint8_t low, struct field_cursor in, struct arena *arena)
@@ -239,7 +239,7 @@ static uint8_t *put_value(uint8_t *out, const Mcomp__V1__Value *value)
     case MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL:
         *out = WIRE_TAG_VARINT(6);
         return varint_put(out + 1, value->limited_until);
-    default: /* a union of bytes */
+    default: /* data, text and json share one union member */
         out = length_put(out, (uint8_t)WIRE_TAG_BYTES((unsigned)value->value_case), value->data.len);
         if (value->data.len > 0)
             memcpy(out, value->data.data, value->data.len);

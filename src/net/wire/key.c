@@ -11,10 +11,11 @@
 #define FIXED64_BYTES 8u
 #define COMMITTED MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED
 
-/* ---- requests. NULL stands for another form ---- */
+/* ---- requests: each parser returns the next position, or NULL for an unsupported encoding ---- */
 
-/** The bytes of a length-delimited field, whose length stands at `at` and takes one or two bytes. *inner: where they end, which is not behind `end`. */
-static ALWAYS_INLINE const uint8_t *enter(const uint8_t *at, const uint8_t *end, const uint8_t **inner)
+/** Parses the one- or two-byte length of a length-delimited field. Returns the start of its contents and sets *inner to their end, which is
+ *  at most `end`. */
+static ALWAYS_INLINE const uint8_t *enter_field(const uint8_t *at, const uint8_t *end, const uint8_t **inner)
 {
     uint64_t length = *at++;
     if (length >= 0x80) {
@@ -28,58 +29,58 @@ static ALWAYS_INLINE const uint8_t *enter(const uint8_t *at, const uint8_t *end,
     return at;
 }
 
-/** The same for a field that ends where its message does. */
-static ALWAYS_INLINE const uint8_t *enter_last(const uint8_t *at, const uint8_t *end)
+/** Like enter_field(), for a field that must be the last in its message. */
+static ALWAYS_INLINE const uint8_t *enter_last_field(const uint8_t *at, const uint8_t *end)
 {
     const uint8_t *inner = NULL;
-    at = enter(at, end, &inner);
+    at = enter_field(at, end, &inner);
     return inner == end ? at : NULL;
 }
 
-/** A number that may be left out. */
-static ALWAYS_INLINE const uint8_t *take_number(const uint8_t *at, const uint8_t *end, uint8_t tag, uint64_t *value)
+/** Parses an optional varint field. */
+static ALWAYS_INLINE const uint8_t *parse_optional_varint(const uint8_t *at, const uint8_t *end, uint8_t tag, uint64_t *value)
 {
     return at < end && *at == tag ? word_varint(at + 1, value) : at;
 }
 
-/** The field `part`, and behind it. */
-static ALWAYS_INLINE const uint8_t *take_part(const uint8_t *at, const uint8_t *end, struct wire_part *part)
+/** Parses the field `part`, and returns the position after it. */
+static ALWAYS_INLINE const uint8_t *parse_part(const uint8_t *at, const uint8_t *end, struct wire_part *part)
 {
     const uint8_t *inner;
     *part = (struct wire_part){0};
-    if (*at != TAG_BYTES_1 || !(at = enter(at + 1, end, &inner)) || !(at = take_number(at, inner, TAG_VARINT_1, &part->address)) ||
-        !(at = take_number(at, inner, TAG_VARINT_2, &part->length)) || *at != TAG_FIXED64(3) || at + 1 + FIXED64_BYTES != inner)
+    if (*at != TAG_BYTES_1 || !(at = enter_field(at + 1, end, &inner)) || !(at = parse_optional_varint(at, inner, TAG_VARINT_1, &part->address)) ||
+        !(at = parse_optional_varint(at, inner, TAG_VARINT_2, &part->length)) || *at != TAG_FIXED64(3) || at + 1 + FIXED64_BYTES != inner)
         return NULL;
     part->id = le64_get(at + 1);
     return inner;
 }
 
-static ALWAYS_INLINE const uint8_t *take_lane(const uint8_t *at, const uint8_t *end, struct lane_id *lane)
+static ALWAYS_INLINE const uint8_t *parse_lane(const uint8_t *at, const uint8_t *end, struct lane_id *lane)
 {
     const uint8_t *inner;
     uint64_t session = 0, number = 0;
     lane->sequence = 0;
-    if (*at != TAG_BYTES_1 || !(at = enter(at + 1, end, &inner)) || !(at = take_number(at, inner, TAG_VARINT_1, &session)) ||
-        !(at = take_number(at, inner, TAG_VARINT_2, &number)) || *at != TAG_FIXED64(3))
+    if (*at != TAG_BYTES_1 || !(at = enter_field(at + 1, end, &inner)) || !(at = parse_optional_varint(at, inner, TAG_VARINT_1, &session)) ||
+        !(at = parse_optional_varint(at, inner, TAG_VARINT_2, &number)) || *at != TAG_FIXED64(3))
         return NULL;
     lane->generation = le64_get(at + 1);
-    at = take_number(at + 1 + FIXED64_BYTES, inner, TAG_VARINT_4, &lane->sequence);
+    at = parse_optional_varint(at + 1 + FIXED64_BYTES, inner, TAG_VARINT_4, &lane->sequence);
     lane->session = (uint32_t)session;
     lane->lane = (uint32_t)number;
     return at == inner && session <= UINT32_MAX && number <= UINT32_MAX ? at : NULL;
 }
 
-static ALWAYS_INLINE const uint8_t *take_key(const uint8_t *at, const uint8_t *end, uint8_t tag, struct wire_key *key)
+static ALWAYS_INLINE const uint8_t *parse_key(const uint8_t *at, const uint8_t *end, uint8_t tag, struct wire_key *key)
 {
     const uint8_t *inner;
-    if (*at != tag || !(at = enter(at + 1, end, &inner)))
+    if (*at != tag || !(at = enter_field(at + 1, end, &inner)))
         return NULL;
     key->key = at;
     key->key_bytes = (uint32_t)(inner - at);
     return inner;
 }
 
-static ALWAYS_INLINE const uint8_t *take_integer(const uint8_t *at, struct wire_key *key)
+static ALWAYS_INLINE const uint8_t *parse_integer(const uint8_t *at, struct wire_key *key)
 {
     uint64_t number;
     at = word_varint(at, &number);
@@ -90,11 +91,11 @@ static ALWAYS_INLINE const uint8_t *take_integer(const uint8_t *at, struct wire_
     return at;
 }
 
-/** Message Value in a field with this tag, and behind it. */
-static ALWAYS_INLINE const uint8_t *take_value(const uint8_t *at, const uint8_t *end, uint8_t field, struct wire_key *key)
+/** Parses a Value in the field with tag `field`, and returns the position after it. */
+static ALWAYS_INLINE const uint8_t *parse_value(const uint8_t *at, const uint8_t *end, uint8_t field, struct wire_key *key)
 {
     const uint8_t *inner;
-    if (*at != field || !(at = enter(at + 1, end, &inner)) || at == inner)
+    if (*at != field || !(at = enter_field(at + 1, end, &inner)) || at == inner)
         return NULL;
     uint8_t tag = *at++;
     key->value_type = (enum wire_value_type)(tag >> 3);
@@ -102,13 +103,13 @@ static ALWAYS_INLINE const uint8_t *take_value(const uint8_t *at, const uint8_t 
     case TAG_BYTES_1:
     case TAG_BYTES_2:
     case TAG_BYTES_5:
-        if (!(at = enter_last(at, inner)))
+        if (!(at = enter_last_field(at, inner)))
             return NULL;
         key->value = at;
         key->value_bytes = (uint32_t)(inner - at);
         return inner;
     case TAG_VARINT_3:
-        return take_integer(at, key) == inner ? inner : NULL;
+        return parse_integer(at, key) == inner ? inner : NULL;
     case TAG_FIXED64(4):
         key->number = le64_get(at);
         key->value = (const uint8_t *)&key->number;
@@ -119,29 +120,29 @@ static ALWAYS_INLINE const uint8_t *take_value(const uint8_t *at, const uint8_t 
     }
 }
 
-static ALWAYS_INLINE bool take_step(const uint8_t *at, const uint8_t *end, struct wire_key *key)
+static ALWAYS_INLINE bool parse_step(const uint8_t *at, const uint8_t *end, struct wire_key *key)
 {
-    if (!(at = take_lane(at, end, &key->lane)) || *at != TAG_BYTES_2 || !(at = enter_last(at + 1, end)) || *at != TAG_BYTES_5 ||
-        !(at = enter_last(at + 1, end)) || !(at = take_part(at, end, &key->part)))
+    if (!(at = parse_lane(at, end, &key->lane)) || *at != TAG_BYTES_2 || !(at = enter_last_field(at + 1, end)) || *at != TAG_BYTES_5 ||
+        !(at = enter_last_field(at + 1, end)) || !(at = parse_part(at, end, &key->part)))
         return false;
     uint8_t tag = *at;
     key->expire_ms = 0;
     if (tag == WIRE_TAG_BYTES(WIRE_STEP_APPEND)) {
         key->kind = WIRE_STEP_APPEND;
         key->key_bytes = 0;
-        return (at = enter_last(at + 1, end)) && take_value(at, end, TAG_BYTES_1, key) == end;
+        return (at = enter_last_field(at + 1, end)) && parse_value(at, end, TAG_BYTES_1, key) == end;
     }
-    if ((tag != WIRE_TAG_BYTES(WIRE_STEP_PUT) && tag != WIRE_TAG_BYTES(WIRE_STEP_ADD)) || !(at = enter_last(at + 1, end)) ||
-        !(at = take_key(at, end, TAG_BYTES_1, key)))
+    if ((tag != WIRE_TAG_BYTES(WIRE_STEP_PUT) && tag != WIRE_TAG_BYTES(WIRE_STEP_ADD)) || !(at = enter_last_field(at + 1, end)) ||
+        !(at = parse_key(at, end, TAG_BYTES_1, key)))
         return false;
     if (tag == WIRE_TAG_BYTES(WIRE_STEP_PUT)) {
         key->kind = WIRE_STEP_PUT;
-        at = take_value(at, end, TAG_BYTES_2, key);
-        return at && take_number(at, end, TAG_VARINT_3, &key->expire_ms) == end;
+        at = parse_value(at, end, TAG_BYTES_2, key);
+        return at && parse_optional_varint(at, end, TAG_VARINT_3, &key->expire_ms) == end;
     }
     key->kind = WIRE_STEP_ADD;
-    at = *at == TAG_VARINT_2 ? take_integer(at + 1, key) : NULL;
-    return at && take_number(at, end, TAG_VARINT_4, &key->expire_ms) == end;
+    at = *at == TAG_VARINT_2 ? parse_integer(at + 1, key) : NULL;
+    return at && parse_optional_varint(at, end, TAG_VARINT_4, &key->expire_ms) == end;
 }
 
 bool wire_key_take(const uint8_t *body, const uint8_t *end, struct wire_key *key)
@@ -153,18 +154,18 @@ bool wire_key_take(const uint8_t *body, const uint8_t *end, struct wire_key *key
     if (*at == TAG_TIMEOUT && !(at = skip_varint(at + 1)))
         return false;
     uint8_t low = at[0], high = at[1];
-    if (!(at = enter_last(at + 2, end)))
+    if (!(at = enter_last_field(at + 2, end)))
         return false;
     if (low == TAG_EXECUTE_STEPS_LOW && high == TAG_EXECUTE_STEPS_HIGH)
-        return take_step(at, end, key);
+        return parse_step(at, end, key);
     key->kind = WIRE_STEP_GET;
-    return low == TAG_DICT_GET_LOW && high == TAG_DICT_GET_HIGH && (at = take_part(at, end, &key->part)) && take_key(at, end, TAG_BYTES_2, key) == end;
+    return low == TAG_DICT_GET_LOW && high == TAG_DICT_GET_HIGH && (at = parse_part(at, end, &key->part)) && parse_key(at, end, TAG_BYTES_2, key) == end;
 }
 
-/* ---- answers ---- */
+/* ---- responses ---- */
 
-/** The fields `id` and `status`. */
-static ALWAYS_INLINE uint8_t *begin_answer(uint8_t *out, const uint8_t *id, uint32_t id_bytes)
+/** Writes the fields `id` and `status`. */
+static ALWAYS_INLINE uint8_t *put_response_header(uint8_t *out, const uint8_t *id, uint32_t id_bytes)
 {
     memcpy(out, id, 16);
     out += id_bytes;
@@ -173,8 +174,8 @@ static ALWAYS_INLINE uint8_t *begin_answer(uint8_t *out, const uint8_t *id, uint
     return out;
 }
 
-/** Bytes of a message inside another, with its length and a tag. */
-static ALWAYS_INLINE uint32_t field_of(uint32_t bytes)
+/** Returns the encoded size of a length-delimited field, including its tag and length. */
+static ALWAYS_INLINE uint32_t delimited_field_size(uint32_t bytes)
 {
     return 1 + (uint32_t)varint_size(bytes) + bytes;
 }
@@ -189,7 +190,7 @@ static inline uint32_t value_size(const struct wire_found *found)
 {
     return found->type == WIRE_VALUE_INTEGER ? 1 + (uint32_t)varint_size(zigzag(found->data))
            : found->type == WIRE_VALUE_REAL  ? 1 + FIXED64_BYTES
-                                             : field_of(found->bytes);
+                                             : delimited_field_size(found->bytes);
 }
 
 static inline uint8_t *value_put(uint8_t *out, enum wire_value_type type, uint32_t bytes, const uint8_t *data)
@@ -211,9 +212,9 @@ static inline uint8_t *value_put(uint8_t *out, enum wire_value_type type, uint32
 uint8_t *wire_put_key_found(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_found *found)
 {
     uint32_t value = found ? value_size(found) : 0;
-    uint32_t entry = found ? field_of(value) + (uint32_t)(field_size(found->version) + field_size(found->left_ms)) : 0;
-    uint32_t result = found ? field_of(entry) : 0;
-    out = begin_answer(varint_put(out, id_bytes + 3 + field_of(result)), id, id_bytes);
+    uint32_t entry = found ? delimited_field_size(value) + (uint32_t)(field_size(found->version) + field_size(found->left_ms)) : 0;
+    uint32_t result = found ? delimited_field_size(entry) : 0;
+    out = put_response_header(varint_put(out, id_bytes + 3 + delimited_field_size(result)), id, id_bytes);
     *out = TAG_DICT_GET_LOW;
     out = length_put(out + 1, TAG_DICT_GET_HIGH, result);
     if (!found)
@@ -244,11 +245,11 @@ void wire_put_append_record(uint8_t record[WIRE_KEY_RECORD_BYTES], uint64_t numb
 
 uint8_t *wire_put_key_done(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const uint8_t record[WIRE_KEY_RECORD_BYTES])
 {
-    uint8_t bytes = *record, *end = begin_answer(out + 1, id, id_bytes);
-    const uint8_t head[] = {TAG_TXN_RESULT_LOW, TAG_TXN_HIGH, (uint8_t)(bytes + 4), TAG_VARINT_1, COMMITTED, TAG_BYTES_7};
-    memcpy(end, head, sizeof head);
-    memcpy(end + sizeof head, record, WIRE_KEY_RECORD_BYTES);
-    end += sizeof head + 1 + bytes;
+    uint8_t bytes = *record, *end = put_response_header(out + 1, id, id_bytes);
+    const uint8_t header[] = {TAG_TXN_RESULT_LOW, TAG_TXN_HIGH, (uint8_t)(bytes + 4), TAG_VARINT_1, COMMITTED, TAG_BYTES_7};
+    memcpy(end, header, sizeof header);
+    memcpy(end + sizeof header, record, WIRE_KEY_RECORD_BYTES);
+    end += sizeof header + 1 + bytes;
     *out = (uint8_t)(end - out - 1);
     return end;
 }

@@ -1,51 +1,54 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The short way of a DictGet, and of an Execute with one put, add or append: what a node needs of them, without the messages that generated code has for them.
- *  Only for the form in which encoders write them; wire_request_decode() knows all forms. */
+/** Fast-path codec for DictGet, and for Execute with a single put, add or append. It extracts only what the node needs, without building
+ *  the generated structs. It handles only the canonical encoding; wire_request_decode() handles the rest. */
 #ifndef NET_WIRE_KEY_H
 #define NET_WIRE_KEY_H
 
 #include "net/wire/dict.h"
 #include "net/wire/wire.h"
 
-/** Borrowed from the frame. */
+/** A decoded fast-path request. Points into the frame. */
 struct wire_key {
     enum wire_step_kind kind; /* GET, PUT, ADD or APPEND */
-    uint32_t id_bytes;        /* of the field `id`, which begins the message */
+    uint32_t id_bytes;        /* encoded length of the field `id`, which starts the message */
     struct wire_part part;
-    struct lane_id lane;      /* not GET */
-    const uint8_t *key;       /* not APPEND */
+    struct lane_id lane;      /* unused for GET */
+    const uint8_t *key;       /* unused for APPEND */
     uint32_t key_bytes;
     uint32_t value_bytes;
-    enum wire_value_type value_type; /* not GET */
-    const uint8_t *value;     /* of a number: its eight bytes, in `number` */
+    enum wire_value_type value_type; /* unused for GET */
+    const uint8_t *value;     /* for a numeric value, points to `number` */
     uint64_t number;
     uint64_t expire_ms;
 };
 
-/** false: it is another request, or has another form. WIRE_SHORT_REQUEST_BYTES behind `end` can be read. Numbers may have any value. */
+/** Decodes a fast-path request. Returns false for other requests or encodings. WIRE_SHORT_REQUEST_BYTES past `end` must be readable.
+ *  Numeric fields are not range-checked. */
 bool wire_key_take(const uint8_t *body, const uint8_t *end, struct wire_key *key);
 
-/* Answers, the whole frame. id: the field with it, as it came; 16 bytes can be read there. Up to 16 bytes behind the end are overwritten. */
+/* The encoders below write a complete response frame. `id` points to the request's encoded id field, where 16 bytes must be readable. They
+ * may overwrite up to 16 bytes past the end of the frame. */
 
-/** An entry of a dictionary as it is told: DictEntry without its key. */
+/** A dictionary entry to return to the client: DictEntry without its key. */
 struct wire_found {
     enum wire_value_type type;
     uint32_t bytes;
-    const uint8_t *data; /* of a number: its eight bytes */
+    const uint8_t *data; /* a number is given as its eight bytes */
     uint64_t version, left_ms;
 };
 
-/** To a get. found NULL: there is no such key. Room: WIRE_HEADER_BYTES, and the bytes of the value. */
+/** Encodes the response to a get. `found` is NULL if the key does not exist. `out` needs space for WIRE_HEADER_BYTES plus the value. */
 uint8_t *wire_put_key_found(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_found *found);
 
-/** The message StepResult behind its length, and zeros: what is on record of a committed put or add. sum: eight bytes of a number; NULL: it was a put. */
+/** The stored result of a committed put or add is a length-prefixed StepResult, padded with zeros to this size. For wire_put_key_record(),
+ *  `sum` is the eight bytes of an add's result, or NULL for a put. */
 #define WIRE_KEY_RECORD_BYTES 64u
 void wire_put_key_record(uint8_t record[WIRE_KEY_RECORD_BYTES], bool found, uint64_t version, enum wire_value_type type, const uint8_t *sum);
 
-/** The same of an append. */
+/** Encodes the stored result of a committed append. */
 void wire_put_append_record(uint8_t record[WIRE_KEY_RECORD_BYTES], uint64_t number);
 
-/** To a committed step with this record. Room: WIRE_HEADER_BYTES and that. */
+/** Encodes the response to a committed step from its stored result. `out` needs space for WIRE_HEADER_BYTES plus the record. */
 uint8_t *wire_put_key_done(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const uint8_t record[WIRE_KEY_RECORD_BYTES]);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Take and Release as encoders write them, and their results. Decoded, they are the same messages that generated code would have made. */
+/** Hand-written codec for Take and Release in canonical encoding, and for their results. It yields the same structs as the generated decoder. */
 #include "net/wire/lock.h"
 
 #include <string.h>
@@ -11,8 +11,8 @@
 #define STATUS_OK_ON_WIRE 1u
 #define RESULT_TAG_BYTES 2u
 
-/** The next field, if it is there. false: it is cut. */
-static bool take_fixed64(struct field_cursor *in, uint8_t tag, uint64_t *value)
+/** Decodes an optional fixed64 field. Returns false if it is truncated. */
+static bool decode_fixed64(struct field_cursor *in, uint8_t tag, uint64_t *value)
 {
     if (!cursor_is_at(in, tag))
         return true;
@@ -23,7 +23,7 @@ static bool take_fixed64(struct field_cursor *in, uint8_t tag, uint64_t *value)
     return true;
 }
 
-static bool take_uint32(struct field_cursor *in, uint8_t tag, uint32_t *value)
+static bool decode_uint32(struct field_cursor *in, uint8_t tag, uint32_t *value)
 {
     uint64_t found = *value;
     if (!take_varint(in, tag, &found) || found > UINT32_MAX)
@@ -32,16 +32,16 @@ static bool take_uint32(struct field_cursor *in, uint8_t tag, uint32_t *value)
     return true;
 }
 
-static bool take_blob(struct field_cursor *in, uint8_t tag, ProtobufCBinaryData *value)
+static bool decode_blob(struct field_cursor *in, uint8_t tag, ProtobufCBinaryData *value)
 {
     struct field_cursor bytes = {0};
     if (!take_bytes(in, tag, &bytes))
         return false;
-    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at}; /* of the frame: nobody writes to it */
+    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at}; /* points into the frame, and is never written */
     return true;
 }
 
-static bool take_text(struct field_cursor *in, uint8_t tag, char **value, struct arena *arena)
+static bool decode_string(struct field_cursor *in, uint8_t tag, char **value, struct arena *arena)
 {
     struct field_cursor bytes = {0};
     if (!cursor_is_at(in, tag))
@@ -61,55 +61,55 @@ static bool take_text(struct field_cursor *in, uint8_t tag, char **value, struct
 static bool decode_take(Mcomp__V1__Take *take, struct field_cursor in, struct arena *arena)
 {
     uint64_t shared = 0;
-    bool good = take_varint(&in, TAG_VARINT_1, &take->address) && take_blob(&in, TAG_BYTES_2, &take->owner) &&
+    bool ok = take_varint(&in, TAG_VARINT_1, &take->address) && decode_blob(&in, TAG_BYTES_2, &take->owner) &&
                 take_varint(&in, TAG_VARINT_3, &take->ticket) && take_varint(&in, TAG_VARINT_4, &shared) &&
-                take_uint32(&in, WIRE_TAG_VARINT(5), &take->wait_ms) && take_uint32(&in, WIRE_TAG_VARINT(6), &take->lease_ms) &&
-                take_text(&in, WIRE_TAG_BYTES(7), &take->name, arena) && take_varint(&in, WIRE_TAG_VARINT(8), &take->value) &&
-                take_fixed64(&in, TAG_FIXED64(9), &take->memory) && take_varint(&in, WIRE_TAG_VARINT(10), &take->waited_us);
+                decode_uint32(&in, WIRE_TAG_VARINT(5), &take->wait_ms) && decode_uint32(&in, WIRE_TAG_VARINT(6), &take->lease_ms) &&
+                decode_string(&in, WIRE_TAG_BYTES(7), &take->name, arena) && take_varint(&in, WIRE_TAG_VARINT(8), &take->value) &&
+                decode_fixed64(&in, TAG_FIXED64(9), &take->memory) && take_varint(&in, WIRE_TAG_VARINT(10), &take->waited_us);
     take->shared = shared != 0;
-    return good && in.at == in.end;
+    return ok && in.at == in.end;
 }
 
 static bool decode_release(Mcomp__V1__Release *release, struct field_cursor in)
 {
-    return take_varint(&in, TAG_VARINT_1, &release->address) && take_blob(&in, TAG_BYTES_2, &release->owner) &&
+    return take_varint(&in, TAG_VARINT_1, &release->address) && decode_blob(&in, TAG_BYTES_2, &release->owner) &&
            take_varint(&in, TAG_VARINT_3, &release->ticket) && take_varint(&in, TAG_VARINT_4, &release->value) &&
-           take_fixed64(&in, TAG_FIXED64(5), &release->memory) && in.at == in.end;
+           decode_fixed64(&in, TAG_FIXED64(5), &release->memory) && in.at == in.end;
 }
 
 bool lock_decode(struct wire_request *request, uint8_t low, struct field_cursor in, struct arena *arena)
 {
-    struct both {
+    struct lock_request {
         Mcomp__V1__Request request;
         union {
             Mcomp__V1__Take take;
             Mcomp__V1__Release release;
         };
-    } *both = arena_alloc(arena, sizeof *both);
-    if (!both)
+    } *storage = arena_alloc(arena, sizeof *storage);
+    if (!storage)
         return false;
-    both->request = (Mcomp__V1__Request)MCOMP__V1__REQUEST__INIT;
-    both->request.id = request->id;
-    both->request.timeout_ms = request->timeout_ms;
+    storage->request = (Mcomp__V1__Request)MCOMP__V1__REQUEST__INIT;
+    storage->request.id = request->id;
+    storage->request.timeout_ms = request->timeout_ms;
     if (low == TAG_TAKE_LOW) {
-        both->take = (Mcomp__V1__Take)MCOMP__V1__TAKE__INIT;
-        both->request.op_case = MCOMP__V1__REQUEST__OP_TAKE;
-        both->request.take = &both->take;
+        storage->take = (Mcomp__V1__Take)MCOMP__V1__TAKE__INIT;
+        storage->request.op_case = MCOMP__V1__REQUEST__OP_TAKE;
+        storage->request.take = &storage->take;
         request->op = WIRE_OP_TAKE;
-        if (!decode_take(&both->take, in, arena))
+        if (!decode_take(&storage->take, in, arena))
             return false;
-        request->address = both->take.address;
+        request->address = storage->take.address;
     } else {
-        both->release = (Mcomp__V1__Release)MCOMP__V1__RELEASE__INIT;
-        both->request.op_case = MCOMP__V1__REQUEST__OP_RELEASE;
-        both->request.release = &both->release;
+        storage->release = (Mcomp__V1__Release)MCOMP__V1__RELEASE__INIT;
+        storage->request.op_case = MCOMP__V1__REQUEST__OP_RELEASE;
+        storage->request.release = &storage->release;
         request->op = WIRE_OP_RELEASE;
-        if (!decode_release(&both->release, in))
+        if (!decode_release(&storage->release, in))
             return false;
-        request->address = both->release.address;
+        request->address = storage->release.address;
     }
     request->length = ATOMIC_WORD_BYTES;
-    request->full = &both->request;
+    request->full = &storage->request;
     return true;
 }
 
@@ -124,7 +124,7 @@ static uint8_t *put_fixed64(uint8_t *out, uint8_t tag, uint64_t value)
     return out + 1 + FIXED64_BYTES;
 }
 
-/** All lengths take one byte: the whole frame is shorter than 128. Returns where the fields of the result begin. */
+/** Starts a response frame, and returns the position of the result's fields. The frame is shorter than 128 bytes, so every length takes one byte. */
 static uint8_t *begin_result(uint8_t *out, uint64_t id, uint8_t low)
 {
     uint8_t *end = field_put(field_put(out + 1, TAG_ID, id), TAG_STATUS, STATUS_OK_ON_WIRE);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The shortest reads and writes, inline, for loops over many of them. The bytes are those of the functions in wire.h. */
+/** Inline codec for short reads and writes, for use in hot loops. It produces the same bytes as the functions in wire.h. */
 #ifndef NET_WIRE_PLAIN_H
 #define NET_WIRE_PLAIN_H
 
@@ -7,7 +7,7 @@
 
 /* ---- requests ---- */
 
-/** A time-out as it stands in a request: the same for most of those that leave together. */
+/** A pre-encoded timeout field. Most requests in a batch share the same one. */
 struct wire_timeout {
     uint64_t field;
     size_t bytes;
@@ -20,11 +20,11 @@ static inline struct wire_timeout wire_timeout(uint32_t timeout_ms)
     return (struct wire_timeout){le64_get(field), bytes};
 }
 
-/* In a frame of fewer than 128 bytes both lengths take one byte, and are filled in when all else stands. */
+/* In a frame shorter than 128 bytes, both lengths take one byte and are filled in last. */
 
-#define WIRE_SHORT_DATA_BYTES 64u /* with all numbers at their longest the frame is still that short */
+#define WIRE_SHORT_DATA_BYTES 64u /* largest payload that keeps the frame under 128 bytes, whatever its other fields */
 
-/** Returns where the fields of the operation begin. */
+/** Starts a short request frame. Returns the position of the operation's fields. */
 static ALWAYS_INLINE uint8_t *wire_begin_short(uint8_t *frame, uint64_t id, const struct wire_timeout *timeout, uint8_t op_tag)
 {
     uint8_t *out = field_put(frame + 1, TAG_ID, id);
@@ -34,7 +34,7 @@ static ALWAYS_INLINE uint8_t *wire_begin_short(uint8_t *frame, uint64_t id, cons
     return out + 2;
 }
 
-/** data_bytes: what the caller puts behind the end. */
+/** Fills in the lengths of a short frame. `data_bytes` is the payload that the caller will append at `end`. */
 static ALWAYS_INLINE uint8_t *wire_end_short(uint8_t *frame, uint8_t *op, uint8_t *end, uint64_t data_bytes)
 {
     op[-1] = (uint8_t)((uint64_t)(end - op) + data_bytes);
@@ -42,22 +42,22 @@ static ALWAYS_INLINE uint8_t *wire_end_short(uint8_t *frame, uint8_t *op, uint8_
     return end;
 }
 
-/** wire_put_read() */
+/** Inline version of wire_put_read(). */
 static ALWAYS_INLINE uint8_t *wire_put_short_read(uint8_t *out, uint64_t id, const struct wire_timeout *timeout, uint64_t address, uint64_t length)
 {
     uint8_t *op = wire_begin_short(out, id, timeout, TAG_READ);
     return wire_end_short(out, op, field_put(field_put(op, TAG_VARINT_1, address), TAG_VARINT_2, length), 0);
 }
 
-/** wire_put_write_header() for 1 to WIRE_SHORT_DATA_BYTES */
+/** Inline version of wire_put_write_header(), for 1 to WIRE_SHORT_DATA_BYTES of data. */
 static ALWAYS_INLINE uint8_t *wire_put_short_write(uint8_t *out, uint64_t id, const struct wire_timeout *timeout, uint64_t address, uint64_t data_bytes)
 {
     uint8_t *op = wire_begin_short(out, id, timeout, TAG_WRITE);
     return wire_end_short(out, op, length_put(field_put(op, TAG_VARINT_1, address), TAG_BYTES_2, data_bytes), data_bytes);
 }
 
-#define WIRE_LONG_DATA_LEAST 128u /* from here on both lengths take two bytes … */
-#define WIRE_LONG_DATA_MOST 16000u /* … up to here, with all numbers at their longest */
+#define WIRE_LONG_DATA_MIN 128u /* smallest payload for which both lengths take two bytes */
+#define WIRE_LONG_DATA_MAX 16000u /* largest such payload, whatever the other fields */
 
 static ALWAYS_INLINE void wire_put_long_length(uint8_t *at, uint64_t length)
 {
@@ -65,7 +65,7 @@ static ALWAYS_INLINE void wire_put_long_length(uint8_t *at, uint64_t length)
     at[1] = (uint8_t)(length >> 7);
 }
 
-/** wire_put_write_header() for WIRE_LONG_DATA_LEAST to WIRE_LONG_DATA_MOST */
+/** Inline version of wire_put_write_header(), for WIRE_LONG_DATA_MIN to WIRE_LONG_DATA_MAX bytes of data. */
 static ALWAYS_INLINE uint8_t *wire_put_long_write(uint8_t *frame, uint64_t id, const struct wire_timeout *timeout, uint64_t address, uint64_t data_bytes)
 {
     uint8_t *body = frame + 2, *out = field_put(body, TAG_ID, id);
@@ -78,18 +78,18 @@ static ALWAYS_INLINE uint8_t *wire_put_long_write(uint8_t *frame, uint64_t id, c
     return end;
 }
 
-#define WIRE_SHORT_REQUEST_BYTES 32u /* so many can be read at a short request, whatever belongs to it */
+#define WIRE_SHORT_REQUEST_BYTES 32u /* bytes that must be readable at a short request, regardless of its length */
 
-/** The byte after a varint of at most seven bytes, where eight can be read; NULL: it is longer. */
+/** Skips a varint of up to seven bytes. Returns NULL if it is longer. Eight bytes must be readable. */
 static ALWAYS_INLINE const uint8_t *skip_varint(const uint8_t *at)
 {
     uint64_t ends = ~le64_get(at) & 0x0080808080808080u;
     return ends ? at + ((unsigned)__builtin_ctzll(ends) >> 3) + 1 : NULL;
 }
 
-/** Is this a whole frame with a Read or a Write of 1 to WIRE_SHORT_DATA_BYTES, in the usual form? Then op, address, length, data (of a Write), region_epoch (0)
- *  and txn (NULL) are what wire_request_decode() finds. No other member of *request is set, since that would take longer than to find these. The reply needs
- *  only the field with the id, which begins the message. Returns its bytes; 0: only wire_request_decode() tells. */
+/** Decodes a complete frame if it is a canonical Read or Write of 1 to WIRE_SHORT_DATA_BYTES. For speed, it sets only op, address, length,
+ *  data, region_epoch (0) and txn (NULL), to the same values as wire_request_decode(). Returns the length of the id field, which starts the
+ *  message and is all that the reply needs. Returns 0 if the caller must fall back to wire_request_decode(). */
 static ALWAYS_INLINE uint32_t wire_take_short_request(const uint8_t *frame, struct wire_request *request)
 {
     const uint8_t *end = frame + 1 + *frame, *at = frame[1] == TAG_ID ? skip_varint(frame + 2) : NULL;
@@ -125,43 +125,44 @@ static ALWAYS_INLINE uint32_t wire_take_short_request(const uint8_t *frame, stru
 
 /* ---- responses ---- */
 
-/** The answer to such a request, up to the data of a Read. id: the field with it, as it came. Up to 8 bytes beyond the end are overwritten. */
+/** Encodes the response to a short request, except for the data of a Read. `id` points to the request's encoded id field. May overwrite up
+ *  to 8 bytes past the end. */
 static ALWAYS_INLINE uint8_t *wire_put_short_result(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_request *request)
 {
     bool is_read = request->op == WIRE_OP_READ;
     uint64_t length = is_read ? request->length : 0;
-    uint64_t head = is_read ? TAG_READ << 16 | (length + 2) << 24 | (uint64_t)TAG_BYTES_1 << 32 | length << 40 : TAG_WRITE << 16;
-    uint32_t head_bytes = is_read ? 6 : 4;
-    *out = (uint8_t)(id_bytes + head_bytes + length);
+    uint64_t header = is_read ? TAG_READ << 16 | (length + 2) << 24 | (uint64_t)TAG_BYTES_1 << 32 | length << 40 : TAG_WRITE << 16;
+    uint32_t header_bytes = is_read ? 6 : 4;
+    *out = (uint8_t)(id_bytes + header_bytes + length);
     le64_put(out + 1, le64_get(id));
-    le64_put(out + 1 + id_bytes, head | TAG_STATUS | STATUS_OK_ON_WIRE << 8);
-    return out + 1 + id_bytes + head_bytes;
+    le64_put(out + 1 + id_bytes, header | TAG_STATUS | STATUS_OK_ON_WIRE << 8);
+    return out + 1 + id_bytes + header_bytes;
 }
 
-#define WIRE_SHORT_ANSWER_BYTES 16u /* so many can be read at a short answer, whatever belongs to it */
+#define WIRE_SHORT_ANSWER_BYTES 16u /* bytes that must be readable at a short response, regardless of its length */
 
 struct wire_short_answer {
     uint32_t id;
     uint32_t data_bytes;
-    const uint8_t *data; /* NULL: to a Write */
+    const uint8_t *data; /* NULL for a Write */
 };
 
-/** Is this a frame of fewer than 128 bytes with an OK answer to a Read or a Write, in the usual shape? Returns its bytes, which may not all be there; 0: only
- *  wire_frame_peek() and wire_response_decode() tell. */
-static ALWAYS_INLINE size_t wire_take_short_answer(const uint8_t *at, struct wire_short_answer *answer)
+/** Decodes a canonical OK response to a Read or Write, in a frame shorter than 128 bytes. Returns the frame's length; the frame may not
+ *  have arrived completely. Returns 0 if the caller must fall back to wire_frame_peek() and wire_response_decode(). */
+static ALWAYS_INLINE size_t wire_take_short_answer(const uint8_t *at, struct wire_short_answer *response)
 {
-    const uint64_t head = TAG_STATUS | STATUS_OK_ON_WIRE << 8;
+    const uint64_t header = TAG_STATUS | STATUS_OK_ON_WIRE << 8;
     uint64_t body = at[0];
-    const uint8_t *status = at[1] == TAG_ID ? short_varint(at + 2, &answer->id) : NULL;
+    const uint8_t *status = at[1] == TAG_ID ? short_varint(at + 2, &response->id) : NULL;
     if (body >= 0x80 || !status)
         return 0;
-    uint64_t word = le64_get(status), rest = body + 1 - (uint64_t)(status - at) - 4; /* of the result's bytes; huge if there are none */
-    if (word << 16 == (head | TAG_READ << 16 | rest << 24 | (uint64_t)TAG_BYTES_1 << 32 | (rest - 2) << 40) << 16 && rest - 3 < 0x80) {
-        answer->data = status + 6;
-        answer->data_bytes = (uint32_t)rest - 2;
-    } else if ((uint32_t)word == (head | TAG_WRITE << 16) && rest == 0) {
-        answer->data = NULL;
-        answer->data_bytes = 0;
+    uint64_t word = le64_get(status), result_bytes = body + 1 - (uint64_t)(status - at) - 4; /* length of the result; wraps around if there is none */
+    if (word << 16 == (header | TAG_READ << 16 | result_bytes << 24 | (uint64_t)TAG_BYTES_1 << 32 | (result_bytes - 2) << 40) << 16 && result_bytes - 3 < 0x80) {
+        response->data = status + 6;
+        response->data_bytes = (uint32_t)result_bytes - 2;
+    } else if ((uint32_t)word == (header | TAG_WRITE << 16) && result_bytes == 0) {
+        response->data = NULL;
+        response->data_bytes = 0;
     } else {
         return 0;
     }

@@ -35,7 +35,7 @@ uint8_t *wire_put_write_header(uint8_t *out, uint64_t id, uint32_t timeout_ms, u
         const struct wire_timeout timeout = wire_timeout(timeout_ms);
         return wire_put_short_write(out, id, &timeout, address, data_bytes);
     }
-    if (data_bytes - WIRE_LONG_DATA_LEAST <= WIRE_LONG_DATA_MOST - WIRE_LONG_DATA_LEAST) {
+    if (data_bytes - WIRE_LONG_DATA_MIN <= WIRE_LONG_DATA_MAX - WIRE_LONG_DATA_MIN) {
         const struct wire_timeout timeout = wire_timeout(timeout_ms);
         return wire_put_long_write(out, id, &timeout, address, data_bytes);
     }
