@@ -11,10 +11,10 @@ struct call {
     bool done;
     enum mcomp_status status;
     uint64_t value;
-    struct mcomp_error *error; /* caller's; may be NULL */
+    struct mcomp_error *error; /* borrowed from the caller; may be NULL */
 };
 
-static void complete(void *arg, const struct mcomp_completion *completion)
+static void on_call_complete(void *arg, const struct mcomp_completion *completion)
 {
     struct call *call = arg;
     call->done = true;
@@ -24,27 +24,27 @@ static void complete(void *arg, const struct mcomp_completion *completion)
         *call->error = *completion->error;
 }
 
-enum mcomp_status call_now(struct mcomp *grid, struct submission *wanted, uint32_t timeout_ms, uint64_t *value, struct mcomp_error *error)
+enum mcomp_status call_sync(struct mcomp *grid, struct submission *submission, uint32_t timeout_ms, uint64_t *value, struct mcomp_error *error)
 {
-    const struct operation *operation = &operations[wanted->kind];
+    const struct operation *operation = &operations[submission->kind];
     struct call call = {.error = error};
     struct mcomp_queue *queue;
-    enum mcomp_status status = operation->check(grid, wanted, error);
-    if (status != MCOMP_OK || (wanted->length == 0 && operation->unit > 0)) /* no bytes: nothing to do */
+    enum mcomp_status status = operation->check(grid, submission, error);
+    if (status != MCOMP_OK || (submission->length == 0 && operation->unit > 0)) /* an empty range needs no request */
         return status;
-    wanted->callback = complete;
-    wanted->arg = &call;
-    wanted->timeout_ms = submit_timeout_ms(grid, timeout_ms);
-    wanted->deadline_ns = wanted->timeout_ms == MCOMP_NO_TIMEOUT ? NEVER : clock_mono_ns() + (uint64_t)wanted->timeout_ms * 1000000u;
-    status = pool_take(grid, &queue, wanted->timeout_ms, wanted->deadline_ns, error);
+    submission->callback = on_call_complete;
+    submission->arg = &call;
+    submission->timeout_ms = submit_timeout_ms(grid, timeout_ms);
+    submission->deadline_ns = submission->timeout_ms == MCOMP_NO_TIMEOUT ? NEVER : clock_mono_ns() + (uint64_t)submission->timeout_ms * 1000000u;
+    status = pool_acquire(grid, &queue, submission->timeout_ms, submission->deadline_ns, error);
     if (status != MCOMP_OK)
-        return plan_refuse(wanted, status, error);
-    status = submit(queue, wanted, error);
+        return plan_refuse(submission, status, error);
+    status = submit(queue, submission, error);
     if (status == MCOMP_OK) {
         queue_run_until(queue, &call.done);
         status = call.status;
     }
-    pool_give(queue);
+    pool_release(queue);
     if (status == MCOMP_OK && value)
         *value = call.value;
     return status;
@@ -54,54 +54,54 @@ enum mcomp_status call_node(struct mcomp *grid, enum wire_op kind, uint32_t node
                             struct mcomp_error *error)
 {
     struct query query = query_of(kind, message, take, arg);
-    struct submission wanted = {.kind = kind, .node = node, .query = &query};
-    return call_now(grid, &wanted, timeout_ms, NULL, error);
+    struct submission submission = {.kind = kind, .node = node, .query = &query};
+    return call_sync(grid, &submission, timeout_ms, NULL, error);
 }
 
-/* ---- reads, writes and words ---- */
+/* ---- reads, writes and atomic operations ---- */
 
-/* This and the next one are out of line, so that the shortest local reads do not pay for their registers. */
-static __attribute__((noinline)) enum mcomp_status ask_to_read(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms,
+/* This function and the next are not inlined, so that the direct-read fast path need not save their registers. */
+static __attribute__((noinline)) enum mcomp_status read_general(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms,
                                                                struct mcomp_error *error)
 {
-    if ((length == 8 && local_read(grid, address, buffer, 8)) || local_read_slowly(grid, address, buffer, length))
+    if ((length == 8 && local_read(grid, address, buffer, 8)) || local_read_with_retries(grid, address, buffer, length))
         return MCOMP_OK;
-    struct submission wanted = {.kind = WIRE_OP_READ, .address = address, .length = length, .data = buffer};
-    return call_now(grid, &wanted, timeout_ms, NULL, error);
+    struct submission submission = {.kind = WIRE_OP_READ, .address = address, .length = length, .data = buffer};
+    return call_sync(grid, &submission, timeout_ms, NULL, error);
 }
 
-static __attribute__((noinline)) enum mcomp_status read_64(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms,
+static __attribute__((noinline)) enum mcomp_status read_64_bytes(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms,
                                                            struct mcomp_error *error)
 {
-    return local_read(grid, address, buffer, READER_SHORT_BYTES) ? MCOMP_OK : ask_to_read(grid, address, buffer, length, timeout_ms, error);
+    return local_read(grid, address, buffer, READER_SHORT_BYTES) ? MCOMP_OK : read_general(grid, address, buffer, length, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_read(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms, struct mcomp_error *error)
 {
     if (__builtin_expect(length != READER_SHORT_BYTES, 0))
-        return ask_to_read(grid, address, buffer, length, timeout_ms, error);
-    return local_read_only(grid, address, buffer, READER_SHORT_BYTES) ? MCOMP_OK : read_64(grid, address, buffer, length, timeout_ms, error);
+        return read_general(grid, address, buffer, length, timeout_ms, error);
+    return local_read_single_node(grid, address, buffer, READER_SHORT_BYTES) ? MCOMP_OK : read_64_bytes(grid, address, buffer, length, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_write(struct mcomp *grid, uint64_t address, const void *data, size_t length, uint32_t timeout_ms,
                               struct mcomp_error *error)
 {
-    struct submission wanted = {.kind = WIRE_OP_WRITE, .address = address, .length = length, .data = (void *)data};
-    return call_now(grid, &wanted, timeout_ms, NULL, error);
+    struct submission submission = {.kind = WIRE_OP_WRITE, .address = address, .length = length, .data = (void *)data};
+    return call_sync(grid, &submission, timeout_ms, NULL, error);
 }
 
 enum mcomp_status mcomp_fetch_add(struct mcomp *grid, uint64_t address, uint64_t delta, uint64_t *before, uint32_t timeout_ms,
                                   struct mcomp_error *error)
 {
-    struct submission wanted = {.kind = WIRE_OP_FETCH_ADD, .address = address, .length = ATOMIC_WORD_BYTES, .operand = delta};
-    return call_now(grid, &wanted, timeout_ms, before, error);
+    struct submission submission = {.kind = WIRE_OP_FETCH_ADD, .address = address, .length = ATOMIC_WORD_BYTES, .operand = delta};
+    return call_sync(grid, &submission, timeout_ms, before, error);
 }
 
 enum mcomp_status mcomp_compare_and_swap(struct mcomp *grid, uint64_t address, uint64_t expected, uint64_t desired, uint64_t *found,
                                          uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct submission wanted = submission_of_swap(address, expected, desired);
-    return call_now(grid, &wanted, timeout_ms, found, error);
+    struct submission submission = submission_of_swap(address, expected, desired);
+    return call_sync(grid, &submission, timeout_ms, found, error);
 }
 
 enum mcomp_status mcomp_multi(struct mcomp *grid, const struct mcomp_range *ranges, size_t count, uint32_t timeout_ms,
@@ -109,6 +109,6 @@ enum mcomp_status mcomp_multi(struct mcomp *grid, const struct mcomp_range *rang
 {
     if (local_multi(grid, ranges, count))
         return MCOMP_OK;
-    struct submission wanted = {.kind = WIRE_OP_MULTI, .ranges = ranges, .operand = count};
-    return call_now(grid, &wanted, timeout_ms, NULL, error);
+    struct submission submission = {.kind = WIRE_OP_MULTI, .ranges = ranges, .operand = count};
+    return call_sync(grid, &submission, timeout_ms, NULL, error);
 }

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** For our own programs: what a program does with the last bytes of the grid, where the directory of regions is, or would be made. */
+/** Internal API for mcomp's own programs: declares whether a program uses the end of the grid, where the region directory is or would be created. */
 #ifndef CLIENT_END_USE_H
 #define CLIENT_END_USE_H
 
 #include "mcomp.h"
 
-enum end_use {
+enum grid_end_usage {
     END_USE_UNKNOWN,
-    END_USE_OWN, /* it has data of its own there: nodes let no directory be made from now on, also when the program has ended */
-    END_USE_NONE /* no program has any more */
+    END_USE_OWN, /* the program keeps its own data there; nodes refuse to create a directory, even after it exits */
+    END_USE_NONE /* no program uses the end of the grid any more */
 };
 
-/** Nodes learn it on the connections that are made from now on. */
-void end_use_set(struct mcomp *grid, enum end_use use);
+/** Sets the declaration. It is sent to nodes on connections opened from now on. */
+void end_use_set(struct mcomp *grid, enum grid_end_usage use);
 
 #endif

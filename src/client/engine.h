@@ -275,7 +275,7 @@ struct receiving {
     uint8_t *frame; /* owned; a long frame that is no usual response to a read */
     size_t frame_at, frame_bytes;
 
-    bool may_wait; /* socket_may_wait() was successful */
+    bool may_wait; /* socket_enable_blocking() was successful */
     bool waits;    /* the next system call waits for what it receives */
     bool lumps;    /* the kernel wakes this thread for lumps of a response, not for each packet */
 };

@@ -69,7 +69,7 @@ enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *sourc
     if (status == MCOMP_OK)
         status = local_open(made, options && options->remote_only, error);
     if (status == MCOMP_OK)
-        status = local_is_wanted("MCOMP_UNIX", made->local != NULL, &made->unix_sockets, error);
+        status = parse_env_flag("MCOMP_UNIX", made->local != NULL, &made->unix_sockets, error);
     made->unix_sockets &= !made->security; /* whoever is at the other end: we do not go on without TLS */
     if (status != MCOMP_OK)
         goto failed;
@@ -80,7 +80,7 @@ enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *sourc
     bool same_memory = options && options->same_memory;
     bool twofold = has_second_processes(&made->config);
     if (twofold)
-        made->places = places_open(made->config.nodes);
+        made->places = address_cache_open(made->config.nodes);
     if (same_memory)
         made->segment_ids = calloc(made->config.nodes, sizeof *made->segment_ids);
     if ((same_memory && !made->segment_ids) || (twofold && !made->places)) {
@@ -104,14 +104,14 @@ void mcomp_close(struct mcomp *grid)
     local_close(grid->local);
     MC_ASSERT(!grid->turns.first);
     pthread_mutex_destroy(&grid->turns.lock);
-    places_close(grid->places);
+    address_cache_close(grid->places);
     context_close(grid->security);
     config_free(&grid->config);
     free(grid->segment_ids);
     free(grid);
 }
 
-void end_use_set(struct mcomp *grid, enum end_use use)
+void end_use_set(struct mcomp *grid, enum grid_end_usage use)
 {
     grid->end_use = (uint8_t)use;
 }

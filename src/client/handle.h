@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The handle: configuration, options, and the pool of queues for synchronous calls. */
+/** The grid handle: configuration, options, and the pool of queues for synchronous calls. */
 #ifndef CLIENT_HANDLE_H
 #define CLIENT_HANDLE_H
 
@@ -12,67 +12,68 @@
 #include "config/config.h"
 #include "mcomp.h"
 
-#define GRID_CLIENT_NAME_BYTES 64u /* bound of Hello.client and Hello.program */
+#define GRID_CLIENT_NAME_BYTES 64u /* maximum length of Hello.client and Hello.program */
 #define GRID_LIBRARY "libmcomp/" MCOMP_VERSION
-#define WARM_BUFFERS 64u           /* more processors than that share them */
+#define WARM_BUFFERS 64u           /* per-CPU receive buffers; additional CPUs share them */
 
 struct conn;
 struct wire_response;
 
 struct mcomp {
-    struct reader *_Atomic only_reader; /* of the one node that is here, so that a read need not find out where it goes; reader_none: none or several are */
-    /* By node: who reads its memory. reader_none: its server has to be asked. They live as long as the handle. Here, a local read needs no sum to find them. */
+    struct reader *_Atomic only_reader; /* shortcut if exactly one node is local, which saves the node lookup; otherwise reader_none */
+    /* Direct reader of each node, or reader_none if it is not local. Readers live as long as the handle. Placed near the start, for cheap
+     * addressing. */
     struct reader *_Atomic reader[GRID_NODES_MAX + 1];
     struct config config; /* does not change after mcomp_open() */
-    uint64_t bytes;       /* of the whole grid */
-    struct split_size segment; /* the same for split.h */
+    uint64_t bytes;       /* size of the grid */
+    struct split_size segment; /* segment size, in the form that split.h needs */
     char client_name[GRID_CLIENT_NAME_BYTES + 1]; /* for logs */
-    char program[GRID_CLIENT_NAME_BYTES + 1];     /* the name that the user gave, or that of the running program */
+    char program[GRID_CLIENT_NAME_BYTES + 1];     /* the name given by the user, or else the program's name */
     uint32_t timeout_ms, connect_timeout_ms, max_sessions;
     bool retry_writes;
-    uint8_t end_use;      /* enum end_use */
-    _Atomic uint64_t *segment_ids; /* owned; by node, 0: not reached yet. NULL: of no interest */
+    uint8_t end_use;      /* enum grid_end_usage */
+    _Atomic uint64_t *segment_ids; /* owned; memory id of each node, 0 until contacted. NULL if not tracked */
 
-    _Atomic uint64_t region_epochs[GRID_NODES_MAX]; /* by node, as last told (region_io.h); 0: not reached yet */
-    struct local *local;           /* owned; NULL: all reads ask the nodes */
-    bool unix_sockets;             /* use those of nodes on this machine */
-    _Atomic bool by_unix[GRID_NODES_MAX]; /* the last connection to a node did */
-    struct context *security;      /* owned; NULL: the grid has no section security */
-    uint64_t tick_ns;              /* how far the coarse clock may be behind */
-    struct places *places;         /* owned; where the two processes of each node are (route.h). NULL: nodes have one */
-    bool asks_processes;           /* opened by mcomp_open_processes(): there is no Hello, which only the process that serves a node accepts */
-    struct discovery *discovery;   /* borrowed; NULL except in a handle that only learns where the nodes are. That also has: */
-    enum mcomp_status (*learn)(const struct conn *conn, const struct wire_response *response, struct err *err); /* from a response to Hello or a read */
-    struct txn_queueing turns;     /* of transactions that touch the same words */
-    _Atomic(struct locker *) locker; /* owned; NULL until a lock is taken */
-    _Atomic(struct receive_buffers *) warm[WARM_BUFFERS]; /* owned; by processor, NULL: not used yet */
+    _Atomic uint64_t region_epochs[GRID_NODES_MAX]; /* last epoch reported by each node (region_io.h), 0 until contacted */
+    struct local *local;           /* owned; NULL if direct reads are disabled */
+    bool unix_sockets;             /* use Unix sockets for nodes on this machine */
+    _Atomic bool by_unix[GRID_NODES_MAX]; /* the last connection to each node used a Unix socket */
+    struct context *security;      /* owned; NULL if the grid does not use TLS */
+    uint64_t tick_ns;              /* maximum lag of the coarse clock */
+    struct places *places;         /* owned; address cache for failover (route.h). NULL if nodes have one process */
+    bool targets_processes;           /* opened by mcomp_open_processes(): skips Hello, which only a node's serving process accepts */
+    struct discovery *discovery;   /* borrowed; set only in the temporary handle used for discovery, as is `learn` */
+    enum mcomp_status (*learn)(const struct conn *conn, const struct wire_response *response, struct err *err); /* sees responses to Hello and reads */
+    struct txn_queueing turns;     /* orders transactions that touch the same words */
+    _Atomic(struct locker *) locker; /* owned; NULL until the first lock is taken */
+    _Atomic(struct receive_buffers *) warm[WARM_BUFFERS]; /* owned; per CPU, NULL until first used */
 
-    pthread_mutex_t lock;          /* guards what follows; held for a few instructions, never while waiting for anything */
-    pthread_cond_t came_back;      /* monotonic clock */
-    struct mcomp_queue *idle;      /* owned; last used first, since its connections are the most likely to be alive */
-    uint32_t pooled;               /* queues, idle and in use */
+    pthread_mutex_t lock;          /* guards the fields below; held only briefly, never while blocking */
+    pthread_cond_t came_back;      /* signalled when a queue returns to the pool; uses the monotonic clock */
+    struct mcomp_queue *idle;      /* owned; most recently used first, since its connections are the most likely to be alive */
+    uint32_t pooled;               /* number of pooled queues, idle or in use */
 };
 
 /* ---- grid.c, and end_use.h ---- */
 
-/** Where a configuration comes from. */
+/** The source of a configuration. */
 struct grid_source {
-    const char *path; /* NULL: the usual file */
-    const char *text; /* of the file, which then has this path in messages only; NULL: it is read */
-    const struct url *url; /* names the files of certificates; NULL: it does not */
+    const char *path; /* NULL for the default file */
+    const char *text; /* the file's contents, in which case `path` is used only in messages; NULL to read the file */
+    const struct url *url; /* provides certificate paths; may be NULL */
 };
 
-/** As mcomp_open() with a file. */
+/** Opens a grid from a configuration file or text, like mcomp_open(). */
 enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *source, const struct mcomp_options *options, struct mcomp_error *error);
 
 /* ---- error.c ---- */
 
-/** Set all of *error but the spans, of which there are none then. Returns status. error may be NULL. */
+/** Fills *error, which may be NULL, and clears its spans. Returns `status`. */
 enum mcomp_status error_set(struct mcomp_error *error, enum mcomp_status status, int sys_errno, uint32_t node, const char *format, ...)
     PRINTF_LIKE(5, 6);
 enum mcomp_status error_from(struct mcomp_error *error, uint32_t node, const struct err *err);
 
-/** "out of memory". */
+/** Sets an "out of memory" error, and returns its status. */
 enum mcomp_status error_memory(struct mcomp_error *error);
 
 #endif

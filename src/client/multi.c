@@ -190,7 +190,7 @@ uint8_t *multi_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
     return end;
 }
 
-bool multi_take(struct piece *piece, const struct wire_response *response)
+bool multi_handle_response(struct piece *piece, const struct wire_response *response)
 {
     const Mcomp__V1__MultiResult *result = response->full->multi;
     for (int copy = 0; copy < 2; copy++) { /* once all has been seen to fit */

@@ -31,7 +31,7 @@ bool ops_grow(struct mcomp_queue *queue)
     return chunk;
 }
 
-void op_forget_details(struct op *op)
+void op_free_details(struct op *op)
 {
     if (op->failure)
         span_notes_free(&op->failure->notes);
@@ -74,7 +74,7 @@ void op_withdraw_piece(struct piece *piece)
     TAILQ_REMOVE(&piece->op->pieces, piece, of_op);
     piece->state = PIECE_GHOST;
     piece->op = NULL;
-    conn_keep_tail(conn, piece);
+    conn_copy_unsent(conn, piece);
 }
 
 void op_drop(struct op *op)
@@ -90,7 +90,7 @@ void op_end_internal(struct op *op)
     op_drop(op);
 }
 
-void op_blame(struct op *op, const struct conn *conn, const struct err *why)
+void op_record_failure(struct op *op, const struct conn *conn, const struct err *why)
 {
     if (op->status != MCOMP_OK)
         return;
@@ -161,7 +161,7 @@ static void done(struct piece *piece)
 
 static void failed(struct piece *piece, enum mcomp_outcome outcome, const struct err *why)
 {
-    op_blame(piece->op, piece->conn, why);
+    op_record_failure(piece->op, piece->conn, why);
     note_outcome(piece, outcome);
     done(piece);
 }
@@ -170,7 +170,7 @@ static void memory_short(struct op *op)
 {
     struct err why;
     err_set(&why, MCOMP_RESOURCE_EXHAUSTED, "out of memory while sending");
-    op_blame(op, NULL, &why);
+    op_record_failure(op, NULL, &why);
     op_set_deadline(op, 0);
 }
 
@@ -183,8 +183,8 @@ static void on_time(struct op *op, bool cancelled)
             if (cancelled)
                 err_set(&why, MCOMP_CANCELLED, "cancelled before the operation was complete");
             else
-                conn_explain_delay(piece, op->timeout_ms, &why);
-            op_blame(op, cancelled ? NULL : piece->conn, &why);
+                conn_describe_timeout(piece, op->timeout_ms, &why);
+            op_record_failure(op, cancelled ? NULL : piece->conn, &why);
         }
         note_outcome(piece, piece->state == PIECE_WAITING ? MCOMP_NOT_DONE : MCOMP_MAYBE);
         op_withdraw_piece(piece);

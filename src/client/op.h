@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Operations: from what a caller wants to one completion. */
+/** Operations. An operation is one call of the user; it is split into pieces (single-node requests) and ends in one completion. */
 #ifndef CLIENT_OP_H
 #define CLIENT_OP_H
 
 #include "client/operation_functions.h"
 #include "client/trace.h"
 
-/* ---- memory ---- */
+/* ---- allocation ---- */
 
-/** Make room for more operations. false: no memory. */
+/** Allocates another chunk of free operations. Returns false if out of memory. */
 bool ops_grow(struct mcomp_queue *queue);
 
-/** One of those that there is memory for; queue->free_ops is not NULL. */
+/** Takes an operation from the free list, which must not be empty. */
 static inline struct op *op_take(struct mcomp_queue *queue, const struct role *role, enum wire_op kind)
 {
     struct op *op = queue->free_ops;
@@ -21,21 +21,21 @@ static inline struct op *op_take(struct mcomp_queue *queue, const struct role *r
     op->kind = (uint8_t)kind;
     op->status = MCOMP_OK;
     op->used = true;
-    TAILQ_INIT(&op->pieces); /* failure and multi are NULL; the rest is set before it is read */
+    TAILQ_INIT(&op->pieces); /* `failure` and `multi` are already NULL; other fields are set before use */
     return op;
 }
 
-/** NULL: no memory. */
+/** Allocates an operation. Returns NULL if out of memory. */
 static inline struct op *op_new(struct mcomp_queue *queue, const struct role *role, enum wire_op kind)
 {
     return queue->free_ops || ops_grow(queue) ? op_take(queue, role, kind) : NULL;
 }
 
-/** What only some have. */
-void op_forget_details(struct op *op);
+/** Frees the optional parts of an operation: `failure` and `multi`. */
+void op_free_details(struct op *op);
 
-/** op_free() for one that has none of that. */
-static inline void op_give_back(struct mcomp_queue *queue, struct op *op)
+/** Like op_free(), for an operation that has neither `failure` nor `multi`. */
+static inline void op_recycle(struct mcomp_queue *queue, struct op *op)
 {
     op->used = false;
     op->next_free = queue->free_ops;
@@ -45,32 +45,32 @@ static inline void op_give_back(struct mcomp_queue *queue, struct op *op)
 static inline void op_free(struct op *op)
 {
     if (__builtin_expect(op->failure || op->multi, 0))
-        op_forget_details(op);
-    op_give_back(op->queue, op);
+        op_free_details(op);
+    op_recycle(op->queue, op);
 }
 
-/* ---- from the beginning to the end ---- */
+/* ---- lifecycle ---- */
 
-/** An operation without a caller. NULL: no memory. */
+/** Allocates an internal operation, which has no caller. Returns NULL if out of memory. */
 struct op *op_internal(struct mcomp_queue *queue, const struct role *role);
 
-/** End an operation without calling back. Its pieces in flight become ghosts. */
+/** Cancels an operation without calling its callback. Responses to its pieces in flight will be ignored. */
 void op_drop(struct op *op);
 void op_end_internal(struct op *op);
 
-/** Operation i of all that there is memory for, in use or not; NULL beyond. */
+/** Returns the i-th allocated operation, whether in use or free, or NULL if there is none. */
 struct op *op_at(const struct mcomp_queue *queue, size_t i);
 
-/** The piece is no more the operation's: no byte of it is sent any more if it waits, and nobody looks at its answer else. */
+/** Detaches a piece from its operation. A queued piece is never sent; the response to a sent one is ignored. */
 void op_withdraw_piece(struct piece *piece);
 
-/** Note why the operation fails, if nothing is noted yet. conn: whose node is to blame; may be NULL. */
-void op_blame(struct op *op, const struct conn *conn, const struct err *why);
+/** Records the reason for the operation's failure, unless one is already recorded. `conn` identifies the node at fault, and may be NULL. */
+void op_record_failure(struct op *op, const struct conn *conn, const struct err *reason);
 
-/** It has failed: set the queue's error but for its spans, and return it. */
+/** Fills the queue's error for a failed operation, except for the spans, and returns it. */
 struct mcomp_error *op_error(const struct op *op);
 
-/** Call back and free the operation, which has no pieces any more. error: op_error(), complete; NULL: it has succeeded. */
+/** Frees an operation that has no pieces left, and calls its callback. `error` is the completed op_error(), or NULL on success. */
 static inline void op_finish(struct op *op, struct mcomp_error *error)
 {
     struct mcomp_queue *queue = op->queue;

@@ -1,21 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The ways to say which grid: a file, addresses of nodes, or a connection string. */
+/** Opens a grid from a configuration file, a list of node addresses, or a connection string. */
 #include <stdlib.h>
 
 #include "client/conn/discover.h"
 
-/** Ask the nodes at these addresses, and open the grid that they belong to. What options leave out, url may say. */
+/** Discovers and opens the grid at the URL's addresses. Values in the URL fill in options that are unset. */
 static enum mcomp_status open_url(struct mcomp **grid, const struct url *url, const struct mcomp_options *options, struct mcomp_error *error)
 {
-    struct mcomp_options own = options ? *options : (struct mcomp_options){0};
+    struct mcomp_options effective = options ? *options : (struct mcomp_options){0};
     char *text;
-    own.timeout_ms = own.timeout_ms ? own.timeout_ms : url->timeout_ms;
-    own.connect_timeout_ms = own.connect_timeout_ms ? own.connect_timeout_ms : url->connect_timeout_ms;
-    own.client_name = own.client_name ? own.client_name : url->client_name;
-    enum mcomp_status status = discover(url, &own, &text, error);
+    effective.timeout_ms = effective.timeout_ms ? effective.timeout_ms : url->timeout_ms;
+    effective.connect_timeout_ms = effective.connect_timeout_ms ? effective.connect_timeout_ms : url->connect_timeout_ms;
+    effective.client_name = effective.client_name ? effective.client_name : url->client_name;
+    enum mcomp_status status = discover(url, &effective, &text, error);
     if (status != MCOMP_OK)
         return status;
-    status = grid_open(grid, &(struct grid_source){"the grid", text, url}, &own, error);
+    status = grid_open(grid, &(struct grid_source){"the grid", text, url}, &effective, error);
     free(text);
     return status;
 }

@@ -1,71 +1,72 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The functions of the rows in operations.c, by the file in which they stand. What they have to do, struct operation says. */
+/** Declares the functions used in the table in operations.c, grouped by the file that defines them. See struct operation for their contracts. */
 #ifndef CLIENT_OPERATION_FUNCTIONS_H
 #define CLIENT_OPERATION_FUNCTIONS_H
 
 #include "client/conn/conn.h"
 
-/* ---- for these functions ---- */
+/* ---- helpers ---- */
 
-/** A call is not accepted: say in *error (may be NULL; set but for its spans) that nothing of it is done. Returns status. */
-enum mcomp_status plan_refuse(const struct submission *wanted, enum mcomp_status status, struct mcomp_error *error);
+/** Completes the error of a rejected call by marking all of it as not done. *error must be filled except for its spans, or be NULL. Returns
+ *  `status`. */
+enum mcomp_status plan_refuse(const struct submission *submission, enum mcomp_status status, struct mcomp_error *error);
 
-/** A piece of the operation's kind for this node: the only place that chooses the connection for it. NULL: no memory. */
+/** Allocates a piece of the operation for a node, and selects its connection. Returns NULL if out of memory. */
 struct piece *plan_piece(struct op *op, uint32_t node);
 
-/* ---- the functions ---- */
+/* ---- table entries ---- */
 
-/* plan.c. The range is in the grid; all of it on one node. Then: a piece for each node in the range. */
-enum mcomp_status plan_check_range(const struct mcomp *grid, struct submission *wanted, struct mcomp_error *error);
-enum mcomp_status plan_check_word(const struct mcomp *grid, struct submission *wanted, struct mcomp_error *error);
-bool plan_range(struct op *op, const struct submission *wanted);
+/* plan.c: check that a range is inside the grid, check that it is also on one node, and split it into one piece per node. */
+enum mcomp_status plan_check_range(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
+enum mcomp_status plan_check_word(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
+bool plan_range(struct op *op, const struct submission *submission);
 
 /* region_io.c */
-bool region_plan(struct op *op, const struct submission *wanted);
+bool region_plan(struct op *op, const struct submission *submission);
 uint8_t *region_encode_read(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 uint8_t *region_encode_write(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 
-/* multi.c. The check also sets wanted->length, to the sum. */
-enum mcomp_status multi_check(const struct mcomp *grid, struct submission *wanted, struct mcomp_error *error);
-void multi_refuse(const struct submission *wanted, struct mcomp_error *error);
-bool multi_plan(struct op *op, const struct submission *wanted);
+/* multi.c. multi_check() also sets the submission's length to the total of its ranges. */
+enum mcomp_status multi_check(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
+void multi_refuse(const struct submission *submission, struct mcomp_error *error);
+bool multi_plan(struct op *op, const struct submission *submission);
 uint8_t *multi_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
-bool multi_take(struct piece *piece, const struct wire_response *response);
+bool multi_handle_response(struct piece *piece, const struct wire_response *response);
 
 /* restore.c */
-enum mcomp_status restore_check(const struct mcomp *grid, struct submission *wanted, struct mcomp_error *error);
-bool restore_plan(struct op *op, const struct submission *wanted);
+enum mcomp_status restore_check(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
+bool restore_plan(struct op *op, const struct submission *submission);
 uint8_t *restore_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 
-/* query.c. The node exists. */
-enum mcomp_status query_check(const struct mcomp *grid, struct submission *wanted, struct mcomp_error *error);
-bool query_plan(struct op *op, const struct submission *wanted);
+/* query.c. query_check() verifies that the node exists. */
+enum mcomp_status query_check(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
+bool query_plan(struct op *op, const struct submission *submission);
 uint8_t *query_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
-bool query_take(struct piece *piece, const struct wire_response *response);
+bool query_handle_response(struct piece *piece, const struct wire_response *response);
 
 /* dict_request.c. Steps are sent as EXECUTE. */
-enum mcomp_status dict_check_step(const struct mcomp *grid, struct submission *wanted, struct mcomp_error *error);
-bool dict_plan_get(struct op *op, const struct submission *wanted);
+enum mcomp_status dict_check_step(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
+bool dict_plan_get(struct op *op, const struct submission *submission);
 uint8_t *dict_encode_get(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
-bool dict_take_get(struct piece *piece, const struct wire_response *response);
+bool dict_handle_get_response(struct piece *piece, const struct wire_response *response);
 
-/* txn.c: what can only be seen of all items together. */
-enum mcomp_status txn_check(const struct mcomp *grid, struct submission *wanted, struct mcomp_error *error);
+/* txn.c: checks that depend on all items of the transaction. */
+enum mcomp_status txn_check(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
 
 /* txn_run.c */
-void run_refuse(const struct submission *wanted, struct mcomp_error *error);
-bool run_plan(struct op *op, const struct submission *wanted);
-bool run_plan_add(struct op *op, const struct submission *wanted);
-bool run_plan_swap(struct op *op, const struct submission *wanted);
+void run_refuse(const struct submission *submission, struct mcomp_error *error);
+bool run_plan(struct op *op, const struct submission *submission);
+bool run_plan_add(struct op *op, const struct submission *submission);
+bool run_plan_swap(struct op *op, const struct submission *submission);
 
-/* txn_message.c. Votes, and what comes after them. Decisions of the same outcome go together if they bring no data. */
+/* txn_message.c: requests for votes, and the follow-up requests. Decisions with the same outcome are batched if they return no data. */
 uint8_t *txn_encode_vote(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 uint8_t *txn_encode_other(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
-bool txn_joins(const struct piece *first, const struct piece *second);
-bool txn_take_answer(struct piece *piece, const struct wire_response *response);
+bool txn_can_batch(const struct piece *first, const struct piece *second);
+bool txn_handle_response(struct piece *piece, const struct wire_response *response);
 
 /* sessions.c */
 uint8_t *session_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
-bool session_take(struct piece *piece, const struct wire_response *response);
+bool session_handle_response(struct piece *piece, const struct wire_response *response);
 
 #endif

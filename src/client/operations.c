@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** All operations of the client. A call of the user passes check, plan, encode and take, in this order. */
+/** Table of all client operations. Each call goes through its entry's check, plan, encode and take functions, in that order. */
 #include "client/operation_functions.h"
 
-/** A question to one node, or an order. */
+/** Table entry for a single request to one node. */
 #define QUERY(text, op)                                                                                                             \
     {                                                                                                                               \
-        .name = (text), .role = &role_plain, .check = query_check, .plan = query_plan, .encode = query_encode, .take = query_take, \
+        .name = (text), .role = &role_plain, .check = query_check, .plan = query_plan, .encode = query_encode, .take = query_handle_response, \
         .answer = WIRE_OP_##op, .op_case = MCOMP__V1__REQUEST__OP_##op, .may_repeat = true                                          \
     }
 
@@ -15,25 +15,25 @@ const struct operation operations[OP_COUNT] = {
     [WIRE_OP_WRITE] = {.name = "write", .role = &role_plain, .check = plan_check_range, .plan = plan_range, .answer = WIRE_OP_WRITE, .unit = 1,
                        .changes = true},
     [WIRE_OP_MULTI] = {.name = "multi", .role = &role_plain, .check = multi_check, .refuse = multi_refuse, .plan = multi_plan, .encode = multi_encode,
-                       .take = multi_take, .answer = WIRE_OP_MULTI, .unit = 1, .changes = true, .may_repeat = true},
+                       .take = multi_handle_response, .answer = WIRE_OP_MULTI, .unit = 1, .changes = true, .may_repeat = true},
 
     [OP_REGION_READ] = {.name = "region_read", .role = &role_plain, .check = plan_check_range, .plan = region_plan, .encode = region_encode_read,
                         .answer = WIRE_OP_READ, .unit = 1, .may_repeat = true},
     [OP_REGION_WRITE] = {.name = "region_write", .role = &role_plain, .check = plan_check_range, .plan = region_plan, .encode = region_encode_write,
                          .answer = WIRE_OP_WRITE, .unit = 1, .changes = true},
 
-    /* To the nodes these are transactions. */
+    /* These are sent to the nodes as transactions. */
     [WIRE_OP_FETCH_ADD] = {.name = "fetch_add", .role = &role_run, .check = plan_check_word, .plan = run_plan_add},
     [WIRE_OP_COMPARE_AND_SWAP] = {.name = "compare_and_swap", .role = &role_run, .check = plan_check_word, .plan = run_plan_swap},
     [WIRE_OP_EXECUTE] = {.name = "execute", .role = &role_run, .check = txn_check, .refuse = run_refuse, .plan = run_plan, .encode = txn_encode_vote,
-                         .take = txn_take_answer, .answer = WIRE_OP_EXECUTE},
+                         .take = txn_handle_response, .answer = WIRE_OP_EXECUTE},
 
-    /* What their attempts send besides. */
-    [WIRE_OP_OPEN_SESSION] = {.name = "open_session", .encode = session_encode, .take = session_take, .answer = WIRE_OP_OPEN_SESSION,
+    /* Auxiliary requests of a transaction attempt. */
+    [WIRE_OP_OPEN_SESSION] = {.name = "open_session", .encode = session_encode, .take = session_handle_response, .answer = WIRE_OP_OPEN_SESSION,
                               .may_repeat = true},
-    [WIRE_OP_PREPARE] = {.name = "prepare", .encode = txn_encode_vote, .take = txn_take_answer, .answer = WIRE_OP_EXECUTE},
-    [WIRE_OP_DECIDE] = {.name = "decide", .encode = txn_encode_other, .take = txn_take_answer, .answer = WIRE_OP_EXECUTE, .joins = txn_joins},
-    [WIRE_OP_RESOLVE] = {.name = "resolve", .encode = txn_encode_other, .take = txn_take_answer, .answer = WIRE_OP_EXECUTE},
+    [WIRE_OP_PREPARE] = {.name = "prepare", .encode = txn_encode_vote, .take = txn_handle_response, .answer = WIRE_OP_EXECUTE},
+    [WIRE_OP_DECIDE] = {.name = "decide", .encode = txn_encode_other, .take = txn_handle_response, .answer = WIRE_OP_EXECUTE, .joins = txn_can_batch},
+    [WIRE_OP_RESOLVE] = {.name = "resolve", .encode = txn_encode_other, .take = txn_handle_response, .answer = WIRE_OP_EXECUTE},
 
     [WIRE_OP_RESTORE_BEGIN] = QUERY("restore_begin", RESTORE_BEGIN),
     [WIRE_OP_RESTORE_DATA] = {.name = "restore_data", .role = &role_plain, .check = restore_check, .plan = restore_plan,
@@ -59,7 +59,7 @@ const struct operation operations[OP_COUNT] = {
 
     [WIRE_OP_OPEN_PART] = QUERY("open_part", OPEN_PART),
     [WIRE_OP_DICT_GET] = {.name = "dict_get", .role = &role_plain, .check = query_check, .plan = dict_plan_get, .encode = dict_encode_get,
-                          .take = dict_take_get, .answer = WIRE_OP_DICT_GET, .may_repeat = true},
+                          .take = dict_handle_get_response, .answer = WIRE_OP_DICT_GET, .may_repeat = true},
     [WIRE_OP_DICT_SCAN] = QUERY("dict_scan", DICT_SCAN),
     [WIRE_OP_JOB_SCAN] = QUERY("job_scan", JOB_SCAN),
     [WIRE_OP_LOG_READ] = QUERY("log_read", LOG_READ),

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#define CHUNKS_MAX ((1u << 28) / SLOTS_CHUNK) /* ids stay below 2^32, so that they are short on the wire */
+#define CHUNKS_MAX ((1u << 28) / SLOTS_CHUNK) /* keeps ids below 2^32, so that they are short on the wire */
 
 void *chunks_grow(struct chunks *chunks, size_t bytes)
 {
@@ -34,7 +34,7 @@ bool slots_grow(struct slots *slots)
     union slot *chunk = chunks_grow(&slots->chunks, SLOTS_CHUNK * sizeof *chunk);
     if (!chunk)
         return false;
-    /* The lowest is taken first. The very first is never used: its ids are those of Hello and of answers without one. */
+    /* Low indexes are handed out first. Slot 0 is never used: its ids are reserved for Hello and for responses without an id. */
     for (uint32_t i = SLOTS_CHUNK; i-- > (base == 0 ? 1u : 0u);) {
         struct piece *piece = &chunk[i].piece;
         piece->id = (uint64_t)(base + i) << ID_GENERATION_BITS;
@@ -44,11 +44,11 @@ bool slots_grow(struct slots *slots)
     return true;
 }
 
-struct piece *piece_new_ghost(struct conn *conn, enum wire_op kind)
+struct piece *piece_new_detached(struct conn *conn, enum wire_op kind)
 {
-    struct op nobody = {.queue = conn->queue};
-    TAILQ_INIT(&nobody.pieces);
-    struct piece *piece = piece_new(&nobody, conn, kind);
+    struct op placeholder = {.queue = conn->queue};
+    TAILQ_INIT(&placeholder.pieces);
+    struct piece *piece = piece_new(&placeholder, conn, kind);
     if (piece) {
         piece->state = PIECE_GHOST;
         piece->op = NULL;
@@ -65,13 +65,13 @@ uint64_t piece_long_request_bytes(const struct piece *piece, uint64_t max_messag
     return split_slice_take(piece->op->multi->parts, &slice, max_message, MULTI_RANGES_MAX);
 }
 
-struct piece *piece_cut(struct piece *rest, uint64_t bytes)
+struct piece *piece_split(struct piece *rest, uint64_t bytes)
 {
     struct op *op = rest->op;
     struct piece *front = piece_new(op, rest->conn, (enum wire_op)rest->kind);
     if (!front)
         return NULL;
-    TAILQ_REMOVE(&op->pieces, front, of_op); /* to its place in the order of the call */
+    TAILQ_REMOVE(&op->pieces, front, of_op); /* keep the pieces in the order of the call */
     TAILQ_INSERT_BEFORE(rest, front, of_op);
     front->length = bytes;
     if (op->multi) {
@@ -83,7 +83,7 @@ struct piece *piece_cut(struct piece *rest, uint64_t bytes)
     } else {
         front->range = rest->range;
         if (rest->kind == WIRE_OP_RESTORE_DATA)
-            front->range.zeros = 0; /* they stay behind the last */
+            front->range.zeros = 0; /* trailing zeros stay with the last piece */
         rest->range.address += bytes;
         rest->range.data += bytes;
         rest->has_crc = false;
@@ -112,6 +112,6 @@ uint8_t *piece_put_request(uint8_t *out, struct piece *piece, uint32_t timeout_m
 void slots_close(struct slots *slots)
 {
     for (uint32_t i = 0; i < slots->chunks.count * SLOTS_CHUNK; i++)
-        piece_forget_frame(slots_at(slots, i));
+        piece_release_frame(slots_at(slots, i));
     chunks_close(&slots->chunks);
 }

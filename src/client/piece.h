@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Memory of pieces: where they stand, in which operation, under which id. */
+/** Allocation and ids of pieces. A piece is the part of an operation that is sent to one node as one request. */
 #ifndef CLIENT_PIECE_H
 #define CLIENT_PIECE_H
 
@@ -9,11 +9,11 @@
 #include "client/engine.h"
 
 #define ID_GENERATION_BITS 4u
-#define ID_HELLO 1u      /* below the ids of all pieces */
-#define SLOTS_CHUNK 128u /* pieces */
+#define ID_HELLO 1u      /* lower than any piece id */
+#define SLOTS_CHUNK 128u /* pieces per chunk */
 
-/** Of what it was sent with only the batch is left. */
-static inline void piece_forget_frame(struct piece *piece)
+/** Drops the piece's reference to data sent from outside the batch buffer, and frees that data if the piece owns it. */
+static inline void piece_release_frame(struct piece *piece)
 {
     if (piece->owned)
         free((void *)piece->behind);
@@ -22,21 +22,21 @@ static inline void piece_forget_frame(struct piece *piece)
     piece->owned = false;
 }
 
-/** Whether it is such a request to the node, for a region or for addresses. */
+/** Returns true if the piece is sent as `op` on the wire, including the region variants of read and write. */
 static inline bool piece_is(const struct piece *piece, enum wire_op op)
 {
     return piece->kind == op || (piece->kind >= WIRE_OP_COUNT && operations[piece->kind].answer == op);
 }
 
-/** Another chunk, all zero. NULL: no memory. */
+/** Allocates another zeroed chunk. Returns NULL if out of memory. */
 void *chunks_grow(struct chunks *chunks, size_t bytes);
 void chunks_close(struct chunks *chunks);
 
-/** Make room for more pieces. false: no memory. */
+/** Allocates another chunk of free pieces. Returns false if out of memory. */
 bool slots_grow(struct slots *slots);
 
-/** The last piece of its operation, not yet in its connection's line. slots->free is not NULL. */
-static inline struct piece *piece_take(struct slots *slots, struct op *op, struct conn *conn, enum wire_op kind)
+/** Takes a piece from the free list, which must not be empty, and appends it to the operation. Does not queue it on the connection. */
+static inline struct piece *piece_alloc(struct slots *slots, struct op *op, struct conn *conn, enum wire_op kind)
 {
     struct piece *piece = slots->free;
     slots->free = piece->next;
@@ -46,24 +46,24 @@ static inline struct piece *piece_take(struct slots *slots, struct op *op, struc
     piece->state = PIECE_WAITING;
     piece->kind = (uint8_t)kind;
     piece->owned = piece->changes = piece->unanswerable = piece->has_crc = false;
-    piece->range.address = piece->range.zeros = 0; /* the largest of its union; the rest is set before it is read */
+    piece->range.address = piece->range.zeros = 0; /* `range` is the union's largest member; other fields are set before use */
     piece->range.data = NULL;
     TAILQ_INSERT_TAIL(&op->pieces, piece, of_op);
     return piece;
 }
 
-/** NULL: no memory. */
+/** Allocates a piece and appends it to the operation. Returns NULL if out of memory. */
 static inline struct piece *piece_new(struct op *op, struct conn *conn, enum wire_op kind)
 {
     struct slots *slots = &op->queue->slots;
-    return slots->free || slots_grow(slots) ? piece_take(slots, op, conn, kind) : NULL;
+    return slots->free || slots_grow(slots) ? piece_alloc(slots, op, conn, kind) : NULL;
 }
 
-/** A request that is under way and that nobody waits for. NULL: no memory. */
-struct piece *piece_new_ghost(struct conn *conn, enum wire_op kind);
+/** Allocates a piece for a request whose response will be ignored. Returns NULL if out of memory. */
+struct piece *piece_new_detached(struct conn *conn, enum wire_op kind);
 
-/** piece_free() for one that is known to be in use, and has no frame of its own. */
-static inline void piece_give_back(struct slots *slots, struct piece *piece)
+/** Like piece_free(), for a piece that is known to be in use and to own no frame. */
+static inline void piece_recycle(struct slots *slots, struct piece *piece)
 {
     const uint64_t generations = (1u << ID_GENERATION_BITS) - 1;
     piece->state = PIECE_FREE;
@@ -72,23 +72,23 @@ static inline void piece_give_back(struct slots *slots, struct piece *piece)
     slots->free = piece;
 }
 
-/** Give back a piece that is in no line and no operation. */
+/** Frees a piece that is in neither a connection's queue nor an operation. */
 static inline void piece_free(struct slots *slots, struct piece *piece)
 {
     MC_ASSERT(piece->state != PIECE_FREE);
     if (piece->owned)
-        piece_forget_frame(piece);
-    piece_give_back(slots, piece);
+        piece_release_frame(piece);
+    piece_recycle(slots, piece);
 }
 
-/** Take it out of its operation, and give it back. */
+/** Removes a piece from its operation and frees it. */
 static inline void piece_drop(struct piece *piece)
 {
     TAILQ_REMOVE(&piece->op->pieces, piece, of_op);
     piece_free(&piece->conn->queue->slots, piece);
 }
 
-/** Which bytes of the operation's parts belong to a piece of a multi call. */
+/** Returns the slice of a multi operation's ranges that this piece covers. */
 static inline struct split_slice piece_slice(const struct piece *piece)
 {
     return (struct split_slice){piece->multi.first, piece->multi.skip, piece->length};
@@ -96,16 +96,16 @@ static inline struct split_slice piece_slice(const struct piece *piece)
 
 uint64_t piece_long_request_bytes(const struct piece *piece, uint64_t max_message);
 
-/** How much of a piece that waits goes into the next request. */
+/** Returns how many bytes of a queued piece fit into the next request. */
 static inline uint64_t piece_request_bytes(const struct piece *piece, uint64_t max_message)
 {
     return piece->length <= max_message && !piece->op->multi ? piece->length : piece_long_request_bytes(piece, max_message);
 }
 
-/** Take over from `rest`, which waits, its first `bytes` bytes as a piece of its own. NULL: no memory. */
-struct piece *piece_cut(struct piece *rest, uint64_t bytes);
+/** Splits the first `bytes` bytes off the queued piece `rest`, into a new piece. Returns NULL if out of memory. */
+struct piece *piece_split(struct piece *rest, uint64_t bytes);
 
-/** Encode a request at out, or in memory of its own if it needs more room. Returns the end of what stands at out; NULL: no memory. */
+/** Encodes a request at `out`, or into a separate allocation if it is too large. Returns the new end of `out`, or NULL if out of memory. */
 uint8_t *piece_put_request(uint8_t *out, struct piece *piece, uint32_t timeout_ms, Mcomp__V1__Request *request);
 
 static inline struct piece *slots_at(const struct slots *slots, uint32_t index)
@@ -113,8 +113,8 @@ static inline struct piece *slots_at(const struct slots *slots, uint32_t index)
     return &((union slot *)slots->chunks.at[index / SLOTS_CHUNK])[index % SLOTS_CHUNK].piece;
 }
 
-/** The piece that has this id, whatever its state is, or NULL. */
-static inline struct piece *slots_with_id(const struct slots *slots, uint64_t id)
+/** Returns the piece with this id, in any state, or NULL. */
+static inline struct piece *slots_find(const struct slots *slots, uint64_t id)
 {
     uint64_t index = id >> ID_GENERATION_BITS;
     if (index >= (uint64_t)slots->chunks.count * SLOTS_CHUNK)
@@ -123,7 +123,7 @@ static inline struct piece *slots_with_id(const struct slots *slots, uint64_t id
     return piece->id == id ? piece : NULL;
 }
 
-/** Put the data of a piece behind its header. Returns the end of what stands there. */
+/** Copies a piece's data after its header, or references it if it is large. Returns the new end of the output. */
 static inline uint8_t *piece_put_data(uint8_t *end, struct piece *piece)
 {
     if (piece->length > INLINE_BYTES) {

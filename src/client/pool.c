@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The handle's queues for synchronous calls: each call borrows one. */
+/** Pool of queues for synchronous calls. Each call borrows one. */
 #include <inttypes.h>
 
 #include "client/queue.h"
@@ -14,7 +14,7 @@ void pool_close(struct mcomp *grid)
     pthread_mutex_destroy(&grid->lock);
 }
 
-/** An idle queue, or NULL when a new one may be made (it is counted already). false: none came back in time. */
+/** Waits for an idle queue. Sets *queue to NULL if the caller may create one, which is then already counted. Returns false on timeout. */
 static bool wait_for_queue(struct mcomp *grid, struct mcomp_queue **queue, uint64_t deadline_ns)
 {
     LOCK_GUARD(&grid->lock);
@@ -29,7 +29,7 @@ static bool wait_for_queue(struct mcomp *grid, struct mcomp_queue **queue, uint6
     return found;
 }
 
-enum mcomp_status pool_take(struct mcomp *grid, struct mcomp_queue **queue, uint32_t timeout_ms, uint64_t deadline_ns, struct mcomp_error *error)
+enum mcomp_status pool_acquire(struct mcomp *grid, struct mcomp_queue **queue, uint32_t timeout_ms, uint64_t deadline_ns, struct mcomp_error *error)
 {
     if (!wait_for_queue(grid, queue, deadline_ns))
         return error_set(error, MCOMP_DEADLINE_EXCEEDED, 0, MCOMP_NO_NODE,
@@ -45,11 +45,11 @@ enum mcomp_status pool_take(struct mcomp *grid, struct mcomp_queue **queue, uint
     return status;
 }
 
-void pool_give(struct mcomp_queue *queue)
+void pool_release(struct mcomp_queue *queue)
 {
     struct mcomp *grid = queue->grid;
     if (queue->internal > 0)
-        attempts_end_turns(queue); /* nobody may run it for a while */
+        attempts_release_lines(queue); /* the queue may now sit idle for a long time */
     LOCK_GUARD(&grid->lock);
     queue->next_idle = grid->idle;
     grid->idle = queue;

@@ -41,7 +41,7 @@ uint8_t *query_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
     return piece_put_request(out, piece, timeout_ms, &query->request);
 }
 
-bool query_take(struct piece *piece, const struct wire_response *response)
+bool query_handle_response(struct piece *piece, const struct wire_response *response)
 {
     const struct query *query = piece->op->query;
     return !query->take || query->take(query, response->full);

@@ -100,7 +100,7 @@ void mcomp_queue_cancel(struct mcomp_queue *queue)
     if (queue->running)
         return;
     cancel_all(queue);
-    attempts_hurry(queue);
+    attempts_expedite(queue);
     queue->closing = queue->running = false;
 }
 

@@ -26,7 +26,7 @@
 static void probe_idle(struct conn *conn)
 {
     struct err why;
-    if (socket_is_silent(&conn->socket))
+    if (socket_is_idle(&conn->socket))
         return;
     if (errno == 0) /* what it says unasked are its last words */
         err_set(&why, MCOMP_UNAVAILABLE, "the node closed the idle connection");
@@ -47,10 +47,10 @@ static void flush(struct conn *conn)
         conn->touched_ns = now;
     }
     if (conn->state == CONN_DOWN && waits) {
-        conn_want(conn);
+        conn_schedule_connect(conn);
     } else if (conn->state == CONN_HELLO || conn->state == CONN_READY) {
         conn_send(conn);
-        failover_probe_guard(conn);
+        failover_probe_arm(conn);
     }
 }
 
@@ -63,7 +63,7 @@ static void on_event(struct conn *conn, bool readable, bool writable, bool faile
         return;
     }
     if (conn->state == CONN_SHAKING) {
-        conn_shake_hands(conn);
+        conn_advance_handshake(conn);
         return;
     }
     if (writable && conn->blocked) {
@@ -83,12 +83,12 @@ static void on_timer(struct conn *conn)
         return;
     }
     if (conn->main && (conn->state == CONN_DOWN || conn->state == CONN_READY)) {
-        failover_probe_turn(conn);
+        failover_probe_advance(conn);
         return;
     }
     if (conn->state == CONN_DOWN || conn->state == CONN_READY) { /* a pause is over */
         if (conn->queue->grid->places)
-            conn_leave_if_refused(conn);
+            conn_close_if_unavailable(conn);
         if (!TAILQ_EMPTY(&conn->line))
             conn_mark_dirty(conn);
         return;
@@ -126,7 +126,7 @@ static void run_conn_timers(struct mcomp_queue *queue)
             conn->timer_ns = NEVER;
             on_timer(conn);
         }
-        queue->conn_timer_ns = earlier(queue->conn_timer_ns, earlier(conn->timer_ns, failover_probe_look(conn)));
+        queue->conn_timer_ns = earlier(queue->conn_timer_ns, earlier(conn->timer_ns, failover_probe_check(conn)));
     }
 }
 
@@ -162,7 +162,7 @@ static void woken(struct mcomp_queue *queue)
 {
     uint64_t times;
     (void)!read(queue->wake_fd, &times, sizeof times);
-    transact_look_for_turns(queue);
+    transact_resume_unblocked(queue);
 }
 
 /* ---- sending ---- */
@@ -318,7 +318,7 @@ static ALWAYS_INLINE nfds_t poll_set(struct mcomp_queue *queue)
 static ALWAYS_INLINE bool wait_for_answers(struct mcomp_queue *queue, nfds_t count, uint64_t left_ns)
 {
     struct conn *conn = queue->conns[queue->polled[0]];
-    uint64_t most_ns = queue->grid->places ? SCOUT_WAIT_NS : SOCKET_WAIT_NS;
+    uint64_t most_ns = queue->grid->places ? PROBE_WAIT_NS : SOCKET_WAIT_NS;
     bool usual = count == 1 && conn->state == CONN_READY && !conn->blocked && conn->answered && !conn->near;
     return usual && left_ns > most_ns && conn_wait_and_receive(conn, most_ns);
 }

@@ -76,7 +76,7 @@ static ALWAYS_INLINE struct op *submit_range(struct mcomp_queue *queue, enum wir
     if (__builtin_expect(!conn || !queue->free_ops || !queue->slots.free || queue->trace, 0))
         return NULL;
     struct op *op = op_take(queue, &role_plain, kind);
-    struct piece *piece = piece_take(&queue->slots, op, conn, kind);
+    struct piece *piece = piece_alloc(&queue->slots, op, conn, kind);
     op->callback = callback;
     op->arg = arg;
     op->range = (struct span_range){address, length};
@@ -155,7 +155,7 @@ static __attribute__((noinline)) enum mcomp_status read_near(struct mcomp_queue 
                                                              mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     if ((length == READER_SHORT_BYTES && local_read(queue->grid, address, buffer, READER_SHORT_BYTES)) ||
-        local_read_slowly(queue->grid, address, buffer, length))
+        local_read_with_retries(queue->grid, address, buffer, length))
         length = 0; /* nothing is left to do but to call back */
     return submit_range_later(queue, WIRE_OP_READ, address, buffer, length, timeout_ms, callback, arg, error);
 }

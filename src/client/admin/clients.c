@@ -1,36 +1,36 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Who is connected to a node, how much each client reads and writes, and the end of it. */
+/** Lists the clients that are connected to a node, with their traffic, and disconnects them. */
 #include <string.h>
 
 #include "base/text.h"
 #include "client/call.h"
 #include "mcomp_look.h"
 
-struct answer {
-    struct mcomp_client *list; /* caller's */
+struct client_list {
+    struct mcomp_client *list; /* borrowed from the caller */
     size_t capacity, count;
 };
 
-static struct mcomp_traffic take_traffic(const Mcomp__V1__Traffic *from)
+static struct mcomp_traffic convert_traffic(const Mcomp__V1__Traffic *from)
 {
     if (!from)
         return (struct mcomp_traffic){0};
     return (struct mcomp_traffic){from->reads, from->read_bytes, from->writes, from->written_bytes, from->others};
 }
 
-static bool take(const struct query *query, const Mcomp__V1__Response *response)
+static bool handle_client_list(const struct query *query, const Mcomp__V1__Response *response)
 {
-    struct answer *answer = query->arg;
+    struct client_list *output = query->arg;
     const Mcomp__V1__ClientsResult *result = response->clients;
-    for (size_t i = 0; i < result->n_clients && i < answer->capacity; i++) {
+    for (size_t i = 0; i < result->n_clients && i < output->capacity; i++) {
         const Mcomp__V1__ConnectedClient *from = result->clients[i];
-        struct mcomp_client *to = &answer->list[answer->count++];
+        struct mcomp_client *to = &output->list[output->count++];
         *to = (struct mcomp_client){.connection = from->connection,
                                     .process_id = from->process_id,
                                     .connected_ms = from->connected_ms,
                                     .requests = from->requests,
-                                    .total = take_traffic(from->total),
-                                    .rate = take_traffic(from->rate)};
+                                    .total = convert_traffic(from->total),
+                                    .rate = convert_traffic(from->rate)};
         text_show(to->user, sizeof to->user, from->user, strlen(from->user));
         text_show(to->address, sizeof to->address, from->address, strlen(from->address));
         text_show(to->program, sizeof to->program, from->program, strlen(from->program));
@@ -42,15 +42,15 @@ static bool take(const struct query *query, const Mcomp__V1__Response *response)
 enum mcomp_status mcomp_node_clients(struct mcomp *grid, uint32_t node, uint64_t after, struct mcomp_client *list, size_t capacity, size_t *count,
                                      uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct answer answer = {.list = list, .capacity = capacity};
-    Mcomp__V1__ClientsQuery wanted = MCOMP__V1__CLIENTS_QUERY__INIT;
-    wanted.after = after;
-    enum mcomp_status status = call_node(grid, WIRE_OP_CLIENTS, node, &wanted, take, &answer, timeout_ms, error);
-    *count = status == MCOMP_OK ? answer.count : 0;
+    struct client_list output = {.list = list, .capacity = capacity};
+    Mcomp__V1__ClientsQuery request = MCOMP__V1__CLIENTS_QUERY__INIT;
+    request.after = after;
+    enum mcomp_status status = call_node(grid, WIRE_OP_CLIENTS, node, &request, handle_client_list, &output, timeout_ms, error);
+    *count = status == MCOMP_OK ? output.count : 0;
     return status;
 }
 
-static bool take_ended(const struct query *query, const Mcomp__V1__Response *response)
+static bool handle_end_clients(const struct query *query, const Mcomp__V1__Response *response)
 {
     *(uint32_t *)query->arg = response->end_clients->ended;
     return true;
@@ -59,11 +59,11 @@ static bool take_ended(const struct query *query, const Mcomp__V1__Response *res
 enum mcomp_status mcomp_node_end_clients(struct mcomp *grid, uint32_t node, const char *user, const char *address, uint32_t *ended, uint32_t timeout_ms,
                                          struct mcomp_error *error)
 {
-    Mcomp__V1__EndClients wanted = MCOMP__V1__END_CLIENTS__INIT;
+    Mcomp__V1__EndClients request = MCOMP__V1__END_CLIENTS__INIT;
     if (user)
-        wanted.user = (char *)(uintptr_t)user;
+        request.user = (char *)(uintptr_t)user;
     if (address)
-        wanted.address = (char *)(uintptr_t)address;
+        request.address = (char *)(uintptr_t)address;
     *ended = 0;
-    return call_node(grid, WIRE_OP_END_CLIENTS, node, &wanted, take_ended, ended, timeout_ms, error);
+    return call_node(grid, WIRE_OP_END_CLIENTS, node, &request, handle_end_clients, ended, timeout_ms, error);
 }

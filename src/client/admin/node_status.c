@@ -26,7 +26,7 @@ static bool take_status(const struct query *query, const Mcomp__V1__Response *re
     struct query asked = *query;
     char quoted[TEXT_QUOTE_BYTES];
     question->is_other =
-        question->grid->asks_processes && (status->node != question->node || strcmp(status->grid, question->grid->config.grid) != 0);
+        question->grid->targets_processes && (status->node != question->node || strcmp(status->grid, question->grid->config.grid) != 0);
     if (question->is_other) {
         snprintf(question->who, sizeof question->who, "node %" PRIu32 " of grid %s", status->node, text_quote(status->grid, quoted));
         return true;
@@ -35,7 +35,7 @@ static bool take_status(const struct query *query, const Mcomp__V1__Response *re
     return !question->take || question->take(&asked, response);
 }
 
-enum mcomp_status node_status_ask(struct mcomp *grid, uint32_t node, query_taker *take, void *arg, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status node_status_query(struct mcomp *grid, uint32_t node, query_taker *take, void *arg, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct status_question question = {.grid = grid, .node = node, .take = take, .arg = arg};
     Mcomp__V1__StatusQuery wanted = MCOMP__V1__STATUS_QUERY__INIT;
@@ -55,7 +55,7 @@ static struct mcomp_operation_count operation_count(const Mcomp__V1__OperationCo
     return (struct mcomp_operation_count){.count = from->count, .errors = from->errors, .bytes = from->bytes};
 }
 
-enum mcomp_restore_state restore_state_take(Mcomp__V1__RestoreState state)
+enum mcomp_restore_state restore_state_from_wire(Mcomp__V1__RestoreState state)
 {
     _Static_assert(MCOMP_RESTORE_STATE_LOST == (int)MCOMP__V1__RESTORE_STATE__RESTORE_STATE_LOST, "states travel as they are");
     return (unsigned)state <= MCOMP_RESTORE_STATE_LOST ? (enum mcomp_restore_state)state : MCOMP_RESTORE_STATE_PART;
@@ -92,7 +92,7 @@ static bool take(const struct query *query, const Mcomp__V1__Response *response)
         .buffered_out = result->buffered_out,
         .oplog_lines = result->oplog_lines,
         .oplog_dropped = result->oplog_dropped,
-        .restore_state = restore_state_take(result->restore_state),
+        .restore_state = restore_state_from_wire(result->restore_state),
         .restore_id = result->restore_id,
         .restore_file = result->restore_file,
         .restore_round = result->restore_round,
@@ -117,7 +117,7 @@ static bool take(const struct query *query, const Mcomp__V1__Response *response)
 enum mcomp_status mcomp_node_status(struct mcomp *grid, uint32_t node, struct mcomp_node_status *status, uint32_t timeout_ms,
                                     struct mcomp_error *error)
 {
-    enum mcomp_status code = node_status_ask(grid, node, take, status, timeout_ms, error);
+    enum mcomp_status code = node_status_query(grid, node, take, status, timeout_ms, error);
     if (code == MCOMP_OK)
         status->node = node;
     return code;
@@ -140,7 +140,7 @@ static bool take_security(const struct query *query, const Mcomp__V1__Response *
 
 enum mcomp_status mcomp_node_security(struct mcomp *grid, uint32_t node, struct mcomp_security *security, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return node_status_ask(grid, node, take_security, security, timeout_ms, error);
+    return node_status_query(grid, node, take_security, security, timeout_ms, error);
 }
 
 /* ---- its journal ---- */
@@ -165,7 +165,7 @@ static bool take_journal(const struct query *query, const Mcomp__V1__Response *r
 
 enum mcomp_status mcomp_node_journal(struct mcomp *grid, uint32_t node, struct mcomp_journal *journal, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return node_status_ask(grid, node, take_journal, journal, timeout_ms, error);
+    return node_status_query(grid, node, take_journal, journal, timeout_ms, error);
 }
 
 static bool copy_journal_warning(const struct query *query, const Mcomp__V1__Response *response)
@@ -177,7 +177,7 @@ static bool copy_journal_warning(const struct query *query, const Mcomp__V1__Res
 
 enum mcomp_status mcomp_node_journal_warning(struct mcomp *grid, uint32_t node, char text[256], uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return node_status_ask(grid, node, copy_journal_warning, text, timeout_ms, error);
+    return node_status_query(grid, node, copy_journal_warning, text, timeout_ms, error);
 }
 
 /* ---- prepared transactions ---- */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What a node knows of lost memory, and what it is told to do about it. */
+/** Queries a node's recovery state after a memory loss, and sends it recovery commands. */
 #include "mcomp_recover.h"
 
 #include <string.h>
@@ -17,12 +17,12 @@ _Static_assert(MCOMP_RECOVER_REWIND == (int)MCOMP__V1__RECOVER__CHOICE__CHOICE_R
                    MCOMP_RECOVER_MARK == (int)MCOMP__V1__RECOVER__CHOICE__CHOICE_MARK,
                "choices travel as they are");
 
-static bool take_recovery(const struct query *query, const Mcomp__V1__Response *response)
+static bool handle_recover_result(const struct query *query, const Mcomp__V1__Response *response)
 {
     struct mcomp_recovery *to = query->arg;
     const Mcomp__V1__RecoverResult *from = response->recover;
     *to = (struct mcomp_recovery){.lost_ns = from->lost_ns,
-                                  .restore_state = restore_state_take(from->restore_state),
+                                  .restore_state = restore_state_from_wire(from->restore_state),
                                   .restore_id = from->restore_id,
                                   .restoring = from->restoring,
                                   .saved_round = from->saved_round,
@@ -50,67 +50,67 @@ static bool take_recovery(const struct query *query, const Mcomp__V1__Response *
     return true;
 }
 
-struct marks {
-    struct mcomp_journal_mark *at; /* the caller's */
-    size_t room, count;
+struct mark_list {
+    struct mcomp_journal_mark *at; /* borrowed from the caller */
+    size_t capacity, count;
 };
 
-static bool take_marks(const struct query *query, const Mcomp__V1__Response *response)
+static bool handle_marks(const struct query *query, const Mcomp__V1__Response *response)
 {
-    struct marks *to = query->arg;
+    struct mark_list *to = query->arg;
     const Mcomp__V1__RecoverResult *from = response->recover;
-    for (to->count = 0; to->count < from->n_mark && to->count < to->room; to->count++) {
+    for (to->count = 0; to->count < from->n_mark && to->count < to->capacity; to->count++) {
         const Mcomp__V1__JournalMark *mark = from->mark[to->count];
         to->at[to->count] = (struct mcomp_journal_mark){mark->first_ns, mark->last_ns, mark->later_ns};
     }
     return true;
 }
 
-static enum mcomp_status perform(struct mcomp *grid, uint32_t node, Mcomp__V1__Recover *wanted, struct mcomp_recovery *recovery, uint32_t timeout_ms,
+static enum mcomp_status send_recover(struct mcomp *grid, uint32_t node, Mcomp__V1__Recover *request, struct mcomp_recovery *recovery, uint32_t timeout_ms,
                                  struct mcomp_error *error)
 {
-    struct query query = query_of(WIRE_OP_RECOVER, wanted, take_recovery, recovery);
+    struct query query = query_of(WIRE_OP_RECOVER, request, handle_recover_result, recovery);
     struct submission to = {.kind = WIRE_OP_RECOVER, .node = node, .query = &query};
-    query.changes = wanted->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED;
-    return call_now(grid, &to, timeout_ms, NULL, error);
+    query.changes = request->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED;
+    return call_sync(grid, &to, timeout_ms, NULL, error);
 }
 
 enum mcomp_status mcomp_node_recovery(struct mcomp *grid, uint32_t node, int look, struct mcomp_recovery *recovery, uint32_t timeout_ms,
                                       struct mcomp_error *error)
 {
-    Mcomp__V1__Recover wanted = MCOMP__V1__RECOVER__INIT;
-    wanted.look = look != 0;
-    return perform(grid, node, &wanted, recovery, timeout_ms, error);
+    Mcomp__V1__Recover request = MCOMP__V1__RECOVER__INIT;
+    request.look = look != 0;
+    return send_recover(grid, node, &request, recovery, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_node_marks(struct mcomp *grid, uint32_t node, struct mcomp_journal_mark *marks, size_t *count, uint32_t timeout_ms,
                                    struct mcomp_error *error)
 {
-    Mcomp__V1__Recover wanted = MCOMP__V1__RECOVER__INIT;
-    struct marks taken = {marks, *count, 0};
-    struct query query = query_of(WIRE_OP_RECOVER, &wanted, take_marks, &taken);
+    Mcomp__V1__Recover request = MCOMP__V1__RECOVER__INIT;
+    struct mark_list list = {marks, *count, 0};
+    struct query query = query_of(WIRE_OP_RECOVER, &request, handle_marks, &list);
     struct submission to = {.kind = WIRE_OP_RECOVER, .node = node, .query = &query};
-    enum mcomp_status status = call_now(grid, &to, timeout_ms, NULL, error);
-    *count = status == MCOMP_OK ? taken.count : 0;
+    enum mcomp_status status = call_sync(grid, &to, timeout_ms, NULL, error);
+    *count = status == MCOMP_OK ? list.count : 0;
     return status;
 }
 
 enum mcomp_status mcomp_node_recovery_back(struct mcomp *grid, uint32_t node, uint64_t back_file, uint32_t back_round, struct mcomp_recovery *recovery,
                                            uint32_t timeout_ms, struct mcomp_error *error)
 {
-    Mcomp__V1__Recover wanted = MCOMP__V1__RECOVER__INIT;
-    wanted.look = true;
-    wanted.back_file = back_file;
-    wanted.back_round = back_round;
-    return perform(grid, node, &wanted, recovery, timeout_ms, error);
+    Mcomp__V1__Recover request = MCOMP__V1__RECOVER__INIT;
+    request.look = true;
+    request.back_file = back_file;
+    request.back_round = back_round;
+    return send_recover(grid, node, &request, recovery, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_node_recover(struct mcomp *grid, uint32_t node, enum mcomp_recover_choice choice, uint64_t saved_file, uint32_t timeout_ms,
                                      struct mcomp_error *error)
 {
     struct mcomp_recovery ignored;
-    Mcomp__V1__Recover wanted = MCOMP__V1__RECOVER__INIT;
-    wanted.choice = (Mcomp__V1__Recover__Choice)choice;
-    wanted.saved_file = saved_file;
-    return perform(grid, node, &wanted, &ignored, timeout_ms, error);
+    Mcomp__V1__Recover request = MCOMP__V1__RECOVER__INIT;
+    request.choice = (Mcomp__V1__Recover__Choice)choice;
+    request.saved_file = saved_file;
+    return send_recover(grid, node, &request, &ignored, timeout_ms, error);
 }

@@ -57,7 +57,7 @@ static bool take_delay(const struct query *query, const Mcomp__V1__Response *res
 
 enum mcomp_status mcomp_node_delay(struct mcomp *grid, uint32_t node, uint64_t *delay_ns, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return node_status_ask(grid, node, take_delay, delay_ns, timeout_ms, error);
+    return node_status_query(grid, node, take_delay, delay_ns, timeout_ms, error);
 }
 
 /* ---- histograms ---- */

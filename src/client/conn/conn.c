@@ -67,7 +67,7 @@ bool conn_watch(struct conn *conn, uint32_t events)
     return true;
 }
 
-void conn_explain(const struct wire_response *response, struct err *why)
+void conn_response_error(const struct wire_response *response, struct err *why)
 {
     char text[ERR_TEXT_BYTES / 2];
     const Mcomp__V1__Response *full = response->full;

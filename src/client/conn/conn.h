@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Connections: their memory, and the pieces that wait for them. */
+/** Per-node connections of a queue: allocation, and the list of pieces (single-node requests) waiting to be sent. */
 #ifndef CLIENT_CONN_CONN_H
 #define CLIENT_CONN_CONN_H
 
 #include "client/piece.h"
 #include "client/trace.h"
 
-/** place: in queue->conns. NULL: no memory. */
-struct conn *conn_open(struct mcomp_queue *queue, uint32_t node, uint32_t place);
+/** Allocates a connection to `node`, stored at index `slot` of queue->conns. Returns NULL if out of memory. */
+struct conn *conn_open(struct mcomp_queue *queue, uint32_t node, uint32_t slot);
 
-/** The queue's connection to a node; NULL: no memory. */
+/** Returns the queue's connection to a node, allocating it on first use. Returns NULL if out of memory. */
 static inline struct conn *conn_get(struct mcomp_queue *queue, uint32_t node)
 {
     struct conn *conn = queue->conns[node];
@@ -17,7 +17,7 @@ static inline struct conn *conn_get(struct mcomp_queue *queue, uint32_t node)
 }
 void conn_close(struct conn *conn);
 
-/** There may be something to send: the next flush looks at this connection. */
+/** Marks the connection as having output, so that the next flush visits it. */
 static inline void conn_mark_dirty(struct conn *conn)
 {
     if (conn->dirty)
@@ -27,7 +27,7 @@ static inline void conn_mark_dirty(struct conn *conn)
     conn->queue->dirty = conn;
 }
 
-/** Put a piece at the end, or at the front, which alone has no flush look at it. */
+/** conn_append() queues a piece at the back and marks the connection dirty. conn_prepend() queues it at the front, without marking. */
 static inline void conn_append(struct conn *conn, struct piece *piece)
 {
     TAILQ_INSERT_TAIL(&conn->line, piece, line);
@@ -36,32 +36,32 @@ static inline void conn_append(struct conn *conn, struct piece *piece)
 }
 void conn_prepend(struct conn *conn, struct piece *piece);
 
-/** Append a DECIDE, but right behind another one if that waits, so that both leave in one request. */
+/** Queues a DECIDE. If another one is waiting, places it directly after that, so that both go out in one request. */
 void conn_append_decide(struct conn *conn, struct piece *piece);
 
 void conn_set_timer(struct conn *conn, uint64_t at_ns);
 
-/** Look whether the connection is silent, or still not made; see failover_probe.h. */
-static inline void conn_look_at(struct conn *conn, uint64_t at_ns)
+/** Schedules a check for an unresponsive or still connecting peer; see failover_probe.h. */
+static inline void conn_schedule_probe(struct conn *conn, uint64_t at_ns)
 {
     conn->probe.look_ns = at_ns;
     if (at_ns < conn->queue->conn_timer_ns)
         conn->queue->conn_timer_ns = at_ns;
 }
 
-/** Have epoll watch the socket for these events (0: no more). Nothing to do in a pooled queue. false: no memory; errno is set. */
+/** Sets the epoll events for the socket (0 removes it). Does nothing for a pooled queue. Returns false and sets errno if out of memory. */
 bool conn_watch(struct conn *conn, uint32_t events);
 
-/** Close the socket and forget what belongs to it, but leave all pieces as they are. */
+/** Closes the socket and resets its state, leaving the pieces untouched. */
 void conn_disconnect(struct conn *conn);
 
-/** The connection is made: begin anew to look whether it is silent, and close the scout's. */
+/** Call once connected: rearms the check for an unresponsive peer, and closes the probe connection. */
 void conn_end_probe(struct conn *conn);
 
-/** Set conn->fault: the node sent an invalid response. The format is a literal. Returns false. */
+/** Records in conn->fault that the node sent an invalid response. The format must be a string literal. Evaluates to false. */
 #define conn_fault(conn, ...) (err_set(&(conn)->fault, MCOMP_INTERNAL, "invalid response, so the connection was closed: " __VA_ARGS__) == MCOMP_OK)
 
-/** The text of a response whose status is not OK. */
-void conn_explain(const struct wire_response *response, struct err *why);
+/** Fills `reason` with the status and message of an error response. */
+void conn_response_error(const struct wire_response *response, struct err *reason);
 
 #endif

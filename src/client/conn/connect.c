@@ -73,7 +73,7 @@ static bool try_address(struct conn *conn)
     conn->state = CONN_CONNECTING;
     conn_set_timer(conn, conn->queue->now_ns + attempt_ns(conn));
     if (conn->queue->grid->places && !conn->main)
-        conn_look_at(conn, conn->queue->now_ns + HEAD_START_NS);
+        conn_schedule_probe(conn, conn->queue->now_ns + HEAD_START_NS);
     if (progress == SOCKET_CONNECTED && !conn->queue->grid->security) /* a handshake may end in a refusal, which calls back: that is for runs */
         conn_connected(conn);
     return true;
@@ -91,7 +91,7 @@ static void try_addresses(struct conn *conn)
             return;
     }
     if (!conn->main)
-        route_lost(conn->queue->grid, conn->node, conn->connecting.reached);
+        route_record_failure(conn->queue->grid, conn->node, conn->connecting.reached);
     plan_retry(conn);
     if (!TAILQ_EMPTY(&conn->line) || conn->main)
         conn_set_timer(conn, conn->connecting.retry_ns);
@@ -108,7 +108,7 @@ void conn_start(struct conn *conn, bool anew)
     try_addresses(conn);
 }
 
-void conn_want(struct conn *conn)
+void conn_schedule_connect(struct conn *conn)
 {
     if (conn->queue->now_ns < conn->connecting.retry_ns) {
         conn_set_timer(conn, conn->connecting.retry_ns);
@@ -142,7 +142,7 @@ const char *conn_address(const struct conn *conn)
     return route_text(conn->queue->grid, conn->node, (enum process)conn->connecting.process);
 }
 
-void conn_explain_delay(const struct piece *piece, uint32_t timeout_ms, struct err *why)
+void conn_describe_timeout(const struct piece *piece, uint32_t timeout_ms, struct err *why)
 {
     const struct conn *conn = piece->conn;
     if (piece->state != PIECE_WAITING) {
@@ -164,7 +164,7 @@ static void greet(struct conn *conn)
 {
     conn->state = CONN_HELLO;
     const struct mcomp *grid = conn->queue->grid;
-    if (grid->asks_processes) {
+    if (grid->targets_processes) {
         conn->max_message = conn->max_response = grid->config.server.max_message;
         conn_ready(conn);
         return;
@@ -172,7 +172,7 @@ static void greet(struct conn *conn)
     hello_send(conn, 0);
 }
 
-void conn_shake_hands(struct conn *conn)
+void conn_advance_handshake(struct conn *conn)
 {
     struct err why;
     enum channel_step step = channel_handshake(&conn->socket, &why);
@@ -207,7 +207,7 @@ static void begin_tls(struct conn *conn)
         return;
     }
     conn->state = CONN_SHAKING;
-    conn_shake_hands(conn);
+    conn_advance_handshake(conn);
 }
 
 void conn_connected(struct conn *conn)
@@ -235,7 +235,7 @@ void conn_ready(struct conn *conn)
     conn->timer_ns = NEVER;
     conn_end_probe(conn);
     if (conn->main)
-        conn_set_timer(conn, 0); /* failover_probe_turn() */
+        conn_set_timer(conn, 0); /* failover_probe_advance() */
     conn_mark_dirty(conn);
 }
 
@@ -243,8 +243,8 @@ void conn_ready(struct conn *conn)
 static void take_offers(struct conn *conn, const Mcomp__V1__HelloResult *result)
 {
     struct mcomp *grid = conn->queue->grid;
-    route_found(grid, conn->node, (enum process)conn->connecting.process);
-    local_offer(grid, conn->node, result->segment_id, result->local_reads);
+    route_record_success(grid, conn->node, (enum process)conn->connecting.process);
+    local_update_node(grid, conn->node, result->segment_id, result->local_reads);
     atomic_store(&grid->region_epochs[conn->node], result->region_epoch ? result->region_epoch : REGION_EPOCH_NONE);
     atomic_store_explicit(&grid->by_unix[conn->node], conn->connecting.moving, memory_order_relaxed);
     bool offered = result->unix_socket && grid->unix_sockets && !conn->connecting.moving && result->client_port == socket_port(&conn->socket);
@@ -255,9 +255,9 @@ static void take_offers(struct conn *conn, const Mcomp__V1__HelloResult *result)
     conn->connecting.moving = false;
 }
 
-bool conn_greeted(struct conn *conn, const struct wire_response *response)
+bool conn_handle_hello(struct conn *conn, const struct wire_response *response)
 {
-    switch (hello_judge(conn, response)) {
+    switch (hello_validate(conn, response)) {
     case HELLO_ACCEPTED:
         if (!conn->queue->grid->discovery)
             take_offers(conn, response->full->hello);
@@ -266,7 +266,7 @@ bool conn_greeted(struct conn *conn, const struct wire_response *response)
     case HELLO_REFUSED:
         conn_refused(conn, &conn->fault);
         return false;
-    case HELLO_NOT_NOW:
+    case HELLO_RETRY_LATER:
         conn->connecting.reached = true;
         return false;
     default:
@@ -276,14 +276,14 @@ bool conn_greeted(struct conn *conn, const struct wire_response *response)
 
 /* ---- to the node's Unix socket ---- */
 
-void conn_move(struct conn *conn)
+void conn_switch_to_unix(struct conn *conn)
 {
     struct channel near;
     uint64_t number = conn->connecting.unix_offer;
     conn->connecting.unix_offer = 0;
     if (number == 0 || number == conn->connecting.unix_tried || !socket_connect_unix(&near, number))
         return;
-    if (!socket_is_silent(&conn->socket)) { /* the node may have ended, and another process may have taken the name of its socket */
+    if (!socket_is_idle(&conn->socket)) { /* the node may have ended, and another process may have taken the name of its socket */
         channel_close(&near);
         return;
     }
@@ -300,7 +300,7 @@ void conn_move(struct conn *conn)
 
 /* ---- to the node's other process ---- */
 
-void conn_take_over(struct conn *conn, struct conn *from)
+void conn_replace_socket(struct conn *conn, struct conn *from)
 {
     conn_watch(from, 0);
     conn->socket = from->socket;
@@ -316,7 +316,7 @@ void conn_take_over(struct conn *conn, struct conn *from)
     conn->max_message = from->max_message;
     conn->max_response = from->max_response;
     conn_ready(conn);
-    conn_move(conn);
+    conn_switch_to_unix(conn);
 }
 
 /* ---- ends ---- */
@@ -369,7 +369,7 @@ void conn_lost(struct conn *conn, const struct err *why, bool faulty)
     MC_ASSERT(conn->under_way == 0 && conn->under_way_bytes == 0);
 }
 
-void conn_leave_if_refused(struct conn *conn)
+void conn_close_if_unavailable(struct conn *conn)
 {
     uint32_t refusals = conn->refusals;
     if (conn->state != CONN_READY || refusals == 0 || conn->refusal.code != MCOMP_UNAVAILABLE || conn->under_way > 0)
@@ -385,7 +385,7 @@ void conn_refused(struct conn *conn, const struct err *why)
         return;
     }
     if (conn->connecting.route.kept) { /* the address may have come to another node since */
-        route_lost(conn->queue->grid, conn->node, false);
+        route_record_failure(conn->queue->grid, conn->node, false);
         conn_attempt_failed(conn, why);
         return;
     }

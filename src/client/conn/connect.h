@@ -1,75 +1,76 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** How connections are made, and how they end. */
+/** Establishing and closing connections to nodes. */
 #ifndef CLIENT_CONN_CONNECT_H
 #define CLIENT_CONN_CONNECT_H
 
 #include "client/conn/conn.h"
 
-/* ---- making one ---- */
+/* ---- connecting ---- */
 
-/** Make a connection as soon as the pause since the last attempt is over. */
-void conn_want(struct conn *conn);
+/** Schedules a connection attempt for when the current backoff expires. */
+void conn_schedule_connect(struct conn *conn);
 
-/** Make one now. anew: as the first attempt. */
-void conn_start(struct conn *conn, bool anew);
-void conn_attempt_failed(struct conn *conn, const struct err *why);
+/** Starts a connection attempt now. Set `first_attempt` to start over instead of continuing a series of retries. */
+void conn_start(struct conn *conn, bool first_attempt);
+void conn_attempt_failed(struct conn *conn, const struct err *reason);
 
-/** The socket is connected, or cannot be. Calls back if the node refuses the client. */
+/** Handles the completion of connect(2), successful or not. May run user callbacks if the node rejects the client. */
 void conn_connected(struct conn *conn);
 
-/** Continue the TLS handshake. Calls back if the node refuses the client. */
-void conn_shake_hands(struct conn *conn);
+/** Advances the TLS handshake. May run user callbacks if the node rejects the client. */
+void conn_advance_handshake(struct conn *conn);
 
-/** The answer to Hello. Calls back if the node refuses the client. false: as conn_answer(). */
-bool conn_greeted(struct conn *conn, const struct wire_response *response);
+/** Handles the response to Hello. May run user callbacks if the node rejects the client. Returns false if the caller must stop reading from
+ *  the connection. */
+bool conn_handle_hello(struct conn *conn, const struct wire_response *response);
 
-/** Requests may be sent, with up to conn->max_message bytes. */
+/** Marks the connection ready for requests of up to conn->max_message bytes. */
 void conn_ready(struct conn *conn);
 
-/** Continue on the node's Unix socket, if it has offered one that can be reached. If that fails later, the next attempt is made at once, and stays with TCP. */
-void conn_move(struct conn *conn);
+/** Switches to the node's Unix socket, if it offered a reachable one. If that fails later, the client reconnects immediately and stays on TCP. */
+void conn_switch_to_unix(struct conn *conn);
 
-/** Take the place of the connection with another one to the same node. The old socket is closed. */
-void conn_take_over(struct conn *conn, struct conn *from);
+/** Replaces the connection's socket with that of `from`, which leads to the same node. Closes the old socket. */
+void conn_replace_socket(struct conn *conn, struct conn *from);
 
-/** "host:port" of the node's process that is, or was last, tried. */
+/** Returns "host:port" of the process that is being tried, or was tried last. */
 const char *conn_address(const struct conn *conn);
 
-/** Why a piece has not been answered within the operation's time. */
-void conn_explain_delay(const struct piece *piece, uint32_t timeout_ms, struct err *why);
+/** Describes why a piece got no response within the operation's timeout. */
+void conn_describe_timeout(const struct piece *piece, uint32_t timeout_ms, struct err *reason);
 
-/** How long to wait after so many failures in a row. */
+/** Returns the delay before the next attempt, given the number of consecutive failures. */
 uint64_t conn_backoff_ns(struct conn *conn, uint32_t failures);
 
-/* ---- hello.c: do both sides mean the same grid? ---- */
+/* ---- hello.c: checking that client and node agree on the grid ---- */
 
 enum hello_verdict {
     HELLO_ACCEPTED, /* conn->max_message is set */
-    HELLO_NOT_NOW,  /* in this and the following cases, conn->fault says why */
-    HELLO_REFUSED,  /* another attempt would not help */
+    HELLO_RETRY_LATER,  /* try again later; for this and the following values, conn->fault has the reason */
+    HELLO_REFUSED,  /* permanent rejection; retrying would not help */
     HELLO_INVALID
 };
 
-/** unix_key: as the node has told; 0 over TCP. */
+/** Sends Hello. `unix_key` is the key that the node issued for its Unix socket, or 0 over TCP. */
 void hello_send(struct conn *conn, uint64_t unix_key);
 
-/** What the answer to Hello means. */
-enum hello_verdict hello_judge(struct conn *conn, const struct wire_response *response);
+/** Validates the response to Hello. */
+enum hello_verdict hello_validate(struct conn *conn, const struct wire_response *response);
 
-/* ---- its end ---- */
+/* ---- disconnecting ---- */
 
-/** Close the connection; its pieces wait again or fail. faulty: the node sent an invalid response, so nothing is sent to it twice.
- *  While the connection is still being made: that attempt has failed. Calls back. */
-void conn_lost(struct conn *conn, const struct err *why, bool faulty);
+/** Closes the connection, and requeues or fails its pieces. Set `faulty` if the node sent an invalid response; nothing is resent then. If
+ *  the connection was still being established, counts as a failed attempt. May run user callbacks. */
+void conn_lost(struct conn *conn, const struct err *reason, bool faulty);
 
-/** The node will not accept this client: whatever waits for it fails. Calls back. */
-void conn_refused(struct conn *conn, const struct err *why);
+/** Fails every piece queued for a node that permanently rejects this client. May run user callbacks. */
+void conn_refused(struct conn *conn, const struct err *reason);
 
-/** The node asked to try again later. */
-void conn_pause(struct conn *conn, const struct err *why);
+/** Backs off because the node asked the client to retry later. */
+void conn_pause(struct conn *conn, const struct err *reason);
 
-/** A pause is over. If the node asked for it because it is unavailable, its other process may serve it by now: close the connection, unless
- *  requests are in flight. */
-void conn_leave_if_refused(struct conn *conn);
+/** Call when a backoff ends. If the node had reported UNAVAILABLE, its other process may be serving by now, so this closes the connection
+ *  unless requests are in flight. */
+void conn_close_if_unavailable(struct conn *conn);
 
 #endif

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** One node tells all but the addresses of the others, and those come with the refusals of reads that belong to them. */
+/** One node's Hello response provides everything except the other nodes' addresses. Those come from its WRONG_NODE replies to reads of
+ *  their memory. */
 #include "client/conn/discover.h"
 
 #include <inttypes.h>
@@ -11,10 +12,10 @@
 #include "config/endpoint.h"
 #include "net/tls/issue.h"
 
-#define BETWEEN ", \t\n" /* addresses */
+#define SEPARATORS ", \t\n" /* separators in an address list */
 
-/** A question to a node for bytes that another one has. */
-struct question {
+/** A read of another node's memory, sent to provoke a WRONG_NODE reply with that node's address. */
+struct owner_probe {
     Mcomp__V1__Read read;
     struct query query;
 };
@@ -22,32 +23,32 @@ struct question {
 struct discovery {
     struct mcomp *grid;        /* owned */
     struct mcomp_queue *queue; /* owned */
-    Mcomp__V1__StatusQuery wanted;
+    Mcomp__V1__StatusQuery status_query;
     struct query greeting;
-    struct question *questions; /* owned; by node */
-    size_t left;                /* of these */
-    struct mcomp_error *error; /* caller's; may be NULL */
-    enum mcomp_status status;  /* of the first failure, which is in error */
+    struct owner_probe *probes; /* owned; indexed by node */
+    size_t pending;                /* probes still in flight */
+    struct mcomp_error *error; /* borrowed from the caller; may be NULL */
+    enum mcomp_status status;  /* status of the first failure, which `error` describes */
 
     char name[GRID_NAME_BYTES_MAX + 1];
     uint64_t segment_size, max_message;
-    uint32_t nodes; /* 0: none has answered yet */
-    uint32_t first; /* number of the address where one has */
-    struct config_endpoint node[GRID_NODES_MAX]; /* port 0: unknown */
-    struct config_endpoint second[GRID_NODES_MAX]; /* their second processes; port 0: there is none */
+    uint32_t nodes; /* node count, or 0 until a node has answered */
+    uint32_t first; /* index of the address that answered first */
+    struct config_endpoint node[GRID_NODES_MAX]; /* port 0 if not yet known */
+    struct config_endpoint second[GRID_NODES_MAX]; /* addresses of the second processes; port 0 if there is none */
 };
 
-/* ---- what nodes tell ---- */
+/* ---- handling responses ---- */
 
-/** What is no address counts as none. */
-static void take_address(struct config_endpoint *endpoint, const char *text)
+/** Parses an address. An invalid one is stored as port 0. */
+static void parse_address(struct config_endpoint *endpoint, const char *text)
 {
     if (endpoint_parse(endpoint, text, NULL) != MCOMP_OK)
         endpoint->port = 0;
 }
 
-/** What the node at address `number` says of itself. The first one counts. Errors: FAILED_PRECONDITION, INVALID_ARGUMENT. */
-static enum mcomp_status take_hello(struct discovery *discovery, uint32_t number, const Mcomp__V1__HelloResult *result, struct err *err)
+/** Handles the Hello response from address `number`. Only the first response is used. Errors: FAILED_PRECONDITION, INVALID_ARGUMENT. */
+static enum mcomp_status handle_hello(struct discovery *discovery, uint32_t number, const Mcomp__V1__HelloResult *result, struct err *err)
 {
     const struct config *given = &discovery->grid->config;
     if (result->nodes == 0 || result->nodes > GRID_NODES_MAX || result->node >= result->nodes || result->max_message < MESSAGE_BYTES_MIN ||
@@ -56,7 +57,7 @@ static enum mcomp_status take_hello(struct discovery *discovery, uint32_t number
                        result->node, result->nodes);
     if (discovery->nodes)
         return MCOMP_OK;
-    bool all = given->nodes == result->nodes, twofold = result->second_address[0] != 0;
+    bool all = given->nodes == result->nodes, has_two_processes = result->second_address[0] != 0;
     if (all && result->node != number)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "it is node %" PRIu32 ": give the addresses of all nodes in their order, or that of one node",
                        result->node);
@@ -65,9 +66,9 @@ static enum mcomp_status take_hello(struct discovery *discovery, uint32_t number
     discovery->max_message = result->max_message;
     discovery->nodes = result->nodes;
     discovery->first = number;
-    if (twofold) { /* which of the two was given, if any, is of no interest */
-        take_address(&discovery->node[result->node], result->address);
-        take_address(&discovery->second[result->node], result->second_address);
+    if (has_two_processes) { /* use the node's own addresses, whichever one the user gave */
+        parse_address(&discovery->node[result->node], result->address);
+        parse_address(&discovery->second[result->node], result->second_address);
         return MCOMP_OK;
     }
     for (uint32_t i = 0; all && i < given->nodes; i++)
@@ -76,123 +77,123 @@ static enum mcomp_status take_hello(struct discovery *discovery, uint32_t number
     return MCOMP_OK;
 }
 
-/** The node that has the bytes which another one refused to read. */
-static void take_owner(struct discovery *discovery, const Mcomp__V1__WrongNode *owner)
+/** Records the addresses of the node named in a WRONG_NODE reply. */
+static void record_owner(struct discovery *discovery, const Mcomp__V1__WrongNode *owner)
 {
     if (owner->node >= discovery->nodes)
         return;
-    take_address(&discovery->node[owner->node], owner->address);
-    take_address(&discovery->second[owner->node], owner->second_address);
+    parse_address(&discovery->node[owner->node], owner->address);
+    parse_address(&discovery->second[owner->node], owner->second_address);
 }
 
-/** The process at address `number` does not serve its node, and says where both processes of that node are: the other one is tried next. */
-static void take_partner(struct discovery *discovery, uint32_t number, const Mcomp__V1__WrongNode *processes)
+/** Handles a reply from address `number` that its process is not the primary: switches that address to the node's other process. */
+static void switch_to_partner(struct discovery *discovery, uint32_t number, const Mcomp__V1__WrongNode *processes)
 {
     struct config_endpoint *tried = &discovery->grid->config.node[number].address, other;
-    take_address(&other, strcmp(tried->text, processes->second_address) == 0 ? processes->address : processes->second_address);
+    parse_address(&other, strcmp(tried->text, processes->second_address) == 0 ? processes->address : processes->second_address);
     if (other.port)
         *tried = other;
 }
 
-static enum mcomp_status learn(const struct conn *conn, const struct wire_response *response, struct err *err)
+static enum mcomp_status handle_response(const struct conn *conn, const struct wire_response *response, struct err *err)
 {
     struct discovery *discovery = conn->queue->grid->discovery;
     const Mcomp__V1__Response *full = response->full;
     if (response->status == MCOMP_OK)
-        return take_hello(discovery, conn->node, full->hello, err);
+        return handle_hello(discovery, conn->node, full->hello, err);
     if (full && full->result_case == MCOMP__V1__RESPONSE__RESULT_WRONG_NODE && response->status == MCOMP_WRONG_NODE)
-        take_owner(discovery, full->wrong_node);
+        record_owner(discovery, full->wrong_node);
     else if (full && full->result_case == MCOMP__V1__RESPONSE__RESULT_WRONG_NODE)
-        take_partner(discovery, conn->node, full->wrong_node);
+        switch_to_partner(discovery, conn->node, full->wrong_node);
     return MCOMP_OK;
 }
 
-/* ---- asking ---- */
+/* ---- sending queries ---- */
 
-/** Numbers of nodes say nothing as long as only addresses are known. */
-static void fail(struct discovery *discovery, const struct mcomp_error *why)
+/** Records the first failure. Removes the node number from the message, since at this stage it is only an index into the address list. */
+static void record_failure(struct discovery *discovery, const struct mcomp_error *failure)
 {
     char prefix[CONFIG_HOST_BYTES + 32];
     if (discovery->status != MCOMP_OK)
         return;
-    discovery->status = why->status;
+    discovery->status = failure->status;
     if (!discovery->error)
         return;
-    if (why->status == MCOMP_UNAUTHENTICATED && !discovery->grid->security) {
-        error_set(discovery->error, why->status, 0, MCOMP_NO_NODE, "this grid accepts only connections with TLS: name the authority's certificate in MCOMP_CA, "
+    if (failure->status == MCOMP_UNAUTHENTICATED && !discovery->grid->security) {
+        error_set(discovery->error, failure->status, 0, MCOMP_NO_NODE, "this grid accepts only connections with TLS: name the authority's certificate in MCOMP_CA, "
                   "and the files of yours in MCOMP_CERT and MCOMP_KEY");
         return;
     }
-    const char *address = why->node < discovery->grid->config.nodes ? discovery->grid->config.node[why->node].address.text : "";
-    size_t bytes = (size_t)snprintf(prefix, sizeof prefix, "node %" PRIu32 " (%s): ", why->node, address);
-    bool named = strncmp(why->text, prefix, bytes) == 0;
-    error_set(discovery->error, why->status, why->sys_errno, MCOMP_NO_NODE, "%s%s%s", named ? address : "", named ? ": " : "",
-              named ? why->text + bytes : why->text);
+    const char *address = failure->node < discovery->grid->config.nodes ? discovery->grid->config.node[failure->node].address.text : "";
+    size_t bytes = (size_t)snprintf(prefix, sizeof prefix, "node %" PRIu32 " (%s): ", failure->node, address);
+    bool named = strncmp(failure->text, prefix, bytes) == 0;
+    error_set(discovery->error, failure->status, failure->sys_errno, MCOMP_NO_NODE, "%s%s%s", named ? address : "", named ? ": " : "",
+              named ? failure->text + bytes : failure->text);
 }
 
-static void greeted(void *arg, const struct mcomp_completion *completion)
+static void on_contacted(void *arg, const struct mcomp_completion *completion)
 {
     if (completion->status != MCOMP_OK && completion->status != MCOMP_CANCELLED)
-        fail(arg, completion->error);
+        record_failure(arg, completion->error);
 }
 
-/** Until a node has said Hello. */
-static enum mcomp_status greet(struct discovery *discovery)
+/** Contacts all addresses in parallel, and waits until one node answers Hello. */
+static enum mcomp_status contact_first_node(struct discovery *discovery)
 {
-    discovery->wanted = (Mcomp__V1__StatusQuery)MCOMP__V1__STATUS_QUERY__INIT;
-    discovery->greeting = query_of(WIRE_OP_STATUS, &discovery->wanted, NULL, NULL);
+    discovery->status_query = (Mcomp__V1__StatusQuery)MCOMP__V1__STATUS_QUERY__INIT;
+    discovery->greeting = query_of(WIRE_OP_STATUS, &discovery->status_query, NULL, NULL);
     for (uint32_t i = 0; i < discovery->grid->config.nodes; i++) {
         struct submission to = {.kind = WIRE_OP_STATUS, .node = i, .query = &discovery->greeting};
-        enum mcomp_status status = submit_later(discovery->queue, &to, MCOMP_TIMEOUT_DEFAULT, greeted, discovery, discovery->error);
+        enum mcomp_status status = submit_later(discovery->queue, &to, MCOMP_TIMEOUT_DEFAULT, on_contacted, discovery, discovery->error);
         if (status != MCOMP_OK)
             return status;
     }
     while (!discovery->nodes && mcomp_queue_pending(discovery->queue) > 0)
         (void)mcomp_queue_run(discovery->queue, -1);
-    mcomp_queue_cancel(discovery->queue); /* nobody waits for the others */
+    mcomp_queue_cancel(discovery->queue); /* the other addresses are no longer needed */
     if (!discovery->nodes)
         return discovery->status;
-    discovery->status = MCOMP_OK; /* whatever became of others */
+    discovery->status = MCOMP_OK; /* ignore failures of other addresses */
     return MCOMP_OK;
 }
 
-static enum mcomp_status check_name(const struct discovery *discovery, const char *wanted)
+static enum mcomp_status check_grid_name(const struct discovery *discovery, const char *expected)
 {
-    if (!wanted || strcmp(wanted, discovery->name) == 0)
+    if (!expected || strcmp(expected, discovery->name) == 0)
         return MCOMP_OK;
     return error_set(discovery->error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
-                     "the connection string names grid \"%s\", and the nodes belong to grid \"%s\"", wanted, discovery->name);
+                     "the connection string names grid \"%s\", and the nodes belong to grid \"%s\"", expected, discovery->name);
 }
 
-static void answered(void *arg, const struct mcomp_completion *completion)
+static void on_probe_done(void *arg, const struct mcomp_completion *completion)
 {
     struct discovery *discovery = arg;
-    discovery->left--;
+    discovery->pending--;
     if (completion->status != MCOMP_WRONG_NODE)
-        fail(discovery, completion->error);
+        record_failure(discovery, completion->error);
 }
 
-static enum mcomp_status find_others(struct discovery *discovery)
+static enum mcomp_status discover_other_nodes(struct discovery *discovery)
 {
-    discovery->questions = calloc(discovery->nodes, sizeof *discovery->questions);
-    if (!discovery->questions)
+    discovery->probes = calloc(discovery->nodes, sizeof *discovery->probes);
+    if (!discovery->probes)
         return error_memory(discovery->error);
     for (uint32_t i = 0; i < discovery->nodes; i++) {
-        struct question *question = &discovery->questions[i];
-        struct submission to = {.kind = WIRE_OP_STATUS, .node = discovery->first, .query = &question->query};
+        struct owner_probe *probe = &discovery->probes[i];
+        struct submission to = {.kind = WIRE_OP_STATUS, .node = discovery->first, .query = &probe->query};
         if (discovery->node[i].port)
             continue;
-        question->read = (Mcomp__V1__Read)MCOMP__V1__READ__INIT;
-        question->read.address = i * discovery->segment_size;
-        question->read.length = 1;
-        question->query = query_of(WIRE_OP_STATUS, &question->read, NULL, NULL); /* so that bytes, which the node has not got, would make no sense */
-        question->query.request.op_case = MCOMP__V1__REQUEST__OP_READ;
-        enum mcomp_status status = submit_later(discovery->queue, &to, MCOMP_TIMEOUT_DEFAULT, answered, discovery, discovery->error);
+        probe->read = (Mcomp__V1__Read)MCOMP__V1__READ__INIT;
+        probe->read.address = i * discovery->segment_size;
+        probe->read.length = 1;
+        probe->query = query_of(WIRE_OP_STATUS, &probe->read, NULL, NULL); /* submitted as a status query, so that a reply with data counts as invalid */
+        probe->query.request.op_case = MCOMP__V1__REQUEST__OP_READ;
+        enum mcomp_status status = submit_later(discovery->queue, &to, MCOMP_TIMEOUT_DEFAULT, on_probe_done, discovery, discovery->error);
         if (status != MCOMP_OK)
             return status;
-        discovery->left++;
+        discovery->pending++;
     }
-    while (discovery->left > 0)
+    while (discovery->pending > 0)
         (void)mcomp_queue_run(discovery->queue, -1);
     for (uint32_t i = 0; i < discovery->nodes && discovery->status == MCOMP_OK; i++)
         if (!discovery->node[i].port)
@@ -201,20 +202,20 @@ static enum mcomp_status find_others(struct discovery *discovery)
     return discovery->status;
 }
 
-/* ---- configurations ---- */
+/* ---- generating configurations ---- */
 
-/** The file with the certificate of the grid's authority. NULL: the grid is not secured. */
-static const char *find_authority(const struct url *url)
+/** Returns the path of the CA certificate, or NULL if the grid does not use TLS. */
+static const char *find_ca_path(const struct url *url)
 {
     const char *ca = url->ca ? url->ca : getenv("MCOMP_CA");
     return ca && *ca ? ca : NULL;
 }
 
-/** The name of the grid, or of the one that the client's certificate is for. */
-static enum mcomp_status find_name(const struct url *url, char name[GRID_NAME_BYTES_MAX + 1], struct mcomp_error *error)
+/** Determines the grid's name from the connection string, or else from the client's certificate. */
+static enum mcomp_status find_grid_name(const struct url *url, char name[GRID_NAME_BYTES_MAX + 1], struct mcomp_error *error)
 {
     const char *cert = url->cert ? url->cert : getenv("MCOMP_CERT");
-    struct issue_facts facts;
+    struct issue_facts info;
     struct err err;
     if (url->grid) {
         memcpy(name, url->grid, strlen(url->grid) + 1);
@@ -223,22 +224,22 @@ static enum mcomp_status find_name(const struct url *url, char name[GRID_NAME_BY
     if (!cert || !*cert)
         return error_set(error, MCOMP_UNAUTHENTICATED, 0, MCOMP_NO_NODE, "MCOMP_CA is set, but MCOMP_CERT is not: name the files of your certificate in "
                          "MCOMP_CERT and MCOMP_KEY");
-    if (issue_look(cert, find_authority(url), "", &facts, &err) != MCOMP_OK)
+    if (issue_look(cert, find_ca_path(url), "", &info, &err) != MCOMP_OK)
         return error_from(error, MCOMP_NO_NODE, &err);
-    if (facts.identity.role == IDENTITY_NONE)
+    if (info.identity.role == IDENTITY_NONE)
         return error_set(error, MCOMP_UNAUTHENTICATED, 0, MCOMP_NO_NODE, "%s is not a certificate for a grid: make one with 'mcomp cert user NAME'", cert);
-    memcpy(name, facts.identity.grid, sizeof facts.identity.grid);
+    memcpy(name, info.identity.grid, sizeof info.identity.grid);
     return MCOMP_OK;
 }
 
-static enum mcomp_status put_addresses(FILE *out, const char *addresses, struct mcomp_error *error)
+static enum mcomp_status write_address_config(FILE *out, const char *addresses, struct mcomp_error *error)
 {
     struct config_endpoint endpoint;
     struct err err;
     char text[sizeof endpoint.text + 1];
     uint32_t count = 0;
-    for (const char *at = addresses + strspn(addresses, BETWEEN); *at; at += strspn(at, BETWEEN)) {
-        size_t bytes = strcspn(at, BETWEEN);
+    for (const char *at = addresses + strspn(addresses, SEPARATORS); *at; at += strspn(at, SEPARATORS)) {
+        size_t bytes = strcspn(at, SEPARATORS);
         snprintf(text, sizeof text, "%.*s", (int)bytes, at);
         if (endpoint_parse(&endpoint, text, &err) != MCOMP_OK)
             return error_from(error, MCOMP_NO_NODE, &err);
@@ -249,36 +250,36 @@ static enum mcomp_status put_addresses(FILE *out, const char *addresses, struct 
     return count ? MCOMP_OK : error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "no address of a node is given: write HOST:PORT");
 }
 
-/** A handle for which each address is a node. */
-static enum mcomp_status open_asking(struct discovery *discovery, const struct url *url, const struct mcomp_options *options)
+/** Opens a temporary handle that treats each given address as one node. */
+static enum mcomp_status open_bootstrap_handle(struct discovery *discovery, const struct url *url, const struct mcomp_options *options)
 {
     char name[GRID_NAME_BYTES_MAX + 1] = "unknown", *text = NULL;
     size_t bytes;
-    bool secure = find_authority(url);
-    struct mcomp_options own = options ? *options : (struct mcomp_options){0};
-    own.remote_only = 1;
-    own.same_memory = 0;
+    bool secure = find_ca_path(url);
+    struct mcomp_options effective = options ? *options : (struct mcomp_options){0};
+    effective.remote_only = 1;
+    effective.same_memory = 0;
     FILE *out = open_memstream(&text, &bytes);
     if (!out)
         return error_memory(discovery->error);
-    enum mcomp_status status = put_addresses(out, url->addresses, discovery->error);
+    enum mcomp_status status = write_address_config(out, url->addresses, discovery->error);
     if (status == MCOMP_OK && secure)
-        status = find_name(url, name, discovery->error);
+        status = find_grid_name(url, name, discovery->error);
     fprintf(out, "grid = \"%s\"\nsegment_size = %u\n%s", name, PAGE_BYTES, secure ? "security { }\n" : "");
     if (fclose(out) != 0 && status == MCOMP_OK)
         status = error_memory(discovery->error);
     if (status == MCOMP_OK)
-        status = grid_open(&discovery->grid, &(struct grid_source){"the addresses", text, url}, &own, discovery->error);
+        status = grid_open(&discovery->grid, &(struct grid_source){"the addresses", text, url}, &effective, discovery->error);
     free(text);
     if (status != MCOMP_OK)
         return status;
     discovery->grid->unix_sockets = false;
     discovery->grid->discovery = discovery;
-    discovery->grid->learn = learn;
+    discovery->grid->learn = handle_response;
     return mcomp_queue_open(discovery->grid, &discovery->queue, discovery->error);
 }
 
-static enum mcomp_status put_config(const struct discovery *discovery, char **text)
+static enum mcomp_status write_config(const struct discovery *discovery, char **text)
 {
     size_t bytes;
     FILE *out = open_memstream(text, &bytes);
@@ -306,18 +307,18 @@ enum mcomp_status discover(const struct url *url, const struct mcomp_options *op
     if (!discovery)
         return error_memory(error);
     discovery->error = error;
-    enum mcomp_status status = open_asking(discovery, url, options);
+    enum mcomp_status status = open_bootstrap_handle(discovery, url, options);
     if (status == MCOMP_OK)
-        status = greet(discovery);
+        status = contact_first_node(discovery);
     if (status == MCOMP_OK)
-        status = check_name(discovery, url->grid);
+        status = check_grid_name(discovery, url->grid);
     if (status == MCOMP_OK)
-        status = find_others(discovery);
+        status = discover_other_nodes(discovery);
     if (status == MCOMP_OK)
-        status = put_config(discovery, text);
+        status = write_config(discovery, text);
     mcomp_queue_close(discovery->queue);
     mcomp_close(discovery->grid);
-    free(discovery->questions);
+    free(discovery->probes);
     free(discovery);
     return status;
 }

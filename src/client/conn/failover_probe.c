@@ -5,19 +5,19 @@
 #include "client/conn/receive.h"
 #include "client/conn/send.h"
 
-#define SILENCE_NS 400000000u
+#define PING_AFTER_NS 400000000u
 
-/* ---- asking the process that is silent ---- */
+/* ---- pinging the unresponsive process ---- */
 
-/** Send a StatusQuery. Whatever the response says, it shows that the process is there. */
-static void ask(struct conn *conn)
+/** Sends a StatusQuery as a ping. Any response shows that the process is alive. */
+static void send_ping(struct conn *conn)
 {
     Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
     Mcomp__V1__StatusQuery status = MCOMP__V1__STATUS_QUERY__INIT;
     conn->probe.asked_ns = conn->queue->now_ns;
-    if (conn_has_rest(conn))
-        return; /* the socket has not even taken what was sent before */
-    struct piece *piece = piece_new_ghost(conn, WIRE_OP_STATUS);
+    if (conn_has_partial_frame(conn))
+        return; /* the socket has not even accepted the previous frame */
+    struct piece *piece = piece_new_detached(conn, WIRE_OP_STATUS);
     if (!piece)
         return;
     request.id = piece->id;
@@ -28,19 +28,19 @@ static void ask(struct conn *conn)
     TRACE(conn->queue, "node %u: silent, so it is asked", (unsigned)conn->node);
 }
 
-static bool was_asked_in_vain(const struct conn *conn)
+static bool is_ping_unanswered(const struct conn *conn)
 {
     return conn->probe.asked_ns > conn->touched_ns;
 }
 
-/* ---- looking ---- */
+/* ---- periodic check ---- */
 
-void failover_probe_guard(struct conn *conn)
+void failover_probe_arm(struct conn *conn)
 {
     if (!conn->probe.unguarded)
         return;
     conn->probe.unguarded = false;
-    conn_look_at(conn, conn->queue->now_ns + SILENCE_NS);
+    conn_schedule_probe(conn, conn->queue->now_ns + PING_AFTER_NS);
 }
 
 static bool is_connecting(const struct conn *conn)
@@ -48,27 +48,27 @@ static bool is_connecting(const struct conn *conn)
     return conn->state != CONN_DOWN && conn->state != CONN_READY;
 }
 
-/** Whether the other process is to be tried. */
-static bool is_wanted(const struct conn *conn)
+/** Returns true if the other process should still be probed. */
+static bool needs_probe(const struct conn *conn)
 {
-    return is_connecting(conn) || (conn->state == CONN_READY && conn->under_way > 0 && was_asked_in_vain(conn));
+    return is_connecting(conn) || (conn->state == CONN_READY && conn->under_way > 0 && is_ping_unanswered(conn));
 }
 
-static void send_out(struct conn *conn)
+static void start_probe(struct conn *conn)
 {
     if (!conn->probe.other)
         conn->probe.other = conn_open(conn->queue, conn->node, conn->queue->grid->config.nodes + conn->node);
     struct conn *probe = conn->probe.other;
     if (!probe || probe->state != CONN_DOWN || probe->timer_ns != NEVER)
-        return; /* no memory, or it is on its way */
+        return; /* out of memory, or the probe is already running */
     probe->main = conn;
     TRACE(conn->queue, "node %u: looking for its other process", (unsigned)conn->node);
     conn_start(probe, true);
 }
 
-uint64_t failover_probe_look(struct conn *conn)
+uint64_t failover_probe_check(struct conn *conn)
 {
-    uint64_t now = conn->queue->now_ns, next = now + SILENCE_NS;
+    uint64_t now = conn->queue->now_ns, next = now + PING_AFTER_NS;
     if (conn->probe.look_ns > now)
         return conn->probe.look_ns;
     conn->probe.look_ns = NEVER;
@@ -76,42 +76,42 @@ uint64_t failover_probe_look(struct conn *conn)
         conn->probe.unguarded = true;
         return NEVER;
     }
-    if (conn->state == CONN_READY && now < conn->touched_ns + SILENCE_NS)
-        next = conn->touched_ns + SILENCE_NS;
-    else if (conn->state == CONN_READY && !socket_is_silent(&conn->socket))
-        TRACE(conn->queue, "node %u: an answer waits", (unsigned)conn->node); /* this queue was not run in time to take it */
-    else if (conn->state == CONN_READY && !was_asked_in_vain(conn))
-        ask(conn);
+    if (conn->state == CONN_READY && now < conn->touched_ns + PING_AFTER_NS)
+        next = conn->touched_ns + PING_AFTER_NS;
+    else if (conn->state == CONN_READY && !socket_is_idle(&conn->socket))
+        TRACE(conn->queue, "node %u: an answer waits", (unsigned)conn->node); /* the queue was not run in time to read it */
+    else if (conn->state == CONN_READY && !is_ping_unanswered(conn))
+        send_ping(conn);
     else
-        send_out(conn);
-    conn_look_at(conn, next);
+        start_probe(conn);
+    conn_schedule_probe(conn, next);
     return next;
 }
 
-/* ---- taking over ---- */
+/* ---- failing over ---- */
 
-/** The old connection is lost, whatever state it was in. Calls back. */
-static void give_up(struct conn *conn)
+/** Abandons the old connection, in whatever state. May run user callbacks. */
+static void abandon_connection(struct conn *conn)
 {
-    struct err why;
-    if (conn->state == CONN_READY && !socket_is_silent(&conn->socket))
-        conn_receive(conn); /* responses that have arrived count */
+    struct err reason;
+    if (conn->state == CONN_READY && !socket_is_idle(&conn->socket))
+        conn_receive(conn); /* process the responses that have already arrived */
     if (conn->state == CONN_READY) {
-        err_set(&why, MCOMP_UNAVAILABLE, "it fell silent, and the node's other process has taken over");
-        conn_lost(conn, &why, false);
+        err_set(&reason, MCOMP_UNAVAILABLE, "it fell silent, and the node's other process has taken over");
+        conn_lost(conn, &reason, false);
     }
-    if (conn->state != CONN_DOWN) /* callbacks may have it connect anew */
+    if (conn->state != CONN_DOWN) /* a callback may have started a new connection */
         conn_disconnect(conn);
 }
 
-void failover_probe_turn(struct conn *probe)
+void failover_probe_advance(struct conn *probe)
 {
     struct conn *conn = probe->main;
     if (probe->state == CONN_READY) {
-        give_up(conn);
+        abandon_connection(conn);
         TRACE(conn->queue, "node %u: its other process serves it", (unsigned)conn->node);
-        conn_take_over(conn, probe);
-    } else if (is_wanted(conn)) {
+        conn_replace_socket(conn, probe);
+    } else if (needs_probe(conn)) {
         conn_start(probe, false);
     }
 }

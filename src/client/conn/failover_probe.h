@@ -1,30 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Finding out that the node's other process has taken over, where it has two.
+/** Detects that a node's other process has taken over, in grids with two processes per node.
  *
- *  A process that ends closes its connections, and the next attempt goes round the addresses of both. But a machine that is cut off or has lost its power
- *  says nothing. So while something is under way, somebody looks now and then how long ago the last answer came:
+ *  A process that exits closes its connections, and the next attempt tries both addresses. But a machine that is partitioned or has lost
+ *  power sends nothing. So while requests are in flight, the client periodically checks the time since the last response:
  *
- *      400 ms   StatusQuery on the connection: a slow request is no silence
- *      800 ms   the scout, a connection of its own, says Hello to the other process, every 100 ms
+ *      400 ms   send a StatusQuery on the connection, to tell a slow request from a dead peer
+ *      800 ms   open a probe connection to the other process and send Hello, every 100 ms
  *
- *  Only the process that serves the node takes that Hello. So when it does, the old connection counts as lost, and the scout's takes its place. If the silent
- *  one speaks again before, nothing has happened. The scout also goes ahead when a connection takes long to be made.
+ *  Only the process that serves the node accepts Hello. Once the probe succeeds, the old connection is treated as lost and the probe
+ *  replaces it. If the old process responds first, nothing changes. A probe is also started when connecting takes too long.
  *
- *  With one process for each node, none of this is ever called. */
+ *  None of this is called if each node has one process. */
 #ifndef CLIENT_CONN_FAILOVER_PROBE_H
 #define CLIENT_CONN_FAILOVER_PROBE_H
 
 #include "client/conn/conn.h"
 
-#define SCOUT_WAIT_NS UINT64_C(25000000) /* waits for answers alone are that short, so that somebody can look in between */
+#define PROBE_WAIT_NS UINT64_C(25000000) /* longest blocking receive, so that the periodic check still runs */
 
-/** Something was sent: look after a while, if that is not planned yet. */
-void failover_probe_guard(struct conn *conn);
+/** Call after sending: schedules the check for an unresponsive peer, unless it is already scheduled. */
+void failover_probe_arm(struct conn *conn);
 
-/** Look, if it is time. Returns when to call this again. */
-uint64_t failover_probe_look(struct conn *conn);
+/** Runs the check if it is due. Returns the time of the next check. */
+uint64_t failover_probe_check(struct conn *conn);
 
-/** The scout has had its pause, or has found the node. Calls back. */
-void failover_probe_turn(struct conn *probe);
+/** Advances the probe connection after its retry delay, or completes the failover once it is ready. May run user callbacks. */
+void failover_probe_advance(struct conn *probe);
 
 #endif

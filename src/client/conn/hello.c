@@ -73,7 +73,7 @@ static enum mcomp_status check_memory(const struct conn *conn, const Mcomp__V1__
     return err_set(err, MCOMP_FAILED_PRECONDITION, "it has lost its memory since we first reached it, and all that was written there");
 }
 
-enum hello_verdict hello_judge(struct conn *conn, const struct wire_response *response)
+enum hello_verdict hello_validate(struct conn *conn, const struct wire_response *response)
 {
     const struct mcomp *grid = conn->queue->grid;
     struct err *why = &conn->fault;
@@ -82,11 +82,11 @@ enum hello_verdict hello_judge(struct conn *conn, const struct wire_response *re
         return HELLO_INVALID;
     }
     if (response->status != MCOMP_OK)
-        conn_explain(response, why);
+        conn_response_error(response, why);
     if (grid->discovery && grid->learn(conn, response, why) != MCOMP_OK)
         return HELLO_REFUSED;
     if (response->status == MCOMP_RESOURCE_EXHAUSTED || response->status == MCOMP_UNAVAILABLE)
-        return HELLO_NOT_NOW;
+        return HELLO_RETRY_LATER;
     if (response->status != MCOMP_OK)
         return HELLO_REFUSED;
     const Mcomp__V1__HelloResult *result = response->full->hello;

@@ -76,7 +76,7 @@ void receive_buffers_close(struct mcomp *grid)
 /** The piece in flight that a response with this id is for. NULL: there is none, and conn->fault says so. */
 static struct piece *find(struct conn *conn, uint64_t id)
 {
-    struct piece *piece = slots_with_id(&conn->queue->slots, id);
+    struct piece *piece = slots_find(&conn->queue->slots, id);
     if (piece && piece->state >= PIECE_SENT && piece->conn == conn && !piece->unanswerable)
         return piece;
     (void)conn_fault(conn, "response to unknown request %" PRIu64, id);
@@ -120,7 +120,7 @@ static void take_failure(struct conn *conn, struct piece *piece, const struct wi
         piece_free(&conn->queue->slots, piece);
         return;
     }
-    conn_explain(response, &why);
+    conn_response_error(response, &why);
     if (conn->queue->grid->discovery)
         (void)conn->queue->grid->learn(conn, response, &why);
     bool is_old = response->status == MCOMP_ABORTED && response->full && response->full->result_case == MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH;
@@ -141,7 +141,7 @@ static bool take_closing(struct conn *conn, const struct wire_response *response
 {
     struct err why;
     bool try_again = response->status == MCOMP_RESOURCE_EXHAUSTED || response->status == MCOMP_UNAVAILABLE;
-    conn_explain(response, &why);
+    conn_response_error(response, &why);
     if (conn->state == CONN_HELLO && response->status == MCOMP_UNAUTHENTICATED) {
         conn_refused(conn, &why);
         return false;
@@ -205,7 +205,7 @@ static bool take_other(struct conn *conn, const uint8_t *body, size_t bytes)
     if (response.id == 0 && response.status != MCOMP_OK)
         return take_closing(conn, &response);
     if (conn->state == CONN_HELLO)
-        return conn_greeted(conn, &response);
+        return conn_handle_hello(conn, &response);
     struct piece *piece = find(conn, response.id);
     if (!piece)
         return false;
@@ -302,7 +302,7 @@ static uint64_t frame_limit(const struct conn *conn)
 /** The piece that a short response is for, if there is nothing unusual about either. */
 static ALWAYS_INLINE struct piece *find_short(const struct conn *conn, const struct wire_short_answer *answer)
 {
-    struct piece *piece = slots_with_id(&conn->queue->slots, answer->id);
+    struct piece *piece = slots_find(&conn->queue->slots, answer->id);
     if (!piece || piece->conn != conn || piece->state != PIECE_SENT || piece->unanswerable)
         return NULL;
     if (answer->data)
@@ -324,8 +324,8 @@ static ALWAYS_INLINE void end_short(struct conn *conn, struct piece *piece)
     }
     mcomp_callback callback = op->callback;
     void *arg = op->arg;
-    piece_give_back(&queue->slots, piece);
-    op_give_back(queue, op);
+    piece_recycle(&queue->slots, piece);
+    op_recycle(queue, op);
     if (--queue->pending == 0 && queue->internal == 0)
         queue->deadline_ns = NEVER;
     queue->called_back++;
@@ -474,7 +474,7 @@ static enum received receive_frame(struct conn *conn)
 static void set_lumps(struct conn *conn)
 {
     bool lumps = conn->receiving.direct && conn->under_way > 1 && conn->socket.tls && conn->receiving.direct_left >= LUMP_BYTES + PART_BYTES;
-    if (lumps != conn->receiving.lumps && socket_wake_at(&conn->socket, lumps ? LUMP_BYTES : 1))
+    if (lumps != conn->receiving.lumps && socket_set_low_water(&conn->socket, lumps ? LUMP_BYTES : 1))
         conn->receiving.lumps = lumps;
 }
 
@@ -508,14 +508,14 @@ void conn_receive(struct conn *conn)
     if (how == RECEIVED_END || conn->broken) /* an invalid response leaves broken unset */
         conn_lost(conn, &conn->fault, !conn->broken);
     else
-        conn_move(conn);
+        conn_switch_to_unix(conn);
     if (__builtin_expect(conn->receiving.direct || conn->receiving.lumps, 0))
         set_lumps(conn);
 }
 
 bool conn_wait_and_receive(struct conn *conn, uint64_t most_ns)
 {
-    if (!conn->receiving.may_wait && !(conn->receiving.may_wait = socket_may_wait(&conn->socket, most_ns)))
+    if (!conn->receiving.may_wait && !(conn->receiving.may_wait = socket_enable_blocking(&conn->socket, most_ns)))
         return false;
     if (conn->socket.tls && !channel_tls_wait(&conn->socket))
         return false;

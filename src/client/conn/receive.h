@@ -4,13 +4,14 @@
 
 #include "client/engine.h"
 
-/** Receive and take responses. Closes the connection when it is at its end. Calls back. */
+/** Reads and processes responses. Closes the connection on EOF or error. May run user callbacks. */
 void conn_receive(struct conn *conn);
 
-/** The same with a system call that waits until something comes. most_ns: always the same for a connection. false: the socket cannot do that. */
-bool conn_wait_and_receive(struct conn *conn, uint64_t most_ns);
+/** Like conn_receive(), but blocks in the system call for up to `max_ns`, which must be the same on every call for a connection. Returns
+ *  false if the socket cannot block. */
+bool conn_wait_and_receive(struct conn *conn, uint64_t max_ns);
 
-/** Free the handle's memory for this. */
+/** Frees the handle's shared receive buffers. */
 void receive_buffers_close(struct mcomp *grid);
 
 #endif

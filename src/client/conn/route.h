@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The addresses at which a node is tried, one after the other.
+/** Resolves a node to the list of addresses that the client tries in turn.
  *
- *  Where the grid keeps two copies of each byte, a node has two server processes, and either of them may serve it. Both are looked up when the node is first
- *  used, and kept by the handle: a name service that is down must not be in the way when the other process takes over. They are looked up again when
- *  nobody answers at any of them. */
+ *  With two copies, a node has two server processes, and either may be serving it. Both names are resolved on first use and cached in the
+ *  handle, so that a DNS outage cannot block a failover. They are resolved again when none of the addresses answers. */
 #ifndef CLIENT_CONN_ROUTE_H
 #define CLIENT_CONN_ROUTE_H
 
@@ -18,37 +17,39 @@
 
 enum process { PROCESS_HOME, PROCESS_SECOND };
 
-/** `count` addresses; the next one to try is `at`. */
+/** The `count` addresses of a node; `at` is the next one to try. */
 struct route {
     struct sockaddr_storage address[ROUTE_ADDRESSES_MAX];
     socklen_t bytes[ROUTE_ADDRESSES_MAX];
     size_t count, at;
-    size_t turn;        /* from this one on they are those of the partner of */
+    size_t turn;        /* addresses before this index belong to `first`, the rest to the other process */
     enum process first;
-    bool kept;          /* they were looked up earlier, and the names may lead elsewhere by now */
+    bool kept;          /* the addresses came from the cache, and may be stale */
 };
 
-/** Whose the current address is. */
+/** Returns the process that the current address belongs to. */
 static inline enum process route_process(const struct route *route)
 {
     return route->at < route->turn ? route->first : (enum process)!route->first;
 }
 
-/** Where the node may be: with two processes first the one that served it last. only: one of its processes, or -1. May block on name look-ups. Any thread.
- *  Errors: those of config_resolve(); there are no addresses then. */
+/** Lists the node's addresses, starting with those of the process that served it last. `only` restricts the list to one process, or is -1.
+ *  May block on name resolution. Thread-safe.
+ *  Errors: those of config_resolve(); the list is then empty. */
 enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, struct route *route, struct err *err);
 
-/** "host:port", as configured. */
+/** Returns the configured "host:port" of a process. */
 const char *route_text(const struct mcomp *grid, uint32_t node, enum process process);
 
-/** The node is served by this process: others need not look for it. */
-void route_found(const struct mcomp *grid, uint32_t node, enum process process);
+/** Records which process serves the node, so that other connections try it first. */
+void route_record_success(const struct mcomp *grid, uint32_t node, enum process process);
 
-/** All addresses were tried in vain, or another node was found at one. answered: a process said that it does not serve the node. */
-void route_lost(const struct mcomp *grid, uint32_t node, bool answered);
+/** Reports that every address failed, or led to the wrong node. Invalidates the cache unless `answered`, which means that a process replied
+ *  that it is not serving the node. */
+void route_record_failure(const struct mcomp *grid, uint32_t node, bool answered);
 
-/** What the handle keeps; not needed with one copy. NULL: no memory. */
-struct places *places_open(uint32_t nodes);
-void places_close(struct places *places); /* NULL is allowed */
+/** Creates the handle's address cache, which is needed only with two copies. Returns NULL if out of memory. */
+struct places *address_cache_open(uint32_t nodes);
+void address_cache_close(struct places *places); /* accepts NULL */
 
 #endif

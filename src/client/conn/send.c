@@ -80,7 +80,7 @@ static struct piece *make_request(struct conn *conn, struct piece *piece)
             join(conn, piece);
         return piece;
     }
-    struct piece *front = piece_cut(piece, bytes);
+    struct piece *front = piece_split(piece, bytes);
     if (!front) {
         memory_short(piece);
         return NULL;
@@ -257,7 +257,7 @@ static struct piece *put_back_one(struct conn *conn, struct piece *piece, struct
     piece->state = PIECE_WAITING;
     conn->under_way--;
     conn->under_way_bytes -= piece->length;
-    piece_forget_frame(piece);
+    piece_release_frame(piece);
     if (before)
         TAILQ_INSERT_AFTER(&conn->line, before, piece, line);
     else
@@ -301,7 +301,7 @@ static void settle(struct conn *conn, struct batch *batch, size_t sent)
             return;
         }
         sent -= bytes;
-        piece_forget_frame(piece);
+        piece_release_frame(piece);
     }
 }
 
@@ -310,7 +310,7 @@ static void all_sent(struct conn *conn, struct batch *batch)
     if (batch->rest > 0)
         rest_sent(conn, batch->rest);
     for (struct piece *piece = batch->owned ? batch->first : NULL; piece; piece = TAILQ_NEXT(piece, line))
-        piece_forget_frame(piece);
+        piece_release_frame(piece);
 }
 
 static void break_off(struct conn *conn)
@@ -348,7 +348,7 @@ void conn_send(struct conn *conn)
 
 void conn_send_first(struct conn *conn, const Mcomp__V1__Request *request)
 {
-    MC_ASSERT(!conn_has_rest(conn) && wire_message_frame_bytes(&request->base) <= sizeof conn->sending.rest);
+    MC_ASSERT(!conn_has_partial_frame(conn) && wire_message_frame_bytes(&request->base) <= sizeof conn->sending.rest);
     conn->sending.rest_end = (size_t)(wire_put_message(conn->sending.rest, &request->base) - conn->sending.rest);
     conn_mark_dirty(conn);
 }
@@ -358,13 +358,13 @@ void conn_send_last(struct conn *conn, Mcomp__V1__Request *request)
     uint8_t bytes[WIRE_HEADER_BYTES];
     request->id = ID_HELLO;
     const struct iovec iov = {bytes, (size_t)(wire_put_message_within(bytes, sizeof bytes, &request->base) - bytes)};
-    if (conn->state != CONN_READY || conn->broken || conn->blocked || conn_has_rest(conn))
+    if (conn->state != CONN_READY || conn->broken || conn->blocked || conn_has_partial_frame(conn))
         return;
     if (channel_send(&conn->socket, &iov, 1) < 0)
         conn->broken = true;
 }
 
-void conn_keep_tail(struct conn *conn, const struct piece *piece)
+void conn_copy_unsent(struct conn *conn, const struct piece *piece)
 {
     if (conn->sending.partly != piece || conn->sending.tail_bytes == 0 || conn->sending.tail_owned)
         return;

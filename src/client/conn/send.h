@@ -4,28 +4,28 @@
 
 #include "client/conn/conn.h"
 
-/** Send the rest of a frame and then what waits, as the window allows. */
+/** Sends the remainder of a partial frame, then as many queued pieces as the window allows. */
 void conn_send(struct conn *conn);
 
-/** The caller of an operation may use its memory again: copy what the socket has not yet taken of it. */
-void conn_keep_tail(struct conn *conn, const struct piece *piece);
+/** Copies the piece's unsent data, so that the caller of the operation may reuse its buffer. */
+void conn_copy_unsent(struct conn *conn, const struct piece *piece);
 
-/** Send a short request, whose answer nobody waits for, if the socket takes it at once. Then the connection is closed. */
+/** Sends a short final request, best effort and without waiting for a response. The connection must be closed afterwards. */
 void conn_send_last(struct conn *conn, Mcomp__V1__Request *request);
 
-/** Whether the socket took a frame only in part. */
-static inline bool conn_has_rest(const struct conn *conn)
+/** Returns true if the socket has accepted only part of a frame. */
+static inline bool conn_has_partial_frame(const struct conn *conn)
 {
     return conn->sending.rest_at < conn->sending.rest_end || conn->sending.tail_bytes > 0;
 }
 
-/** The piece whose frame that is. NULL: there is none. */
+/** Returns the piece whose frame is partly sent, or NULL. */
 static inline const struct piece *conn_partly_sent(const struct conn *conn)
 {
     return conn->sending.partly;
 }
 
-/** Send a short message before all that waits. There is no rest. */
+/** Sends a short request ahead of all queued pieces. No frame may be partly sent. */
 void conn_send_first(struct conn *conn, const Mcomp__V1__Request *request);
 
 #endif

@@ -7,12 +7,12 @@
 #include "base/keep_alive.h"
 #include "base/unix_socket.h"
 
-#define SILENT_S 60 /* the node's machine has acknowledged nothing for this long: it is gone, or the way to it */
+#define KEEPALIVE_S 60 /* a node that acknowledges nothing for this long is considered unreachable */
 
 static bool set_options(int fd, int family)
 {
     const int on = 1;
-    return family == AF_UNIX || (setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) == 0 && keep_alive(fd, SILENT_S));
+    return family == AF_UNIX || (setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) == 0 && keep_alive(fd, KEEPALIVE_S));
 }
 
 enum socket_progress socket_connect(struct channel *to, const struct sockaddr *address, socklen_t address_bytes, const char **step)
@@ -35,7 +35,7 @@ bool socket_connect_unix(struct channel *to, uint64_t number)
     struct sockaddr_un address;
     socklen_t bytes = unix_name(&address, number);
     *to = channel_plain(socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
-    if (to->fd >= 0 && connect(to->fd, (const struct sockaddr *)&address, bytes) == 0) { /* never in progress */
+    if (to->fd >= 0 && connect(to->fd, (const struct sockaddr *)&address, bytes) == 0) { /* a Unix socket never returns EINPROGRESS */
         unix_widen(to->fd);
         return true;
     }
@@ -49,11 +49,11 @@ uint16_t socket_port(const struct channel *socket)
         struct sockaddr any;
         struct sockaddr_in ipv4;
         struct sockaddr_in6 ipv6;
-    } own = {0};
-    socklen_t bytes = sizeof own;
-    if (getsockname(socket->fd, &own.any, &bytes) != 0)
+    } local = {0};
+    socklen_t bytes = sizeof local;
+    if (getsockname(socket->fd, &local.any, &bytes) != 0)
         return 0;
-    return ntohs(own.any.sa_family == AF_INET6 ? own.ipv6.sin6_port : own.ipv4.sin_port);
+    return ntohs(local.any.sa_family == AF_INET6 ? local.ipv6.sin6_port : local.ipv4.sin_port);
 }
 
 int socket_connect_error(const struct channel *socket)
@@ -63,20 +63,20 @@ int socket_connect_error(const struct channel *socket)
     return getsockopt(socket->fd, SOL_SOCKET, SO_ERROR, &error, &bytes) == 0 ? error : errno;
 }
 
-bool socket_may_wait(const struct channel *socket, uint64_t most_ns)
+bool socket_enable_blocking(const struct channel *socket, uint64_t max_ns)
 {
-    const struct timeval limit = {.tv_sec = (time_t)(most_ns / 1000000000u), .tv_usec = (suseconds_t)(most_ns % 1000000000u / 1000u)};
+    const struct timeval limit = {.tv_sec = (time_t)(max_ns / 1000000000u), .tv_usec = (suseconds_t)(max_ns % 1000000000u / 1000u)};
     return setsockopt(socket->fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit) == 0 &&
            fcntl(socket->fd, F_SETFL, fcntl(socket->fd, F_GETFL) & ~O_NONBLOCK) == 0;
 }
 
-bool socket_wake_at(const struct channel *socket, size_t bytes)
+bool socket_set_low_water(const struct channel *socket, size_t bytes)
 {
-    const int least = (int)bytes;
-    return setsockopt(socket->fd, SOL_SOCKET, SO_RCVLOWAT, &least, sizeof least) == 0;
+    const int low_water = (int)bytes;
+    return setsockopt(socket->fd, SOL_SOCKET, SO_RCVLOWAT, &low_water, sizeof low_water) == 0;
 }
 
-bool socket_is_silent(const struct channel *socket)
+bool socket_is_idle(const struct channel *socket)
 {
     char byte;
     if (channel_has_more(socket)) {
@@ -97,10 +97,10 @@ ssize_t socket_receive_parts(struct channel *socket, const struct iovec *iov, si
         if (n <= 0 && got == 0)
             return n;
         if (n == 0 || (n < 0 && errno != EAGAIN))
-            socket->more = true; /* TLS has seen an end, of which the socket may never tell */
+            socket->more = true; /* TLS has seen EOF or an error, which polling the socket may never report */
         got += n > 0 ? (size_t)n : 0;
         if (n < (ssize_t)iov[i].iov_len)
-            break; /* an end comes again with the next call */
+            break; /* the next call reports any EOF again */
     }
     return (ssize_t)got;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The way of bytes to a node and back. Knows nothing of what they mean. Never blocks; errors are in errno. */
+/** Socket operations for a connection to a node, independent of the protocol. Non-blocking unless noted; errors are reported in errno. */
 #ifndef CLIENT_CONN_SOCKET_H
 #define CLIENT_CONN_SOCKET_H
 
@@ -7,33 +7,33 @@
 
 enum socket_progress { SOCKET_FAILED, SOCKET_CONNECTING, SOCKET_CONNECTED };
 
-/** Begin to connect. FAILED: *step is the system call that did, and the socket is still to be closed. */
+/** Starts connecting. On SOCKET_FAILED, *step names the system call that failed, and the caller must still close the socket. */
 enum socket_progress socket_connect(struct channel *socket, const struct sockaddr *address, socklen_t address_bytes, const char **step);
 
-/** Connect to the Unix socket with this number on this machine. false: there is none, or it has no room; *socket is closed. */
+/** Connects to the local Unix socket `number`. Returns false, with *socket closed, if it does not exist or its backlog is full. */
 bool socket_connect_unix(struct channel *socket, uint64_t number);
 
-/** The port that a TCP connection comes from, on this side; 0: unknown. */
+/** Returns the local port of a TCP connection, or 0 if unknown. */
 uint16_t socket_port(const struct channel *socket);
 
-/** What became of it once the socket is writable: 0, or why it failed. */
+/** Returns the result of connecting, once the socket is writable: 0 or an errno value. */
 int socket_connect_error(const struct channel *socket);
 
-/** Whether the other side neither sent anything nor closed. false: it did; errno is 0 or says what happened to the connection. */
-bool socket_is_silent(const struct channel *socket);
+/** Returns true if the peer has neither sent data nor closed the connection. Otherwise errno is 0, or the connection's error. */
+bool socket_is_idle(const struct channel *socket);
 
-#define SOCKET_WAIT_NS UINT64_C(1000000000) /* the longest that socket_wait_and_receive() usually waits */
+#define SOCKET_WAIT_NS UINT64_C(1000000000) /* default limit for socket_wait_and_receive() */
 
-/** Prepare for that, up to so long. No other call waits, before or after. false: not possible. */
-bool socket_may_wait(const struct channel *socket, uint64_t most_ns);
+/** Enables blocking in socket_wait_and_receive(), for up to `max_ns`. All other calls stay non-blocking. Returns false on failure. */
+bool socket_enable_blocking(const struct channel *socket, uint64_t max_ns);
 
-/** Let nobody who waits for this socket wake before so many bytes have come, or an end. Only for bytes that are sure to come. false: not possible. */
-bool socket_wake_at(const struct channel *socket, size_t bytes);
+/** Sets SO_RCVLOWAT, so that readers wake only after `bytes` bytes or EOF. Use only for data that is certain to arrive. Returns false on failure. */
+bool socket_set_low_water(const struct channel *socket, size_t bytes);
 
-/** Several parts with TLS. */
+/** Receives into several buffers over TLS. */
 ssize_t socket_receive_parts(struct channel *socket, const struct iovec *iov, size_t iovs);
 
-/** Bytes received; 0: the other side closed the connection; -1: errno, EAGAIN if there are none for now. */
+/** Returns the number of bytes received, 0 on EOF, or -1 and errno (EAGAIN if no data is available). */
 static inline ssize_t socket_receive(struct channel *socket, const struct iovec *iov, size_t iovs)
 {
     struct msghdr message = {.msg_iov = (struct iovec *)iov, .msg_iovlen = iovs};
@@ -48,7 +48,7 @@ static inline ssize_t socket_receive(struct channel *socket, const struct iovec 
     return n;
 }
 
-/** As socket_receive(), but wait for the first bytes; with TLS after channel_tls_wait(). EAGAIN also when a signal came. */
+/** Like socket_receive(), but blocks until data arrives. With TLS, call channel_tls_wait() first. A signal also results in EAGAIN. */
 static inline ssize_t socket_wait_and_receive(struct channel *socket, const struct iovec *iov, size_t iovs)
 {
     struct msghdr message = {.msg_iov = (struct iovec *)iov, .msg_iovlen = iovs};

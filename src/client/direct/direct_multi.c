@@ -3,21 +3,21 @@
 
 #include "client/direct/direct_read.h"
 
-#define TRIES 20u /* beside writers; the server has them wait */
+#define ATTEMPTS_MAX 20u /* attempts under concurrent writes, before falling back to the server, which makes writers wait */
 #define CACHE_LINE_BYTES 64u
 
-/** Ranges on one node that have to be of the same instant, since they would be one request. */
-struct group {
+/** Ranges on one node that would form a single request, and must therefore be read atomically. */
+struct range_group {
     const struct reader *reader;
     size_t count;
-    struct place {
+    struct group_entry {
         const struct mcomp_range *range;
-        uint64_t seen; /* as reader_renew() sets it */
-    } places[MULTI_RANGES_MAX];
+        uint64_t seen; /* sequence number, maintained by reader_renew() */
+    } entries[MULTI_RANGES_MAX];
 };
 
-/** Choose the next ranges that lie on the node, from *next on, and have the processor fetch their bytes. false: one of them is nothing for reader_renew(). */
-static bool choose(struct group *group, const struct mcomp *grid, const struct mcomp_range *ranges, size_t count, size_t *next)
+/** Collects the next ranges on the group's node, starting at *next, and prefetches them. Returns false if one of them cannot be read directly. */
+static bool collect_ranges(struct range_group *group, const struct mcomp *grid, const struct mcomp_range *ranges, size_t count, size_t *next)
 {
     uint64_t left = grid->config.server.max_message;
     group->count = 0;
@@ -33,24 +33,24 @@ static bool choose(struct group *group, const struct mcomp *grid, const struct m
         left -= range->length;
         __builtin_prefetch(group->reader->bytes + offset);
         __builtin_prefetch(group->reader->bytes + offset + (range->length < CACHE_LINE_BYTES ? range->length : CACHE_LINE_BYTES) - 1);
-        group->places[group->count++] = (struct place){range, READER_UNSEEN};
+        group->entries[group->count++] = (struct group_entry){range, READER_UNSEEN};
     }
     return true;
 }
 
-/** Copy the places until none has changed since it was copied. */
-static bool take(struct group *group)
+/** Copies the group's ranges until a pass finds that none has changed. Returns false if the server must be asked. */
+static bool copy_consistently(struct range_group *group)
 {
     const struct reader *reader = group->reader;
     uint64_t allowed = atomic_load_explicit(&reader->allowed, memory_order_acquire);
-    for (unsigned tries = TRIES; tries > 0; tries--) {
+    for (unsigned tries = ATTEMPTS_MAX; tries > 0; tries--) {
         bool same = true;
-        if (!reader_may_touch(reader))
+        if (!reader_server_is_alive(reader))
             return false;
         copy_fence_after_loads();
-        for (struct place *place = group->places; place < group->places + group->count; place++) {
-            const struct mcomp_range *range = place->range;
-            enum reader_outcome outcome = reader_renew(reader, range->address - reader->first, range->length, range->buffer, &place->seen);
+        for (struct group_entry *entry = group->entries; entry < group->entries + group->count; entry++) {
+            const struct mcomp_range *range = entry->range;
+            enum reader_outcome outcome = reader_renew(reader, range->address - reader->first, range->length, range->buffer, &entry->seen);
             if (outcome == READER_LOCKED)
                 return false;
             same &= outcome == READER_DONE;
@@ -61,17 +61,17 @@ static bool take(struct group *group)
     return false;
 }
 
-/** Read the ranges that lie on one node. Returns how many; 0: one of them could not be read. */
-static size_t read_from(const struct reader *reader, struct mcomp *grid, const struct mcomp_range *ranges, size_t count)
+/** Reads the ranges that are on one node. Returns their number, or 0 if any of them could not be read. */
+static size_t read_node_ranges(const struct reader *reader, struct mcomp *grid, const struct mcomp_range *ranges, size_t count)
 {
-    struct group group;
+    struct range_group group;
     size_t done = 0;
-    group.reader = reader; /* the rest is large, and set before it is used */
+    group.reader = reader; /* no initializer: the rest is large, and is set before use */
     for (size_t next = 0; next < count; done += group.count) {
-        if (!choose(&group, grid, ranges, count, &next))
+        if (!collect_ranges(&group, grid, ranges, count, &next))
             return 0;
-        if (!take(&group)) {
-            local_look_again(grid, split_node(&grid->segment, reader->first));
+        if (!copy_consistently(&group)) {
+            local_revalidate(grid, split_node(&grid->segment, reader->first));
             return 0;
         }
     }
@@ -84,10 +84,10 @@ bool local_multi(struct mcomp *grid, const struct mcomp_range *ranges, size_t co
         return false;
     const struct reader *reader = atomic_load(&grid->only_reader);
     if (reader != &reader_none)
-        return read_from(reader, grid, ranges, count) == count;
+        return read_node_ranges(reader, grid, ranges, count) == count;
     size_t done = 0;
     for (uint32_t node = 0; node < grid->config.nodes && done < count; node++)
         if ((reader = atomic_load(&grid->reader[node])) != &reader_none)
-            done += read_from(reader, grid, ranges, count);
+            done += read_node_ranges(reader, grid, ranges, count);
     return done == count;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Reads of many places in the memory of nodes on this machine. All addresses are known from the start, so the processor can fetch many of them at a time. With
- *  one mcomp_read() after the other it cannot. */
+/** Direct reads of many ranges from the memory of nodes on this machine. Since all addresses are known in advance, the CPU can prefetch
+ *  them in parallel, which a series of mcomp_read() calls does not allow. */
 #ifndef CLIENT_DIRECT_DIRECT_MULTI_H
 #define CLIENT_DIRECT_DIRECT_MULTI_H
 
@@ -9,8 +9,8 @@
 
 #include "mcomp.h"
 
-/** Do what mcomp_multi() does, with the same guarantees, if all ranges are reads that can be done without a server. false: ask the nodes, also about what is
- *  wrong with the ranges; the buffers have any content. */
+/** Performs mcomp_multi(), with the same guarantees, if every range is a read that needs no server. Returns false if the caller must send
+ *  requests instead, which also covers invalid ranges; the buffer contents are then undefined. */
 bool local_multi(struct mcomp *grid, const struct mcomp_range *ranges, size_t count);
 
 #endif

@@ -6,42 +6,42 @@
 
 #include "mcomp_look.h"
 
-#define SHORT_TRIES 200              /* beside a writer; all of them in vain take a tenth of the time of a request */
+#define SHORT_TRIES 200              /* attempts under concurrent writes; together they cost a tenth of a request */
 #define LONG_TRIES 2
-#define SHORT_BYTES 8192u            /* longer copies would too often be in vain beside writers */
+#define SHORT_BYTES 8192u            /* longer copies are too likely to be invalidated by a writer */
 
-struct kept {
-    struct reader reader; /* first */
-    uint64_t id;          /* of the memory */
-    struct kept *next;
+struct node_mapping {
+    struct reader reader; /* must be the first member */
+    uint64_t id;          /* id of the mapped memory */
+    struct node_mapping *next;
 };
 
 /* ---- opening and closing ---- */
 
-enum mcomp_status local_is_wanted(const char *variable, bool otherwise, bool *wanted, struct mcomp_error *error)
+enum mcomp_status parse_env_flag(const char *variable, bool otherwise, bool *enabled, struct mcomp_error *error)
 {
     const char *value = getenv(variable);
-    bool says_no = value && strcmp(value, "no") == 0, says_yes = value && strcmp(value, "yes") == 0;
-    *wanted = says_yes || (otherwise && !says_no);
-    if (says_no || says_yes || !value || !*value)
+    bool is_no = value && strcmp(value, "no") == 0, is_yes = value && strcmp(value, "yes") == 0;
+    *enabled = is_yes || (otherwise && !is_no);
+    if (is_no || is_yes || !value || !*value)
         return MCOMP_OK;
     return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "the environment variable %s must be yes or no", variable);
 }
 
 enum mcomp_status local_open(struct mcomp *grid, bool remote_only, struct mcomp_error *error)
 {
-    bool wanted;
+    bool enabled;
     atomic_store(&grid->only_reader, &reader_none);
     for (uint32_t node = 0; node <= GRID_NODES_MAX; node++)
         atomic_store_explicit(&grid->reader[node], &reader_none, memory_order_relaxed);
-    enum mcomp_status status = local_is_wanted("MCOMP_LOCAL", true, &wanted, error);
-    if (status != MCOMP_OK || !wanted || remote_only)
+    enum mcomp_status status = parse_env_flag("MCOMP_LOCAL", true, &enabled, error);
+    if (status != MCOMP_OK || !enabled || remote_only)
         return status;
-    struct local *made = calloc(1, sizeof *made);
-    if (!made)
+    struct local *created = calloc(1, sizeof *created);
+    if (!created)
         return error_memory(error);
-    pthread_mutex_init(&made->lock, NULL);
-    grid->local = made;
+    pthread_mutex_init(&created->lock, NULL);
+    grid->local = created;
     return MCOMP_OK;
 }
 
@@ -49,35 +49,35 @@ void local_close(struct local *local)
 {
     if (!local)
         return;
-    for (struct kept *kept = local->kept, *next; kept; kept = next) {
-        next = kept->next;
-        reader_close(&kept->reader);
-        free(kept);
+    for (struct node_mapping *mapping = local->mappings, *next; mapping; mapping = next) {
+        next = mapping->next;
+        reader_close(&mapping->reader);
+        free(mapping);
     }
     pthread_mutex_destroy(&local->lock);
     free(local);
 }
 
-/* ---- which nodes are local ---- */
+/* ---- tracking local nodes ---- */
 
-/** Map the memory that the node has told of. NULL: it is not here, or not for us. */
-static struct kept *map_node(const struct mcomp *grid, uint32_t node, uint64_t id, uint64_t allowed)
+/** Maps the memory that the node announced. Returns NULL if it is not on this machine or not accessible. */
+static struct node_mapping *map_node(const struct mcomp *grid, uint32_t node, uint64_t id, uint64_t allowed)
 {
-    struct kept *made = calloc(1, sizeof *made);
-    if (!made)
+    struct node_mapping *created = calloc(1, sizeof *created);
+    if (!created)
         return NULL;
-    made->id = id;
-    if (reader_open(&made->reader, grid->config.grid, node, id, !grid->config.security.on) && reader_accept(&made->reader, allowed))
-        return made;
-    reader_close(&made->reader);
-    free(made);
+    created->id = id;
+    if (reader_open(&created->reader, grid->config.grid, node, id, !grid->config.security.on) && reader_accept(&created->reader, allowed))
+        return created;
+    reader_close(&created->reader);
+    free(created);
     return NULL;
 }
 
-static struct kept *kept_of(struct mcomp *grid, uint32_t node)
+static struct node_mapping *find_mapping(struct mcomp *grid, uint32_t node)
 {
     struct reader *reader = atomic_load(&grid->reader[node]);
-    return reader == &reader_none ? NULL : (struct kept *)(void *)reader;
+    return reader == &reader_none ? NULL : (struct node_mapping *)(void *)reader;
 }
 
 static void set_reader(struct mcomp *grid, uint32_t node, struct reader *reader)
@@ -95,42 +95,42 @@ static void set_reader(struct mcomp *grid, uint32_t node, struct reader *reader)
     atomic_store(&grid->only_reader, readers == 1 ? only : &reader_none);
 }
 
-/* Other threads may be reading. */
-static void forget(struct mcomp *grid, uint32_t node, struct kept *kept)
+/* Stops direct reads of a node and releases its memory. Safe while other threads are reading. */
+static void release_mapping(struct mcomp *grid, uint32_t node, struct node_mapping *mapping)
 {
     set_reader(grid, node, &reader_none);
-    reader_release(&kept->reader);
+    reader_release(&mapping->reader);
 }
 
-void local_offer(struct mcomp *grid, uint32_t node, uint64_t id, uint64_t allowed)
+void local_update_node(struct mcomp *grid, uint32_t node, uint64_t id, uint64_t allowed)
 {
     struct local *local = grid->local;
     if (!local)
         return;
     LOCK_GUARD(&local->lock);
-    struct kept *kept = kept_of(grid, node);
-    if (kept && (kept->id != id || allowed == 0)) {
-        forget(grid, node, kept);
-        kept = NULL;
+    struct node_mapping *mapping = find_mapping(grid, node);
+    if (mapping && (mapping->id != id || allowed == 0)) {
+        release_mapping(grid, node, mapping);
+        mapping = NULL;
     }
-    if (kept) {
-        (void)reader_accept(&kept->reader, allowed); /* unless another server has come meanwhile, whose answer is on its way to us */
-    } else if (allowed != 0 && (kept = map_node(grid, node, id, allowed))) {
-        kept->next = local->kept;
-        local->kept = kept;
-        set_reader(grid, node, &kept->reader);
+    if (mapping) {
+        (void)reader_accept(&mapping->reader, allowed); /* fails if another server has started, whose Hello response will follow */
+    } else if (allowed != 0 && (mapping = map_node(grid, node, id, allowed))) {
+        mapping->next = local->mappings;
+        local->mappings = mapping;
+        set_reader(grid, node, &mapping->reader);
     }
 }
 
-void local_look_again(struct mcomp *grid, uint32_t node)
+void local_revalidate(struct mcomp *grid, uint32_t node)
 {
     if (reader_follow(atomic_load(&grid->reader[node])))
         return;
     struct local *local = grid->local;
     LOCK_GUARD(&local->lock);
-    struct kept *kept = kept_of(grid, node);
-    if (kept && !reader_follow(&kept->reader) && reader_is_deleted(grid->config.grid, node, kept->id))
-        forget(grid, node, kept);
+    struct node_mapping *mapping = find_mapping(grid, node);
+    if (mapping && !reader_follow(&mapping->reader) && reader_is_deleted(grid->config.grid, node, mapping->id))
+        release_mapping(grid, node, mapping);
 }
 
 int mcomp_node_is_local(struct mcomp *grid, uint32_t node)
@@ -145,7 +145,7 @@ int mcomp_node_uses_unix(struct mcomp *grid, uint32_t node)
 
 /* ---- reading ---- */
 
-static bool read_at_once(struct reader *reader, uint64_t offset, void *buffer, uint64_t length)
+static bool read_atomically(struct reader *reader, uint64_t offset, void *buffer, uint64_t length)
 {
     for (int tries = length <= SHORT_BYTES ? SHORT_TRIES : LONG_TRIES; tries > 0; tries--) {
         enum reader_outcome outcome = reader_read_long(reader, offset, length, buffer);
@@ -157,9 +157,9 @@ static bool read_at_once(struct reader *reader, uint64_t offset, void *buffer, u
     return false;
 }
 
-bool local_read_slowly(struct mcomp *grid, uint64_t address, void *buffer, uint64_t length)
+bool local_read_with_retries(struct mcomp *grid, uint64_t address, void *buffer, uint64_t length)
 {
-    uint64_t offset, most = grid->config.server.max_message; /* what is longer need not be of one instant */
+    uint64_t offset, max_atomic = grid->config.server.max_message; /* longer reads need not be atomic */
     if (!grid->local || length == 0 || !split_in_grid(grid->bytes, address, length))
         return false;
     uint32_t node = (uint32_t)split_place(&grid->segment, address, &offset);
@@ -167,9 +167,9 @@ bool local_read_slowly(struct mcomp *grid, uint64_t address, void *buffer, uint6
     if (reader == &reader_none || length > grid->segment.bytes - offset)
         return false;
     for (uint64_t done = 0, part; done < length; done += part) {
-        part = length - done < most ? length - done : most;
-        if (!read_at_once(reader, offset + done, (uint8_t *)buffer + done, part)) {
-            local_look_again(grid, node);
+        part = length - done < max_atomic ? length - done : max_atomic;
+        if (!read_atomically(reader, offset + done, (uint8_t *)buffer + done, part)) {
+            local_revalidate(grid, node);
             return false;
         }
     }

@@ -15,12 +15,12 @@
 #define NAME_BYTES (GRID_NAME_BYTES_MAX + 32u)
 #define SERVER_LOCK_BYTE 0 /* OBJECT_LOCK_SERVER of storage/segment/object.h */
 
-static const struct layout_header no_header; /* nobody ever allows anything */
+static const struct layout_header no_header; /* all zero, so reads are never allowed */
 struct reader reader_none = {.header = &no_header, .allowed = READER_NEVER};
 
 /* ---- mapping ---- */
 
-/* A section that lies inside the object; NULL: there is none. */
+/* Returns the section of this kind if it is within the object, otherwise NULL. */
 static const struct layout_section *find_section(const struct layout_fixed *fixed, enum layout_kind kind, uint64_t object_bytes)
 {
     for (uint32_t i = 0; i < fixed->section_count && i < LAYOUT_FIXED_SECTIONS_MAX; i++) {
@@ -31,13 +31,13 @@ static const struct layout_section *find_section(const struct layout_fixed *fixe
     return NULL;
 }
 
-static bool is_understood(const struct layout_header *header)
+static bool is_supported_layout(const struct layout_header *header)
 {
     return header->fixed.magic == LAYOUT_MAGIC && header->fixed.version == LAYOUT_VERSION && atomic_load(&header->ready) == LAYOUT_READY &&
            atomic_load(&header->reading.needs) == 0;
 }
 
-/* By which servers tell their clients whether it is the memory that these know. */
+/* Compares against the id that servers announce to clients, which for a copy is that of the original. */
 static bool has_id(const struct layout_header *header, uint64_t id)
 {
     uint64_t original = atomic_load(&header->copy.bytes_id);
@@ -52,19 +52,19 @@ static bool map_segment(struct reader *reader, int fd, uint64_t id)
         return false;
     const struct layout_fixed *fixed = &header.fixed;
     uint64_t object_bytes = (uint64_t)st.st_size;
-    if (!is_understood(&header) || !has_id(&header, id) || fixed->checksum != crc32c(0, fixed, offsetof(struct layout_fixed, checksum)))
+    if (!is_supported_layout(&header) || !has_id(&header, id) || fixed->checksum != crc32c(0, fixed, offsetof(struct layout_fixed, checksum)))
         return false;
     const struct layout_section *stripes = find_section(fixed, LAYOUT_STRIPES, object_bytes), *data = find_section(fixed, LAYOUT_DATA, object_bytes);
     if (!stripes || !data || fixed->size == 0 || data->bytes < fixed->size || stripes->bytes / sizeof(struct stripe) < (fixed->size - 1) / STRIPE_BYTES + 1)
         return false;
     uint64_t stripes_end = stripes->offset + stripes->bytes, data_end = data->offset + data->bytes;
-    size_t bytes = (size_t)(stripes_end > data_end ? stripes_end : data_end); /* what lies behind may be cut off by the next server */
+    size_t bytes = (size_t)(stripes_end > data_end ? stripes_end : data_end); /* the next server may truncate anything past this */
     uint8_t *map = mmap(NULL, bytes, PROT_READ, MAP_SHARED, fd, 0);
     if (map == MAP_FAILED)
         return false;
-    (void)madvise(map, bytes, MADV_DONTDUMP); /* nobody wants the grid in the core dump of a program that uses it */
+    (void)madvise(map, bytes, MADV_DONTDUMP); /* keep the grid out of the application's core dumps */
     reader->first = fixed->node * fixed->size;
-    reader->short_places = fixed->size - READER_SHORT_BYTES + 1; /* a segment has at least a page */
+    reader->short_read_limit = fixed->size - READER_SHORT_BYTES + 1; /* a segment is at least one page */
     reader->map = map;
     reader->map_bytes = bytes;
     reader->header = (const void *)map;
@@ -73,13 +73,13 @@ static bool map_segment(struct reader *reader, int fd, uint64_t id)
     return true;
 }
 
-static bool may_trust(int fd, bool any_owner)
+static bool has_trusted_owner(int fd, bool any_owner)
 {
     struct stat st;
     return any_owner || (fstat(fd, &st) == 0 && (st.st_uid == 0 || st.st_uid == geteuid()));
 }
 
-/* A copy of the object, on a machine that it was moved from or saved to, looks the same but for the lock. */
+/* Checks for the server's file lock. Only that distinguishes a live segment from a leftover or saved copy. */
 static bool has_server(int fd)
 {
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = SERVER_LOCK_BYTE, .l_len = 1};
@@ -99,7 +99,7 @@ bool reader_open(struct reader *reader, const char *grid, uint32_t node, uint64_
     int fd = open_object(grid, node);
     if (fd < 0)
         return false;
-    bool mapped = may_trust(fd, any_owner) && has_server(fd) && map_segment(reader, fd, id);
+    bool mapped = has_trusted_owner(fd, any_owner) && has_server(fd) && map_segment(reader, fd, id);
     close(fd);
     return mapped;
 }
@@ -125,15 +125,15 @@ void reader_close(struct reader *reader)
 void reader_release(struct reader *reader)
 {
     atomic_store(&reader->allowed, READER_NEVER);
-    /* Zeros take the place of all at once. Who has begun to read finds 0 in `allowed` behind what he has copied, which was odd before. */
+    /* Atomically replace the mapping with zeros. A read in progress then sees 0 in `allowed`, which is odd when valid, and fails. */
     (void)mmap(reader->map, reader->map_bytes, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_FIXED, -1, 0);
 }
 
-/* ---- whose bytes they are ---- */
+/* ---- validating the server ---- */
 
 uint64_t reader_allowed(const struct reader *reader)
 {
-    return is_understood(reader->header) ? atomic_load(&reader->header->reading.allowed) | 1u : 0;
+    return is_supported_layout(reader->header) ? atomic_load(&reader->header->reading.allowed) | 1u : 0;
 }
 
 static bool is_alive(uint32_t server)
@@ -143,7 +143,7 @@ static bool is_alive(uint32_t server)
 
 bool reader_accept(struct reader *reader, uint64_t allowed)
 {
-    uint64_t attaches = atomic_load(&reader->header->attach_count); /* first: the next server changes `allowed` before these */
+    uint64_t attaches = atomic_load(&reader->header->attach_count); /* read this first: a new server changes `allowed` before the other fields */
     uint32_t server = atomic_load(&reader->header->reading.server);
     if (allowed == 0 || !is_alive(server) || reader_allowed(reader) != allowed)
         return false;
@@ -165,13 +165,13 @@ bool reader_follow(struct reader *reader)
 
 /* ---- long reads ---- */
 
-/* No sequence number ever becomes less, so if the sum of some is the same, each of them is. */
-static uint64_t add_sequences(const struct stripe *first, const struct stripe *last, uint64_t *marks)
+/* Sums the stripes' sequence numbers. They never decrease, so an unchanged sum means that all are unchanged. */
+static uint64_t sum_sequences(const struct stripe *first, const struct stripe *last, uint64_t *flags)
 {
     uint64_t sum = 0;
     for (const struct stripe *stripe = first; stripe <= last; stripe++) {
         uint64_t sequence = atomic_load_explicit(&stripe->sequence, memory_order_acquire);
-        *marks |= sequence;
+        *flags |= sequence;
         sum += sequence;
     }
     return sum;
@@ -180,49 +180,49 @@ static uint64_t add_sequences(const struct stripe *first, const struct stripe *l
 enum reader_outcome reader_read_long(const struct reader *reader, uint64_t offset, uint64_t length, void *buf)
 {
     const struct stripe *first = &reader->stripes[offset >> STRIPE_SHIFT], *last = &reader->stripes[(offset + length - 1) >> STRIPE_SHIFT];
-    if (!reader_may_touch(reader))
+    if (!reader_server_is_alive(reader))
         return READER_CHANGED;
-    uint64_t allowed = atomic_load(&reader->allowed), marks = 0;
-    uint64_t before = add_sequences(first, last, &marks);
-    if (marks & LAYOUT_SEQUENCE_LOCKED)
+    uint64_t allowed = atomic_load(&reader->allowed), flags = 0;
+    uint64_t before = sum_sequences(first, last, &flags);
+    if (flags & LAYOUT_SEQUENCE_LOCKED)
         return READER_LOCKED;
-    if (marks & LAYOUT_SEQUENCE_STORING)
+    if (flags & LAYOUT_SEQUENCE_STORING)
         return READER_BUSY;
     copy_out(buf, reader->bytes + offset, length);
     copy_fence_after_loads();
     if (atomic_load_explicit(&reader->header->reading.allowed, memory_order_relaxed) != allowed)
         return READER_CHANGED;
-    return add_sequences(first, last, &marks) == before ? READER_DONE : READER_BUSY;
+    return sum_sequences(first, last, &flags) == before ? READER_DONE : READER_BUSY;
 }
 
-/* ---- several places ---- */
+/* ---- optimistic reads of several ranges ---- */
 
-bool reader_begin(const struct reader *reader, struct reader_glance *glance)
+bool reader_begin(const struct reader *reader, struct reader_glance *view)
 {
-    glance->count = 0;
-    if (COPY_ATOMICALLY || !reader_may_touch(reader))
+    view->count = 0;
+    if (COPY_ATOMICALLY || !reader_server_is_alive(reader))
         return false;
-    glance->allowed = atomic_load(&reader->allowed);
+    view->allowed = atomic_load(&reader->allowed);
     return true;
 }
 
-const uint8_t *reader_look(const struct reader *reader, struct reader_glance *glance, uint64_t offset, uint64_t length)
+const uint8_t *reader_look(const struct reader *reader, struct reader_glance *view, uint64_t offset, uint64_t length)
 {
     const struct stripe *stripe = &reader->stripes[offset >> STRIPE_SHIFT];
     uint64_t sequence = atomic_load_explicit(&stripe->sequence, memory_order_acquire);
-    if (glance->count == READER_GLANCES || offset % STRIPE_BYTES + length > STRIPE_BYTES ||
+    if (view->count == READER_VIEW_RANGES || offset % STRIPE_BYTES + length > STRIPE_BYTES ||
         (sequence & (LAYOUT_SEQUENCE_STORING | LAYOUT_SEQUENCE_LOCKED)) != 0)
         return NULL;
-    glance->stripe[glance->count] = stripe;
-    glance->sequence[glance->count++] = sequence;
+    view->stripe[view->count] = stripe;
+    view->sequence[view->count++] = sequence;
     return reader->bytes + offset;
 }
 
-bool reader_stood_still(const struct reader *reader, const struct reader_glance *glance)
+bool reader_stood_still(const struct reader *reader, const struct reader_glance *view)
 {
     copy_fence_after_loads();
-    bool same = atomic_load_explicit(&reader->header->reading.allowed, memory_order_relaxed) == glance->allowed;
-    for (uint32_t i = 0; i < glance->count; i++)
-        same &= atomic_load_explicit(&glance->stripe[i]->sequence, memory_order_relaxed) == glance->sequence[i];
+    bool same = atomic_load_explicit(&reader->header->reading.allowed, memory_order_relaxed) == view->allowed;
+    for (uint32_t i = 0; i < view->count; i++)
+        same &= atomic_load_explicit(&view->stripe[i]->sequence, memory_order_relaxed) == view->sequence[i];
     return same;
 }

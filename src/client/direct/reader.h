@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Reads the bytes of a segment on this machine without its server, through a mapping that cannot be written to. docs/segment.md has the rules ("Readers in
- *  other processes"). What is read is what the server would have answered at some instant of the call; else the caller has to ask the server.
+/** Reads a segment on this machine through a read-only mapping, without its server. The rules are in docs/segment.md ("Readers in other
+ *  processes"). A successful read returns what the server would have returned at some point during the call; otherwise the caller must send
+ *  a request.
  *
- *  Nothing in here disturbs the server: no store, no lock. */
+ *  Readers never write or lock anything, so they cannot slow down the server. */
 #ifndef CLIENT_DIRECT_READER_H
 #define CLIENT_DIRECT_READER_H
 
@@ -15,9 +16,9 @@
 
 enum reader_outcome {
     READER_DONE,
-    READER_BUSY,   /* a writer was there: try again */
-    READER_LOCKED, /* a transaction is prepared in the stripe: ask the server */
-    READER_CHANGED /* the server has died, or another one or a restore has come: reader_follow(), or ask the server */
+    READER_BUSY,   /* a writer interfered; try again */
+    READER_LOCKED, /* a prepared transaction has locked the stripe; ask the server */
+    READER_CHANGED /* the server died or was replaced, or a restore began; call reader_follow() or ask the server */
 };
 
 #define READER_NEVER UINT64_MAX
@@ -25,65 +26,65 @@ enum reader_outcome {
 #define READER_SHORT_BYTES 64u
 
 struct reader {
-    uint64_t first;        /* address of the node's first byte in the grid */
-    uint64_t short_places; /* at how many offsets READER_SHORT_BYTES begin that lie in the segment: at 0 and those behind it */
-    const struct layout_header *header; /* in the mapping, as the next two */
+    uint64_t first;        /* grid address of the node's first byte */
+    uint64_t short_read_limit; /* a read of READER_SHORT_BYTES stays inside the segment at any offset below this */
+    const struct layout_header *header; /* this and the next two point into the mapping */
     const struct stripe *stripes;
     const uint8_t *bytes;
-    _Atomic uint64_t allowed; /* what header->reading.allowed has to be, or READER_NEVER */
-    _Atomic uint32_t server;  /* the same for .server */
-    /* The former are what each short read needs, in one cache line. */
-    _Atomic uint64_t attaches; /* of servers, when that was agreed with the last one */
+    _Atomic uint64_t allowed; /* expected value of header->reading.allowed, or READER_NEVER */
+    _Atomic uint32_t server;  /* expected value of header->reading.server */
+    /* The fields above are all that a short read needs, and share one cache line. */
+    _Atomic uint64_t attaches; /* the segment's attach count when the server was accepted */
     void *map;                 /* owned */
     size_t map_bytes;
 };
 
-/** Stands for a node that is not here: no offset is in it, and reader_follow() says no. */
+/** Placeholder for a node that is not local. It contains no offsets, and reader_follow() returns false for it. */
 extern struct reader reader_none;
 
-/** Map the segment of a node, if this process may read it, its id is this one, and a server on this machine has it open. any_owner: whoever the object belongs
- *  to; else it must be root or this process's user, so that nobody can put bytes of his own in its place. false: ask the server. Reads nothing before
- *  reader_accept(). */
+/** Maps a node's segment if it is readable, has the given id, and is held by a server on this machine. Unless `any_owner` is set, it must
+ *  belong to root or to this process's user, so that other users cannot substitute their own data. Returns false if direct reads are not
+ *  possible. Reads fail until reader_accept() is called. */
 bool reader_open(struct reader *reader, const char *grid, uint32_t node, uint64_t id, bool any_owner);
 
-/** No thread is reading. */
+/** Unmaps the segment. No thread may be reading. */
 void reader_close(struct reader *reader);
 
-/** Is there no object any more with this memory? Then nobody will serve it again. */
+/** Returns true if the shared memory object with this id no longer exists, in which case it will never be served again. */
 bool reader_is_deleted(const char *grid, uint32_t node, uint64_t id);
 
-/** Give the memory back while other threads may be reading: they find that they have to ask. reader_close() comes later. */
+/** Releases the memory while other threads may still be reading; their reads fail cleanly. Call reader_close() later. */
 void reader_release(struct reader *reader);
 
-/** Read while the header's word is `allowed`, which the server has told (HelloResult.local_reads). false: this is other memory than the server's, or another
- *  server has come. */
+/** Enables reads for as long as the header's token equals `allowed` (HelloResult.local_reads). Returns false if this is not the server's
+ *  memory, or if another server has attached. */
 bool reader_accept(struct reader *reader, uint64_t allowed);
 
-/** May the bytes be read now, with the server that was accepted? After READER_CHANGED: a restore may be over. */
+/** Returns true if reads are currently possible under the accepted server. Call after READER_CHANGED, since a restore may have finished. */
 bool reader_follow(struct reader *reader);
 
-/** The value of the header's word while the bytes may be read, now or the next time. 0: never. */
+/** Returns the value that the header's token has while reads are allowed, now or when they next are. Returns 0 if they never will be. */
 uint64_t reader_allowed(const struct reader *reader);
 
-/** Does the server live that was accepted? Look at this before all that lies behind the header: `mcompd --reset`, which gives that memory back, needs a node
- *  without a server. To touch it then takes new memory, and where /dev/shm has none, it ends the process (SIGBUS). */
-static ALWAYS_INLINE bool reader_may_touch(const struct reader *reader)
+/** Returns true if the accepted server is still alive. Check this before accessing anything past the header: `mcompd --reset` frees that
+ *  memory once the node has no server. Touching it then allocates new pages, which raises SIGBUS if /dev/shm is full. */
+static ALWAYS_INLINE bool reader_server_is_alive(const struct reader *reader)
 {
     return atomic_load_explicit(&reader->header->reading.server, memory_order_acquire) == atomic_load_explicit(&reader->server, memory_order_acquire);
 }
 
-/** Any range that lies in the segment, also over many stripes. One attempt. */
+/** Makes one attempt to read any range of the segment, which may span stripes. */
 enum reader_outcome reader_read_long(const struct reader *reader, uint64_t offset, uint64_t length, void *buf);
 
-/** 1 or more bytes that lie in one stripe. One attempt; false: reader_read_long() says why.
+/** Makes one attempt to read a nonempty range within one stripe. On false, reader_read_long() gives the reason.
  *
- *  The server is looked at only before, and `allowed` only afterwards. That is enough. A server that dies in between leaves the bytes as they are, so these are
- *  what it would have answered last; and whoever changes them next has changed `allowed` first. */
+ *  It is enough to check the server before the copy and `allowed` after it. If the server dies in between, the data is still what it would
+ *  have returned last, and any later writer changes `allowed` first. */
 static ALWAYS_INLINE bool reader_read(const struct reader *reader, uint64_t offset, uint64_t length, void *buf)
 {
     const struct stripe *stripe = &reader->stripes[offset >> STRIPE_SHIFT];
     const struct layout_reading *reading = &reader->header->reading;
-    if (__builtin_expect(!reader_may_touch(reader), 0))
+    if (__builtin_expect(!reader_server_is_alive(reader), 0))
         return false;
     uint64_t before = atomic_load_explicit(&stripe->sequence, memory_order_acquire);
     if (__builtin_expect((before & (LAYOUT_SEQUENCE_STORING | LAYOUT_SEQUENCE_LOCKED)) != 0, 0))
@@ -96,11 +97,12 @@ static ALWAYS_INLINE bool reader_read(const struct reader *reader, uint64_t offs
 
 #define READER_UNSEEN UINT64_MAX
 
-/** For several ranges that have to be of the same instant: copy one of them, of 1 to STRIPE_BYTES bytes, unless they are the same as when *seen was set here.
- *  READER_UNSEEN: they were not copied yet. READER_DONE: they are the same. READER_BUSY: they were copied, or a writer is there.
+/** Refreshes one of several ranges that must be read atomically. Copies the range (1 to STRIPE_BYTES bytes) unless it is unchanged since
+ *  *seen was set; initialize *seen to READER_UNSEEN. Returns READER_DONE if it is unchanged, or READER_BUSY if it was copied or a writer is
+ *  active.
  *
- *  Once it was READER_DONE for all ranges in turn, with copy_fence_after_loads() before the first, they are what was there at that fence, if `allowed` is the
- *  same afterwards as before all copies. */
+ *  If a pass that starts with copy_fence_after_loads() returns READER_DONE for all ranges, and `allowed` has not changed since before the
+ *  first copy, the buffers hold the data as of that fence. */
 static ALWAYS_INLINE enum reader_outcome reader_renew(const struct reader *reader, uint64_t offset, uint64_t length, void *buf, uint64_t *seen)
 {
     const struct stripe *first = &reader->stripes[offset >> STRIPE_SHIFT], *last = &reader->stripes[(offset + length - 1) >> STRIPE_SHIFT];
@@ -108,7 +110,7 @@ static ALWAYS_INLINE enum reader_outcome reader_renew(const struct reader *reade
     if (__builtin_expect(first != last, 0)) {
         uint64_t other = atomic_load_explicit(&last->sequence, memory_order_acquire);
         marks |= other;
-        sequence += other; /* none ever becomes less, so if the sum is the same, both are */
+        sequence += other; /* sequence numbers never decrease, so an unchanged sum means that both are unchanged */
     }
     if (sequence == *seen)
         return READER_DONE;
@@ -121,23 +123,24 @@ static ALWAYS_INLINE enum reader_outcome reader_renew(const struct reader *reade
     return READER_BUSY;
 }
 
-/** Looks at several places that have to be of the same instant, each of them in one stripe. */
-#define READER_GLANCES 3u
+/** Maximum number of ranges in one optimistic (seqlock) read. Each range must be within one stripe. */
+#define READER_VIEW_RANGES 3u
 struct reader_glance {
     uint64_t allowed;
     uint32_t count;
-    const struct stripe *stripe[READER_GLANCES];
-    uint64_t sequence[READER_GLANCES];
+    const struct stripe *stripe[READER_VIEW_RANGES];
+    uint64_t sequence[READER_VIEW_RANGES];
 };
 
-/** Begin: nothing was looked at. false: reader_follow(), or ask the server. */
-bool reader_begin(const struct reader *reader, struct reader_glance *glance);
+/** Starts an optimistic read. If it returns false, call reader_follow() or ask the server. */
+bool reader_begin(const struct reader *reader, struct reader_glance *view);
 
-/** The bytes of the segment from this offset on, which may change at any time: use what they said only if reader_stood_still() then. NULL: a writer is there, a
- *  transaction is prepared there, or they do not lie in one stripe. */
-const uint8_t *reader_look(const struct reader *reader, struct reader_glance *glance, uint64_t offset, uint64_t length);
+/** Adds a range to an optimistic read, and returns a pointer to it. The data may change at any time, so trust it only after
+ *  reader_stood_still(). Returns NULL if the range is being written, is locked by a prepared transaction, or spans stripes. */
+const uint8_t *reader_look(const struct reader *reader, struct reader_glance *view, uint64_t offset, uint64_t length);
 
-/** Did all that was looked at stay the same since, and may it be read? Then it is what the server would have seen at one instant. */
-bool reader_stood_still(const struct reader *reader, const struct reader_glance *glance);
+/** Validates an optimistic read. Returns true if no range has changed and reads are still allowed, so the data was consistent at one point
+ *  in time. */
+bool reader_stood_still(const struct reader *reader, const struct reader_glance *view);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Locks as the user has them. Those of a handle are on one queue, which its threads share: whoever needs it runs it, for himself and for all who wait. When
- *  nobody does, a thread of ours looks in now and then, so that the nodes hear of the program and lost connections are made again. */
+/** Blocking lock API. All locks of a handle share one queue, and one thread at a time (the leader) runs it on behalf of all waiting
+ *  threads. When no thread is waiting, a background thread runs it periodically, to renew leases and reconnect. */
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -13,14 +13,14 @@
 #include "client/locks/lock_session.h"
 
 #define WATCH_MS_MAX 60000u
-#define LOOK_NS UINT64_C(250000000) /* a lost connection must be there again within a second, */
-#define CLAIM_NS UINT64_C(10000000) /* and that takes several steps */
+#define POLL_NS UINT64_C(250000000) /* background poll interval; a lost connection must be restored within a second */
+#define RECLAIM_POLL_NS UINT64_C(10000000) /* shorter interval while reclaiming locks, which takes several round trips */
 
-/** A thread that takes a lock. */
-struct wait {
-    TAILQ_ENTRY(wait) link; /* in locker.waits, until it is done */
-    struct wait *next;      /* in locker.asks */
-    pthread_cond_t woken;   /* it is done, or is to lead */
+/** A thread that is waiting for a lock. */
+struct waiter {
+    TAILQ_ENTRY(waiter) link; /* in locker.waiters until done */
+    struct waiter *next;      /* in locker.requests */
+    pthread_cond_t woken;   /* signalled when done, or when this thread should become the leader */
     uint64_t address;
     const struct mcomp_lock_options *options; /* may be NULL */
     struct mcomp_lock **lock;
@@ -28,97 +28,97 @@ struct wait {
     struct locker *locker;
     bool done;
     enum mcomp_status status;
-    struct mcomp_error *error; /* caller's; may be NULL */
+    struct mcomp_error *error; /* borrowed from the caller; may be NULL */
 };
 
 struct locker {
-    struct mcomp_queue *queue; /* owned; of whoever leads */
-    int wake_fd;               /* readable: there is something new for who leads */
+    struct mcomp_queue *queue; /* owned; used only by the current leader */
+    int wake_fd;               /* eventfd that wakes the leader when there is new work */
     pthread_t thread;
-    pthread_mutex_t lock;      /* guards what follows */
+    pthread_mutex_t lock;      /* guards the fields below */
     pthread_cond_t stop;
-    bool led, stopping;
-    bool rests;                /* the thread waits for the first lock */
-    TAILQ_HEAD(, wait) waits;
-    struct wait *asks, **asks_end;  /* what the next to run the queue is to do, */
-    struct mcomp_lock *releases;    /* and this, in no order */
+    bool has_leader, stopping;
+    bool idle;                /* the background thread sleeps until the next lock is taken */
+    TAILQ_HEAD(, waiter) waiters;
+    struct waiter *requests, **requests_end;  /* lock requests for the leader to submit, in order */
+    struct mcomp_lock *releases;    /* locks for the leader to release, in any order */
 };
 
 /* ---- running the queue ---- */
 
-/** The caller has the lock. */
-static void end_wait_locked(struct wait *wait, enum mcomp_status status)
+/** Completes a waiter and wakes its thread. */
+static void complete_waiter_locked(struct waiter *waiter, enum mcomp_status status)
 {
-    wait->status = status;
-    wait->done = true;
-    TAILQ_REMOVE(&wait->locker->waits, wait, link);
-    pthread_cond_signal(&wait->woken);
+    waiter->status = status;
+    waiter->done = true;
+    TAILQ_REMOVE(&waiter->locker->waiters, waiter, link);
+    pthread_cond_signal(&waiter->woken);
 }
 
-static void taken(void *arg, const struct mcomp_completion *completion)
+static void on_lock_taken(void *arg, const struct mcomp_completion *completion)
 {
-    struct wait *wait = arg;
-    if (completion->error && wait->error)
-        *wait->error = *completion->error;
-    LOCK_GUARD(&wait->locker->lock);
-    end_wait_locked(wait, completion->status);
+    struct waiter *waiter = arg;
+    if (completion->error && waiter->error)
+        *waiter->error = *completion->error;
+    LOCK_GUARD(&waiter->locker->lock);
+    complete_waiter_locked(waiter, completion->status);
 }
 
-/** Do what others want to be done. The caller leads, and has the lock; not while this works. */
-static void do_asked_locked(struct locker *locker)
+/** Submits the pending lock requests and releases. The caller is the leader. Drops the mutex while it works. */
+static void submit_pending_locked(struct locker *locker)
 {
-    struct wait *wait = locker->asks;
+    struct waiter *waiter = locker->requests;
     struct mcomp_lock *lock = locker->releases;
-    locker->asks = NULL;
-    locker->asks_end = &locker->asks;
+    locker->requests = NULL;
+    locker->requests_end = &locker->requests;
     locker->releases = NULL;
     pthread_mutex_unlock(&locker->lock);
     for (struct mcomp_lock *next; lock; lock = next) {
         next = *lock_session_next(lock);
         lock_session_release(lock);
     }
-    for (struct wait *next; wait; wait = next) {
-        next = wait->next; /* it may be gone when it is done */
+    for (struct waiter *next; waiter; waiter = next) {
+        next = waiter->next; /* the waiter may be freed once it is done */
         enum mcomp_status status =
-            mcomp_queue_lock_take(locker->queue, wait->address, wait->options, wait->lock, wait->timeout_ms, taken, wait, wait->error);
+            mcomp_queue_lock_take(locker->queue, waiter->address, waiter->options, waiter->lock, waiter->timeout_ms, on_lock_taken, waiter, waiter->error);
         if (status == MCOMP_OK)
             continue;
         pthread_mutex_lock(&locker->lock);
-        end_wait_locked(wait, status);
+        complete_waiter_locked(waiter, status);
         pthread_mutex_unlock(&locker->lock);
     }
     mcomp_queue_flush(locker->queue);
     pthread_mutex_lock(&locker->lock);
 }
 
-/** Run the queue for all until this wait is done; NULL: once, without waiting. The caller has the lock, and nobody leads. */
-static void lead_locked(struct locker *locker, const struct wait *wait)
+/** Becomes the leader, and runs the queue until `waiter` is done, or once without blocking if it is NULL. There must be no other leader. */
+static void run_as_leader_locked(struct locker *locker, const struct waiter *waiter)
 {
     struct pollfd polled[] = {{.fd = mcomp_queue_fd(locker->queue), .events = POLLIN}, {.fd = locker->wake_fd, .events = POLLIN}};
     uint64_t times;
-    locker->led = true;
+    locker->has_leader = true;
     do {
-        do_asked_locked(locker);
-        if (wait && wait->done)
+        submit_pending_locked(locker);
+        if (waiter && waiter->done)
             break;
         pthread_mutex_unlock(&locker->lock);
-        if (wait)
+        if (waiter)
             (void)poll(polled, 2, -1);
         if (polled[1].revents)
             (void)!read(locker->wake_fd, &times, sizeof times);
         (void)mcomp_queue_run(locker->queue, 0);
         pthread_mutex_lock(&locker->lock);
-    } while (wait && !wait->done);
-    locker->led = false;
-    if (!TAILQ_EMPTY(&locker->waits))
-        pthread_cond_signal(&TAILQ_FIRST(&locker->waits)->woken);
+    } while (waiter && !waiter->done);
+    locker->has_leader = false;
+    if (!TAILQ_EMPTY(&locker->waiters))
+        pthread_cond_signal(&TAILQ_FIRST(&locker->waiters)->woken);
 }
 
-/** Who leads has something new to do. The caller has the lock. */
+/** Wakes the leader, if there is one, to pick up new work. */
 static void wake_leader_locked(struct locker *locker)
 {
     uint64_t one = 1;
-    if (locker->led)
+    if (locker->has_leader)
         (void)!write(locker->wake_fd, &one, sizeof one);
 }
 
@@ -128,17 +128,17 @@ static void *locker_main(void *arg)
     (void)pthread_setname_np(pthread_self(), "mcomp-locks");
     LOCK_GUARD(&locker->lock);
     while (!locker->stopping) {
-        uint64_t until_ns = clock_mono_ns() + (!locker->led && lock_session_claims(locker->queue) ? CLAIM_NS : LOOK_NS);
-        (void)clock_cond_wait(&locker->stop, &locker->lock, locker->rests ? NEVER : until_ns);
-        if (locker->led)
+        uint64_t until_ns = clock_mono_ns() + (!locker->has_leader && lock_session_is_reclaiming(locker->queue) ? RECLAIM_POLL_NS : POLL_NS);
+        (void)clock_cond_wait(&locker->stop, &locker->lock, locker->idle ? NEVER : until_ns);
+        if (locker->has_leader)
             continue;
-        lead_locked(locker, NULL);
-        locker->rests = !lock_session_is_busy(locker->queue);
+        run_as_leader_locked(locker, NULL);
+        locker->idle = !lock_session_is_busy(locker->queue);
     }
     return NULL;
 }
 
-/* ---- life ---- */
+/* ---- setup and teardown ---- */
 
 void locker_close(struct locker *locker)
 {
@@ -168,8 +168,8 @@ static enum mcomp_status open_locker(struct mcomp *grid, struct locker **out, st
         return status;
     }
     pthread_mutex_init(&locker->lock, NULL);
-    TAILQ_INIT(&locker->waits);
-    locker->asks_end = &locker->asks;
+    TAILQ_INIT(&locker->waiters);
+    locker->requests_end = &locker->requests;
     clock_cond_init(&locker->stop);
     locker->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     int rc = locker->wake_fd < 0 ? errno : pthread_create(&locker->thread, NULL, locker_main, locker);
@@ -185,7 +185,7 @@ static enum mcomp_status open_locker(struct mcomp *grid, struct locker **out, st
     return error_from(error, MCOMP_NO_NODE, &err);
 }
 
-/** The handle's, made when first needed. */
+/** Returns the handle's locker, creating it on first use. */
 static enum mcomp_status get_locker(struct mcomp *grid, struct locker **locker, struct mcomp_error *error)
 {
     enum mcomp_status status = MCOMP_OK;
@@ -207,30 +207,30 @@ static enum mcomp_status get_locker(struct mcomp *grid, struct locker **locker, 
 enum mcomp_status mcomp_lock_take(struct mcomp *grid, uint64_t address, const struct mcomp_lock_options *options, struct mcomp_lock **lock,
                                   uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct wait wait = {.address = address, .options = options, .lock = lock, .timeout_ms = timeout_ms, .error = error};
-    enum mcomp_status status = get_locker(grid, &wait.locker, error);
+    struct waiter waiter = {.address = address, .options = options, .lock = lock, .timeout_ms = timeout_ms, .error = error};
+    enum mcomp_status status = get_locker(grid, &waiter.locker, error);
     if (status != MCOMP_OK)
         return status;
-    struct locker *locker = wait.locker;
-    pthread_cond_init(&wait.woken, NULL);
+    struct locker *locker = waiter.locker;
+    pthread_cond_init(&waiter.woken, NULL);
     pthread_mutex_lock(&locker->lock);
-    TAILQ_INSERT_TAIL(&locker->waits, &wait, link);
-    *locker->asks_end = &wait;
-    locker->asks_end = &wait.next;
+    TAILQ_INSERT_TAIL(&locker->waiters, &waiter, link);
+    *locker->requests_end = &waiter;
+    locker->requests_end = &waiter.next;
     wake_leader_locked(locker);
-    if (locker->rests) {
-        locker->rests = false;
+    if (locker->idle) {
+        locker->idle = false;
         pthread_cond_signal(&locker->stop);
     }
-    while (!wait.done) {
-        if (locker->led)
-            pthread_cond_wait(&wait.woken, &locker->lock);
+    while (!waiter.done) {
+        if (locker->has_leader)
+            pthread_cond_wait(&waiter.woken, &locker->lock);
         else
-            lead_locked(locker, &wait);
+            run_as_leader_locked(locker, &waiter);
     }
     pthread_mutex_unlock(&locker->lock);
-    pthread_cond_destroy(&wait.woken);
-    return wait.status;
+    pthread_cond_destroy(&waiter.woken);
+    return waiter.status;
 }
 
 void mcomp_lock_release(struct mcomp_lock *lock)
@@ -246,23 +246,23 @@ void mcomp_lock_release(struct mcomp_lock *lock)
     LOCK_GUARD(&locker->lock);
     *lock_session_next(lock) = locker->releases;
     locker->releases = lock;
-    if (locker->led)
+    if (locker->has_leader)
         wake_leader_locked(locker);
     else
-        lead_locked(locker, NULL);
+        run_as_leader_locked(locker, NULL);
 }
 
-/* ---- who has it ---- */
+/* ---- querying holders ---- */
 
-struct holders {
+struct holders_output {
     struct mcomp_lock_state *state;
     struct mcomp_lock_holder *list;
     size_t capacity;
 };
 
-static bool take_holders(const struct query *query, const Mcomp__V1__Response *response)
+static bool handle_holders(const struct query *query, const Mcomp__V1__Response *response)
 {
-    const struct holders *to = query->arg;
+    const struct holders_output *to = query->arg;
     const Mcomp__V1__HoldersResult *from = response->holders;
     *to->state = (struct mcomp_lock_state){.version = from->version, .number = from->value >> 16, .shared = from->total && (from->value & 0xffff) != 0xffff,
                                            .holders = from->total, .waiting = from->waiting, .unclaimed = from->unclaimed};
@@ -283,13 +283,13 @@ enum mcomp_status mcomp_lock_watch(struct mcomp *grid, uint64_t address, uint64_
                                    struct mcomp_lock_holder *list, size_t capacity, struct mcomp_error *error)
 {
     struct submission word = {.address = address, .length = ATOMIC_WORD_BYTES};
-    struct holders answer = {state, list, capacity};
-    Mcomp__V1__Holders wanted = MCOMP__V1__HOLDERS__INIT;
+    struct holders_output output = {state, list, capacity};
+    Mcomp__V1__Holders request = MCOMP__V1__HOLDERS__INIT;
     enum mcomp_status status = operations[WIRE_OP_COMPARE_AND_SWAP].check(grid, &word, error);
     if (status != MCOMP_OK)
         return status;
-    wanted.address = address;
-    wanted.seen = seen;
-    wanted.wait_ms = wait_ms < WATCH_MS_MAX ? wait_ms : WATCH_MS_MAX;
-    return call_node(grid, WIRE_OP_HOLDERS, split_node(&grid->segment, address), &wanted, take_holders, &answer, grid->timeout_ms + wanted.wait_ms, error);
+    request.address = address;
+    request.seen = seen;
+    request.wait_ms = wait_ms < WATCH_MS_MAX ? wait_ms : WATCH_MS_MAX;
+    return call_node(grid, WIRE_OP_HOLDERS, split_node(&grid->segment, address), &request, handle_holders, &output, grid->timeout_ms + request.wait_ms, error);
 }

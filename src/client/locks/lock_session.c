@@ -13,155 +13,157 @@
 #include "client/regions/region_io.h"
 #include "client/submit.h"
 
-#define LEASE_MS 10000u      /* until the first answer */
+#define LEASE_MS 10000u      /* lease assumed until the node's first response */
 #define LEASE_MS_MIN 1000u
 #define LEASE_MS_MAX 30000u
-#define RENEWALS 3u          /* in a lease */
-#define AGAIN_NS 100000000u  /* pause before what could not be done is tried again */
+#define RENEWALS 3u          /* renewals per lease period */
+#define RETRY_NS 100000000u  /* delay before a failed background request is retried */
 
-enum lock_state { LOCK_ASKS, LOCK_HELD, LOCK_LOST, LOCK_LEAVES };
+enum lock_state { LOCK_REQUESTED, LOCK_HELD, LOCK_LOST, LOCK_RELEASING };
 
-/** A request that no caller waits for. */
-struct errand {
-    struct query query; /* its arg: the errand */
-    struct op *op;      /* NULL: it is not under way */
-    /** It was answered (OK), or refused for good. */
-    void (*done)(struct errand *errand, enum mcomp_status status);
-    struct post *post;
-    struct mcomp_lock *lock; /* NULL: it concerns all of the post */
+/** A background request, which no caller waits for. */
+struct background_request {
+    struct query query; /* its `arg` points to this request */
+    struct op *op;      /* NULL unless the request is in flight */
+    /** Called when the request succeeds (OK) or fails permanently. */
+    void (*done)(struct background_request *background, enum mcomp_status status);
+    struct node_locks *node_state;
+    struct mcomp_lock *lock; /* NULL if the request applies to all locks on the node */
 };
 
-TAILQ_HEAD(locks, mcomp_lock);
+TAILQ_HEAD(lock_list, mcomp_lock);
 
-/** What a keeper has at one node. */
-struct post {
+/** A session's locks and lease on one node. */
+struct node_locks {
     struct lock_session *lock_session;
     struct conn *conn;
-    struct locks locks;            /* HELD and LOST */
-    uint32_t asks;                 /* callers that wait for locks */
-    uint32_t epoch;                /* of the connection on which the node knows them */
+    struct lock_list locks;            /* locks in state HELD or LOST */
+    uint32_t pending_takes;                 /* number of pending take operations */
+    uint32_t epoch;                /* epoch of the connection on which the node knows these locks */
     uint32_t lease_ms;
-    uint32_t wanted_ms;            /* the lease that was asked for last, by this ticket; 0: none was. A new server learns it from each Take */
+    uint32_t requested_lease_ms;            /* lease most recently requested (by lease_ticket), or 0. Sent with each Take, in case the server is new */
     uint64_t lease_ticket;
-    uint64_t end_ns, renew_ns;     /* of the lease, as far as we know */
-    _Atomic uint64_t end_boot_ns;  /* the same as end_ns by a clock that goes on while the machine sleeps. Any thread may look */
-    struct errand keep;
+    uint64_t expiry_ns, renew_ns;     /* our estimate of the lease's expiry, and when to renew it */
+    _Atomic uint64_t expiry_boot_ns;  /* expiry on CLOCK_BOOTTIME, which also runs during suspend; read by any thread */
+    struct background_request keep;
     Mcomp__V1__KeepOwner keep_message;
 };
 
 struct lock_session {
     struct mcomp_queue *queue;
-    struct query alarm; /* only to find the keeper from its operation */
+    struct query alarm; /* only links the alarm operation back to this session */
     uint8_t owner[QUEUE_NAME_BYTES];
     uint64_t tickets;
-    struct locks others; /* ASKS and LEAVES */
+    struct lock_list others; /* locks in state REQUESTED or RELEASING */
     char name[MCOMP_LOCK_NAME_BYTES];
-    struct post *posts[]; /* owned; by node, NULL: never used */
+    struct node_locks *node_states[]; /* owned; indexed by node, NULL until first used */
 };
 
 struct mcomp_lock {
     TAILQ_ENTRY(mcomp_lock) link;
-    struct mcomp_lock *next; /* lock_session_next() */
-    struct post *post;
+    struct mcomp_lock *next; /* see lock_session_next() */
+    struct node_locks *node_state;
     uint64_t address, value, memory, holder;
-    uint8_t fence[ATOMIC_WORD_BYTES]; /* value, as the grid has it */
-    bool asks;             /* the caller's operation is under way */
-    bool taken;            /* its answer */
-    _Atomic uint8_t state; /* enum lock_state; any thread may look */
+    uint8_t fence[ATOMIC_WORD_BYTES]; /* `value` in the grid's byte order */
+    bool take_pending;             /* the caller's take operation is in flight */
+    bool taken;            /* the node granted the lock */
+    _Atomic uint8_t state; /* enum lock_state; read by any thread */
     Mcomp__V1__Take take;
     Mcomp__V1__Release release;
-    struct query query;    /* of the caller's operation */
-    struct errand errand;  /* a claim, or the release */
+    struct query query;    /* query of the caller's take operation */
+    struct background_request background;  /* used to reclaim or release the lock */
     mcomp_callback callback;
     void *arg;
     struct mcomp_lock_options options;
     char name[MCOMP_LOCK_NAME_BYTES];
 };
 
-/* ---- errands ---- */
+/* ---- background requests ---- */
 
-static void end_errand(struct piece *piece, enum mcomp_status status)
+static void finish_background(struct piece *piece, enum mcomp_status status)
 {
     struct op *op = piece->op;
-    struct errand *errand = op->query->arg;
+    struct background_request *background = op->query->arg;
     piece_drop(piece);
     op_end_internal(op);
-    errand->op = NULL;
-    errand->done(errand, status);
+    background->op = NULL;
+    background->done(background, status);
 }
 
-static void errand_done(struct piece *piece)
+static void on_background_done(struct piece *piece)
 {
-    end_errand(piece, MCOMP_OK);
+    finish_background(piece, MCOMP_OK);
 }
 
-static void errand_failed(struct piece *piece, enum mcomp_outcome outcome, const struct err *why)
+static void on_background_failed(struct piece *piece, enum mcomp_outcome outcome, const struct err *reason)
 {
-    (void)outcome; /* all of them may be repeated */
-    end_errand(piece, why->code);
+    (void)outcome; /* all background requests are idempotent */
+    finish_background(piece, reason->code);
 }
 
-static const struct role role_errand = {.done = errand_done, .failed = errand_failed};
+static const struct role role_background = {.done = on_background_done, .failed = on_background_failed};
 
-/** Send it, and again whenever the connection is lost. Does nothing if it is under way; if there is no memory, the alarm tries again. */
-static void run_errand(struct errand *errand, enum wire_op kind, void *message, query_taker *take,
-                       void (*done)(struct errand *errand, enum mcomp_status status))
+/** Sends a background request, which is resent after each reconnect. Does nothing if it is already in flight. If memory runs out, the alarm
+ *  retries. */
+static void send_background(struct background_request *background, enum wire_op kind, void *message, query_taker *take,
+                       void (*done)(struct background_request *background, enum mcomp_status status))
 {
-    struct conn *conn = errand->post->conn;
-    struct op *op = errand->op ? NULL : op_internal(conn->queue, &role_errand);
+    struct conn *conn = background->node_state->conn;
+    struct op *op = background->op ? NULL : op_internal(conn->queue, &role_background);
     struct piece *piece = op ? piece_new(op, conn, kind) : NULL;
     if (op && !piece)
         op_end_internal(op);
     if (!piece)
         return;
-    errand->query = query_of(kind, message, take, errand);
-    errand->done = done;
-    errand->op = op;
-    op->query = &errand->query;
+    background->query = query_of(kind, message, take, background);
+    background->done = done;
+    background->op = op;
+    op->query = &background->query;
     conn_append(conn, piece);
 }
 
 /* ---- the lease ---- */
 
-/** The alarm is due then, or earlier. */
+/** Moves the alarm forward to `at_ns`, unless it is due earlier. */
 static void set_alarm(struct lock_session *lock_session, uint64_t at_ns)
 {
     if (at_ns < lock_session->queue->alarm->deadline_ns)
         op_set_deadline(lock_session->queue->alarm, at_ns);
 }
 
-static void lose_all(struct post *post);
+static void mark_all_lost(struct node_locks *node_state);
 
-static void set_end(struct post *post, uint64_t end_ns)
+static void set_expiry(struct node_locks *node_state, uint64_t expiry_ns)
 {
-    post->end_ns = end_ns;
-    atomic_store_explicit(&post->end_boot_ns, end_ns + clock_ns(CLOCK_BOOTTIME) - clock_mono_ns(), memory_order_relaxed);
+    node_state->expiry_ns = expiry_ns;
+    atomic_store_explicit(&node_state->expiry_boot_ns, expiry_ns + clock_ns(CLOCK_BOOTTIME) - clock_mono_ns(), memory_order_relaxed);
 }
 
-/** The node may count with this lease from now on. */
-static void set_lease(struct post *post, uint32_t lease_ms)
+/** Adopts a lease length that the node may apply from now on. */
+static void set_lease(struct node_locks *node_state, uint32_t lease_ms)
 {
     uint64_t now_ns = clock_mono_ns(), lease_ns = lease_ms * UINT64_C(1000000);
-    post->lease_ms = lease_ms;
-    post->renew_ns = earlier(post->renew_ns, now_ns + lease_ns / RENEWALS);
-    if (now_ns + lease_ns < post->end_ns)
-        set_end(post, now_ns + lease_ns);
-    set_alarm(post->lock_session, post->renew_ns);
+    node_state->lease_ms = lease_ms;
+    node_state->renew_ns = earlier(node_state->renew_ns, now_ns + lease_ns / RENEWALS);
+    if (now_ns + lease_ns < node_state->expiry_ns)
+        set_expiry(node_state, now_ns + lease_ns);
+    set_alarm(node_state->lock_session, node_state->renew_ns);
 }
 
-/** An answer has come to what was sent then. If it is too late, the caller may have seen that his locks are lost, and lost they stay. */
-static void heard(struct post *post, uint64_t sent_ns)
+/** Extends the lease after a response to a request sent at `sent_ns`. If the lease has already expired, the locks stay lost, since the
+ *  caller may have seen that. */
+static void extend_lease(struct node_locks *node_state, uint64_t sent_ns)
 {
-    uint64_t lease_ns = post->lease_ms * UINT64_C(1000000);
-    if (clock_mono_ns() >= post->end_ns)
-        lose_all(post);
-    if (sent_ns + lease_ns <= post->end_ns)
-        return; /* it has waited for a lock meanwhile */
-    post->renew_ns = sent_ns + lease_ns / RENEWALS;
-    set_end(post, sent_ns + lease_ns);
+    uint64_t lease_ns = node_state->lease_ms * UINT64_C(1000000);
+    if (clock_mono_ns() >= node_state->expiry_ns)
+        mark_all_lost(node_state);
+    if (sent_ns + lease_ns <= node_state->expiry_ns)
+        return; /* the request waited for a lock, and later ones have already extended the lease */
+    node_state->renew_ns = sent_ns + lease_ns / RENEWALS;
+    set_expiry(node_state, sent_ns + lease_ns);
 }
 
-static void lose(struct mcomp_lock *lock)
+static void mark_lost(struct mcomp_lock *lock)
 {
     if (atomic_load(&lock->state) != LOCK_HELD)
         return;
@@ -170,24 +172,24 @@ static void lose(struct mcomp_lock *lock)
         lock->options.lost(lock->options.arg, lock);
 }
 
-/* ---- leaving ---- */
+/* ---- releasing ---- */
 
 static void free_if_done(struct mcomp_lock *lock)
 {
-    if (lock->asks || lock->errand.op)
+    if (lock->take_pending || lock->background.op)
         return;
-    TAILQ_REMOVE(&lock->post->lock_session->others, lock, link);
+    TAILQ_REMOVE(&lock->node_state->lock_session->others, lock, link);
     free(lock);
 }
 
-static void released(struct errand *errand, enum mcomp_status status)
+static void on_released(struct background_request *background, enum mcomp_status status)
 {
     if (status == MCOMP_OK)
-        heard(errand->post, errand->query.sent_ns);
-    free_if_done(errand->lock);
+        extend_lease(background->node_state, background->query.sent_ns);
+    free_if_done(background->lock);
 }
 
-static void run_release(struct mcomp_lock *lock, void (*done)(struct errand *errand, enum mcomp_status status))
+static void submit_release(struct mcomp_lock *lock, void (*done)(struct background_request *background, enum mcomp_status status))
 {
     lock->release = (Mcomp__V1__Release)MCOMP__V1__RELEASE__INIT;
     lock->release.address = lock->address;
@@ -195,138 +197,138 @@ static void run_release(struct mcomp_lock *lock, void (*done)(struct errand *err
     lock->release.ticket = lock->take.ticket;
     lock->release.value = lock->value;
     lock->release.memory = lock->memory;
-    run_errand(&lock->errand, WIRE_OP_RELEASE, &lock->release, NULL, done);
+    send_background(&lock->background, WIRE_OP_RELEASE, &lock->release, NULL, done);
 }
 
 static void send_release(struct mcomp_lock *lock)
 {
-    struct lock_session *lock_session = lock->post->lock_session;
-    run_release(lock, released);
-    if (!lock->errand.op)
-        set_alarm(lock_session, lock_session->queue->now_ns + AGAIN_NS);
+    struct lock_session *lock_session = lock->node_state->lock_session;
+    submit_release(lock, on_released);
+    if (!lock->background.op)
+        set_alarm(lock_session, lock_session->queue->now_ns + RETRY_NS);
 }
 
-static void given_back(struct errand *errand, enum mcomp_status status UNUSED)
+static void on_lost_lock_released(struct background_request *background, enum mcomp_status status UNUSED)
 {
-    if (atomic_load(&errand->lock->state) == LOCK_LEAVES)
-        send_release(errand->lock);
+    if (atomic_load(&background->lock->state) == LOCK_RELEASING)
+        send_release(background->lock);
 }
 
-/** It is lost to the caller, who still has the handle: let others have it. */
-static void give_back(struct mcomp_lock *lock)
+/** Releases a lost lock on the node so that others can take it. The caller keeps its handle. */
+static void release_lost_lock(struct mcomp_lock *lock)
 {
-    run_release(lock, given_back);
+    submit_release(lock, on_lost_lock_released);
 }
 
 void lock_session_release(struct mcomp_lock *lock)
 {
     enum lock_state state = atomic_load(&lock->state);
     if (state == LOCK_HELD || state == LOCK_LOST) {
-        TAILQ_REMOVE(&lock->post->locks, lock, link);
-        TAILQ_INSERT_TAIL(&lock->post->lock_session->others, lock, link);
+        TAILQ_REMOVE(&lock->node_state->locks, lock, link);
+        TAILQ_INSERT_TAIL(&lock->node_state->lock_session->others, lock, link);
     }
-    atomic_store(&lock->state, LOCK_LEAVES);
-    if (!lock->errand.op) /* else it is being claimed, and released behind that */
+    atomic_store(&lock->state, LOCK_RELEASING);
+    if (!lock->background.op) /* otherwise a reclaim is in flight, and the release follows it */
         send_release(lock);
 }
 
-/* ---- claiming ---- */
+/* ---- reclaiming ---- */
 
-static bool take_claim(const struct query *query, const Mcomp__V1__Response *response)
+static bool handle_reclaim_result(const struct query *query, const Mcomp__V1__Response *response)
 {
-    const struct errand *errand = query->arg;
-    errand->lock->taken = response->take->taken;
+    const struct background_request *background = query->arg;
+    background->lock->taken = response->take->taken;
     return true;
 }
 
-static void claimed(struct errand *errand, enum mcomp_status status)
+static void on_reclaimed(struct background_request *background, enum mcomp_status status)
 {
-    struct mcomp_lock *lock = errand->lock;
+    struct mcomp_lock *lock = background->lock;
     if (status == MCOMP_OK) {
-        errand->post->epoch = errand->post->conn->epoch;
-        heard(errand->post, errand->query.sent_ns);
+        background->node_state->epoch = background->node_state->conn->epoch;
+        extend_lease(background->node_state, background->query.sent_ns);
     }
-    if (atomic_load(&lock->state) == LOCK_LEAVES)
+    if (atomic_load(&lock->state) == LOCK_RELEASING)
         send_release(lock);
     else if (atomic_load(&lock->state) == LOCK_LOST)
-        give_back(lock);
+        release_lost_lock(lock);
     else if (status != MCOMP_OK || !lock->taken)
-        lose(lock);
+        mark_lost(lock);
 }
 
-/** The node does not know what we have, or knows it on another connection. */
-static void claim_all(struct post *post)
+/** Reclaims all held locks, because the node has forgotten them or associates them with an older connection. */
+static void reclaim_all(struct node_locks *node_state)
 {
     struct mcomp_lock *lock;
-    TAILQ_FOREACH(lock, &post->locks, link) {
+    TAILQ_FOREACH(lock, &node_state->locks, link) {
         lock->take.value = lock->value;
         lock->take.memory = lock->memory;
-        lock->take.lease_ms = post->wanted_ms;
+        lock->take.lease_ms = node_state->requested_lease_ms;
         if (atomic_load(&lock->state) == LOCK_HELD)
-            run_errand(&lock->errand, WIRE_OP_TAKE, &lock->take, take_claim, claimed);
+            send_background(&lock->background, WIRE_OP_TAKE, &lock->take, handle_reclaim_result, on_reclaimed);
     }
 }
 
-/* ---- keeping ---- */
+/* ---- renewing ---- */
 
-static bool take_keep(const struct query *query, const Mcomp__V1__Response *response)
+static bool handle_renewal_result(const struct query *query, const Mcomp__V1__Response *response)
 {
-    const struct errand *errand = query->arg;
+    const struct background_request *background = query->arg;
     const Mcomp__V1__KeepOwnerResult *result = response->keep_owner;
     struct mcomp_lock *lock, *next;
     if (!result->known)
-        errand->post->epoch--; /* the alarm claims all */
-    for (lock = TAILQ_FIRST(&errand->post->locks); lock; lock = next) {
+        background->node_state->epoch--; /* makes the alarm reclaim all locks */
+    for (lock = TAILQ_FIRST(&background->node_state->locks); lock; lock = next) {
         next = TAILQ_NEXT(lock, link);
         for (size_t i = 0; i < result->n_lost; i++)
             if (result->lost[i] == lock->take.ticket)
-                lose(lock);
+                mark_lost(lock);
     }
     return true;
 }
 
-static void kept(struct errand *errand, enum mcomp_status status)
+static void on_renewed(struct background_request *background, enum mcomp_status status)
 {
     if (status == MCOMP_OK)
-        heard(errand->post, errand->query.sent_ns);
-    set_alarm(errand->post->lock_session, 0);
+        extend_lease(background->node_state, background->query.sent_ns);
+    set_alarm(background->node_state->lock_session, 0);
 }
 
-/** The lease is over, whatever the node thinks. */
-static void lose_all(struct post *post)
+/** Marks all locks on the node as lost, because the lease has expired by our clock. */
+static void mark_all_lost(struct node_locks *node_state)
 {
     struct mcomp_lock *lock;
-    TAILQ_FOREACH(lock, &post->locks, link) {
+    TAILQ_FOREACH(lock, &node_state->locks, link) {
         if (atomic_load(&lock->state) != LOCK_HELD)
             continue;
-        lose(lock);
-        if (!lock->errand.op)
-            give_back(lock);
+        mark_lost(lock);
+        if (!lock->background.op)
+            release_lost_lock(lock);
     }
 }
 
-static bool holds(const struct post *post)
+static bool holds_any_lock(const struct node_locks *node_state)
 {
-    const struct mcomp_lock *lock = TAILQ_FIRST(&post->locks);
+    const struct mcomp_lock *lock = TAILQ_FIRST(&node_state->locks);
     while (lock && atomic_load(&lock->state) != LOCK_HELD)
         lock = TAILQ_NEXT(lock, link);
     return lock;
 }
 
-/** Do what is due at one node, and say when to come again. */
-static uint64_t look_after(struct post *post, uint64_t now_ns)
+/** Expires, reclaims or renews the locks on one node, as needed. Returns when to run again. */
+static uint64_t maintain_node(struct node_locks *node_state, uint64_t now_ns)
 {
-    if (now_ns >= post->end_ns)
-        lose_all(post);
-    if (post->asks == 0 && !holds(post))
+    if (now_ns >= node_state->expiry_ns)
+        mark_all_lost(node_state);
+    if (node_state->pending_takes == 0 && !holds_any_lock(node_state))
         return NEVER;
-    if (post->epoch != post->conn->epoch)
-        claim_all(post);
-    if (now_ns >= post->renew_ns) {
-        run_errand(&post->keep, WIRE_OP_KEEP_OWNER, &post->keep_message, take_keep, kept);
-        post->renew_ns = now_ns + AGAIN_NS;
+    if (node_state->epoch != node_state->conn->epoch)
+        reclaim_all(node_state);
+    if (now_ns >= node_state->renew_ns) {
+        send_background(&node_state->keep, WIRE_OP_KEEP_OWNER, &node_state->keep_message, handle_renewal_result, on_renewed);
+        node_state->renew_ns = now_ns + RETRY_NS;
     }
-    return now_ns < post->end_ns ? earlier(post->end_ns, post->renew_ns) : post->renew_ns;
+    return now_ns < node_state->expiry_ns ? earlier(node_state->expiry_ns, node_state->renew_ns) : node_state->renew_ns;
 }
 
 static void on_alarm(struct op *op, bool cancelled UNUSED)
@@ -336,11 +338,11 @@ static void on_alarm(struct op *op, bool cancelled UNUSED)
     uint64_t now_ns = lock_session->queue->now_ns, next_ns = NEVER;
     op->deadline_ns = NEVER;
     for (uint32_t node = 0; node < lock_session->queue->grid->config.nodes; node++)
-        if (lock_session->posts[node])
-            next_ns = earlier(next_ns, look_after(lock_session->posts[node], now_ns));
+        if (lock_session->node_states[node])
+            next_ns = earlier(next_ns, maintain_node(lock_session->node_states[node], now_ns));
     TAILQ_FOREACH(lock, &lock_session->others, link)
-        if (atomic_load(&lock->state) == LOCK_LEAVES && !lock->errand.op)
-            send_release(lock); /* there was no memory for it */
+        if (atomic_load(&lock->state) == LOCK_RELEASING && !lock->background.op)
+            send_release(lock); /* retry after running out of memory */
     set_alarm(lock_session, next_ns);
 }
 
@@ -348,10 +350,10 @@ static const struct role role_alarm = {.on_time = on_alarm};
 
 /* ---- taking ---- */
 
-static struct lock_session *open_keeper(struct mcomp_queue *queue)
+static struct lock_session *open_session(struct mcomp_queue *queue)
 {
     uint32_t nodes = queue->grid->config.nodes;
-    struct lock_session *lock_session = calloc(1, sizeof *lock_session + nodes * sizeof(struct post *));
+    struct lock_session *lock_session = calloc(1, sizeof *lock_session + nodes * sizeof(struct node_locks *));
     struct op *alarm = lock_session ? op_internal(queue, &role_alarm) : NULL;
     char host[64] = "";
     if (!alarm) {
@@ -370,24 +372,24 @@ static struct lock_session *open_keeper(struct mcomp_queue *queue)
     return lock_session;
 }
 
-static struct post *post_at(struct lock_session *lock_session, uint32_t node)
+static struct node_locks *get_node_state(struct lock_session *lock_session, uint32_t node)
 {
-    struct post *post = lock_session->posts[node];
+    struct node_locks *node_state = lock_session->node_states[node];
     struct conn *conn = conn_get(lock_session->queue, node);
-    if (post || !conn)
-        return post;
-    post = calloc(1, sizeof *post);
-    if (!post)
+    if (node_state || !conn)
+        return node_state;
+    node_state = calloc(1, sizeof *node_state);
+    if (!node_state)
         return NULL;
-    *post = (struct post){.lock_session = lock_session, .conn = conn, .lease_ms = LEASE_MS, .renew_ns = NEVER, .keep = {.post = post}};
-    TAILQ_INIT(&post->locks);
-    post->keep_message = (Mcomp__V1__KeepOwner)MCOMP__V1__KEEP_OWNER__INIT;
-    post->keep_message.owner = (ProtobufCBinaryData){QUEUE_NAME_BYTES, lock_session->owner};
-    lock_session->posts[node] = post;
-    return post;
+    *node_state = (struct node_locks){.lock_session = lock_session, .conn = conn, .lease_ms = LEASE_MS, .renew_ns = NEVER, .keep = {.node_state = node_state}};
+    TAILQ_INIT(&node_state->locks);
+    node_state->keep_message = (Mcomp__V1__KeepOwner)MCOMP__V1__KEEP_OWNER__INIT;
+    node_state->keep_message.owner = (ProtobufCBinaryData){QUEUE_NAME_BYTES, lock_session->owner};
+    lock_session->node_states[node] = node_state;
+    return node_state;
 }
 
-static bool take_answer(const struct query *query, const Mcomp__V1__Response *response)
+static bool handle_take_result(const struct query *query, const Mcomp__V1__Response *response)
 {
     struct mcomp_lock *lock = query->arg;
     const Mcomp__V1__TakeResult *result = response->take;
@@ -396,25 +398,25 @@ static bool take_answer(const struct query *query, const Mcomp__V1__Response *re
     lock->memory = result->memory;
     lock->holder = result->holder;
     le64_put(lock->fence, result->value);
-    if (result->lease_ms && result->lease_ms != lock->post->lease_ms && lock->take.ticket >= lock->post->lease_ticket)
-        set_lease(lock->post, result->lease_ms);
+    if (result->lease_ms && result->lease_ms != lock->node_state->lease_ms && lock->take.ticket >= lock->node_state->lease_ticket)
+        set_lease(lock->node_state, result->lease_ms);
     return true;
 }
 
-/** The caller learns that he has not got it, and the node that he does not want it any more, if it may know of him. */
-static void give_up(struct mcomp_lock *lock, const struct mcomp_completion *completion)
+/** Reports a failed take to the caller, and withdraws the request from the node if it may have been received. */
+static void fail_take(struct mcomp_lock *lock, const struct mcomp_completion *completion)
 {
     struct mcomp_error error;
     mcomp_callback callback = lock->callback;
     void *arg = lock->arg;
-    bool withdrawn = atomic_load(&lock->state) == LOCK_LEAVES, asked = lock->query.sent_ns && lock->post->conn->state == CONN_READY;
+    bool withdrawn = atomic_load(&lock->state) == LOCK_RELEASING, was_sent = lock->query.sent_ns && lock->node_state->conn->state == CONN_READY;
     enum mcomp_status status = withdrawn ? MCOMP_CANCELLED : completion->status == MCOMP_OK ? MCOMP_DEADLINE_EXCEEDED : completion->status;
     if (completion->error)
         error = *completion->error;
     if (withdrawn)
-        error_set(&error, status, 0, lock->post->conn->node, "the lock was released before it was taken");
-    else if (status == MCOMP_DEADLINE_EXCEEDED && asked)
-        error_set(&error, status, 0, lock->post->conn->node, "the lock at 0x%" PRIx64 " is held by others", lock->address);
+        error_set(&error, status, 0, lock->node_state->conn->node, "the lock was released before it was taken");
+    else if (status == MCOMP_DEADLINE_EXCEEDED && was_sent)
+        error_set(&error, status, 0, lock->node_state->conn->node, "the lock at 0x%" PRIx64 " is held by others", lock->address);
     if (completion->status == MCOMP_OK || !lock->query.sent_ns)
         free_if_done(lock);
     else if (!withdrawn)
@@ -422,28 +424,28 @@ static void give_up(struct mcomp_lock *lock, const struct mcomp_completion *comp
     callback(arg, &(struct mcomp_completion){status, 0, &error});
 }
 
-static void asked(void *arg, const struct mcomp_completion *completion)
+static void on_take_done(void *arg, const struct mcomp_completion *completion)
 {
     struct mcomp_lock *lock = arg;
-    struct post *post = lock->post;
-    lock->asks = false;
-    post->asks--;
+    struct node_locks *node_state = lock->node_state;
+    lock->take_pending = false;
+    node_state->pending_takes--;
     if (completion->status == MCOMP_OK)
-        heard(post, lock->query.sent_ns);
-    if (completion->status != MCOMP_OK || !lock->taken || atomic_load(&lock->state) == LOCK_LEAVES) {
-        give_up(lock, completion);
+        extend_lease(node_state, lock->query.sent_ns);
+    if (completion->status != MCOMP_OK || !lock->taken || atomic_load(&lock->state) == LOCK_RELEASING) {
+        fail_take(lock, completion);
         return;
     }
-    if (TAILQ_EMPTY(&post->locks))
-        post->epoch = post->conn->epoch;
-    TAILQ_REMOVE(&post->lock_session->others, lock, link);
-    TAILQ_INSERT_TAIL(&post->locks, lock, link);
+    if (TAILQ_EMPTY(&node_state->locks))
+        node_state->epoch = node_state->conn->epoch;
+    TAILQ_REMOVE(&node_state->lock_session->others, lock, link);
+    TAILQ_INSERT_TAIL(&node_state->locks, lock, link);
     atomic_store(&lock->state, LOCK_HELD);
-    set_alarm(post->lock_session, post->renew_ns);
+    set_alarm(node_state->lock_session, node_state->renew_ns);
     lock->callback(lock->arg, &(struct mcomp_completion){MCOMP_OK, 0, NULL});
 }
 
-static enum mcomp_status check(const struct mcomp *grid, uint64_t address, const struct mcomp_lock_options *options, struct mcomp_error *error)
+static enum mcomp_status check_take_arguments(const struct mcomp *grid, uint64_t address, const struct mcomp_lock_options *options, struct mcomp_error *error)
 {
     struct submission word = {.kind = WIRE_OP_TAKE, .address = address, .length = ATOMIC_WORD_BYTES};
     if (address % ATOMIC_WORD_BYTES)
@@ -463,16 +465,16 @@ enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t addr
 {
     static const struct mcomp_lock_options none = {0};
     options = options ? options : &none;
-    enum mcomp_status status = check(queue->grid, address, options, error);
+    enum mcomp_status status = check_take_arguments(queue->grid, address, options, error);
     if (status != MCOMP_OK)
         return status;
     uint32_t node = split_node(&queue->grid->segment, address);
-    struct lock_session *lock_session = queue->lock_session ? queue->lock_session : open_keeper(queue);
-    struct post *post = lock_session ? post_at(lock_session, node) : NULL;
-    struct mcomp_lock *lock = post ? calloc(1, sizeof *lock) : NULL;
+    struct lock_session *lock_session = queue->lock_session ? queue->lock_session : open_session(queue);
+    struct node_locks *node_state = lock_session ? get_node_state(lock_session, node) : NULL;
+    struct mcomp_lock *lock = node_state ? calloc(1, sizeof *lock) : NULL;
     if (!lock)
         return error_memory(error);
-    *lock = (struct mcomp_lock){.post = post, .address = address, .asks = true, .errand = {.post = post, .lock = lock}, .callback = callback, .arg = arg,
+    *lock = (struct mcomp_lock){.node_state = node_state, .address = address, .take_pending = true, .background = {.node_state = node_state, .lock = lock}, .callback = callback, .arg = arg,
                                 .options = *options};
     snprintf(lock->name, sizeof lock->name, "%s", options->name ? options->name : lock_session->name);
     lock->take = (Mcomp__V1__Take)MCOMP__V1__TAKE__INIT;
@@ -480,41 +482,42 @@ enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t addr
     lock->take.owner = (ProtobufCBinaryData){QUEUE_NAME_BYTES, lock_session->owner};
     lock->take.ticket = ++lock_session->tickets;
     lock->take.shared = options->shared;
-    lock->take.wait_ms = options->no_wait ? 0 : UINT32_MAX; /* the time-out is ours: then we release it */
-    lock->take.lease_ms = options->lease_ms ? options->lease_ms : post->wanted_ms;
+    lock->take.wait_ms = options->no_wait ? 0 : UINT32_MAX; /* the client enforces the timeout, by releasing the request */
+    lock->take.lease_ms = options->lease_ms ? options->lease_ms : node_state->requested_lease_ms;
     lock->take.name = lock->name;
-    lock->query = query_of(WIRE_OP_TAKE, &lock->take, take_answer, lock);
+    lock->query = query_of(WIRE_OP_TAKE, &lock->take, handle_take_result, lock);
     lock->query.begun_ns = clock_mono_ns();
     lock->query.waited_us = &lock->take.waited_us;
-    struct submission wanted = {.kind = WIRE_OP_TAKE, .node = node, .query = &lock->query};
-    status = submit_later(queue, &wanted, timeout_ms, asked, lock, error);
+    struct submission submission = {.kind = WIRE_OP_TAKE, .node = node, .query = &lock->query};
+    status = submit_later(queue, &submission, timeout_ms, on_take_done, lock, error);
     if (status != MCOMP_OK) {
         free(lock);
         return status;
     }
     TAILQ_INSERT_TAIL(&lock_session->others, lock, link);
-    post->asks++;
+    node_state->pending_takes++;
     if (options->lease_ms) {
-        post->wanted_ms = options->lease_ms;
-        post->lease_ticket = lock->take.ticket;
+        node_state->requested_lease_ms = options->lease_ms;
+        node_state->lease_ticket = lock->take.ticket;
     }
-    set_lease(post, options->lease_ms && options->lease_ms < post->lease_ms ? options->lease_ms : post->lease_ms); /* a longer one when the node has answered */
+    /* a longer lease applies only once the node confirms it */
+    set_lease(node_state, options->lease_ms && options->lease_ms < node_state->lease_ms ? options->lease_ms : node_state->lease_ms);
     *out = lock;
     return MCOMP_OK;
 }
 
-/* ---- the end ---- */
+/* ---- closing ---- */
 
-static void say_end(struct post *post)
+static void send_session_end(struct node_locks *node_state)
 {
     Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
-    post->keep_message.end = true;
+    node_state->keep_message.end = true;
     request.op_case = MCOMP__V1__REQUEST__OP_KEEP_OWNER;
-    request.keep_owner = &post->keep_message;
-    conn_send_last(post->conn, &request);
+    request.keep_owner = &node_state->keep_message;
+    conn_send_last(node_state->conn, &request);
 }
 
-static void free_locks(struct locks *locks)
+static void free_locks(struct lock_list *locks)
 {
     for (struct mcomp_lock *lock; (lock = TAILQ_FIRST(locks));) {
         TAILQ_REMOVE(locks, lock, link);
@@ -528,12 +531,12 @@ void lock_session_close(struct mcomp_queue *queue)
     if (!lock_session)
         return;
     for (uint32_t node = 0; node < queue->grid->config.nodes; node++) {
-        struct post *post = lock_session->posts[node];
-        if (!post)
+        struct node_locks *node_state = lock_session->node_states[node];
+        if (!node_state)
             continue;
-        say_end(post);
-        free_locks(&post->locks);
-        free(post);
+        send_session_end(node_state);
+        free_locks(&node_state->locks);
+        free(node_state);
     }
     free_locks(&lock_session->others);
     free(lock_session);
@@ -545,23 +548,23 @@ bool lock_session_is_busy(const struct mcomp_queue *queue)
     const struct lock_session *lock_session = queue->lock_session;
     bool busy = lock_session && !TAILQ_EMPTY(&lock_session->others);
     for (uint32_t node = 0; lock_session && node < queue->grid->config.nodes; node++)
-        busy |= lock_session->posts[node] && !TAILQ_EMPTY(&lock_session->posts[node]->locks);
+        busy |= lock_session->node_states[node] && !TAILQ_EMPTY(&lock_session->node_states[node]->locks);
     return busy;
 }
 
-bool lock_session_claims(const struct mcomp_queue *queue)
+bool lock_session_is_reclaiming(const struct mcomp_queue *queue)
 {
     const struct lock_session *lock_session = queue->lock_session;
     const struct mcomp_lock *lock = NULL;
     for (uint32_t node = 0; lock_session && !lock && node < queue->grid->config.nodes; node++) {
-        lock = lock_session->posts[node] ? TAILQ_FIRST(&lock_session->posts[node]->locks) : NULL;
-        while (lock && !lock->errand.op)
+        lock = lock_session->node_states[node] ? TAILQ_FIRST(&lock_session->node_states[node]->locks) : NULL;
+        while (lock && !lock->background.op)
             lock = TAILQ_NEXT(lock, link);
     }
     return lock;
 }
 
-/* ---- what any thread may ask ---- */
+/* ---- thread-safe accessors ---- */
 
 struct mcomp_lock **lock_session_next(struct mcomp_lock *lock)
 {
@@ -570,17 +573,17 @@ struct mcomp_lock **lock_session_next(struct mcomp_lock *lock)
 
 struct mcomp_queue *lock_session_queue(const struct mcomp_lock *lock)
 {
-    return lock->post->lock_session->queue;
+    return lock->node_state->lock_session->queue;
 }
 
 int mcomp_lock_is_held(const struct mcomp_lock *lock)
 {
-    return atomic_load(&lock->state) == LOCK_HELD && clock_ns(CLOCK_BOOTTIME) < atomic_load_explicit(&lock->post->end_boot_ns, memory_order_relaxed);
+    return atomic_load(&lock->state) == LOCK_HELD && clock_ns(CLOCK_BOOTTIME) < atomic_load_explicit(&lock->node_state->expiry_boot_ns, memory_order_relaxed);
 }
 
 enum mcomp_status mcomp_lock_fence(const struct mcomp_lock *lock, struct mcomp_txn *txn, struct mcomp_error *error)
 {
-    size_t skip = lock->take.shared ? 2 : 0; /* how many share it may change */
+    size_t skip = lock->take.shared ? 2 : 0; /* skip the count of sharers, which may change */
     return txn_compare_address(txn, lock->address + skip, lock->fence + skip, sizeof lock->fence - skip, error);
 }
 

@@ -1,34 +1,34 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The locks of a queue: an owner in the sense of docs/protocol.md, on the queue's own connections.
+/** The locks of one queue. A session is an "owner" in the sense of docs/protocol.md, and uses the queue's own connections.
  *
- *      taken     by an operation of the caller (operations.c); all else by operations without one
- *      kept      an alarm, which is an operation without pieces, comes due when a lease must be renewed, and when a connection was lost: then all that
- *                is held at that node is claimed again
- *      released  until the node has answered, whatever happens to the connection
+ *      take      an operation submitted by the caller (operations.c); everything else runs as background requests
+ *      renew     an alarm (an operation without pieces) fires when a lease is due for renewal; after a lost connection,
+ *                it reclaims all locks held on that node
+ *      release   is retried across reconnects until the node confirms it
  *
- *  Belongs to the one thread that uses the queue; what others may look at is atomic. */
+ *  A session belongs to the queue's thread. The fields that other threads read are atomic. */
 #ifndef CLIENT_LOCKS_LOCK_SESSION_H
 #define CLIENT_LOCKS_LOCK_SESSION_H
 
 #include "client/engine.h"
 #include "mcomp_lock.h"
 
-/** Release a lock, or wait for it no more. */
+/** Releases a lock, or cancels the wait for it. */
 void lock_session_release(struct mcomp_lock *lock);
 
-/** Give all back, as far as the sockets take it at once, and free all locks. The queue closes. */
+/** Releases all locks, best effort and without blocking, and frees them. Called when the queue closes. */
 void lock_session_close(struct mcomp_queue *queue);
 
-/** Of a handle: lock.c. Give all back, and end its thread. No call may be running. NULL is allowed. */
+/** Releases a handle's locks and stops its background thread (lock.c). No call may be in progress. Accepts NULL. */
 void locker_close(struct locker *locker);
 
-/** Whether it has locks, or waits for an answer about one. */
+/** Returns true if the queue holds locks, or has lock requests in flight. */
 bool lock_session_is_busy(const struct mcomp_queue *queue);
 
-/** Whether it claims locks on a new connection: they are lost if that takes more than a second. */
-bool lock_session_claims(const struct mcomp_queue *queue);
+/** Returns true while locks are being reclaimed on a new connection. They are lost if this takes more than a second. */
+bool lock_session_is_reclaiming(const struct mcomp_queue *queue);
 
-/** The next one in a list of locks that are to be released, for lock.c. */
+/** Returns the link field that lock.c uses for its list of locks to release. */
 struct mcomp_lock **lock_session_next(struct mcomp_lock *lock);
 
 struct mcomp_queue *lock_session_queue(const struct mcomp_lock *lock);

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A grid that was loaded with the bytes of a grid of another shape. */
+/** Relocates the region directory after a grid was loaded with the contents of a grid of another size. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "client/regions/directory_access.h"
 #include "core/regions/move.h"
 
-#define PIECE_BYTES ((uint64_t)1 << 20) /* copied at a time */
+#define PIECE_BYTES ((uint64_t)1 << 20) /* bytes copied per request */
 
 static enum mcomp_status read_grid(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
 {
@@ -22,44 +22,44 @@ static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint6
     return status == MCOMP_OK ? status : err_set(err, status, "%s", call->error->text);
 }
 
-/** Copy a region that is moved, which may overlap its old place, and clear what it leaves. */
-static enum mcomp_status shift(const struct region_call *call, const struct region_relocation *shift, uint8_t *room, uint64_t piece)
+/** Copies a region to its new address, which may overlap the old one, and zeroes the vacated range. */
+static enum mcomp_status relocate_region(const struct region_call *call, const struct region_relocation *shift, uint8_t *buffer, uint64_t piece)
 {
     enum mcomp_status status = MCOMP_OK;
     bool down = shift->to < shift->from;
     for (uint64_t done = 0; status == MCOMP_OK && done < shift->bytes; done += piece) {
         uint64_t length = shift->bytes - done < piece ? shift->bytes - done : piece, at = down ? done : shift->bytes - done - length;
-        status = mcomp_read(call->grid, shift->from + at, room, length, call->timeout_ms, call->error);
+        status = mcomp_read(call->grid, shift->from + at, buffer, length, call->timeout_ms, call->error);
         if (status == MCOMP_OK)
-            status = mcomp_write(call->grid, shift->to + at, room, length, call->timeout_ms, call->error);
+            status = mcomp_write(call->grid, shift->to + at, buffer, length, call->timeout_ms, call->error);
     }
-    uint64_t from = shift->from, end = from + shift->bytes; /* without what it has now */
+    uint64_t from = shift->from, end = from + shift->bytes; /* the old range, minus its overlap with the new one */
     from = down && from < shift->to + shift->bytes ? shift->to + shift->bytes : from;
     end = !down && end > shift->to ? shift->to : end;
-    memset(room, 0, piece);
+    memset(buffer, 0, piece);
     for (; status == MCOMP_OK && from < end; from += piece)
-        status = mcomp_write(call->grid, from, room, end - from < piece ? end - from : piece, call->timeout_ms, call->error);
+        status = mcomp_write(call->grid, from, buffer, end - from < piece ? end - from : piece, call->timeout_ms, call->error);
     return status;
 }
 
-static enum mcomp_status shift_all(const struct region_call *call, const struct region_move *move)
+static enum mcomp_status relocate_regions(const struct region_call *call, const struct region_move *move)
 {
-    uint64_t most = mcomp_max_message(call->grid), piece = most < PIECE_BYTES ? most : PIECE_BYTES;
-    uint8_t *room = move->shift_count ? malloc(piece) : NULL;
+    uint64_t max_message = mcomp_max_message(call->grid), piece = max_message < PIECE_BYTES ? max_message : PIECE_BYTES;
+    uint8_t *buffer = move->shift_count ? malloc(piece) : NULL;
     enum mcomp_status status = MCOMP_OK;
     struct err err;
-    if (move->shift_count && !room) {
+    if (move->shift_count && !buffer) {
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
         return region_fail(call, &err);
     }
     for (size_t i = 0; i < move->shift_count && status == MCOMP_OK; i++)
-        status = shift(call, &move->shifts[i], room, piece);
-    free(room);
+        status = relocate_region(call, &move->shifts[i], buffer, piece);
+    free(buffer);
     return status;
 }
 
-/** Nothing but the old directory may be where the new one is to be. */
-static enum mcomp_status check_place(const struct region_call *call, const struct region_move *move)
+/** Checks that the new directory's range is zero, apart from the old directory. */
+static enum mcomp_status check_target_is_free(const struct region_call *call, const struct region_move *move)
 {
     struct err err;
     uint64_t used = move->end, from = move->begin > move->old_end ? move->begin : move->old_end;
@@ -70,12 +70,12 @@ static enum mcomp_status check_place(const struct region_call *call, const struc
     return region_fail(call, &err);
 }
 
-/** The header last: without it there is no directory. Then the old one goes. */
-static enum mcomp_status store(const struct region_call *call, const struct region_move *move)
+/** Applies the plan. The header is written last, since it makes the directory valid. The old directory is then zeroed. */
+static enum mcomp_status apply_plan(const struct region_call *call, const struct region_move *move)
 {
     static const uint8_t zeros[REGION_PAGE_BYTES];
     uint64_t header = region_header_address(move->end), old_end = move->begin < move->old_end ? move->begin : move->old_end;
-    enum mcomp_status status = shift_all(call, move);
+    enum mcomp_status status = relocate_regions(call, move);
     if (status == MCOMP_OK)
         status = mcomp_write(call->grid, move->begin, move->bytes, header - move->begin, call->timeout_ms, call->error);
     if (status == MCOMP_OK)
@@ -87,7 +87,7 @@ static enum mcomp_status store(const struct region_call *call, const struct regi
 
 enum mcomp_status region_adopt(const struct region_call *call, uint64_t bytes)
 {
-    struct region_directory own;
+    struct region_directory existing;
     struct region_move move;
     struct err err;
     uint64_t grid_bytes = mcomp_size(call->grid), segment_bytes = mcomp_segment_size(call->grid);
@@ -101,13 +101,13 @@ enum mcomp_status region_adopt(const struct region_call *call, uint64_t bytes)
     if (status != MCOMP_OK)
         return region_fail(call, &err);
     if (move.end && bytes < grid_bytes)
-        status = region_load(call, &own);
-    else if (move.end) /* the directory that was loaded is where one belongs */
+        status = region_load(call, &existing);
+    else if (move.end) /* same size: the directory at the end is the one that was loaded */
         status = MCOMP_NOT_FOUND;
-    if (status == MCOMP_OK && move.end) /* the grid has regions of its own: what was loaded is just data */
-        region_directory_free(&own);
+    if (status == MCOMP_OK && move.end) /* the grid has its own regions, so the loaded directory is just data */
+        region_directory_free(&existing);
     else if (status == MCOMP_NOT_FOUND)
-        status = check_place(call, &move) == MCOMP_OK ? store(call, &move) : call->error->status;
+        status = check_target_is_free(call, &move) == MCOMP_OK ? apply_plan(call, &move) : call->error->status;
     region_move_free(&move);
     return status;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A new region takes bytes that are zero, so creating one is a single transaction, and never costs anybody data: whatever has no name and is not zero is taken
- * to be in use. */
+/* Creates regions. A new region only takes memory that is zero, so creation is a single transaction and never destroys data. Nonzero bytes
+ * outside any region are treated as in use. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,22 +13,22 @@
 
 #define ALIGNMENT 64u
 
-struct creation {
+struct create_context {
     struct region_call call;
-    struct region_entry entry;    /* the new one */
-    struct region_wish wish;
+    struct region_entry entry;    /* the entry being created */
+    struct region_wish spec;
     bool or_open;
-    const struct mcomp_region_info *first; /* which has to be there; NULL: none */
-    struct region_span *used;     /* owned; in use without a name */
+    const struct mcomp_region_info *first; /* a region that must still exist, or NULL */
+    struct region_span *used;     /* owned; nonzero ranges found outside any region */
     size_t used_count;
-    /* [from, to) was seen to be zero when next_id was this. to = 0: nothing was looked at. */
+    /* The range last verified to be zero, and the directory's next_id at that time. `to` is 0 if nothing was checked. */
     struct region_span checked;
     uint64_t checked_next_id;
 };
 
-/* ---- what is wanted ---- */
+/* ---- validating the options ---- */
 
-static enum mcomp_status take_array(struct mcomp_region_info *info, const struct mcomp_region_options *options, struct err *err)
+static enum mcomp_status apply_array_options(struct mcomp_region_info *info, const struct mcomp_region_options *options, struct err *err)
 {
     uint64_t bytes;
     if (!options->type)
@@ -47,16 +47,16 @@ static enum mcomp_status take_array(struct mcomp_region_info *info, const struct
     return MCOMP_OK;
 }
 
-static enum mcomp_status take_options(struct creation *creation, const char *name, uint64_t bytes, const struct mcomp_region_options *options, struct err *err)
+static enum mcomp_status apply_options(struct create_context *context, const char *name, uint64_t bytes, const struct mcomp_region_options *options, struct err *err)
 {
-    struct mcomp_region_info *info = &creation->entry.info;
-    struct mcomp *grid = creation->call.grid;
+    struct mcomp_region_info *info = &context->entry.info;
+    struct mcomp *grid = context->call.grid;
     enum mcomp_status status = region_check_name(name, err);
     if (status != MCOMP_OK)
         return status;
     snprintf(info->name, sizeof info->name, "%s", name);
     info->bytes = bytes;
-    status = take_array(info, options, err);
+    status = apply_array_options(info, options, err);
     if (status != MCOMP_OK)
         return status;
     if (info->bytes == 0)
@@ -72,76 +72,77 @@ static enum mcomp_status take_options(struct creation *creation, const char *nam
     info->one_node = options->on_node != 0;
     info->address = options->at;
     info->created_ns = clock_utc_ns();
-    creation->entry.state = REGION_IN_USE;
-    creation->or_open = options->or_open != 0;
-    creation->wish = (struct region_wish){info->bytes, info->alignment, options->on_node ? options->node : MCOMP_NO_NODE};
+    context->entry.state = REGION_IN_USE;
+    context->or_open = options->or_open != 0;
+    context->spec = (struct region_wish){info->bytes, info->alignment, options->on_node ? options->node : MCOMP_NO_NODE};
     return MCOMP_OK;
 }
 
-/* ---- where ---- */
+/* ---- choosing an address ---- */
 
-/** Has nobody had a part of the checked range since? Regions that came and went meanwhile are not to be seen. */
-static bool is_still_zero(const struct creation *creation, const struct region_directory *directory, uint64_t address)
+/** Returns true if the earlier zero check of `address` still holds. It does not if a region has been created and dropped since, because its
+ *  range is unknown. */
+static bool is_still_zero(const struct create_context *context, const struct region_directory *directory, uint64_t address)
 {
-    uint64_t came = directory->header.next_id - creation->checked_next_id, there = 0;
-    if (creation->checked.to == 0 || creation->checked.from != address)
+    uint64_t created = directory->header.next_id - context->checked_next_id, surviving = 0;
+    if (context->checked.to == 0 || context->checked.from != address)
         return false;
     for (size_t i = 0; i < directory->count; i++)
-        there += directory->entries[i].info.id >= creation->checked_next_id;
-    return came == there;
+        surviving += directory->entries[i].info.id >= context->checked_next_id;
+    return created == surviving;
 }
 
-/** The byte at `at` is in use, and nobody has said by whom: avoid all up to the next page of zeros. */
-static enum mcomp_status avoid(struct creation *creation, const struct region_directory *directory, uint64_t at)
+/** Excludes the nonzero byte at `at` from allocation, up to the next sufficiently long run of zero pages. */
+static enum mcomp_status exclude_used_range(struct create_context *context, const struct region_directory *directory, uint64_t at)
 {
     struct region_span span = {.from = at / REGION_PAGE_BYTES * REGION_PAGE_BYTES};
-    enum mcomp_status status = region_find_unused(&creation->call, at + 1, region_directory_begin(directory), creation->entry.info.bytes, &span.to);
+    enum mcomp_status status = region_find_unused(&context->call, at + 1, region_directory_begin(directory), context->entry.info.bytes, &span.to);
     if (status != MCOMP_OK)
         return status;
-    struct region_span *used = reallocarray(creation->used, creation->used_count + 1, sizeof *used);
+    struct region_span *used = reallocarray(context->used, context->used_count + 1, sizeof *used);
     if (!used) {
         struct err err;
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        return region_fail(&creation->call, &err);
+        return region_fail(&context->call, &err);
     }
-    creation->used = used;
-    used[creation->used_count++] = span;
+    context->used = used;
+    used[context->used_count++] = span;
     return MCOMP_OK;
 }
 
-/** Somewhere it fits and all is zero. *found: there is such a place. */
-static enum mcomp_status choose(struct creation *creation, const struct region_directory *directory, bool *found)
+/** Finds an address at which the region fits and all bytes are zero. Sets *found to false if there is none. */
+static enum mcomp_status choose_address(struct create_context *context, const struct region_directory *directory, bool *found)
 {
-    uint64_t *address = &creation->entry.info.address, bytes = creation->entry.info.bytes;
-    while ((*found = region_place(directory, &creation->wish, creation->used, creation->used_count, address))) {
+    uint64_t *address = &context->entry.info.address, bytes = context->entry.info.bytes;
+    while ((*found = region_place(directory, &context->spec, context->used, context->used_count, address))) {
         uint64_t at;
-        if (is_still_zero(creation, directory, *address))
+        if (is_still_zero(context, directory, *address))
             return MCOMP_OK;
-        enum mcomp_status status = region_renew_epochs(&creation->call, *address, bytes);
+        enum mcomp_status status = region_renew_epochs(&context->call, *address, bytes);
         if (status == MCOMP_OK)
-            status = region_find_used(&creation->call, *address, *address + bytes, &at);
+            status = region_find_used(&context->call, *address, *address + bytes, &at);
         if (status == MCOMP_OK && at == *address + bytes) {
-            creation->checked = (struct region_span){*address, at};
-            creation->checked_next_id = directory->header.next_id;
+            context->checked = (struct region_span){*address, at};
+            context->checked_next_id = directory->header.next_id;
             return MCOMP_OK;
         }
         if (status == MCOMP_OK)
-            status = avoid(creation, directory, at);
+            status = exclude_used_range(context, directory, at);
         if (status != MCOMP_OK)
             return status;
     }
     return MCOMP_OK;
 }
 
-/** Are these bytes free to be named? */
-static enum mcomp_status check_place(const struct creation *creation, const struct region_directory *directory, struct err *err)
+/** Checks that the range of an in-place region is valid and overlaps no live region. */
+static enum mcomp_status check_in_place_range(const struct create_context *context, const struct region_directory *directory, struct err *err)
 {
-    const struct mcomp_region_info *info = &creation->entry.info;
+    const struct mcomp_region_info *info = &context->entry.info;
     uint64_t end = region_directory_begin(directory), segment = directory->segment_bytes;
     if (info->address >= end || info->bytes > end - info->address)
         return err_set(err, MCOMP_OUT_OF_RANGE, "a region may take the bytes up to 0x%" PRIx64 ": behind them is the directory, and the end of the grid", end);
-    if (info->one_node && (info->address / segment != creation->wish.node || (info->address + info->bytes - 1) / segment != creation->wish.node))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the bytes from 0x%" PRIx64 " on are not all on node %" PRIu32, info->address, creation->wish.node);
+    if (info->one_node && (info->address / segment != context->spec.node || (info->address + info->bytes - 1) / segment != context->spec.node))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the bytes from 0x%" PRIx64 " on are not all on node %" PRIu32, info->address, context->spec.node);
     const struct region_entry *other = region_meets(directory, info->address, info->address + info->bytes, NULL);
     if (other && other->state == REGION_IN_USE)
         return err_set(err, MCOMP_ALREADY_EXISTS, "region %s has bytes of this range: it begins at 0x%" PRIx64 " and has %" PRIu64 " bytes", other->info.name,
@@ -149,79 +150,79 @@ static enum mcomp_status check_place(const struct creation *creation, const stru
     return MCOMP_OK;
 }
 
-static enum mcomp_status fail_room(const struct creation *creation, bool is_full)
+static enum mcomp_status report_no_space(const struct create_context *context, bool is_full)
 {
-    const char *hint = creation->used_count ? " (bytes that are not zero count as in use, also where they have no name)" : "";
+    const char *hint = context->used_count ? " (bytes that are not zero count as in use, also where they have no name)" : "";
     char size[UNITS_TEXT_BYTES];
     struct err err;
     if (is_full)
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the directory of regions is full: drop one that is not needed, or keep several things in one region");
-    else if (creation->wish.node != MCOMP_NO_NODE)
+    else if (context->spec.node != MCOMP_NO_NODE)
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "node %" PRIu32 " has no %s in a row that are free%s: try another node, or drop a region",
-                      creation->wish.node, units_format_bytes(creation->entry.info.bytes, size), hint);
+                      context->spec.node, units_format_bytes(context->entry.info.bytes, size), hint);
     else
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the grid has no %s in a row that are free%s: drop a region that is not needed",
-                      units_format_bytes(creation->entry.info.bytes, size),
+                      units_format_bytes(context->entry.info.bytes, size),
                       hint);
-    return region_fail(&creation->call, &err);
+    return region_fail(&context->call, &err);
 }
 
-/* ---- doing it ---- */
+/* ---- creating ---- */
 
-static bool is_same(const struct mcomp_region_info *a, const struct mcomp_region_info *b)
+static bool has_same_layout(const struct mcomp_region_info *a, const struct mcomp_region_info *b)
 {
     return a->bytes == b->bytes && a->dimensions == b->dimensions && strcmp(a->type, b->type) == 0 && memcmp(a->shape, b->shape, sizeof a->shape) == 0;
 }
 
-static enum mcomp_status take_existing(const struct creation *creation, const struct region_entry *entry, struct mcomp_region **region)
+static enum mcomp_status open_existing(const struct create_context *context, const struct region_entry *entry, struct mcomp_region **region)
 {
     struct err err;
-    if (creation->or_open && is_same(&entry->info, &creation->entry.info))
-        return region_hand_out(&creation->call, entry, region);
-    if (creation->or_open)
+    if (context->or_open && has_same_layout(&entry->info, &context->entry.info))
+        return region_new_handle(&context->call, entry, region);
+    if (context->or_open)
         (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "region %s exists with another size, type or shape: it has %" PRIu64 " bytes%s%s", entry->info.name,
                       entry->info.bytes, entry->info.type[0] ? " of type " : "", entry->info.type);
     else
         (void)err_set(&err, MCOMP_ALREADY_EXISTS, "region %s exists already: open it, or choose another name", entry->info.name);
-    return region_fail(&creation->call, &err);
+    return region_fail(&context->call, &err);
 }
 
-/** One attempt with the directory as it is. *again: somebody changed it, or room was made. */
-static enum mcomp_status attempt(struct creation *creation, const struct region_directory *directory, struct mcomp_region **region, bool *again)
+/** Tries once to create the region. Sets *again if the directory changed concurrently, or if space was freed. */
+static enum mcomp_status try_create(struct create_context *context, const struct region_directory *directory, struct mcomp_region **region, bool *again)
 {
-    struct region_entry *entry = &creation->entry;
+    struct region_entry *entry = &context->entry;
     const struct region_entry *existing = region_find(directory, entry->info.name);
     struct err err;
     enum mcomp_status status = MCOMP_OK;
-    const struct region_entry *first = creation->first ? region_find(directory, creation->first->name) : NULL;
-    if (creation->first && (!first || !region_is_same(&first->info, creation->first))) {
-        (void)err_set(&err, MCOMP_ABORTED, "region %s was dropped", creation->first->name);
-        return region_fail(&creation->call, &err);
+    const struct region_entry *first = context->first ? region_find(directory, context->first->name) : NULL;
+    if (context->first && (!first || !region_is_same(&first->info, context->first))) {
+        (void)err_set(&err, MCOMP_ABORTED, "region %s was dropped", context->first->name);
+        return region_fail(&context->call, &err);
     }
     if (existing)
-        return take_existing(creation, existing, region);
-    bool found = true, has_remains = false;
+        return open_existing(context, existing, region);
+    bool found = true, has_dropped = false;
     for (size_t i = 0; i < directory->count; i++)
-        has_remains |= directory->entries[i].state == REGION_DROPPED;
+        has_dropped |= directory->entries[i].state == REGION_DROPPED;
     entry->place = region_find_free_slot(directory);
     if (entry->info.in_place) {
-        if (check_place(creation, directory, &err) != MCOMP_OK)
-            return region_fail(&creation->call, &err);
+        if (check_in_place_range(context, directory, &err) != MCOMP_OK)
+            return region_fail(&context->call, &err);
         found = !region_meets(directory, entry->info.address, entry->info.address + entry->info.bytes, NULL);
     } else if (entry->place < directory->header.places) {
-        status = choose(creation, directory, &found);
+        status = choose_address(context, directory, &found);
     }
     if (status == MCOMP_OK && found && entry->info.in_place)
-        status = region_renew_epochs(&creation->call, entry->info.address, entry->info.bytes);
+        status = region_renew_epochs(&context->call, entry->info.address, entry->info.bytes);
     if (status != MCOMP_OK)
         return status;
     if (!found || entry->place == directory->header.places) {
-        *again = has_remains;
-        return has_remains ? region_clear_dropped(&creation->call, directory, 0) : fail_room(creation, found);
+        *again = has_dropped;
+        return has_dropped ? region_clear_dropped(&context->call, directory, 0) : report_no_space(context, found);
     }
     entry->info.id = directory->header.next_id;
-    status = region_store(&creation->call, directory, entry, again);
-    return status == MCOMP_OK && !*again ? region_hand_out(&creation->call, entry, region) : status;
+    status = region_store_entry(&context->call, directory, entry, again);
+    return status == MCOMP_OK && !*again ? region_new_handle(&context->call, entry, region) : status;
 }
 
 enum mcomp_status mcomp_region_create(struct mcomp *grid, const char *name, uint64_t bytes, const struct mcomp_region_options *options,
@@ -234,21 +235,21 @@ enum mcomp_status region_create_part(struct mcomp *grid, const char *name, uint6
                                      const struct mcomp_region_info *first, struct mcomp_region **region, uint32_t timeout_ms, struct mcomp_error *error)
 {
     static const struct mcomp_region_options defaults = {0};
-    struct mcomp_error own;
-    struct creation creation = {.call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &own}, .first = first};
+    struct mcomp_error local_error;
+    struct create_context context = {.call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error}, .first = first};
     struct err err;
-    if (take_options(&creation, name, bytes, options ? options : &defaults, &err) != MCOMP_OK)
-        return region_fail(&creation.call, &err);
+    if (apply_options(&context, name, bytes, options ? options : &defaults, &err) != MCOMP_OK)
+        return region_fail(&context.call, &err);
     enum mcomp_status status = MCOMP_OK;
     for (bool again = true; again && status == MCOMP_OK;) {
         struct region_directory directory;
         again = false;
-        status = region_load_or_make(&creation.call, &directory);
+        status = region_load_or_make(&context.call, &directory);
         if (status == MCOMP_OK) {
-            status = attempt(&creation, &directory, region, &again);
+            status = try_create(&context, &directory, region, &again);
             region_directory_free(&directory);
         }
     }
-    free(creation.used);
+    free(context.used);
     return status;
 }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A region is dropped in three steps: its entry becomes one of a dropped region; its bytes are overwritten with zeros; the entry goes. Anybody may do the last
- * two, and several at once. Each transaction that stores zeros compares the entry's id, which no other region ever gets: so one that comes late changes
- * nothing. */
+/* Drops regions, in three steps: mark the entry as dropped, zero the memory, free the entry. Any client may run the last two steps, even
+ * several at once. Each zeroing transaction compares the entry's id, which is never reused, so a late one changes nothing. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,11 +8,11 @@
 #include "client/regions/epochs.h"
 #include "mcomp_txn.h"
 
-#define CLEAR_BYTES (UINT64_C(1) << 20) /* at once, at most */
+#define CLEAR_BYTES (UINT64_C(1) << 20) /* maximum bytes zeroed per transaction */
 
-/** Zeros into a range on one node, as long as the entry is there. *gone: it is not. */
-static enum mcomp_status clear_part(const struct region_call *call, const uint8_t *entry, uint64_t entry_address, uint64_t at, const void *zeros,
-                                    uint64_t length, bool *gone)
+/** Zeroes a range on one node, provided that the directory entry is unchanged. Otherwise sets *removed. */
+static enum mcomp_status clear_range(const struct region_call *call, const uint8_t *entry, uint64_t entry_address, uint64_t at, const void *zeros,
+                                    uint64_t length, bool *removed)
 {
     struct mcomp_txn *txn;
     struct mcomp_txn_result result = {0};
@@ -26,17 +25,17 @@ static enum mcomp_status clear_part(const struct region_call *call, const uint8_
     if (status == MCOMP_OK)
         status = mcomp_txn_commit(txn, call->timeout_ms, &result, call->error);
     mcomp_txn_end(txn);
-    *gone = result.outcome == MCOMP_TXN_COMPARE_FAILED;
-    return *gone ? MCOMP_OK : status;
+    *removed = result.outcome == MCOMP_TXN_COMPARE_FAILED;
+    return *removed ? MCOMP_OK : status;
 }
 
-static enum mcomp_status clear_bytes(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry, bool *gone)
+static enum mcomp_status clear_region(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry, bool *removed)
 {
     uint8_t bytes[REGION_ENTRY_BYTES];
     uint64_t entry_address = region_entry_address(directory->grid_bytes, entry->place), segment = directory->segment_bytes;
-    uint64_t at = entry->info.address, end = at + entry->info.bytes, most = mcomp_max_message(call->grid) / 2;
-    most = most < CLEAR_BYTES ? most : CLEAR_BYTES;
-    void *zeros = calloc(1, most);
+    uint64_t at = entry->info.address, end = at + entry->info.bytes, chunk = mcomp_max_message(call->grid) / 2;
+    chunk = chunk < CLEAR_BYTES ? chunk : CLEAR_BYTES;
+    void *zeros = calloc(1, chunk);
     struct err err;
     if (!zeros) {
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory while the bytes of a dropped region are cleared");
@@ -44,18 +43,18 @@ static enum mcomp_status clear_bytes(const struct region_call *call, const struc
     }
     region_entry_encode(entry, bytes);
     enum mcomp_status status = region_find_used(call, at, end, &at);
-    while (status == MCOMP_OK && at < end && !*gone) {
-        uint64_t border = (at / segment + 1) * segment, length = (end < border ? end : border) - at;
-        length = length < most ? length : most;
-        status = clear_part(call, bytes, entry_address, at, zeros, length, gone);
-        if (status == MCOMP_OK && !*gone)
+    while (status == MCOMP_OK && at < end && !*removed) {
+        uint64_t node_end = (at / segment + 1) * segment, length = (end < node_end ? end : node_end) - at;
+        length = length < chunk ? length : chunk;
+        status = clear_range(call, bytes, entry_address, at, zeros, length, removed);
+        if (status == MCOMP_OK && !*removed)
             status = region_find_used(call, at + length, end, &at);
     }
     free(zeros);
     return status;
 }
 
-/** Free the places of dropped regions whose bytes are zero. */
+/** Frees the directory slot of a dropped region whose memory has been zeroed. */
 static enum mcomp_status remove_entry(const struct region_call *call, uint64_t id)
 {
     for (bool raced = true; raced;) {
@@ -69,7 +68,7 @@ static enum mcomp_status remove_entry(const struct region_call *call, uint64_t i
             if (entry.info.id != id)
                 continue;
             entry.state = REGION_FREE;
-            status = region_store(call, &directory, &entry, &raced);
+            status = region_store_entry(call, &directory, &entry, &raced);
         }
         region_directory_free(&directory);
         if (status != MCOMP_OK)
@@ -83,19 +82,19 @@ enum mcomp_status region_clear_dropped(const struct region_call *call, const str
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0; i < directory->count && status == MCOMP_OK; i++) {
         const struct region_entry *entry = &directory->entries[i];
-        bool gone = false;
+        bool removed = false;
         if (entry->state != REGION_DROPPED || (id != 0 && entry->info.id != id))
             continue;
         status = region_renew_epochs(call, entry->info.address, entry->info.bytes);
         if (status == MCOMP_OK)
-            status = clear_bytes(call, directory, entry, &gone);
-        if (status == MCOMP_OK && !gone)
+            status = clear_region(call, directory, entry, &removed);
+        if (status == MCOMP_OK && !removed)
             status = remove_entry(call, entry->info.id);
     }
     return status;
 }
 
-static void tell_unfinished(struct mcomp_error *error)
+static void report_incomplete_drop(struct mcomp_error *error)
 {
     char text[MCOMP_ERROR_TEXT_BYTES];
     snprintf(text, sizeof text, "%s", error->text);
@@ -104,20 +103,20 @@ static void tell_unfinished(struct mcomp_error *error)
              text);
 }
 
-/** Which entries go, and what becomes of them: that of this name and, if it is a dictionary, those of its other parts. Errors: NOT_FOUND; FAILED_PRECONDITION:
- *  it is a part itself. */
+/** Marks the named region, and the other parts of a dictionary, as dropped in the local copy of the directory, and lists their entries.
+ *  Errors: NOT_FOUND; FAILED_PRECONDITION if the name is that of a secondary part. */
 static enum mcomp_status select_entries(struct region_directory *directory, const char *name, const struct region_entry **selected, size_t *count,
                                         struct err *err)
 {
-    char whole[MCOMP_REGION_NAME_BYTES];
+    char base_name[MCOMP_REGION_NAME_BYTES];
     const struct region_entry *found = region_find(directory, name);
     *count = 0;
-    if (found && region_part_of(&found->info, whole) && region_find(directory, whole))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "region %s is a part of the dictionary in %s: drop that", name, whole);
+    if (found && region_part_of(&found->info, base_name) && region_find(directory, base_name))
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "region %s is a part of the dictionary in %s: drop that", name, base_name);
     for (size_t i = 0; i < directory->count && *count < REGION_DICT_PARTS_MAX; i++) {
         struct region_entry *entry = &directory->entries[i];
-        const char *own = entry->info.name;
-        if (entry->state != REGION_IN_USE || (strcmp(own, name) != 0 && !(region_part_of(&entry->info, whole) && strcmp(whole, name) == 0)))
+        const char *entry_name = entry->info.name;
+        if (entry->state != REGION_IN_USE || (strcmp(entry_name, name) != 0 && !(region_part_of(&entry->info, base_name) && strcmp(base_name, name) == 0)))
             continue;
         selected[(*count)++] = entry;
         entry->state = entry->info.in_place ? REGION_FREE : REGION_DROPPED;
@@ -125,8 +124,8 @@ static enum mcomp_status select_entries(struct region_directory *directory, cons
     return *count ? MCOMP_OK : region_look_up(directory, name, &found, err);
 }
 
-/** Clear what they had. */
-static enum mcomp_status finish(const struct region_call *call, const struct region_directory *directory, const struct region_entry *const *dropped,
+/** Zeroes the memory of the dropped regions. For in-place regions, only renews the epochs. */
+static enum mcomp_status finish_drop(const struct region_call *call, const struct region_directory *directory, const struct region_entry *const *dropped,
                                 size_t count)
 {
     enum mcomp_status status = MCOMP_OK;
@@ -138,15 +137,15 @@ static enum mcomp_status finish(const struct region_call *call, const struct reg
         }
         status = region_clear_dropped(call, directory, info->id);
         if (status != MCOMP_OK)
-            tell_unfinished(call->error);
+            report_incomplete_drop(call->error);
     }
     return status;
 }
 
 enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct mcomp_error own;
-    struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &own};
+    struct mcomp_error local_error;
+    struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     for (;;) {
         struct region_directory directory;
         const struct region_entry *dropped[REGION_DICT_PARTS_MAX];
@@ -160,9 +159,9 @@ enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32
             region_directory_free(&directory);
             return region_fail(&call, &err);
         }
-        status = region_store_all(&call, &directory, dropped, count, &raced);
+        status = region_store_entries(&call, &directory, dropped, count, &raced);
         if (status == MCOMP_OK && !raced)
-            status = finish(&call, &directory, dropped, count);
+            status = finish_drop(&call, &directory, dropped, count);
         region_directory_free(&directory);
         if (status != MCOMP_OK || !raced)
             return status;

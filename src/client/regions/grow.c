@@ -4,10 +4,10 @@
 
 #include "client/regions/epochs.h"
 
-#define LOOK_BYTES (UINT64_C(64) << 20)
+#define SCAN_BYTES_MAX (UINT64_C(64) << 20)
 
-/** The new length, and the shape that goes with it. */
-static enum mcomp_status resize(struct mcomp_region_info *info, uint64_t bytes, struct err *err)
+/** Sets a region's new length, and adjusts the first dimension of an array to match. */
+static enum mcomp_status set_region_size(struct mcomp_region_info *info, uint64_t bytes, struct err *err)
 {
     if (bytes < info->bytes)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "region %s has %" PRIu64 " bytes already: give its new length, which must be larger", info->name,
@@ -25,27 +25,28 @@ static enum mcomp_status resize(struct mcomp_region_info *info, uint64_t bytes, 
     return MCOMP_OK;
 }
 
-/** Does it hold a dictionary, a queue or a log? Programs may have chosen such a name for data of their own. If it cannot be read, it counts as one. */
+/** Returns true if the region holds a dictionary, job queue or event log, or cannot be read. The name alone is not enough, since an
+ *  application may use it for its own data. */
 static bool holds_structure(const struct region_call *call, const struct mcomp_region_info *info)
 {
     struct mcomp_error ignored;
-    char head[5];
-    return region_is_for_structure(info->name) && !info->type[0] && info->bytes >= sizeof head &&
-           (mcomp_read(call->grid, info->address, head, sizeof head, call->timeout_ms, &ignored) != MCOMP_OK || memcmp(head, "mcomp", sizeof head) == 0);
+    char magic[5];
+    return region_is_for_structure(info->name) && !info->type[0] && info->bytes >= sizeof magic &&
+           (mcomp_read(call->grid, info->address, magic, sizeof magic, call->timeout_ms, &ignored) != MCOMP_OK || memcmp(magic, "mcomp", sizeof magic) == 0);
 }
 
-/** Where the bytes end that the region could have. */
-static uint64_t limit_of(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry)
+/** Returns the address up to which the region may extend: the next region, the directory, or the end of its node. */
+static uint64_t growth_limit(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry)
 {
     const struct mcomp_region_info *info = &entry->info;
-    uint64_t limit = region_directory_begin(directory), border = (info->address / directory->segment_bytes + 1) * directory->segment_bytes;
+    uint64_t limit = region_directory_begin(directory), node_end = (info->address / directory->segment_bytes + 1) * directory->segment_bytes;
     const struct region_entry *next = region_meets(directory, info->address + info->bytes, limit, entry);
     if (next)
         limit = next->info.address;
-    return border < limit && (info->one_node || (info->address + info->bytes <= border && holds_structure(call, info))) ? border : limit;
+    return node_end < limit && (info->one_node || (info->address + info->bytes <= node_end && holds_structure(call, info))) ? node_end : limit;
 }
 
-static enum mcomp_status fail_room(const struct region_call *call, const struct mcomp_region_info *info, uint64_t limit)
+static enum mcomp_status report_no_space(const struct region_call *call, const struct mcomp_region_info *info, uint64_t limit)
 {
     struct err err;
     (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED,
@@ -55,64 +56,64 @@ static enum mcomp_status fail_room(const struct region_call *call, const struct 
 }
 
 enum mcomp_status region_find_limit(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry,
-                                    uint64_t wanted, uint64_t *most)
+                                    uint64_t requested, uint64_t *max_bytes)
 {
     const struct mcomp_region_info *info = &entry->info;
-    uint64_t end = info->address + info->bytes, limit = limit_of(call, directory, entry), used;
-    limit = wanted < limit - info->address ? info->address + wanted : limit;
-    uint64_t read_end = limit - end < LOOK_BYTES ? limit : end + LOOK_BYTES;
+    uint64_t end = info->address + info->bytes, limit = growth_limit(call, directory, entry), used;
+    limit = requested < limit - info->address ? info->address + requested : limit;
+    uint64_t read_end = limit - end < SCAN_BYTES_MAX ? limit : end + SCAN_BYTES_MAX;
     enum mcomp_status status = region_find_used(call, end, read_end, &used);
-    *most = (status == MCOMP_OK && used < read_end ? used : limit) - info->address;
+    *max_bytes = (status == MCOMP_OK && used < read_end ? used : limit) - info->address;
     return status;
 }
 
-/** It has its new length. A log of events is never full, so no program would look how long it is, but its node has this done when it has a new epoch. */
-static enum mcomp_status finish(const struct region_call *call, const struct mcomp_region_info *info)
+/** Completes a resize. An event log is never full, so its clients would not notice the new size; a new epoch makes them look it up again. */
+static enum mcomp_status finish_grow(const struct region_call *call, const struct mcomp_region_info *info)
 {
     bool is_log = strncmp(info->name, REGION_LOG_PREFIX, sizeof REGION_LOG_PREFIX - 1) == 0;
     return is_log ? region_renew_epochs(call, info->address, 1) : MCOMP_OK;
 }
 
-/** One attempt with the directory as it is. *again: somebody changed it, or room was made. */
-static enum mcomp_status attempt(const struct region_call *call, const struct region_directory *directory, const char *name, uint64_t bytes, bool *again)
+/** Tries once to grow the region. Sets *again if the directory changed concurrently, or if space was freed. */
+static enum mcomp_status try_grow(const struct region_call *call, const struct region_directory *directory, const char *name, uint64_t bytes, bool *again)
 {
     const struct region_entry *found;
     struct err err;
     if (region_look_up(directory, name, &found, &err) != MCOMP_OK)
         return region_fail(call, &err);
     struct region_entry entry = *found;
-    if (resize(&entry.info, bytes, &err) != MCOMP_OK)
+    if (set_region_size(&entry.info, bytes, &err) != MCOMP_OK)
         return region_fail(call, &err);
     if (bytes == found->info.bytes)
-        return finish(call, &found->info);
-    uint64_t old_end = found->info.address + found->info.bytes, limit = limit_of(call, directory, found), used;
+        return finish_grow(call, &found->info);
+    uint64_t old_end = found->info.address + found->info.bytes, limit = growth_limit(call, directory, found), used;
     if (bytes > limit - entry.info.address) {
         const struct region_entry *next = region_meets(directory, old_end, limit + 1, found);
         *again = next && next->state == REGION_DROPPED;
-        return *again ? region_clear_dropped(call, directory, next->info.id) : fail_room(call, &found->info, limit);
+        return *again ? region_clear_dropped(call, directory, next->info.id) : report_no_space(call, &found->info, limit);
     }
     uint64_t end = entry.info.address + bytes;
     enum mcomp_status status = region_renew_epochs(call, old_end, end - old_end);
     if (status == MCOMP_OK)
         status = region_find_used(call, old_end, end, &used);
     if (status == MCOMP_OK && used < end)
-        return fail_room(call, &found->info, used);
+        return report_no_space(call, &found->info, used);
     if (status == MCOMP_OK)
-        status = region_store(call, directory, &entry, again);
-    return status == MCOMP_OK && !*again ? finish(call, &entry.info) : status;
+        status = region_store_entry(call, directory, &entry, again);
+    return status == MCOMP_OK && !*again ? finish_grow(call, &entry.info) : status;
 }
 
 enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64_t bytes, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct mcomp_error own;
-    struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &own};
+    struct mcomp_error local_error;
+    struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     enum mcomp_status status = MCOMP_OK;
     for (bool again = true; again && status == MCOMP_OK;) {
         struct region_directory directory;
         again = false;
         status = region_load(&call, &directory);
         if (status == MCOMP_OK) {
-            status = attempt(&call, &directory, name, bytes, &again);
+            status = try_grow(&call, &directory, name, bytes, &again);
             region_directory_free(&directory);
         }
     }

@@ -9,24 +9,24 @@ struct region_range;
 
 struct mcomp_region {
     struct mcomp *grid; /* borrowed */
-    struct region_range *range; /* owned; NULL: it has a name, and an entry in the directory */
+    struct region_range *range; /* owned; set only for an unnamed range (range.h), which has no directory entry */
     struct mcomp_region_info info;
-    _Atomic uint64_t bytes;      /* fewer than those of info if an older snapshot was restored, in which it is shorter */
-    uint32_t place;              /* of its entry in the directory */
-    uint8_t entry[REGION_ENTRY_BYTES]; /* as it was when the handle was made; for fences, whose bytes have to stay */
-    struct region_items items;   /* for transactions that have offsets */
-    struct region_epoch epochs[]; /* by node: when the directory was seen to have the region */
+    _Atomic uint64_t bytes;      /* current size; less than info.bytes if an older snapshot was restored */
+    uint32_t place;              /* index of its directory slot */
+    uint8_t entry[REGION_ENTRY_BYTES]; /* encoded entry at the time of opening; fences point into it, so it must not change */
+    struct region_txn_context items;   /* context for transactions that use offsets */
+    struct region_epoch epochs[]; /* per node: the epoch in which the region was last verified */
 };
 
-/** A handle for the entry; region NULL: nobody wants one. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status region_hand_out(const struct region_call *call, const struct region_entry *entry, struct mcomp_region **region);
+/** Allocates a handle for a directory entry. Does nothing if `region` is NULL. Errors: RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status region_new_handle(const struct region_call *call, const struct region_entry *entry, struct mcomp_region **region);
 
-/** The same region, and not another one that has got its name, or its id. */
+/** Returns true if both describe the same region, and not a later one that reuses its name or id. */
 bool region_is_same(const struct mcomp_region_info *a, const struct mcomp_region_info *b);
 
-/** See whether no other region has got bytes of the range. Errors: NOT_FOUND: one has; those of the connection. */
-MUST_CHECK enum mcomp_status region_range_look(struct region_range *range, const struct region_call *call, const struct mcomp_region_info *info);
-/** NULL is allowed. */
+/** Checks that no new region overlaps an unnamed range. Errors: NOT_FOUND if one does; those of the connection. */
+MUST_CHECK enum mcomp_status region_range_check(struct region_range *range, const struct region_call *call, const struct mcomp_region_info *info);
+/** Frees the state of an unnamed range. Accepts NULL. */
 void region_range_free(struct region_range *range);
 
 #endif

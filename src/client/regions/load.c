@@ -21,7 +21,7 @@ enum mcomp_status region_fail(const struct region_call *call, const struct err *
 
 /* ---- reading ---- */
 
-/** The source's. What the library said stays in call->error. */
+/** Read callback for struct region_source. The full error is left in call->error. */
 static enum mcomp_status read_grid(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
 {
     const struct region_call *call = self;
@@ -35,13 +35,13 @@ static enum mcomp_status read_grid(void *self, uint64_t address, void *bytes, si
 
 enum mcomp_status region_load(const struct region_call *call, struct region_directory *directory)
 {
-    struct region_call own = *call;
+    struct region_call call_copy = *call;
     struct region_source source = {
         .grid_bytes = mcomp_size(call->grid),
         .segment_bytes = mcomp_segment_size(call->grid),
         .atomic_bytes = mcomp_max_message(call->grid),
         .read = read_grid,
-        .self = &own,
+        .self = &call_copy,
     };
     struct err err;
     call->error->status = MCOMP_OK;
@@ -49,7 +49,7 @@ enum mcomp_status region_load(const struct region_call *call, struct region_dire
     if (status == MCOMP_OK)
         return status;
     struct mcomp_error *error = call->error;
-    if (error->status != status) /* the bytes are there, but say something else than expected */
+    if (error->status != status) /* the reads succeeded, but the contents are invalid */
         return region_fail(call, &err);
     snprintf(error->text, sizeof error->text, "%s", err.text);
     return status;
@@ -57,7 +57,7 @@ enum mcomp_status region_load(const struct region_call *call, struct region_dire
 
 /* ---- changing ---- */
 
-/** The entries as they are stored. Owns: the caller frees it. NULL: no memory. */
+/** Encodes entries into a buffer, which the caller frees. Returns NULL if out of memory. */
 static uint8_t *encode_entries(const struct region_entry *const *entries, size_t count)
 {
     uint8_t *bytes = calloc(count + 1, REGION_ENTRY_BYTES);
@@ -67,15 +67,15 @@ static uint8_t *encode_entries(const struct region_entry *const *entries, size_t
     return bytes;
 }
 
-/** Write a header and entries, provided that the header is as expected. */
-static enum mcomp_status commit(const struct region_call *call, const uint8_t expected[REGION_HEADER_BYTES], const uint8_t header[REGION_HEADER_BYTES],
+/** Writes the header and entries in one transaction, provided that the header still equals `expected`. */
+static enum mcomp_status commit_update(const struct region_call *call, const uint8_t expected[REGION_HEADER_BYTES], const uint8_t header[REGION_HEADER_BYTES],
                                 const struct region_entry *const *entries, size_t count, bool *raced)
 {
     struct mcomp_txn *txn;
     struct mcomp_txn_result result = {0};
     struct mcomp_error *error = call->error;
     uint64_t header_address = region_header_address(mcomp_size(call->grid));
-    uint8_t *bytes = encode_entries(entries, count); /* the transaction borrows them */
+    uint8_t *bytes = encode_entries(entries, count); /* must outlive the transaction */
     struct err err;
     if (!bytes) {
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
@@ -100,7 +100,7 @@ static enum mcomp_status commit(const struct region_call *call, const uint8_t ex
     return *raced ? MCOMP_OK : status;
 }
 
-enum mcomp_status region_store_all(const struct region_call *call, const struct region_directory *directory, const struct region_entry *const *entries,
+enum mcomp_status region_store_entries(const struct region_call *call, const struct region_directory *directory, const struct region_entry *const *entries,
                                    size_t count, bool *raced)
 {
     uint8_t before[REGION_HEADER_BYTES], after[REGION_HEADER_BYTES];
@@ -113,15 +113,15 @@ enum mcomp_status region_store_all(const struct region_call *call, const struct 
         header.next_id = entry->info.id < header.next_id ? header.next_id : entry->info.id + 1;
     }
     region_header_encode(&header, after);
-    return commit(call, before, after, entries, count, raced);
+    return commit_update(call, before, after, entries, count, raced);
 }
 
-enum mcomp_status region_store(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry, bool *raced)
+enum mcomp_status region_store_entry(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry, bool *raced)
 {
-    return region_store_all(call, directory, &entry, 1, raced);
+    return region_store_entries(call, directory, &entry, 1, raced);
 }
 
-static enum mcomp_status refuse_place(const struct region_call *call, uint64_t begin, uint64_t used)
+static enum mcomp_status report_directory_range_in_use(const struct region_call *call, uint64_t begin, uint64_t used)
 {
     char size[UNITS_TEXT_BYTES];
     struct err err;
@@ -132,8 +132,8 @@ static enum mcomp_status refuse_place(const struct region_call *call, uint64_t b
     return region_fail(call, &err);
 }
 
-/** Make a directory. Somebody else may do so at the same time; who is first does not matter. */
-static enum mcomp_status make(const struct region_call *call)
+/** Creates an empty directory. It is harmless if another client does so at the same time. */
+static enum mcomp_status create_directory(const struct region_call *call)
 {
     uint64_t segment_bytes = mcomp_segment_size(call->grid), grid_bytes = mcomp_size(call->grid), used;
     struct region_directory directory = {.grid_bytes = grid_bytes, .segment_bytes = segment_bytes,
@@ -150,14 +150,14 @@ static enum mcomp_status make(const struct region_call *call)
     if (status != MCOMP_OK)
         return status;
     if (used < grid_bytes) {
-        struct region_directory theirs;
-        status = region_load(call, &theirs);
+        struct region_directory existing;
+        status = region_load(call, &existing);
         if (status == MCOMP_OK)
-            region_directory_free(&theirs);
-        return status == MCOMP_NOT_FOUND ? refuse_place(call, begin, used) : status;
+            region_directory_free(&existing);
+        return status == MCOMP_NOT_FOUND ? report_directory_range_in_use(call, begin, used) : status;
     }
     region_header_encode(&directory.header, header);
-    return commit(call, zeros, header, NULL, 0, &raced);
+    return commit_update(call, zeros, header, NULL, 0, &raced);
 }
 
 enum mcomp_status region_load_or_make(const struct region_call *call, struct region_directory *directory)
@@ -165,6 +165,6 @@ enum mcomp_status region_load_or_make(const struct region_call *call, struct reg
     enum mcomp_status status = region_load(call, directory);
     if (status != MCOMP_NOT_FOUND)
         return status;
-    status = make(call);
+    status = create_directory(call);
     return status == MCOMP_OK ? region_load(call, directory) : status;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Bytes that are used without a name, and the regions that may be there. */
+/** Handles for unnamed address ranges, which detect when a new region overlaps them. */
 #include "client/regions/range.h"
 
 #include <inttypes.h>
@@ -12,7 +12,7 @@
 struct region_range {
     pthread_mutex_t lock;
     bool has_known;
-    struct region_directory known; /* owned; as it was first read. Its regions may stay */
+    struct region_directory known; /* owned; the directory as first read, whose regions are tolerated */
 };
 
 enum mcomp_status region_open_range(struct mcomp *grid, uint64_t address, uint64_t bytes, struct mcomp_region **region, struct mcomp_error *error)
@@ -25,7 +25,7 @@ enum mcomp_status region_open_range(struct mcomp *grid, uint64_t address, uint64
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
         return region_fail(&call, &err);
     }
-    enum mcomp_status status = region_hand_out(&call, &entry, region);
+    enum mcomp_status status = region_new_handle(&call, &entry, region);
     if (status != MCOMP_OK) {
         free(range);
         return status;
@@ -44,13 +44,13 @@ void region_range_free(struct region_range *range)
     free(range);
 }
 
-static bool meets(const struct mcomp_region_info *region, const struct mcomp_region_info *range)
+static bool overlaps(const struct mcomp_region_info *region, const struct mcomp_region_info *range)
 {
     return region->address < range->address + range->bytes && range->address < region->address + region->bytes;
 }
 
-/** No region has the directory's bytes, which the range may have. */
-static bool is_name_of(const struct region_directory *directory, const struct mcomp_region_info *region, const struct mcomp_region_info *range)
+/** Returns true if an in-place region covers the whole range. The directory's own bytes are ignored, since no region can cover them. */
+static bool covers_range(const struct region_directory *directory, const struct mcomp_region_info *region, const struct mcomp_region_info *range)
 {
     uint64_t end = range->address + range->bytes, limit = region_directory_begin(directory);
     return region->in_place && region->address <= range->address && (end < limit ? end : limit) <= region->address + region->bytes;
@@ -60,37 +60,37 @@ static bool is_known(const struct region_directory *known, const struct mcomp_re
 {
     for (size_t i = 0; i < known->count; i++) {
         const struct mcomp_region_info *other = &known->entries[i].info;
-        if (known->entries[i].state == REGION_IN_USE && region_is_same(other, region) && meets(other, range))
+        if (known->entries[i].state == REGION_IN_USE && region_is_same(other, region) && overlaps(other, range))
             return true;
     }
     return false;
 }
 
-/** The first region that must not have bytes of the range; NULL: there is none. */
-static const struct mcomp_region_info *find_stranger(const struct region_directory *known, const struct region_directory *now,
+/** Returns the first region that overlaps the range and is not tolerated, or NULL. */
+static const struct mcomp_region_info *find_intruder(const struct region_directory *known, const struct region_directory *now,
                                                      const struct mcomp_region_info *range)
 {
     for (size_t i = 0; i < now->count; i++) {
         const struct mcomp_region_info *region = &now->entries[i].info;
-        if (now->entries[i].state == REGION_IN_USE && meets(region, range) && !is_name_of(now, region, range) && !is_known(known, region, range))
+        if (now->entries[i].state == REGION_IN_USE && overlaps(region, range) && !covers_range(now, region, range) && !is_known(known, region, range))
             return region;
     }
     return NULL;
 }
 
-/** The directory may be read later. Other errors stay: there is none, it was overwritten, or this user may not read it. */
-static bool is_passing(enum mcomp_status status)
+/** Returns true if reading the directory may succeed later. Other errors are permanent: it is missing, corrupt, or not readable by this user. */
+static bool is_transient(enum mcomp_status status)
 {
     return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_CANCELLED;
 }
 
-enum mcomp_status region_range_look(struct region_range *range, const struct region_call *call, const struct mcomp_region_info *info)
+enum mcomp_status region_range_check(struct region_range *range, const struct region_call *call, const struct mcomp_region_info *info)
 {
     struct region_directory now = {0};
     struct err err;
     enum mcomp_status status = region_load(call, &now);
     pthread_mutex_lock(&range->lock);
-    if (is_passing(status)) {
+    if (is_transient(status)) {
         status = range->has_known ? status : MCOMP_OK;
     } else if (!range->has_known) {
         range->known = now;
@@ -98,10 +98,10 @@ enum mcomp_status region_range_look(struct region_range *range, const struct reg
         now = (struct region_directory){0};
         status = MCOMP_OK;
     } else {
-        const struct mcomp_region_info *stranger = find_stranger(&range->known, &now, info);
+        const struct mcomp_region_info *intruder = find_intruder(&range->known, &now, info);
         status = MCOMP_OK;
-        if (stranger) {
-            (void)err_set(&err, MCOMP_NOT_FOUND, "region %s has some of these bytes now: it was created there, or a snapshot was restored", stranger->name);
+        if (intruder) {
+            (void)err_set(&err, MCOMP_NOT_FOUND, "region %s has some of these bytes now: it was created there, or a snapshot was restored", intruder->name);
             status = region_fail(call, &err);
         }
     }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** For programs that use a region, or bytes without a name, by grid addresses and in their own way: the plugin of nbdkit. */
+/** Region access by grid address, for programs that do their own I/O, such as the nbdkit plugin. */
 #ifndef CLIENT_REGIONS_RANGE_H
 #define CLIENT_REGIONS_RANGE_H
 
@@ -7,18 +7,18 @@
 #include "mcomp_region.h"
 #include "mcomp_txn.h"
 
-/** A handle for bytes that a program has chosen by their address. It is used like that of a region, and closed like it. Regions that have some of these
- *  bytes when it is used first may stay there. If another one gets some of them, for example because a snapshot is restored, calls on the handle fail with
- *  NOT_FOUND. One that was created over the bytes as they are (in_place), and has all of them, is only a name for them.
- *  As long as the directory has never been read, because its node does not answer or this user may not read it, nothing is refused.
+/** Opens a handle for an unnamed address range. It is used and closed like a region handle. Regions that overlap the range at its first use
+ *  are tolerated. If another region overlaps it later, for example after a restore, calls on the handle fail with NOT_FOUND. An in-place
+ *  region that covers the whole range only names it, and is always tolerated.
+ *  Nothing is rejected until the directory has been read once; its node may be down, or the user may lack the right to read it.
  *  Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status region_open_range(struct mcomp *grid, uint64_t address, uint64_t bytes, struct mcomp_region **region, struct mcomp_error *error);
 
-/** mcomp_region_check() of a part, which asks only the nodes of that part, and the last one. length: not 0. */
+/** Like mcomp_region_check(), for a nonempty part of the region. Contacts only the nodes of that part, and the directory's node. */
 MUST_CHECK enum mcomp_status region_check_part(struct mcomp_region *region, uint64_t offset, uint64_t length, uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Until the transaction is reset, it fails with ABORTED and MCOMP_TXN_NOT_DONE if it is not certain that the region still has its bytes, as the calls on
- *  queues do. Unlike mcomp_region_fence(), this costs nothing. */
+/** Guards a transaction until it is reset: it fails with ABORTED and MCOMP_TXN_NOT_DONE unless the region is known to still own its memory,
+ *  as calls on queues do. Unlike mcomp_region_fence(), this adds no cost. */
 void region_guard(const struct mcomp_region *region, struct mcomp_txn *txn);
 
 #endif

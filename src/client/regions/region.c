@@ -1,21 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Regions that were opened. */
+/** Opens, lists and refreshes regions. */
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
 
-/** For transactions. */
-static void know_nodes(struct mcomp_region *region)
+/** Fills in the context for transactions on the region, including the nodes that it spans. */
+static void init_txn_context(struct mcomp_region *region)
 {
     uint64_t segment = mcomp_segment_size(region->grid);
-    region->items = (struct region_items){.region = region, .address = mcomp_region_address, .confirm = region_confirm_node, .epochs = region->epochs,
+    region->items = (struct region_txn_context){.region = region, .address = mcomp_region_address, .confirm = region_confirm_node, .epochs = region->epochs,
                                           .first = (uint32_t)(region->info.address / segment),
                                           .last = (uint32_t)((region->info.address + region->info.bytes - 1) / segment)};
 }
 
-enum mcomp_status region_hand_out(const struct region_call *call, const struct region_entry *entry, struct mcomp_region **region)
+enum mcomp_status region_new_handle(const struct region_call *call, const struct region_entry *entry, struct mcomp_region **region)
 {
     struct err err;
     if (!region)
@@ -30,14 +30,14 @@ enum mcomp_status region_hand_out(const struct region_call *call, const struct r
     (*region)->bytes = entry->info.bytes;
     (*region)->place = entry->place;
     region_entry_encode(entry, (*region)->entry);
-    know_nodes(*region);
+    init_txn_context(*region);
     return MCOMP_OK;
 }
 
 enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name, struct mcomp_region **region, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct mcomp_error own;
-    struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &own};
+    struct mcomp_error local_error;
+    struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     struct region_directory directory;
     const struct region_entry *entry;
     struct err err;
@@ -48,7 +48,7 @@ enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name, struct
     if (status != MCOMP_OK)
         return status;
     status = region_look_up(&directory, name, &entry, &err);
-    status = status == MCOMP_OK ? region_hand_out(&call, entry, region) : region_fail(&call, &err);
+    status = status == MCOMP_OK ? region_new_handle(&call, entry, region) : region_fail(&call, &err);
     region_directory_free(&directory);
     return status;
 }
@@ -68,8 +68,8 @@ const struct mcomp_region_info *mcomp_region_info(const struct mcomp_region *reg
 enum mcomp_status mcomp_region_list(struct mcomp *grid, struct mcomp_region_info *list, size_t capacity, size_t *total, uint32_t timeout_ms,
                                     struct mcomp_error *error)
 {
-    struct mcomp_error own;
-    struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &own};
+    struct mcomp_error local_error;
+    struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     struct region_directory directory;
     *total = 0;
     enum mcomp_status status = region_load(&call, &directory);
@@ -88,21 +88,21 @@ enum mcomp_status mcomp_region_list(struct mcomp *grid, struct mcomp_region_info
 
 enum mcomp_status mcomp_region_refresh(struct mcomp_region *region, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct mcomp_error own;
-    struct region_call call = {.grid = region->grid, .timeout_ms = timeout_ms, .error = error ? error : &own};
+    struct mcomp_error local_error;
+    struct region_call call = {.grid = region->grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     struct region_directory directory;
     enum mcomp_status status = region_load(&call, &directory);
     if (status != MCOMP_OK)
         return status;
     const struct region_entry *entry = region_find(&directory, region->info.name);
-    bool there = entry && entry->info.id == region->info.id && entry->info.created_ns == region->info.created_ns;
-    if (there) {
+    bool exists = entry && entry->info.id == region->info.id && entry->info.created_ns == region->info.created_ns;
+    if (exists) {
         region->info = entry->info;
         region->bytes = entry->info.bytes;
-        know_nodes(region);
+        init_txn_context(region);
     }
     region_directory_free(&directory);
-    if (there)
+    if (exists)
         return MCOMP_OK;
     struct err err;
     (void)err_set(&err, MCOMP_NOT_FOUND, "region %s was dropped%s", region->info.name, entry ? "; there is another of that name: open it" : "");
@@ -117,8 +117,8 @@ enum mcomp_status mcomp_region_address(const struct mcomp_region *region, uint64
         *address = info->address + offset;
         return MCOMP_OK;
     }
-    struct mcomp_error own;
-    struct region_call call = {.error = error ? error : &own};
+    struct mcomp_error local_error;
+    struct region_call call = {.error = error ? error : &local_error};
     struct err err;
     (void)err_set(&err, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes from byte %" PRIu64 " on do not lie in region %s, which has %" PRIu64 " bytes", length, offset,
                   info->name, bytes);

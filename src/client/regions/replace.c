@@ -15,11 +15,11 @@ struct renaming {
 /** Renames the region `from` and its later parts in the directory's copy in memory. */
 static enum mcomp_status rename_entries(struct region_directory *directory, const char *from, const char *to, struct renaming *renaming, struct err *err)
 {
-    char whole[MCOMP_REGION_NAME_BYTES], name[MCOMP_REGION_NAME_BYTES];
+    char base_name[MCOMP_REGION_NAME_BYTES], name[MCOMP_REGION_NAME_BYTES];
     for (size_t i = 0, found = 0; i < directory->count && found < REGION_DICT_PARTS_MAX; i++) {
         struct region_entry *entry = &directory->entries[i];
-        uint32_t part = region_part_of(&entry->info, whole);
-        if (entry->state != REGION_IN_USE || strcmp(part ? whole : entry->info.name, from) != 0)
+        uint32_t part = region_part_of(&entry->info, base_name);
+        if (entry->state != REGION_IN_USE || strcmp(part ? base_name : entry->info.name, from) != 0)
             continue;
         if (region_name_part(to, part, name, err) != MCOMP_OK)
             return err->code;
@@ -48,7 +48,7 @@ enum mcomp_status region_replace(struct mcomp *grid, const char *name, const cha
         *has_retired = region_find(&directory, name) != NULL;
         if (region_look_up(&directory, replacement, &entry, &err) == MCOMP_OK && rename_entries(&directory, name, retired, &renaming, &err) == MCOMP_OK &&
             rename_entries(&directory, replacement, name, &renaming, &err) == MCOMP_OK)
-            status = region_store_all(&call, &directory, renaming.entry, renaming.count, &raced);
+            status = region_store_entries(&call, &directory, renaming.entry, renaming.count, &raced);
         else
             status = region_fail(&call, &err);
         region_directory_free(&directory);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Which bytes are in use. Nodes know which pages were ever written to; of the others nothing is read. */
+/* Scans the grid for nonzero bytes. Nodes track which pages were ever written, so the others need not be read. */
 #include "client/regions/directory_access.h"
 
 #include <stdlib.h>
@@ -7,10 +7,10 @@
 
 #include "mcomp_look.h"
 
-#define READ_BYTES (UINT64_C(1) << 20) /* at once */
+#define READ_BYTES (UINT64_C(1) << 20) /* bytes read per request */
 #define CELLS 1024u
 
-static enum mcomp_status fail_memory(const struct region_call *call)
+static enum mcomp_status report_out_of_memory(const struct region_call *call)
 {
     struct err err;
     (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory: %llu bytes are needed", (unsigned long long)READ_BYTES);
@@ -22,15 +22,15 @@ static bool is_zero(const uint8_t *bytes, size_t length)
     return length == 0 || (bytes[0] == 0 && memcmp(bytes, bytes + 1, length - 1) == 0);
 }
 
-/** Move *at to the next cell of [*at, to) that was ever written to, and *until behind the last of those that follow it. Who may not ask, or asks what cannot
- *  answer, has to read all. */
+/** Narrows the search to the next run of written cells in [*at, to): sets *at to its start and *until to its end. If the map is unavailable
+ *  or not permitted, the run is the rest of the node. */
 static enum mcomp_status find_written(const struct region_call *call, uint64_t *at, uint64_t to, uint64_t *until)
 {
     struct mcomp_map_cell cells[CELLS];
     uint64_t segment = mcomp_segment_size(call->grid);
     while (*at < to) {
-        uint64_t page = *at / REGION_PAGE_BYTES * REGION_PAGE_BYTES, border = (*at / segment + 1) * segment;
-        uint64_t end = to < border ? to : border, length = (end - page + REGION_PAGE_BYTES - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
+        uint64_t page = *at / REGION_PAGE_BYTES * REGION_PAGE_BYTES, node_end = (*at / segment + 1) * segment;
+        uint64_t end = to < node_end ? to : node_end, length = (end - page + REGION_PAGE_BYTES - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
         uint64_t cell = (length / REGION_PAGE_BYTES + CELLS - 1) / CELLS * REGION_PAGE_BYTES;
         enum mcomp_status status = mcomp_map(call->grid, page, length, cell, 0, cells, NULL, call->timeout_ms, call->error);
         *until = end;
@@ -55,8 +55,8 @@ static enum mcomp_status find_written(const struct region_call *call, uint64_t *
     return MCOMP_OK;
 }
 
-/** The first byte that is not zero, or *until. */
-static enum mcomp_status read_used(const struct region_call *call, uint8_t *bytes, uint64_t *at, uint64_t until)
+/** Advances *at to the first nonzero byte, or to `until`. */
+static enum mcomp_status skip_zeros(const struct region_call *call, uint8_t *bytes, uint64_t *at, uint64_t until)
 {
     while (*at < until) {
         uint64_t length = until - *at < READ_BYTES ? until - *at : READ_BYTES;
@@ -77,17 +77,17 @@ enum mcomp_status region_find_used(const struct region_call *call, uint64_t from
 {
     uint8_t *bytes = malloc(READ_BYTES);
     if (!bytes)
-        return fail_memory(call);
+        return report_out_of_memory(call);
     enum mcomp_status status = MCOMP_OK;
     uint64_t until = to;
     *at = from;
     while (status == MCOMP_OK && *at < to) {
-        if (to - *at > READ_BYTES / 16) /* less is read sooner than asked about */
+        if (to - *at > READ_BYTES / 16) /* for a short range, reading is faster than fetching the map */
             status = find_written(call, at, to, &until);
         else
             until = to;
         if (status == MCOMP_OK)
-            status = read_used(call, bytes, at, until);
+            status = skip_zeros(call, bytes, at, until);
         if (*at < until)
             break;
     }
@@ -99,9 +99,9 @@ enum mcomp_status region_find_unused(const struct region_call *call, uint64_t fr
 {
     uint8_t *bytes = malloc(READ_BYTES);
     if (!bytes)
-        return fail_memory(call);
+        return report_out_of_memory(call);
     enum mcomp_status status = MCOMP_OK;
-    uint64_t next = (from + REGION_PAGE_BYTES - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES, wanted = length / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
+    uint64_t next = (from + REGION_PAGE_BYTES - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES, needed = length / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
     bool found = false;
     *at = next;
     while (next < to && !found) {
@@ -112,7 +112,7 @@ enum mcomp_status region_find_unused(const struct region_call *call, uint64_t fr
         for (uint64_t page = 0; page < count && !found; page += REGION_PAGE_BYTES) {
             next += REGION_PAGE_BYTES;
             if (is_zero(bytes + page, count - page < REGION_PAGE_BYTES ? count - page : REGION_PAGE_BYTES))
-                found = next - *at >= wanted;
+                found = next - *at >= needed;
             else
                 *at = next;
         }

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Changes of a region that are transactions: their items have offsets. */
+/** Region operations that are implemented as transactions, with offsets instead of addresses. */
 #include <inttypes.h>
 
 #include "base/le.h"
 #include "client/regions/handle.h"
 
-#define WAIT_MS_MAX 60000u /* that a node waits */
-#define MARGIN_MS 400u     /* so long before the caller's time is over the node says that the bytes are still others, at most */
+#define WAIT_MS_MAX 60000u /* longest wait that a node accepts */
+#define MARGIN_MS 400u     /* the node's wait ends up to this much before the caller's deadline, so that its reply arrives in time */
 
 enum mcomp_status mcomp_region_txn_begin(struct mcomp_region *region, struct mcomp_txn **txn, struct mcomp_error *error)
 {
@@ -30,8 +30,9 @@ enum mcomp_status mcomp_region_fetch_add(struct mcomp_region *region, uint64_t o
     return status;
 }
 
-/** *found NULL: the node does not tell, since it was asked twice. */
-static enum mcomp_status swap(struct mcomp_txn *txn, uint32_t timeout_ms, const void **found, struct mcomp_error *error)
+/** Commits a compare-and-swap. If the comparison fails, sets *found to the current value, or to NULL if the node did not return it because
+ *  the request was resent. */
+static enum mcomp_status commit_swap(struct mcomp_txn *txn, uint32_t timeout_ms, const void **found, struct mcomp_error *error)
 {
     struct mcomp_txn_result result;
     enum mcomp_status status = mcomp_txn_commit(txn, timeout_ms, &result, error);
@@ -46,13 +47,13 @@ enum mcomp_status mcomp_region_compare_and_swap(struct mcomp_region *region, uin
 {
     uint8_t words[2][sizeof expected];
     struct mcomp_txn *txn;
-    uint64_t end_ns = region_io_end_ns(region->grid, timeout_ms);
+    uint64_t deadline_ns = region_io_end_ns(region->grid, timeout_ms);
     enum mcomp_status status = mcomp_region_txn_begin(region, &txn, error);
     if (status != MCOMP_OK)
         return status;
     le64_put(words[0], expected);
     le64_put(words[1], desired);
-    status = mcomp_txn_add(txn, offset, 0, NULL, error); /* the word has to be on one node, as that of an add */
+    status = mcomp_txn_add(txn, offset, 0, NULL, error); /* only checks that the word is on a single node */
     mcomp_txn_reset(txn);
     if (status == MCOMP_OK)
         status = mcomp_txn_compare(txn, offset, words[0], sizeof words[0], error);
@@ -61,7 +62,7 @@ enum mcomp_status mcomp_region_compare_and_swap(struct mcomp_region *region, uin
     const void *other = NULL;
     while (status == MCOMP_OK && !other) {
         other = words[0];
-        status = swap(txn, region_io_left_ms(end_ns), &other, error);
+        status = commit_swap(txn, region_io_left_ms(deadline_ns), &other, error);
     }
     if (status == MCOMP_OK)
         *found = le64_get(other);
@@ -72,11 +73,11 @@ enum mcomp_status mcomp_region_compare_and_swap(struct mcomp_region *region, uin
 enum mcomp_status mcomp_region_wait(struct mcomp_region *region, uint64_t offset, const void *expected, size_t length, uint32_t timeout_ms,
                                     struct mcomp_error *error)
 {
-    struct mcomp_error own;
-    const struct region_call call = {.grid = region->grid, .timeout_ms = timeout_ms, .error = error ? error : &own};
+    struct mcomp_error local_error;
+    const struct region_call call = {.grid = region->grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     struct mcomp_txn *txn;
     struct err err;
-    uint64_t end_ns = region_io_end_ns(region->grid, timeout_ms);
+    uint64_t deadline_ns = region_io_end_ns(region->grid, timeout_ms);
     enum mcomp_status status = mcomp_region_txn_begin(region, &txn, call.error);
     if (status != MCOMP_OK)
         return status;
@@ -84,7 +85,7 @@ enum mcomp_status mcomp_region_wait(struct mcomp_region *region, uint64_t offset
     if (status == MCOMP_OK) {
         uint32_t left_ms, wait_ms;
         do {
-            left_ms = region_io_left_ms(end_ns);
+            left_ms = region_io_left_ms(deadline_ns);
             wait_ms = left_ms - (left_ms / 2 < MARGIN_MS ? left_ms / 2 : MARGIN_MS);
             mcomp_txn_wait(txn, wait_ms);
             status = mcomp_txn_commit(txn, left_ms, NULL, call.error);

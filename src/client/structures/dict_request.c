@@ -71,7 +71,7 @@ bool dict_take_step(struct dict_request *request, const struct wire_txn_result *
     return true;
 }
 
-bool dict_take_get(struct piece *piece, const struct wire_response *response)
+bool dict_handle_get_response(struct piece *piece, const struct wire_response *response)
 {
     struct wire_dict_answer answer;
     if (!wire_dict_get_result_take(response->data, response->data_bytes, &answer))
@@ -213,7 +213,7 @@ static enum mcomp_status judge(const struct dict_request *request, enum mcomp_st
 
 enum mcomp_status dict_send_now(struct mcomp *grid, struct dict_request *request, struct submission *wanted, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    enum mcomp_status status = judge(request, call_now(grid, wanted, timeout_ms, NULL, error), error);
+    enum mcomp_status status = judge(request, call_sync(grid, wanted, timeout_ms, NULL, error), error);
     free(request);
     return status;
 }
@@ -334,7 +334,7 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     struct query query = query_of(WIRE_OP_OPEN_PART, &open, take_opened, &opened);
     query.request.region_epoch = opening->region_epoch;
     struct submission wanted = {.kind = WIRE_OP_OPEN_PART, .node = split_node(&grid->segment, part->address), .query = &query};
-    enum mcomp_status status = call_now(grid, &wanted, timeout_ms, NULL, error);
+    enum mcomp_status status = call_sync(grid, &wanted, timeout_ms, NULL, error);
     part->id = opened.id;
     return status;
 }

@@ -191,7 +191,7 @@ void jobs_both_now(struct mcomp *grid, struct dict_home *home, struct jobs_step 
 {
     struct mcomp_queue *queue;
     timeout_ms = submit_timeout_ms(grid, timeout_ms);
-    status[0] = status[1] = pool_take(grid, &queue, timeout_ms, timeout_ms == MCOMP_NO_TIMEOUT ? NEVER : clock_mono_ns() + timeout_ms * UINT64_C(1000000),
+    status[0] = status[1] = pool_acquire(grid, &queue, timeout_ms, timeout_ms == MCOMP_NO_TIMEOUT ? NEVER : clock_mono_ns() + timeout_ms * UINT64_C(1000000),
                                       &error[0]);
     if (status[0] != MCOMP_OK) {
         error[1] = error[0];
@@ -205,7 +205,7 @@ void jobs_both_now(struct mcomp *grid, struct dict_home *home, struct jobs_step 
     }
     for (int i = 0; i < 2; i++)
         queue_run_until(queue, &half[i].done);
-    pool_give(queue);
+    pool_release(queue);
 }
 
 /* ---- all jobs ---- */

@@ -127,7 +127,7 @@ uint8_t *session_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
     return piece_put_request(out, piece, timeout_ms, &request);
 }
 
-bool session_take(struct piece *piece, const struct wire_response *response)
+bool session_handle_response(struct piece *piece, const struct wire_response *response)
 {
     const Mcomp__V1__OpenSessionResult *result = response->full->open_session;
     struct session *session = piece->op->session;

@@ -363,7 +363,7 @@ enum mcomp_status mcomp_txn_compare(struct mcomp_txn *txn, uint64_t address, con
 
 enum mcomp_status txn_compare_address(struct mcomp_txn *txn, uint64_t address, const void *expected, size_t length, struct mcomp_error *error)
 {
-    const struct region_items *region = txn->region;
+    const struct region_txn_context *region = txn->region;
     txn->region = NULL;
     enum mcomp_status status = mcomp_txn_compare(txn, address, expected, length, error);
     txn->region = region;

@@ -45,7 +45,7 @@ struct mcomp_txn {
     uint32_t attempts;               /* at most; 0: without bound */
     uint32_t wait_ms;                /* at the node, until the compares succeed */
     const struct region_epoch *epochs; /* by node; NULL: it is for no region (region_io.h) */
-    const struct region_items *region; /* items get offsets into this one; NULL: addresses (region_io.h) */
+    const struct region_txn_context *region; /* items get offsets into this one; NULL: addresses (region_io.h) */
     uint64_t region_bytes;             /* up to the last byte there that an item has */
     struct dict_request *step; /* what it consists of, instead of items; NULL: of items (dict_operation.h) */
     struct txn_steps *steps;   /* owned; beside items; NULL: there are none (txn_steps.h) */

@@ -146,7 +146,7 @@ static struct attempt *next_attempt(const struct mcomp_queue *queue, size_t *i)
     return NULL;
 }
 
-void attempts_end_turns(struct mcomp_queue *queue)
+void attempts_release_lines(struct mcomp_queue *queue)
 {
     struct attempt *attempt;
     for (size_t i = 0; queue->wake_fd >= 0 && (attempt = next_attempt(queue, &i));)
@@ -159,7 +159,7 @@ static void hurry(struct attempt *attempt)
     op_set_deadline(attempt->op, 0);
 }
 
-void attempts_hurry(struct mcomp_queue *queue)
+void attempts_expedite(struct mcomp_queue *queue)
 {
     struct attempt *attempt;
     for (size_t i = 0; (attempt = next_attempt(queue, &i));)
@@ -183,7 +183,7 @@ static void withdraw_vote(struct attempt *attempt, uint32_t index)
         return;
     if (attempt->run && !attempt->run->refused) {
         struct err why;
-        conn_explain_delay(mine->vote, attempt->run->op->timeout_ms, &why);
+        conn_describe_timeout(mine->vote, attempt->run->op->timeout_ms, &why);
         run_explain(attempt->run, mine->conn->node, &why);
     }
     op_withdraw_piece(mine->vote);
@@ -289,7 +289,7 @@ void attempt_detach(struct attempt *attempt)
         struct attempt_part *mine = &attempt->mine[i];
         withdraw_vote(attempt, i);
         if (mine->vote)
-            conn_keep_tail(mine->conn, mine->vote);
+            conn_copy_unsent(mine->conn, mine->vote);
     }
 }
 

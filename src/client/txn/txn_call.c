@@ -15,7 +15,7 @@ static enum mcomp_status commit(struct mcomp_txn *txn, uint32_t timeout_ms, stru
     enum mcomp_status status = txn->steps ? txn_steps_place(txn, error) : MCOMP_OK;
     if (status != MCOMP_OK)
         return status;
-    return txn->region ? region_io_commit(txn, timeout_ms, error) : call_now(txn->grid, &wanted, timeout_ms, NULL, error);
+    return txn->region ? region_io_commit(txn, timeout_ms, error) : call_sync(txn->grid, &wanted, timeout_ms, NULL, error);
 }
 
 /** Dictionaries and queues that are elsewhere by now are found again, and full ones grow, if they can. */

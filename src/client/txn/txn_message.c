@@ -118,7 +118,7 @@ static bool wants_answer(const struct piece *piece)
     return attempt->run && !attempt->part[piece->txn.part].answered && (piece->txn.commit || piece->kind != WIRE_OP_DECIDE);
 }
 
-bool txn_joins(const struct piece *first, const struct piece *second)
+bool txn_can_batch(const struct piece *first, const struct piece *second)
 {
     return second->kind == WIRE_OP_DECIDE && second->txn.commit == first->txn.commit && !wants_answer(first) && !wants_answer(second);
 }
@@ -195,7 +195,7 @@ static bool take_data(const struct mcomp_txn *txn, struct txn_share *share, cons
     return true;
 }
 
-bool txn_take_answer(struct piece *piece, const struct wire_response *response)
+bool txn_handle_response(struct piece *piece, const struct wire_response *response)
 {
     const struct op *op = piece->op;
     const struct wire_txn_result *result = response->txn;

@@ -143,7 +143,7 @@ static void explain_pause(struct run *run)
     }
 }
 
-void transact_look_for_turns(struct mcomp_queue *queue)
+void transact_resume_unblocked(struct mcomp_queue *queue)
 {
     struct op *op;
     for (size_t i = 0; (op = op_at(queue, i)); i++) {
@@ -380,7 +380,7 @@ static void finish(struct run *run, enum mcomp_txn_outcome outcome)
     txn->result.attempts = run->attempts;
     if (outcome != MCOMP_TXN_COMMITTED) {
         MC_ASSERT(run->explained);
-        op_blame(op, run->why_node == MCOMP_NO_NODE ? NULL : op->queue->conns[run->why_node], &run->why);
+        op_record_failure(op, run->why_node == MCOMP_NO_NODE ? NULL : op->queue->conns[run->why_node], &run->why);
     }
     struct mcomp_error *error = op->status == MCOMP_OK ? NULL : op_error(op);
     if (error)
@@ -424,7 +424,7 @@ void run_detach(struct run *run, struct attempt *attempt)
         if (attempt->part[i].state != PART_ASKED || !piece)
             continue;
         struct err why;
-        conn_explain_delay(piece, run->op->timeout_ms, &why);
+        conn_describe_timeout(piece, run->op->timeout_ms, &why);
         run_explain(run, mine->conn->node, &why);
         break;
     }
@@ -536,7 +536,7 @@ static void explain_waiting(struct run *run)
         if (!piece)
             continue;
         struct err why;
-        conn_explain_delay(piece, run->op->timeout_ms, &why);
+        conn_describe_timeout(piece, run->op->timeout_ms, &why);
         run_explain(run, conn->node, &why);
         return;
     }
