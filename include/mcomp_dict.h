@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Dictionaries, caches and limiters: values under keys, which programs in all languages share.
+/** Dictionaries, caches and rate limiters: key-value stores that programs in all supported languages can share.
  *
  *      struct mcomp_dict *sessions;
  *      struct mcomp_value value = {0};   // in C++: = {}
@@ -9,13 +9,14 @@
  *      mcomp_value_free(&value);
  *      mcomp_dict_close(sessions);
  *
- *  The node executes each call on a key at one instant, and once, however often it is sent and also when its server is killed. After DEADLINE_EXCEEDED,
- *  UNAVAILABLE and CANCELLED, a change may have happened, or may happen yet, unless the spans of the error say MCOMP_NOT_DONE.
+ *  Each call on a key is atomic and executes only once, even if it is resent or the server is killed. After DEADLINE_EXCEEDED, UNAVAILABLE
+ *  or CANCELLED, a change may have been applied, or may still be, unless the error's spans say MCOMP_NOT_DONE.
  *
- *  Keys have 1 to 1024 bytes. Python and JavaScript see keys that are not UTF-8 as bytes. Values have up to 1 MiB. Text must be UTF-8 and JSON must be valid,
- *  or the call fails with INVALID_ARGUMENT. Values that clients up to 0.3 stored without this check are returned as they are.
+ *  Keys are 1 to 1024 bytes long. Python and JavaScript see keys that are not UTF-8 as bytes. Values are up to 1 MiB. Text must be UTF-8
+ *  and JSON must be valid, or the call fails with INVALID_ARGUMENT. Values that clients up to 0.3 stored without this check are returned
+ *  unchanged.
  *
- *  A full dictionary is made longer, and one whose region is gone or has moved is opened again, by the calls themselves. docs/dictionaries.md tells more. */
+ *  Calls automatically grow a full dictionary, and reopen one whose region was dropped or moved. See docs/dictionaries.md. */
 #ifndef MCOMP_DICT_H
 #define MCOMP_DICT_H
 
@@ -27,8 +28,8 @@
 extern "C" {
 #endif
 
-#define MCOMP_DICT_NAME_MAX 59u        /* characters; */
-#define MCOMP_DICT_SPREAD_NAME_MAX 55u /* of a dictionary on several nodes */
+#define MCOMP_DICT_NAME_MAX 59u        /* maximum length of a name */
+#define MCOMP_DICT_SPREAD_NAME_MAX 55u /* maximum length of the name of a multi-node dictionary */
 
 /* ---- values ---- */
 
@@ -38,19 +39,19 @@ enum mcomp_value_type {
     MCOMP_VALUE_TEXT = 2,    /* UTF-8 */
     MCOMP_VALUE_INTEGER = 3,
     MCOMP_VALUE_REAL = 4,
-    MCOMP_VALUE_JSON = 5,    /* anything else, as a JSON text */
-    MCOMP_VALUE_LIMIT = 6    /* of a limiter, only read: integer is when the whole limit is available again, microseconds since 1970 */
+    MCOMP_VALUE_JSON = 5,    /* any other value, as JSON text */
+    MCOMP_VALUE_LIMIT = 6    /* read-only state of a rate limiter: `integer` is when the full limit is available again, in microseconds since 1970 */
 };
 
-/** To be given: only type, and what belongs to it. To be filled by a call: initialise with = {0}, or = {} in C++, use it as often as you like, and
- *  give it back with mcomp_value_free(). */
+/** A typed value. As an input, only `type` and the matching field are used. As an output, initialize it with = {0} (= {} in C++), reuse it
+ *  as often as you like, and free it with mcomp_value_free(). */
 struct mcomp_value {
     enum mcomp_value_type type;
     int64_t integer;
     double real;
-    const void *data; /* DATA, TEXT, JSON; a call puts a NUL behind it */
+    const void *data; /* for DATA, TEXT and JSON; NUL-terminated when filled by the library */
     size_t bytes;
-    size_t room;      /* the library's: not 0 where data is memory that it has allocated */
+    size_t room;      /* internal: nonzero if the library allocated `data` */
 };
 
 static inline struct mcomp_value mcomp_bytes(enum mcomp_value_type type, const void *data, size_t bytes)
@@ -87,95 +88,97 @@ static inline struct mcomp_value mcomp_real(double real)
     return value;
 }
 
-/** Free what calls have allocated for it, and make it all zero. */
+/** Frees any memory that the library allocated for a value, and zeroes it. */
 MCOMP_API void mcomp_value_free(struct mcomp_value *value);
 
 /* ---- opening ---- */
 
 #define MCOMP_ALL_NODES UINT32_MAX
 
-/** Set what differs from the defaults; zero = default. Initialise with = {0}. */
+/** Options for mcomp_dict_open(). Initialize with = {0}; zero selects the default. */
 struct mcomp_dict_options {
-    int cache;      /* 1: when it is full, it drops entries that are seldom read */
-    int must_exist; /* 1: NOT_FOUND if there is none. Default: it is made */
-    uint64_t bytes; /* of a new one, on all its nodes together. Default: a sixteenth of the free memory of each, from 1 to 256 MiB */
-    uint32_t nodes; /* a new one is on so many nodes, for more room and speed; MCOMP_ALL_NODES: on all. Default: on one */
+    int cache;      /* 1: when full, evict entries that are rarely read */
+    int must_exist; /* 1: fail with NOT_FOUND instead of creating the dictionary */
+    uint64_t bytes; /* total size of a new dictionary. Default: per node, 1/16 of its free memory, between 1 and 256 MiB */
+    uint32_t nodes; /* number of nodes to spread a new dictionary over, for capacity and speed, or MCOMP_ALL_NODES. Default: 1 */
 };
 
-struct mcomp_dict; /* any number of threads use it at once */
+struct mcomp_dict; /* thread-safe */
 
-/** Open a dictionary or a cache. options NULL: all defaults.
- *  Owns:   on OK, the caller gives *dict back with mcomp_dict_close(), before mcomp_close().
- *  Errors: INVALID_ARGUMENT     the name: 1 to 59 of A-Z a-z 0-9 . _ - /
- *          FAILED_PRECONDITION  it is a cache and not a dictionary, or the reverse; its region holds something else
- *          RESOURCE_EXHAUSTED   there is no room for it
- *          NOT_FOUND, PERMISSION_DENIED, and those of the connection */
+/** Opens a dictionary or cache. `options` may be NULL.
+ *  Owns:   on OK, the caller closes *dict with mcomp_dict_close(), before mcomp_close().
+ *  Errors: INVALID_ARGUMENT     the name is not 1 to 59 characters of A-Z a-z 0-9 . _ - /
+ *          FAILED_PRECONDITION  the `cache` option does not match, or the region holds something else
+ *          RESOURCE_EXHAUSTED   there is no space for it
+ *          NOT_FOUND, PERMISSION_DENIED, and connection errors */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_open(struct mcomp *grid, const char *name, const struct mcomp_dict_options *options,
                                                              struct mcomp_dict **dict, uint32_t timeout_ms, struct mcomp_error *error);
 
-/** No call on it may be running. NULL is allowed. */
+/** Closes the handle. No call on it may be in progress. Accepts NULL. */
 MCOMP_API void mcomp_dict_close(struct mcomp_dict *dict);
 
 struct mcomp_dict_state {
     int cache;
-    uint64_t entries; /* without expired ones, except on servers of version 0.3 */
+    uint64_t entries; /* excludes expired entries, except on servers of version 0.3 */
     uint64_t used_bytes, room_bytes;
-    uint64_t dropped; /* entries that the cache dropped before their end */
-    uint32_t parts;   /* each a region on one node; 1: it is on one */
+    uint64_t dropped; /* entries that the cache evicted before they expired */
+    uint32_t parts;   /* number of parts; each is a region on one node */
 };
 
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_status(struct mcomp_dict *dict, struct mcomp_dict_state *state, uint32_t timeout_ms,
                                                                struct mcomp_error *error);
 
-/* ---- calls on one key ----
+/* ---- operations on one key ----
  *
- * expire_ms: milliseconds from now on, after which the entry is gone; 0: it has no end. Places for results may be NULL.
- * Errors besides: INVALID_ARGUMENT    the key, the value or a number is out of bounds
- *                 RESOURCE_EXHAUSTED  the dictionary is full, and cannot grow; the text says why
- *                 DATA_LOSS           a program wrote over the entries */
+ * `expire_ms` is the entry's time to live in milliseconds, or 0 for no expiry. Output pointers may be NULL.
+ * Common errors: INVALID_ARGUMENT    the key, the value or a number is out of range
+ *                RESOURCE_EXHAUSTED  the dictionary is full and cannot grow; the message says why
+ *                DATA_LOSS           a program has overwritten the entries */
 
-/** Errors: NOT_FOUND: there is no such key. */
+/** Reads the value of a key. Errors: NOT_FOUND if the key does not exist. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_get(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *value,
                                                             uint32_t timeout_ms, struct mcomp_error *error);
 
 enum mcomp_put_condition {
     MCOMP_PUT_ALWAYS = 0,
-    MCOMP_PUT_IF_ABSENT = 1, /* else ALREADY_EXISTS */
-    MCOMP_PUT_IF_PRESENT = 2 /* else NOT_FOUND */
+    MCOMP_PUT_IF_ABSENT = 1, /* fails with ALREADY_EXISTS if the key exists */
+    MCOMP_PUT_IF_PRESENT = 2 /* fails with NOT_FOUND if the key does not exist */
 };
 
-/** *before is what was there, of type NONE if there was no such key. */
+/** Stores a value. *before receives the previous value, which has type NONE if the key did not exist. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_put(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value,
                                                             uint64_t expire_ms, enum mcomp_put_condition condition, struct mcomp_value *before,
                                                             uint32_t timeout_ms, struct mcomp_error *error);
 
-/** *before is what was there. Errors: NOT_FOUND: there is no such key. */
+/** Removes a key. *before receives its value. Errors: NOT_FOUND if the key does not exist. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_remove(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *before,
                                                                uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Add an INTEGER to one, or a REAL to one; *sum is the result. An absent key counts as 0, and only then expire_ms means something.
- *  Errors: FAILED_PRECONDITION: the value is no number, or one of the other type; INVALID_ARGUMENT: the sum does not fit into 64 bits. */
+/** Atomically adds an INTEGER to an INTEGER, or a REAL to a REAL, and returns the result in *sum. A missing key counts as 0; `expire_ms`
+ *  applies only in that case.
+ *  Errors: FAILED_PRECONDITION if the value is not a number of the same type; INVALID_ARGUMENT if the sum overflows 64 bits. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_add(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta,
                                                             uint64_t expire_ms, struct mcomp_value *sum, uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Give an entry a new end. *value is what it has. Errors: NOT_FOUND: there is no such key. */
+/** Resets an entry's time to live. *value receives its value. Errors: NOT_FOUND if the key does not exist. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_renew(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t expire_ms,
                                                               struct mcomp_value *value, uint32_t timeout_ms, struct mcomp_error *error);
 
 struct mcomp_limit {
-    uint32_t count;     /* of things at once, from 1 to most */
-    uint32_t most;      /* in each period */
+    uint32_t count;     /* number of events to admit now, from 1 to `most` */
+    uint32_t most;      /* events allowed per period */
     uint64_t period_ms;
 };
 
 struct mcomp_allowance {
-    int allowed;             /* 0: nothing was counted */
-    uint32_t left;           /* so many more are allowed now */
-    uint64_t retry_after_ms; /* then it will be allowed, unless others are faster */
+    int allowed;             /* 0: denied, and nothing was counted */
+    uint32_t left;           /* number of further events allowed right now */
+    uint64_t retry_after_ms; /* time until the request would be allowed, unless other callers come first */
 };
 
-/** Counts things if a token bucket allows it. The bucket holds limit.most and refills evenly in one period. So that is the average rate, but up to twice as
- *  many may be allowed within one period. Errors: FAILED_PRECONDITION: the value under this key is not a limiter's. */
+/** Rate limiting with a token bucket: admits and counts limit.count events if possible. The bucket holds limit.most tokens and refills
+ *  evenly over one period. That is the average rate, but a burst may reach twice as many within one period. Errors: FAILED_PRECONDITION if
+ *  the key holds another type of value. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
                                                               struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error);
 
@@ -184,27 +187,28 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow(struct mcomp_dict 
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
                                                                      struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error);
 
-/* ---- all entries ---- */
+/* ---- scanning ---- */
 
 struct mcomp_dict_entry {
-    const void *key;          /* with a NUL behind it */
+    const void *key;          /* NUL-terminated */
     size_t key_bytes;
-    struct mcomp_value value; /* of type NONE if only keys are wanted */
-    uint64_t left_ms;         /* until its end; 0: it has none */
+    struct mcomp_value value; /* has type NONE if only keys were requested */
+    uint64_t left_ms;         /* remaining time to live, or 0 if the entry never expires */
 };
 
-/** Return 0 to go on, anything else to stop. It may call everything but mcomp_dict_close(); entry lives until it returns. */
+/** Scan callback. Returns 0 to continue, nonzero to stop. It may call any function except mcomp_dict_close(). `entry` is valid only during
+ *  the call. */
 typedef int (*mcomp_dict_visitor)(void *arg, const struct mcomp_dict_entry *entry);
 
-/** Visit all entries. Each key that is there all the time comes exactly once, even while others change the dictionary. timeout_ms is that of each request,
- *  which brings about 64 KB. */
+/** Visits all entries. A key that exists throughout the scan is visited exactly once, even under concurrent changes. `timeout_ms` applies
+ *  to each request, which fetches about 64 KB. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_scan(struct mcomp_dict *dict, int only_keys, mcomp_dict_visitor visitor, void *arg,
                                                              uint32_t timeout_ms, struct mcomp_error *error);
 
-/* ---- the same on a queue ----
+/* ---- asynchronous operations ----
  *
- * Keys and values are copied; places for results must live until the callback, which gets the statuses above. One is new: ABORTED, with nothing done. The
- * dictionary is full, has grown, or was dropped. Call mcomp_dict_refresh() in any thread, and submit that again. */
+ * Keys and values are copied. Outputs must stay valid until the callback, which receives the statuses above, or ABORTED. ABORTED means that
+ * nothing was done because the dictionary is full, has grown, or was dropped: call mcomp_dict_refresh() from any thread, and resubmit. */
 
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_refresh(struct mcomp_dict *dict, uint32_t timeout_ms, struct mcomp_error *error);
 
@@ -231,28 +235,28 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_dict_allow_strict(struc
                                                                            size_t key_bytes, struct mcomp_limit limit, struct mcomp_allowance *allowance,
                                                                            uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error);
 
-/* ---- as a part of a transaction ----
+/* ---- operations within a transaction ----
  *
- * These add a change to a transaction of mcomp_txn.h, together with whose other items it takes effect, or not at all. They send nothing, and copy keys and
- * values. Up to 100 changes of dictionaries and queues may be in one transaction, and each sees those before it on
- * the same node.
+ * These functions add a change to a transaction (mcomp_txn.h), which applies it atomically with its other items. They send nothing, and
+ * copy keys and values. A transaction may have up to 100 changes to dictionaries and job queues; each sees the earlier ones on the same
+ * node.
  *
- * mcomp_txn_commit() finds a dictionary that has moved, and makes a full one longer. mcomp_queue_txn() does not: if it fails with NOT_FOUND, or a change was
- * refused with RESOURCE_EXHAUSTED, use mcomp_txn_commit() once. Dictionaries must stay open until the commit is at its end.
- * They may have been opened with another handle that has the same grid name and node addresses.
- * Errors: INVALID_ARGUMENT, as above, or the dictionary is in another grid; RESOURCE_EXHAUSTED. */
+ * mcomp_txn_commit() follows a dictionary that has moved, and grows a full one. mcomp_queue_txn() does not: if it fails with NOT_FOUND, or
+ * a change is refused with RESOURCE_EXHAUSTED, call mcomp_txn_commit() once. Dictionaries must stay open until the commit completes. They
+ * may have been opened through another handle with the same grid name and node addresses.
+ * Errors: INVALID_ARGUMENT as above, or if the dictionary is in another grid; RESOURCE_EXHAUSTED. */
 
 struct mcomp_txn;
 
-/** If the condition does not hold, nothing of the transaction happens. */
+/** Adds a put to the transaction. If the condition does not hold, the whole transaction has no effect. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_dict_put(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes,
                                                                 struct mcomp_value value, uint64_t expire_ms, enum mcomp_put_condition condition,
                                                                 struct mcomp_error *error);
-/** *sum, which may be NULL, is the result when the transaction is committed. */
+/** Adds an increment to the transaction. *sum, which may be NULL, receives the result on commit. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_dict_add(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes,
                                                                 struct mcomp_value delta, uint64_t expire_ms, struct mcomp_value *sum,
                                                                 struct mcomp_error *error);
-/** The key may be absent. */
+/** Adds a removal to the transaction. The key need not exist. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_dict_remove(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes,
                                                                    struct mcomp_error *error);
 

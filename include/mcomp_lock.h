@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Locks that free themselves when their holder is gone, and who holds which. docs/locks.md says what is guaranteed.
+/** Distributed locks that are released automatically when their holder dies. See docs/locks.md for the guarantees.
  *
- *  A lock is 8 bytes of the grid at a multiple of 8; zeros are a free lock. One holder has it alone, or several share it.
+ *  A lock is 8 bytes of the grid, aligned to 8; all zeros means unlocked. It is held either exclusively or shared.
  *
  *      struct mcomp_lock *lock;
  *      uint64_t address;
@@ -10,11 +10,11 @@
  *      mcomp_lock_fence(lock, txn, &error);     in each transaction that changes what the lock protects
  *      mcomp_lock_release(lock);
  *
- *  The lock of a program that was killed is free after a second, that of a machine which was cut off when its lease is over. A program that stood still for so
- *  long may believe that it still has the lock: with the fence its transactions change nothing then.
+ *  A killed program's lock is released after a second, and that of a disconnected machine when its lease expires. A program that stalls for
+ *  that long may believe that it still holds the lock; the fence then makes its transactions fail.
  *
- *  Locks belong to the handle or queue that took them. The first mcomp_lock_take() of a handle starts a thread, which tells the nodes that the program is
- *  alive; a queue does so when it is run, which must happen whenever its descriptor is readable. Nobody but the holder can release a lock. */
+ *  Locks belong to the handle or queue that took them. A handle's first mcomp_lock_take() starts a thread that renews the leases. A queue
+ *  renews them when it is run, which must happen whenever its descriptor is readable. Only the holder can release a lock. */
 #ifndef MCOMP_LOCK_H
 #define MCOMP_LOCK_H
 
@@ -25,81 +25,83 @@
 extern "C" {
 #endif
 
-#define MCOMP_LOCK_NAME_BYTES 257u /* with the NUL at the end */
+#define MCOMP_LOCK_NAME_BYTES 257u /* including the terminating NUL */
 
 struct mcomp_lock;
 
-/** Set what differs from the defaults; zero = default. Initialise with = {0}. */
+/** Options for mcomp_lock_take(). Initialize with = {0}; zero selects the default. */
 struct mcomp_lock_options {
-    int shared;        /* 1: with others that share it. Who wants it alone waits for all of them, and later ones wait for him */
-    int no_wait;       /* 1: do not wait while others have it */
-    const char *name;  /* what others are told of the holder, at most 256 bytes; default "HOST PID" */
-    uint32_t lease_ms; /* of all locks of the handle or queue at that node from now on, 1000 to 30000; default: as before, at first 10000 */
-    /** The lock is lost. Called once at most, from the library's thread or whoever makes a call on a lock just then, or from mcomp_queue_run(); it must not
-     *  make such calls itself. */
+    int shared;        /* 1: shared mode. An exclusive request waits for all sharers, and later requests wait behind it */
+    int no_wait;       /* 1: fail instead of waiting if the lock is held */
+    const char *name;  /* holder name shown to other clients, at most 256 bytes. Default: "HOST PID" */
+    uint32_t lease_ms; /* new lease for all locks of the handle or queue on that node, 1000 to 30000. Default: unchanged, initially 10000 */
+    /** Called at most once, when the lock is lost. It runs on the library's thread, in any thread that is making a lock call, or in
+     *  mcomp_queue_run(). It must not make lock calls itself. */
     void (*lost)(void *arg, struct mcomp_lock *lock);
     void *arg;
 };
 
-/** Take the lock at address. Waits in line behind those who came before.
- *  Owns:   on OK, the caller gives *lock back with mcomp_lock_release(), before mcomp_close().
- *  Errors: DEADLINE_EXCEEDED  others had it all the time, or, with no_wait, have it now
- *          INVALID_ARGUMENT   address is no multiple of 8, or an option
- *          NOT_FOUND          a restore, or a program, has replaced the lock's bytes meanwhile: call mcomp_lock_find() again
- *          OUT_OF_RANGE, PERMISSION_DENIED, UNAVAILABLE and others as in mcomp.h. UNIMPLEMENTED: the node's server is older than 0.2 */
+/** Takes the lock at `address`. Waiters are served in FIFO order.
+ *  Owns:   on OK, the caller releases *lock with mcomp_lock_release(), before mcomp_close().
+ *  Errors: DEADLINE_EXCEEDED  the lock was held throughout the timeout or, with no_wait, is held now
+ *          INVALID_ARGUMENT   the address is not a multiple of 8, or an option is invalid
+ *          NOT_FOUND          a restore or a program has overwritten the lock: call mcomp_lock_find() again
+ *          UNIMPLEMENTED      the node's server is older than 0.2
+ *          OUT_OF_RANGE, PERMISSION_DENIED, UNAVAILABLE and others as in mcomp.h */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_take(struct mcomp *grid, uint64_t address, const struct mcomp_lock_options *options,
                                                              struct mcomp_lock **lock, uint32_t timeout_ms, struct mcomp_error *error);
 
-/** The same, asynchronously: *lock is set at once, and is the caller's if the callback says OK; else it does not exist any more. It may be released before the
- *  callback, which then says CANCELLED. Error and callback as for every submission to a queue. */
+/** Asynchronous version of mcomp_lock_take(). *lock is set immediately. It stays valid if the callback reports OK, and is freed otherwise.
+ *  Releasing it before the callback makes that report CANCELLED. Errors and the callback work as for any call on a queue. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t address, const struct mcomp_lock_options *options,
                                                                    struct mcomp_lock **lock, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                                                    struct mcomp_error *error);
 
-/** Give it back. The node gives it to the next in line at once; nobody waits for its answer. A queue's: leaves with the next flush or run, and only where the
- *  queue may be used. NULL is allowed. */
+/** Releases the lock, without waiting for a response. The node grants it to the next waiter immediately. For a queue's lock, call this only
+ *  where the queue may be used; the request is sent by the next flush or run. Accepts NULL. */
 MCOMP_API void mcomp_lock_release(struct mcomp_lock *lock);
 
-/** 0: it is lost, or its lease is over. 1: a moment ago the node said otherwise; only mcomp_lock_fence() makes sure. Any thread; sends nothing. */
+/** Returns 0 if the lock is lost or its lease has expired. 1 means only that it was held recently; use mcomp_lock_fence() to be certain.
+ *  Thread-safe; sends nothing. */
 MCOMP_API int mcomp_lock_is_held(const struct mcomp_lock *lock);
 
-/** Let the transaction fail (MCOMP_TXN_COMPARE_FAILED) if the lock is lost; if it is shared, only once all have left it and somebody has taken it again, since
- *  nobody can have it alone before that. The lock must not be released before the commit is at its end. Errors: those of
- *  mcomp_txn_compare(). */
+/** Makes the transaction fail with MCOMP_TXN_COMPARE_FAILED if the lock is lost. For a shared lock, it fails only after all sharers have
+ *  left and the lock was taken again, since there can be no exclusive holder before that. Do not release the lock until the commit
+ *  completes. Errors: those of mcomp_txn_compare(). */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_fence(const struct mcomp_lock *lock, struct mcomp_txn *txn, struct mcomp_error *error);
 
-/** Grows whenever a free lock is taken: with it, systems outside of the grid can tell a late holder from the present one. */
+/** Returns the fencing token, which increases whenever the free lock is taken. External systems can use it to reject a stale holder. */
 MCOMP_API uint64_t mcomp_lock_number(const struct mcomp_lock *lock);
 MCOMP_API uint64_t mcomp_lock_address(const struct mcomp_lock *lock);
-MCOMP_API uint64_t mcomp_lock_holder_id(const struct mcomp_lock *lock); /* as in struct mcomp_lock_holder */
+MCOMP_API uint64_t mcomp_lock_holder_id(const struct mcomp_lock *lock); /* matches mcomp_lock_holder.id */
 
-/** The address of a lock with a name: "billing", or "jobs+64" for one within a region. If there is no region of that name, one of 64 bytes is created.
- *  Errors: those of mcomp_region_open() and mcomp_region_create(); INVALID_ARGUMENT: no name, no multiple of 8, or a region that holds something else; for a
- *  lock at its beginning write "jobs+0". */
+/** Resolves a lock name to an address: "billing", or "jobs+64" for an offset in a region. Creates a 64-byte region if none has that name.
+ *  Errors: those of mcomp_region_open() and mcomp_region_create(); INVALID_ARGUMENT for an invalid name, an offset that is not a multiple
+ *  of 8, or a region that holds other data (write "jobs+0" to use its first bytes anyway). */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *place, uint64_t *address, uint32_t timeout_ms,
                                                              struct mcomp_error *error);
 
-/* ---- who has it: elections and lists of members ----
+/* ---- querying holders, for leader election and group membership ----
  *
- * Who holds a lock alone leads, and who shares one is a member. */
+ * The exclusive holder of a lock is the leader, and the sharers of a lock are the members. */
 
 struct mcomp_lock_holder {
-    char name[MCOMP_LOCK_NAME_BYTES]; /* as it gave it */
-    char user[80];                    /* of a secure grid, "user ana"; "" if this program may not see what others do */
-    uint64_t id;                      /* tells holders apart, and stays the same as long as it holds the lock */
-    uint64_t held_ms;                 /* since it took the lock, or since the server has started */
+    char name[MCOMP_LOCK_NAME_BYTES]; /* from mcomp_lock_options.name */
+    char user[80];                    /* in a grid with TLS, e.g. "user ana"; "" if the caller lacks the monitor right */
+    uint64_t id;                      /* identifies the holder for as long as it holds the lock */
+    uint64_t held_ms;                 /* time since it took the lock, or since the server started */
 };
 
 struct mcomp_lock_state {
-    uint64_t version;   /* another one whenever somebody has taken or released the lock; never 0 */
-    uint64_t number;    /* mcomp_lock_number() of the last that took the free lock */
-    int shared;         /* it is held, and shared */
+    uint64_t version;   /* changes whenever the lock is taken or released; never 0 */
+    uint64_t number;    /* mcomp_lock_number() of the most recent holder that took the free lock */
+    int shared;         /* the lock is held in shared mode */
     uint32_t holders, waiting;
-    uint32_t unclaimed; /* holders that have not come back since the node's server started; it waits for them for up to 5 s */
+    uint32_t unclaimed; /* holders that have not reconnected since the server started; it waits up to 5 s for them */
 };
 
-/** Who holds the lock? At most capacity holders go to list, the longest first; a node tells of 1000. seen 0: answers at once; else when the state has another
- *  version, or after wait_ms, with the same. Errors: as mcomp_read(). */
+/** Returns the state of a lock, and up to `capacity` holders in `list`, oldest first. A node reports at most 1000. If `seen` is 0, returns
+ *  immediately. Otherwise waits up to `wait_ms` for the version to differ from `seen`. Errors: those of mcomp_read(). */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_watch(struct mcomp *grid, uint64_t address, uint64_t seen, uint32_t wait_ms,
                                                               struct mcomp_lock_state *state, struct mcomp_lock_holder *list, size_t capacity,
                                                               struct mcomp_error *error);

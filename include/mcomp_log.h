@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Logs of events: programs append entries, and each reader gets all of them. All languages share them.
+/** Event logs: programs append entries, and every reader receives all of them. Programs in all supported languages can share a log.
  *
  *      static int show(void *arg, const struct mcomp_log_entry *entry)
  *      {
@@ -13,9 +13,9 @@
  *      mcomp_log_read(orders, 0, MCOMP_NO_TIMEOUT, show, NULL, MCOMP_TIMEOUT_DEFAULT, &error);
  *      mcomp_log_close(orders);
  *
- *  Calls take effect once, and after errors an entry may have been appended, as mcomp_dict.h says. Values are those of mcomp_dict.h, and have up to 60000
- *  bytes. When a log is full, its oldest entries make room. A log whose region is longer, gone or has moved is opened again by the calls themselves.
- *  docs/logs.md tells more. */
+ *  Each call executes only once, but after some errors an entry may have been appended; see mcomp_dict.h. Values are as in mcomp_dict.h, up
+ *  to 60000 bytes. A full log overwrites its oldest entries. Calls automatically reopen a log whose region has grown, moved or was dropped.
+ *  See docs/logs.md. */
 #ifndef MCOMP_LOG_H
 #define MCOMP_LOG_H
 
@@ -27,31 +27,31 @@ extern "C" {
 
 /* ---- opening ---- */
 
-/** Set what differs from the defaults; zero = default. Initialise with = {0}. */
+/** Options for mcomp_log_open(). Initialize with = {0}; zero selects the default. */
 struct mcomp_log_options {
-    int must_exist; /* 1: NOT_FOUND if there is none. Default: it is made */
-    uint64_t bytes; /* of a new one, as in mcomp_dict_options */
+    int must_exist; /* 1: fail with NOT_FOUND instead of creating the log */
+    uint64_t bytes; /* size of a new log, as in mcomp_dict_options */
 };
 
-struct mcomp_log; /* any number of threads use it at once */
+struct mcomp_log; /* thread-safe */
 
-/** Open a log. options NULL: all defaults.
- *  Owns:   on OK, the caller gives *log back with mcomp_log_close(), before mcomp_close().
- *  Errors: INVALID_ARGUMENT     the name, as for mcomp_dict_open(), or an option
- *          FAILED_PRECONDITION  its region holds something else
- *          RESOURCE_EXHAUSTED   there is no room for it
- *          NOT_FOUND, PERMISSION_DENIED, and those of the connection */
+/** Opens an event log. `options` may be NULL.
+ *  Owns:   on OK, the caller closes *log with mcomp_log_close(), before mcomp_close().
+ *  Errors: INVALID_ARGUMENT     invalid name (see mcomp_dict_open()) or option
+ *          FAILED_PRECONDITION  the region holds something else
+ *          RESOURCE_EXHAUSTED   there is no space for it
+ *          NOT_FOUND, PERMISSION_DENIED, and connection errors */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_open(struct mcomp *grid, const char *name, const struct mcomp_log_options *options,
                                                             struct mcomp_log **log, uint32_t timeout_ms, struct mcomp_error *error);
 
-/** No call on it may be running. NULL is allowed. */
+/** Closes the handle. No call on it may be in progress. Accepts NULL. */
 MCOMP_API void mcomp_log_close(struct mcomp_log *log);
 
 struct mcomp_log_state {
-    uint64_t first, last; /* numbers of the oldest entry that is there, and of the newest; last is first - 1: there is none */
-    uint64_t first_ms;    /* when the oldest was appended, milliseconds since 1970; 0: there is none */
-    uint64_t used_bytes;  /* by the entries */
-    uint64_t room_bytes;  /* that there are for them */
+    uint64_t first, last; /* numbers of the oldest and newest entry; last == first - 1 if the log is empty */
+    uint64_t first_ms;    /* when the oldest entry was appended, in milliseconds since 1970; 0 if the log is empty */
+    uint64_t used_bytes;  /* space used by entries */
+    uint64_t room_bytes;  /* total space for entries */
 };
 
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_status(struct mcomp_log *log, struct mcomp_log_state *state, uint32_t timeout_ms,
@@ -59,40 +59,41 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_status(struct mcomp_log *
 
 /* ---- entries ---- */
 
-/** Append an entry. *number, which may be NULL, is its number: from 1 on, without gaps.
- *  Errors: INVALID_ARGUMENT: the value is too long, malformed, or has no type */
+/** Appends an entry. *number, which may be NULL, receives its number; numbers start at 1 and have no gaps.
+ *  Errors: INVALID_ARGUMENT if the value is too long, malformed, or has no type. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_append(struct mcomp_log *log, struct mcomp_value value, uint64_t *number, uint32_t timeout_ms,
                                                               struct mcomp_error *error);
 
 struct mcomp_log_entry {
     uint64_t number;
-    uint64_t time_ms;         /* when it was appended, milliseconds since 1970 */
-    struct mcomp_value value; /* do not free it */
+    uint64_t time_ms;         /* when it was appended, in milliseconds since 1970 */
+    struct mcomp_value value; /* owned by the library; do not free it */
 };
 
-/** Return 0 to go on, anything else to stop. It may call everything but mcomp_log_close(); entry lives until it returns. */
+/** Read callback. Returns 0 to continue, nonzero to stop. It may call any function except mcomp_log_close(). `entry` is valid only during
+ *  the call. */
 typedef int (*mcomp_log_visitor)(void *arg, const struct mcomp_log_entry *entry);
 
-/** Visit the entries after this number, the oldest first; after 0: all. Then wait for new ones, up to wait_ms milliseconds for each; 0: not at all;
- *  MCOMP_NO_TIMEOUT: without end. If the first number is not after + 1, those between were overwritten. timeout_ms is that of each request, without the wait.
- *  A call that waits counts for mcomp_options.max_sessions. If the node is down, it is waited for during wait_ms, too.
- *  Errors: OUT_OF_RANGE: the log was dropped or restored, and does not have the entry that was read last. After other errors, go on with the last number that
- *          the visitor has seen */
+/** Visits the entries with numbers greater than `after`, oldest first; pass 0 for all. Then waits up to `wait_ms` milliseconds for each new
+ *  entry (0: no wait; MCOMP_NO_TIMEOUT: forever), even while the node is down. If the first number is not after + 1, the entries in between
+ *  were overwritten. `timeout_ms` applies to each request, excluding the wait. A waiting call counts towards mcomp_options.max_sessions.
+ *  Errors: OUT_OF_RANGE if the log was dropped or restored, and no longer has the entry that was read last. After other errors, resume from
+ *  the last number that the visitor saw. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, mcomp_log_visitor visitor, void *arg,
                                                             uint32_t timeout_ms, struct mcomp_error *error);
 
-/* ---- on a queue of calls (mcomp_queue_open()) ----
- * After ABORTED, nothing was done: call mcomp_log_refresh(), and repeat the call. */
+/* ---- asynchronous operations, on a call queue (mcomp_queue_open()) ----
+ * ABORTED means that nothing was done: call mcomp_log_refresh(), and resubmit. */
 
-/** *number is set before the callback is called; it may be NULL. The value may be changed when this returns. */
+/** Appends an entry asynchronously. The value is copied. *number, which may be NULL, is set before the callback runs. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_log_append(struct mcomp_queue *queue, struct mcomp_log *log, struct mcomp_value value,
                                                                     uint64_t *number, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                                                     struct mcomp_error *error);
 
-/** Open it again if a call has found that it is elsewhere, or longer. Blocks. */
+/** Reopens the log if a call has found that it moved or grew. Blocks. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_refresh(struct mcomp_log *log, uint32_t timeout_ms, struct mcomp_error *error);
 
-/* ---- as a part of a transaction: see mcomp_dict.h ---- */
+/* ---- operations within a transaction; see mcomp_dict.h ---- */
 
 /** Adds an append to the transaction. *number, which may be NULL, is set to the entry's number when the transaction commits. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_log_append(struct mcomp_txn *txn, struct mcomp_log *log, struct mcomp_value value, uint64_t *number,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Memory that was lost: which nodes miss theirs, what there is to come back with, and what is to be done. As `mcomp recover` does it. */
+/** Recovery from lost memory, as used by `mcomp recover`: find out which nodes lost their data and what it can be restored from, and start
+ *  the recovery. */
 #ifndef MCOMP_RECOVER_H
 #define MCOMP_RECOVER_H
 
@@ -11,74 +12,77 @@ extern "C" {
 
 #define MCOMP_RECOVERY_TEXT_BYTES 320u
 
-/** What a node tells. Times are nanoseconds since 1970, by its clock. */
+/** A node's recovery state. Times are nanoseconds since 1970, by the node's clock. */
 struct mcomp_recovery {
-    uint64_t lost_ns; /* when it found its memory gone; 0: it has its bytes, or others in their place */
+    uint64_t lost_ns; /* when the node found its memory lost; 0 if it has its data, or a replacement */
     enum mcomp_restore_state restore_state;
     uint64_t restore_id;
-    int restoring;         /* not 0: a restore is under way, and its client is there */
-    uint32_t saved_round;  /* the newest whole snapshot in its folder; 0: none, or nobody looked */
+    int restoring;         /* nonzero while a restore is in progress and its client is connected */
+    uint32_t saved_round;  /* round of the newest complete snapshot in its directory; 0 if there is none or it was not checked */
     uint64_t saved_cut_ns;
-    uint64_t saved_file;   /* tells it from others */
-    int working;           /* not 0: it is carrying out a choice */
-    char saved_problem[MCOMP_RECOVERY_TEXT_BYTES]; /* why snapshots in the folder are of no use; empty: all are */
-    char doing[MCOMP_RECOVERY_TEXT_BYTES];         /* what it does about lost memory, or waits for */
-    char state_problem[MCOMP_RECOVERY_TEXT_BYTES]; /* why it could not write to its state folder; empty: it could */
-    char failure[MCOMP_RECOVERY_TEXT_BYTES];       /* why the last choice was not carried out; empty: it was, or there was none */
-    char oplog_problem[MCOMP_RECOVERY_TEXT_BYTES]; /* why it could not write the last lines of its operation log; empty: it could, or has none */
-    char missing[160];     /* with look: the node's other process, if that does not answer: it may have newer snapshots; empty: it does, or there is none */
-    uint64_t back_file;    /* somebody took the node back to this snapshot, … */
-    uint32_t back_round;   /* … after this round: other snapshots up to it are not wanted. 0: nobody did */
-    uint64_t zeros_ns;     /* when its memory began with zeros though snapshots from before, on other nodes, have data of it; 0: it did not */
-    uint64_t history_ns;   /* with look: time of the oldest snapshot in its folder that is of the grid in its present shape; 0: there is none */
-    uint64_t returned_ns;  /* when bytes of a snapshot came in place of lost ones; 0: they did not, or the server has been restarted since */
-    uint32_t unchanged_since; /* with look: round of the snapshot whose bytes it serves: nothing was written since; 0: it was, or the node cannot tell */
-    uint32_t has_journal;  /* not 0: it lost its memory, and its journal has the data: MCOMP_RECOVER_JOURNAL */
-    uint64_t journal_ns;   /* for so long, there are changes in that journal */
-    uint64_t returned_moment_ns; /* with returned_ns: the bytes came from the journals, and are of this moment; 0: they are those of a snapshot */
-    uint32_t mark_round;    /* while it is back at a mark and does not serve yet: the last snapshot round before the mark; else 0 */
-    uint32_t journal_round; /* at the same time: the last snapshot round in its whole journal; else 0 */
-    uint32_t history_round; /* round of the snapshot that history_ns belongs to; 0 also if the server is of version 0.3 or older */
-    uint32_t padding;       /* 0 */
-    uint64_t reserved[2];   /* 0 */
+    uint64_t saved_file;   /* identifies that snapshot file */
+    int working;           /* nonzero while it is executing a recovery choice */
+    char saved_problem[MCOMP_RECOVERY_TEXT_BYTES]; /* why some snapshots in the directory are unusable; empty if all are usable */
+    char doing[MCOMP_RECOVERY_TEXT_BYTES];         /* what the node is doing about its lost memory, or waiting for */
+    char state_problem[MCOMP_RECOVERY_TEXT_BYTES]; /* error from writing its state directory, or empty */
+    char failure[MCOMP_RECOVERY_TEXT_BYTES];       /* why the last recovery choice failed, or empty */
+    char oplog_problem[MCOMP_RECOVERY_TEXT_BYTES]; /* error from writing its operation log, or empty */
+    char missing[160];     /* with `look`: the node's other process if it does not respond, since it may have newer snapshots; otherwise empty */
+    uint64_t back_file;    /* the snapshot file that an operator rolled the node back to */
+    uint32_t back_round;   /* last round before that rollback; other snapshots up to it are obsolete. 0 if there was no rollback */
+    uint64_t zeros_ns;     /* when it started with empty memory although older snapshots on other nodes have its data, or 0 */
+    uint64_t history_ns;   /* with `look`: time of the oldest snapshot in its directory that matches the grid's current shape, or 0 */
+    uint64_t returned_ns;  /* when its lost memory was restored from a snapshot; 0 if it was not, or the server has restarted since */
+    uint32_t unchanged_since; /* with `look`: snapshot round since which nothing was written; 0 if there were writes, or if unknown */
+    uint32_t has_journal;  /* nonzero if it lost its memory and its journal has the data; see MCOMP_RECOVER_JOURNAL */
+    uint64_t journal_ns;   /* time span of the changes in that journal */
+    uint64_t returned_moment_ns; /* with returned_ns: the point in time restored from the journals, or 0 if the data came from a snapshot */
+    uint32_t mark_round;    /* while rolled back to a mark and not yet serving: the last snapshot round before the mark; otherwise 0 */
+    uint32_t journal_round; /* in the same state: the last snapshot round in its entire journal; otherwise 0 */
+    uint32_t history_round; /* round of the snapshot that history_ns refers to; always 0 from servers of version 0.3 or older */
+    uint32_t padding;       /* always 0 */
+    uint64_t reserved[2];   /* always 0 */
 };
 
-/** Ask one node. look, not 0: also for its newest snapshot. Errors: as mcomp_node_status(); UNIMPLEMENTED by a server of an earlier release. */
+/** Queries a node's recovery state. If `look` is nonzero, the node also checks its snapshot directory. Errors: those of
+ *  mcomp_node_status(); UNIMPLEMENTED from an older server. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_recovery(struct mcomp *grid, uint32_t node, int look, struct mcomp_recovery *recovery,
                                                                  uint32_t timeout_ms, struct mcomp_error *error);
 
-/** The same with look, as servers do it: the node also learns to which snapshot somebody took other nodes back. Takes the right to restore. */
+/** Like mcomp_node_recovery() with `look`, for use between servers: also tells the node which snapshot other nodes were rolled back to.
+ *  Requires the right to restore. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_recovery_back(struct mcomp *grid, uint32_t node, uint64_t back_file, uint32_t back_round,
                                                                       struct mcomp_recovery *recovery, uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Between these two moments, nothing changed on the node, and at both, all nodes were held at once. Nanoseconds since 1970, by a clock that
- *  does not follow steps of the wall clock. */
+/** A journal mark: two points in time at which all nodes were paused together, and between which this node did not change. Times are
+ *  nanoseconds since 1970, by a clock that ignores steps of the wall clock. */
 struct mcomp_journal_mark {
     uint64_t first_ns, last_ns;
-    uint64_t later_ns; /* for so long, the journal has changes behind it */
+    uint64_t later_ns; /* time span of the journal's changes after the mark */
 };
 
-/** The newest moments that a node with has_journal could go back to, the newest first; *count: room for them, and then how many there are. Errors: as
- *  mcomp_node_recovery(). */
+/** Lists the latest marks that a node with has_journal can roll back to, newest first. *count is the capacity of `marks` on entry, and
+ *  their number on return. Errors: those of mcomp_node_recovery(). */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_marks(struct mcomp *grid, uint32_t node, struct mcomp_journal_mark *marks, size_t *count,
                                                               uint32_t timeout_ms, struct mcomp_error *error);
 
 enum mcomp_recover_choice {
-    MCOMP_RECOVER_REWIND = 1,   /* all nodes go back to the snapshot */
-    MCOMP_RECOVER_SNAPSHOT = 2, /* the nodes that lost their memory get their bytes of the snapshot, the others keep theirs */
-    MCOMP_RECOVER_EMPTY = 3,    /* the nodes that lost their memory begin with zeros */
-    MCOMP_RECOVER_ALL = 4,      /* servers among themselves: all nodes have lost their memory, and get the snapshot */
-    MCOMP_RECOVER_UNCHANGED = 5, /* servers among themselves: as SNAPSHOT, if the others have changed nothing since */
-    MCOMP_RECOVER_JOURNAL = 6,  /* this node, with has_journal, gets all that its journal has */
-    MCOMP_RECOVER_MARK = 7      /* servers among themselves: the same as of a moment of mcomp_node_marks(), which is given as saved_file */
+    MCOMP_RECOVER_REWIND = 1,   /* roll all nodes back to the snapshot */
+    MCOMP_RECOVER_SNAPSHOT = 2, /* restore only the nodes that lost their memory from the snapshot; the others keep their data */
+    MCOMP_RECOVER_EMPTY = 3,    /* the nodes that lost their memory start with zeros */
+    MCOMP_RECOVER_ALL = 4,      /* between servers only: all nodes lost their memory, and load the snapshot */
+    MCOMP_RECOVER_UNCHANGED = 5, /* between servers only: like SNAPSHOT, provided that the other nodes are unchanged since then */
+    MCOMP_RECOVER_JOURNAL = 6,  /* replay the entire journal of this node, which must have has_journal set */
+    MCOMP_RECOVER_MARK = 7      /* between servers only: replay it up to a time from mcomp_node_marks(), passed as saved_file */
 };
 
-/** Have a node carry out a choice with its newest snapshot, of which saved_file is that of struct mcomp_recovery (EMPTY and JOURNAL: 0). It has begun when this
- *  returns; mcomp_node_recovery() tells how it goes. Errors: FAILED_PRECONDITION it has another newest snapshot by now, or does something else already. */
+/** Starts a recovery on a node, using its newest snapshot. Pass `saved_file` from struct mcomp_recovery, or 0 for EMPTY and JOURNAL.
+ *  Returns once the recovery has started; poll mcomp_node_recovery() for its progress.
+ *  Errors: FAILED_PRECONDITION if the node's newest snapshot has changed, or it is busy with another recovery. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_recover(struct mcomp *grid, uint32_t node, enum mcomp_recover_choice choice, uint64_t saved_file,
                                                                 uint32_t timeout_ms, struct mcomp_error *error);
 
-/** As mcomp_queue_restore_begin(), for a node that lost its memory: one that serves its bytes refuses with FAILED_PRECONDITION. */
+/** Like mcomp_queue_restore_begin(), but only for a node that lost its memory. A node that is serving its data fails with FAILED_PRECONDITION. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_restore_lost(struct mcomp_queue *queue, uint32_t node, const struct mcomp_restore *restore,
                                                                       uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                                                       struct mcomp_error *error);

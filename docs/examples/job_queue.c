@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A queue of jobs. Start as many workers as you like, and kill them at any moment: no job is lost, and none counts twice.
+/** A job queue. Start as many workers as you like, and kill them at any time: no job is lost, and none is counted twice.
  *
- *      job_queue put 1000    puts the numbers from 1 to 1000
- *      job_queue work        adds the square of each to a total, without end */
+ *      job_queue put 1000    enqueues the numbers from 1 to 1000
+ *      job_queue work        adds the square of each number to a total, forever */
 #include <mcomp_dict.h>
 #include <mcomp_jobs.h>
 #include <mcomp_txn.h>
@@ -32,8 +32,8 @@ static void work(struct mcomp *grid, struct mcomp_jobs *squares)
         mcomp_txn_reset(txn);
         check(mcomp_txn_jobs_done(txn, squares, &job, &error));
         check(mcomp_txn_dict_add(txn, totals, "total", 5, mcomp_integer(job.value.integer * job.value.integer), 0, NULL, &error));
-        enum mcomp_status status = mcomp_txn_commit(txn, MCOMP_TIMEOUT_DEFAULT, NULL, &error); /* done and counted at one instant */
-        if (mcomp_txn_refused(txn, NULL) != MCOMP_NOT_FOUND) /* else we stood still for so long that another worker has the job */
+        enum mcomp_status status = mcomp_txn_commit(txn, MCOMP_TIMEOUT_DEFAULT, NULL, &error); /* completes and counts the job atomically */
+        if (mcomp_txn_refused(txn, NULL) != MCOMP_NOT_FOUND) /* NOT_FOUND: we stalled for so long that another worker got the job */
             check(status);
     }
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Start it several times, each with a name: one process leads and counts, the others wait. If the leader is killed, another one continues. */
+/** Leader election. Start several processes, each with a name: one leads and counts while the others wait. If the leader is killed, another
+ *  takes over. */
 #include <mcomp_lock.h>
 #include <mcomp_region.h>
 #include <stdio.h>
@@ -16,10 +17,10 @@ static void check(enum mcomp_status status)
     exit(1);
 }
 
-/* Count as long as we lead. */
+/* Counts for as long as this process is the leader. */
 static void lead(struct mcomp_region *counter, const struct mcomp_lock *leader, const char *name)
 {
-    const struct timespec a_while = {.tv_nsec = 100000000};
+    const struct timespec interval = {.tv_nsec = 100000000};
     struct mcomp_txn *txn;
     uint64_t count;
     check(mcomp_region_txn_begin(counter, &txn, &error));
@@ -30,10 +31,10 @@ static void lead(struct mcomp_region *counter, const struct mcomp_lock *leader, 
         check(mcomp_lock_fence(leader, txn, &error));
         check(mcomp_txn_write(txn, 0, &count, sizeof count, &error));
         if (mcomp_txn_commit(txn, MCOMP_TIMEOUT_DEFAULT, NULL, &error) == MCOMP_ABORTED)
-            break; /* nothing was changed: somebody else leads by now */
+            break; /* another process has become the leader; nothing was written */
         printf("%s %llu\n", name, (unsigned long long)count);
         fflush(stdout);
-        nanosleep(&a_while, NULL);
+        nanosleep(&interval, NULL);
     }
     mcomp_txn_end(txn);
 }
@@ -44,14 +45,15 @@ int main(int argc, char **argv)
     struct mcomp *grid;
     struct mcomp_region *counter;
     struct mcomp_lock *leader;
-    uint64_t place;
+    uint64_t lock_address;
     if (argc != 2)
         return fprintf(stderr, "usage: leader NAME\n"), 2;
     check(mcomp_open(&grid, NULL, NULL, &error));
     check(mcomp_region_create(grid, "count", 8, &or_open, &counter, MCOMP_TIMEOUT_DEFAULT, &error));
-    check(mcomp_lock_find(grid, "counter", &place, MCOMP_TIMEOUT_DEFAULT, &error));
+    check(mcomp_lock_find(grid, "counter", &lock_address, MCOMP_TIMEOUT_DEFAULT, &error));
     for (;;) {
-        check(mcomp_lock_take(grid, place, &(struct mcomp_lock_options){.name = argv[1]}, &leader, MCOMP_NO_TIMEOUT, &error)); /* waits until we lead */
+        /* blocks until we are the leader */
+        check(mcomp_lock_take(grid, lock_address, &(struct mcomp_lock_options){.name = argv[1]}, &leader, MCOMP_NO_TIMEOUT, &error));
         lead(counter, leader, argv[1]);
         mcomp_lock_release(leader);
     }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Count to 25, together with any number of other processes that do the same: only who has the lock reads the counter and writes it. */
+/** Increments a shared counter 25 times. Any number of processes can run at once, since only the holder of the lock reads and writes the counter. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -23,17 +23,17 @@ int main(void)
     struct mcomp_region *region;
     struct mcomp_lock *lock;
     struct mcomp_txn *txn;
-    uint64_t place, count;
+    uint64_t lock_address, count;
     check(mcomp_open(&grid, NULL, NULL, &error));
     check(mcomp_region_create(grid, "counter", 8, &or_open, &region, MCOMP_TIMEOUT_DEFAULT, &error));
-    check(mcomp_lock_find(grid, "counter.lock", &place, MCOMP_TIMEOUT_DEFAULT, &error));
+    check(mcomp_lock_find(grid, "counter.lock", &lock_address, MCOMP_TIMEOUT_DEFAULT, &error));
     check(mcomp_region_txn_begin(region, &txn, &error));
     for (int i = 0; i < 25; i++) {
-        check(mcomp_lock_take(grid, place, NULL, &lock, MCOMP_NO_TIMEOUT, &error));
+        check(mcomp_lock_take(grid, lock_address, NULL, &lock, MCOMP_NO_TIMEOUT, &error));
         check(mcomp_region_read(region, 0, &count, 8, MCOMP_TIMEOUT_DEFAULT, &error));
         count++;
         mcomp_txn_reset(txn);
-        check(mcomp_lock_fence(lock, txn, &error)); /* who has lost the lock meanwhile writes nothing */
+        check(mcomp_lock_fence(lock, txn, &error)); /* the commit fails if the lock has been lost */
         check(mcomp_txn_write(txn, 0, &count, 8, &error));
         check(mcomp_txn_commit(txn, MCOMP_TIMEOUT_DEFAULT, NULL, &error));
         mcomp_lock_release(lock);

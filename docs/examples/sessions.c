@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A web service that keeps its sessions in the grid. Start it on several ports: each process knows all visitors, and any of them may be killed.
+/** A web service that stores its sessions in the grid. Start it on several ports: every process sees all sessions, and any of them may be
+ *  killed.
  *
  *      sessions PORT */
 #include <inttypes.h>
@@ -17,9 +18,9 @@
 enum { LIFETIME_MS = 30 * 60 * 1000, ID_BYTES = 32 };
 
 static struct mcomp_error error;
-static struct mcomp_dict *sessions; /* the number of visits, under the id of the session */
+static struct mcomp_dict *sessions; /* maps a session id to its number of visits */
 
-/* Count a visit. A new visitor gets a new id, and so does one whose session has ended. */
+/* Counts a visit. Creates a new session id for a new visitor, or if the session has expired. */
 static enum mcomp_status visit(const char *request, char id[ID_BYTES + 1], struct mcomp_value *visits)
 {
     uint64_t random[2];
@@ -69,9 +70,9 @@ int main(int argc, char **argv)
     setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
     if (bind(listener, (struct sockaddr *)&address, sizeof address) < 0 || listen(listener, 128) < 0)
         return perror("cannot listen"), 1;
-    signal(SIGPIPE, SIG_IGN); /* for a visitor that leaves before the answer */
+    signal(SIGPIPE, SIG_IGN); /* a client may disconnect before the response */
     while ((connection = accept(listener, NULL, NULL)) >= 0) {
-        setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &a_second, sizeof a_second); /* for a visitor that says nothing */
+        setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &a_second, sizeof a_second); /* do not wait forever for an idle client */
         serve(connection);
         close(connection);
     }
