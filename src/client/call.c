@@ -53,7 +53,7 @@ enum mcomp_status call_sync(struct mcomp *grid, struct submission *submission, u
 enum mcomp_status call_node(struct mcomp *grid, enum wire_op kind, uint32_t node, void *message, query_taker *take, void *arg, uint32_t timeout_ms,
                             struct mcomp_error *error)
 {
-    struct query query = query_of(kind, message, take, arg);
+    struct query query = query_create(kind, message, take, arg);
     struct submission submission = {.kind = kind, .node = node, .query = &query};
     return call_sync(grid, &submission, timeout_ms, NULL, error);
 }
@@ -100,7 +100,7 @@ enum mcomp_status mcomp_fetch_add(struct mcomp *grid, uint64_t address, uint64_t
 enum mcomp_status mcomp_compare_and_swap(struct mcomp *grid, uint64_t address, uint64_t expected, uint64_t desired, uint64_t *found,
                                          uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct submission submission = submission_of_swap(address, expected, desired);
+    struct submission submission = swap_submission(address, expected, desired);
     return call_sync(grid, &submission, timeout_ms, found, error);
 }
 

@@ -216,7 +216,7 @@ struct role {
     /** By when the node is to have done it, NEVER for no bound. NULL: by the operation's deadline. */
     uint64_t (*end_ns)(const struct piece *piece);
     /** There was no memory to send a piece, which waits. Let the next run deal with it. NULL: the next flush tries again. */
-    void (*memory_short)(struct op *op);
+    void (*out_of_memory)(struct op *op);
     /** The deadline has passed, or (cancelled) the operation is not wanted any more. */
     void (*on_time)(struct op *op, bool cancelled);
 };
@@ -295,14 +295,14 @@ struct connecting {
 /** Where the node has two processes; see failover_probe.h. */
 struct probe {
     bool unguarded;     /* the next flush plans when to look whether the connection is silent */
-    uint64_t look_ns;   /* then; NEVER: there is nothing to look at */
+    uint64_t check_ns;   /* then; NEVER: there is nothing to look at */
     uint64_t asked_ns;  /* when the node was last asked whether it is there */
     struct conn *other; /* the queue's other connection to the node, the scout; NULL: it was never needed */
 };
 
 struct sessions {
     struct session *first;  /* owned; of this queue at this node */
-    struct session *next;   /* of these, the one that lane_is_free() has found for lane_take() */
+    struct session *next;   /* of these, the one that lane_is_free() has found for lane_acquire() */
     uint64_t retry_ns;      /* ask for no other one before */
     uint32_t failures;      /* to open one, in a row */
     struct err error;       /* of the last of these; code OK: none failed */

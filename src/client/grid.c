@@ -58,7 +58,7 @@ enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *sourc
     struct mcomp *made = calloc(1, sizeof *made);
     if (!made)
         return error_memory(error);
-    clock_cond_init(&made->came_back);
+    clock_cond_init(&made->queue_returned);
     pthread_mutex_init(&made->lock, NULL);
     pthread_mutex_init(&made->turns.lock, NULL);
     enum mcomp_status status = take_options(made, options, error);

@@ -49,7 +49,7 @@ struct mcomp {
     _Atomic(struct receive_buffers *) warm[WARM_BUFFERS]; /* owned; per CPU, NULL until first used */
 
     pthread_mutex_t lock;          /* guards the fields below; held only briefly, never while blocking */
-    pthread_cond_t came_back;      /* signalled when a queue returns to the pool; uses the monotonic clock */
+    pthread_cond_t queue_returned;      /* signalled when a queue returns to the pool; uses the monotonic clock */
     struct mcomp_queue *idle;      /* owned; most recently used first, since its connections are the most likely to be alive */
     uint32_t pooled;               /* number of pooled queues, idle or in use */
 };

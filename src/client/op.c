@@ -166,7 +166,7 @@ static void failed(struct piece *piece, enum mcomp_outcome outcome, const struct
     done(piece);
 }
 
-static void memory_short(struct op *op)
+static void out_of_memory(struct op *op)
 {
     struct err why;
     err_set(&why, MCOMP_RESOURCE_EXHAUSTED, "out of memory while sending");
@@ -192,4 +192,4 @@ static void on_time(struct op *op, bool cancelled)
     finish(op);
 }
 
-const struct role role_plain = {.done = done, .failed = failed, .memory_short = memory_short, .on_time = on_time};
+const struct role role_plain = {.done = done, .failed = failed, .out_of_memory = out_of_memory, .on_time = on_time};

@@ -12,7 +12,7 @@
 bool ops_grow(struct mcomp_queue *queue);
 
 /** Takes an operation from the free list, which must not be empty. */
-static inline struct op *op_take(struct mcomp_queue *queue, const struct role *role, enum wire_op kind)
+static inline struct op *op_alloc(struct mcomp_queue *queue, const struct role *role, enum wire_op kind)
 {
     struct op *op = queue->free_ops;
     queue->free_ops = op->next_free;
@@ -28,7 +28,7 @@ static inline struct op *op_take(struct mcomp_queue *queue, const struct role *r
 /** Allocates an operation. Returns NULL if out of memory. */
 static inline struct op *op_new(struct mcomp_queue *queue, const struct role *role, enum wire_op kind)
 {
-    return queue->free_ops || ops_grow(queue) ? op_take(queue, role, kind) : NULL;
+    return queue->free_ops || ops_grow(queue) ? op_alloc(queue, role, kind) : NULL;
 }
 
 /** Frees the optional parts of an operation: `failure` and `multi`. */

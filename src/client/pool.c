@@ -10,7 +10,7 @@ void pool_close(struct mcomp *grid)
         next = queue->next_idle;
         mcomp_queue_close(queue);
     }
-    pthread_cond_destroy(&grid->came_back);
+    pthread_cond_destroy(&grid->queue_returned);
     pthread_mutex_destroy(&grid->lock);
 }
 
@@ -18,7 +18,7 @@ void pool_close(struct mcomp *grid)
 static bool wait_for_queue(struct mcomp *grid, struct mcomp_queue **queue, uint64_t deadline_ns)
 {
     LOCK_GUARD(&grid->lock);
-    while (!grid->idle && grid->pooled >= grid->max_sessions && clock_cond_wait(&grid->came_back, &grid->lock, deadline_ns))
+    while (!grid->idle && grid->pooled >= grid->max_sessions && clock_cond_wait(&grid->queue_returned, &grid->lock, deadline_ns))
         ;
     *queue = grid->idle;
     bool found = grid->idle || grid->pooled < grid->max_sessions;
@@ -39,7 +39,7 @@ enum mcomp_status pool_acquire(struct mcomp *grid, struct mcomp_queue **queue, u
     if (status != MCOMP_OK) {
         pthread_mutex_lock(&grid->lock);
         grid->pooled--;
-        pthread_cond_signal(&grid->came_back);
+        pthread_cond_signal(&grid->queue_returned);
         pthread_mutex_unlock(&grid->lock);
     }
     return status;
@@ -53,5 +53,5 @@ void pool_release(struct mcomp_queue *queue)
     LOCK_GUARD(&grid->lock);
     queue->next_idle = grid->idle;
     grid->idle = queue;
-    pthread_cond_signal(&grid->came_back);
+    pthread_cond_signal(&grid->queue_returned);
 }

@@ -5,7 +5,7 @@
 #include "client/operation_functions.h"
 #include "client/submit.h"
 
-struct query query_of(enum wire_op kind, void *message, query_taker *take, void *arg)
+struct query query_create(enum wire_op kind, void *message, query_taker *take, void *arg)
 {
     struct query query = {.request = MCOMP__V1__REQUEST__INIT, .take = take, .arg = arg};
     query.request.op_case = (Mcomp__V1__Request__OpCase)operations[kind].op_case;

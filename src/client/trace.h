@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A readable line for each step of the engine's state machines, for tests: they set queue->trace. Costs a look at a pointer when nobody listens. */
+/** Traces each step of the client's state machines, for tests that set queue->trace. Costs one pointer check when disabled. */
 #ifndef CLIENT_TRACE_H
 #define CLIENT_TRACE_H
 
@@ -11,7 +11,7 @@
             trace_line((queue), __VA_ARGS__);              \
     } while (0)
 
-/** "read 1 to node 0: " and what becomes of it. The number is the piece's place in memory: the lowest that is free. */
+/** Traces an event of a piece, as in "read 1 to node 0: waits". The number is the piece's slot index; the lowest free one is reused. */
 #define TRACE_PIECE(piece, what)                                                                                                       \
     TRACE((piece)->conn->queue, "%s %u to node %u: %s", operations[(piece)->kind].name, (unsigned)((piece)->id >> ID_GENERATION_BITS), \
           (unsigned)(piece)->conn->node, (what))

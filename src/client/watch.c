@@ -154,7 +154,7 @@ static enum mcomp_status ask(struct part *part, struct mcomp_error *error)
         return part->error.status;
     }
     struct submission wanted = {.kind = WIRE_OP_WATCH, .node = part->node, .query = &part->query};
-    enum mcomp_status status = submit_later(part->watch->queue, &wanted, LOST_AFTER_MS, complete, part, error);
+    enum mcomp_status status = submit_async(part->watch->queue, &wanted, LOST_AFTER_MS, complete, part, error);
     part->asked = status == MCOMP_OK;
     return status;
 }
@@ -295,7 +295,7 @@ static bool init_part(struct mcomp_watch *watch, struct part *part, uint64_t add
     part->wanted.wait_ms = NODE_WAITS_MS;
     part->wanted.seen = calloc(pages, sizeof part->wanted.seen[0]);
     part->wanted.n_seen = pages;
-    part->query = query_of(WIRE_OP_WATCH, &part->wanted, take, part);
+    part->query = query_create(WIRE_OP_WATCH, &part->wanted, take, part);
     return part->wanted.seen;
 }
 

@@ -75,8 +75,8 @@ static void advise_on_paths(const struct config *config, struct advice *advice)
 {
     for (size_t i = 0; i < SCHEMA_KEYS; i++)
         if (config->literal_paths >> i & 1)
-            add_advice(advice, "%s.%s is %s, since ~ and $ are not replaced: write the whole path", schema_section_name(schema_keys[i].section), schema_keys[i].name,
-                (const char *)config + schema_keys[i].offset);
+            add_advice(advice, "%s.%s is %s, since ~ and $ are not replaced: write the whole path", schema_section_name(schema_keys[i].section),
+                       schema_keys[i].name, (const char *)config + schema_keys[i].offset);
     for (size_t i = 0; i < SCHEMA_KEYS; i++) {
         const char *path = (const char *)config + schema_keys[i].offset;
         uint32_t code = schema_keys[i].kind == KIND_PATH ? find_invisible(path) : 0;

@@ -69,7 +69,7 @@ static bool handle_marks(const struct query *query, const Mcomp__V1__Response *r
 static enum mcomp_status send_recover(struct mcomp *grid, uint32_t node, Mcomp__V1__Recover *request, struct mcomp_recovery *recovery, uint32_t timeout_ms,
                                  struct mcomp_error *error)
 {
-    struct query query = query_of(WIRE_OP_RECOVER, request, handle_recover_result, recovery);
+    struct query query = query_create(WIRE_OP_RECOVER, request, handle_recover_result, recovery);
     struct submission to = {.kind = WIRE_OP_RECOVER, .node = node, .query = &query};
     query.changes = request->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED;
     return call_sync(grid, &to, timeout_ms, NULL, error);
@@ -88,7 +88,7 @@ enum mcomp_status mcomp_node_marks(struct mcomp *grid, uint32_t node, struct mco
 {
     Mcomp__V1__Recover request = MCOMP__V1__RECOVER__INIT;
     struct mark_list list = {marks, *count, 0};
-    struct query query = query_of(WIRE_OP_RECOVER, &request, handle_marks, &list);
+    struct query query = query_create(WIRE_OP_RECOVER, &request, handle_marks, &list);
     struct submission to = {.kind = WIRE_OP_RECOVER, .node = node, .query = &query};
     enum mcomp_status status = call_sync(grid, &to, timeout_ms, NULL, error);
     *count = status == MCOMP_OK ? list.count : 0;

@@ -36,10 +36,10 @@ static enum mcomp_status submit_step(struct mcomp_queue *queue, enum wire_op kin
     if (!step)
         return error_memory(error);
     *step = *given;
-    step->query = query_of(kind, &step->begin, NULL, NULL);
+    step->query = query_create(kind, &step->begin, NULL, NULL);
     step->query.request.op_case = op_case;
     struct submission wanted = {.kind = kind, .node = node, .query = &step->query};
-    enum mcomp_status status = submit_later(queue, &wanted, timeout_ms, complete, step, error);
+    enum mcomp_status status = submit_async(queue, &wanted, timeout_ms, complete, step, error);
     if (status != MCOMP_OK)
         free(step);
     return status;
@@ -126,5 +126,5 @@ enum mcomp_status mcomp_queue_restore_data(struct mcomp_queue *queue, uint64_t r
                                 .data = (void *)data, /* not changed */
                                 .operand = restore_id,
                                 .desired = zeros};
-    return submit_later(queue, &wanted, timeout_ms, callback, arg, error);
+    return submit_async(queue, &wanted, timeout_ms, callback, arg, error);
 }

@@ -17,7 +17,7 @@ struct conn *conn_open(struct mcomp_queue *queue, uint32_t node, uint32_t place)
     conn->queue = queue;
     conn->node = node;
     conn->socket.fd = -1;
-    conn->timer_ns = conn->probe.look_ns = NEVER;
+    conn->timer_ns = conn->probe.check_ns = NEVER;
     TAILQ_INIT(&conn->line);
     queue->conns[place] = conn;
     queue->used_nodes[queue->used_count++] = place;
@@ -96,7 +96,7 @@ void conn_disconnect(struct conn *conn)
     conn->refusals = 0;
     conn->connecting.unix_offer = 0;
     conn->resume_ns = 0;
-    conn->timer_ns = conn->probe.look_ns = NEVER;
+    conn->timer_ns = conn->probe.check_ns = NEVER;
     conn->probe.unguarded = false;
     free(conn->sending.tail_owned);
     free(conn->receiving.frame);
@@ -106,7 +106,7 @@ void conn_disconnect(struct conn *conn)
 
 void conn_end_probe(struct conn *conn)
 {
-    conn->probe.look_ns = NEVER;
+    conn->probe.check_ns = NEVER;
     conn->probe.unguarded = conn->queue->grid->places && !conn->main;
     if (conn->probe.other)
         conn_disconnect(conn->probe.other);

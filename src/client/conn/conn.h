@@ -44,7 +44,7 @@ void conn_set_timer(struct conn *conn, uint64_t at_ns);
 /** Schedules a check for an unresponsive or still connecting peer; see failover_probe.h. */
 static inline void conn_schedule_probe(struct conn *conn, uint64_t at_ns)
 {
-    conn->probe.look_ns = at_ns;
+    conn->probe.check_ns = at_ns;
     if (at_ns < conn->queue->conn_timer_ns)
         conn->queue->conn_timer_ns = at_ns;
 }

@@ -120,7 +120,8 @@ static void record_failure(struct discovery *discovery, const struct mcomp_error
     if (!discovery->error)
         return;
     if (failure->status == MCOMP_UNAUTHENTICATED && !discovery->grid->security) {
-        error_set(discovery->error, failure->status, 0, MCOMP_NO_NODE, "this grid accepts only connections with TLS: name the authority's certificate in MCOMP_CA, "
+        error_set(discovery->error, failure->status, 0, MCOMP_NO_NODE,
+                  "this grid accepts only connections with TLS: name the authority's certificate in MCOMP_CA, "
                   "and the files of yours in MCOMP_CERT and MCOMP_KEY");
         return;
     }
@@ -141,10 +142,10 @@ static void on_contacted(void *arg, const struct mcomp_completion *completion)
 static enum mcomp_status contact_first_node(struct discovery *discovery)
 {
     discovery->status_query = (Mcomp__V1__StatusQuery)MCOMP__V1__STATUS_QUERY__INIT;
-    discovery->greeting = query_of(WIRE_OP_STATUS, &discovery->status_query, NULL, NULL);
+    discovery->greeting = query_create(WIRE_OP_STATUS, &discovery->status_query, NULL, NULL);
     for (uint32_t i = 0; i < discovery->grid->config.nodes; i++) {
         struct submission to = {.kind = WIRE_OP_STATUS, .node = i, .query = &discovery->greeting};
-        enum mcomp_status status = submit_later(discovery->queue, &to, MCOMP_TIMEOUT_DEFAULT, on_contacted, discovery, discovery->error);
+        enum mcomp_status status = submit_async(discovery->queue, &to, MCOMP_TIMEOUT_DEFAULT, on_contacted, discovery, discovery->error);
         if (status != MCOMP_OK)
             return status;
     }
@@ -186,9 +187,9 @@ static enum mcomp_status discover_other_nodes(struct discovery *discovery)
         probe->read = (Mcomp__V1__Read)MCOMP__V1__READ__INIT;
         probe->read.address = i * discovery->segment_size;
         probe->read.length = 1;
-        probe->query = query_of(WIRE_OP_STATUS, &probe->read, NULL, NULL); /* submitted as a status query, so that a reply with data counts as invalid */
+        probe->query = query_create(WIRE_OP_STATUS, &probe->read, NULL, NULL); /* submitted as a status query, so that a reply with data counts as invalid */
         probe->query.request.op_case = MCOMP__V1__REQUEST__OP_READ;
-        enum mcomp_status status = submit_later(discovery->queue, &to, MCOMP_TIMEOUT_DEFAULT, on_probe_done, discovery, discovery->error);
+        enum mcomp_status status = submit_async(discovery->queue, &to, MCOMP_TIMEOUT_DEFAULT, on_probe_done, discovery, discovery->error);
         if (status != MCOMP_OK)
             return status;
         discovery->pending++;

@@ -69,9 +69,9 @@ static void start_probe(struct conn *conn)
 uint64_t failover_probe_check(struct conn *conn)
 {
     uint64_t now = conn->queue->now_ns, next = now + PING_AFTER_NS;
-    if (conn->probe.look_ns > now)
-        return conn->probe.look_ns;
-    conn->probe.look_ns = NEVER;
+    if (conn->probe.check_ns > now)
+        return conn->probe.check_ns;
+    conn->probe.check_ns = NEVER;
     if (conn->state == CONN_READY && conn->under_way == 0) {
         conn->probe.unguarded = true;
         return NEVER;

@@ -378,7 +378,7 @@ static bool take_answers(struct conn *conn, const uint8_t *at, size_t count)
         submit_share_clock(conn->queue);
     bool good = take_all(conn, at, at + count);
     if (conn->queue->shared_ns)
-        submit_end_sharing(conn->queue);
+        submit_unshare_clock(conn->queue);
     return good;
 }
 

@@ -142,6 +142,7 @@ void route_record_failure(const struct mcomp *grid, uint32_t node, bool answered
         return;
     struct node_addresses *entry = &grid->places->entry[node];
     LOCK_GUARD(&entry->lock);
-    bool complete = entry->process[PROCESS_HOME].count > 0 && (entry->process[PROCESS_SECOND].count > 0 || process_endpoint(grid, node, PROCESS_SECOND)->port == 0);
+    bool complete =
+        entry->process[PROCESS_HOME].count > 0 && (entry->process[PROCESS_SECOND].count > 0 || process_endpoint(grid, node, PROCESS_SECOND)->port == 0);
     entry->known = entry->known && answered && complete;
 }

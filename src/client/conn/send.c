@@ -42,10 +42,10 @@ static ALWAYS_INLINE void add_bytes(struct batch *batch, const uint8_t *bytes, s
 
 /* ---- the next request ---- */
 
-static void memory_short(const struct piece *piece)
+static void out_of_memory(const struct piece *piece)
 {
-    if (piece->op->role->memory_short)
-        piece->op->role->memory_short(piece->op);
+    if (piece->op->role->out_of_memory)
+        piece->op->role->out_of_memory(piece->op);
 }
 
 /** What waits right behind this piece goes with it, if it can: one request is less work for the node than many. */
@@ -82,7 +82,7 @@ static struct piece *make_request(struct conn *conn, struct piece *piece)
     }
     struct piece *front = piece_split(piece, bytes);
     if (!front) {
-        memory_short(piece);
+        out_of_memory(piece);
         return NULL;
     }
     TAILQ_INSERT_BEFORE(piece, front, line);
@@ -164,7 +164,7 @@ static void fill(struct conn *conn, struct batch *batch)
         piece->behind_bytes = 0;
         end = is_range(piece) ? put_range(at, piece, batch) : operations[piece->kind].encode(at, piece, batch->left_ms);
         if (!end) {
-            memory_short(piece);
+            out_of_memory(piece);
             break;
         }
         piece->batch_at = (uint32_t)(at - queue->batch);

@@ -115,7 +115,7 @@ static void send_background(struct background_request *background, enum wire_op 
         op_end_internal(op);
     if (!piece)
         return;
-    background->query = query_of(kind, message, take, background);
+    background->query = query_create(kind, message, take, background);
     background->done = done;
     background->op = op;
     op->query = &background->query;
@@ -474,7 +474,12 @@ enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t addr
     struct mcomp_lock *lock = node_state ? calloc(1, sizeof *lock) : NULL;
     if (!lock)
         return error_memory(error);
-    *lock = (struct mcomp_lock){.node_state = node_state, .address = address, .take_pending = true, .background = {.node_state = node_state, .lock = lock}, .callback = callback, .arg = arg,
+    *lock = (struct mcomp_lock){.node_state = node_state,
+                                .address = address,
+                                .take_pending = true,
+                                .background = {.node_state = node_state, .lock = lock},
+                                .callback = callback,
+                                .arg = arg,
                                 .options = *options};
     snprintf(lock->name, sizeof lock->name, "%s", options->name ? options->name : lock_session->name);
     lock->take = (Mcomp__V1__Take)MCOMP__V1__TAKE__INIT;
@@ -485,11 +490,11 @@ enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t addr
     lock->take.wait_ms = options->no_wait ? 0 : UINT32_MAX; /* the client enforces the timeout, by releasing the request */
     lock->take.lease_ms = options->lease_ms ? options->lease_ms : node_state->requested_lease_ms;
     lock->take.name = lock->name;
-    lock->query = query_of(WIRE_OP_TAKE, &lock->take, handle_take_result, lock);
+    lock->query = query_create(WIRE_OP_TAKE, &lock->take, handle_take_result, lock);
     lock->query.begun_ns = clock_mono_ns();
     lock->query.waited_us = &lock->take.waited_us;
     struct submission submission = {.kind = WIRE_OP_TAKE, .node = node, .query = &lock->query};
-    status = submit_later(queue, &submission, timeout_ms, on_take_done, lock, error);
+    status = submit_async(queue, &submission, timeout_ms, on_take_done, lock, error);
     if (status != MCOMP_OK) {
         free(lock);
         return status;

@@ -47,7 +47,8 @@ static enum mcomp_status apply_array_options(struct mcomp_region_info *info, con
     return MCOMP_OK;
 }
 
-static enum mcomp_status apply_options(struct create_context *context, const char *name, uint64_t bytes, const struct mcomp_region_options *options, struct err *err)
+static enum mcomp_status apply_options(struct create_context *context, const char *name, uint64_t bytes, const struct mcomp_region_options *options,
+                                       struct err *err)
 {
     struct mcomp_region_info *info = &context->entry.info;
     struct mcomp *grid = context->call.grid;

@@ -139,7 +139,8 @@ static enum mcomp_status retry_rejected_spans(struct mcomp_region *region, const
             *params->error = failed;
             return params->error->status = MCOMP_UNAVAILABLE;
         }
-        enum mcomp_status status = span->outcome == MCOMP_DONE ? MCOMP_OK : transfer(region, params, span->address, data + (span->address - address), span->length);
+        enum mcomp_status status =
+            span->outcome == MCOMP_DONE ? MCOMP_OK : transfer(region, params, span->address, data + (span->address - address), span->length);
         if (status != MCOMP_OK)
             return status;
     }

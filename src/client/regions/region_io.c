@@ -71,7 +71,8 @@ uint32_t region_io_left_ms(uint64_t deadline_ns)
 bool region_io_read_direct(struct mcomp *grid, uint64_t address, void *buffer, uint64_t length, const struct region_epoch *epoch)
 {
     uint64_t allowed = atomic_load_explicit(&epoch->local, memory_order_relaxed);
-    if (allowed == 0 || !(length == sizeof(uint64_t) ? local_read(grid, address, buffer, sizeof(uint64_t)) : local_read_with_retries(grid, address, buffer, length)))
+    if (allowed == 0 ||
+        !(length == sizeof(uint64_t) ? local_read(grid, address, buffer, sizeof(uint64_t)) : local_read_with_retries(grid, address, buffer, length)))
         return false;
     const struct reader *reader = atomic_load(&grid->reader[split_node(&grid->segment, address)]);
     return atomic_load(&reader->header->reading.allowed) == allowed; /* tokens are never reused, so it was also valid during the read */
@@ -94,7 +95,7 @@ enum mcomp_status region_io_transfer_async(struct mcomp_queue *queue, bool write
                                        const struct region_epoch *epochs, uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     struct submission submission = build_submission(write, address, data, length, epochs);
-    return submit_later(queue, &submission, timeout_ms, callback, arg, error);
+    return submit_async(queue, &submission, timeout_ms, callback, arg, error);
 }
 
 /* ---- operation table entries ---- */

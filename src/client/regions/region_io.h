@@ -47,8 +47,8 @@ bool region_io_read_direct(struct mcomp *grid, uint64_t address, void *buffer, u
 
 /** Like mcomp_read() or mcomp_write(), guarded by the per-node `epochs`. Errors: ABORTED if a node's epoch has changed; the spans marked
  *  MCOMP_NOT_DONE were not executed. */
-MUST_CHECK enum mcomp_status region_io_transfer(struct mcomp *grid, bool write, uint64_t address, void *data, uint64_t length, const struct region_epoch *epochs,
-                                            uint32_t timeout_ms, struct mcomp_error *error);
+MUST_CHECK enum mcomp_status region_io_transfer(struct mcomp *grid, bool write, uint64_t address, void *data, uint64_t length,
+                                                const struct region_epoch *epochs, uint32_t timeout_ms, struct mcomp_error *error);
 
 /** Asynchronous version of region_io_transfer(). */
 MUST_CHECK enum mcomp_status region_io_transfer_async(struct mcomp_queue *queue, bool write, uint64_t address, void *data, uint64_t length,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Calls on keys, blocking and on queues, and visits of all entries. */
+/** Public dictionary API: operations on keys (blocking, on a queue, or in a transaction), and scans. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -11,7 +11,7 @@
 
 #define KEY_BYTES_MAX 1024u
 #define VALUE_BYTES_MAX (1u << 20)
-#define BESIDE_BYTES 4096u /* of a message, what a node needs beside the value */
+#define MESSAGE_OVERHEAD_BYTES 4096u /* space that a message needs in addition to the value */
 
 /* ---- values ---- */
 
@@ -26,7 +26,7 @@ static enum mcomp_status check_size_and_type(const struct mcomp *grid, const str
     if (value->bytes > VALUE_BYTES_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has %zu bytes: use up to %u, and store longer ones in parts, or in a region", value->bytes,
                        VALUE_BYTES_MAX);
-    if (value->bytes + BESIDE_BYTES > mcomp_max_message(grid))
+    if (value->bytes + MESSAGE_OVERHEAD_BYTES > mcomp_max_message(grid))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value has %zu bytes, for which server.max_message = %" PRIu64 " is too small: use 2MiB or more",
                        value->bytes, mcomp_max_message(grid));
     if (value->type < WIRE_VALUE_DATA || value->type > WIRE_VALUE_JSON)
@@ -60,15 +60,15 @@ void dict_allow_malformed(struct mcomp_dict *dict)
 
 /* ---- steps ---- */
 
-static struct wire_step step_of(enum wire_step_kind kind, const void *key, size_t key_bytes)
+static struct wire_step key_step(enum wire_step_kind kind, const void *key, size_t key_bytes)
 {
     return (struct wire_step){.kind = kind, .key = key, .key_bytes = key_bytes};
 }
 
-static struct wire_step put_of(const void *key, size_t key_bytes, const struct mcomp_value *value, uint64_t expire_ms, enum mcomp_put_condition condition,
+static struct wire_step put_step(const void *key, size_t key_bytes, const struct mcomp_value *value, uint64_t expire_ms, enum mcomp_put_condition condition,
                                const struct mcomp_value *before)
 {
-    struct wire_step step = step_of(WIRE_STEP_PUT, key, key_bytes);
+    struct wire_step step = key_step(WIRE_STEP_PUT, key, key_bytes);
     step.value = dict_wire_value(value);
     step.expire_ms = expire_ms;
     step.if_absent = condition == MCOMP_PUT_IF_ABSENT;
@@ -77,41 +77,41 @@ static struct wire_step put_of(const void *key, size_t key_bytes, const struct m
     return step;
 }
 
-static struct wire_step add_of(const void *key, size_t key_bytes, const struct mcomp_value *delta, uint64_t expire_ms)
+static struct wire_step add_step(const void *key, size_t key_bytes, const struct mcomp_value *delta, uint64_t expire_ms)
 {
-    struct wire_step step = step_of(WIRE_STEP_ADD, key, key_bytes);
+    struct wire_step step = key_step(WIRE_STEP_ADD, key, key_bytes);
     step.value = dict_wire_value(delta);
     step.expire_ms = expire_ms;
     return step;
 }
 
-static struct wire_step remove_of(const void *key, size_t key_bytes, const struct mcomp_value *before)
+static struct wire_step remove_step(const void *key, size_t key_bytes, const struct mcomp_value *before)
 {
-    struct wire_step step = step_of(WIRE_STEP_REMOVE, key, key_bytes);
+    struct wire_step step = key_step(WIRE_STEP_REMOVE, key, key_bytes);
     step.want_before = before;
     return step;
 }
 
-static struct wire_step renew_of(const void *key, size_t key_bytes, uint64_t expire_ms)
+static struct wire_step renew_step(const void *key, size_t key_bytes, uint64_t expire_ms)
 {
-    struct wire_step step = step_of(WIRE_STEP_RENEW, key, key_bytes);
+    struct wire_step step = key_step(WIRE_STEP_RENEW, key, key_bytes);
     step.expire_ms = expire_ms;
     return step;
 }
 
-static struct wire_step allow_of(enum wire_step_kind kind, const void *key, size_t key_bytes, const struct mcomp_limit *limit)
+static struct wire_step allow_step(enum wire_step_kind kind, const void *key, size_t key_bytes, const struct mcomp_limit *limit)
 {
-    struct wire_step step = step_of(kind, key, key_bytes);
+    struct wire_step step = key_step(kind, key, key_bytes);
     step.count = limit->count;
     step.limit = limit->most;
     step.period_ms = limit->period_ms;
     return step;
 }
 
-static enum mcomp_status check(const struct mcomp_dict *dict, const struct wire_step *step, struct mcomp_error *error)
+static enum mcomp_status check_step(const struct mcomp_dict *dict, const struct wire_step *step, struct mcomp_error *error)
 {
-    struct mcomp_error own;
-    const struct region_call call = {.error = error ? error : &own};
+    struct mcomp_error local_error;
+    const struct region_call call = {.error = error ? error : &local_error};
     const struct wire_value *value = &step->value;
     struct err err;
     bool number = value->type == WIRE_VALUE_INTEGER || value->type == WIRE_VALUE_REAL;
@@ -124,171 +124,173 @@ static enum mcomp_status check(const struct mcomp_dict *dict, const struct wire_
     return region_fail(&call, &err);
 }
 
-/** Execute it wherever the dictionary is by now. */
-static enum mcomp_status do_now(struct mcomp_dict *dict, struct wire_step step, struct dict_wish wish, uint32_t timeout_ms, struct mcomp_error *error)
+/** Executes a step and waits for it. If the dictionary is full or has moved, refreshes its location and retries. */
+static enum mcomp_status execute_sync(struct mcomp_dict *dict, struct wire_step step, struct dict_outputs outputs, uint32_t timeout_ms,
+                                      struct mcomp_error *error)
 {
-    enum mcomp_status status = check(dict, &step, error);
+    enum mcomp_status status = check_step(dict, &step, error);
     if (status != MCOMP_OK)
         return status;
-    uint64_t end_ns = region_io_end_ns(dict->grid, timeout_ms);
+    uint64_t deadline_ns = region_io_end_ns(dict->grid, timeout_ms);
     for (;;) {
-        status = dict_now(dict->grid, &dict->home, &step, &wish, region_io_left_ms(end_ns), error);
+        status = dict_execute_sync(dict->grid, &dict->location, &step, &outputs, region_io_left_ms(deadline_ns), error);
         if (status != MCOMP_ABORTED || !dict_has_moved(dict, &step.part))
             return status;
-        status = mcomp_dict_refresh(dict, region_io_left_ms(end_ns), error);
+        status = mcomp_dict_refresh(dict, region_io_left_ms(deadline_ns), error);
         if (status != MCOMP_OK)
             return status;
     }
 }
 
-static enum mcomp_status do_later(struct mcomp_queue *queue, struct mcomp_dict *dict, struct wire_step step, struct dict_wish wish, uint32_t timeout_ms,
-                                  mcomp_callback callback, void *arg, struct mcomp_error *error)
+static enum mcomp_status execute_async(struct mcomp_queue *queue, struct mcomp_dict *dict, struct wire_step step, struct dict_outputs outputs,
+                                       uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    enum mcomp_status status = check(dict, &step, error);
-    return status == MCOMP_OK ? dict_later(queue, &dict->home, &step, &wish, timeout_ms, callback, arg, error) : status;
+    enum mcomp_status status = check_step(dict, &step, error);
+    return status == MCOMP_OK ? dict_execute_async(queue, &dict->location, &step, &outputs, timeout_ms, callback, arg, error) : status;
 }
 
-/* ---- calls that return when done ---- */
+/* ---- blocking calls ---- */
 
-#define FOUND(place) ((struct dict_wish){.value = (place), .must_find = true})
-#define ANY(place) ((struct dict_wish){.value = (place)})
+#define REQUIRED_VALUE(output) ((struct dict_outputs){.value = (output), .must_find = true})
+#define OPTIONAL_VALUE(output) ((struct dict_outputs){.value = (output)})
 
 enum mcomp_status mcomp_dict_get(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *value, uint32_t timeout_ms,
                                  struct mcomp_error *error)
 {
-    return do_now(dict, step_of(WIRE_STEP_GET, key, key_bytes), FOUND(value), timeout_ms, error);
+    return execute_sync(dict, key_step(WIRE_STEP_GET, key, key_bytes), REQUIRED_VALUE(value), timeout_ms, error);
 }
 
 enum mcomp_status mcomp_dict_put(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value, uint64_t expire_ms,
                                  enum mcomp_put_condition condition, struct mcomp_value *before, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return do_now(dict, put_of(key, key_bytes, &value, expire_ms, condition, before), ANY(before), timeout_ms, error);
+    return execute_sync(dict, put_step(key, key_bytes, &value, expire_ms, condition, before), OPTIONAL_VALUE(before), timeout_ms, error);
 }
 
 enum mcomp_status mcomp_dict_remove(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *before, uint32_t timeout_ms,
                                     struct mcomp_error *error)
 {
-    return do_now(dict, remove_of(key, key_bytes, before), FOUND(before), timeout_ms, error);
+    return execute_sync(dict, remove_step(key, key_bytes, before), REQUIRED_VALUE(before), timeout_ms, error);
 }
 
 enum mcomp_status mcomp_dict_add(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta, uint64_t expire_ms,
                                  struct mcomp_value *sum, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return do_now(dict, add_of(key, key_bytes, &delta, expire_ms), ANY(sum), timeout_ms, error);
+    return execute_sync(dict, add_step(key, key_bytes, &delta, expire_ms), OPTIONAL_VALUE(sum), timeout_ms, error);
 }
 
 enum mcomp_status mcomp_dict_renew(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t expire_ms, struct mcomp_value *value,
                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return do_now(dict, renew_of(key, key_bytes, expire_ms), FOUND(value), timeout_ms, error);
+    return execute_sync(dict, renew_step(key, key_bytes, expire_ms), REQUIRED_VALUE(value), timeout_ms, error);
 }
 
 enum mcomp_status mcomp_dict_allow(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit, struct mcomp_allowance *allowance,
                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct mcomp_allowance own;
-    return do_now(dict, allow_of(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_wish){.allowance = allowance ? allowance : &own}, timeout_ms, error);
+    struct mcomp_allowance ignored;
+    return execute_sync(dict, allow_step(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance ? allowance : &ignored},
+                        timeout_ms, error);
 }
 
 enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
                                           struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct mcomp_allowance own;
-    return do_now(dict, allow_of(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_wish){.allowance = allowance ? allowance : &own}, timeout_ms,
-                  error);
+    struct mcomp_allowance ignored;
+    return execute_sync(dict, allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance ? allowance : &ignored},
+                        timeout_ms, error);
 }
 
-/* ---- the same on a queue ---- */
+/* ---- asynchronous calls ---- */
 
 enum mcomp_status mcomp_queue_dict_get(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *value,
                                        uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return do_later(queue, dict, step_of(WIRE_STEP_GET, key, key_bytes), FOUND(value), timeout_ms, callback, arg, error);
+    return execute_async(queue, dict, key_step(WIRE_STEP_GET, key, key_bytes), REQUIRED_VALUE(value), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_put(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value,
                                        uint64_t expire_ms, enum mcomp_put_condition condition, struct mcomp_value *before, uint32_t timeout_ms,
                                        mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return do_later(queue, dict, put_of(key, key_bytes, &value, expire_ms, condition, before), ANY(before), timeout_ms, callback, arg, error);
+    return execute_async(queue, dict, put_step(key, key_bytes, &value, expire_ms, condition, before), OPTIONAL_VALUE(before), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_remove(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *before,
                                           uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return do_later(queue, dict, remove_of(key, key_bytes, before), FOUND(before), timeout_ms, callback, arg, error);
+    return execute_async(queue, dict, remove_step(key, key_bytes, before), REQUIRED_VALUE(before), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_add(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta,
                                        uint64_t expire_ms, struct mcomp_value *sum, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                        struct mcomp_error *error)
 {
-    return do_later(queue, dict, add_of(key, key_bytes, &delta, expire_ms), ANY(sum), timeout_ms, callback, arg, error);
+    return execute_async(queue, dict, add_step(key, key_bytes, &delta, expire_ms), OPTIONAL_VALUE(sum), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_renew(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t expire_ms,
                                          struct mcomp_value *value, uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return do_later(queue, dict, renew_of(key, key_bytes, expire_ms), FOUND(value), timeout_ms, callback, arg, error);
+    return execute_async(queue, dict, renew_step(key, key_bytes, expire_ms), REQUIRED_VALUE(value), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_allow(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
                                          struct mcomp_allowance *allowance, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                          struct mcomp_error *error)
 {
-    return do_later(queue, dict, allow_of(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_wish){.allowance = allowance}, timeout_ms, callback, arg,
-                    error);
+    return execute_async(queue, dict, allow_step(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance}, timeout_ms, callback,
+                         arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_allow_strict(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
                                                 struct mcomp_allowance *allowance, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                                 struct mcomp_error *error)
 {
-    return do_later(queue, dict, allow_of(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_wish){.allowance = allowance}, timeout_ms, callback,
-                    arg, error);
+    return execute_async(queue, dict, allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance}, timeout_ms,
+                         callback, arg, error);
 }
 
-/* ---- as a part of a transaction ---- */
+/* ---- calls within a transaction ---- */
 
-static enum mcomp_status add_to(struct mcomp_txn *txn, struct mcomp_dict *dict, struct wire_step step, struct mcomp_value *sum, struct mcomp_error *error)
+static enum mcomp_status add_to_txn(struct mcomp_txn *txn, struct mcomp_dict *dict, struct wire_step step, struct mcomp_value *sum, struct mcomp_error *error)
 {
-    enum mcomp_status status = check(dict, &step, error);
-    return status == MCOMP_OK ? dict_add_to(txn, &dict->home, &step, &ANY(sum), error) : status;
+    enum mcomp_status status = check_step(dict, &step, error);
+    return status == MCOMP_OK ? dict_add_to_txn(txn, &dict->location, &step, &OPTIONAL_VALUE(sum), error) : status;
 }
 
 enum mcomp_status mcomp_txn_dict_put(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value,
                                      uint64_t expire_ms, enum mcomp_put_condition condition, struct mcomp_error *error)
 {
-    return add_to(txn, dict, put_of(key, key_bytes, &value, expire_ms, condition, NULL), NULL, error);
+    return add_to_txn(txn, dict, put_step(key, key_bytes, &value, expire_ms, condition, NULL), NULL, error);
 }
 
 enum mcomp_status mcomp_txn_dict_add(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta,
                                      uint64_t expire_ms, struct mcomp_value *sum, struct mcomp_error *error)
 {
-    return add_to(txn, dict, add_of(key, key_bytes, &delta, expire_ms), sum, error);
+    return add_to_txn(txn, dict, add_step(key, key_bytes, &delta, expire_ms), sum, error);
 }
 
 enum mcomp_status mcomp_txn_dict_remove(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_error *error)
 {
-    return add_to(txn, dict, remove_of(key, key_bytes, NULL), NULL, error);
+    return add_to_txn(txn, dict, remove_step(key, key_bytes, NULL), NULL, error);
 }
 
-/* ---- all entries ---- */
+/* ---- scanning ---- */
 
-/** One page, wherever the dictionary is by now. *page NULL: it has no such part any more. */
+/** Reads one page of part `number`, following the dictionary if it has moved. Sets *page to NULL if there is no such part. */
 static enum mcomp_status read_page(struct mcomp_dict *dict, uint32_t number, uint64_t from, bool only_keys, struct dict_page **page, uint32_t timeout_ms,
                                    struct mcomp_error *error)
 {
-    uint64_t end_ns = region_io_end_ns(dict->grid, timeout_ms);
+    uint64_t deadline_ns = region_io_end_ns(dict->grid, timeout_ms);
     struct dict_opening opening = {0};
     for (;;) {
-        const struct wire_part part = dict_home_part(&dict->home, number);
+        const struct wire_part part = location_get_part(&dict->location, number);
         *page = NULL;
         if (part.length == 0)
             return MCOMP_OK;
-        enum mcomp_status status = dict_read_page(dict->grid, &part, from, only_keys, page, region_io_left_ms(end_ns), error);
+        enum mcomp_status status = dict_read_page(dict->grid, &part, from, only_keys, page, region_io_left_ms(deadline_ns), error);
         if (status == MCOMP_NOT_FOUND)
-            status = dict_find(dict, &opening, region_io_left_ms(end_ns), error);
+            status = structure_locate(dict, &opening, region_io_left_ms(deadline_ns), error);
         if (status != MCOMP_OK || *page)
             return status;
     }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A get, or a step that is a transaction of its own, while it is under way. */
+/** State of an in-flight get, or of a step that runs as its own transaction. */
 #ifndef CLIENT_STRUCTURES_DICT_OPERATION_H
 #define CLIENT_STRUCTURES_DICT_OPERATION_H
 
@@ -11,47 +11,47 @@ struct piece;
 struct submission;
 
 struct dict_request {
-    struct mcomp_txn txn; /* of a step */
-    struct dict_home *home;
+    struct mcomp_txn txn; /* used for steps, but not for gets */
+    struct structure_location *location;
     struct wire_part part;
-    struct dict_wish wish;
+    struct dict_outputs outputs;
     bool found;
-    bool memory_short;       /* it was answered, but there is no memory for the value */
-    bool is_job;             /* a step on a queue of jobs, which has these instead of wish */
+    bool out_of_memory;       /* the request succeeded, but there was no memory for the value */
+    bool is_job;             /* a job queue step, which uses `jobs` instead of `outputs` */
     struct jobs_results jobs;
-    int refusal;             /* Mcomp__V1__Refusal; 0: the step was not refused */
-    mcomp_callback callback; /* NULL: the caller waits */
+    int refusal;             /* Mcomp__V1__Refusal, or 0 if the step was not refused */
+    mcomp_callback callback; /* NULL for a blocking call */
     void *arg;
     size_t bytes;
-    uint8_t message[]; /* Step or DictGet */
+    uint8_t message[]; /* encoded Step or DictGet */
 };
 
-/** Encode an Execute with the step: as operation.encode. */
+/** Encodes an Execute request with the step, following the contract of operation.encode. */
 uint8_t *dict_encode_step(uint8_t *out, struct piece *piece, uint32_t timeout_ms, const struct lane_id *lane, const struct dict_request *request);
 
-/** Take the StepResult of a committed step, or why it was refused. false: it makes no sense. */
-bool dict_take_step(struct dict_request *request, const struct wire_txn_result *result, bool committed);
-/** The same for the StepResult of a job. */
-bool jobs_take_step(struct dict_request *request, const uint8_t *message, size_t bytes);
+/** Stores the StepResult of a committed step, or the reason for its refusal. Returns false if the response is malformed. */
+bool dict_handle_step_result(struct dict_request *request, const struct wire_txn_result *result, bool committed);
+/** Stores the StepResult of a job queue step. Returns false if it is malformed. */
+bool jobs_handle_step_result(struct dict_request *request, const uint8_t *message, size_t bytes);
 
-/** Send a request, wait for its end, and free it; or call back then. A step is sent as txn_init_step() has prepared it. */
-MUST_CHECK enum mcomp_status dict_send_now(struct mcomp *grid, struct dict_request *request, struct submission *wanted, uint32_t timeout_ms,
+/** Send a request, either blocking or with a callback, and free it when done. A step must have been set up with txn_init_step(). */
+MUST_CHECK enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_request *request, struct submission *submission, uint32_t timeout_ms,
                                            struct mcomp_error *error);
-MUST_CHECK enum mcomp_status dict_send_later(struct mcomp_queue *queue, struct dict_request *request, struct submission *wanted, uint32_t timeout_ms,
+MUST_CHECK enum mcomp_status dict_send_async(struct mcomp_queue *queue, struct dict_request *request, struct submission *submission, uint32_t timeout_ms,
                                              mcomp_callback callback, void *arg, struct mcomp_error *error);
 
 /* ---- values ---- */
 
-/** Copy it to the caller's, which keeps its memory. false: there is too little. */
-bool dict_keep_value(const struct wire_value *from, struct mcomp_value *to);
+/** Copies a value into the caller's struct, reusing its buffer if possible. Returns false if out of memory. */
+bool dict_copy_value(const struct wire_value *from, struct mcomp_value *to);
 
-/** The value of a message, which it borrows from there. NULL: of type NONE. */
-struct wire_value dict_value_of(const Mcomp__V1__Value *value);
+/** Converts a protobuf Value, borrowing its data. NULL yields a value of type NONE. */
+struct wire_value dict_value_from_message(const Mcomp__V1__Value *value);
 
-/** Make *to a value whose bytes are at *at, where there is room for them and a NUL. Sets *at to their end. */
+/** Fills *to, copying the value's bytes and a NUL to *at, which must have space for them. Advances *at. */
 void dict_put_value(struct mcomp_value *to, const struct wire_value *value, char **at);
 
-/** For requests of generated code. */
+/** Converts a part to its protobuf message. */
 Mcomp__V1__Part dict_part_message(const struct wire_part *part);
 
 #endif

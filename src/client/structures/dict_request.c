@@ -19,7 +19,7 @@ void mcomp_value_free(struct mcomp_value *value)
     *value = (struct mcomp_value){0};
 }
 
-bool dict_keep_value(const struct wire_value *from, struct mcomp_value *to)
+bool dict_copy_value(const struct wire_value *from, struct mcomp_value *to)
 {
     char *data = to->room > 0 ? (char *)to->data : NULL;
     if (from->bytes >= to->room) {
@@ -36,54 +36,55 @@ bool dict_keep_value(const struct wire_value *from, struct mcomp_value *to)
     return true;
 }
 
-static void take_answer(struct dict_request *request, const struct wire_dict_answer *answer)
+static void store_result(struct dict_request *request, const struct wire_dict_answer *decoded)
 {
-    const struct dict_wish *wish = &request->wish;
-    request->found = answer->found;
-    if (wish->value)
-        request->memory_short = !dict_keep_value(&answer->value, wish->value);
-    if (wish->allowance)
-        *wish->allowance = (struct mcomp_allowance){answer->allowed, answer->left, answer->retry_after_ms};
-    if (wish->number)
-        *wish->number = answer->number;
+    const struct dict_outputs *outputs = &request->outputs;
+    request->found = decoded->found;
+    if (outputs->value)
+        request->out_of_memory = !dict_copy_value(&decoded->value, outputs->value);
+    if (outputs->allowance)
+        *outputs->allowance = (struct mcomp_allowance){decoded->allowed, decoded->left, decoded->retry_after_ms};
+    if (outputs->number)
+        *outputs->number = decoded->number;
 }
 
-bool dict_take_step(struct dict_request *request, const struct wire_txn_result *result, bool committed)
+bool dict_handle_step_result(struct dict_request *request, const struct wire_txn_result *result, bool committed)
 {
     const uint8_t *message = result->step.data;
     size_t bytes = result->step.bytes;
-    struct wire_dict_answer answer;
+    struct wire_dict_answer decoded;
     if (!committed) {
         request->refusal = result->refusal;
         return request->refusal != MCOMP__V1__REFUSAL__REFUSAL_UNSPECIFIED;
     }
-    if (!message) { /* this is the answer to a Resolve */
+    if (!message) { /* the response to a Resolve */
         message = result->answer.data;
         bytes = result->answer.bytes;
         if (!wire_step_result_find(&message, &bytes))
             return false;
     }
     if (request->is_job)
-        return jobs_take_step(request, message, bytes);
-    if (!wire_step_result_take(message, bytes, &answer))
+        return jobs_handle_step_result(request, message, bytes);
+    if (!wire_step_result_take(message, bytes, &decoded))
         return false;
-    take_answer(request, &answer);
+    store_result(request, &decoded);
     return true;
 }
 
 bool dict_handle_get_response(struct piece *piece, const struct wire_response *response)
 {
-    struct wire_dict_answer answer;
-    if (!wire_dict_get_result_take(response->data, response->data_bytes, &answer))
+    struct wire_dict_answer decoded;
+    if (!wire_dict_get_result_take(response->data, response->data_bytes, &decoded))
         return false;
-    take_answer(piece->op->dict, &answer);
+    store_result(piece->op->dict, &decoded);
     return true;
 }
 
 /* ---- requests ---- */
 
-/** Where to write a frame with so many bytes besides its head: `out`, or memory of the piece's own. NULL: there is none. */
-static uint8_t *room_for(uint8_t *out, struct piece *piece, size_t bytes)
+/** Returns a buffer for a frame with `bytes` of payload: `out` if it fits, otherwise a new allocation owned by the piece. Returns NULL if
+ *  out of memory. */
+static uint8_t *frame_buffer(uint8_t *out, struct piece *piece, size_t bytes)
 {
     if (bytes + WIRE_HEADER_BYTES <= REST_BYTES)
         return out;
@@ -93,7 +94,7 @@ static uint8_t *room_for(uint8_t *out, struct piece *piece, size_t bytes)
     return frame;
 }
 
-/** The frame ends at `end`. Returns the end of what stands at `out`. */
+/** Completes a frame that ends at `end`. Returns the new end of the data in `out`. */
 static uint8_t *finish_frame(uint8_t *out, struct piece *piece, const uint8_t *frame, uint8_t *end)
 {
     if (frame == out)
@@ -104,7 +105,7 @@ static uint8_t *finish_frame(uint8_t *out, struct piece *piece, const uint8_t *f
 
 uint8_t *dict_encode_step(uint8_t *out, struct piece *piece, uint32_t timeout_ms, const struct lane_id *lane, const struct dict_request *request)
 {
-    uint8_t *frame = room_for(out, piece, request->bytes);
+    uint8_t *frame = frame_buffer(out, piece, request->bytes);
     return frame ? finish_frame(out, piece, frame, wire_put_step(frame, piece->id, timeout_ms, lane, request->message, request->bytes,
                                                                  request->txn.wait_ms)) : NULL;
 }
@@ -112,39 +113,39 @@ uint8_t *dict_encode_step(uint8_t *out, struct piece *piece, uint32_t timeout_ms
 uint8_t *dict_encode_get(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
 {
     const struct dict_request *request = piece->op->dict;
-    uint8_t *frame = room_for(out, piece, request->bytes);
+    uint8_t *frame = frame_buffer(out, piece, request->bytes);
     return frame ? finish_frame(out, piece, frame, wire_put_dict_get(frame, piece->id, timeout_ms, request->message, request->bytes)) : NULL;
 }
 
-bool dict_plan_get(struct op *op, const struct submission *wanted)
+bool dict_plan_get(struct op *op, const struct submission *submission)
 {
-    struct piece *piece = plan_piece(op, wanted->node);
+    struct piece *piece = plan_piece(op, submission->node);
     if (!piece)
         return false;
-    op->dict = wanted->dict;
+    op->dict = submission->dict;
     conn_append(piece->conn, piece);
     return true;
 }
 
-enum mcomp_status dict_check_step(const struct mcomp *grid, struct submission *wanted, struct mcomp_error *error)
+enum mcomp_status dict_check_step(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error)
 {
     (void)grid;
-    (void)wanted;
+    (void)submission;
     (void)error;
-    return MCOMP_OK; /* the node that has the dictionary checks the rest */
+    return MCOMP_OK; /* the node validates the step */
 }
 
-/** Owns: the caller frees it. NULL: no memory. */
-static struct dict_request *make_request(struct mcomp *grid, struct dict_home *home, struct wire_step *step, const struct dict_wish *wish)
+/** Allocates and encodes a request, which the caller frees. Returns NULL if out of memory. */
+static struct dict_request *build_request(struct mcomp *grid, struct structure_location *location, struct wire_step *step, const struct dict_outputs *outputs)
 {
     struct dict_request *request = malloc(sizeof *request + wire_step_bytes_most(step));
     if (!request)
         return NULL;
-    step->part = dict_home_part_of_key(home, step->key, step->key_bytes);
-    request->home = home;
+    step->part = location_part_for_key(location, step->key, step->key_bytes);
+    request->location = location;
     request->part = step->part;
-    request->wish = *wish;
-    request->found = request->memory_short = false;
+    request->outputs = *outputs;
+    request->found = request->out_of_memory = false;
     request->is_job = false;
     request->refusal = 0;
     uint8_t *end = step->kind == WIRE_STEP_GET ? wire_dict_get_put(request->message, &step->part, step->key, step->key_bytes) :
@@ -155,20 +156,20 @@ static struct dict_request *make_request(struct mcomp *grid, struct dict_home *h
     return request;
 }
 
-static struct submission submission_of(struct mcomp *grid, struct dict_request *request, const struct wire_step *step)
+static struct submission build_submission(struct mcomp *grid, struct dict_request *request, const struct wire_step *step)
 {
     if (step->kind == WIRE_STEP_GET)
         return (struct submission){.kind = WIRE_OP_DICT_GET, .node = split_node(&grid->segment, step->part.address), .dict = request};
     return (struct submission){.kind = WIRE_OP_EXECUTE_STEPS, .txn = &request->txn};
 }
 
-/* ---- the end ---- */
+/* ---- completion ---- */
 
-static enum mcomp_status note_stale(const struct dict_request *request, bool full, struct mcomp_error *error)
+static enum mcomp_status report_stale(const struct dict_request *request, bool full, struct mcomp_error *error)
 {
-    static const char *const kinds[][2] = {[HOME_DICT] = {"dictionary", "dict"}, [HOME_JOBS] = {"queue", "jobs"}, [HOME_LOG] = {"log", "log"}};
-    const enum home_kind kind = request->home->kind;
-    dict_home_note(request->home, &request->part, full);
+    static const char *const kinds[][2] = {[LOCATION_DICT] = {"dictionary", "dict"}, [HOME_JOBS] = {"queue", "jobs"}, [LOCATION_LOG] = {"log", "log"}};
+    const enum location_kind kind = request->location->kind;
+    location_mark_stale(request->location, &request->part, full);
     return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the %s %s; nothing was done: call mcomp_%s_refresh(), and repeat the call",
                      kinds[kind][0], full ? "is full" : "was dropped, or is longer now", kinds[kind][1]);
 }
@@ -181,7 +182,7 @@ static enum mcomp_status explain_refusal(const struct dict_request *request, str
     case MCOMP__V1__REFUSAL__REFUSAL_ABSENT:
         return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such key");
     case MCOMP__V1__REFUSAL__REFUSAL_FULL:
-        return note_stale(request, true, error);
+        return report_stale(request, true, error);
     case MCOMP__V1__REFUSAL__REFUSAL_NO_JOB:
         if (request->jobs.none)
             *request->jobs.none = true;
@@ -189,7 +190,7 @@ static enum mcomp_status explain_refusal(const struct dict_request *request, str
     case MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST:
         return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "the job is done, was given back, or was given to another worker after its lease");
     case MCOMP__V1__REFUSAL__REFUSAL_TYPE:
-        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE, request->wish.allowance ?
+        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE, request->outputs.allowance ?
                          "the value under this key does not belong to a limiter; nothing was changed" :
                          "the value is not a number of this type; nothing was changed: an integer is added to an integer, and 1.0 to 1.5");
     case MCOMP__V1__REFUSAL__REFUSAL_RANGE:
@@ -199,103 +200,104 @@ static enum mcomp_status explain_refusal(const struct dict_request *request, str
     }
 }
 
-/** What the user is told. */
-static enum mcomp_status judge(const struct dict_request *request, enum mcomp_status status, struct mcomp_error *error)
+/** Translates the outcome of a request into the status and error for the user. */
+static enum mcomp_status final_status(const struct dict_request *request, enum mcomp_status status, struct mcomp_error *error)
 {
-    if (status == MCOMP_OK && request->wish.must_find && !request->found)
+    if (status == MCOMP_OK && request->outputs.must_find && !request->found)
         return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such key");
-    if (status == MCOMP_OK && request->memory_short)
+    if (status == MCOMP_OK && request->out_of_memory)
         return error_set(error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE, "it was done, but there is no memory for the value");
     if (status != MCOMP_OK && request->refusal)
         return explain_refusal(request, error);
-    return status == MCOMP_NOT_FOUND ? note_stale(request, false, error) : status;
+    return status == MCOMP_NOT_FOUND ? report_stale(request, false, error) : status;
 }
 
-enum mcomp_status dict_send_now(struct mcomp *grid, struct dict_request *request, struct submission *wanted, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_request *request, struct submission *submission, uint32_t timeout_ms,
+                                 struct mcomp_error *error)
 {
-    enum mcomp_status status = judge(request, call_sync(grid, wanted, timeout_ms, NULL, error), error);
+    enum mcomp_status status = final_status(request, call_sync(grid, submission, timeout_ms, NULL, error), error);
     free(request);
     return status;
 }
 
-/** false: ask the server. */
-static bool get_local(struct mcomp *grid, struct dict_home *home, const struct wire_step *step, const struct dict_wish *wish, enum mcomp_status *status,
-                      struct mcomp_error *error)
+/** Tries a get by direct read. Returns false if a request is needed. */
+static bool get_local(struct mcomp *grid, struct structure_location *location, const struct wire_step *step, const struct dict_outputs *outputs,
+                      enum mcomp_status *status, struct mcomp_error *error)
 {
-    const struct wire_part part = dict_home_part_of_key(home, step->key, step->key_bytes);
+    const struct wire_part part = location_part_for_key(location, step->key, step->key_bytes);
     struct local_entry entry;
     if (!dict_local_get(grid, &part, step->key, step->key_bytes, &entry))
         return false;
     *status = entry.found ? MCOMP_OK : error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such key");
-    return !entry.found || !wish->value || dict_keep_value(&entry.value, wish->value);
+    return !entry.found || !outputs->value || dict_copy_value(&entry.value, outputs->value);
 }
 
-enum mcomp_status dict_now(struct mcomp *grid, struct dict_home *home, struct wire_step *step, const struct dict_wish *wish, uint32_t timeout_ms,
-                           struct mcomp_error *error)
+enum mcomp_status dict_execute_sync(struct mcomp *grid, struct structure_location *location, struct wire_step *step, const struct dict_outputs *outputs,
+                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
     enum mcomp_status status;
-    if (step->kind == WIRE_STEP_GET && grid->local && get_local(grid, home, step, wish, &status, error))
+    if (step->kind == WIRE_STEP_GET && grid->local && get_local(grid, location, step, outputs, &status, error))
         return status;
-    struct dict_request *request = make_request(grid, home, step, wish);
+    struct dict_request *request = build_request(grid, location, step, outputs);
     if (!request)
         return error_memory(error);
-    struct submission wanted = submission_of(grid, request, step);
-    return dict_send_now(grid, request, &wanted, timeout_ms, error);
+    struct submission submission = build_submission(grid, request, step);
+    return dict_send_sync(grid, request, &submission, timeout_ms, error);
 }
 
-static void complete(void *arg, const struct mcomp_completion *completion)
+static void on_request_done(void *arg, const struct mcomp_completion *completion)
 {
     struct dict_request *request = arg;
-    struct mcomp_completion told = {.status = completion->status};
+    struct mcomp_completion result = {.status = completion->status};
     struct mcomp_error error;
     if (completion->error)
         error = *completion->error;
-    told.status = judge(request, completion->status, &error);
-    told.error = told.status == MCOMP_OK ? NULL : &error;
+    result.status = final_status(request, completion->status, &error);
+    result.error = result.status == MCOMP_OK ? NULL : &error;
     mcomp_callback callback = request->callback;
     arg = request->arg;
     free(request);
-    callback(arg, &told);
+    callback(arg, &result);
 }
 
-enum mcomp_status dict_send_later(struct mcomp_queue *queue, struct dict_request *request, struct submission *wanted, uint32_t timeout_ms,
+enum mcomp_status dict_send_async(struct mcomp_queue *queue, struct dict_request *request, struct submission *submission, uint32_t timeout_ms,
                                   mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     request->callback = callback;
     request->arg = arg;
-    enum mcomp_status status = dict_home_check_grid(request->home, queue->grid, error);
+    enum mcomp_status status = location_check_grid(request->location, queue->grid, error);
     if (status == MCOMP_OK)
-        status = submit_later(queue, wanted, timeout_ms, complete, request, error);
+        status = submit_async(queue, submission, timeout_ms, on_request_done, request, error);
     if (status != MCOMP_OK)
         free(request);
     return status;
 }
 
-enum mcomp_status dict_later(struct mcomp_queue *queue, struct dict_home *home, struct wire_step *step, const struct dict_wish *wish, uint32_t timeout_ms,
-                             mcomp_callback callback, void *arg, struct mcomp_error *error)
+enum mcomp_status dict_execute_async(struct mcomp_queue *queue, struct structure_location *location, struct wire_step *step, const struct dict_outputs *outputs,
+                                     uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    struct dict_request *request = make_request(queue->grid, home, step, wish);
+    struct dict_request *request = build_request(queue->grid, location, step, outputs);
     if (!request)
         return error_memory(error);
-    struct submission wanted = submission_of(queue->grid, request, step);
-    return dict_send_later(queue, request, &wanted, timeout_ms, callback, arg, error);
+    struct submission submission = build_submission(queue->grid, request, step);
+    return dict_send_async(queue, request, &submission, timeout_ms, callback, arg, error);
 }
 
-/* ---- opening, and all entries ---- */
+/* ---- opening and scanning ---- */
 
-struct opened {
+struct open_result {
     struct dict_opening *opening;
     uint64_t id;
 };
 
-static bool take_opened(const struct query *query, const Mcomp__V1__Response *response)
+static bool handle_open_result(const struct query *query, const Mcomp__V1__Response *response)
 {
-    struct opened *opened = query->arg;
+    struct open_result *opened = query->arg;
     const Mcomp__V1__DictState *state = response->open_part->dict;
     const Mcomp__V1__JobState *jobs = response->open_part->jobs;
     const Mcomp__V1__LogState *log = response->open_part->log;
     opened->id = response->open_part->id;
-    opened->opening->found = jobs ? HOME_JOBS : log ? HOME_LOG : HOME_DICT;
+    opened->opening->found = jobs ? HOME_JOBS : log ? LOCATION_LOG : LOCATION_DICT;
     if (jobs)
         opened->opening->jobs = (struct mcomp_jobs_counts){jobs->waiting, jobs->delayed, jobs->taken, jobs->failed};
     if (log)
@@ -321,26 +323,26 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     Mcomp__V1__DictOptions options = MCOMP__V1__DICT_OPTIONS__INIT;
     Mcomp__V1__JobOptions jobs = MCOMP__V1__JOB_OPTIONS__INIT;
     Mcomp__V1__LogOptions log = MCOMP__V1__LOG_OPTIONS__INIT;
-    struct opened opened = {.opening = opening};
+    struct open_result opened = {.opening = opening};
     Mcomp__V1__Part message = dict_part_message(part);
     options.cache = opening->cache;
     options.parts = opening->parts;
     jobs.attempts = opening->attempts;
     open.part = &message;
-    open.dict = opening->make && opening->kind == HOME_DICT ? &options : NULL;
+    open.dict = opening->make && opening->kind == LOCATION_DICT ? &options : NULL;
     open.jobs = opening->make && opening->kind == HOME_JOBS ? &jobs : NULL;
-    open.log = opening->make && opening->kind == HOME_LOG ? &log : NULL;
+    open.log = opening->make && opening->kind == LOCATION_LOG ? &log : NULL;
     open.count = opening->count;
-    struct query query = query_of(WIRE_OP_OPEN_PART, &open, take_opened, &opened);
+    struct query query = query_create(WIRE_OP_OPEN_PART, &open, handle_open_result, &opened);
     query.request.region_epoch = opening->region_epoch;
-    struct submission wanted = {.kind = WIRE_OP_OPEN_PART, .node = split_node(&grid->segment, part->address), .query = &query};
-    enum mcomp_status status = call_sync(grid, &wanted, timeout_ms, NULL, error);
+    struct submission submission = {.kind = WIRE_OP_OPEN_PART, .node = split_node(&grid->segment, part->address), .query = &query};
+    enum mcomp_status status = call_sync(grid, &submission, timeout_ms, NULL, error);
     part->id = opened.id;
     return status;
 }
 
-/** Copy bytes to *at, with a NUL behind them. Returns where they are now. */
-static const void *put_bytes(char **at, const uint8_t *data, size_t bytes)
+/** Copies bytes and a NUL to *at, and advances it. Returns the start of the copy. */
+static const void *append_bytes(char **at, const uint8_t *data, size_t bytes)
 {
     char *begin = *at;
     if (bytes > 0)
@@ -355,11 +357,11 @@ static bool has_bytes(enum wire_value_type type)
     return type == WIRE_VALUE_DATA || type == WIRE_VALUE_TEXT || type == WIRE_VALUE_JSON;
 }
 
-struct wire_value dict_value_of(const Mcomp__V1__Value *value)
+struct wire_value dict_value_from_message(const Mcomp__V1__Value *value)
 {
-    struct wire_value found = {.type = value ? (enum wire_value_type)value->value_case : WIRE_VALUE_NONE}; /* they have the fields' numbers */
+    struct wire_value found = {.type = value ? (enum wire_value_type)value->value_case : WIRE_VALUE_NONE}; /* the type values equal the field numbers */
     if (has_bytes(found.type)) {
-        found.data = value->data.data; /* a union of all three */
+        found.data = value->data.data; /* data, text and json share one union member */
         found.bytes = value->data.len;
     } else if (found.type == WIRE_VALUE_REAL) {
         found.real = value->real;
@@ -373,18 +375,18 @@ void dict_put_value(struct mcomp_value *to, const struct wire_value *value, char
 {
     *to = (struct mcomp_value){.type = (enum mcomp_value_type)value->type, .integer = value->integer, .real = value->real, .bytes = value->bytes};
     if (has_bytes(value->type))
-        to->data = put_bytes(at, value->data, value->bytes);
+        to->data = append_bytes(at, value->data, value->bytes);
 }
 
-/** NULL stays there if memory is short. */
-static bool take_page(const struct query *query, const Mcomp__V1__Response *response)
+/** Copies a scan result into one allocation. Leaves *page NULL if out of memory. */
+static bool handle_page(const struct query *query, const Mcomp__V1__Response *response)
 {
     const Mcomp__V1__DictScanResult *result = response->dict_scan;
     struct dict_page **page = query->arg;
     size_t bytes = sizeof **page + result->n_entries * sizeof *(*page)->entries;
     char *at = NULL;
     for (size_t i = 0; i < result->n_entries; i++)
-        bytes += result->entries[i]->key.len + 2 + dict_value_of(result->entries[i]->value).bytes;
+        bytes += result->entries[i]->key.len + 2 + dict_value_from_message(result->entries[i]->value).bytes;
     *page = malloc(bytes);
     if (!*page)
         return true;
@@ -393,9 +395,9 @@ static bool take_page(const struct query *query, const Mcomp__V1__Response *resp
     at = (char *)&(*page)->entries[result->n_entries];
     for (size_t i = 0; i < result->n_entries; i++) {
         const Mcomp__V1__DictEntry *entry = result->entries[i];
-        const struct wire_value value = dict_value_of(entry->value);
+        const struct wire_value value = dict_value_from_message(entry->value);
         struct mcomp_dict_entry *to = &(*page)->entries[i];
-        *to = (struct mcomp_dict_entry){.key = put_bytes(&at, entry->key.data, entry->key.len), .key_bytes = entry->key.len, .left_ms = entry->left_ms};
+        *to = (struct mcomp_dict_entry){.key = append_bytes(&at, entry->key.data, entry->key.len), .key_bytes = entry->key.len, .left_ms = entry->left_ms};
         dict_put_value(&to->value, &value, &at);
     }
     return true;
@@ -410,6 +412,6 @@ enum mcomp_status dict_read_page(struct mcomp *grid, const struct wire_part *par
     scan.from = from;
     scan.only_keys = only_keys;
     *page = NULL;
-    enum mcomp_status status = call_node(grid, WIRE_OP_DICT_SCAN, split_node(&grid->segment, part->address), &scan, take_page, page, timeout_ms, error);
+    enum mcomp_status status = call_node(grid, WIRE_OP_DICT_SCAN, split_node(&grid->segment, part->address), &scan, handle_page, page, timeout_ms, error);
     return status == MCOMP_OK && !*page ? error_memory(error) : status;
 }

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Requests about dictionaries, for src/client/structures: to the node that has one, once it is known where that is. Those about queues of jobs:
- *  jobs_request.h. */
+/** Sends dictionary and event log requests to the node that holds the structure, and tracks its location. For job queues, see jobs_request.h. */
 #ifndef CLIENT_STRUCTURES_DICT_REQUEST_H
 #define CLIENT_STRUCTURES_DICT_REQUEST_H
 
@@ -11,93 +10,97 @@
 #include "mcomp_log.h"
 #include "net/wire/dict.h"
 
-enum home_kind { HOME_DICT, HOME_JOBS, HOME_LOG };
+enum location_kind { LOCATION_DICT, HOME_JOBS, LOCATION_LOG };
 
-/** A region, as far as a program knows. */
-struct home_part {
+/** Cached location of one part of a structure. */
+struct part_location {
     struct wire_part part;
-    bool full; /* it had no room at this length */
+    bool full; /* the node reported that the part is full at this length */
 };
 
-/** Where a dictionary, a queue of jobs or a log is, as far as a program knows. All zero but for the lock: nowhere yet. */
-struct dict_home {
-    enum home_kind kind;      /* constant */
+/** Cached location of a dictionary, job queue or event log. Until it is first looked up, everything except the lock and the constants is zero. */
+struct structure_location {
+    enum location_kind kind;      /* constant */
     const struct mcomp *grid; /* constant; the handle that opened it */
-    enum mcomp_status (*follow)(struct dict_home *home, uint32_t timeout_ms, struct mcomp_error *error); /* constant; if it is stale, find it again */
-    pthread_mutex_t lock;     /* guards the rest */
-    struct home_part first;
-    struct home_part *later;  /* owned; the other parts of a dictionary on several nodes */
+    /* constant; looks the location up again if it is stale */
+    enum mcomp_status (*refresh)(struct structure_location *location, uint32_t timeout_ms, struct mcomp_error *error);
+    pthread_mutex_t lock;     /* guards the fields below */
+    struct part_location first;
+    struct part_location *later;  /* owned; parts 1 and up of a multi-node dictionary */
     uint32_t later_count;
-    uint32_t troubles, solved; /* so often was a part full, or not where it was thought; so many of them before it was found last */
+    uint32_t stale_count, resolved_count; /* how often a part was reported full or missing, and that count at the start of the last lookup */
 };
 
 /** Checks that the structure may be used in a transaction or queue of `grid`: the handle that opened it must have the same grid name and node addresses.
  *  Errors: INVALID_ARGUMENT. */
-MUST_CHECK enum mcomp_status dict_home_check_grid(const struct dict_home *home, const struct mcomp *grid, struct mcomp_error *error);
+MUST_CHECK enum mcomp_status location_check_grid(const struct structure_location *location, const struct mcomp *grid, struct mcomp_error *error);
 
-/** Numbers of parts begin with 0. All zero: there is no such part any more. */
-struct wire_part dict_home_part(struct dict_home *home, uint32_t number);
+/** Returns part `number`, counted from 0. The result is all zero if there is no such part. */
+struct wire_part location_get_part(struct structure_location *location, uint32_t number);
 
-/** The part that has a key, also by its dict_home_hash(). */
-struct wire_part dict_home_part_of_key(struct dict_home *home, const void *key, size_t key_bytes);
-struct wire_part dict_home_part_of(struct dict_home *home, uint32_t hash);
-uint32_t dict_home_hash(const void *key, size_t key_bytes);
+/** Return the part that holds a key, given the key or its location_hash_key(). */
+struct wire_part location_part_for_key(struct structure_location *location, const void *key, size_t key_bytes);
+struct wire_part location_part_for_hash(struct structure_location *location, uint32_t hash);
+uint32_t location_hash_key(const void *key, size_t key_bytes);
 
-/** This part was full, or is not there any more. Nothing happens if that is known. */
-void dict_home_note(struct dict_home *home, const struct wire_part *part, bool full);
+/** Marks the location as stale because `part` was full or missing. Does nothing if the part has already been replaced. */
+void location_mark_stale(struct structure_location *location, const struct wire_part *part, bool full);
 
-/** Does it have to be found anew, or has it been since this was one of its parts? part may be NULL. */
-bool dict_home_is_stale(struct dict_home *home, const struct wire_part *part);
+/** Returns true if the location must be looked up again, or if `part` (may be NULL) is no longer one of its parts. */
+bool location_is_stale(struct structure_location *location, const struct wire_part *part);
 
-/** A part that was full, which it does not count as any more. False: there is none. */
-bool dict_home_take_full(struct dict_home *home, uint32_t *number, uint64_t *length);
+/** Finds a part that is marked full, clears the mark, and returns its number and length. Returns false if there is none. */
+bool location_pop_full_part(struct structure_location *location, uint32_t *number, uint64_t *length);
 
-/** Before it is looked for, and after it was found. later is taken over; solved: what the first said. */
-uint32_t dict_home_troubles(struct dict_home *home);
-void dict_home_set(struct dict_home *home, const struct wire_part *first, struct home_part *later, uint32_t later_count, uint32_t solved);
+/** Call location_stale_count() before a lookup, and pass its result to location_update() afterwards. location_update() takes ownership of `later`. */
+uint32_t location_stale_count(struct structure_location *location);
+void location_update(struct structure_location *location, const struct wire_part *first, struct part_location *later, uint32_t later_count,
+                     uint32_t resolved_count);
 
-/** What a call wants besides its step. */
-struct dict_wish {
-    struct mcomp_value *value; /* of the entry, or the sum; NULL: not wanted */
+/** Where to store the results of a step. */
+struct dict_outputs {
+    struct mcomp_value *value; /* the entry's value or the new sum; NULL if not needed */
     struct mcomp_allowance *allowance;
-    uint64_t *number; /* of the new entry of a log */
-    bool must_find; /* else NOT_FOUND */
+    uint64_t *number; /* number of the appended log entry */
+    bool must_find; /* fail with NOT_FOUND if the key does not exist */
 };
 
 struct dict_request;
 
-/** Execute a step, or a get, whose kind is WIRE_STEP_GET. step->part is set here. Errors: as mcomp_dict.h says of calls on a queue; after ABORTED,
- *  dict_home_is_stale() tells whether the dictionary has to be opened again. */
-MUST_CHECK enum mcomp_status dict_now(struct mcomp *grid, struct dict_home *home, struct wire_step *step, const struct dict_wish *wish, uint32_t timeout_ms,
-                                      struct mcomp_error *error);
-MUST_CHECK enum mcomp_status dict_later(struct mcomp_queue *queue, struct dict_home *home, struct wire_step *step, const struct dict_wish *wish,
-                                        uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error);
+/** Executes a step, or a get (WIRE_STEP_GET), blocking or with a callback. Sets step->part.
+ *  Errors: those of the queue calls in mcomp_dict.h. After ABORTED, location_is_stale() tells whether the dictionary must be looked up
+ *  again. */
+MUST_CHECK enum mcomp_status dict_execute_sync(struct mcomp *grid, struct structure_location *location, struct wire_step *step,
+                                               const struct dict_outputs *outputs, uint32_t timeout_ms, struct mcomp_error *error);
+MUST_CHECK enum mcomp_status dict_execute_async(struct mcomp_queue *queue, struct structure_location *location, struct wire_step *step,
+                                                const struct dict_outputs *outputs, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                                struct mcomp_error *error);
 
-/** Add a step to a transaction. The key and the value are copied; wish has the places for the sum of an add and the number of a log entry.
- *  The home is borrowed until the transaction has no steps any more. */
-MUST_CHECK enum mcomp_status dict_add_to(struct mcomp_txn *txn, struct dict_home *home, const struct wire_step *step, const struct dict_wish *wish,
-                                         struct mcomp_error *error);
+/** Adds a step to a transaction, copying its key and value. `outputs` receives the sum of an add or the number of a log entry. `location`
+ *  is borrowed for as long as the transaction has steps. */
+MUST_CHECK enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct structure_location *location, const struct wire_step *step,
+                                             const struct dict_outputs *outputs, struct mcomp_error *error);
 
 struct dict_opening {
-    bool make;         /* make one if the region is empty */
-    enum home_kind kind;
-    bool cache;        /* of a new dictionary, */
-    uint32_t parts;    /* and the next; 0: 1 */
-    uint32_t attempts; /* of a new queue */
-    bool count;        /* fill all of state or jobs */
-    uint64_t region_epoch; /* of the request; 0: any */
-    enum home_kind found; /* out: what the region holds */
+    bool make;         /* initialize the structure if the region is empty */
+    enum location_kind kind;
+    bool cache;        /* for a new dictionary: evict entries when full */
+    uint32_t parts;    /* for a new dictionary: number of parts; 0 means 1 */
+    uint32_t attempts; /* for a new job queue: attempts per job */
+    bool count;        /* count the entries, to fill all of `state` or `jobs` */
+    uint64_t region_epoch; /* region epoch that the node must have, or 0 for any */
+    enum location_kind found; /* output: the kind of structure in the region */
     struct mcomp_dict_state state;
     struct mcomp_jobs_counts jobs;
-    struct mcomp_log_state log; /* also without count */
+    struct mcomp_log_state log; /* output; complete even without `count` */
 };
 
-/** Sets part->id, which is 0 before, but for later parts that of the first one. Errors: NOT_FOUND: the region is empty;
- *  FAILED_PRECONDITION: it holds no structure; ABORTED: the node has another epoch. */
+/** Opens one part on its node, and sets part->id. On entry, the id is 0 for part 0, and that of part 0 for the others.
+ *  Errors: NOT_FOUND if the region is empty; FAILED_PRECONDITION if it holds other data; ABORTED if the node's epoch has changed. */
 MUST_CHECK enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct dict_opening *opening, uint32_t timeout_ms,
                                             struct mcomp_error *error);
 
-/** Length of a region whose dictionary or queue was full at this one: half as much more, in whole blocks. All clients do so. */
+/** Returns the new length of a full region: 50% more, rounded up to 64 KiB. All clients use this formula. */
 static inline uint64_t dict_longer(uint64_t length)
 {
     const uint64_t block = 65536;
@@ -105,28 +108,29 @@ static inline uint64_t dict_longer(uint64_t length)
 }
 
 struct dict_page {
-    uint64_t next; /* where the next page begins; 0: this was the last */
+    uint64_t next; /* cursor for the next page, or 0 if this is the last */
     size_t count;
-    struct mcomp_dict_entry entries[]; /* what they point to is behind them */
+    struct mcomp_dict_entry entries[]; /* their keys and values refresh the array, in the same allocation */
 };
 
-/** Owns: on OK the caller frees *page, else it is NULL. Errors: NOT_FOUND: the dictionary is elsewhere. */
+/** Reads one page of a scan. Owns: on OK the caller frees *page; otherwise it is NULL. Errors: NOT_FOUND if the dictionary has moved. */
 MUST_CHECK enum mcomp_status dict_read_page(struct mcomp *grid, const struct wire_part *part, uint64_t from, bool only_keys, struct dict_page **page,
                                             uint32_t timeout_ms, struct mcomp_error *error);
 
 /** The entry that a reader has seen last. The node compares its time, to detect a log that was replaced or restored. */
 struct log_position {
     uint64_t number;
-    uint64_t time_ms; /* 0: unknown */
+    uint64_t time_ms; /* 0 if unknown */
 };
 
 struct log_page {
-    uint64_t after_time_ms; /* of a page without entries that was not waited for: the time of the entry at the position, or 0 */
+    uint64_t after_time_ms; /* for an empty page from a request that did not wait: the time of the entry at the position, or 0 */
     size_t count;
-    struct mcomp_log_entry entries[]; /* what they point to is behind them */
+    struct mcomp_log_entry entries[]; /* their values refresh the array, in the same allocation */
 };
 
-/** The entries of a log after this position. If there is none, the node waits for so long, which timeout_ms includes. The rest as above. In log_request.c. */
+/** Reads the log entries after a position. If there are none, the node waits up to `wait_ms`, which `timeout_ms` must include. Otherwise
+ *  like dict_read_page(). Defined in log_request.c. */
 MUST_CHECK enum mcomp_status log_read_page(struct mcomp *grid, const struct wire_part *part, struct log_position after, uint32_t wait_ms,
                                            struct log_page **page, uint32_t timeout_ms, struct mcomp_error *error);
 

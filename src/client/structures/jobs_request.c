@@ -8,9 +8,9 @@
 #include "client/structures/dict_operation.h"
 #include "client/submit.h"
 
-/* ---- jobs in answers ---- */
+/* ---- decoding jobs ---- */
 
-static enum mcomp_job_state state_of(const Mcomp__V1__Job *job)
+static enum mcomp_job_state job_state(const Mcomp__V1__Job *job)
 {
     if (job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_FAILED)
         return MCOMP_JOB_FAILED;
@@ -19,44 +19,44 @@ static enum mcomp_job_state state_of(const Mcomp__V1__Job *job)
     return job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_TAKEN ? MCOMP_JOB_TAKEN : MCOMP_JOB_DELAYED;
 }
 
-/** All but its value. */
-static void take_job(struct mcomp_job *to, const Mcomp__V1__Job *job)
+/** Copies all fields of a job except its value. */
+static void copy_job_fields(struct mcomp_job *to, const Mcomp__V1__Job *job)
 {
     to->number = job->number;
     to->token = job->token;
     to->attempts = job->attempts;
-    to->state = state_of(job);
+    to->state = job_state(job);
     to->due_ms = job->due_ms;
 }
 
-/** Keep the job that was taken. false: the node has sent none. */
-static bool keep_job(struct dict_request *request, const Mcomp__V1__StepResult *result)
+/** Copies the job that was taken to the caller. Returns false if the response contains none. */
+static bool store_taken_job(struct dict_request *request, const Mcomp__V1__StepResult *result)
 {
     const Mcomp__V1__Job *job = result->n_jobs == 1 ? result->jobs[0] : NULL;
     if (!job || !job->value)
         return false;
-    take_job(request->jobs.job, job);
-    const struct wire_value value = dict_value_of(job->value);
-    request->memory_short = !dict_keep_value(&value, &request->jobs.job->value);
+    copy_job_fields(request->jobs.job, job);
+    const struct wire_value value = dict_value_from_message(job->value);
+    request->out_of_memory = !dict_copy_value(&value, &request->jobs.job->value);
     return true;
 }
 
-bool jobs_take_step(struct dict_request *request, const uint8_t *message, size_t bytes)
+bool jobs_handle_step_result(struct dict_request *request, const uint8_t *message, size_t bytes)
 {
     Mcomp__V1__StepResult *result = mcomp__v1__step_result__unpack(NULL, bytes, message);
     if (!result)
         return false;
-    bool good = !request->jobs.job || keep_job(request, result);
+    bool ok = !request->jobs.job || store_taken_job(request, result);
     if (request->jobs.number)
         *request->jobs.number = result->number;
     mcomp__v1__step_result__free_unpacked(result, NULL);
-    return good;
+    return ok;
 }
 
 /* ---- steps ---- */
 
-/** A step, and the messages in it. */
-struct message {
+/** A Step message, with storage for its submessages. */
+struct step_message {
     Mcomp__V1__Step step;
     Mcomp__V1__Part part;
     Mcomp__V1__Value value;
@@ -69,7 +69,7 @@ struct message {
     };
 };
 
-static void put_value(Mcomp__V1__Value *to, const struct wire_value *value)
+static void build_value(Mcomp__V1__Value *to, const struct wire_value *value)
 {
     mcomp__v1__value__init(to);
     to->value_case = (Mcomp__V1__Value__ValueCase)value->type;
@@ -78,19 +78,19 @@ static void put_value(Mcomp__V1__Value *to, const struct wire_value *value)
     else if (value->type == WIRE_VALUE_REAL)
         to->real = value->real;
     else
-        to->data = (ProtobufCBinaryData){value->bytes, (uint8_t *)(uintptr_t)value->data}; /* a union of all that have bytes */
+        to->data = (ProtobufCBinaryData){value->bytes, (uint8_t *)(uintptr_t)value->data}; /* data, text and json share one union member */
 }
 
-static void fill(struct message *message, const struct jobs_step *step)
+static void build_step_message(struct step_message *message, const struct jobs_step *step)
 {
     message->step = (Mcomp__V1__Step)MCOMP__V1__STEP__INIT;
     message->part = dict_part_message(&step->part);
     message->step.part = &message->part;
     message->step.step_case = (Mcomp__V1__Step__StepCase)step->kind;
-    message->step.job_put = &message->put; /* a union of all kinds, as here */
+    message->step.job_put = &message->put; /* all step kinds share a union, in both structs */
     switch (step->kind) {
     case JOBS_PUT:
-        put_value(&message->value, &step->value);
+        build_value(&message->value, &step->value);
         message->put = (Mcomp__V1__JobPut)MCOMP__V1__JOB_PUT__INIT;
         message->put.value = &message->value;
         message->put.delay_ms = step->delay_ms;
@@ -125,24 +125,24 @@ _Static_assert((int)JOBS_PUT == (int)MCOMP__V1__STEP__STEP_JOB_PUT && (int)JOBS_
 
 uint8_t *jobs_pack_step(const struct jobs_step *step, size_t *bytes)
 {
-    struct message message;
-    fill(&message, step);
+    struct step_message message;
+    build_step_message(&message, step);
     uint8_t *packed = malloc(mcomp__v1__step__get_packed_size(&message.step));
     *bytes = packed ? mcomp__v1__step__pack(&message.step, packed) : 0;
     return packed;
 }
 
-/** Owns: the caller sends it. NULL: no memory. */
-static struct dict_request *make_request(struct mcomp *grid, struct dict_home *home, struct jobs_step *step)
+/** Allocates and encodes a request, which is freed once it has been sent. Returns NULL if out of memory. */
+static struct dict_request *build_request(struct mcomp *grid, struct structure_location *location, struct jobs_step *step)
 {
-    struct message message;
-    step->part = dict_home_part(home, 0);
-    fill(&message, step);
+    struct step_message message;
+    step->part = location_get_part(location, 0);
+    build_step_message(&message, step);
     size_t bytes = mcomp__v1__step__get_packed_size(&message.step);
     struct dict_request *request = calloc(1, sizeof *request + bytes);
     if (!request)
         return NULL;
-    request->home = home;
+    request->location = location;
     request->part = step->part;
     request->is_job = true;
     request->jobs = step->results;
@@ -152,41 +152,42 @@ static struct dict_request *make_request(struct mcomp *grid, struct dict_home *h
     return request;
 }
 
-enum mcomp_status jobs_now(struct mcomp *grid, struct dict_home *home, struct jobs_step *step, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status jobs_execute_sync(struct mcomp *grid, struct structure_location *location, struct jobs_step *step, uint32_t timeout_ms,
+                                    struct mcomp_error *error)
 {
-    struct dict_request *request = make_request(grid, home, step);
+    struct dict_request *request = build_request(grid, location, step);
     if (!request)
         return error_memory(error);
-    struct submission wanted = {.kind = WIRE_OP_EXECUTE_STEPS, .txn = &request->txn};
-    return dict_send_now(grid, request, &wanted, timeout_ms, error);
+    struct submission submission = {.kind = WIRE_OP_EXECUTE_STEPS, .txn = &request->txn};
+    return dict_send_sync(grid, request, &submission, timeout_ms, error);
 }
 
-enum mcomp_status jobs_later(struct mcomp_queue *queue, struct dict_home *home, struct jobs_step *step, uint32_t timeout_ms, mcomp_callback callback,
-                             void *arg, struct mcomp_error *error)
+enum mcomp_status jobs_execute_async(struct mcomp_queue *queue, struct structure_location *location, struct jobs_step *step, uint32_t timeout_ms,
+                                     mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    struct dict_request *request = make_request(queue->grid, home, step);
+    struct dict_request *request = build_request(queue->grid, location, step);
     if (!request)
         return error_memory(error);
-    struct submission wanted = {.kind = WIRE_OP_EXECUTE_STEPS, .txn = &request->txn};
-    return dict_send_later(queue, request, &wanted, timeout_ms, callback, arg, error);
+    struct submission submission = {.kind = WIRE_OP_EXECUTE_STEPS, .txn = &request->txn};
+    return dict_send_async(queue, request, &submission, timeout_ms, callback, arg, error);
 }
 
-struct half {
+struct pending_step {
     bool done;
     enum mcomp_status *status;
     struct mcomp_error *error;
 };
 
-static void complete(void *arg, const struct mcomp_completion *completion)
+static void on_step_done(void *arg, const struct mcomp_completion *completion)
 {
-    struct half *half = arg;
-    half->done = true;
-    *half->status = completion->status;
+    struct pending_step *pending = arg;
+    pending->done = true;
+    *pending->status = completion->status;
     if (completion->error)
-        *half->error = *completion->error;
+        *pending->error = *completion->error;
 }
 
-void jobs_both_now(struct mcomp *grid, struct dict_home *home, struct jobs_step step[2], uint32_t timeout_ms, enum mcomp_status status[2],
+void jobs_execute_pair(struct mcomp *grid, struct structure_location *location, struct jobs_step step[2], uint32_t timeout_ms, enum mcomp_status status[2],
                    struct mcomp_error error[2])
 {
     struct mcomp_queue *queue;
@@ -197,27 +198,27 @@ void jobs_both_now(struct mcomp *grid, struct dict_home *home, struct jobs_step 
         error[1] = error[0];
         return;
     }
-    struct half half[2];
+    struct pending_step pending[2];
     for (int i = 0; i < 2; i++) {
-        half[i] = (struct half){.status = &status[i], .error = &error[i]};
-        status[i] = jobs_later(queue, home, &step[i], timeout_ms, complete, &half[i], &error[i]);
-        half[i].done = status[i] != MCOMP_OK;
+        pending[i] = (struct pending_step){.status = &status[i], .error = &error[i]};
+        status[i] = jobs_execute_async(queue, location, &step[i], timeout_ms, on_step_done, &pending[i], &error[i]);
+        pending[i].done = status[i] != MCOMP_OK;
     }
     for (int i = 0; i < 2; i++)
-        queue_run_until(queue, &half[i].done);
+        queue_run_until(queue, &pending[i].done);
     pool_release(queue);
 }
 
-/* ---- all jobs ---- */
+/* ---- scanning ---- */
 
-/** NULL stays there if memory is short. */
-static bool take_page(const struct query *query, const Mcomp__V1__Response *response)
+/** Copies a scan result into one allocation. Leaves *page NULL if out of memory. */
+static bool handle_page(const struct query *query, const Mcomp__V1__Response *response)
 {
     const Mcomp__V1__JobScanResult *result = response->job_scan;
     struct jobs_page **page = query->arg;
     size_t bytes = sizeof **page + result->n_jobs * sizeof *(*page)->jobs;
     for (size_t i = 0; i < result->n_jobs; i++)
-        bytes += dict_value_of(result->jobs[i]->value).bytes + 1;
+        bytes += dict_value_from_message(result->jobs[i]->value).bytes + 1;
     *page = calloc(1, bytes);
     if (!*page)
         return true;
@@ -225,8 +226,8 @@ static bool take_page(const struct query *query, const Mcomp__V1__Response *resp
     (*page)->count = result->n_jobs;
     char *at = (char *)&(*page)->jobs[result->n_jobs];
     for (size_t i = 0; i < result->n_jobs; i++) {
-        const struct wire_value value = dict_value_of(result->jobs[i]->value);
-        take_job(&(*page)->jobs[i], result->jobs[i]);
+        const struct wire_value value = dict_value_from_message(result->jobs[i]->value);
+        copy_job_fields(&(*page)->jobs[i], result->jobs[i]);
         dict_put_value(&(*page)->jobs[i].value, &value, &at);
     }
     return true;
@@ -240,6 +241,6 @@ enum mcomp_status jobs_read_page(struct mcomp *grid, const struct wire_part *par
     scan.part = &message;
     scan.from = from;
     *page = NULL;
-    enum mcomp_status status = call_node(grid, WIRE_OP_JOB_SCAN, split_node(&grid->segment, part->address), &scan, take_page, page, timeout_ms, error);
+    enum mcomp_status status = call_node(grid, WIRE_OP_JOB_SCAN, split_node(&grid->segment, part->address), &scan, handle_page, page, timeout_ms, error);
     return status == MCOMP_OK && !*page ? error_memory(error) : status;
 }

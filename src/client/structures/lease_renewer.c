@@ -9,195 +9,196 @@
 
 #define NEVER UINT64_MAX
 #define NS_PER_MS UINT64_C(1000000)
-#define RENEWALS 3u           /* in a lease */
-#define RENEWAL_MS_MAX 10000u /* after a restart, a node gives jobs of others away after 15 s */
-#define AGAIN_MS 1000u        /* until a renewal that failed is tried again */
-#define RELEASE_MS 2000u      /* timeout for giving a job back when the queue is closed */
-#define LOOK_MS 100           /* while renewals are under way, the thread looks so often whether there is more to do */
+#define RENEWALS 3u           /* renewals per lease period */
+#define RENEWAL_MS_MAX 10000u /* longest renewal interval: 15 s after a restart, a node reassigns jobs that were not renewed */
+#define RETRY_MS 1000u        /* delay before a failed renewal is retried */
+#define RELEASE_MS 2000u      /* timeout for returning a job on close */
+#define POLL_MS 100           /* how often the thread checks for new work while renewals are in flight */
 
-struct kept_job {
-    struct kept_job *next;
-    struct job_keeper *keeper;
-    const struct mcomp_job *place; /* where the program has it; only to compare */
-    struct mcomp_job job;          /* number and token */
+struct held_job {
+    struct held_job *next;
+    struct lease_renewer *renewer;
+    const struct mcomp_job *user_job; /* address of the program's struct; only compared, never dereferenced */
+    struct mcomp_job job;          /* only number and token are set */
     uint32_t lease_ms;
     uint64_t renew_ns;
-    bool under_way;                /* a renewal is */
-    bool is_done;                  /* the program has finished it, but the node may not know */
-    bool ended;                    /* to be freed when none is */
+    bool in_flight;                /* a renewal is in flight */
+    bool is_done;                  /* the program has finished the job, but the node may not know yet */
+    bool released;                    /* no longer renewed; freed once no renewal is in flight */
 };
 
-static uint64_t next_renewal_ns(const struct kept_job *kept)
+static uint64_t next_renewal_ns(const struct held_job *held)
 {
-    uint32_t pause_ms = kept->lease_ms / RENEWALS;
+    uint32_t pause_ms = held->lease_ms / RENEWALS;
     return clock_mono_ns() + (pause_ms < RENEWAL_MS_MAX ? pause_ms : RENEWAL_MS_MAX) * NS_PER_MS;
 }
 
-/** Free those that have ended. The caller has the lock. */
-static void sweep_locked(struct job_keeper *keeper)
+/** Frees the jobs that are no longer renewed and have no renewal in flight. */
+static void sweep_locked(struct lease_renewer *renewer)
 {
-    for (struct kept_job **link = &keeper->first; *link;) {
-        struct kept_job *kept = *link;
-        if (kept->ended && !kept->under_way) {
-            *link = kept->next;
-            free(kept);
+    for (struct held_job **link = &renewer->first; *link;) {
+        struct held_job *held = *link;
+        if (held->released && !held->in_flight) {
+            *link = held->next;
+            free(held);
         } else {
-            link = &kept->next;
+            link = &held->next;
         }
     }
 }
 
 /* ---- the thread ---- */
 
-static void renewed(void *arg, const struct mcomp_completion *completion)
+static void on_renewed(void *arg, const struct mcomp_completion *completion)
 {
-    struct kept_job *kept = arg;
-    struct job_keeper *keeper = kept->keeper;
-    LOCK_GUARD(&keeper->lock);
-    kept->under_way = false;
-    kept->ended |= completion->status == MCOMP_NOT_FOUND; /* another worker has it */
-    keeper->has_moved |= completion->status == MCOMP_ABORTED;
+    struct held_job *held = arg;
+    struct lease_renewer *renewer = held->renewer;
+    LOCK_GUARD(&renewer->lock);
+    held->in_flight = false;
+    held->released |= completion->status == MCOMP_NOT_FOUND; /* the job was reassigned to another worker */
+    renewer->has_moved |= completion->status == MCOMP_ABORTED;
     if (completion->status == MCOMP_OK)
-        kept->renew_ns = next_renewal_ns(kept);
+        held->renew_ns = next_renewal_ns(held);
 }
 
-/** Send what is due, and note when more will be. The caller has the lock. */
-static void renew_locked(struct job_keeper *keeper)
+/** Sends the renewals that are due, and computes when the next one is. */
+static void renew_locked(struct lease_renewer *renewer)
 {
     uint64_t now_ns = clock_mono_ns();
-    keeper->look_ns = NEVER;
-    for (struct kept_job *kept = keeper->first; kept; kept = kept->next) {
-        if (kept->under_way || kept->ended)
+    renewer->next_check_ns = NEVER;
+    for (struct held_job *held = renewer->first; held; held = held->next) {
+        if (held->in_flight || held->released)
             continue;
-        if (kept->renew_ns <= now_ns) {
-            kept->under_way = mcomp_queue_jobs_keep(keeper->queue, keeper->jobs, &kept->job, kept->lease_ms, RENEWAL_MS_MAX, renewed, kept, NULL) == MCOMP_OK;
-            kept->renew_ns = now_ns + AGAIN_MS * NS_PER_MS;
+        if (held->renew_ns <= now_ns) {
+            held->in_flight =
+                mcomp_queue_jobs_keep(renewer->queue, renewer->jobs, &held->job, held->lease_ms, RENEWAL_MS_MAX, on_renewed, held, NULL) == MCOMP_OK;
+            held->renew_ns = now_ns + RETRY_MS * NS_PER_MS;
         }
-        if (!kept->under_way && kept->renew_ns < keeper->look_ns)
-            keeper->look_ns = kept->renew_ns;
+        if (!held->in_flight && held->renew_ns < renewer->next_check_ns)
+            renewer->next_check_ns = held->renew_ns;
     }
 }
 
-/** The queue of jobs is longer now, or was dropped. */
-static void follow(struct job_keeper *keeper)
+/** Looks the job queue up again after it has grown. Stops all renewals if it was dropped. */
+static void relocate_queue(struct lease_renewer *renewer)
 {
-    if (jobs_follow(keeper->jobs, RENEWAL_MS_MAX) != MCOMP_NOT_FOUND)
+    if (jobs_relocate(renewer->jobs, RENEWAL_MS_MAX) != MCOMP_NOT_FOUND)
         return;
-    LOCK_GUARD(&keeper->lock);
-    for (struct kept_job *kept = keeper->first; kept; kept = kept->next)
-        kept->ended = true;
+    LOCK_GUARD(&renewer->lock);
+    for (struct held_job *held = renewer->first; held; held = held->next)
+        held->released = true;
 }
 
-static void *run(void *arg)
+static void *renewer_main(void *arg)
 {
-    struct job_keeper *keeper = arg;
+    struct lease_renewer *renewer = arg;
     (void)pthread_setname_np(pthread_self(), "mcomp-jobs");
-    pthread_mutex_lock(&keeper->lock);
-    while (!keeper->stopping) {
-        sweep_locked(keeper);
-        bool has_moved = keeper->has_moved;
+    pthread_mutex_lock(&renewer->lock);
+    while (!renewer->stopping) {
+        sweep_locked(renewer);
+        bool has_moved = renewer->has_moved;
         if (!has_moved)
-            renew_locked(keeper);
-        if (!has_moved && mcomp_queue_pending(keeper->queue) == 0) {
-            (void)clock_cond_wait(&keeper->woken, &keeper->lock, keeper->look_ns);
+            renew_locked(renewer);
+        if (!has_moved && mcomp_queue_pending(renewer->queue) == 0) {
+            (void)clock_cond_wait(&renewer->woken, &renewer->lock, renewer->next_check_ns);
             continue;
         }
-        keeper->has_moved = false;
-        pthread_mutex_unlock(&keeper->lock);
+        renewer->has_moved = false;
+        pthread_mutex_unlock(&renewer->lock);
         if (has_moved)
-            follow(keeper);
+            relocate_queue(renewer);
         else
-            (void)mcomp_queue_run(keeper->queue, LOOK_MS);
-        pthread_mutex_lock(&keeper->lock);
+            (void)mcomp_queue_run(renewer->queue, POLL_MS);
+        pthread_mutex_lock(&renewer->lock);
     }
-    pthread_mutex_unlock(&keeper->lock);
+    pthread_mutex_unlock(&renewer->lock);
     return NULL;
 }
 
-/* ---- for the program ---- */
+/* ---- interface ---- */
 
-void job_keeper_open(struct job_keeper *keeper, struct mcomp *grid, struct mcomp_jobs *jobs)
+void lease_renewer_open(struct lease_renewer *renewer, struct mcomp *grid, struct mcomp_jobs *jobs)
 {
-    *keeper = (struct job_keeper){.grid = grid, .jobs = jobs};
-    pthread_mutex_init(&keeper->lock, NULL);
-    clock_cond_init(&keeper->woken);
+    *renewer = (struct lease_renewer){.grid = grid, .jobs = jobs};
+    pthread_mutex_init(&renewer->lock, NULL);
+    clock_cond_init(&renewer->woken);
 }
 
-void job_keeper_close(struct job_keeper *keeper)
+void lease_renewer_close(struct lease_renewer *renewer)
 {
-    pthread_mutex_lock(&keeper->lock);
-    keeper->stopping = true;
-    pthread_cond_signal(&keeper->woken);
-    pthread_mutex_unlock(&keeper->lock);
-    if (keeper->queue)
-        pthread_join(keeper->thread, NULL);
-    mcomp_queue_close(keeper->queue); /* calls back for what is under way */
+    pthread_mutex_lock(&renewer->lock);
+    renewer->stopping = true;
+    pthread_cond_signal(&renewer->woken);
+    pthread_mutex_unlock(&renewer->lock);
+    if (renewer->queue)
+        pthread_join(renewer->thread, NULL);
+    mcomp_queue_close(renewer->queue); /* runs the callbacks of renewals in flight */
     enum mcomp_status status = MCOMP_OK;
-    for (struct kept_job *kept = keeper->first; kept; kept = kept->next) {
-        if (!kept->ended && (status == MCOMP_OK || status == MCOMP_NOT_FOUND))
-            status = jobs_release(keeper->jobs, &kept->job, kept->is_done, RELEASE_MS);
-        kept->ended = true;
+    for (struct held_job *held = renewer->first; held; held = held->next) {
+        if (!held->released && (status == MCOMP_OK || status == MCOMP_NOT_FOUND))
+            status = jobs_release(renewer->jobs, &held->job, held->is_done, RELEASE_MS);
+        held->released = true;
     }
-    sweep_locked(keeper);
-    pthread_cond_destroy(&keeper->woken);
-    pthread_mutex_destroy(&keeper->lock);
+    sweep_locked(renewer);
+    pthread_cond_destroy(&renewer->woken);
+    pthread_mutex_destroy(&renewer->lock);
 }
 
-enum mcomp_status job_keeper_prepare(struct job_keeper *keeper, const struct mcomp_job *job, struct mcomp_error *error)
+enum mcomp_status lease_renewer_prepare(struct lease_renewer *renewer, const struct mcomp_job *job, struct mcomp_error *error)
 {
-    struct mcomp_error own;
-    const struct region_call call = {.error = error ? error : &own};
+    struct mcomp_error local_error;
+    const struct region_call call = {.error = error ? error : &local_error};
     struct err err;
-    LOCK_GUARD(&keeper->lock);
-    for (struct kept_job *kept = keeper->first; kept; kept = kept->next)
-        kept->ended |= kept->place == job;
-    sweep_locked(keeper);
-    if (keeper->queue)
+    LOCK_GUARD(&renewer->lock);
+    for (struct held_job *held = renewer->first; held; held = held->next)
+        held->released |= held->user_job == job;
+    sweep_locked(renewer);
+    if (renewer->queue)
         return MCOMP_OK;
-    enum mcomp_status status = mcomp_queue_open(keeper->grid, &keeper->queue, error);
-    int rc = status == MCOMP_OK ? pthread_create(&keeper->thread, NULL, run, keeper) : 0;
+    enum mcomp_status status = mcomp_queue_open(renewer->grid, &renewer->queue, error);
+    int rc = status == MCOMP_OK ? pthread_create(&renewer->thread, NULL, renewer_main, renewer) : 0;
     if (rc == 0)
         return status;
-    mcomp_queue_close(keeper->queue);
-    keeper->queue = NULL;
+    mcomp_queue_close(renewer->queue);
+    renewer->queue = NULL;
     (void)err_sys(&err, rc, "start the thread that extends the leases of jobs");
     return region_fail(&call, &err);
 }
 
-bool job_keeper_add(struct job_keeper *keeper, const struct mcomp_job *job, uint32_t lease_ms)
+bool lease_renewer_add(struct lease_renewer *renewer, const struct mcomp_job *job, uint32_t lease_ms)
 {
-    struct kept_job *kept = calloc(1, sizeof *kept);
-    if (!kept)
+    struct held_job *held = calloc(1, sizeof *held);
+    if (!held)
         return false;
-    *kept = (struct kept_job){.keeper = keeper, .place = job, .job = {.number = job->number, .token = job->token}, .lease_ms = lease_ms};
-    kept->renew_ns = next_renewal_ns(kept);
-    LOCK_GUARD(&keeper->lock);
-    kept->next = keeper->first;
-    keeper->first = kept;
-    if (kept->renew_ns < keeper->look_ns) /* seldom, so that the thread does not wake up for each job */
-        pthread_cond_signal(&keeper->woken);
+    *held = (struct held_job){.renewer = renewer, .user_job = job, .job = {.number = job->number, .token = job->token}, .lease_ms = lease_ms};
+    held->renew_ns = next_renewal_ns(held);
+    LOCK_GUARD(&renewer->lock);
+    held->next = renewer->first;
+    renewer->first = held;
+    if (held->renew_ns < renewer->next_check_ns) /* rarely true, so the thread is not woken for every job */
+        pthread_cond_signal(&renewer->woken);
     return true;
 }
 
-void job_keeper_set_done(struct job_keeper *keeper, const struct mcomp_job *job, bool is_done)
+void lease_renewer_set_done(struct lease_renewer *renewer, const struct mcomp_job *job, bool is_done)
 {
-    LOCK_GUARD(&keeper->lock);
-    for (struct kept_job *kept = keeper->first; kept; kept = kept->next)
-        if (kept->job.number == job->number && kept->job.token == job->token)
-            kept->is_done = is_done;
+    LOCK_GUARD(&renewer->lock);
+    for (struct held_job *held = renewer->first; held; held = held->next)
+        if (held->job.number == job->number && held->job.token == job->token)
+            held->is_done = is_done;
 }
 
-void job_keeper_change(struct job_keeper *keeper, const struct mcomp_job *job, uint32_t lease_ms)
+void lease_renewer_update(struct lease_renewer *renewer, const struct mcomp_job *job, uint32_t lease_ms)
 {
-    LOCK_GUARD(&keeper->lock);
-    for (struct kept_job *kept = keeper->first; kept; kept = kept->next) {
-        if (kept->job.number != job->number || kept->job.token != job->token)
+    LOCK_GUARD(&renewer->lock);
+    for (struct held_job *held = renewer->first; held; held = held->next) {
+        if (held->job.number != job->number || held->job.token != job->token)
             continue;
-        kept->ended |= lease_ms == 0;
-        kept->lease_ms = lease_ms ? lease_ms : kept->lease_ms;
-        kept->renew_ns = next_renewal_ns(kept);
-        if (kept->renew_ns < keeper->look_ns)
-            pthread_cond_signal(&keeper->woken);
+        held->released |= lease_ms == 0;
+        held->lease_ms = lease_ms ? lease_ms : held->lease_ms;
+        held->renew_ns = next_renewal_ns(held);
+        if (held->renew_ns < renewer->next_check_ns)
+            pthread_cond_signal(&renewer->woken);
     }
-    sweep_locked(keeper);
+    sweep_locked(renewer);
 }

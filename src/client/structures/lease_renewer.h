@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Extends the leases of jobs while a program has them: a thread of ours, on a queue of calls of its own. */
+/** Renews the leases of the jobs that a program holds, on a background thread with its own call queue. */
 #ifndef CLIENT_STRUCTURES_LEASE_RENEWER_H
 #define CLIENT_STRUCTURES_LEASE_RENEWER_H
 
@@ -9,43 +9,47 @@
 #include "base/err.h"
 #include "mcomp_jobs.h"
 
-struct kept_job;
+struct held_job;
 
-/** Of a queue of jobs. Any thread, but for open and close. */
-struct job_keeper {
+/** Lease renewer of one job queue handle. Thread-safe, except for open and close. */
+struct lease_renewer {
     struct mcomp *grid;        /* borrowed */
     struct mcomp_jobs *jobs;   /* borrowed */
-    pthread_mutex_t lock;      /* guards what follows */
-    pthread_cond_t woken;      /* there is another job, or the thread is to end */
+    pthread_mutex_t lock;      /* guards the fields below */
+    pthread_cond_t woken;      /* signalled when a job is added, or the thread must stop */
     pthread_t thread;
-    struct mcomp_queue *queue; /* the thread's; NULL: it was not started yet */
-    struct kept_job *first;
-    uint64_t look_ns;          /* then the thread looks what is due */
+    struct mcomp_queue *queue; /* used by the thread; NULL until it is started */
+    struct held_job *first;
+    uint64_t next_check_ns;          /* when the thread next checks for due renewals */
     bool stopping;
-    bool has_moved;            /* the queue of jobs has to be found again */
+    bool has_moved;            /* the job queue must be looked up again */
 };
 
-void job_keeper_open(struct job_keeper *keeper, struct mcomp *grid, struct mcomp_jobs *jobs);
+void lease_renewer_open(struct lease_renewer *renewer, struct mcomp *grid, struct mcomp_jobs *jobs);
 
-/** Gives back the jobs that the program still has. If the node does not respond, they are free when their leases end. */
-void job_keeper_close(struct job_keeper *keeper);
+/** Stops the thread, and returns the jobs that the program still holds. If the node does not respond, they become available when their
+ *  leases expire. */
+void lease_renewer_close(struct lease_renewer *renewer);
 
-/** A job is about to be taken into *job: the program has no other there from now on. Starts the thread. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status job_keeper_prepare(struct job_keeper *keeper, const struct mcomp_job *job, struct mcomp_error *error);
+/** Call before taking a job into *job. Stops renewing any previous job in that struct, and starts the thread if needed. Errors:
+ *  RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status lease_renewer_prepare(struct lease_renewer *renewer, const struct mcomp_job *job, struct mcomp_error *error);
 
-/** It was taken. False: out of memory. */
-bool job_keeper_add(struct job_keeper *keeper, const struct mcomp_job *job, uint32_t lease_ms);
+/** Starts renewing the lease of a job that was just taken. Returns false if out of memory. */
+bool lease_renewer_add(struct lease_renewer *renewer, const struct mcomp_job *job, uint32_t lease_ms);
 
-/** The program has given it another lease; 0: it has ended it. */
-void job_keeper_change(struct job_keeper *keeper, const struct mcomp_job *job, uint32_t lease_ms);
+/** Records a job's new lease length. A lease of 0 stops its renewal. */
+void lease_renewer_update(struct lease_renewer *renewer, const struct mcomp_job *job, uint32_t lease_ms);
 
-/** Records whether the program has finished a job that it could not end. job_keeper_close() removes such a job instead of giving it back. */
-void job_keeper_set_done(struct job_keeper *keeper, const struct mcomp_job *job, bool is_done);
+/** Records whether the program finished a job whose completion could not be confirmed. lease_renewer_close() deletes such a job instead of
+ *  returning it. */
+void lease_renewer_set_done(struct lease_renewer *renewer, const struct mcomp_job *job, bool is_done);
 
-/** In jobs.c: removes a job, or gives it back unused. Does not create a queue that was dropped. Errors: NOT_FOUND: the job or the queue is gone. */
+/** Deletes a finished job, or returns it without counting the attempt. Never recreates a dropped queue. Defined in jobs.c.
+ *  Errors: NOT_FOUND if the job or the queue no longer exists. */
 MUST_CHECK enum mcomp_status jobs_release(struct mcomp_jobs *jobs, const struct mcomp_job *job, bool is_done, uint32_t timeout_ms);
 
-/** In jobs.c: find the queue of jobs again, but make none. Errors: NOT_FOUND: it is gone. */
-MUST_CHECK enum mcomp_status jobs_follow(struct mcomp_jobs *jobs, uint32_t timeout_ms);
+/** Looks the job queue up again, without creating it. Defined in jobs.c. Errors: NOT_FOUND if it was dropped. */
+MUST_CHECK enum mcomp_status jobs_relocate(struct mcomp_jobs *jobs, uint32_t timeout_ms);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What programs know of where dictionaries, queues and logs are. */
+/** Caches the location of a dictionary, job queue or event log, and tracks when it is stale. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -7,120 +7,121 @@
 #include "client/engine.h"
 #include "client/structures/dict_request.h"
 
-enum mcomp_status dict_home_check_grid(const struct dict_home *home, const struct mcomp *grid, struct mcomp_error *error)
+enum mcomp_status location_check_grid(const struct structure_location *location, const struct mcomp *grid, struct mcomp_error *error)
 {
-    if (home->grid == grid)
+    if (location->grid == grid)
         return MCOMP_OK;
-    const struct config *theirs = &home->grid->config, *ours = &grid->config;
-    bool same = strcmp(theirs->grid, ours->grid) == 0 && theirs->nodes == ours->nodes;
-    for (uint32_t node = 0; same && node < ours->nodes; node++)
-        same = strcmp(theirs->node[node].address.text, ours->node[node].address.text) == 0;
+    const struct config *other = &location->grid->config, *current = &grid->config;
+    bool same = strcmp(other->grid, current->grid) == 0 && other->nodes == current->nodes;
+    for (uint32_t node = 0; same && node < current->nodes; node++)
+        same = strcmp(other->node[node].address.text, current->node[node].address.text) == 0;
     if (same)
         return MCOMP_OK;
     return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
                      "the dictionary, queue or log was opened with a handle whose grid name or node addresses differ: open it with this handle");
 }
 
-uint32_t dict_home_hash(const void *key, size_t key_bytes)
+uint32_t location_hash_key(const void *key, size_t key_bytes)
 {
     return crc32_of(key, key_bytes);
 }
 
-static struct home_part *part_at(struct dict_home *home, uint32_t number)
+static struct part_location *part_at(struct structure_location *location, uint32_t number)
 {
-    return number ? &home->later[number - 1] : &home->first;
+    return number ? &location->later[number - 1] : &location->first;
 }
 
-struct wire_part dict_home_part(struct dict_home *home, uint32_t number)
+struct wire_part location_get_part(struct structure_location *location, uint32_t number)
 {
     struct wire_part part = {0};
-    pthread_mutex_lock(&home->lock);
-    if (number <= home->later_count)
-        part = part_at(home, number)->part;
-    pthread_mutex_unlock(&home->lock);
+    pthread_mutex_lock(&location->lock);
+    if (number <= location->later_count)
+        part = part_at(location, number)->part;
+    pthread_mutex_unlock(&location->lock);
     return part;
 }
 
-static struct wire_part part_of_hash(struct dict_home *home, uint32_t hash)
+static struct wire_part part_of_hash(struct structure_location *location, uint32_t hash)
 {
-    return part_at(home, (uint32_t)((uint64_t)hash * (home->later_count + 1) >> 32))->part;
+    return part_at(location, (uint32_t)((uint64_t)hash * (location->later_count + 1) >> 32))->part;
 }
 
-struct wire_part dict_home_part_of(struct dict_home *home, uint32_t hash)
+struct wire_part location_part_for_hash(struct structure_location *location, uint32_t hash)
 {
-    pthread_mutex_lock(&home->lock);
-    struct wire_part part = part_of_hash(home, hash);
-    pthread_mutex_unlock(&home->lock);
+    pthread_mutex_lock(&location->lock);
+    struct wire_part part = part_of_hash(location, hash);
+    pthread_mutex_unlock(&location->lock);
     return part;
 }
 
-struct wire_part dict_home_part_of_key(struct dict_home *home, const void *key, size_t key_bytes)
+struct wire_part location_part_for_key(struct structure_location *location, const void *key, size_t key_bytes)
 {
-    pthread_mutex_lock(&home->lock);
-    struct wire_part part = home->later_count ? part_of_hash(home, crc32_of(key, key_bytes)) : home->first.part;
-    pthread_mutex_unlock(&home->lock);
+    pthread_mutex_lock(&location->lock);
+    struct wire_part part = location->later_count ? part_of_hash(location, crc32_of(key, key_bytes)) : location->first.part;
+    pthread_mutex_unlock(&location->lock);
     return part;
 }
 
-/** Its number, as it is known now; later_count + 1: there is no such part any more. The lock is held. */
-static uint32_t find_part(struct dict_home *home, const struct wire_part *part)
+/** Returns the current number of a part, or later_count + 1 if it is no longer one of the parts. The caller holds the lock. */
+static uint32_t find_part(struct structure_location *location, const struct wire_part *part)
 {
     uint32_t number = 0;
-    while (number <= home->later_count && memcmp(&part_at(home, number)->part, part, sizeof *part) != 0)
+    while (number <= location->later_count && memcmp(&part_at(location, number)->part, part, sizeof *part) != 0)
         number++;
     return number;
 }
 
-void dict_home_note(struct dict_home *home, const struct wire_part *part, bool full)
+void location_mark_stale(struct structure_location *location, const struct wire_part *part, bool full)
 {
-    pthread_mutex_lock(&home->lock);
-    uint32_t number = find_part(home, part);
-    if (number <= home->later_count) {
-        part_at(home, number)->full |= full;
-        home->troubles++;
+    pthread_mutex_lock(&location->lock);
+    uint32_t number = find_part(location, part);
+    if (number <= location->later_count) {
+        part_at(location, number)->full |= full;
+        location->stale_count++;
     }
-    pthread_mutex_unlock(&home->lock);
+    pthread_mutex_unlock(&location->lock);
 }
 
-bool dict_home_is_stale(struct dict_home *home, const struct wire_part *part)
+bool location_is_stale(struct structure_location *location, const struct wire_part *part)
 {
-    pthread_mutex_lock(&home->lock);
-    bool stale = home->troubles != home->solved || (part && find_part(home, part) > home->later_count);
-    pthread_mutex_unlock(&home->lock);
+    pthread_mutex_lock(&location->lock);
+    bool stale = location->stale_count != location->resolved_count || (part && find_part(location, part) > location->later_count);
+    pthread_mutex_unlock(&location->lock);
     return stale;
 }
 
-bool dict_home_take_full(struct dict_home *home, uint32_t *number, uint64_t *length)
+bool location_pop_full_part(struct structure_location *location, uint32_t *number, uint64_t *length)
 {
     bool found = false;
-    pthread_mutex_lock(&home->lock);
-    for (uint32_t i = 0; i <= home->later_count && !found; i++) {
-        struct home_part *part = part_at(home, i);
+    pthread_mutex_lock(&location->lock);
+    for (uint32_t i = 0; i <= location->later_count && !found; i++) {
+        struct part_location *part = part_at(location, i);
         found = part->full;
         part->full = false;
         *number = i;
         *length = part->part.length;
     }
-    pthread_mutex_unlock(&home->lock);
+    pthread_mutex_unlock(&location->lock);
     return found;
 }
 
-uint32_t dict_home_troubles(struct dict_home *home)
+uint32_t location_stale_count(struct structure_location *location)
 {
-    pthread_mutex_lock(&home->lock);
-    uint32_t troubles = home->troubles;
-    pthread_mutex_unlock(&home->lock);
-    return troubles;
+    pthread_mutex_lock(&location->lock);
+    uint32_t stale_count = location->stale_count;
+    pthread_mutex_unlock(&location->lock);
+    return stale_count;
 }
 
-void dict_home_set(struct dict_home *home, const struct wire_part *first, struct home_part *later, uint32_t later_count, uint32_t solved)
+void location_update(struct structure_location *location, const struct wire_part *first, struct part_location *later, uint32_t later_count,
+                     uint32_t resolved_count)
 {
-    pthread_mutex_lock(&home->lock);
-    struct home_part *old = home->later;
-    home->first = (struct home_part){.part = *first};
-    home->later = later;
-    home->later_count = later_count;
-    home->solved = solved;
-    pthread_mutex_unlock(&home->lock);
+    pthread_mutex_lock(&location->lock);
+    struct part_location *old = location->later;
+    location->first = (struct part_location){.part = *first};
+    location->later = later;
+    location->later_count = later_count;
+    location->resolved_count = resolved_count;
+    pthread_mutex_unlock(&location->lock);
     free(old);
 }

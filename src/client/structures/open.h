@@ -1,38 +1,39 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Where a dictionary, a queue of jobs or a log lies: its region is found, created, made longer, and found again. */
+/** Opens a dictionary, job queue or event log: finds its regions, or creates them. For enlarging them, see grow.c. */
 #ifndef CLIENT_STRUCTURES_OPEN_H
 #define CLIENT_STRUCTURES_OPEN_H
 
 #include "client/structures/dict_request.h"
 #include "mcomp_region.h"
 
-/** Any of them. */
+/** Handle of a dictionary. Job queue and event log handles embed one. */
 struct mcomp_dict {
     struct mcomp *grid; /* borrowed */
-    struct dict_home home; /* of which `kind` is set before dict_begin() */
-    bool cache;         /* of a dictionary */
-    uint32_t nodes;     /* of a new dictionary; 0: 1 */
-    uint32_t attempts;  /* of a new queue; 0: the node's default */
+    struct structure_location location; /* its `kind` must be set before structure_handle_open() */
+    bool cache;         /* the dictionary is a cache */
+    uint32_t nodes;     /* node count of a new dictionary; 0 means 1 */
+    uint32_t attempts;  /* attempts per job for a new job queue; 0 for the node's default */
     bool must_exist;
     bool allows_malformed; /* see dict_allow_malformed() */
-    uint64_t bytes;     /* of a new one, on all nodes together; 0: chosen by the free memory */
-    char region[MCOMP_REGION_NAME_BYTES]; /* of part 0 */
+    uint64_t bytes;     /* total size of a new structure; 0 to choose it from the free memory */
+    char region[MCOMP_REGION_NAME_BYTES]; /* region name of part 0 */
 };
 
-/** Open it, in memory of the caller, which sets all but region, and home but for its kind, and calls dict_end() in any case. Errors: as mcomp_dict_open(). */
-MUST_CHECK enum mcomp_status dict_begin(struct mcomp_dict *dict, const char *name, uint32_t timeout_ms, struct mcomp_error *error);
-void dict_end(struct mcomp_dict *dict);
+/** Opens a structure in a caller-allocated handle. The caller first sets the options and location.kind, and calls structure_handle_close() even on
+ *  failure. Errors: those of mcomp_dict_open(). */
+MUST_CHECK enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *name, uint32_t timeout_ms, struct mcomp_error *error);
+void structure_handle_close(struct mcomp_dict *dict);
 
-/** Find or make it. opening: of which `count` is set. Errors: as mcomp_dict_open(). */
-MUST_CHECK enum mcomp_status dict_find(struct mcomp_dict *dict, struct dict_opening *opening, uint32_t timeout_ms, struct mcomp_error *error);
+/** Finds or creates the structure, and updates its cached location. Only `count` of *opening is an input. Errors: those of mcomp_dict_open(). */
+MUST_CHECK enum mcomp_status structure_locate(struct mcomp_dict *dict, struct dict_opening *opening, uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Has it been found anew since this was its place, or does it have to be? */
+/** Returns true if `part` is outdated, or if the structure must be looked up again. */
 bool dict_has_moved(struct mcomp_dict *dict, const struct wire_part *part);
 
-/** Its place as it is known now: that of a queue, a log, or part 0. */
+/** Returns the cached location of a job queue, an event log, or part 0 of a dictionary. */
 struct wire_part dict_part(struct mcomp_dict *dict);
 
-/** The value as it is sent, which borrows from the caller's; and whether it can be stored. */
+/** dict_wire_value() converts a value for sending, borrowing its data. dict_check_value() checks that it may be stored. */
 struct wire_value dict_wire_value(const struct mcomp_value *value);
 MUST_CHECK enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err);
 

@@ -9,7 +9,7 @@
 #define NS_PER_MS UINT64_C(1000000)
 #define REQUEST_WAIT_MS 20000u /* longest time that a node waits in one request */
 #define RETRY_PAUSE_MS 200u
-#define OUTCOME_MS 250u /* exceeds the last part of a timeout, in which a call only finds out what became of its step (txn_run.c) */
+#define OUTCOME_MS 250u /* must exceed the final part of a timeout, which a call reserves for resolving its outcome (txn_run.c) */
 
 uint64_t dict_wait_end_ns(uint32_t wait_ms)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Long waits of workers and log readers, which consist of many requests and outlast outages. A wait is described by its end, `until_ns`, in monotonic time. */
+/** Long waits of workers and log readers, which span many requests and survive outages. A wait is represented by its monotonic deadline,
+ *  `until_ns`. */
 #ifndef CLIENT_STRUCTURES_WAIT_H
 #define CLIENT_STRUCTURES_WAIT_H
 
@@ -8,25 +9,25 @@
 
 #include "mcomp.h"
 
-/** Returns the end of a wait that starts now: 0 if wait_ms is 0, and UINT64_MAX if it is MCOMP_NO_TIMEOUT. */
+/** Returns the deadline of a wait that starts now: 0 if wait_ms is 0, and UINT64_MAX if it is MCOMP_NO_TIMEOUT. */
 uint64_t dict_wait_end_ns(uint32_t wait_ms);
 
-/** Returns the rest of a wait, rounded up, or MCOMP_NO_TIMEOUT. */
+/** Returns the remaining time of a wait, rounded up, or MCOMP_NO_TIMEOUT. */
 uint32_t dict_wait_left_ms(uint64_t until_ns);
 
-/** Returns how long the node is to wait in the next request. */
+/** Returns how long the node should wait in the next request. */
 uint32_t dict_next_wait_ms(uint64_t until_ns);
 
-/** Returns the timeout of a request that may take wait_ms longer than timeout_ms. */
+/** Returns `timeout_ms` extended by `wait_ms`, for a request that waits on the node. */
 uint32_t dict_add_wait(const struct mcomp *grid, uint32_t timeout_ms, uint32_t wait_ms);
 
-/** Returns true for the errors that end when the node is back. */
+/** Returns true for errors that go away once the node is reachable again. */
 static inline bool dict_is_outage(enum mcomp_status status)
 {
     return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
 }
 
-/** Blocks briefly before a failed request is repeated. Returns false, at once, if the wait is over. */
+/** Sleeps briefly before a failed request is retried. Returns false immediately if the deadline has passed. */
 bool dict_pause_for_retry(uint64_t until_ns);
 
 #endif

@@ -7,7 +7,7 @@
 #include "client/conn/send.h"
 #include "client/op.h"
 
-static void forget(struct session *session)
+static void free_session(struct session *session)
 {
     struct session **at = &session->conn->sessions.first;
     while (*at != session)
@@ -16,7 +16,7 @@ static void forget(struct session *session)
     free(session);
 }
 
-static void link_lanes(struct session *session)
+static void reset_lanes(struct session *session)
 {
     session->free_lanes = NULL;
     for (uint8_t i = LANES; i-- > 0;) {
@@ -30,8 +30,8 @@ static void link_lanes(struct session *session)
 
 static const struct role role_session;
 
-/** Ask for the session, under its name. false: no memory. */
-static bool ask(struct session *session)
+/** Sends OpenSession with the session's client id. Returns false if out of memory. */
+static bool send_open_session(struct session *session)
 {
     struct mcomp_queue *queue = session->conn->queue;
     struct op *op = op_internal(queue, &role_session);
@@ -49,7 +49,7 @@ static bool ask(struct session *session)
     return true;
 }
 
-static void open_another(struct conn *conn)
+static void open_new_session(struct conn *conn)
 {
     struct session *session = calloc(1, sizeof *session);
     if (!session)
@@ -58,12 +58,12 @@ static void open_another(struct conn *conn)
     session->conn = conn;
     session->next = conn->sessions.first;
     conn->sessions.first = session;
-    if (!ask(session))
-        forget(session);
+    if (!send_open_session(session))
+        free_session(session);
 }
 
-/** Whether the node may have forgotten it. */
-static bool is_doubtful(const struct session *session)
+/** Returns true if the node may have discarded the session. */
+static bool may_have_expired(const struct session *session)
 {
     const struct conn *conn = session->conn;
     uint64_t idle_ns = conn->queue->now_ns - session->contact_ns;
@@ -72,16 +72,16 @@ static bool is_doubtful(const struct session *session)
     return idle_ns > COLLECTOR_REOPEN_NS || (idle_ns > SESSION_LOST_NS && (session->epoch != conn->epoch || conn->state != CONN_READY));
 }
 
-/** One with a free lane, if there is one; else *opening tells whether there soon will be. Doubtful ones that nothing is under way in are asked for anew. */
-static struct session *find_open(struct conn *conn, bool *opening)
+/** Returns a session with a free lane, or NULL. Sets *opening if one is being opened. Reopens idle sessions that may have expired. */
+static struct session *find_usable_session(struct conn *conn, bool *opening)
 {
     *opening = false;
     for (struct session *session = conn->sessions.first; session; session = session->next) {
         bool usable = session->state == SESSION_OPEN && session->free_lanes;
-        if (usable && !is_doubtful(session))
+        if (usable && !may_have_expired(session))
             return session;
         if (usable && session->busy == 0)
-            (void)ask(session);
+            (void)send_open_session(session);
         if (session->state == SESSION_OPENING)
             *opening = true;
     }
@@ -91,13 +91,13 @@ static struct session *find_open(struct conn *conn, bool *opening)
 bool lane_is_free(struct conn *conn)
 {
     bool opening;
-    conn->sessions.next = find_open(conn, &opening);
+    conn->sessions.next = find_usable_session(conn, &opening);
     if (!conn->sessions.next && !opening && conn->queue->now_ns >= conn->sessions.retry_ns)
-        open_another(conn);
+        open_new_session(conn);
     return conn->sessions.next;
 }
 
-const struct piece *sessions_piece(const struct conn *conn)
+const struct piece *sessions_pending_request(const struct conn *conn)
 {
     for (const struct session *session = conn->sessions.first; session; session = session->next) {
         if (session->state == SESSION_OPENING)
@@ -106,14 +106,14 @@ const struct piece *sessions_piece(const struct conn *conn)
     return NULL;
 }
 
-void sessions_unwanted(struct conn *conn)
+void sessions_cancel_opening(struct conn *conn)
 {
     for (struct session *session = conn->sessions.first, *next; session; session = next) {
         next = session->next;
         if (session->state != SESSION_OPENING || TAILQ_FIRST(&session->op->pieces)->state != PIECE_WAITING)
             continue;
         op_end_internal(session->op);
-        forget(session);
+        free_session(session);
     }
 }
 
@@ -134,13 +134,13 @@ bool session_handle_response(struct piece *piece, const struct wire_response *re
     if (result->generation == 0 || result->lanes < LANES)
         return false;
     if (session->generation != result->generation || session->number != result->session)
-        link_lanes(session); /* their sequences begin anew */
+        reset_lanes(session); /* a new session: reset the sequence numbers */
     session->generation = result->generation;
     session->number = result->session;
     return true;
 }
 
-static void done(struct piece *piece)
+static void on_session_opened(struct piece *piece)
 {
     struct session *session = piece->op->session;
     struct conn *conn = session->conn;
@@ -155,31 +155,31 @@ static void done(struct piece *piece)
     conn->queue->on_session(conn, true);
 }
 
-static void failed(struct piece *piece, enum mcomp_outcome outcome, const struct err *why)
+static void on_session_failed(struct piece *piece, enum mcomp_outcome outcome, const struct err *reason)
 {
     struct session *session = piece->op->session;
     struct conn *conn = session->conn;
-    (void)outcome; /* nobody minds a session too many */
-    conn->sessions.error = *why;
+    (void)outcome; /* an unused extra session is harmless */
+    conn->sessions.error = *reason;
     conn->sessions.failures++;
     conn->sessions.retry_ns = conn->queue->now_ns + conn_backoff_ns(conn, conn->sessions.failures);
     piece_drop(piece);
     op_end_internal(session->op);
-    forget(session);
+    free_session(session);
     conn->queue->on_session(conn, false);
 }
 
-/** That a node has no session left need not stop what needs none. */
-static bool may_wait(const struct piece *piece UNUSED)
+/** OpenSession never pauses the connection: a node that is out of sessions can still serve other requests. */
+static bool session_may_wait(const struct piece *piece UNUSED)
 {
     return false;
 }
 
-static const struct role role_session = {.done = done, .failed = failed, .may_wait = may_wait};
+static const struct role role_session = {.done = on_session_opened, .failed = on_session_failed, .may_wait = session_may_wait};
 
 /* ---- lanes ---- */
 
-struct lane *lane_take(struct conn *conn)
+struct lane *lane_acquire(struct conn *conn)
 {
     struct session *session = conn->sessions.next;
     MC_ASSERT(session && session->free_lanes);
@@ -190,7 +190,7 @@ struct lane *lane_take(struct conn *conn)
     return lane;
 }
 
-void lane_give(struct lane *lane, bool finished)
+void lane_release(struct lane *lane, bool finished)
 {
     struct session *session = lane->session;
     MC_ASSERT(session->busy > 0);
@@ -201,18 +201,18 @@ void lane_give(struct lane *lane, bool finished)
         lane->next_free = session->free_lanes;
         session->free_lanes = lane;
     } else if (session->busy == 0) {
-        forget(session);
+        free_session(session);
     }
 }
 
-void lane_contact(struct lane *lane)
+void lane_record_contact(struct lane *lane)
 {
     struct session *session = lane->session;
     session->contact_ns = session->conn->queue->now_ns;
     session->epoch = session->conn->epoch;
 }
 
-/* ---- the end ---- */
+/* ---- closing ---- */
 
 static void send_close(struct conn *conn, const struct session *session)
 {
@@ -233,6 +233,6 @@ void sessions_close(struct conn *conn)
             send_close(conn, session);
         if (session->state == SESSION_OPENING)
             op_end_internal(session->op);
-        forget(session);
+        free_session(session);
     }
 }

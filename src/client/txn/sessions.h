@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Sessions and lanes: under which names a queue's transactions are known at a node.
+/** Sessions and lanes, which give a queue's transactions their ids on a node.
  *
- *  A lane holds one transaction at a time. A session is LANES of them, opened at a node when it is first needed, and more sessions as more
- *  transactions are under way. The rules that make outcomes certain: a lane's next sequence is used only when the transaction before it is finished
- *  at all its participants (lane_give(…, true)); else its whole session is used no more, and the node collects it in time (lane_give(…, false)). */
+ *  A lane holds one transaction at a time. A session is a group of LANES lanes. It is opened on a node at first use, and more are opened as
+ *  concurrency grows. To keep outcomes unambiguous, a lane's next sequence number is used only after its previous transaction has finished
+ *  on all participants (lane_release(…, true)). Otherwise the whole session is abandoned, and the node eventually collects it (lane_release(…,
+ *  false)). */
 #ifndef CLIENT_TXN_SESSIONS_H
 #define CLIENT_TXN_SESSIONS_H
 
@@ -11,7 +12,8 @@
 #include "core/txn/collector.h"
 #include "core/txn/lane.h"
 
-/* A session whose connection was lost is opened anew after so long, well within COLLECTOR_LOST_NS: the same if it is still there. */
+/* A session is reopened if its connection was lost and it has been idle this long, well within COLLECTOR_LOST_NS. The node returns the same
+ * session if it still has it. */
 #define SESSION_LOST_NS 2000000000u
 
 enum session_state { SESSION_OPENING, SESSION_OPEN, SESSION_DEAD };
@@ -19,62 +21,63 @@ enum session_state { SESSION_OPENING, SESSION_OPEN, SESSION_DEAD };
 struct lane {
     struct session *session;
     struct lane *next_free;
-    uint64_t sequence; /* of the last transaction in it; 0: none */
+    uint64_t sequence; /* sequence number of the lane's last transaction, or 0 */
     uint8_t number;
 };
 
 struct session {
-    struct session *next; /* of the connection */
+    struct session *next; /* in the connection's list */
     struct conn *conn;
-    struct lane *free_lanes; /* OPEN */
-    uint64_t generation;     /* OPEN */
-    uint64_t contact_ns;     /* last answer about it */
-    uint32_t epoch;          /* of the connection, then */
-    uint32_t number;         /* OPEN */
+    struct lane *free_lanes; /* valid when OPEN */
+    uint64_t generation;     /* valid when OPEN */
+    uint64_t contact_ns;     /* time of the node's last response about this session */
+    uint32_t epoch;          /* the connection's epoch at that time */
+    uint32_t number;         /* valid when OPEN */
     uint32_t busy;           /* lanes in use */
     uint8_t state;           /* enum session_state */
-    struct op *op;           /* OPENING: asks for it, with one piece */
+    struct op *op;           /* while OPENING: the OpenSession operation, with one piece */
     uint8_t client[QUEUE_NAME_BYTES];
     struct lane lanes[LANES];
 };
 
-/** True when the next lane_take() succeeds. Else a session is being opened, and queue->on_session() follows, if there is a sessions_piece(). */
+/** Returns true if the next lane_acquire() will succeed. Otherwise tries to open a session; if sessions_pending_request() is then not NULL,
+ *  queue->on_session() will be called. */
 bool lane_is_free(struct conn *conn);
 
-/** The lane that lane_is_free() has just found, which takes the next sequence. */
-struct lane *lane_take(struct conn *conn);
+/** Acquires the lane that lane_is_free() has just found, and advances its sequence number. */
+struct lane *lane_acquire(struct conn *conn);
 
-/** What the node calls the transaction in the lane. */
+/** Returns the id under which the node knows the lane's transaction. */
 static inline struct lane_id lane_id(const struct lane *lane)
 {
     return (struct lane_id){lane->session->number, lane->number, lane->session->generation, lane->sequence};
 }
 
-/** finished: nothing of its transaction can be asked for any more, by anybody. */
-void lane_give(struct lane *lane, bool finished);
+/** Releases a lane. Set `finished` only if nobody can query its transaction any more; otherwise the session is abandoned. */
+void lane_release(struct lane *lane, bool finished);
 
-/** The node has answered. */
-void lane_contact(struct lane *lane);
+/** Records that the node has responded about this lane's session. */
+void lane_record_contact(struct lane *lane);
 
-/** Nobody waits for a session of this node any more. */
-void sessions_unwanted(struct conn *conn);
+/** Cancels unsent OpenSession requests, once no transaction is waiting for a session on this node. */
+void sessions_cancel_opening(struct conn *conn);
 
-/** Before this, no other session is asked for; 0: one may be. */
+/** Returns the time before which no new session is requested, or 0 if there is no backoff. */
 static inline uint64_t sessions_retry_ns(const struct conn *conn)
 {
     return conn->queue->now_ns < conn->sessions.retry_ns ? conn->sessions.retry_ns : 0;
 }
 
-/** Why the last one was refused; code OK: it was not. */
+/** Returns the error of the last attempt to open a session. Its code is OK if that succeeded. */
 static inline const struct err *sessions_error(const struct conn *conn)
 {
     return &conn->sessions.error;
 }
 
-/** The request for a session that is under way; NULL: none. */
-const struct piece *sessions_piece(const struct conn *conn);
+/** Returns the OpenSession request in flight, or NULL. */
+const struct piece *sessions_pending_request(const struct conn *conn);
 
-/** The queue is being closed: tell the node, if that needs no waiting, that the sessions of finished transactions may be forgotten. */
+/** Frees the sessions when the queue closes. Tells the node, best effort and without blocking, that it may discard the idle ones. */
 void sessions_close(struct conn *conn);
 
 #endif

@@ -22,7 +22,7 @@ struct txn_share {
     uint32_t item_count, item_capacity;
     uint32_t changes; /* items that write or add */
     uint64_t bytes;  /* of all items */
-    uint64_t step_bytes; /* of its steps; valid after txn_steps_place() if the transaction has steps */
+    uint64_t step_bytes; /* of its steps; valid after txn_steps_locate() if the transaction has steps */
     uint64_t answer_bytes; /* of the reads and adds */
     struct txn_item *more; /* owned; NULL: they are the ones below */
     bool voted;      /* the node has said that all compares hold; of this attempt */

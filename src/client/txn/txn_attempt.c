@@ -81,7 +81,7 @@ bool attempt_start(struct run *run)
     if (!attempt)
         return false;
     for (uint32_t i = 0; i < attempt->count; i++)
-        use_lane(attempt, i, lane_take(attempt->mine[i].conn));
+        use_lane(attempt, i, lane_acquire(attempt->mine[i].conn));
     coordinator_start(&attempt->coordinator, attempt->part, attempt->count, run_vote_end_ns(run), run->deadline_ns);
     run->attempt = attempt;
     run->state = RUN_TRIES;
@@ -127,7 +127,7 @@ static void end_attempt(struct attempt *attempt, bool finished)
     end_turn(attempt);
     op_end_internal(attempt->op);
     for (uint32_t i = 0; i < attempt->count; i++) {
-        lane_give(attempt->mine[i].lane, finished);
+        lane_release(attempt->mine[i].lane, finished);
         if (finished)
             transact_lane_free(attempt->mine[i].conn);
     }
@@ -184,7 +184,7 @@ static void withdraw_vote(struct attempt *attempt, uint32_t index)
     if (attempt->run && !attempt->run->refused) {
         struct err why;
         conn_describe_timeout(mine->vote, attempt->run->op->timeout_ms, &why);
-        run_explain(attempt->run, mine->conn->node, &why);
+        run_record_error(attempt->run, mine->conn->node, &why);
     }
     op_withdraw_piece(mine->vote);
     mine->vote = NULL;
@@ -192,12 +192,12 @@ static void withdraw_vote(struct attempt *attempt, uint32_t index)
 }
 
 /** There was no memory to send a vote: the next run of the queue gives the attempt up. */
-static void memory_short(struct op *op)
+static void out_of_memory(struct op *op)
 {
     struct attempt *attempt = op->attempt;
     if (!attempt->run)
         return; /* what is sent now is sent again */
-    run_say(attempt->run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory while sending");
+    run_set_error(attempt->run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory while sending");
     attempt->run->refused = true;
     hurry(attempt);
 }
@@ -210,7 +210,7 @@ static void send_vote(struct attempt *attempt, uint32_t index, enum txn_message 
     if (!piece) {
         coordinator_on_unsent(&attempt->coordinator, index);
         if (wanted)
-            memory_short(attempt->op);
+            out_of_memory(attempt->op);
         return;
     }
     piece->txn.part = index;
@@ -278,7 +278,7 @@ static void pump(struct attempt *attempt)
     else
         op_set_deadline(op, coordinator_next_ns(coordinator));
     if (run)
-        run_concluded(run); /* calls back, and may begin others */
+        run_conclude(run); /* calls back, and may begin others */
 }
 
 void attempt_detach(struct attempt *attempt)
@@ -303,7 +303,7 @@ bool attempt_is_unsent(const struct attempt *attempt)
     return true;
 }
 
-void attempt_on_time(struct op *op, bool cancelled)
+void attempt_on_deadline(struct op *op, bool cancelled)
 {
     (void)cancelled; /* it has no caller */
     struct attempt *attempt = op->attempt;
@@ -356,7 +356,7 @@ void attempt_failed(struct piece *piece, enum mcomp_outcome outcome, const struc
     bool is_vote = message == TXN_PREPARE || message == TXN_EXECUTE;
     bool sent = piece->state != PIECE_WAITING;
     if (attempt->run)
-        run_explain(attempt->run, attempt->mine[index].conn->node, why);
+        run_record_error(attempt->run, attempt->mine[index].conn->node, why);
     drop(attempt, piece);
     const struct mcomp_txn *txn = attempt->run ? attempt->run->txn : NULL;
     bool moved = why->code == MCOMP_NOT_FOUND && txn && (txn->step || txn->steps); /* the dictionary; the node has done nothing */
@@ -383,7 +383,7 @@ void attempt_lost(struct piece *piece, bool unbegun, const struct err *why)
     uint32_t index = piece->txn.part;
     bool is_vote = attempt->mine[index].vote == piece;
     if (attempt->run)
-        run_explain(attempt->run, attempt->mine[index].conn->node, why);
+        run_record_error(attempt->run, attempt->mine[index].conn->node, why);
     drop(attempt, piece);
     if (is_vote && unbegun)
         coordinator_on_unsent(&attempt->coordinator, index);
@@ -407,5 +407,5 @@ const struct role role_attempt = {.done = attempt_done,
                                   .lost = attempt_lost,
                                   .may_wait = may_wait,
                                   .end_ns = end_ns,
-                                  .memory_short = memory_short,
-                                  .on_time = attempt_on_time};
+                                  .out_of_memory = out_of_memory,
+                                  .on_time = attempt_on_deadline};

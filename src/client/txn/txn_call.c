@@ -12,7 +12,7 @@
 static enum mcomp_status commit(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct submission wanted = {.kind = WIRE_OP_EXECUTE, .txn = txn};
-    enum mcomp_status status = txn->steps ? txn_steps_place(txn, error) : MCOMP_OK;
+    enum mcomp_status status = txn->steps ? txn_steps_locate(txn, error) : MCOMP_OK;
     if (status != MCOMP_OK)
         return status;
     return txn->region ? region_io_commit(txn, timeout_ms, error) : call_sync(txn->grid, &wanted, timeout_ms, NULL, error);
@@ -26,14 +26,14 @@ static enum mcomp_status commit_steps(struct mcomp_txn *txn, uint32_t timeout_ms
     error = error ? error : &own;
     for (;;) {
         enum mcomp_status status = commit(txn, region_io_left_ms(end_ns), error);
-        if (status == MCOMP_OK && txn->steps->memory_short)
+        if (status == MCOMP_OK && txn->steps->out_of_memory)
             return error_set(error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE, "it was committed, but there is no memory for a result");
         bool is_gone = status == MCOMP_NOT_FOUND && error->node == MCOMP_NO_NODE; /* the transaction's own region */
         if (status == MCOMP_OK || is_gone || !txn_steps_are_stale(txn, status))
             return status;
         status = MCOMP_OK;
         for (uint32_t i = 0; i < txn->steps->count && status == MCOMP_OK; i++)
-            status = txn->steps->step[i].home->follow(txn->steps->step[i].home, region_io_left_ms(end_ns), error);
+            status = txn->steps->step[i].location->refresh(txn->steps->step[i].location, region_io_left_ms(end_ns), error);
         if (status != MCOMP_OK)
             return status;
     }
@@ -56,8 +56,8 @@ enum mcomp_status mcomp_queue_txn(struct mcomp_queue *queue, struct mcomp_txn *t
 {
     struct submission wanted = {.kind = WIRE_OP_EXECUTE, .txn = txn};
     MC_ASSERT(!txn->under_way && txn->grid == queue->grid);
-    enum mcomp_status status = txn->steps ? txn_steps_place(txn, error) : MCOMP_OK;
-    return status != MCOMP_OK ? status : submit_later(queue, &wanted, timeout_ms, callback, arg, error);
+    enum mcomp_status status = txn->steps ? txn_steps_locate(txn, error) : MCOMP_OK;
+    return status != MCOMP_OK ? status : submit_async(queue, &wanted, timeout_ms, callback, arg, error);
 }
 
 /* ---- in one call ---- */

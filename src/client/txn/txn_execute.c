@@ -11,7 +11,7 @@ bool execute_start(struct run *run)
     if (!piece)
         return false;
     piece->length = share->bytes;
-    run->lane = lane_take(conn);
+    run->lane = lane_acquire(conn);
     run->state = RUN_EXECUTES;
     op_set_deadline(op, run_vote_end_ns(run));
     conn_append(conn, piece);
@@ -24,17 +24,17 @@ static void give_up(struct run *run, bool ended)
 {
     struct piece *piece = TAILQ_FIRST(&run->op->pieces);
     bool sent = piece->state != PIECE_WAITING;
-    run_say(run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory%s", sent ? " while determining the outcome of the transaction" : "");
+    run_set_error(run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory%s", sent ? " while determining the outcome of the transaction" : "");
     if (ended)
         piece_drop(piece);
     else
         op_withdraw_piece(piece);
-    lane_give(run->lane, !sent);
+    lane_release(run->lane, !sent);
     run->refused = true;
     run->may_retry = false;
     run->outcome = sent ? COORDINATOR_UNKNOWN : COORDINATOR_ABORTED;
     run->reason = LANE_REASON_NONE;
-    run_concluded(run);
+    run_conclude(run);
 }
 
 bool execute_become_attempt(struct run *run, bool ended)
@@ -45,9 +45,9 @@ bool execute_become_attempt(struct run *run, bool ended)
     return false;
 }
 
-static void memory_short(struct op *op)
+static void out_of_memory(struct op *op)
 {
-    run_say(op->run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory while sending");
+    run_set_error(op->run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory while sending");
     op->run->refused = true;
     op_set_deadline(op, 0);
 }
@@ -70,9 +70,9 @@ static void done(struct piece *piece)
     run->may_retry = run->answer.reason != LANE_COMPARE;
     run->blamed = conn->node;
     piece_drop(piece);
-    lane_give(run->lane, true);
+    lane_release(run->lane, true);
     transact_lane_free(conn);
-    run_concluded(run);
+    run_conclude(run);
 }
 
 static void failed(struct piece *piece, enum mcomp_outcome outcome, const struct err *why)
@@ -87,4 +87,4 @@ static void lost(struct piece *piece, bool unbegun, const struct err *why)
         attempt_lost(piece, unbegun, why);
 }
 
-const struct role role_run = {.done = done, .failed = failed, .lost = lost, .memory_short = memory_short, .on_time = run_on_time};
+const struct role role_run = {.done = done, .failed = failed, .lost = lost, .out_of_memory = out_of_memory, .on_time = run_on_deadline};

@@ -1,16 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Transactions in progress, for txn_….c only. A run is one call of the user: it makes an attempt, and after a conflict and a pause another one. An attempt
- *  drives the state machine of core/txn/coordinator.h: it sends the messages that this decides on, and passes responses to it. The user is answered as soon as
- *  the outcome is known; the attempt continues until each node has acknowledged the decision. Then its lanes are free.
+/** Transactions in progress. Private to txn_*.c.
+ *
+ *  A run is one commit call of the user. It makes an attempt, and after a conflict it backs off and makes another. An attempt drives the
+ *  state machine in core/txn/coordinator.h: it sends the messages that the coordinator requests, and feeds it the responses. The user gets
+ *  the result as soon as the outcome is known. The attempt continues until every node has acknowledged the decision, and then frees its
+ *  lanes.
  *
  *      run (op with a callback)  --waits for lanes-->  tries  --conflict-->  pauses  --> waits for lanes ...
  *                                                        |
  *                                  attempt (op without a callback, its pieces) --outcome--> the run ends --> ... --finished--> freed
  *
- *  After conflicts with others of the handle, it first QUEUES until it is its turn (txn_queueing.h).
+ *  After conflicts with other transactions of the same handle, a run first queues for its turn (txn_queueing.h).
  *
- *  A transaction on one node is nearly always one request and one response, which the run sends and takes itself (txn_execute.c). It becomes an attempt only
- *  if something else happens. */
+ *  A single-node transaction nearly always takes one request and one response, which the run handles itself (txn_execute.c). It becomes an
+ *  attempt only if something goes wrong. */
 #ifndef CLIENT_TXN_TXN_INTERNAL_H
 #define CLIENT_TXN_TXN_INTERNAL_H
 
@@ -22,24 +25,24 @@
 #include "client/txn/txn_queueing.h"
 #include "core/txn/coordinator.h"
 
-#define ATTEMPT_INLINE 2u /* participants that need no memory of their own */
+#define ATTEMPT_INLINE 2u /* participants stored inline, without an allocation */
 
-/** A participant, beside coordinator_part of the same index. */
+/** Client-side state of a participant, parallel to the coordinator_part with the same index. */
 struct attempt_part {
     struct conn *conn;
     struct lane *lane;
-    struct piece *vote;  /* PREPARE or EXECUTE under way, or NULL */
-    struct piece *other; /* the latest RESOLVE or DECIDE under way, or NULL; there may be older ones */
-    struct txn_answer answer; /* taken, not yet told to the coordinator */
+    struct piece *vote;  /* PREPARE or EXECUTE in flight, or NULL */
+    struct piece *other; /* latest RESOLVE or DECIDE in flight, or NULL; older ones may exist */
+    struct txn_answer answer; /* received, but not yet passed to the coordinator */
 };
 
 struct attempt {
     struct attempt *next_free;
     struct op *op;
-    struct run *run; /* NULL: it goes on without a user */
-    struct turn *turn; /* owned, once the run has no use for it any more; or NULL */
+    struct run *run; /* NULL once the user has the result */
+    struct turn *turn; /* owned, after the run has handed it over; or NULL */
     struct coordinator coordinator;
-    struct coordinator_part *part; /* of these, count each; owned unless they are the ones below */
+    struct coordinator_part *part; /* this and `mine` have `count` elements; owned unless they point to the inline arrays */
     struct attempt_part *mine;
     uint32_t count;
     struct coordinator_part part_inline[ATTEMPT_INLINE];
@@ -50,30 +53,30 @@ enum run_state { RUN_WAITS, RUN_EXECUTES, RUN_TRIES, RUN_PAUSES, RUN_QUEUES };
 
 struct run {
     struct op *op;
-    TAILQ_ENTRY(run) waiting; /* WAITS: in the queue's list */
+    TAILQ_ENTRY(run) waiting; /* WAITS: link in the queue's list of runs that need lanes */
     struct run *next_free;
     struct mcomp_txn *txn;
     union {
         struct lane *lane;       /* EXECUTES */
         struct attempt *attempt; /* TRIES */
     };
-    uint64_t deadline_ns; /* the user's */
-    uint64_t pause_ns;    /* PAUSES: its end. QUEUES: when nobody before it seems to get on */
-    struct turn *turn;    /* owned; NULL: it needs none */
-    uint64_t turns_ended; /* QUEUES: when it looked last */
+    uint64_t deadline_ns; /* the user's deadline */
+    uint64_t pause_ns;    /* PAUSES: end of the backoff. QUEUES: when to stop waiting if no turn has ended */
+    struct turn *turn;    /* owned; NULL if the run need not queue */
+    uint64_t turns_ended; /* QUEUES: number of ended turns at the last check */
     uint32_t attempts;
     uint8_t state;        /* enum run_state */
-    bool refused;         /* a node refused it for good */
-    bool explained;       /* why and why_node are set: what failed last, or a node's refusal */
-    bool may_retry;       /* this and the next three: of the attempt that has ended */
+    bool refused;         /* a node rejected the transaction permanently */
+    bool explained;       /* `why` and `why_node` are set, to the last failure or a node's rejection */
+    bool may_retry;       /* this and the next three fields describe the last attempt */
     uint8_t outcome;      /* enum coordinator_outcome */
     uint8_t reason;       /* enum lane_reason */
     uint32_t blamed;      /* node that aborted */
-    struct txn_answer answer; /* EXECUTES: taken, not yet looked at */
+    struct txn_answer answer; /* EXECUTES: received, but not yet processed */
     uint32_t why_node;
     struct err why;
 
-    /* A fetch-and-add or compare-and-swap is a transaction of these: no memory of its own. */
+    /* Inline storage for the transaction of a fetch-and-add or compare-and-swap, which avoids an allocation. */
     struct mcomp_txn own;
     struct txn_verdict own_verdict;
     uint64_t *own_before;
@@ -82,55 +85,57 @@ struct run {
 
 /* ---- txn_run.c ---- */
 
-/** One lane at a node has come free: begin the first that waits for it. */
+/** Call when a lane on a node becomes free: starts the first run that is waiting for one. */
 void transact_lane_free(struct conn *conn);
 
-/** From when on the vote of one node is not waited for, or the answer of the only one, which may wait for a lock nearly until the end. */
+/** Returns the deadline for a node's vote. For a single node, which may wait for a lock, it is close to the run's deadline. */
 uint64_t run_vote_end_ns(const struct run *run);
 
-/** Say why it fails; node: to blame, or MCOMP_NO_NODE. */
-void run_explain(struct run *run, uint32_t node, const struct err *why);
-#define run_say(run, node, ...) ((run)->why_node = (node), (run)->explained = true, (void)err_set(&(run)->why, __VA_ARGS__))
+/** Records why the run failed. `node` is the node at fault, or MCOMP_NO_NODE. */
+void run_record_error(struct run *run, uint32_t node, const struct err *why);
+#define run_set_error(run, node, ...) ((run)->why_node = (node), (run)->explained = true, (void)err_set(&(run)->why, __VA_ARGS__))
 
-/** Of role_run. */
-void run_on_time(struct op *op, bool cancelled);
+/** Deadline handler of role_run. */
+void run_on_deadline(struct op *op, bool cancelled);
 
-/* ---- txn_execute.c: a transaction on one node, as long as all goes well ---- */
+/* ---- txn_execute.c: fast path for single-node transactions ---- */
 
-/** Send it; the node has a free lane. false: no memory. */
+/** Sends the transaction. The node must have a free lane. Returns false if out of memory. */
 bool execute_start(struct run *run);
 
-/** Its request is an attempt's from now on, run->attempt. ended: it is neither waiting nor under way any more. false: there is no memory for that; the run is
- *  at its end and has called back. */
+/** Leaves the fast path: hands the request over to a new run->attempt. Set `ended` if the request is no longer queued or in flight. Returns
+ *  false if out of memory; the run has then completed and called back. */
 bool execute_become_attempt(struct run *run, bool ended);
 
 /* ---- txn_attempt.c ---- */
 
-/** Begin the first or another attempt of a run; each of its nodes has a free lane. false: no memory. */
+/** Starts an attempt of a run. Each of its nodes must have a free lane. Returns false if out of memory. */
 bool attempt_start(struct run *run);
 
-/** Begin with a request that was sent already, or waits to be, in this lane. The run is EXECUTES until then. false: no memory, and nothing has changed. */
+/** Starts an attempt from a request that is already queued or sent in the run's lane. The run must be in state EXECUTES. Returns false,
+ *  having changed nothing, if out of memory. */
 bool attempt_adopt(struct run *run, struct piece *piece);
 
-/** The user is answered: go on without his memory. */
+/** Lets the attempt continue without the user's memory, after the user has the result. */
 void attempt_detach(struct attempt *attempt);
 
-/** Give them up. */
+/** Abandons all attempts of a queue. */
 void attempts_close(struct mcomp_queue *queue);
 
-/** Not a byte of any vote was sent yet. */
+/** Returns true if no byte of any vote request has been sent yet. */
 bool attempt_is_unsent(const struct attempt *attempt);
 
-/** The attempt has an outcome, or none that the user will be told: part them. */
+/** Separates a run from its attempt, once the outcome is known or will not be reported to the user. */
 void run_detach(struct run *run, struct attempt *attempt);
 
-/** After run_detach(): call back, or plan another attempt. */
-void run_concluded(struct run *run);
+/** Call after run_detach(): completes the run, or schedules another attempt. */
+void run_conclude(struct run *run);
 
-/* Of role_attempt, for pieces that were a run's. failed: NOT_DONE: the node refuses. MAYBE: it has said what helps nobody. */
+/* Handlers of role_attempt, also used for pieces taken over from a run. In attempt_failed(), NOT_DONE means that the node rejected the
+ * request, and MAYBE that its response was inconclusive. */
 void attempt_done(struct piece *piece);
 void attempt_failed(struct piece *piece, enum mcomp_outcome outcome, const struct err *why);
 void attempt_lost(struct piece *piece, bool unbegun, const struct err *why);
-void attempt_on_time(struct op *op, bool cancelled);
+void attempt_on_deadline(struct op *op, bool cancelled);
 
 #endif

@@ -99,7 +99,7 @@ uint8_t *txn_encode_vote(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
     struct lane_id id = id_of(piece);
     if (run->txn->step)
         return dict_encode_step(out, piece, timeout_ms, &id, run->txn->step);
-    if (run->txn->steps && txn_steps_are_in(run->txn->steps, share))
+    if (run->txn->steps && txn_steps_in_share(run->txn->steps, share))
         return encode_steps(out, piece, run->txn, share, timeout_ms);
     struct wire_txn request = {.has_id = true, .id = id, .items = share_items(share), .item_count = share->item_count,
                                .wait_ms = run->txn->wait_ms, .region_epoch = region_io_epoch_to_send(run->txn, share->node)};
@@ -204,20 +204,20 @@ bool txn_handle_response(struct piece *piece, const struct wire_response *respon
     struct txn_answer *answer = attempt ? &attempt->mine[piece->txn.part].answer : &run->answer;
     if (!answer_of(result, answer))
         return false;
-    lane_contact(attempt ? attempt->mine[piece->txn.part].lane : run->lane);
+    lane_record_contact(attempt ? attempt->mine[piece->txn.part].lane : run->lane);
     if (!run || (attempt && attempt->part[piece->txn.part].answered))
         return true;
     struct txn_share *share = &run->txn->shares[piece->txn.part];
     if (run->txn->step && (answer->says == TXN_COMMITTED || (answer->says == TXN_ABORTED && answer->reason == LANE_COMPARE)))
-        return dict_take_step(run->txn->step, result, answer->says == TXN_COMMITTED);
+        return dict_handle_step_result(run->txn->step, result, answer->says == TXN_COMMITTED);
     if (run->txn->steps && answer->says == TXN_ABORTED && answer->reason == LANE_COMPARE && result->refusal)
-        return txn_steps_refuse(run->txn->steps, share, result);
+        return txn_steps_handle_refusal(run->txn->steps, share, result);
     if (answer->says == TXN_ABORTED)
         return answer->reason != LANE_COMPARE || take_failed(run->txn, share, result);
     if (answer->says != TXN_COMMITTED && answer->says != TXN_PREPARED)
         return true;
     share->voted = true;
     struct wire_blob data = result->answer;
-    bool has_steps = run->txn->steps && txn_steps_are_in(run->txn->steps, share);
-    return (!has_steps || txn_steps_take(run->txn, share, result, &data)) && take_data(run->txn, share, &data);
+    bool has_steps = run->txn->steps && txn_steps_in_share(run->txn->steps, share);
+    return (!has_steps || txn_steps_handle_result(run->txn, share, result, &data)) && take_data(run->txn, share, &data);
 }

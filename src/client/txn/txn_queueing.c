@@ -11,11 +11,11 @@
 #include "client/txn/txn_steps.h"
 
 #define LINE_SHIFT 6u
-#define LINES_MAX 64u /* of one item; a longer one counts as touching all */
+#define LINES_MAX 64u /* an item with more lines than this counts as touching all lines */
 
 /* ---- lines ---- */
 
-static void add_item(struct turn_lines *lines, const struct txn_item *item)
+static void add_item(struct line_set *lines, const struct txn_item *item)
 {
     uint64_t first = item->address >> LINE_SHIFT, last = (item->address + item->length - 1) >> LINE_SHIFT;
     if (last - first >= LINES_MAX) {
@@ -24,14 +24,14 @@ static void add_item(struct turn_lines *lines, const struct txn_item *item)
         return;
     }
     for (uint64_t line = first; line <= last; line++) {
-        uint64_t place = line * UINT64_C(0x9e3779b97f4a7c15) >> 54;
-        lines->bits[place / 64] |= UINT64_C(1) << place % 64;
+        uint64_t bit = line * UINT64_C(0x9e3779b97f4a7c15) >> 54;
+        lines->bits[bit / 64] |= UINT64_C(1) << bit % 64;
     }
 }
 _Static_assert(TURN_WORDS * 64 == 1u << 10, "the upper 10 bits of a product choose one");
 
-/** A step has a line of its region that depends on its key. So those on the same key take turns. */
-static void add_steps(struct turn_lines *all, struct turn_lines *changed, const struct txn_steps *steps, const struct txn_share *share)
+/** Adds one pseudo-line per step, derived from its key, so that steps on the same key take turns. */
+static void add_steps(struct line_set *all, struct line_set *changed, const struct txn_steps *steps, const struct txn_share *share)
 {
     for (uint32_t i = 0; steps && i < steps->count; i++) {
         const struct txn_step *step = &steps->step[i];
@@ -43,7 +43,7 @@ static void add_steps(struct turn_lines *all, struct turn_lines *changed, const 
     }
 }
 
-static void add_share(struct turn_lines *all, struct turn_lines *changed, const struct mcomp_txn *txn, const struct txn_share *share)
+static void add_share(struct line_set *all, struct line_set *changed, const struct mcomp_txn *txn, const struct txn_share *share)
 {
     const struct txn_item *items = share->more ? share->more : share->few;
     add_steps(all, changed, txn->steps, share);
@@ -56,7 +56,7 @@ static void add_share(struct turn_lines *all, struct turn_lines *changed, const 
     }
 }
 
-static bool meet(const struct turn_lines *a, const struct turn_lines *b)
+static bool lines_overlap(const struct line_set *a, const struct line_set *b)
 {
     uint64_t both = 0;
     for (uint32_t i = 0; i < TURN_WORDS; i++)
@@ -64,13 +64,13 @@ static bool meet(const struct turn_lines *a, const struct turn_lines *b)
     return both != 0;
 }
 
-static void join(struct turn_lines *to, const struct turn_lines *from)
+static void lines_add(struct line_set *to, const struct line_set *from)
 {
     for (uint32_t i = 0; i < TURN_WORDS; i++)
         to->bits[i] |= from->bits[i];
 }
 
-static void keep_common(struct turn_lines *lines, const struct turn_lines *with)
+static void lines_intersect(struct line_set *lines, const struct line_set *with)
 {
     for (uint32_t i = 0; i < TURN_WORDS; i++)
         lines->bits[i] &= with->bits[i];
@@ -78,22 +78,22 @@ static void keep_common(struct turn_lines *lines, const struct turn_lines *with)
 
 void txn_queueing_note(struct txn_queueing *turns, const struct mcomp_txn *txn, uint32_t node, uint64_t now_ns)
 {
-    struct turn_lines all = {0}, changed = {0};
+    struct line_set all = {0}, changed = {0};
     for (uint32_t i = 0; i < txn->share_count; i++) {
         if (txn->shares[i].node == node)
             add_share(&all, &changed, txn, &txn->shares[i]);
     }
     LOCK_GUARD(&turns->lock);
     if (!txn_queueing_are_taken(turns, now_ns))
-        turns->hot = (struct turn_lines){0};
-    join(&turns->hot, &all);
+        turns->hot = (struct line_set){0};
+    lines_add(&turns->hot, &all);
     atomic_store_explicit(&turns->until_ns, now_ns + TURNS_HOT_NS, memory_order_relaxed);
 }
 
 /* ---- waking a queue ---- */
 
-/** Have wake_fd. false: there is none to be had. */
-static bool can_be_woken(struct mcomp_queue *queue)
+/** Creates the queue's wake_fd if it has none. Returns false on failure. */
+static bool ensure_wake_fd(struct mcomp_queue *queue)
 {
     if (queue->wake_fd >= 0)
         return true;
@@ -107,36 +107,36 @@ static bool can_be_woken(struct mcomp_queue *queue)
     return fd >= 0;
 }
 
-/** Have it look whose turn has come. Any thread. */
-static void wake(const struct mcomp_queue *queue)
+/** Wakes a queue so that it checks for granted turns. Thread-safe. */
+static void wake_queue(const struct mcomp_queue *queue)
 {
     const uint64_t one = 1;
-    (void)!write(queue->wake_fd, &one, sizeof one); /* full: it is awake */
+    (void)!write(queue->wake_fd, &one, sizeof one); /* fails only if a wakeup is already pending */
 }
 
 /* ---- turns ---- */
 
-/** Wake those whose turn has come: who touches nothing that anybody before changes, and changes nothing that anybody before touches. */
-static void look(struct txn_queueing *turns, const struct mcomp_queue *queue)
+/** Grants and wakes every turn that conflicts with no earlier one, that is, neither changes a line that the other touches. */
+static void grant_turns(struct txn_queueing *turns, const struct mcomp_queue *queue)
 {
-    struct turn_lines all = {0}, changed = {0};
+    struct line_set all = {0}, changed = {0};
     for (struct turn *turn = turns->first; turn; turn = turn->next) {
-        if (!atomic_load_explicit(&turn->has_come, memory_order_relaxed) && !meet(&turn->all, &changed) && !meet(&turn->changed, &all)) {
+        if (!atomic_load_explicit(&turn->has_come, memory_order_relaxed) && !lines_overlap(&turn->all, &changed) && !lines_overlap(&turn->changed, &all)) {
             atomic_store_explicit(&turn->has_come, true, memory_order_release);
             if (turn->queue == queue)
                 op_set_deadline(turn->op, 0);
             else
-                wake(turn->queue);
+                wake_queue(turn->queue);
         }
-        join(&all, &turn->all);
-        join(&changed, &turn->changed);
+        lines_add(&all, &turn->all);
+        lines_add(&changed, &turn->changed);
     }
 }
 
 struct turn *turn_take(struct txn_queueing *turns, const struct mcomp_txn *txn, struct op *op)
 {
     struct turn *turn = calloc(1, sizeof *turn);
-    if (!turn || !can_be_woken(op->queue)) {
+    if (!turn || !ensure_wake_fd(op->queue)) {
         free(turn);
         return NULL;
     }
@@ -145,14 +145,14 @@ struct turn *turn_take(struct txn_queueing *turns, const struct mcomp_txn *txn, 
     for (uint32_t i = 0; i < txn->share_count; i++)
         add_share(&turn->all, &turn->changed, txn, &txn->shares[i]);
     pthread_mutex_lock(&turns->lock);
-    keep_common(&turn->all, &turns->hot);
-    keep_common(&turn->changed, &turns->hot);
-    bool needed = meet(&turn->all, &turn->all);
+    lines_intersect(&turn->all, &turns->hot);
+    lines_intersect(&turn->changed, &turns->hot);
+    bool needed = lines_overlap(&turn->all, &turn->all);
     if (needed) {
         turn->prev = turns->last;
         *(turns->last ? &turns->last->next : &turns->first) = turn;
         turns->last = turn;
-        look(turns, op->queue);
+        grant_turns(turns, op->queue);
     }
     pthread_mutex_unlock(&turns->lock);
     if (needed)
@@ -161,7 +161,7 @@ struct turn *turn_take(struct txn_queueing *turns, const struct mcomp_txn *txn, 
     return NULL;
 }
 
-void turn_seize(struct txn_queueing *turns, struct turn *turn)
+void turn_force(struct txn_queueing *turns, struct turn *turn)
 {
     LOCK_GUARD(&turns->lock);
     atomic_store_explicit(&turn->has_come, true, memory_order_relaxed);
@@ -173,7 +173,7 @@ void turn_end(struct txn_queueing *turns, struct turn *turn, struct mcomp_queue 
     *(turn->prev ? &turn->prev->next : &turns->first) = turn->next;
     *(turn->next ? &turn->next->prev : &turns->last) = turn->prev;
     atomic_fetch_add_explicit(&turns->ended, 1, memory_order_relaxed);
-    look(turns, queue);
+    grant_turns(turns, queue);
     pthread_mutex_unlock(&turns->lock);
     free(turn);
 }

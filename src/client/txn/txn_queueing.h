@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Turns: transactions on several nodes never wait for each other there, but fail and try again. Where many of one handle touch the same few words, hardly
- *  any gets through that way. So once one has met another, those of the handle that touch the same words go one after the other, as they come.
+/** Client-side queueing of conflicting transactions.
  *
- *  Turns are good manners, no locks: nothing depends on them but how often a transaction has to try. Other handles know nothing of them. */
+ *  Multi-node transactions never wait for each other on the nodes; they abort and retry. If many transactions of one handle touch the same
+ *  few words, hardly any succeeds that way. So after a conflict, the handle's transactions on those lines take turns, in FIFO order.
+ *
+ *  Turns are advisory: they affect only the number of retries, never correctness. Other handles know nothing about them. */
 #ifndef CLIENT_TXN_TXN_QUEUEING_H
 #define CLIENT_TXN_TXN_QUEUEING_H
 
@@ -12,48 +14,48 @@
 
 #include "base/lock_guard.h"
 
-#define TURN_WORDS 16u                  /* of 64 bits; each bit stands for all lines that share it by chance */
-#define TURNS_HOT_NS 1000000000u        /* so long after the last conflict nobody takes turns any more */
-#define TURNS_STANDSTILL_NS 200000000u  /* who waits for so long while nobody's turn ends goes on: a queue that holds it may not be run */
+#define TURN_WORDS 16u                  /* size of a line set, in 64-bit words; lines that hash to the same bit are not distinguished */
+#define TURNS_HOT_NS 1000000000u        /* queueing stops this long after the last conflict */
+#define TURNS_STALL_NS 200000000u  /* a waiter proceeds anyway if no turn ends for this long, since the holder's queue may not be running */
 
 struct mcomp_queue;
 struct mcomp_txn;
 struct op;
 
-/** Lines of 64 bytes, what nodes lock. */
-struct turn_lines {
+/** Hashed set of 64-byte lines, the unit that nodes lock. */
+struct line_set {
     uint64_t bits[TURN_WORDS];
 };
 
-/** Of one transaction, from its first wait until all nodes have done with it. */
+/** A transaction's position in the FIFO, from when it starts waiting until all nodes have finished with it. */
 struct turn {
-    struct turn *next, *prev; /* in the order of coming */
+    struct turn *next, *prev; /* in order of arrival */
     struct mcomp_queue *queue;
-    struct op *op;            /* while it waits */
-    struct turn_lines all, changed;
+    struct op *op;            /* valid while it waits */
+    struct line_set all, changed;
     _Atomic bool has_come;
 };
 
-/** Of a handle. Any thread. */
+/** Queueing state of one handle. Thread-safe. */
 struct txn_queueing {
-    _Atomic uint64_t until_ns; /* when they end, monotonic; 0: there were no conflicts */
-    _Atomic uint64_t ended;    /* turns */
-    pthread_mutex_t lock;      /* guards the rest; held for as long as it takes to look at all that wait */
+    _Atomic uint64_t until_ns; /* monotonic time at which queueing stops, or 0 if there has been no conflict */
+    _Atomic uint64_t ended;    /* number of turns that have ended */
+    pthread_mutex_t lock;      /* guards the fields below; held for one pass over the waiters */
     struct turn *first, *last;
-    struct turn_lines hot;     /* that transactions have met each other on */
+    struct line_set hot;     /* lines on which conflicts have occurred */
 };
 
-/** The transaction has met another one at this node. */
+/** Records that the transaction had a conflict on `node`. */
 void txn_queueing_note(struct txn_queueing *turns, const struct mcomp_txn *txn, uint32_t node, uint64_t now_ns);
 
-/** Get in line behind all that touch the same lines. NULL: there is no need, or no memory. When its turn comes the operation's deadline does, if its own
- *  queue brings that about; else the queue's wake_fd becomes readable. */
+/** Queues a transaction behind all others that touch the same contended lines. Returns NULL if it need not queue, or if out of memory. When
+ *  its turn is granted, the operation's deadline fires if its own queue granted it; otherwise the queue's wake_fd becomes readable. */
 struct turn *turn_take(struct txn_queueing *turns, const struct mcomp_txn *txn, struct op *op);
 
-/** It goes on though others are before it. */
-void turn_seize(struct txn_queueing *turns, struct turn *turn);
+/** Grants a turn although others are ahead of it. */
+void turn_force(struct txn_queueing *turns, struct turn *turn);
 
-/** Let the next have theirs. queue: the one that is running. */
+/** Ends and frees a turn, and grants the next ones. `queue` is the queue that the caller is running. */
 void turn_end(struct txn_queueing *turns, struct turn *turn, struct mcomp_queue *queue);
 
 static inline bool txn_queueing_are_taken(const struct txn_queueing *turns, uint64_t now_ns)

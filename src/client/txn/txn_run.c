@@ -74,7 +74,7 @@ static uint64_t retry_ns(const struct mcomp_queue *queue, const struct run *run)
     uint64_t at_ns = NEVER;
     for (uint32_t i = 0; i < run->txn->share_count; i++) {
         struct conn *conn = queue->conns[run->txn->shares[i].node];
-        if (conn && (sessions_piece(conn) || lane_is_free(conn)))
+        if (conn && (sessions_pending_request(conn) || lane_is_free(conn)))
             continue;
         at_ns = earlier(at_ns, conn ? sessions_retry_ns(conn) : 0);
     }
@@ -92,14 +92,14 @@ uint64_t run_vote_end_ns(const struct run *run)
     return run->deadline_ns - (left_ns / 4 < VOTE_MARGIN_NS ? left_ns / 4 : VOTE_MARGIN_NS);
 }
 
-void run_explain(struct run *run, uint32_t node, const struct err *why)
+void run_record_error(struct run *run, uint32_t node, const struct err *why)
 {
     run->why = *why;
     run->why_node = node;
     run->explained = true;
 }
 
-/** Fails the run with the error that run_say() has set. Nothing may be in flight. */
+/** Fails the run with the error that run_set_error() has set. Nothing may be in flight. */
 static void fail_soon(struct run *run)
 {
     run->refused = true;
@@ -108,9 +108,9 @@ static void fail_soon(struct run *run)
     op_set_deadline(run->op, 0); /* the next run of the queue ends it */
 }
 
-static void memory_short(struct run *run)
+static void out_of_memory(struct run *run)
 {
-    run_say(run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    run_set_error(run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     fail_soon(run);
 }
 
@@ -124,7 +124,7 @@ static bool fits_nodes(struct run *run)
         uint64_t bytes = share->bytes + (txn->steps ? share->step_bytes : 0);
         if (bytes <= conn->max_response || conn->state != CONN_READY)
             continue;
-        run_say(run, share->node, MCOMP_INVALID_ARGUMENT,
+        run_set_error(run, share->node, MCOMP_INVALID_ARGUMENT,
                 "the request has %" PRIu64 " bytes, and the node's server.max_message is %" PRIu64 ": send less at a time, or raise that setting",
                 bytes, conn->max_response);
         fail_soon(run);
@@ -139,7 +139,7 @@ static void explain_pause(struct run *run)
     for (uint32_t i = 0; i < run->txn->share_count; i++) {
         const struct conn *conn = run->op->queue->conns[run->txn->shares[i].node];
         if (sessions_retry_ns(conn) > 0 && sessions_error(conn)->code != MCOMP_OK)
-            run_explain(run, conn->node, sessions_error(conn));
+            run_record_error(run, conn->node, sessions_error(conn));
     }
 }
 
@@ -164,9 +164,9 @@ static bool may_go(struct run *run)
     uint64_t ended = atomic_load_explicit(&turns->ended, memory_order_relaxed);
     if (run->state != RUN_QUEUES || ended != run->turns_ended) {
         run->turns_ended = ended;
-        run->pause_ns = queue->now_ns + TURNS_STANDSTILL_NS;
+        run->pause_ns = queue->now_ns + TURNS_STALL_NS;
     } else if (queue->now_ns >= run->pause_ns) {
-        turn_seize(turns, run->turn);
+        turn_force(turns, run->turn);
         return true;
     }
     run->state = RUN_QUEUES;
@@ -184,7 +184,7 @@ static void try(struct run *run)
     if (!has_lanes(queue, run)) {
         run->pause_ns = retry_ns(queue, run);
         if (run->pause_ns == 0) {
-            memory_short(run);
+            out_of_memory(run);
             return;
         }
         run->state = run->pause_ns == NEVER ? RUN_WAITS : RUN_PAUSES;
@@ -202,7 +202,7 @@ static void try(struct run *run)
     run->attempts++;
     txn_forget(run->txn);
     if (!(run->txn->share_count == 1 ? execute_start(run) : attempt_start(run)))
-        memory_short(run);
+        out_of_memory(run);
 }
 
 /** Try a run that waits, unless it still does so with reason: a session is coming. Else nobody would ever wake it. Returns whether it has begun. */
@@ -254,7 +254,7 @@ static void no_session(struct mcomp_queue *queue, struct conn *conn)
         if (!uses(run, conn->node))
             continue;
         TAILQ_REMOVE(&queue->waiting, run, waiting);
-        run_explain(run, conn->node, why);
+        run_record_error(run, conn->node, why);
         if (for_good) {
             finish(run, MCOMP_TXN_NOT_DONE); /* calls back, which may submit more, at the end of the list */
             continue;
@@ -405,7 +405,7 @@ static void find_lost_answer(struct run *run, const struct attempt *attempt)
     for (uint32_t i = 0; i < attempt->count; i++) {
         if (attempt->part[i].answered || !has_answer(run->txn, &run->txn->shares[i]))
             continue;
-        run_say(run, attempt->part[i].who.node, MCOMP_UNAVAILABLE, "the transaction was committed, but the data it read there is no longer available");
+        run_set_error(run, attempt->part[i].who.node, MCOMP_UNAVAILABLE, "the transaction was committed, but the data it read there is no longer available");
         run->outcome = COORDINATOR_UNKNOWN;
         return;
     }
@@ -425,7 +425,7 @@ void run_detach(struct run *run, struct attempt *attempt)
             continue;
         struct err why;
         conn_describe_timeout(piece, run->op->timeout_ms, &why);
-        run_explain(run, mine->conn->node, &why);
+        run_record_error(run, mine->conn->node, &why);
         break;
     }
     if (run->outcome == COORDINATOR_COMMITTED)
@@ -456,12 +456,12 @@ static void compare_failed(struct run *run)
         return;
     }
     if (run->txn->step) { /* dict_request.c says why */
-        run_say(run, MCOMP_NO_NODE, MCOMP_ABORTED, "a condition of the step does not hold; nothing was changed");
+        run_set_error(run, MCOMP_NO_NODE, MCOMP_ABORTED, "a condition of the step does not hold; nothing was changed");
         finish(run, MCOMP_TXN_COMPARE_FAILED);
         return;
     }
     if (run->txn->steps && run->txn->steps->refusal) {
-        run_say(run, MCOMP_NO_NODE, MCOMP_ABORTED, "change %" PRIu32 " of a dictionary or queue was refused: %s; nothing was changed",
+        run_set_error(run, MCOMP_NO_NODE, MCOMP_ABORTED, "change %" PRIu32 " of a dictionary or queue was refused: %s; nothing was changed",
                 run->txn->steps->refused, run->txn->steps->why);
         finish(run, MCOMP_TXN_COMPARE_FAILED);
         return;
@@ -471,9 +471,9 @@ static void compare_failed(struct run *run)
     while (run->txn->judged && run->txn->verdicts[first].result != MCOMP_TXN_DIFFERED)
         first++;
     if (run->txn->judged)
-        run_say(run, MCOMP_NO_NODE, MCOMP_ABORTED, "compare %" PRIu32 " found other bytes; nothing was changed", first);
+        run_set_error(run, MCOMP_NO_NODE, MCOMP_ABORTED, "compare %" PRIu32 " found other bytes; nothing was changed", first);
     else
-        run_say(run, run->blamed, MCOMP_ABORTED, "a compare found other bytes, but the node did not say which; nothing was changed");
+        run_set_error(run, run->blamed, MCOMP_ABORTED, "a compare found other bytes, but the node did not say which; nothing was changed");
     finish(run, MCOMP_TXN_COMPARE_FAILED);
 }
 
@@ -484,18 +484,18 @@ static void give_up(struct run *run)
     if (run->refused) {
         finish(run, MCOMP_TXN_NOT_DONE);
     } else if (conflict) {
-        run_say(run, MCOMP_NO_NODE, MCOMP_ABORTED, "conflicts with other transactions or a snapshot; attempts: %" PRIu32, run->attempts);
+        run_set_error(run, MCOMP_NO_NODE, MCOMP_ABORTED, "conflicts with other transactions or a snapshot; attempts: %" PRIu32, run->attempts);
         finish(run, MCOMP_TXN_CONFLICT);
     } else {
         if (run->reason == LANE_MEMORY)
-            run_say(run, run->blamed, MCOMP_RESOURCE_EXHAUSTED, "no room for the transaction; attempts: %" PRIu32, run->attempts);
+            run_set_error(run, run->blamed, MCOMP_RESOURCE_EXHAUSTED, "no room for the transaction; attempts: %" PRIu32, run->attempts);
         else if (!run->explained)
-            run_say(run, run->blamed, MCOMP_UNAVAILABLE, "the session was lost, or requests failed; attempts: %" PRIu32, run->attempts);
+            run_set_error(run, run->blamed, MCOMP_UNAVAILABLE, "the session was lost, or requests failed; attempts: %" PRIu32, run->attempts);
         finish(run, MCOMP_TXN_NOT_DONE);
     }
 }
 
-void run_concluded(struct run *run)
+void run_conclude(struct run *run)
 {
     const struct mcomp_txn *txn = run->txn;
     uint64_t now_ns = run->op->queue->now_ns;
@@ -505,9 +505,9 @@ void run_concluded(struct run *run)
     }
     if (run->outcome == COORDINATOR_UNKNOWN) {
         if (!run->explained)
-            run_say(run, MCOMP_NO_NODE, MCOMP_DEADLINE_EXCEEDED, "the outcome is still unknown after %" PRIu32 " ms", run->op->timeout_ms);
+            run_set_error(run, MCOMP_NO_NODE, MCOMP_DEADLINE_EXCEEDED, "the outcome is still unknown after %" PRIu32 " ms", run->op->timeout_ms);
         else if (run->why.code == MCOMP_NOT_FOUND || run->why.code == MCOMP_ABORTED) /* of a repetition; callers take these to mean that nothing was done */
-            run_say(run, run->why_node, MCOMP_UNAVAILABLE, "it may have been done: the answer was lost, and regions of the node have changed since");
+            run_set_error(run, run->why_node, MCOMP_UNAVAILABLE, "it may have been done: the answer was lost, and regions of the node have changed since");
         finish(run, MCOMP_TXN_UNKNOWN);
         return;
     }
@@ -532,16 +532,16 @@ static void explain_waiting(struct run *run)
     struct mcomp_queue *queue = run->op->queue;
     for (uint32_t i = 0; i < run->txn->share_count; i++) {
         struct conn *conn = queue->conns[run->txn->shares[i].node];
-        const struct piece *piece = conn ? sessions_piece(conn) : NULL;
+        const struct piece *piece = conn ? sessions_pending_request(conn) : NULL;
         if (!piece)
             continue;
         struct err why;
         conn_describe_timeout(piece, run->op->timeout_ms, &why);
-        run_explain(run, conn->node, &why);
+        run_record_error(run, conn->node, &why);
         return;
     }
     if (!run->explained)
-        run_say(run, MCOMP_NO_NODE, MCOMP_DEADLINE_EXCEEDED, "timed out after %" PRIu32 " ms waiting for a session", run->op->timeout_ms);
+        run_set_error(run, MCOMP_NO_NODE, MCOMP_DEADLINE_EXCEEDED, "timed out after %" PRIu32 " ms waiting for a session", run->op->timeout_ms);
 }
 
 static void cancel(struct run *run)
@@ -554,7 +554,7 @@ static void cancel(struct run *run)
         TAILQ_REMOVE(&run->op->queue->waiting, run, waiting);
     if (attempt)
         run_detach(run, attempt);
-    run_say(run, MCOMP_NO_NODE, MCOMP_CANCELLED, "cancelled before the transaction was complete");
+    run_set_error(run, MCOMP_NO_NODE, MCOMP_CANCELLED, "cancelled before the transaction was complete");
     finish(run, unsent ? MCOMP_TXN_NOT_DONE : MCOMP_TXN_UNKNOWN);
 }
 
@@ -570,11 +570,11 @@ static void stop_waiting(struct run *run)
         TAILQ_FOREACH(other, &queue->waiting, waiting)
             wanted = wanted || (conn && uses(other, conn->node));
         if (conn && !wanted)
-            sessions_unwanted(conn);
+            sessions_cancel_opening(conn);
     }
 }
 
-void run_on_time(struct op *op, bool cancelled)
+void run_on_deadline(struct op *op, bool cancelled)
 {
     struct run *run = op->run;
     uint64_t now_ns = op->queue->now_ns;
@@ -582,7 +582,7 @@ void run_on_time(struct op *op, bool cancelled)
         cancel(run);
     } else if (run->state == RUN_EXECUTES) {
         if (execute_become_attempt(run, false))
-            attempt_on_time(run->attempt->op, false);
+            attempt_on_deadline(run->attempt->op, false);
     } else if (run->state == RUN_WAITS) {
         explain_waiting(run);
         stop_waiting(run);

@@ -11,14 +11,14 @@
 #include "net/wire/wire.h"
 
 #define STEPS_MAX 100u
-#define FRAME_HEAD_BYTES 16u
+#define FRAME_HEADER_BYTES 16u
 
-/** Add a step, whose message is taken over in any case; NULL: there was no memory. */
+/** Appends a step, taking ownership of its message even on failure. A NULL message means that its allocation failed. */
 static enum mcomp_status add_step(struct mcomp_txn *txn, const struct txn_step *step, struct mcomp_error *error)
 {
     struct txn_steps *steps = txn->steps;
     MC_ASSERT(!txn->under_way);
-    enum mcomp_status status = dict_home_check_grid(step->home, txn->grid, error);
+    enum mcomp_status status = location_check_grid(step->location, txn->grid, error);
     if (status != MCOMP_OK) {
         free(step->message);
         return status;
@@ -44,25 +44,25 @@ static enum mcomp_status add_step(struct mcomp_txn *txn, const struct txn_step *
     return MCOMP_OK;
 }
 
-enum mcomp_status dict_add_to(struct mcomp_txn *txn, struct dict_home *home, const struct wire_step *step, const struct dict_wish *wish,
+enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct structure_location *location, const struct wire_step *step, const struct dict_outputs *outputs,
                               struct mcomp_error *error)
 {
-    struct txn_step made = {.home = home, .hash = dict_home_hash(step->key, step->key_bytes), .sum = wish->value, .number = wish->number,
+    struct txn_step added = {.location = location, .hash = location_hash_key(step->key, step->key_bytes), .sum = outputs->value, .number = outputs->number,
                             .message = malloc(wire_step_bytes_most(step))};
-    made.bytes = made.message ? (size_t)(wire_step_put(made.message, step) - made.message) : 0;
-    return add_step(txn, &made, error);
+    added.bytes = added.message ? (size_t)(wire_step_put(added.message, step) - added.message) : 0;
+    return add_step(txn, &added, error);
 }
 
-enum mcomp_status jobs_add_to(struct mcomp_txn *txn, struct dict_home *home, const struct jobs_step *step, struct mcomp_error *error)
+enum mcomp_status jobs_add_to_txn(struct mcomp_txn *txn, struct structure_location *location, const struct jobs_step *step, struct mcomp_error *error)
 {
-    struct txn_step made = {.home = home, .number = step->results.number};
-    made.message = jobs_pack_step(step, &made.bytes);
-    return add_step(txn, &made, error);
+    struct txn_step added = {.location = location, .number = step->results.number};
+    added.message = jobs_pack_step(step, &added.bytes);
+    return add_step(txn, &added, error);
 }
 
-/* ---- where they are ---- */
+/* ---- locating the steps ---- */
 
-static bool is_first_there(const struct txn_steps *steps, uint32_t number)
+static bool is_first_in_region(const struct txn_steps *steps, uint32_t number)
 {
     for (uint32_t i = 0; i < number; i++)
         if (steps->step[i].part.address == steps->step[number].part.address)
@@ -88,17 +88,17 @@ static enum mcomp_status check_bytes(struct mcomp_txn *txn, struct mcomp_error *
     return MCOMP_OK;
 }
 
-enum mcomp_status txn_steps_place(struct mcomp_txn *txn, struct mcomp_error *error)
+enum mcomp_status txn_steps_locate(struct mcomp_txn *txn, struct mcomp_error *error)
 {
     struct txn_steps *steps = txn->steps;
     steps->refusal = 0;
-    steps->memory_short = false;
+    steps->out_of_memory = false;
     txn_unmark_regions(txn);
     for (uint32_t i = 0; i < steps->count; i++) {
         struct txn_step *step = &steps->step[i];
-        step->part = dict_home_part_of(step->home, step->hash);
+        step->part = location_part_for_hash(step->location, step->hash);
         step->node = split_node(&txn->grid->segment, step->part.address);
-        if (is_first_there(steps, i) && !txn_mark_region(txn, step->part.address, step->part.length))
+        if (is_first_in_region(steps, i) && !txn_mark_region(txn, step->part.address, step->part.length))
             return error_memory(error);
     }
     if (txn->wait_ms)
@@ -106,17 +106,17 @@ enum mcomp_status txn_steps_place(struct mcomp_txn *txn, struct mcomp_error *err
     return check_bytes(txn, error);
 }
 
-/** The number of the next step of this share, from this one on; `count` if there is none. */
-static uint32_t next_in(const struct txn_steps *steps, const struct txn_share *share, uint32_t number)
+/** Returns the index of the share's next step at or after `number`, or steps->count if there is none. */
+static uint32_t next_step_index(const struct txn_steps *steps, const struct txn_share *share, uint32_t number)
 {
     while (number < steps->count && steps->step[number].node != share->node)
         number++;
     return number;
 }
 
-bool txn_steps_are_in(const struct txn_steps *steps, const struct txn_share *share)
+bool txn_steps_in_share(const struct txn_steps *steps, const struct txn_share *share)
 {
-    return next_in(steps, share, 0) < steps->count;
+    return next_step_index(steps, share, 0) < steps->count;
 }
 
 bool txn_steps_are_stale(struct mcomp_txn *txn, enum mcomp_status status)
@@ -126,79 +126,79 @@ bool txn_steps_are_stale(struct mcomp_txn *txn, enum mcomp_status status)
     if (!is_full && status != MCOMP_NOT_FOUND)
         return false;
     for (uint32_t i = is_full ? steps->refused : 0; i < (is_full ? steps->refused + 1 : steps->count); i++)
-        dict_home_note(steps->step[i].home, &steps->step[i].part, is_full);
+        location_mark_stale(steps->step[i].location, &steps->step[i].part, is_full);
     return true;
 }
 
 /* ---- the request ---- */
 
-/** What a share has, as generated code wants it. */
-struct message {
+/** The protobuf request for one share, with storage for its submessages. */
+struct share_request {
     Mcomp__V1__Request request;
     Mcomp__V1__Execute execute;
     Mcomp__V1__Prepare prepare;
     Mcomp__V1__TransactionId id;
-    struct named {
+    struct participant_message {
         Mcomp__V1__Participant participant;
         Mcomp__V1__TransactionId id;
-    } *named;
+    } *participant_messages;
     Mcomp__V1__Participant **participants;
     Mcomp__V1__Items items;
     Mcomp__V1__Part part[STEPS_MAX];
     Mcomp__V1__Step *steps[STEPS_MAX];
-    struct each {
+    struct item_message {
         union {
             Mcomp__V1__Compare compare;
             Mcomp__V1__Read read;
             Mcomp__V1__Write write;
             Mcomp__V1__FetchAdd add;
         };
-    } *each;
-    void **list; /* of pointers to these, by kind */
+    } *item_messages;
+    void **list; /* pointers into `item_messages`, grouped by kind */
 };
 
-static void put_item(struct each *each, const struct txn_item *item)
+static void put_item(struct item_message *output, const struct txn_item *item)
 {
     const ProtobufCBinaryData data = {item->length, (uint8_t *)(uintptr_t)item->data};
     if (item->kind == TXN_ITEM_COMPARE) {
-        each->compare = (Mcomp__V1__Compare)MCOMP__V1__COMPARE__INIT;
-        each->compare.address = item->address;
-        each->compare.expected = data;
+        output->compare = (Mcomp__V1__Compare)MCOMP__V1__COMPARE__INIT;
+        output->compare.address = item->address;
+        output->compare.expected = data;
     } else if (item->kind == TXN_ITEM_READ) {
-        each->read = (Mcomp__V1__Read)MCOMP__V1__READ__INIT;
-        each->read.address = item->address;
-        each->read.length = item->length;
+        output->read = (Mcomp__V1__Read)MCOMP__V1__READ__INIT;
+        output->read.address = item->address;
+        output->read.length = item->length;
     } else if (item->kind == TXN_ITEM_WRITE) {
-        each->write = (Mcomp__V1__Write)MCOMP__V1__WRITE__INIT;
-        each->write.address = item->address;
-        each->write.data = data;
+        output->write = (Mcomp__V1__Write)MCOMP__V1__WRITE__INIT;
+        output->write.address = item->address;
+        output->write.data = data;
     } else {
-        each->add = (Mcomp__V1__FetchAdd)MCOMP__V1__FETCH_ADD__INIT;
-        each->add.address = item->address;
-        each->add.delta = item->delta;
+        output->add = (Mcomp__V1__FetchAdd)MCOMP__V1__FETCH_ADD__INIT;
+        output->add.address = item->address;
+        output->add.delta = item->delta;
     }
 }
 
-/** All of a kind. Returns the list, whose length is *count. */
-static void *put_kind(struct message *message, struct txn_share *share, enum txn_item_kind kind, uint32_t *used, size_t *count)
+/** Converts all items of one kind. Returns their list, and sets *count to its length. */
+static void *put_items_of_kind(struct share_request *message, struct txn_share *share, enum txn_item_kind kind, uint32_t *used, size_t *count)
 {
     void **list = message->list + *used;
     const struct txn_item *items = share_items(share);
     for (uint32_t i = 0; i < share->item_count; i++) {
         if (items[i].kind != kind || txn_is_mark(&items[i]))
             continue;
-        put_item(&message->each[*used], &items[i]);
-        message->list[*used] = &message->each[*used];
+        put_item(&message->item_messages[*used], &items[i]);
+        message->list[*used] = &message->item_messages[*used];
         ++*used;
         ++*count;
     }
     return list;
 }
 
-/** false: no memory. */
-static bool put_steps(struct message *message, const struct txn_steps *steps, const struct txn_share *share)
+/** Adds the share's steps to the request. Returns false if out of memory. */
+static bool put_steps(struct share_request *message, const struct txn_steps *steps, const struct txn_share *share)
 {
-    for (uint32_t i = next_in(steps, share, 0); i < steps->count; i = next_in(steps, share, i + 1)) {
+    for (uint32_t i = next_step_index(steps, share, 0); i < steps->count; i = next_step_index(steps, share, i + 1)) {
         Mcomp__V1__Step *step = mcomp__v1__step__unpack(NULL, steps->step[i].bytes, steps->step[i].message);
         if (!step)
             return false;
@@ -212,31 +212,31 @@ static bool put_steps(struct message *message, const struct txn_steps *steps, co
     return true;
 }
 
-static void clear(struct message *message)
+static void free_request(struct share_request *message)
 {
     for (size_t i = 0; i < message->items.n_steps; i++) {
         message->steps[i]->part = NULL;
         mcomp__v1__step__free_unpacked(message->steps[i], NULL);
     }
-    free(message->each);
+    free(message->item_messages);
     free(message->list);
-    free(message->named);
+    free(message->participant_messages);
     free(message->participants);
     free(message);
 }
 
-static bool fill(struct message *message, const struct mcomp_txn *txn, struct txn_share *share)
+static bool put_share(struct share_request *message, const struct mcomp_txn *txn, struct txn_share *share)
 {
     uint32_t used = 0;
     Mcomp__V1__Items *items = &message->items;
-    message->each = calloc(share->item_count, sizeof *message->each);
+    message->item_messages = calloc(share->item_count, sizeof *message->item_messages);
     message->list = calloc(share->item_count, sizeof *message->list);
-    if (!message->each || !message->list || !put_steps(message, txn->steps, share))
+    if (!message->item_messages || !message->list || !put_steps(message, txn->steps, share))
         return false;
-    items->compares = put_kind(message, share, TXN_ITEM_COMPARE, &used, &items->n_compares);
-    items->reads = put_kind(message, share, TXN_ITEM_READ, &used, &items->n_reads);
-    items->writes = put_kind(message, share, TXN_ITEM_WRITE, &used, &items->n_writes);
-    items->adds = put_kind(message, share, TXN_ITEM_ADD, &used, &items->n_adds);
+    items->compares = put_items_of_kind(message, share, TXN_ITEM_COMPARE, &used, &items->n_compares);
+    items->reads = put_items_of_kind(message, share, TXN_ITEM_READ, &used, &items->n_reads);
+    items->writes = put_items_of_kind(message, share, TXN_ITEM_WRITE, &used, &items->n_writes);
+    items->adds = put_items_of_kind(message, share, TXN_ITEM_ADD, &used, &items->n_adds);
     return true;
 }
 
@@ -249,8 +249,8 @@ static void put_id(Mcomp__V1__TransactionId *to, const struct lane_id *id)
     to->sequence = id->sequence;
 }
 
-/** false: no memory. */
-static bool put_vote(struct message *message, const struct txn_vote *vote)
+/** Sets up the request as an Execute or a Prepare. Returns false if out of memory. */
+static bool put_vote(struct share_request *message, const struct txn_vote *vote)
 {
     uint32_t count = vote->participant_count;
     put_id(&message->id, &vote->id);
@@ -261,24 +261,24 @@ static bool put_vote(struct message *message, const struct txn_vote *vote)
     }
     message->request.op_case = MCOMP__V1__REQUEST__OP_PREPARE_STEPS;
     message->request.prepare_steps = &message->prepare;
-    message->named = calloc(count, sizeof *message->named);
+    message->participant_messages = calloc(count, sizeof *message->participant_messages);
     message->participants = calloc(count, sizeof(void *));
-    for (uint32_t i = 0; message->named && message->participants && i < count; i++) {
-        struct named *named = &message->named[i];
-        named->participant = (Mcomp__V1__Participant)MCOMP__V1__PARTICIPANT__INIT;
-        named->participant.node = vote->participants[i].node;
-        named->participant.id = &named->id;
-        put_id(&named->id, &vote->participants[i].id);
-        message->participants[i] = &named->participant;
+    for (uint32_t i = 0; message->participant_messages && message->participants && i < count; i++) {
+        struct participant_message *participant_messages = &message->participant_messages[i];
+        participant_messages->participant = (Mcomp__V1__Participant)MCOMP__V1__PARTICIPANT__INIT;
+        participant_messages->participant.node = vote->participants[i].node;
+        participant_messages->participant.id = &participant_messages->id;
+        put_id(&participant_messages->id, &vote->participants[i].id);
+        message->participants[i] = &participant_messages->participant;
     }
     message->prepare.participants = message->participants;
     message->prepare.n_participants = count;
-    return message->named && message->participants;
+    return message->participant_messages && message->participants;
 }
 
 uint8_t *txn_steps_encode(const struct mcomp_txn *txn, struct txn_share *share, const struct txn_vote *vote, uint32_t *bytes)
 {
-    struct message *message = calloc(1, sizeof *message);
+    struct share_request *message = calloc(1, sizeof *message);
     uint8_t *frame = NULL;
     if (!message)
         return NULL;
@@ -291,69 +291,69 @@ uint8_t *txn_steps_encode(const struct mcomp_txn *txn, struct txn_share *share, 
     message->request.region_epoch = region_io_epoch_to_send(txn, share->node);
     message->execute.id = message->prepare.id = &message->id;
     message->execute.items = message->prepare.items = &message->items;
-    if (put_vote(message, vote) && fill(message, txn, share))
-        frame = malloc(FRAME_HEAD_BYTES + mcomp__v1__request__get_packed_size(&message->request));
+    if (put_vote(message, vote) && put_share(message, txn, share))
+        frame = malloc(FRAME_HEADER_BYTES + mcomp__v1__request__get_packed_size(&message->request));
     if (frame)
         *bytes = (uint32_t)(wire_put_message(frame, &message->request.base) - frame);
-    clear(message);
+    free_request(message);
     return frame;
 }
 
-/* ---- the answer ---- */
+/* ---- the response ---- */
 
-static void take_result(struct txn_steps *steps, const struct txn_step *step, const Mcomp__V1__StepResult *result)
+static void store_step_result(struct txn_steps *steps, const struct txn_step *step, const Mcomp__V1__StepResult *result)
 {
-    const struct wire_value sum = dict_value_of(result->sum);
-    if (step->sum && !dict_keep_value(&sum, step->sum))
-        steps->memory_short = true;
+    const struct wire_value sum = dict_value_from_message(result->sum);
+    if (step->sum && !dict_copy_value(&sum, step->sum))
+        steps->out_of_memory = true;
     if (step->number)
         *step->number = result->number;
 }
 
-static bool take_packed(struct txn_steps *steps, uint32_t number, const uint8_t *message, size_t bytes)
+static bool decode_step_result(struct txn_steps *steps, uint32_t number, const uint8_t *message, size_t bytes)
 {
     Mcomp__V1__StepResult *result = mcomp__v1__step_result__unpack(NULL, bytes, message);
     if (result)
-        take_result(steps, &steps->step[number], result);
+        store_step_result(steps, &steps->step[number], result);
     mcomp__v1__step_result__free_unpacked(result, NULL);
     return result;
 }
 
-static uint32_t count_in(const struct txn_steps *steps, const struct txn_share *share)
+static uint32_t count_share_steps(const struct txn_steps *steps, const struct txn_share *share)
 {
     uint32_t count = 0;
-    for (uint32_t i = next_in(steps, share, 0); i < steps->count; i = next_in(steps, share, i + 1))
+    for (uint32_t i = next_step_index(steps, share, 0); i < steps->count; i = next_step_index(steps, share, i + 1))
         count++;
     return count;
 }
 
-bool txn_steps_take(struct mcomp_txn *txn, const struct txn_share *share, const struct wire_txn_result *result, struct wire_blob *answer)
+bool txn_steps_handle_result(struct mcomp_txn *txn, const struct txn_share *share, const struct wire_txn_result *result, struct wire_blob *answer)
 {
     struct txn_steps *steps = txn->steps;
     const Mcomp__V1__TransactionResult *full = result->full;
-    uint32_t first = next_in(steps, share, 0), number = first;
+    uint32_t first = next_step_index(steps, share, 0), number = first;
     *answer = result->answer;
     if (full && full->n_steps > 0) {
-        for (size_t i = 0; i < full->n_steps && number < steps->count; i++, number = next_in(steps, share, number + 1))
-            take_result(steps, &steps->step[number], full->steps[i]);
-        return count_in(steps, share) == full->n_steps;
+        for (size_t i = 0; i < full->n_steps && number < steps->count; i++, number = next_step_index(steps, share, number + 1))
+            store_step_result(steps, &steps->step[number], full->steps[i]);
+        return count_share_steps(steps, share) == full->n_steps;
     }
     if (result->step.data)
-        return count_in(steps, share) == 1 && take_packed(steps, first, result->step.data, result->step.bytes);
+        return count_share_steps(steps, share) == 1 && decode_step_result(steps, first, result->step.data, result->step.bytes);
     if (answer->bytes < share->answer_bytes)
         return false;
-    struct varint_cursor in = {answer->data + share->answer_bytes, answer->data + answer->bytes}; /* the answer to a Resolve */
+    struct varint_cursor in = {answer->data + share->answer_bytes, answer->data + answer->bytes}; /* the response to a Resolve */
     answer->bytes = share->answer_bytes;
-    for (; number < steps->count; number = next_in(steps, share, number + 1)) {
+    for (; number < steps->count; number = next_step_index(steps, share, number + 1)) {
         uint64_t bytes;
-        if (!varint_take(&in, &bytes) || bytes > (uint64_t)(in.end - in.at) || !take_packed(steps, number, in.at, bytes))
+        if (!varint_take(&in, &bytes) || bytes > (uint64_t)(in.end - in.at) || !decode_step_result(steps, number, in.at, bytes))
             return false;
         in.at += bytes;
     }
     return true;
 }
 
-static const char *explain(int refusal)
+static const char *describe_refusal(int refusal)
 {
     switch (refusal) {
     case MCOMP__V1__REFUSAL__REFUSAL_PRESENT: return "there is such a key";
@@ -366,18 +366,18 @@ static const char *explain(int refusal)
     }
 }
 
-bool txn_steps_refuse(struct txn_steps *steps, const struct txn_share *share, const struct wire_txn_result *result)
+bool txn_steps_handle_refusal(struct txn_steps *steps, const struct txn_share *share, const struct wire_txn_result *result)
 {
-    uint32_t number = next_in(steps, share, 0);
+    uint32_t number = next_step_index(steps, share, 0);
     for (uint32_t i = 0; i < result->refused_step && number < steps->count; i++)
-        number = next_in(steps, share, number + 1);
+        number = next_step_index(steps, share, number + 1);
     steps->refusal = result->refusal;
     steps->refused = number;
-    steps->why = explain(result->refusal);
+    steps->why = describe_refusal(result->refusal);
     return number < steps->count;
 }
 
-/* ---- for users ---- */
+/* ---- public API ---- */
 
 enum mcomp_status mcomp_txn_refused(const struct mcomp_txn *txn, size_t *step)
 {

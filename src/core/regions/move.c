@@ -64,8 +64,8 @@ static enum mcomp_status find_used(const struct region_move *move, const struct 
 }
 
 /** Finds a target on `node` for the most recently added relocation, treating its source as free. Sets *found to false if there is no space. */
-static enum mcomp_status find_space_on_node(const struct region_move *move, const struct region_source *old, const struct region_directory *moved, uint32_t node,
-                                   const struct region_entry *self, bool *found, struct err *err)
+static enum mcomp_status find_space_on_node(const struct region_move *move, const struct region_source *old, const struct region_directory *moved,
+                                            uint32_t node, const struct region_entry *self, bool *found, struct err *err)
 {
     struct region_relocation *shift = &move->shifts[move->shift_count - 1];
     uint64_t limit = region_directory_begin(moved), at = align_up(node * moved->segment_bytes);
@@ -136,8 +136,8 @@ static enum mcomp_status encode_directory(struct region_move *move, const struct
     return MCOMP_OK;
 }
 
-static enum mcomp_status build_plan(struct region_move *move, const struct region_source *source, const struct region_directory *old, struct region_directory *moved,
-                              struct err *err)
+static enum mcomp_status build_plan(struct region_move *move, const struct region_source *source, const struct region_directory *old,
+                                    struct region_directory *moved, struct err *err)
 {
     moved->header.generation++;
     moved->header.places = choose_slot_count(old, moved);

@@ -2,8 +2,8 @@
 #include "core/regions/place.h"
 
 /** Returns the lowest aligned address in [from, to) at which the region fits without overlapping anything, or UINT64_MAX. */
-static uint64_t first_fit(const struct region_directory *directory, const struct region_wish *spec, const struct region_span *used, size_t used_count, uint64_t from,
-                    uint64_t to)
+static uint64_t first_fit(const struct region_directory *directory, const struct region_wish *spec, const struct region_span *used, size_t used_count,
+                          uint64_t from, uint64_t to)
 {
     for (uint64_t at = from;;) {
         at = (at + spec->alignment - 1) & ~(spec->alignment - 1);

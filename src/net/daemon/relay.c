@@ -77,7 +77,8 @@ static void update_watcher(struct relay *relay, ev_io *watcher, int fd, const st
 static void relay_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSED)
 {
     struct relay *relay = watcher->data;
-    if (!forward_data(&relay->in, &relay->remote, &relay->local) || !forward_data(&relay->out, &relay->local, &relay->remote) || (relay->in.eof_sent && relay->out.eof_sent)) {
+    if (!forward_data(&relay->in, &relay->remote, &relay->local) || !forward_data(&relay->out, &relay->local, &relay->remote) ||
+        (relay->in.eof_sent && relay->out.eof_sent)) {
         close_relay(relay);
         return;
     }

@@ -342,7 +342,8 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
         if (now_ns < handshake->deadline_ns)
             continue;
         if (!handshake->lingering) {
-            err_set(&reason, MCOMP_DEADLINE_EXCEEDED, "connected, but did not finish the TLS handshake within %" PRIu64 " s", HANDSHAKE_TIMEOUT_NS / 1000000000u);
+            err_set(&reason, MCOMP_DEADLINE_EXCEEDED, "connected, but did not finish the TLS handshake within %" PRIu64 " s",
+                    HANDSHAKE_TIMEOUT_NS / 1000000000u);
             log_rejection(acceptor, handshake, &reason);
         }
         close_handshake(handshake);
@@ -439,7 +440,8 @@ static void free_acceptor(struct tls_accept *acceptor)
     free(acceptor);
 }
 
-enum mcomp_status tls_accept_open(struct tls_accept **out, struct context *context, const struct tls_accept_callbacks *calls, struct ev_loop *loop, struct err *err)
+enum mcomp_status tls_accept_open(struct tls_accept **out, struct context *context, const struct tls_accept_callbacks *calls, struct ev_loop *loop,
+                                  struct err *err)
 {
     struct tls_accept *acceptor = calloc(1, sizeof *acceptor);
     if (!acceptor)

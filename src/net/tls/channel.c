@@ -193,8 +193,10 @@ static enum mcomp_status verify_peer(struct channel_tls *tls)
     const X509 *cert = SSL_get0_peer_certificate(tls->session);
     struct identity identity;
     if (!cert)
-        return err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "grid \"%s\" accepts only clients with a certificate: make one with 'mcomp cert user NAME', and give "
-                       "its two files to the client", tls->policy.self.grid);
+        return err_set(&tls->failure, MCOMP_UNAUTHENTICATED,
+                       "grid \"%s\" accepts only clients with a certificate: make one with 'mcomp cert user NAME', and give "
+                       "its two files to the client",
+                       tls->policy.self.grid);
     if (tls->fault)
         return MCOMP_UNAUTHENTICATED; /* verify_cb() has stored the reason */
     if (SSL_get_verify_result(tls->session) != X509_V_OK) {

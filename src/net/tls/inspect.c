@@ -70,7 +70,8 @@ static enum mcomp_status verify_chain(X509 *cert, STACK_OF(X509) *intermediates,
 }
 
 /** Checks whether the grid would accept the certificate for the identity that it names. */
-static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) *intermediates, const char *ca_path, const char *grid, struct issue_facts *info, struct err *err)
+static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) * intermediates, const char *ca_path, const char *grid, struct issue_facts *info,
+                                         struct err *err)
 {
     struct peer_policy policy = {.node = CERTIFICATE_ANYBODY};
     snprintf(policy.self.grid, sizeof policy.self.grid, "%s", grid);

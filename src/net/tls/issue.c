@@ -166,8 +166,9 @@ enum mcomp_status issue_authority(const char *grid, uint32_t days, struct issue_
     EVP_PKEY *key = EVP_EC_gen("P-256");
     X509 *cert = key ? create_certificate(key, days, NULL) : NULL;
     bool done = cert && set_name(X509_get_subject_name(cert), grid, "mcomp authority") && X509_set_issuer_name(cert, X509_get_subject_name(cert)) == 1 &&
-                add_extension(cert, cert, NID_basic_constraints, "critical,CA:TRUE") && add_extension(cert, cert, NID_key_usage, "critical,keyCertSign,cRLSign") &&
-                add_extension(cert, cert, NID_subject_key_identifier, "hash") && sign(cert, key);
+                add_extension(cert, cert, NID_basic_constraints, "critical,CA:TRUE") &&
+                add_extension(cert, cert, NID_key_usage, "critical,keyCertSign,cRLSign") && add_extension(cert, cert, NID_subject_key_identifier, "hash") &&
+                sign(cert, key);
     return export_and_free(cert, key, done, cert_pem, key_pem, err);
 }
 
@@ -251,11 +252,12 @@ enum mcomp_status issue_new(const struct issuer *issuer, const struct issue_wish
     EVP_PKEY *key = EVP_EC_gen("P-256");
     X509 *cert = key ? create_certificate(key, spec->days, issuer->cert) : NULL;
     bool done = cert && set_name(X509_get_subject_name(cert), spec->identity.grid, node ? identity_text(&spec->identity, common) : spec->identity.name) &&
-                X509_set_issuer_name(cert, X509_get_subject_name(issuer->cert)) == 1 && add_extension(cert, issuer->cert, NID_basic_constraints, "critical,CA:FALSE") &&
+                X509_set_issuer_name(cert, X509_get_subject_name(issuer->cert)) == 1 &&
+                add_extension(cert, issuer->cert, NID_basic_constraints, "critical,CA:FALSE") &&
                 add_extension(cert, issuer->cert, NID_key_usage, "critical,digitalSignature") &&
                 add_extension(cert, issuer->cert, NID_ext_key_usage, node ? "serverAuth,clientAuth" : "clientAuth") &&
-                add_extension(cert, issuer->cert, NID_subject_key_identifier, "hash") && add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid") &&
-                add_alt_names(cert, spec) && sign(cert, issuer->key);
+                add_extension(cert, issuer->cert, NID_subject_key_identifier, "hash") &&
+                add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid") && add_alt_names(cert, spec) && sign(cert, issuer->key);
     return export_and_free(cert, key, done, cert_pem, key_pem, err);
 }
 

@@ -56,8 +56,8 @@ static bool derive_key(struct keys *keys)
 {
     uint8_t key[EVP_MAX_KEY_LENGTH];
     keys->records = 0;
-    bool ok = hkdf_expand_label(keys, "key", key, (size_t)EVP_CIPHER_CTX_get_key_length(keys->cipher)) && hkdf_expand_label(keys, "iv", keys->iv, sizeof keys->iv) &&
-                EVP_CipherInit_ex2(keys->cipher, NULL, key, NULL, -1, NULL) == 1;
+    bool ok = hkdf_expand_label(keys, "key", key, (size_t)EVP_CIPHER_CTX_get_key_length(keys->cipher)) &&
+              hkdf_expand_label(keys, "iv", keys->iv, sizeof keys->iv) && EVP_CipherInit_ex2(keys->cipher, NULL, key, NULL, -1, NULL) == 1;
     OPENSSL_cleanse(key, sizeof key);
     if (!ok)
         EVP_CIPHER_CTX_reset(keys->cipher);

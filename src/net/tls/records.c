@@ -46,7 +46,8 @@ void records_close(struct records *records)
 static size_t seal_record(struct records *records, uint8_t kind, const uint8_t *from, size_t bytes, uint8_t *to)
 {
     size_t sealed = bytes + 1 + KEYS_TAG_BYTES;
-    const uint8_t header[RECORD_HEAD_BYTES] = {KIND_DATA, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed}; /* the outer content type is always application data */
+    /* the outer content type is always application data */
+    const uint8_t header[RECORD_HEAD_BYTES] = {KIND_DATA, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed};
     memcpy(to, header, sizeof header);
     if (keys_seal(&records->out, header, sizeof header, from, bytes, kind, to + sizeof header))
         return sizeof header + sealed;

@@ -157,7 +157,8 @@ static ALWAYS_INLINE size_t wire_take_short_answer(const uint8_t *at, struct wir
     if (body >= 0x80 || !status)
         return 0;
     uint64_t word = le64_get(status), result_bytes = body + 1 - (uint64_t)(status - at) - 4; /* length of the result; wraps around if there is none */
-    if (word << 16 == (header | TAG_READ << 16 | result_bytes << 24 | (uint64_t)TAG_BYTES_1 << 32 | (result_bytes - 2) << 40) << 16 && result_bytes - 3 < 0x80) {
+    if (word << 16 == (header | TAG_READ << 16 | result_bytes << 24 | (uint64_t)TAG_BYTES_1 << 32 | (result_bytes - 2) << 40) << 16 &&
+        result_bytes - 3 < 0x80) {
         response->data = status + 6;
         response->data_bytes = (uint32_t)result_bytes - 2;
     } else if ((uint32_t)word == (header | TAG_WRITE << 16) && result_bytes == 0) {
