@@ -384,7 +384,7 @@ void conn_refused(struct conn *conn, const struct err *why)
         conn_attempt_failed(conn, why);
         return;
     }
-    if (conn->connecting.route.kept) { /* the address may have come to another node since */
+    if (conn->connecting.route.cached) { /* the address may have come to another node since */
         route_record_failure(conn->queue->grid, conn->node, false);
         conn_attempt_failed(conn, why);
         return;

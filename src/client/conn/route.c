@@ -96,8 +96,8 @@ static enum mcomp_status find_cached_route(const struct mcomp *grid, uint32_t no
     struct address_list found[2];
     enum mcomp_status status = MCOMP_OK;
     pthread_mutex_lock(&entry->lock);
-    route->kept = entry->known || (only >= 0 && entry->process[only].count > 0); /* a failover probe must not wait for DNS */
-    if (!route->kept) {
+    route->cached = entry->known || (only >= 0 && entry->process[only].count > 0); /* a failover probe must not wait for DNS */
+    if (!route->cached) {
         pthread_mutex_unlock(&entry->lock);
         status = resolve_processes(grid, node, found, err);
         pthread_mutex_lock(&entry->lock);
@@ -105,7 +105,7 @@ static enum mcomp_status find_cached_route(const struct mcomp *grid, uint32_t no
     }
     route->first = only < 0 ? entry->serving : (enum process)only;
     append_addresses(route, &entry->process[route->first]);
-    route->turn = route->count;
+    route->split = route->count;
     if (only < 0)
         append_addresses(route, &entry->process[!route->first]);
     pthread_mutex_unlock(&entry->lock);
@@ -122,8 +122,8 @@ enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, 
     enum mcomp_status status = config_resolve(&grid->config.node[node].address, false, route->address, route->bytes, ROUTE_ADDRESSES_MAX, &route->count, err);
     route->count = status == MCOMP_OK ? route->count : 0;
     route->first = PROCESS_HOME;
-    route->kept = false;
-    route->turn = route->count;
+    route->cached = false;
+    route->split = route->count;
     return status;
 }
 

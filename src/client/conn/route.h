@@ -22,15 +22,15 @@ struct route {
     struct sockaddr_storage address[ROUTE_ADDRESSES_MAX];
     socklen_t bytes[ROUTE_ADDRESSES_MAX];
     size_t count, at;
-    size_t turn;        /* addresses before this index belong to `first`, the rest to the other process */
+    size_t split;       /* addresses before this index belong to `first`, the rest to the other process */
     enum process first;
-    bool kept;          /* the addresses came from the cache, and may be stale */
+    bool cached;        /* the addresses came from the cache, and may be stale */
 };
 
 /** Returns the process that the current address belongs to. */
 static inline enum process route_process(const struct route *route)
 {
-    return route->at < route->turn ? route->first : (enum process)!route->first;
+    return route->at < route->split ? route->first : (enum process)!route->first;
 }
 
 /** Lists the node's addresses, starting with those of the process that served it last. `only` restricts the list to one process, or is -1.

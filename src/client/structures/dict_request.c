@@ -329,9 +329,9 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     options.parts = opening->parts;
     jobs.attempts = opening->attempts;
     open.part = &message;
-    open.dict = opening->make && opening->kind == LOCATION_DICT ? &options : NULL;
-    open.jobs = opening->make && opening->kind == HOME_JOBS ? &jobs : NULL;
-    open.log = opening->make && opening->kind == LOCATION_LOG ? &log : NULL;
+    open.dict = opening->create && opening->kind == LOCATION_DICT ? &options : NULL;
+    open.jobs = opening->create && opening->kind == HOME_JOBS ? &jobs : NULL;
+    open.log = opening->create && opening->kind == LOCATION_LOG ? &log : NULL;
     open.count = opening->count;
     struct query query = query_create(WIRE_OP_OPEN_PART, &open, handle_open_result, &opened);
     query.request.region_epoch = opening->region_epoch;

@@ -82,7 +82,7 @@ MUST_CHECK enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct struc
                                              const struct dict_outputs *outputs, struct mcomp_error *error);
 
 struct dict_opening {
-    bool make;         /* initialize the structure if the region is empty */
+    bool create;       /* initialize the structure if the region is empty */
     enum location_kind kind;
     bool cache;        /* for a new dictionary: evict entries when full */
     uint32_t parts;    /* for a new dictionary: number of parts; 0 means 1 */

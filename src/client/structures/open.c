@@ -20,7 +20,7 @@
 #define GROWTH_FACTOR 4u                          /* and is aligned so that it can grow to 4 times that length */
 
 static const struct {
-    const char *name, *prefix; /* of the region */
+    const char *name, *prefix; /* name for messages, and prefix of the region name */
 } kinds[] = {[LOCATION_DICT] = {"dictionary", REGION_DICT_PREFIX}, [HOME_JOBS] = {"queue", REGION_JOBS_PREFIX}, [LOCATION_LOG] = {"log", REGION_LOG_PREFIX}};
 
 static enum mcomp_status set_error(struct mcomp_error *error, const struct err *err)
@@ -202,7 +202,7 @@ static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, st
 static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_create, struct part_lookup *found, struct dict_opening *opening,
                                    uint64_t deadline_ns, struct mcomp_error *error)
 {
-    opening->make = false;
+    opening->create = false;
     opening->region_epoch = found->region_epoch;
     opening->kind = dict->location.kind;
     opening->cache = dict->cache;
@@ -219,7 +219,7 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
         may_create |= id != 0;
     }
     if (status == MCOMP_NOT_FOUND && may_create) {
-        opening->make = true;
+        opening->create = true;
         found->part.id = id;
         status = dict_open_part(dict->grid, &found->part, opening, region_io_left_ms(deadline_ns), error);
     }

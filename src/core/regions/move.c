@@ -18,7 +18,7 @@ static uint32_t choose_slot_count(const struct region_directory *old, const stru
     return places < fit ? places : (uint32_t)fit;
 }
 
-/* ---- regions that must lie on one node ---- */
+/* ---- regions that must be on a single node ---- */
 
 #define SHIFT_ALIGNMENT ((uint64_t)64 << 10) /* one segment stripe, on which the layout of structures is based */
 
