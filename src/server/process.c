@@ -4,7 +4,7 @@
 #include "base/log.h"
 #include "net/daemon/notify.h"
 
-#define SIGN_S 5. /* at most from one sign to the next: a server that was frozen as a whole, as by `docker pause`, gives one before it is taken for hung */
+#define SIGN_S 5. /* Maximum ping interval, so that a server resumed after `docker pause` pings before it is declared hung. */
 
 static void stop(void *arg)
 {
@@ -24,7 +24,7 @@ static void reopen(void *arg)
     metrics_renew_rights(running->metrics);
 }
 
-/** Also of this loop, which runs it. */
+/** Pings the watchdog unless the server is stuck. This also proves that the main loop is running. */
 static void watchdog_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     const struct process *running = watcher->data;

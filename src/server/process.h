@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What a memory server does besides serving: it takes signals, and tells the service manager that it lives. */
+/** Process-level duties of a memory server: handling signals and notifying the service manager. */
 #ifndef SERVER_PROCESS_H
 #define SERVER_PROCESS_H
 
@@ -9,20 +9,20 @@
 #include "server/monitor/metrics.h"
 #include "server/server.h"
 
-/** Owner: main() or failover_run(); main loop's thread only. */
+/** Owned by main() or failover_run(), and used only on the main thread. */
 struct process {
-    struct server *server;   /* borrowed; NULL: the process does not serve its node now */
-    struct metrics *metrics; /* borrowed; NULL: none */
-    struct ev_loop *loop;    /* borrowed; the default one */
-    void (*stop)(void *arg); /* the process is asked to end */
+    struct server *server;   /* borrowed; NULL while the process is not serving its node */
+    struct metrics *metrics; /* borrowed; NULL if disabled */
+    struct ev_loop *loop;    /* borrowed; the default loop */
+    void (*stop)(void *arg); /* Called on a termination signal. */
     void *arg;
     struct daemon_signals signals;
     ev_timer watchdog;
 };
 
-/** Take signals from now on; all before `signals` is set. */
+/** Starts handling signals and sending watchdog pings. Set the fields before `signals` first. */
 void process_begin(struct process *running);
-/** The service manager learns that the process is ending. */
+/** Stops the watchdog, and tells the service manager that the process is stopping. */
 void process_end(struct process *running);
 
 #endif

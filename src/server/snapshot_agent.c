@@ -20,22 +20,22 @@
 
 #define HOLD_MS_MAX 1000u
 
-/** Writers are held for a mark. */
+/** State of a hold, which pauses writers while a mark is written to the journal. */
 struct hold {
-    uint64_t mark; /* 0: they are not */
-    bool drained;  /* none is inside, and the leader was told so */
+    uint64_t mark; /* ID of the mark, or 0 if writers are not held. */
+    bool drained;  /* No write is in progress, and the leader has been told. */
     uint64_t since_ns, lease_end_ns;
-    uint64_t gap_end_ns;          /* not again before: writers get their turn, whatever the snapshot process asks for */
-    struct segment_command asked; /* the HOLD that is answered when the segment is drained */
+    uint64_t gap_end_ns;          /* No new hold starts before this time, so that writers cannot be starved. */
+    struct segment_command asked; /* The HOLD to answer once the segment has drained. */
 };
 
-/** All but stopping is the thread's own once it runs. */
+/** All fields except `stopping` are private to the running thread. */
 struct snapshot_agent {
     const struct node *node; /* borrowed */
     struct freeze freeze;
-    struct segment_command asked; /* the FREEZE that is answered when the segment is drained */
-    struct hold hold;             /* only while `freeze` holds no writers */
-    uint32_t progress;            /* of the capture, when it was last looked at */
+    struct segment_command asked; /* The FREEZE to answer once the segment has drained. */
+    struct hold hold;             /* Active only while `freeze` is not holding writers. */
+    uint32_t progress;            /* Progress of the capture at the last check. */
     _Atomic bool stopping;
     pthread_t thread;
 };
@@ -46,11 +46,11 @@ static void answer(struct snapshot_agent *agent, const struct segment_command *c
     if (effects->answer == FREEZE_ANSWER_NONE || command->kind == SEGMENT_COMMAND_END)
         return;
     struct segment_answer said = {.result = effects->answer, .max_round = agent->freeze.max_round, .pause_ns = effects->pause_ns};
-    if (feed_wait(agent->node->feed)) /* the snapshot process tells others */
+    if (feed_wait(agent->node->feed)) /* the snapshot process passes the answer on */
         segment_mailbox_answer(agent->node->segment, command, &said);
 }
 
-/** Writers first, then the answer: when the snapshot process reads it, what it says is so. */
+/** Applies the effects and then answers, so that the answer is true when the snapshot process reads it. */
 static void carry_out(struct snapshot_agent *agent, const struct segment_command *command, const struct freeze_effects *effects)
 {
     if (effects->store_max_round)
@@ -68,7 +68,7 @@ static void carry_out(struct snapshot_agent *agent, const struct segment_command
     answer(agent, command, effects);
 }
 
-/** Writers and the snapshot process may have ended the capture without us, and the latter may have gone on with it. */
+/** Checks the capture, which writers or the snapshot process may have advanced or ended without this thread. */
 static void look_at_capture(struct snapshot_agent *agent)
 {
     bool live;
@@ -111,7 +111,8 @@ static void begin_hold(struct snapshot_agent *agent, const struct segment_comman
     restore_gate_freeze_end(agent->node->gate);
 }
 
-/** Returns whether the command was about a mark, or is refused for one. Nothing waits for the disk: what the journal does not get has no mark in it either. */
+/** Handles a command that concerns a mark, or rejects one that conflicts with a hold. Returns false for other commands. It never waits for
+ *  the disk: if the journal loses records, it loses the mark too. */
 static bool obey_for_mark(struct snapshot_agent *agent, const struct segment_command *command)
 {
     struct hold *hold = &agent->hold;
@@ -162,14 +163,14 @@ static void look_at_hold(struct snapshot_agent *agent)
 static void obey_freeze(struct snapshot_agent *agent, const struct segment_command *command)
 {
     struct freeze_effects effects;
-    if (!restore_gate_freeze_begin(agent->node->gate)) { /* there is nothing to take a snapshot of */
+    if (!restore_gate_freeze_begin(agent->node->gate)) { /* a restore is running, so there is nothing to snapshot */
         const struct segment_answer said = {.result = SEGMENT_ANSWER_RESTORING, .max_round = agent->freeze.max_round};
         segment_mailbox_answer(agent->node->segment, command, &said);
         return;
     }
-    freeze_know_round(&agent->freeze, segment_max_round(agent->node->segment)); /* of a restore perhaps */
+    freeze_know_round(&agent->freeze, segment_max_round(agent->node->segment)); /* a restore may have raised it */
     freeze_on_freeze(&agent->freeze, command->round, (uint64_t)command->lease_ms * 1000000u, clock_mono_ns(), &effects);
-    if (effects.answer == FREEZE_ANSWER_NONE) /* and not what another round was refused by */
+    if (effects.answer == FREEZE_ANSWER_NONE) /* do not store a command that was rejected */
         agent->asked = *command;
     carry_out(agent, command, &effects);
     restore_gate_freeze_end(agent->node->gate);
@@ -187,7 +188,7 @@ static void obey(struct snapshot_agent *agent, const struct segment_command *com
         obey_freeze(agent, command);
         return;
     }
-    decide[command->kind](&agent->freeze, command->round, clock_mono_ns(), &effects); /* the mailbox lets nothing else through */
+    decide[command->kind](&agent->freeze, command->round, clock_mono_ns(), &effects); /* the mailbox admits no other kinds */
     carry_out(agent, command, &effects);
 }
 
@@ -227,14 +228,14 @@ static void *snapshot_agent_main(void *arg)
 {
     struct snapshot_agent *agent = arg;
     (void)pthread_setname_np(pthread_self(), "agent");
-    priority_prompt(); /* writers wait for it between freeze and cut */
+    priority_prompt(); /* writers wait for this thread between freeze and cut */
     while (!atomic_load(&agent->stopping)) {
         struct segment_command command;
         bool asked = segment_mailbox_wait(agent->node->segment, wait_ms(agent), &command);
         look_at_drain(agent);
         if (asked)
             obey(agent, &command);
-        look_at_drain(agent); /* where nobody was inside when the gate closed, nobody will call */
+        look_at_drain(agent); /* no writer will signal us if none was active at the freeze */
         look_at_time(agent);
         look_at_hold(agent);
     }

@@ -14,19 +14,19 @@
 #include "server/process.h"
 #include "server/recovery/lost_memory.h"
 
-/** Owner: standalone_run(); all on the main loop. */
+/** Owned by standalone_run(), and used only on the main loop. */
 struct single {
     struct standalone_options options;
-    struct node absent;     /* for refusals while there is no server */
+    struct node absent;     /* Minimal node for encoding refusals while there is no server. */
     struct listeners ports;
     struct process running;
     struct ev_loop *loop;   /* borrowed */
     struct lost_memory lost;
-    pthread_mutex_t lock;   /* guards the next, for refusals on another thread */
-    struct server *server;  /* owned; NULL: there is none */
+    pthread_mutex_t lock;   /* Guards `server`, since refusals may be sent on another thread. */
+    struct server *server;  /* owned; NULL while no server is running */
     bool exposed;           /* listeners_are_exposed() */
-    ev_async again;         /* the server is to be started anew */
-    enum mcomp_status code; /* why the process ends */
+    ev_async again;         /* Requests a restart of the server. */
+    enum mcomp_status code; /* Exit status. */
     struct err *err;        /* borrowed */
 };
 
@@ -38,7 +38,7 @@ static const struct listener_refusal *serve_cb(void *arg, struct channel *channe
     return server_serve(single->server, channel);
 }
 
-/** Perhaps on another thread. */
+/** Listener callback that sends a refusal. May run on another thread. */
 static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code, const char *why)
 {
     struct single *single = arg;
@@ -87,7 +87,7 @@ static void end_server(struct single *single)
     free(server);
 }
 
-/** Clients that connect meanwhile wait. A signal ends a replay, and then the process. */
+/** Restarts the server. New connections wait meanwhile. A signal aborts the journal replay and stops the process. */
 static void again_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int events UNUSED)
 {
     struct single *single = watcher->data;
@@ -106,7 +106,7 @@ static void again_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int events 
     ev_break(loop, EVBREAK_ALL);
 }
 
-/** Any thread. */
+/** Requests a restart of the server. Thread-safe. */
 static void begin_again(void *arg)
 {
     struct single *single = arg;
@@ -118,9 +118,9 @@ static void stop(void *arg)
     ev_break(arg, EVBREAK_ALL);
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
-/** Serve until a signal ends it. */
+/** Runs the main loop until a signal stops it. */
 static void run(struct single *single)
 {
     const struct standalone_options *options = &single->options;
@@ -173,7 +173,7 @@ enum mcomp_status standalone_run(const struct standalone_options *options, struc
         code = single.code;
     }
     listeners_close(&single.ports);
-    lost_memory_stop(&single.lost); /* it talks to the server */
+    lost_memory_stop(&single.lost); /* it uses the server */
     end_server(&single);
     lost_memory_close(&single.lost);
     listeners_release(&single.ports);

@@ -3,32 +3,32 @@
 
 #include <stdlib.h>
 
-#define TURNS_MIN 2u /* one turn may have begun a moment ago */
+#define TURNS_MIN 2u /* The first tick may come almost immediately. */
 
-/** What is known of one process. */
+/** The leader's view of one process. */
 struct process {
-    uint64_t heard;  /* newest word that it has said; 0: none */
-    uint64_t reason; /* to take the node, or its copy, from it: its partner must say this word or a later one before that is done. 0: there is none */
-    uint32_t silent; /* turns */
+    uint64_t heard;  /* Newest token that the process has echoed, or 0. */
+    uint64_t reason; /* Token that the partner must echo (or exceed) before this process is demoted or removed. 0 if neither is pending. */
+    uint32_t silent; /* Ticks since its last poll. */
     bool has_copy;
     uint64_t generation;
     enum council_kind wish;
-    uint64_t seen, start; /* of the wish */
+    uint64_t seen, start; /* Sent with the proposal. */
 };
 
 struct watch {
     struct process process[2];
-    uint64_t entry;   /* of the row that the reasons are about */
-    enum council_side newer; /* council_leader_first: who has the newer copy, … */
-    uint64_t newer_since;    /* … and must say this word or a later one. 0: it is not known */
-    bool is_awaited;  /* an entry was requested, … */
-    uint64_t last;    /* … when this was the last one about the node, … */
-    uint32_t waited;  /* … so many turns ago */
+    uint64_t entry;   /* The row's entry that the required tokens refer to. */
+    enum council_side newer; /* For the first primary: the side with the newer copy. */
+    uint64_t newer_since;    /* Token that side must echo (or exceed), or 0 if the side is not known yet. */
+    bool is_awaited;  /* An entry for this node is in flight. */
+    uint64_t last;    /* The row's `last` when that entry was proposed. */
+    uint32_t waited;  /* Ticks since that entry was proposed. */
 };
 
 struct council_leader {
-    uint64_t random, words; /* words are random + 1 … random + words; by their distance from `random` everywhere else */
-    uint32_t patience;      /* turns */
+    uint64_t random, words; /* Tokens run from random + 1 to random + token_count. They are stored as offsets from `random`. */
+    uint32_t patience;
     uint32_t nodes;
     struct watch watch[];
 };
@@ -76,7 +76,7 @@ bool council_leader_hear(struct council_leader *judge, const struct council_tabl
     uint64_t word = ask->word - judge->random;
     if (word == 0 || word > judge->words || word < process->heard)
         return false;
-    /* If both were silent, it may have been the leader who was cut off: the other one gets its time, too. */
+    /* If both processes were unresponsive, the leader itself may have been partitioned. Restart the partner's timeout too. */
     if (is_silent(judge, process))
         watch->process[other(ask->side)].silent = 0;
     process->heard = word;
@@ -113,14 +113,14 @@ static bool starts(const struct process *process, const struct council_row *row,
     return process->wish == COUNCIL_START && process->start != row->start[side];
 }
 
-/** A primary's wish about the row as it is now. */
+/** Returns true if the primary proposes `proposal` and has seen the current row. */
 static bool wishes(const struct watch *watch, const struct council_row *row, enum council_kind wish)
 {
     const struct process *primary = &watch->process[row->side];
     return primary->wish == wish && primary->seen == row->entry;
 }
 
-/** What is to be requested about `side`, as soon as its partner can have the node. */
+/** Returns the kind of entry to append for `side` once its partner is able to take over. */
 static enum council_kind charge(const struct council_leader *judge, const struct watch *watch, const struct council_row *row, enum council_side side)
 {
     const struct process *process = &watch->process[side];
@@ -135,7 +135,7 @@ static enum council_kind charge(const struct council_leader *judge, const struct
     return wishes(watch, row, COUNCIL_SWITCH) ? COUNCIL_SWITCH : COUNCIL_NOTHING;
 }
 
-/** Has it been heard since there is a reason to take out its partner, and can it have the node? */
+/** Returns true if `side` can serve the node, and has polled since the leader found cause to remove its partner. */
 static bool can_have(const struct council_leader *judge, const struct watch *watch, const struct council_row *row, enum council_side side)
 {
     const struct process *process = &watch->process[side];
@@ -150,20 +150,20 @@ static enum council_kind council_leader_side(const struct council_leader *judge,
         process->reason = 0;
     else if (process->reason == 0)
         process->reason = judge->words + 1;
-    /* Who starts gives nothing away if it is not in use, or has nothing. */
+    /* A starting process need not wait for its partner if the node has no backup or the process has no copy. */
     bool is_free = kind == COUNCIL_START && (!row->has_backup || !process->has_copy);
     return is_free || can_have(judge, watch, row, other(side)) ? kind : COUNCIL_NOTHING;
 }
 
-/** Nobody has served the node since this council began. Usually that is a new grid, whose home process has empty memory, or the only copy. But if all
- *  voters have lost their folders, only the copies tell which one is the newer. Both processes must say what they have, for who is not there may have that
- *  one; and then the one that is to have the node must be heard again. */
+/** Picks the first primary of a node that this council has never seen served. Usually the grid is new, and the home process has empty
+ *  memory or the only copy. But if all voters lost their directories, only the copies can tell which is newer. Both processes must then
+ *  report their generation, since an absent one may have the newer copy, and the chosen one must poll once more. */
 static enum council_kind council_leader_first(const struct council_leader *judge, struct watch *watch, enum council_kind kind, enum council_side *side)
 {
     const struct process *home = &watch->process[COUNCIL_HOME], *second = &watch->process[COUNCIL_SECOND];
     if (kind != COUNCIL_START || *side != COUNCIL_HOME || home->generation == 0 || home->generation == JUDGE_ONLY)
         return kind;
-    if (home->generation == JUDGE_NONE && second->generation <= JUDGE_NONE) /* a new grid, unless the second process has a copy and is a little late */
+    if (home->generation == JUDGE_NONE && second->generation <= JUDGE_NONE) /* a new grid, unless the second process has a copy and is just late */
         return second->heard == 0 && !is_silent(judge, second) ? COUNCIL_NOTHING : kind;
     if (second->heard == 0 || is_silent(judge, home) || is_silent(judge, second)) {
         watch->newer_since = 0;
@@ -197,7 +197,7 @@ static bool council_leader_node(const struct council_leader *judge, struct watch
     watch->entry = row->entry;
     if (watch->is_awaited)
         return false;
-    /* The backup first: if both start, the node stays where it is. */
+    /* Handle the backup first, so that the primary does not move if both processes are starting. */
     enum council_side backup = other(row->side);
     enum council_kind of_backup = council_leader_side(judge, watch, row, backup), of_primary = council_leader_side(judge, watch, row, row->side);
     entry->side = of_backup != COUNCIL_NOTHING ? backup : row->side;
@@ -208,7 +208,7 @@ static bool council_leader_node(const struct council_leader *judge, struct watch
         entry->kind = COUNCIL_BACKUP;
     entry->start = entry->kind == COUNCIL_START ? watch->process[entry->side].start : 0;
     entry->seen = row->entry;
-    if (!table_takes(table, entry)) /* also NOTHING; and what makes no sense is not requested without end */
+    if (!table_takes(table, entry)) /* Also rejects NOTHING, and keeps invalid entries from being proposed forever. */
         return false;
     watch->is_awaited = true;
     watch->last = row->last;

@@ -1,57 +1,62 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What the council's leader thinks: who is silent, which wishes can be granted, and so which entry is to be requested next. No I/O; the caller tells the time,
- *  which decides when something is tried, never whether it is safe (docs/council.md).
+/** Decision logic of the council's leader: detects unresponsive processes, decides which proposals to grant, and picks the next entry to
+ *  append. It does no I/O. The caller supplies the time, which affects only when something is tried, never whether it is safe
+ *  (docs/council.md).
  *
- *  Each answer to a process has a word of the leader's, and the process says it again when it asks the next time. So the leader knows what was said after what,
- *  however late a message comes, and from whom it has heard since something happened. */
+ *  Each reply to a process carries a token (the protocol's `word`), which the process echoes in its next poll. Tokens let the leader order
+ *  polls however late they arrive, and tell which processes have polled since a given event. */
 #ifndef CORE_COUNCIL_LEADER_H
 #define CORE_COUNCIL_LEADER_H
 
 #include "core/council/table.h"
 
-/* Of council_ask.generation, beside 0: it is not known. */
-#define JUDGE_NONE UINT64_C(1) /* there is no whole copy */
-#define JUDGE_ONLY UINT64_MAX  /* no other process can have newer bytes */
+/* Special values of council_ask.generation. 0 means unknown. */
+#define JUDGE_NONE UINT64_C(1) /* The process has no complete copy. */
+#define JUDGE_ONLY UINT64_MAX  /* No other process can have newer data. */
 
-/** What a process says to the leader, again and again. */
+/** The poll that each process sends to the leader periodically. */
 struct council_ask {
     uint32_t node;
     enum council_side side;
-    uint64_t seen;            /* last entry of its row that it has read */
-    enum council_kind wish;   /* NOTHING, START, BACKUP, SWITCH, or OUT of its partner. START until it has read a row with its own `start` */
-    uint64_t start;           /* random, not 0, one for each process */
-    bool has_copy;            /* START: its memory is there, and not lost */
-    uint64_t generation;      /* of its memory as it is now: of two copies, the one with the higher number is newer. See above */
-    uint64_t word;            /* of the last answer that it has had from anybody; 0: none */
+    uint64_t seen;            /* Last entry of its node's row that the process has read. */
+    /* Proposal: NOTHING, START, BACKUP, SWITCH, or OUT for its partner. It is START until the process reads a row with its own `start`. */
+    enum council_kind wish;
+    uint64_t start;           /* Random nonzero ID of this run of the process. */
+    bool has_copy;            /* For START: the process's memory exists and is not lost. */
+    uint64_t generation;      /* Current generation of its memory. Of two copies, the one with the higher generation is newer. */
+    uint64_t word;            /* Token from the last reply that the process got from any voter, or 0. */
 };
 
 struct council_leader;
 
-/** The leader begins, and has heard nobody yet. turn_ns: how often council_leader_turn is called; silence is counted in turns, so that a leader that was
- *  frozen takes
- *  nobody for dead. random: another one each time, so that no word of an earlier leader is taken for one of this. NULL: out of memory. */
+/** Creates the state of a newly elected leader. Returns NULL if out of memory.
+ *
+ *  `turn_ns` is the interval between calls to council_leader_turn(). Timeouts are counted in these ticks, so a leader that was stalled does
+ *  not declare processes dead. `random` must differ on each call, so that an earlier leader's tokens are not mistaken for this one's. */
 struct council_leader *council_leader_begin(uint32_t nodes, uint64_t turn_ns, uint64_t silence_ns, uint64_t random);
 void council_leader_end(struct council_leader *judge);
 
-/** The word for the next answer to anybody: another one for each. */
+/** Returns a new, unique token for the next reply. */
 uint64_t council_leader_word(struct council_leader *judge);
 
-/** False: it said no word of this leader's, so it counts for nothing yet. Answer it at once; it will ask again. */
+/** Records a poll. Returns false and ignores the poll if its token is stale or from another leader: reply at once, and the process will
+ *  poll again. */
 bool council_leader_hear(struct council_leader *judge, const struct council_table *table, const struct council_ask *ask);
 
-/** Something waits until the process is heard again. An answer that is being held back for it should go now. */
+/** Returns true if a decision is waiting for this process's next poll. Any reply that is being held back for it should be sent now. */
 bool council_leader_is_waiting_for(const struct council_leader *judge, uint32_t node, enum council_side side);
 
-/** Once for each turn. */
+/** Advances the timeouts by one tick. */
 void council_leader_turn(struct council_leader *judge);
 
-/** An entry to request now. False: there is none (more). `random` is for its reign. Call it after each council_leader_hear(), council_leader_turn() and
- *  table_apply().
- *  One entry for each node is under way at a time: the next follows when the table shows that it counted or was void, or when nothing has come of it for
- *  a while, or after council_leader_forget(). */
+/** Gets the next entry to append. Returns false if there is none. `random` becomes the entry's primary epoch (`reign`). Call this after
+ *  each council_leader_hear(), council_leader_turn() and table_apply().
+ *
+ *  At most one entry per node is in flight. The next one follows once the table shows it as applied or void, after a timeout, or after
+ *  council_leader_forget(). */
 bool council_leader_next(struct council_leader *judge, const struct council_table *table, uint64_t random, struct council_entry *entry);
 
-/** What was requested has failed: it may be requested again. */
+/** Reports that appending the node's entry failed, so that it may be retried. */
 void council_leader_forget(struct council_leader *judge, uint32_t node);
 
 #endif

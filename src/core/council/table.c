@@ -10,7 +10,7 @@
 #define TABLE_HEAD_BYTES 24u
 #define ROW_BYTES 48u
 
-/* Bits of a row's last number. */
+/* Flags in the last word of a serialized row. */
 #define ROW_SIDE 1u
 #define ROW_HAS_BACKUP 2u
 #define ROW_HAD_BACKUP 4u
@@ -51,7 +51,7 @@ static void begin_reign(struct council_row *row, enum council_side side, uint64_
     row->reign = reign;
 }
 
-/** One of two copies is given up: the other one keeps the node. */
+/** Removes one of the two copies. The other one keeps the node. */
 static void remove_copy(struct council_row *row, const struct council_entry *entry)
 {
     row->has_backup = false;
@@ -59,7 +59,7 @@ static void remove_copy(struct council_row *row, const struct council_entry *ent
         begin_reign(row, other(entry->side), entry->reign);
 }
 
-/** False: void. */
+/** Applies the entry to the row. Returns false if the entry is void. */
 static bool change(struct council_row *row, const struct council_entry *entry)
 {
     if (entry->seen != row->entry)
@@ -71,7 +71,7 @@ static bool change(struct council_row *row, const struct council_entry *entry)
             return false;
         remove_copy(row, entry);
         return true;
-    case COUNCIL_START: /* always counts, even if nothing else changes: what others have requested before is void then */
+    case COUNCIL_START: /* Takes effect even if nothing else changes, which voids all earlier proposals. */
         if (entry->start == row->start[entry->side])
             return false;
         row->start[entry->side] = entry->start;
@@ -122,7 +122,7 @@ bool table_takes(const struct council_table *table, const struct council_entry *
     return change(&row, entry);
 }
 
-/* ---- as bytes ---- */
+/* ---- serialization ---- */
 
 void council_entry_put(uint8_t bytes[COUNCIL_ENTRY_BYTES], const struct council_entry *entry)
 {
@@ -177,7 +177,7 @@ void table_put(const struct council_table *table, uint8_t *bytes)
     }
 }
 
-/** False: no list of entries makes such a row. */
+/** Decodes a row. Returns false if no sequence of entries could have produced it. */
 static bool get_row(struct council_row *row, const uint8_t *bytes, uint64_t last)
 {
     uint64_t bits = le64_get(bytes + 40);
@@ -190,7 +190,7 @@ static bool get_row(struct council_row *row, const uint8_t *bytes, uint64_t last
         .has_backup = bits & ROW_HAS_BACKUP,
         .had_backup = bits & ROW_HAD_BACKUP,
     };
-    bool is_new = row->side == COUNCIL_HOME && !row->had_backup; /* until home has started, no more can be said about it */
+    bool is_new = row->side == COUNCIL_HOME && !row->had_backup; /* the only state possible before the home process has started */
     return bits <= (ROW_SIDE | ROW_HAS_BACKUP | ROW_HAD_BACKUP) && row->entry <= row->last && row->last <= last && (row->had_backup || !row->has_backup) &&
            (row->reign != 0 || is_new) && (row->entry != 0 || (row->reign == 0 && row->start[0] == 0 && row->start[1] == 0));
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The table of a grid with two copies: which process of each node serves it. A list of entries, in an order on which all agree, makes the table; nothing here
- *  does any I/O or knows the time. docs/council.md has the rules. */
+/** The council's replicated state machine: a table that records which process serves each node of a grid with two copies. It is built by
+ *  applying log entries in the agreed order. No I/O and no clock. See docs/council.md for the rules. */
 #ifndef CORE_COUNCIL_TABLE_H
 #define CORE_COUNCIL_TABLE_H
 
@@ -10,36 +10,36 @@
 
 #include "base/err.h"
 
-/** The two processes of a node: indices everywhere. */
+/** The two processes of a node. The values are used as array indices. */
 enum council_side { COUNCIL_HOME = 0, COUNCIL_SECOND = 1 };
 
 enum council_kind {
     COUNCIL_NOTHING = 0,
-    COUNCIL_OUT = 1,    /* of the process `side`: its partner keeps the node. By the leader, when the process is silent; by a primary that cannot reach it */
-    COUNCIL_START = 2,  /* the process `side` has just started. The same, but a last copy stays where it is, in a new reign */
-    COUNCIL_BACKUP = 3, /* by the primary `side`, when alone: its partner has a whole copy, and is its backup from now on */
-    COUNCIL_SWITCH = 4, /* by the primary `side`: primary and backup change places */
-    COUNCIL_FOUND = 5   /* by the leader of a council that knows nothing of the node yet: the process `side` has the newest bytes, from a time before */
+    COUNCIL_OUT = 1,    /* Remove process `side`; its partner keeps the node. Follows a timeout at the leader, or a primary losing its backup. */
+    COUNCIL_START = 2,  /* Process `side` has just started. Like OUT, except that a sole copy stays primary, in a new epoch. */
+    COUNCIL_BACKUP = 3, /* From the sole primary `side`: its partner is in sync and becomes the backup. */
+    COUNCIL_SWITCH = 4, /* From the primary `side`: primary and backup swap roles. */
+    COUNCIL_FOUND = 5   /* From a leader with no record of the node: process `side` has the newest data from before this council. */
 };
 
 struct council_entry {
     enum council_kind kind;
     uint32_t node;
     enum council_side side;
-    uint64_t seen;  /* the node's last entry that the request is based on; it is void if there is a newer one. A START is then requested again */
-    uint64_t start; /* START: random, not 0, of the process. Once it has counted, a repeated one is void. Others: 0 */
-    uint64_t reign; /* random, not 0: names the reign that the entry begins, if it begins one */
+    uint64_t seen;  /* The node's last entry when this one was proposed. If there is a newer one, this one is void; a START is then retried. */
+    uint64_t start; /* For START, the process's random nonzero ID; a repeated START with the same ID is void. Otherwise 0. */
+    uint64_t reign; /* Random nonzero ID of the primary epoch that the entry starts, if it starts one. */
 };
 
-/** What the table says about one node. All zero: the council has not heard of it; it is alone at home. */
+/** State of one node. All zero means that the council has no record of it, and it runs on its home process without a backup. */
 struct council_row {
-    uint64_t entry;         /* number of the last entry that changed it, counted over all nodes from 1 */
-    uint64_t reign;         /* the primary's. 0: it has never started with a council */
-    enum council_side side; /* the primary */
-    bool has_backup;        /* its partner */
-    bool had_backup;        /* at any time: memory that is gone may have had bytes */
-    uint64_t start[2];      /* last START of either process that has counted; 0: none */
-    uint64_t last;          /* number of the last entry about it, void ones included: for the judge */
+    uint64_t entry;         /* Number of the last entry that changed the row. Entries are numbered from 1 across all nodes. */
+    uint64_t reign;         /* Primary epoch, or 0 if the node has never started under a council. */
+    enum council_side side; /* Which process is the primary. */
+    bool has_backup;        /* The primary's partner is its backup. */
+    bool had_backup;        /* The node has had a backup at some time, so missing memory may have held data. */
+    uint64_t start[2];      /* ID in each process's last applied START, or 0. */
+    uint64_t last;          /* Number of the last entry for this node, including void ones. Used by the leader. */
 };
 
 struct council_table {
@@ -51,22 +51,22 @@ struct council_table {
 MUST_CHECK bool table_open(struct council_table *table, uint32_t nodes);
 void table_close(struct council_table *table);
 
-/** Take the next entry. False: it is void, and says nothing about anybody. Entries that make no sense are void. */
+/** Applies the next log entry. Returns false if the entry is void (stale or invalid) and has no effect. */
 bool table_apply(struct council_table *table, const struct council_entry *entry);
 
-/** Would this entry count if it were the next one? */
+/** Returns true if the entry would take effect if it were applied next. */
 bool table_takes(const struct council_table *table, const struct council_entry *entry);
 
-/* Entries as bytes in the council's log, and the whole table as bytes, for logs that are cut short. Little endian, of fixed length, with a number of the
- * format in front. */
+/* Serialization of log entries, and of the whole table for log compaction. Both are little endian, have a fixed length, and start with a
+ * format version. */
 #define COUNCIL_ENTRY_BYTES 40u
 void council_entry_put(uint8_t bytes[COUNCIL_ENTRY_BYTES], const struct council_entry *entry);
-/** False: it is none. */
+/** Returns false if the bytes are not a valid entry. */
 MUST_CHECK bool council_entry_get(struct council_entry *entry, const uint8_t *bytes, size_t count);
 
 size_t table_bytes(const struct council_table *table);
 void table_put(const struct council_table *table, uint8_t *bytes);
-/** False: it is no table for so many nodes, and nothing has changed. */
+/** Returns false, leaving the table unchanged, if the bytes are not a valid table with the same number of nodes. */
 MUST_CHECK bool table_get(struct council_table *table, const uint8_t *bytes, size_t count);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What the files of this folder share. */
+/** Declarations shared by the files in this directory. */
 #ifndef CORE_LOCKS_INTERNAL_H
 #define CORE_LOCKS_INTERNAL_H
 
@@ -9,7 +9,7 @@
 #define BUCKETS_SHIFT 14u
 #define NUMBER_MASK ((UINT64_C(1) << 48) - 1)
 
-/** A member of a hash table's chain. */
+/** Link in a hash chain. */
 struct link {
     LIST_ENTRY(link) chain;
 };
@@ -18,12 +18,12 @@ LIST_HEAD(bucket, link);
 enum timer_kind { TIMER_OWNER, TIMER_TICKET, TIMER_OBSERVER, TIMER_LOCK, TIMER_GRACE, TIMER_PAUSE };
 
 struct owner {
-    struct link link; /* first */
+    struct link link; /* must be first */
     struct owners_id id;
-    struct owners_contact *contact; /* NULL: its connection has ended, */
-    uint64_t away_ns;               /* then */
-    uint64_t connection;            /* number of the latest */
-    LIST_ENTRY(owner) there;        /* of the same contact */
+    struct owners_contact *contact; /* NULL after its connection has closed. */
+    uint64_t away_ns;               /* Deadline for reconnecting, while `contact` is NULL. */
+    uint64_t connection;            /* Number of its latest connection. */
+    LIST_ENTRY(owner) there;        /* Link in the contact's list of owners. */
     uint64_t heard_ns;
     uint32_t lease_ms;
     struct timer timer;
@@ -34,26 +34,26 @@ struct owner {
 enum ticket_state {
     TICKET_WAITS,
     TICKET_HOLDS,
-    TICKET_LOST, /* it held the lock, and its client does not know */
-    TICKET_TOLD, /* the same, and the client was told */
-    TICKET_REPLACED, /* it waited, and is refused: OWNERS_REPLACED */
-    TICKET_GIVEN /* of an earlier server: given back before it was claimed. Repeated, the release must not count again */
+    TICKET_LOST, /* Lost the lock; the client has not been notified yet. */
+    TICKET_TOLD, /* Lost the lock; the client has been notified. */
+    TICKET_REPLACED, /* Was waiting, and is rejected with OWNERS_REPLACED. */
+    TICKET_GIVEN /* Granted by an earlier server and released unclaimed. Kept so that a repeated release does not count twice. */
 };
 
 struct owners_ticket {
-    struct link link; /* first */
+    struct link link; /* must be first */
     struct owner *owner;
     LIST_ENTRY(owners_ticket) of_owner;
-    struct owners_lock *lock;           /* NULL: it neither waits nor holds */
-    struct owners_ticket *newer, *older; /* in the lock's queue or among its holders */
+    struct owners_lock *lock;           /* NULL unless the ticket is waiting for the lock or holds it. */
+    struct owners_ticket *newer, *older; /* Links in the lock's queue or holder list. */
     uint64_t number, address;
     enum ticket_state state;
     bool shared;
     uint16_t user;
-    uint64_t asked_ns; /* when its client began to ask; the queue is in this order */
-    uint64_t since_ns, until_ns; /* it has held the lock since then, or does not want to wait for longer */
-    struct timer timer;          /* WAITS: ends the wait. HOLDS: runs only if the lock is to be revoked */
-    void *request; /* the caller's, while it waits and its connection is there */
+    uint64_t asked_ns; /* When the client first requested the lock. The queue is sorted by this. */
+    uint64_t since_ns, until_ns; /* When the lock was granted, and when the wait times out. */
+    struct timer timer;          /* While waiting, the timeout. While holding, runs only if the lock is to be revoked. */
+    void *request; /* The caller's request, while the ticket is waiting and its connection is open. */
     uint32_t bytes;
     char name[];
 };
@@ -64,7 +64,7 @@ struct ticket_list {
 };
 
 struct observer {
-    LIST_ENTRY(observer) of_lock, there; /* of the same contact */
+    LIST_ENTRY(observer) of_lock, there; /* Links in the lock's and the contact's lists. */
     struct owners_lock *lock;
     uint64_t seen, from_ns, until_ns;
     struct timer timer;
@@ -72,37 +72,37 @@ struct observer {
 };
 
 struct owners_lock {
-    struct link link; /* first */
+    struct link link; /* must be first */
     uint64_t address;
-    uint64_t value;      /* of the word, if known: as we have found or left it */
+    uint64_t value;      /* The lock word as last read or written. Valid if `known`. */
     bool known;
-    bool alone;          /* held, or unclaimed, by one alone */
-    bool owes;           /* a holder has left, and the word does not say so yet */
-    bool was_held;       /* when the server started: it is not given before the end of owners.pause, since others may have waited for it */
-    bool unsorted;       /* its queue: requests have come that waited for it before the server started */
-    uint32_t unclaimed;  /* holders that an earlier server knew */
-    uint32_t refusals;   /* so often in a row could the word not be changed that should be */
+    bool alone;          /* Held (or still unclaimed) in exclusive mode. */
+    bool owes;           /* A holder has left, and the lock word has not been updated yet. */
+    bool was_held;       /* Was held at server start. Not granted until owners.pause expires, so that earlier waiters can return. */
+    bool unsorted;       /* The queue needs sorting, because waiters from before the restart have returned. */
+    uint32_t unclaimed;  /* Number of holders from an earlier server that have not reclaimed the lock. */
+    uint32_t refusals;   /* Consecutive failed attempts to update the lock word. */
     struct ticket_list holders, queue;
     LIST_HEAD(, observer) observers;
-    uint64_t version;    /* while it has holders */
-    uint64_t told;       /* lock_version() when the observers last looked */
-    struct timer timer;  /* runs while the word is not yet what it should be */
+    uint64_t version;    /* Valid while the lock has holders. */
+    uint64_t told;       /* lock_version() when the observers were last checked. */
+    struct timer timer;  /* Retry timer. Runs while the lock word is out of date. */
 };
 
 struct owners {
     struct owners_options options;
     struct bucket *owner_bucket, *ticket_bucket, *lock_bucket; /* owned */
     struct timers timers;
-    struct timer grace;   /* runs while unclaimed locks are kept */
-    struct timer pause;   /* runs while clients of an earlier server, or of other bytes, come back; locks that others may have are not given */
-    bool pauses_all;      /* … all locks: the bytes were replaced */
-    uint32_t untold;      /* tickets that are LOST: a pause for all locks does not end before their clients know */
-    uint64_t replaced_ns; /* what was asked for before then was meant for other bytes; 0: nothing was */
-    uint64_t number, last_number; /* of locks: the last that was given; the last that may be without another reservation */
-    uint64_t version;     /* the last */
+    struct timer grace;   /* Runs while unclaimed locks are reserved for their holders. */
+    struct timer pause;   /* Runs while clients reconnect after a restart or restore. Locks that they may hold are not granted. */
+    bool pauses_all;      /* The pause applies to all locks, because the memory was replaced. */
+    uint32_t untold;      /* Number of LOST tickets. A pause for all locks lasts until their clients are notified. */
+    uint64_t replaced_ns; /* When the memory was replaced, or 0. Requests that started earlier are rejected. */
+    uint64_t number, last_number; /* Last lock number issued, and the end of the reserved range. */
+    uint64_t version;     /* Last lock version issued. */
     uint64_t pardon_ns;
     uint64_t bytes;
-    uint32_t things;      /* each may have a timer */
+    uint32_t things;      /* Number of allocated objects. Each may need a timer. */
     bool ended;
     struct owners_counts counts;
 };
@@ -116,19 +116,19 @@ static inline uint64_t mix(uint64_t word)
     return word ^ word >> 32;
 }
 
-/** Zeroed, with room for its timer; NULL: there is none. */
+/** Allocates a zeroed object and reserves a timer slot for it. Returns NULL if out of memory or over the limit. */
 void *owners_alloc(struct owners *owners, size_t bytes);
 void owners_free(struct owners *owners, void *thing, size_t bytes);
 
-/** Answer the request, if there is one. */
+/** Replies to the ticket's pending request, if any. */
 void ticket_answer(struct owners *owners, struct owners_ticket *ticket, enum owners_says says);
-/** It is not wanted any more, or cannot be had. */
+/** Releases or cancels the ticket, and frees it. */
 void ticket_drop(struct owners *owners, struct owners_ticket *ticket, uint64_t now_ns);
 
 /** Takes the lock from a holder, which is told with its next KeepOwner, and grants it to the next in line. */
 void ticket_revoke(struct owners *owners, struct owners_ticket *ticket, uint64_t now_ns);
 
-/** Tells holders from each other, also after a restart of the server. */
+/** Returns an ID for the holder that stays the same across server restarts. */
 uint64_t ticket_holder(const struct owners_ticket *ticket);
 
 static inline uint64_t ns_of(uint32_t ms)
@@ -138,54 +138,56 @@ static inline uint64_t ns_of(uint32_t ms)
 
 /* ---- lease.c ---- */
 
-/** NULL: there is none. */
+/** Returns the owner with this ID, or NULL. */
 struct owner *owner_find(const struct owners *owners, const struct owners_id *id);
-/** NULL: there is no room. */
+/** Creates an owner. Returns NULL if out of memory. */
 struct owner *owner_make(struct owners *owners, const struct owners_id *id);
-/** The owner has sent something on this connection, which renews its lease; lease_ms 0: as long as before. False: it has a newer connection. */
+/** Renews the owner's lease after a request on `contact`. A `lease_ms` of 0 keeps the current duration. Returns false if the owner has a
+ *  newer connection. */
 bool owner_hear(struct owners *owners, struct owner *owner, struct owners_contact *contact, uint32_t lease_ms, uint64_t now_ns);
 /** Applies the rights of the owner's connection. Drops waiting requests for locks that it may not hold. Such a lock that it holds is revoked at its next
  *  KeepOwner, so that the client knows when others get it, and after one lease at the latest. */
 void owner_check_rights(struct owners *owners, struct owner *owner, uint64_t now_ns);
-/** Its connection has ended. It has OWNERS_AWAY_NS to come back on another one. */
+/** Detaches the owner from its closed connection. It has OWNERS_AWAY_NS to reconnect. */
 void owner_leave(struct owners *owners, struct owner *owner, uint64_t now_ns);
-/** Its timer: end it, if its lease is over. */
+/** Handles the owner's timer: removes the owner if its lease has expired. */
 void owner_due(struct owners *owners, struct owner *owner, uint64_t now_ns);
-/** Release all that it has, and forget it. What waits is told that it has not got the lock (DONE), or that it may ask again (LATER). */
+/** Releases all of the owner's locks and frees it. Waiting requests get `result`: OWNERS_DONE (not acquired) or OWNERS_LATER (retry). */
 void owner_end(struct owners *owners, struct owner *owner, enum owners_says says, uint64_t now_ns);
 
 /* ---- lock.c ---- */
 
-/** The lock of an address; NULL: there is no room. */
+/** Finds or creates the lock at `address`. Returns NULL if out of memory. */
 struct owners_lock *lock_get(struct owners *owners, uint64_t address);
-/** Forget a lock that is of no interest. The last call in whatever touched it. */
+/** Frees the lock if it is no longer in use. Must be the last call of any operation on the lock. */
 void lock_settle(struct owners *owners, struct owners_lock *lock);
 
-/** Make the word what it should be, and give the lock to those whose turn it is. May refuse what waits, but frees no ticket. */
+/** Brings the lock word up to date and grants the lock to the next waiters. May reject waiters, but frees no ticket. */
 void lock_advance(struct owners *owners, struct owners_lock *lock, uint64_t now_ns);
 
-/** Read the word if it is not known. false: not now. */
+/** Reads the lock word unless it is cached. Returns false if it cannot be read now. */
 bool lock_learn(struct owners *owners, struct owners_lock *lock);
 
-/** Its bytes were replaced: it is held no more, whatever they say. May be the lock's end. */
+/** Resets the lock after its memory was replaced: all holders lose it, whatever the word contains. May free the lock. */
 void lock_forget(struct owners *owners, struct owners_lock *lock, uint64_t now_ns);
 
-/** See whether the word still is what it was. */
+/** Rereads the lock word. If it was overwritten, the holders lose the lock and the waiters are rejected. */
 void lock_look(struct owners *owners, struct owners_lock *lock, uint64_t now_ns);
 
-/** Would the last in the queue have the lock now, if only its word could be changed, and there were no pause? */
+/** Returns true if only a pause or a pending update of the lock word keeps the last waiter from getting the lock. */
 bool lock_is_next(const struct owners_lock *lock);
 
 void lock_enqueue(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket);
-/** The ticket holds the lock from now on. */
+/** Adds the ticket to the lock's holders. */
 void lock_hold(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t now_ns);
-/** The same for one who claims it, and once the word says so. The word is known. false: not now, and nothing was done. */
+/** Updates the lock word and adds a ticket that reclaims the lock to its holders. The word must be cached. Returns false, changing nothing,
+ *  if it cannot be updated now. */
 bool lock_join(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t now_ns);
-/** The ticket holds the lock, or waits for it, no more. The word follows with lock_advance(). */
+/** Removes the ticket from the lock's holders or queue. lock_advance() then updates the lock word. */
 void lock_leave(struct owners *owners, struct owners_ticket *ticket);
 
 uint64_t lock_version(const struct owners_lock *lock);
-/** Answer the observer if there is something to say, or its time is over; else let it wait. */
+/** Replies to the observer if the lock has changed or the wait has timed out. Otherwise rearms its timer. */
 void observer_look(struct owners *owners, struct observer *observer, uint64_t now_ns);
 void observer_end(struct owners *owners, struct observer *observer, enum owners_says says);
 

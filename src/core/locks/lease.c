@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** How long an owner counts as there, and what becomes of its locks when it is gone: they are released, and the next in line gets them. */
+/** Leases of lock owners. When a lease expires, the owner's locks are released and granted to the next waiters. */
 #include <string.h>
 
 #include "base/le.h"
@@ -21,14 +21,14 @@ struct owner *owner_find(const struct owners *owners, const struct owners_id *id
     return NULL;
 }
 
-/** When it counts as gone, unless it is heard of before that. */
+/** Returns when the owner expires unless its lease is renewed. */
 static uint64_t owner_end_ns(const struct owner *owner)
 {
     uint64_t silent_ns = owner->heard_ns + ns_of(owner->lease_ms);
     return !owner->contact && owner->away_ns < silent_ns ? owner->away_ns : silent_ns;
 }
 
-/** The owner's requests come from there; NULL: its connection has ended. What waited on another one is answered. */
+/** Moves the owner to `contact`, or detaches it if that is NULL. Requests waiting on the previous connection get `result`. */
 static void owner_connect(struct owners *owners, struct owner *owner, struct owners_contact *contact, enum owners_says says)
 {
     if (owner->contact) {
@@ -64,11 +64,11 @@ bool owner_hear(struct owners *owners, struct owner *owner, struct owners_contac
         return false;
     if (owner->contact != contact) {
         owner_connect(owners, owner, contact, OWNERS_GONE);
-        owner_check_rights(owners, owner, now_ns); /* they may have changed while it had no connection */
+        owner_check_rights(owners, owner, now_ns); /* rights may have changed while it was disconnected */
     }
     owner->heard_ns = now_ns;
     owner->lease_ms = lease_ms ? lease_ms : owner->lease_ms;
-    if (!owner->timer.place || owner_end_ns(owner) < owner->timer.due_ns) /* else it is put off when it is due */
+    if (!owner->timer.place || owner_end_ns(owner) < owner->timer.due_ns) /* otherwise the timer is extended when it fires */
         timers_set(&owners->timers, &owner->timer, owner_end_ns(owner));
     return true;
 }
@@ -93,7 +93,7 @@ void owner_end(struct owners *owners, struct owner *owner, enum owners_says says
         bool loses = says == OWNERS_LATER && ticket->state == TICKET_HOLDS;
         owners->counts.freed += loses;
         if (loses && owners->grace.place && ticket->shared)
-            ticket->lock->unclaimed++; /* only their number is known, as of those of an earlier server: one that comes back takes a place that is kept */
+            ticket->lock->unclaimed++; /* As after a restart, only the count is known. A returning holder takes a reserved slot. */
         ticket_drop(owners, ticket, now_ns);
     }
     timers_stop(&owners->timers, &owner->timer);
@@ -104,7 +104,7 @@ void owner_end(struct owners *owners, struct owner *owner, enum owners_says says
 
 void owner_leave(struct owners *owners, struct owner *owner, uint64_t now_ns)
 {
-    owner_connect(owners, owner, NULL, OWNERS_LATER); /* the client may still read it, and then asks again on another one */
+    owner_connect(owners, owner, NULL, OWNERS_LATER); /* the client may still read this reply, and then retries on a new connection */
     owner->away_ns = now_ns + OWNERS_AWAY_NS;
     timers_set(&owners->timers, &owner->timer, owner_end_ns(owner));
 }

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** One lock: its word, its holders, the requests that wait for it, and those that watch it. */
+/** A single lock: its lock word, holders, wait queue and observers. */
 #include "core/locks/internal.h"
 
 #define SHARED_MAX (OWNERS_ALONE - 1)
-#define TRIES 8u                   /* in a row at a word that others keep writing to */
-#define RUNS 32u                   /* while a queue is sorted: enough for all that there can be */
-#define NUMBERS (1u << 10)         /* that are reserved at a time: so few that numbers do not run ahead of the clock with each restart */
-#define RETRY_NS UINT64_C(1000000) /* half of the first pause between two tries; each is twice as long as the one before, */
-#define RETRY_SHIFT_MAX 4u         /* up to so many times */
+#define TRIES 8u                   /* Consecutive attempts to update a word that others keep overwriting. */
+#define RUNS 32u                   /* Runs in the merge sort; enough for any queue length. */
+#define NUMBERS (1u << 10)         /* Lock numbers reserved at a time. Small, so that restarts do not push them ahead of the clock. */
+#define RETRY_NS UINT64_C(1000000) /* Half of the first retry delay. The delay doubles with each attempt. */
+#define RETRY_SHIFT_MAX 4u         /* Maximum number of doublings. */
 
 static uint64_t word_of(uint64_t number, uint64_t holders)
 {
@@ -24,7 +24,7 @@ static uint32_t busy(const struct owners_lock *lock)
     return lock->holders.count + lock->unclaimed;
 }
 
-/* ---- finding ---- */
+/* ---- lookup ---- */
 
 struct owners_lock *lock_get(struct owners *owners, uint64_t address)
 {
@@ -44,7 +44,7 @@ struct owners_lock *lock_get(struct owners *owners, uint64_t address)
 void lock_settle(struct owners *owners, struct owners_lock *lock)
 {
     if (lock->holders.count || lock->queue.count || !LIST_EMPTY(&lock->observers) || lock->timer.place || (lock->was_held && owners->pause.place))
-        return; /* what is unclaimed can be read from the word again */
+        return; /* the unclaimed count can be recovered from the lock word */
     LIST_REMOVE(&lock->link, chain);
     owners_free(owners, lock, sizeof *lock);
 }
@@ -67,7 +67,7 @@ static void take_out(struct ticket_list *list, struct owners_ticket *ticket)
     list->count--;
 }
 
-/** Two queues as one, linked by `newer` only. Of the same time, a comes first. */
+/** Merges two sorted queues that are linked only by `newer`. On a tie, `a` comes first. */
 static struct owners_ticket *merge(struct owners_ticket *a, struct owners_ticket *b)
 {
     struct owners_ticket *first = NULL, **end = &first;
@@ -81,10 +81,10 @@ static struct owners_ticket *merge(struct owners_ticket *a, struct owners_ticket
     return first;
 }
 
-/** The oldest first. Requests for a lock may come back in any order after a restart, and there may be 100,000. */
+/** Sorts the queue, oldest first. Uses merge sort, because after a restart 100,000 waiters may return in any order. */
 static void sort(struct ticket_list *list)
 {
-    struct owners_ticket *run[RUNS] = {NULL}, *all = NULL; /* run[i]: 2^i tickets in order, or none */
+    struct owners_ticket *run[RUNS] = {NULL}, *all = NULL; /* run[i] is a sorted list of 2^i tickets, or NULL */
     for (struct owners_ticket *ticket = list->oldest, *next; ticket; ticket = next) {
         uint32_t i = 0;
         next = ticket->newer;
@@ -137,9 +137,10 @@ void lock_leave(struct owners *owners, struct owners_ticket *ticket)
     lock->version = ++owners->version;
 }
 
-/* ---- the word ---- */
+/* ---- the lock word ---- */
 
-/** Something else may be there now: the holders' fences have fallen with the word, and what waits was not meant for this. */
+/** Revokes the lock from all holders and rejects all waiters. The word was overwritten, so the holders' fences are invalid and the address
+ *  may now hold something else. */
 static void lose_all(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
 {
     while (lock->holders.count) {
@@ -153,15 +154,15 @@ static void lose_all(struct owners *owners, struct owners_lock *lock, uint64_t n
         lock_leave(owners, ticket);
         ticket->state = TICKET_REPLACED;
         if (!ticket->request)
-            continue; /* the client is told when it comes back */
+            continue; /* the client is notified when it reconnects */
         ticket_answer(owners, ticket, OWNERS_REPLACED);
-        timers_set(&owners->timers, &ticket->timer, now_ns); /* it is freed then, and not while callers may have it */
+        timers_set(&owners->timers, &ticket->timer, now_ns); /* free it from the timer, since callers may still refer to it */
     }
     lock->unclaimed = 0;
     lock->alone = lock->owes = lock->was_held = lock->unsorted = false;
 }
 
-/** This is what the word is. */
+/** Caches the value read from the lock word. If another value was cached, the word was overwritten and the lock is lost. */
 static void see_word(struct owners *owners, struct owners_lock *lock, uint64_t found, uint64_t now_ns)
 {
     uint64_t low = found & OWNERS_ALONE;
@@ -196,7 +197,7 @@ void lock_look(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
     lock_advance(owners, lock, now_ns);
 }
 
-/** before: the number in the word. */
+/** Returns a new lock number. `before` is the number currently in the lock word. */
 static uint64_t next_number(struct owners *owners, uint64_t before)
 {
     if (owners->number == owners->last_number) {
@@ -204,11 +205,11 @@ static uint64_t next_number(struct owners *owners, uint64_t before)
         owners->last_number = owners->number + NUMBERS;
     }
     uint64_t number = ++owners->number & NUMBER_MASK;
-    return before >= number && before < NUMBER_MASK ? before + 1 : number; /* others have written to the word */
+    return before >= number && before < NUMBER_MASK ? before + 1 : number; /* a client has overwritten the word */
 }
 
-/** How many of the waiting requests can have the lock? One for the lock alone is not passed by others. Holders that only an earlier server knew are not joined
- *  before one of them has come back: the word may be that of a snapshot, with a number that was given before. */
+/** Returns how many waiters are eligible for the lock. Shared requests do not overtake an exclusive one. Nor do they join unclaimed holders
+ *  before one of those has returned, because the word may come from a snapshot and contain a number that was already issued. */
 static uint32_t next_in_line(const struct owners_lock *lock)
 {
     const struct owners_ticket *ticket = lock->queue.oldest;
@@ -227,7 +228,7 @@ bool lock_is_next(const struct owners_lock *lock)
     return next_in_line(lock) == lock->queue.count;
 }
 
-/** And how many get it now? */
+/** Returns how many waiters can be granted the lock now, which is none during a pause or shutdown. */
 static uint32_t grantable(const struct owners *owners, struct owners_lock *lock)
 {
     if (owners->ended || (owners->pause.place && (owners->pauses_all || lock->was_held)))
@@ -248,12 +249,12 @@ static void grant(struct owners *owners, struct owners_lock *lock, uint32_t coun
     }
 }
 
-/** One try. true: the word is what it should be. */
+/** Makes one attempt to update the lock word and grant the lock. Returns true if the word is up to date. */
 static bool advance(struct owners *owners, struct owners_lock *lock, bool *refused, uint64_t now_ns)
 {
     uint32_t given = grantable(owners, lock), total = busy(lock) + given;
     if (!given && !lock->owes)
-        return true; /* whatever stands there */
+        return true; /* nothing to write, whatever the word contains */
     bool fresh = given && !busy(lock), alone = total && (fresh ? !lock->queue.oldest->shared : lock->alone);
     uint64_t number = fresh ? next_number(owners, number_of(lock->value)) : number_of(lock->value);
     uint64_t wanted = word_of(number, alone ? OWNERS_ALONE : total), found = lock->value;
@@ -291,7 +292,8 @@ void lock_advance(struct owners *owners, struct owners_lock *lock, uint64_t now_
         return;
     }
     uint32_t shift = lock->refusals < RETRY_SHIFT_MAX ? lock->refusals : RETRY_SHIFT_MAX;
-    timers_set(&owners->timers, &lock->timer, now_ns + (lock->refusals++ ? RETRY_NS << shift : 0)); /* the first time only another writer may be there */
+    /* retry at once the first time: it may be just a concurrent writer */
+    timers_set(&owners->timers, &lock->timer, now_ns + (lock->refusals++ ? RETRY_NS << shift : 0));
 }
 
 bool lock_join(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t now_ns)
@@ -322,7 +324,7 @@ void lock_forget(struct owners *owners, struct owners_lock *lock, uint64_t now_n
 
 uint64_t lock_version(const struct owners_lock *lock)
 {
-    return lock->holders.count ? lock->version : 1 + lock->unclaimed; /* the same if the lock is forgotten meanwhile */
+    return lock->holders.count ? lock->version : 1 + lock->unclaimed; /* stable even if the lock is freed in between */
 }
 
 void observer_end(struct owners *owners, struct observer *observer, enum owners_says says)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What owners ask for, and what happens with time. lease.c has the end of owners. */
+/** Handles lock requests and timers. Lease expiry is in lease.c. */
 #include "core/locks/owners.h"
 
 #include <stdlib.h>
@@ -8,14 +8,14 @@
 #include "base/le.h"
 #include "core/locks/internal.h"
 
-#define NUMBERS_SHIFT 17u          /* so many bits of a lock's number count within a second */
+#define NUMBERS_SHIFT 17u          /* Low bits of a lock number, which count within a second. */
 #define SECOND_NS UINT64_C(1000000000)
-#define BASE_NS (UINT64_C(1577836800) * SECOND_NS) /* 2020: numbers have 48 bits */
-#define STALL_NS UINT64_C(250000000) /* who looks at the clock so much too late may have kept owners from being heard */
-#define REFUSED_NS UINT64_C(1000000000) /* so long at least does each request wait if only the word or a pause keeps it from the lock */
-#define TOLD_NS UINT64_C(50000000) /* between two looks whether the clients know what they have lost */
-#define TICK_MAX 256u              /* timers in one tick: others have their turn in between */
-#define THING_BYTES 64u            /* of an allocation, and its places in tables */
+#define BASE_NS (UINT64_C(1577836800) * SECOND_NS) /* Epoch 2020, since lock numbers have only 48 bits. */
+#define STALL_NS UINT64_C(250000000) /* A tick this late suggests a stall that may have delayed lease renewals. */
+#define REFUSED_NS UINT64_C(1000000000) /* Minimum wait for a request that only a busy lock word or a pause holds up. */
+#define TOLD_NS UINT64_C(50000000) /* Interval for checking whether all clients know of their lost locks. */
+#define TICK_MAX 256u              /* Maximum timers per tick, so that other work is not starved. */
+#define THING_BYTES 64u            /* Overhead per object: allocator header and table slots. */
 
 /* ---- memory ---- */
 
@@ -72,7 +72,7 @@ static struct owners_ticket *ticket_make(struct owners *owners, struct owner *ow
     return ticket;
 }
 
-/** The client knows, or is about to learn, that the lock is lost. */
+/** Marks a lost ticket as reported to its client. */
 static void ticket_tell(struct owners *owners, struct owners_ticket *ticket)
 {
     if (ticket->state != TICKET_LOST)
@@ -148,7 +148,7 @@ static void ticket_due(struct owners *owners, struct owners_ticket *ticket, uint
         ticket_drop(owners, ticket, now_ns);
 }
 
-/* ---- taking ---- */
+/* ---- acquiring ---- */
 
 /** Returns true if the lock that the request claims or releases was granted on the bytes that the node has now. */
 static bool is_same_memory(const struct owners *owners, const struct owners_request *request)
@@ -156,18 +156,18 @@ static bool is_same_memory(const struct owners *owners, const struct owners_requ
     return request->memory == owners->options.memory || owners->options.never_restored;
 }
 
-/** Whether the client can still have what it says that it has. The word is known. */
+/** Returns true if a client's claim to hold the lock with this value can be valid. The lock word must be cached. */
 static bool claim_holds(const struct owners_lock *lock, uint64_t value)
 {
     bool alone = (value & OWNERS_ALONE) == OWNERS_ALONE;
     if ((lock->value ^ value) >> OWNERS_HOLDERS_BITS || (value & OWNERS_ALONE) == 0)
-        return false; /* somebody has taken the free lock since */
+        return false; /* the lock has been acquired again since */
     if (lock->holders.count == 0 && lock->unclaimed == 0)
         return lock->queue.count == 0;
     return alone == lock->alone && (!alone || lock->unclaimed);
 }
 
-/** Let a ticket of an earlier server have what it had. */
+/** Reclaims a lock that an earlier server granted. */
 static enum owners_says claim(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t value, uint64_t now_ns)
 {
     if (!lock_learn(owners, lock))
@@ -177,7 +177,7 @@ static enum owners_says claim(struct owners *owners, struct owners_lock *lock, s
     return lock_join(owners, lock, ticket, now_ns) ? OWNERS_DONE : OWNERS_LATER;
 }
 
-/** Let it wait for so long, and longer if it would have the lock but for the pause, or a word that cannot be changed now. */
+/** Arms the ticket's timeout. Extends it if only a pause or a busy lock word keeps the ticket from the lock. */
 static void ticket_wait(struct owners *owners, struct owners_ticket *ticket, uint32_t wait_ms, uint64_t now_ns)
 {
     uint64_t more_ns = !lock_is_next(ticket->lock) ? 0 : owners->pause.place ? ns_of(OWNERS_LEASE_MS_MAX) : REFUSED_NS;
@@ -185,7 +185,7 @@ static void ticket_wait(struct owners *owners, struct owners_ticket *ticket, uin
     timers_set(&owners->timers, &ticket->timer, ticket->until_ns > now_ns + more_ns ? ticket->until_ns : now_ns + more_ns);
 }
 
-/** A ticket that the owner has named before. */
+/** Handles a repeated request for an existing ticket. */
 static enum owners_says take_again(struct owners *owners, struct owners_ticket *ticket, const struct owners_request *request, uint64_t now_ns,
                                    struct owners_taken *taken, struct owners_ticket **out)
 {
@@ -208,11 +208,11 @@ static enum owners_says take_again(struct owners *owners, struct owners_ticket *
     return OWNERS_DONE;
 }
 
-/** Ask for the lock on behalf of a new ticket. OWNERS_WAITS: it is in the queue. */
+/** Tries to acquire the lock for a new ticket. Returns OWNERS_WAITS if the ticket was queued. */
 static enum owners_says ticket_ask(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, const struct owners_request *request,
                                    uint64_t now_ns)
 {
-    lock_look(owners, lock, now_ns); /* what waits there may have been overtaken by others that wrote to the word */
+    lock_look(owners, lock, now_ns); /* the word may have been overwritten since the current waiters were queued */
     if (request->value)
         return is_same_memory(owners, request) ? claim(owners, lock, ticket, request->value, now_ns) : OWNERS_DONE;
     lock_enqueue(owners, lock, ticket);
@@ -275,7 +275,7 @@ void owners_attach(struct owners_ticket *ticket, void *request)
 
 /* ---- releasing ---- */
 
-/** Give back what an earlier server gave, and nobody has claimed. */
+/** Releases a lock that an earlier server granted and that has not been reclaimed. */
 static enum owners_says release_unknown(struct owners *owners, struct owner *owner, const struct owners_request *request, uint64_t now_ns, bool *held)
 {
     bool alone = (request->value & OWNERS_ALONE) == OWNERS_ALONE;
@@ -301,7 +301,7 @@ static enum owners_says release_unknown(struct owners *owners, struct owner *own
 enum owners_says owners_release(struct owners *owners, struct owners_contact *contact, const struct owners_request *request, uint64_t now_ns, bool *held)
 {
     struct owner *owner = owner_find(owners, &request->id);
-    bool may_be_known = request->value && owners->grace.place; /* to an earlier server */
+    bool may_be_known = request->value && owners->grace.place; /* an earlier server may have granted it */
     *held = false;
     if (!owner && may_be_known)
         owner = owner_make(owners, &request->id);
@@ -339,7 +339,7 @@ enum owners_says owners_keep(struct owners *owners, struct owners_contact *conta
             lock_settle(owners, lock);
         }
         if (ticket->state != TICKET_LOST || *lost_count == OWNERS_TOLD_MAX)
-            continue; /* the others are told next time */
+            continue; /* the remaining ones are reported next time */
         lost[(*lost_count)++] = ticket->number;
         ticket_tell(owners, ticket);
     }
@@ -348,7 +348,7 @@ enum owners_says owners_keep(struct owners *owners, struct owners_contact *conta
     return OWNERS_DONE;
 }
 
-/* ---- looking ---- */
+/* ---- watching ---- */
 
 enum owners_says owners_watch(struct owners *owners, struct owners_contact *contact, uint64_t address, uint64_t seen, uint32_t wait_ms, uint64_t now_ns,
                               void *request)
@@ -411,9 +411,9 @@ void owners_disconnected(struct owners *owners, struct owners_contact *contact, 
     end_observers(owners, contact, OWNERS_GONE);
 }
 
-/* ---- time ---- */
+/* ---- timers ---- */
 
-/** Call this for all locks. It may forget its own, and no other. */
+/** Calls `call` for each lock. It may free that lock, but no other. */
 static void each_lock(struct owners *owners, void (*call)(struct owners *owners, struct owners_lock *lock, uint64_t now_ns), uint64_t now_ns)
 {
     for (size_t i = 0; i < (size_t)1 << BUCKETS_SHIFT; i++) {
@@ -446,7 +446,7 @@ static void grace_ends(struct owners *owners, uint64_t now_ns)
     }
 }
 
-/** Each request that has not got the lock now waits for as long as its client wants. */
+/** Resumes granting the lock after a pause, and restores the requested timeouts of the remaining waiters. */
 static void go_on(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
 {
     lock_advance(owners, lock, now_ns);
@@ -503,9 +503,9 @@ void owners_tick(struct owners *owners, uint64_t now_ns)
     }
 }
 
-/* ---- beginning and end ---- */
+/* ---- startup and shutdown ---- */
 
-/** From now on, clients learn that the bytes were replaced. */
+/** Records that the memory was replaced, and pauses all locks while clients find out. */
 static void begin_anew(struct owners *owners, uint64_t now_ns)
 {
     owners->replaced_ns = now_ns;
@@ -538,7 +538,8 @@ void owners_end(struct owners *owners)
     }
 }
 
-/** It grows with the clock, and faster than locks are taken, so a server in whose memory earlier numbers are missing begins above them. */
+/** Converts a time to a lock number. It grows faster than locks can be acquired, so a server that has lost its memory still starts above
+ *  all earlier numbers. */
 static uint64_t number_at(uint64_t ns)
 {
     return (ns / SECOND_NS << NUMBERS_SHIFT) + (ns % SECOND_NS << NUMBERS_SHIFT) / SECOND_NS;

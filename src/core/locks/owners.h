@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Locks that free themselves: their holders, the requests that wait for them, and when an owner counts as gone. docs/protocol.md has the rules for clients.
+/** Leased locks: tracks holders and waiters, and releases the locks of owners whose lease expires. docs/protocol.md has the rules for
+ *  clients.
  *
- *  DESIGN. The lock itself is a word of the node's memory, so it outlives the server, is in snapshots, and can be compared by transactions. Only its owners are
- *  kept here, and they are lost with the server: clients claim what they have. A claim is good if the number in the word is still the client's, since each
- *  taking of a free lock gives it another. Nothing here does I/O or knows the time; words are changed by a call that may say "not now", as a snapshot or a
- *  transaction wants it, and is tried again then. One thread at a time.
+ *  The lock itself is a 64-bit word in the node's memory, so it outlives the server, is included in snapshots, and can be compared by
+ *  transactions. Only the owners are tracked here. They are lost when the server restarts, and clients then reclaim their locks. A claim is
+ *  valid if the word still contains the client's lock number, since each acquisition of a free lock writes a new one.
  *
- *  A word is changed only to give the lock, or to take it back from its holder, and only if it still is as this server has left or found it. If it is not,
- *  something else may be there by now: the holders have lost the lock, and what waits for it is refused, so that the client looks the lock up again. */
+ *  This module does no I/O, reads no clock and is not thread-safe. It updates lock words through a callback, and retries if a snapshot or a
+ *  transaction makes the callback refuse.
+ *
+ *  A word is written only to grant or release the lock, and only if it still has the value that this server last saw. Otherwise the address
+ *  may have been reused: the holders lose the lock, and waiters are rejected so that their clients look the lock up again. */
 #ifndef CORE_LOCKS_OWNERS_H
 #define CORE_LOCKS_OWNERS_H
 
@@ -22,16 +25,16 @@
 #define OWNERS_LEASE_MS 10000u
 #define OWNERS_LEASE_MS_MIN 1000u
 #define OWNERS_LEASE_MS_MAX 30000u
-#define OWNERS_AWAY_NS UINT64_C(1000000000) /* so long after the end of its connection may an owner come back */
+#define OWNERS_AWAY_NS UINT64_C(1000000000) /* Time that an owner has to reconnect. */
 #define OWNERS_NAME_BYTES_MAX 256u
-#define OWNERS_NO_LIMIT_MS UINT32_MAX       /* wait_ms */
+#define OWNERS_NO_LIMIT_MS UINT32_MAX       /* Value of wait_ms for no timeout. */
 #define OWNERS_WATCH_MS_MAX 60000u
-#define OWNERS_TOLD_MAX 1000u               /* holders, or lost tickets, in one answer */
-#define OWNERS_TICKETS_MAX 16384u           /* that one owner has: bounds how long its end keeps others */
-#define OWNERS_CROWD 16u                    /* more holders than these are told of in pauses */
-#define OWNERS_REST_NS UINT64_C(200000000)  /* of so long */
+#define OWNERS_TOLD_MAX 1000u               /* Maximum holders or lost tickets in one reply. */
+#define OWNERS_TICKETS_MAX 16384u           /* Maximum tickets per owner. Bounds the time that removing an owner takes. */
+#define OWNERS_CROWD 16u                    /* Watches of locks with more holders than this are rate-limited. */
+#define OWNERS_REST_NS UINT64_C(200000000)  /* Minimum interval between rate-limited watch replies. */
 
-/* The word. */
+/* Layout of the lock word: the lock number above a 16-bit holder count, in which all ones means exclusive. */
 #define OWNERS_HOLDERS_BITS 16u
 #define OWNERS_ALONE UINT64_C(0xffff)
 
@@ -39,33 +42,33 @@ struct owners;
 struct owners_lock;
 struct owners_ticket;
 
-/** A client's connection, as far as owners know it. Zeroed but for its number, it has none; it stays where it is until owners_disconnected(). */
+/** Per-connection lock state. Zero it and set `number`. It must not move until owners_disconnected(). */
 struct owners_contact {
-    uint64_t number; /* later connections have higher ones */
+    uint64_t number; /* Increases with each new connection. */
     LIST_HEAD(, owner) owners;
     LIST_HEAD(, observer) observers;
 };
 
-/** Who it is. */
+/** Identifies a lock owner. */
 struct owners_id {
     uint8_t bytes[OWNERS_ID_BYTES];
-    uint64_t user; /* in whose name: the same bytes of another user are another owner */
+    uint64_t user; /* The same bytes from a different user identify a different owner. */
 };
 
 enum owners_says {
-    OWNERS_DONE,   /* there is an answer */
-    OWNERS_WAITS,  /* it comes by struct owners_calls */
-    OWNERS_LATER,  /* nothing was done, ask again: the word cannot be read now; or, to one that waited, the lease was over, or the server stops */
-    OWNERS_FULL,   /* nothing was done: there is no room */
-    OWNERS_MANY,   /* nothing was done: the owner has OWNERS_TICKETS_MAX */
-    OWNERS_MOVED,  /* nothing was done: the owner has a newer connection */
-    OWNERS_MISUSE, /* nothing was done: the ticket is another lock's, or of the other kind */
-    OWNERS_REPLACED, /* the lock was not taken: its bytes were replaced after the client had begun to ask for it */
-    OWNERS_GONE    /* only to one that waited: the owner has a newer connection, or the connection has ended */
+    OWNERS_DONE,   /* The request is complete. */
+    OWNERS_WAITS,  /* The reply will be delivered through a callback. */
+    OWNERS_LATER,  /* No effect; retry. The lock word cannot be read now, a waiter's lease expired, or the server is stopping. */
+    OWNERS_FULL,   /* No effect: out of memory. */
+    OWNERS_MANY,   /* No effect: the owner already has OWNERS_TICKETS_MAX tickets. */
+    OWNERS_MOVED,  /* No effect: the owner has a newer connection. */
+    OWNERS_MISUSE, /* No effect: the ticket belongs to another lock or mode. */
+    OWNERS_REPLACED, /* Not acquired: the memory was replaced after the client started to wait. */
+    OWNERS_GONE    /* For waiters only: the connection has closed, or the owner has a newer one. */
 };
 
 struct owners_taken {
-    uint64_t memory; /* that of the lock */
+    uint64_t memory; /* ID of the memory that contains the lock. */
     bool taken;
     uint64_t value;
     uint32_t lease_ms;
@@ -73,13 +76,14 @@ struct owners_taken {
 };
 
 struct owners_calls {
-    /** Take `count` numbers for locks that no server has ever used with this memory. Returns the first, which is at least `least`. */
+    /** Reserves `count` lock numbers that no server has used with this memory. Returns the first, which is at least `least`. */
     uint64_t (*reserve)(void *arg, uint64_t least, uint64_t count);
-    /** If the word at address is *found, make it `wanted`; else set *found. false: not now, and nothing was done. */
+    /** Compare-and-swap: writes `desired` if the word equals *found, else stores the word in *found. Returns false, with no effect, if it
+     *  must be retried later. */
     bool (*swap)(void *arg, uint64_t address, uint64_t *found, uint64_t wanted);
-    bool (*read)(void *arg, uint64_t address, uint64_t *found); /* false: not now */
-    /** The answer to a request that waited for a lock (taken), or for a change (lock: owners_look() tells what it is now). Calls nothing of owners
-     *  but owners_look(). */
+    bool (*read)(void *arg, uint64_t address, uint64_t *found); /* Returns false if it must be retried later. */
+    /** Deliver the result of a request that waited for a lock (`taken`) or for a change (`seen`). These callbacks may call no function of
+     *  this module except owners_look(). */
     void (*taken)(void *arg, void *request, enum owners_says says, const struct owners_taken *taken);
     void (*seen)(void *arg, void *request, enum owners_says says, const struct owners_lock *lock);
     /** Returns true if the connection's user may hold the lock at this address. Called only from functions that were passed this contact.
@@ -90,46 +94,47 @@ struct owners_calls {
 
 struct owners_options {
     struct owners_calls calls;
-    uint64_t memory;       /* tells the memory from what it is after a restore */
+    uint64_t memory;       /* ID of the memory. A restore changes it. */
     bool never_restored;   /* the lock's number alone proves a claim, so its `memory` is not compared */
-    uint64_t utc_ns;       /* now: numbers of locks begin above those that were given with memory that was lost */
-    uint64_t grace_ns;     /* for so long, what is held in memory may be claimed; 0: the bytes are not those of an earlier server */
-    bool replaced;         /* with grace_ns 0: there was an earlier server, and clients may still believe that they have locks */
-    uint64_t bytes_max;    /* of memory */
-    uint64_t seed;         /* of the hash: nobody can choose what shares a bucket */
+    uint64_t utc_ns;       /* Current time. Lock numbers derive from it, so that they exceed those issued before memory was lost. */
+    uint64_t grace_ns;     /* How long held locks may be reclaimed, or 0 if the memory does not come from an earlier server. */
+    bool replaced;         /* With grace_ns 0: clients may still believe that they hold locks from an earlier server. */
+    uint64_t bytes_max;    /* Memory limit. */
+    uint64_t seed;         /* Hash seed, so that clients cannot force collisions. */
 };
 
 /** Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status owners_open(struct owners **owners, const struct owners_options *options, uint64_t now_ns, struct err *err);
-/** Nobody waits any more: see owners_end(). NULL is allowed. */
+/** Frees all lock state. No request may be waiting: see owners_end(). Accepts NULL. */
 void owners_close(struct owners *owners);
 
 struct owners_request {
     struct owners_id id;
     uint64_t ticket, address;
-    uint64_t value, memory; /* what the client has, or 0 */
-    /* only to take */
-    uint64_t waited_ns;     /* since the client began to ask for it; an earlier server may have known the request */
+    uint64_t value, memory; /* Lock value and memory ID of a lock that the client already holds, or 0. */
+    /* The remaining fields are used only to acquire. */
+    uint64_t waited_ns;     /* How long the client has already waited, possibly on an earlier server. */
     bool shared;
     uint32_t wait_ms, lease_ms;
     const char *name; /* borrowed for the call */
-    uint16_t user;    /* whatever the caller wants to be told of the holder again */
+    uint16_t user;    /* Opaque; returned in owners_holder.user. */
 };
 
-/** OWNERS_WAITS: *ticket is to be given a request at once, by owners_attach(). */
+/** Acquires or reclaims a lock. If this returns OWNERS_WAITS, immediately attach a request to *ticket with owners_attach(). */
 enum owners_says owners_take(struct owners *owners, struct owners_contact *contact, const struct owners_request *request, uint64_t now_ns,
                              struct owners_taken *taken, struct owners_ticket **ticket);
 void owners_attach(struct owners_ticket *ticket, void *request);
 
-/** *held: it had the lock until now. */
+/** Releases a lock or cancels a wait. Sets *held if the ticket held the lock. */
 enum owners_says owners_release(struct owners *owners, struct owners_contact *contact, const struct owners_request *request, uint64_t now_ns, bool *held);
 
-/** The owner is alive, or, with `end`, wants nothing any more. *known: it has locks, or waits. lost: room for OWNERS_TOLD_MAX tickets that it has lost. */
+/** Renews the owner's lease or, if `end` is set, releases all its locks. Sets *known if the owner has any tickets. Stores the tickets that
+ *  it has lost in `lost`, which must hold OWNERS_TOLD_MAX elements. */
 enum owners_says owners_keep(struct owners *owners, struct owners_contact *contact, const struct owners_id *id, bool end, uint64_t now_ns, bool *known,
                              uint64_t *lost, size_t *lost_count);
 
-/** Answer the request by owners_calls.seen when the lock has another version than `seen`, or after wait_ms; perhaps before this returns. OWNERS_LATER and
- *  OWNERS_FULL: it will not be answered. */
+/** Calls the `seen` callback when the lock's version differs from `seen`, or after `wait_ms`, possibly before returning. If this returns
+ *  OWNERS_LATER or OWNERS_FULL, the callback is never called. */
 enum owners_says owners_watch(struct owners *owners, struct owners_contact *contact, uint64_t address, uint64_t seen, uint32_t wait_ms, uint64_t now_ns,
                               void *request);
 
@@ -143,43 +148,43 @@ struct owners_holder {
 struct owners_view {
     uint64_t version, value;
     uint32_t total, waiting, unclaimed;
-    size_t count; /* of holders that are told */
+    size_t count; /* Number of holders returned. */
 };
 
-/** holders: room for OWNERS_TOLD_MAX. */
+/** Describes the lock and its holders. `holders` must hold OWNERS_TOLD_MAX elements. */
 void owners_look(const struct owners_lock *lock, struct owners_view *view, struct owners_holder *holders);
 
-/** The connection has ended. What waits on it is answered OWNERS_GONE before this returns. */
+/** Handles a closed connection. Its waiting requests get OWNERS_GONE before this returns. */
 void owners_disconnected(struct owners *owners, struct owners_contact *contact, uint64_t now_ns);
 
 enum owners_need {
     OWNERS_NEED_NOTHING,
-    OWNERS_NEED_CONNECTION, /* they have locks, or wait for some */
-    OWNERS_NEED_END         /* they have lost locks, and do not know. When the connection ends, they claim them on another one, and learn it */
+    OWNERS_NEED_CONNECTION, /* The connection's owners hold or wait for locks. */
+    OWNERS_NEED_END         /* They lost locks without knowing. Closing the connection makes them reclaim, and so find out. */
 };
 enum owners_need owners_need(const struct owners_contact *contact);
 
 /** The client's rights may have changed. Makes it repeat the requests that wait on this connection, and revokes the locks that it may no longer hold. */
 void owners_ask_again(struct owners *owners, struct owners_contact *contact, uint64_t now_ns);
 
-/** When owners_tick() is to be called next; UINT64_MAX: when something else has been called. */
+/** Returns when owners_tick() is next due, or UINT64_MAX if no timer is running. */
 uint64_t owners_due_ns(const struct owners *owners);
-/** Do what is due. */
+/** Runs the expired timers. */
 void owners_tick(struct owners *owners, uint64_t now_ns);
 
-/** No owner counts as silent before that time: the node could not hear them. */
+/** Keeps all leases from expiring before `until_ns`. Use it when the node was unable to receive renewals. */
 void owners_pardon(struct owners *owners, uint64_t until_ns);
 
-/** All bytes were replaced, and are about to be served: all locks are lost, and all that waits is refused. Changes no word. No lock is given before the clients
- *  know what they have lost. */
+/** Call after a restore, before the new memory is served. All locks are lost and all waiters are rejected; no lock word is written. No lock
+ *  is granted until the clients have been notified of their losses. */
 void owners_restored(struct owners *owners, uint64_t memory, uint64_t now_ns);
 
-/** Answer all that wait with OWNERS_LATER: the server stops. What is held stays so in memory. */
+/** Prepares for shutdown by replying OWNERS_LATER to all waiters. Held locks stay held in memory. */
 void owners_end(struct owners *owners);
 
 struct owners_counts {
     uint32_t owners, held, waiting;
-    uint64_t freed; /* since the beginning: locks whose holders were gone */
+    uint64_t freed; /* Total number of locks released because their holder expired. */
 };
 struct owners_counts owners_count(const struct owners *owners);
 

@@ -15,6 +15,6 @@ void snapshot_correct_advice(char *text)
         wrong += 2;
     if ((size_t)(end - wrong) >= sizeof SNAPSHOT_ADVICE - 1)
         memcpy(wrong, SNAPSHOT_ADVICE, sizeof SNAPSHOT_ADVICE);
-    else /* it was cut short */
+    else /* the message was truncated */
         *wrong = 0;
 }

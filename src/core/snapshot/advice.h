@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What a snapshot process says is wrong, as people may read it. */
+/** Corrects error messages from snapshot processes before users see them. */
 #ifndef CORE_SNAPSHOT_ADVICE_H
 #define CORE_SNAPSHOT_ADVICE_H
 
 #define SNAPSHOT_ADVICE "restart that snapshot process"
 
-/** A snapshot process of an earlier version does not know its server's segment, and advises to delete it, with all data. Replaces this advice by the right one,
- *  in place. Other texts stay as they are. */
+/** Older snapshot processes do not recognize a newer server's segment, and advise deleting it with all its data. Replaces that advice with
+ *  SNAPSHOT_ADVICE, in place. Leaves other messages unchanged. */
 void snapshot_correct_advice(char *text);
 
 #endif

@@ -1,20 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Memory that nodes have lost, as snapshots tell it: for each loss the first round behind it. The newest snapshot from before each of them is never rotated
- *  away. The list travels in the files, so whoever has a newer file knows it. */
+/** List of memory losses, each recorded as the first snapshot round after the loss. The newest snapshot from before each loss is never
+ *  rotated away. The list is stored in every snapshot file, so a newer file is enough to know it. */
 #ifndef CORE_SNAPSHOT_LOSSES_H
 #define CORE_SNAPSHOT_LOSSES_H
 
 #include <stddef.h>
 #include <stdint.h>
 
-#define LOSSES_MAX 8u /* older ones are forgotten: as many files more than `keep` can stay */
+#define LOSSES_MAX 8u /* Older losses are dropped. Up to this many files are retained beyond `keep`. */
 
-/** Rounds, each once, the last first; 0 behind them. All zero: there was none. */
+/** Distinct rounds in descending order, padded with 0. All zero means no loss. */
 struct losses {
     uint32_t round[LOSSES_MAX];
 };
 
-/** round 0 adds nothing. */
+/** Inserts a round into the list. Does nothing if `round` is 0 or already present. */
 static inline void losses_add(struct losses *losses, uint32_t round)
 {
     for (size_t i = 0; i < LOSSES_MAX && round != 0 && round != losses->round[i]; i++) {
@@ -22,7 +22,7 @@ static inline void losses_add(struct losses *losses, uint32_t round)
         if (round < there)
             continue;
         losses->round[i] = round;
-        round = there; /* goes one place on */
+        round = there; /* shift the displaced round down */
     }
 }
 

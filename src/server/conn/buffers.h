@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The memory of requests and replies, which max_buffers limits. This is the one place that counts it. */
+/** Accounting for request and reply memory, which max_buffers limits. */
 #ifndef SERVER_CONN_BUFFERS_H
 #define SERVER_CONN_BUFFERS_H
 
@@ -10,15 +10,15 @@
 
 #define BUFFERS_UNREAD_TEXT "the node's buffers are full of responses that clients have not read; try again later"
 
-/** Bytes. Any thread. */
+/** Buffer usage in bytes. Thread-safe. */
 struct buffers {
     uint64_t max;         /* max_buffers; set before threads start */
-    _Atomic uint64_t in;  /* received, but not executed yet, and room for the replies of kept requests */
-    _Atomic uint64_t out; /* of replies that sockets have not accepted */
-    _Atomic uint64_t tls; /* what TLS works with. This comes on top of max */
+    _Atomic uint64_t in;  /* Input not yet executed, plus space reserved for replies to retained requests. */
+    _Atomic uint64_t out; /* Replies not yet written to their sockets. */
+    _Atomic uint64_t tls; /* TLS buffers. Not counted against `max`. */
 };
 
-/** A part has another size now. */
+/** Updates a counter for a buffer whose size changed from `before` to `now`. */
 static inline void buffers_count(_Atomic uint64_t *part, uint64_t before, uint64_t now)
 {
     atomic_fetch_add_explicit(part, now - before, memory_order_relaxed);
@@ -29,22 +29,22 @@ static inline uint64_t buffers_get(const _Atomic uint64_t *part)
     return atomic_load_explicit(part, memory_order_relaxed);
 }
 
-#define BUFFERS_KEPT 4u /* what a tenant has counts one part in so many more: a single one leaves a fifth, and there is always some room for the next */
+#define BUFFERS_KEPT 4u /* A tenant's own usage counts 1/4 extra, so one tenant leaves a fifth free and the next always finds space. */
 
-/** own: the part of `in` and `out` that belongs to a tenant. Is there no room for more of it? */
+/** Returns true if a tenant may not use more buffer memory. `own` is its share of `in` and `out`. */
 static inline bool buffers_are_full(const struct buffers *buffers, const _Atomic uint64_t *own)
 {
     return buffers_get(&buffers->in) + buffers_get(&buffers->out) + buffers_get(own) / BUFFERS_KEPT >= buffers->max;
 }
 
-/** May they be full for some tenant? */
+/** Returns true if the buffers may be full for some tenant. */
 static inline bool buffers_are_short(const struct buffers *buffers)
 {
     uint64_t all = buffers_get(&buffers->in) + buffers_get(&buffers->out);
     return all + all / BUFFERS_KEPT >= buffers->max;
 }
 
-/** Why a reply has no room: what takes most of it. */
+/** Returns the error message for full buffers, which names the larger consumer. */
 static inline const char *buffers_full_text(const struct buffers *buffers)
 {
     return buffers_get(&buffers->in) > buffers_get(&buffers->out)
@@ -52,7 +52,7 @@ static inline const char *buffers_full_text(const struct buffers *buffers)
                : BUFFERS_UNREAD_TEXT;
 }
 
-/** What TLS may keep for connections that are idle. */
+/** Returns how much buffer memory TLS may retain for idle connections. */
 static inline uint64_t buffers_tls_share(const struct buffers *buffers)
 {
     return buffers->max / 4;

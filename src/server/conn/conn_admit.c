@@ -1,18 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What is special about a connection before its Hello, above max_connections, and while the server stops. */
+/** Admission checks for requests that arrive before Hello, above max_connections, or during shutdown. */
 
 #include "copies.pb-c.h"
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 
-#define REFUSAL_PAUSE_NS 2000000u /* requests that come sooner after each other were in flight together */
+#define REFUSAL_PAUSE_NS 2000000u /* Requests closer together than this count as one pipelined batch. */
 
 const char *conn_stopping_text(const struct conn *conn)
 {
     return conn->displaced ? "the node has reached max_connections, and this user has the most: another user needs this connection" : NODE_STOPPING_TEXT;
 }
 
-/** Does another server begin a connection to the council with this? */
+/** Returns true if the request opens another server's connection to the council. */
 static bool is_for_council(const struct request *request)
 {
     Mcomp__Copies__V1__Request *found = mcomp__copies__v1__request__unpack(NULL, (size_t)(request->end - request->body), request->body);
@@ -28,7 +28,7 @@ static bool close_with(struct conn *conn, const struct request *request, enum mc
     return false;
 }
 
-/** The first request on a Unix socket must be a Hello with the key that the node sends over TCP. */
+/** Checks that the first request on a Unix socket is a Hello with the key that the node sends over TCP. */
 static bool prove(struct conn *conn, const struct request *request)
 {
     const struct wire_request *message = &request->message;
@@ -58,7 +58,7 @@ bool conn_admit(struct conn *conn, const struct request *request)
 {
     if (conn->unproven && !prove(conn, request))
         return false;
-    if (conn->excess && !is_for_council(request)) /* a client's: it counts as all others */
+    if (conn->excess && !is_for_council(request)) /* a client connection, subject to the normal limit */
         conn->excess = !tenants_make_room(&conn->io->server->tenants, conn->caller.tenant);
     if (conn->excess && !is_for_council(request)) {
         atomic_fetch_add(&conn->io->server->refused, 1);
@@ -97,7 +97,7 @@ bool conn_refresh_rights(struct conn *conn)
         return false;
     }
     if (!rights_include(rights, conn->rights))
-        atomic_fetch_add(&conn->revocations, 1); /* what waits was allowed by the old ones: the client is to ask again */
+        atomic_fetch_add(&conn->revocations, 1); /* waiting requests were authorized by the old rights and must be retried */
     rights_free(conn->rights);
     conn_set_rights(conn, rights);
     return true;

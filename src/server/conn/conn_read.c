@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Input of a connection: receive, cut into frames, execute, keep what must wait. */
+/** Input side of a connection: receives bytes, splits them into frames, executes them, and buffers what cannot run yet. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -16,12 +16,12 @@
 #include "server/structures/dict_fast_path.h"
 #include "storage/segment/changes/journaled.h"
 
-#define LARGE_FRAME_BYTES (IO_IN_BYTES / 2) /* larger frames are received into a buffer of their own */
-#define HESITATION_NS 100000000u           /* a client that sends nothing for so long in the middle of a frame makes room for others, if they need it */
-#define REST_BYTES_MAX 16384u               /* the rest of a longer request takes longer to come */
-#define AHEAD DICT_FAST_PATH_MAX            /* requests decoded before the first of them is executed */
+#define LARGE_FRAME_BYTES (IO_IN_BYTES / 2) /* Larger frames are received into a dedicated buffer. */
+#define HESITATION_NS 100000000u           /* A partial frame that stalls this long may be dropped when buffers are low. */
+#define REST_BYTES_MAX 16384u               /* Do not wait for the remainder of longer requests; it arrives too late. */
+#define AHEAD DICT_FAST_PATH_MAX            /* Requests decoded ahead of execution. */
 
-/** Before Hello, clients have no reason to send much. */
+/** Returns the maximum frame size, which is small until the client has sent Hello. */
 static uint64_t frame_limit(const struct conn *conn)
 {
     return FRAME_OVERHEAD_BYTES + (conn->caller.greeted ? conn->io->server->node.max_message : 0);
@@ -47,12 +47,13 @@ void conn_drop_pending(struct conn *conn)
     if (!conn->pending_capacity)
         return;
     set_pending_used(conn, 0);
-    free(conn->pending); /* NULL: a job has taken it over, and accounts for it */
+    free(conn->pending); /* NULL if a retained request has taken over the buffer and its accounting */
     conn->pending = NULL;
     conn->pending_capacity = 0;
 }
 
-/** Half a frame is there, which begins like this. If a vote is asked for by it, others may ask meanwhile what became of the transaction. */
+/** Inspects the start of a partial frame. If it is a vote request, registers it, because the transaction's outcome may be queried before
+ *  the rest arrives. */
 static void look_for_vote(struct conn *conn, const uint8_t *body, size_t there)
 {
     struct wire_beginning beginning;
@@ -61,7 +62,7 @@ static void look_for_vote(struct conn *conn, const uint8_t *body, size_t there)
         conn_expect_vote(conn, &beginning.vote);
 }
 
-/** Keep the unexecuted rest of a receive. A large frame gets a buffer of its whole size at once: memory that was not written yet costs nothing. */
+/** Saves received bytes that could not be executed yet. A large frame gets a full-size buffer at once, since untouched pages cost nothing. */
 static void keep_pending(struct conn *conn, const uint8_t *bytes, size_t count)
 {
     MC_ASSERT(conn->pending == NULL);
@@ -90,13 +91,13 @@ static void keep_pending(struct conn *conn, const uint8_t *bytes, size_t count)
 
 /* ---- executing ---- */
 
-/** Requests that were decoded before the first of them is executed. */
+/** A batch of requests decoded ahead of execution. */
 struct window {
     struct request request[AHEAD];
-    struct wire_key key[AHEAD]; /* of those that have one */
+    struct wire_key key[AHEAD]; /* Valid for requests with `has_key`. */
 };
 
-/** decode_frame() for what is no short read or write. Out of line, so that these do not pay for it. */
+/** Slow path of decode_frame(), for anything but short reads and writes. Not inlined, to keep the fast path small. */
 static __attribute__((noinline)) const uint8_t *decode_other(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit, struct window *window,
                                                              struct request *request)
 {
@@ -118,7 +119,8 @@ static __attribute__((noinline)) const uint8_t *decode_other(struct conn *conn, 
     return request->end;
 }
 
-/** Decode the frame at the beginning of these bytes, and let the processor fetch what it will touch. Returns its end; NULL: there is no whole one. */
+/** Decodes the frame at `bytes` and prefetches the memory that it will access. Returns the end of the frame, or NULL if it is incomplete or
+ *  invalid. */
 static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit, struct window *window,
                                                  struct request *request)
 {
@@ -133,7 +135,7 @@ static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_
     return request->end;
 }
 
-/** Decode up to `room` frames of [bytes + at, bytes + count). Returns how many. */
+/** Decodes up to `room` frames from [bytes + at, bytes + count). Returns the number decoded. */
 static unsigned look_ahead(struct conn *conn, const uint8_t *bytes, size_t count, size_t at, struct window *window, unsigned room)
 {
     const uint8_t *next = bytes + at, *end = bytes + count;
@@ -145,7 +147,7 @@ static unsigned look_ahead(struct conn *conn, const uint8_t *bytes, size_t count
     return found;
 }
 
-/** If there is no frame at the beginning of these bytes, say so, and close: nothing after them can be understood. */
+/** If `bytes` starts with an invalid frame header, sends an error and closes the connection, since framing is lost. */
 static void refuse_frame_at(struct conn *conn, const uint8_t *bytes, size_t count)
 {
     size_t header;
@@ -165,11 +167,11 @@ static void refuse_frame_at(struct conn *conn, const uint8_t *bytes, size_t coun
     conn->state = CONN_CLOSING;
 }
 
-/** Execute short requests, and put their answers behind the others. Returns how many. */
+/** Executes short requests and appends their replies to the output batch. Returns the number executed. */
 static ALWAYS_INLINE unsigned run_plain(struct conn *conn, const struct request *requests, unsigned count)
 {
     struct io_thread *io = conn->io;
-    struct reply reply; /* no more of it is used */
+    struct reply reply; /* the other fields are unused */
     reply.caller = &conn->caller;
     reply.at = io->out + io->out_used;
     reply.limit = io->out + IO_OUT_BYTES;
@@ -178,8 +180,8 @@ static ALWAYS_INLINE unsigned run_plain(struct conn *conn, const struct request 
     return done;
 }
 
-/** The same where the node has a journal. While that fails, requests are left to execute(), which may refuse them. Reads wait only for what they have seen,
- *  and not for what others write elsewhere. Out of line, so that others do not pay for it. */
+/** Like run_plain(), for a node with a journal. While the journal is failing, leaves the requests to execute(), which may reject them.
+ *  Reads wait only for writes to the bytes that they read. Not inlined, to keep the fast path small. */
 static __attribute__((noinline)) unsigned run_journaled(struct conn *conn, const struct request *requests, unsigned count)
 {
     const struct node *node = conn->io->with.node;
@@ -200,7 +202,7 @@ static __attribute__((noinline)) unsigned run_journaled(struct conn *conn, const
     return done;
 }
 
-/** The short reads and writes at the front of these requests. */
+/** Executes the short reads and writes at the front of `requests`. Returns the number executed. */
 static unsigned run_short(struct conn *conn, const struct request *requests, unsigned count)
 {
     if (!is_plain(conn->io->with.node, requests) || conn->unusual || (conn->rights && rights_are_old(conn->rights)))
@@ -210,11 +212,11 @@ static unsigned run_short(struct conn *conn, const struct request *requests, uns
     return run_plain(conn, requests, count);
 }
 
-/** The gets, puts and adds of dictionaries at the front of these requests, as far as they take the short way. */
+/** Executes the leading dictionary gets, puts and adds that qualify for the fast path. Returns the number executed. */
 static unsigned run_keys(struct conn *conn, const struct request *requests, const struct wire_key *keys, unsigned count)
 {
     struct io_thread *io = conn->io;
-    struct reply reply; /* no more of it is used */
+    struct reply reply; /* the other fields are unused */
     if (conn->unusual || (conn->rights && rights_are_old(conn->rights)) || turns_are_over(io))
         return 0;
     reply.caller = &conn->caller;
@@ -227,7 +229,7 @@ static unsigned run_keys(struct conn *conn, const struct request *requests, cons
     return done;
 }
 
-/** Any request. It needs all that the message says. False: it must come again. */
+/** Fully decodes and executes a request of any kind. Returns false if it must be retried later. */
 static bool run_any(struct conn *conn, struct request *request)
 {
     if (request->id_bytes || request->has_key)
@@ -235,21 +237,21 @@ static bool run_any(struct conn *conn, struct request *request)
     return conn_execute(conn, request, NULL);
 }
 
-/** Execute frames of [bytes, bytes+count) until they end or must wait. Returns how many bytes are done with. Some requests are decoded before the first
- *  of them is executed, so that their memory is on its way to the cache meanwhile: at random addresses that takes longer than all else. */
+/** Executes frames until the input ends or a request must wait. Returns the number of bytes consumed. Decodes several requests ahead so
+ *  that their memory is prefetched, because cache misses dominate the cost at random addresses. */
 static size_t consume_batch(struct conn *conn, const uint8_t *bytes, size_t count)
 {
     struct window window;
     size_t done = 0;
     while (done < count && conn_may_execute(conn)) {
-        /* Hello changes how the next frame is judged. */
+        /* Hello changes the size limit for the next frame. */
         unsigned found = look_ahead(conn, bytes, count, done, &window, conn->caller.greeted ? AHEAD : 1);
         if (found == 0) {
             refuse_frame_at(conn, bytes + done, count - done);
             break;
         }
         struct request *request = window.request, *end = request + found;
-        bool keys_stop = false; /* the short way has ended before a request: it would again */
+        bool keys_stop = false; /* the dictionary fast path declined a request, and would do so again */
         do {
             unsigned executed = run_short(conn, request, (unsigned)(end - request));
             if (!executed && request->has_key && !keys_stop) {
@@ -265,7 +267,7 @@ static size_t consume_batch(struct conn *conn, const uint8_t *bytes, size_t coun
     return done;
 }
 
-/** All that was answered in this batch has waited since it came. The send has looked at the clock already, if the socket took anything. */
+/** Records the latency of the replies in this batch. Reuses the timestamp of the send, if there was one. */
 static void count_latency(struct conn *conn)
 {
     if (!conn->io->stats.batch_operations)
@@ -275,8 +277,8 @@ static void count_latency(struct conn *conn)
     stats_batch(&conn->io->stats, now_ns - conn->received_ns);
 }
 
-/** Send the answers to a batch that ended after `done` of `count` bytes. The flush may make room that the batch had run out of: then there is no event to wait
- *  for, and the next batch follows at once: true. */
+/** Sends the replies of a batch that consumed `done` of `count` bytes. Returns true if the next batch must run at once, because the flush
+ *  freed the space that this one lacked and no event will follow. */
 static bool answer_batch(struct conn *conn, size_t done, size_t count)
 {
     conn_flush(conn);
@@ -284,7 +286,7 @@ static bool answer_batch(struct conn *conn, size_t done, size_t count)
     return done > 0 && done < count && conn_may_execute(conn);
 }
 
-/** Execute and answer as much as is there and may be done now. Returns how many bytes are done with. */
+/** Executes and answers as much input as possible. Returns the number of bytes consumed. */
 static size_t consume(struct conn *conn, const uint8_t *bytes, size_t count)
 {
     size_t at = 0, done;
@@ -295,7 +297,7 @@ static size_t consume(struct conn *conn, const uint8_t *bytes, size_t count)
     return at;
 }
 
-/** A large frame is complete: execute it; a job takes its buffer over instead of copying it. */
+/** Executes a complete large frame. If the request is retained, it takes over the buffer instead of copying it. */
 static void consume_large(struct conn *conn)
 {
     size_t header;
@@ -318,7 +320,7 @@ static bool large_complete(const struct conn *conn)
     return conn->large && conn->pending_used == conn->pending_capacity;
 }
 
-/** Receive up to `room` bytes at `to`. Returns bytes; 0 when there are none now, or the connection ended (state tells). */
+/** Receives up to `room` bytes. Returns their number, or 0 if none are available or the connection has closed (see its state). */
 static size_t receive_some(struct conn *conn, uint8_t *to, size_t room)
 {
     ssize_t n = channel_recv(&conn->channel, to, room);
@@ -328,7 +330,7 @@ static size_t receive_some(struct conn *conn, uint8_t *to, size_t room)
         return (size_t)n;
     }
     if (n == 0)
-        conn->state = CONN_CLOSING; /* the client sends no more; it may still read its answers */
+        conn->state = CONN_CLOSING; /* half-closed: the client may still read its replies */
     else if (errno != EAGAIN && errno != EWOULDBLOCK)
         conn->broken = true;
     return 0;
@@ -338,7 +340,7 @@ static void receive_large(struct conn *conn)
 {
     const struct io_thread *io = conn->io;
     bool is_full = buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered);
-    if (is_full && TAILQ_FIRST(&io->large) != conn) { /* the oldest goes on, so that it comes to an end */
+    if (is_full && TAILQ_FIRST(&io->large) != conn) { /* the oldest large frame always continues, to guarantee progress */
         throttle_park(conn, false);
         return;
     }
@@ -356,7 +358,7 @@ bool conn_make_room(struct conn *conn)
     struct wire_beginning beginning;
     if (!conn->pending || !conn_may_execute(conn) || !buffers_are_short(&conn->io->server->buffers) || clock_mono_ns() < received_ns + HESITATION_NS)
         return false;
-    conn_receive(conn); /* this thread may have been too busy to look */
+    conn_receive(conn); /* this thread may have been too busy to poll the socket */
     bool silent = conn->received_ns == received_ns && conn->pending && conn_may_execute(conn);
     if (silent && wire_frame_peek(conn->pending, conn->pending_used, frame_limit(conn), &header, &body) == WIRE_FRAME_PART && header &&
         wire_request_peek(conn->pending + header, conn->pending_used - header, &beginning)) {
@@ -368,7 +370,7 @@ bool conn_make_room(struct conn *conn)
     return true;
 }
 
-/** True: that was all, of a frame that was given up. */
+/** Handles input during shutdown, and discards the remainder of a dropped frame. Returns true if there is nothing more to do. */
 static bool receive_unusual(struct conn *conn)
 {
     struct io_thread *io = conn->io;
@@ -385,9 +387,9 @@ static bool receive_unusual(struct conn *conn)
     return true;
 }
 
-/** Of what a client sends at once, the last request often comes a moment after the others: a segment of the kernel holds 64 KiB. Were these answered first, it
- *  would go on as a batch of its own for good, and each batch costs several system calls. So look for it once. part: its first `count` bytes, with room for
- *  `room` more behind them. Returns how many came. */
+/** Tries once to receive the remainder of a partial request. The last request of a pipelined burst often arrives slightly late, because a
+ *  kernel segment holds 64 KiB. If we replied first, it would stay a separate batch from then on, costing several system calls each time.
+ *  `part` holds the first `count` bytes and has space for `room` more. Returns the number of bytes received. */
 static size_t receive_rest(struct conn *conn, uint8_t *part, size_t count, size_t room)
 {
     size_t header;
@@ -396,7 +398,7 @@ static size_t receive_rest(struct conn *conn, uint8_t *part, size_t count, size_
         header + body > count + room || room == 0)
         return 0;
     size_t n = receive_some(conn, part + count, room);
-    conn->received_ns = received_ns; /* the others have waited since */
+    conn->received_ns = received_ns; /* latency counts from the arrival of the earlier requests */
     return n;
 }
 

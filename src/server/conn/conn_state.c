@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** States of a connection: it is opened, waits for what comes next, and is closed. */
+/** Lifecycle of a connection: opening, event handling, timeouts and closing. */
 #include "server/conn/conn.h"
 
 #include <errno.h>
@@ -24,18 +24,18 @@
 #include "server/request/watch.h"
 #include "server/txn/txn_cleanup.h"
 
-#define LINGER_NS 2000000000u   /* for the client to read the last replies */
-#define CLOSING_NS 10000000000u /* a closing connection whose client takes nothing for so long is cut off */
-#define TRIM_NS 1000000000u     /* a connection that is silent for so long needs no buffers for TLS */
-#define QUIET_NS 50000000u      /* a client that has sent nothing for so long is idle */
-/* A client that is refused again and again pauses longer each time: libraries for some 10 ms after the first time, and twice as long after each. The server
- * closes during one of the longer pauses, and not at its end, when the client is about to send. */
+#define LINGER_NS 2000000000u   /* Time for the client to read the last replies. */
+#define CLOSING_NS 10000000000u /* A closing connection is aborted if its client reads nothing for this long. */
+#define TRIM_NS 1000000000u     /* TLS buffers are released after this much idle time. */
+#define QUIET_NS 50000000u      /* A client that has sent nothing for this long is idle. */
+/* Client libraries back off exponentially from about 10 ms when their requests are refused. The server closes early in one of the longer
+ * pauses, and not at its end, when the client is about to send. */
 #define REFUSALS 5u
 #define REFUSED_NS 20000000u
-#define REFUSED_ONCE_NS 250000000u /* a client that sends nothing for so long after fewer refusals has given up */
-#define UNSAVED_NS 2000000000u     /* replies that wait so long for a broken disk would keep back all that the node says to this client */
-#define UNFINISHED_NS 500000000u   /* in the middle of a frame */
-#define SILENT_S 900               /* a machine that acknowledges nothing for so long is gone. Its client may only stand still for a while */
+#define REFUSED_ONCE_NS 250000000u /* After fewer refusals, a client that is idle this long has given up. */
+#define UNSAVED_NS 2000000000u     /* Limit for replies waiting on a failed journal, since they block all later output. */
+#define UNFINISHED_NS 500000000u   /* Idle time required in the middle of a frame. */
+#define SILENT_S 900               /* TCP keepalive timeout. Generous, because the client may just be suspended. */
 
 /* ---- events ---- */
 
@@ -47,13 +47,13 @@ static void take_input(struct conn *conn)
     }
     ssize_t n = recv(conn->channel.fd, conn->io->in, IO_IN_BYTES, MSG_DONTWAIT); /* discard what the client still sends after the last replies */
     if (n == 0 || (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR))
-        conn->broken = true; /* nothing is left to lose: close */
+        conn->broken = true; /* safe to close: no reply can be lost */
 }
 
 static void reader_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSED)
 {
     struct conn *conn = watcher->data;
-    if (__builtin_expect(conn->awaiting.waits, 0)) { /* until it may be answered; then conn_settle() starts it again */
+    if (__builtin_expect(conn->awaiting.waits, 0)) { /* conn_settle() restarts the reader once the replies are confirmed */
         ev_io_stop(loop, watcher);
         return;
     }
@@ -90,14 +90,14 @@ void conn_take_its_turn(struct conn *conn)
 
 /* ---- opening ---- */
 
-/** TLS may have decrypted more than was read. The socket does not report these bytes. */
+/** Schedules another read if TLS holds decrypted bytes, which the socket does not signal. */
 static void come_back(struct conn *conn)
 {
     if (__builtin_expect(channel_has_more(&conn->channel), 0) && ev_is_active(&conn->reader))
         ev_feed_event(conn->io->loop, &conn->reader, EV_READ);
 }
 
-/** Above their share, buffers of TLS are given back as soon as what came is done. */
+/** Accounts for the connection's TLS buffers, and releases them if TLS is over its share. */
 static void count_tls(struct conn *conn)
 {
     struct buffers *buffers = &conn->io->server->buffers;
@@ -113,11 +113,11 @@ static void count_tls(struct conn *conn)
     conn->tls_bytes = now;
 }
 
-/** The tenant has one connection less. One that ends by itself makes as much room as one that is displaced. */
+/** Releases a tenant's connection slot. A connection that closes on its own also satisfies a pending eviction. */
 static void give_back(struct io_thread *io, struct tenant *tenant, bool displaced)
 {
     struct tenant_part *part = &tenant->part[io->index];
-    if (!displaced && atomic_load(&part->surplus) > 0) { /* only this thread lowers it */
+    if (!displaced && atomic_load(&part->surplus) > 0) { /* only this thread decrements it */
         atomic_fetch_sub(&part->surplus, 1);
         displaced = true;
     }
@@ -130,7 +130,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
     const struct identity *who = channel_peer(&conn->channel);
     struct rights *rights = NULL;
     int fd = conn->channel.fd, on = 1;
-    if (who && rights_make(&rights, who, NULL) != MCOMP_OK) { /* the client lost them since the handshake */
+    if (who && rights_make(&rights, who, NULL) != MCOMP_OK) { /* rights were revoked since the handshake */
         channel_close(&conn->channel);
         give_back(io, conn->caller.tenant, false);
         tenants_leave(&io->server->tenants, conn->caller.tenant);
@@ -158,7 +158,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
     connected_users_enter(&conn->user, &conn->caller.client);
     conn->caller.connection = conn->user.connection;
     conn->caller.traffic = &conn->user.traffic;
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on); /* this and the next cannot fail on a TCP socket; on any other they do not matter */
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on); /* these two calls cannot fail on TCP, and do not matter on other sockets */
     (void)keep_alive(fd, SILENT_S);
     TAILQ_INSERT_HEAD(&io->conns, conn, link);
     ev_io_init(&conn->reader, reader_cb, fd, EV_READ);
@@ -169,7 +169,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
     come_back(conn);
 }
 
-/* ---- requests that are back ---- */
+/* ---- completed requests ---- */
 
 void conn_take_back(struct conn *conn, struct kept *kept)
 {
@@ -183,7 +183,7 @@ void conn_take_back(struct conn *conn, struct kept *kept)
         conn_count(conn, &kept->request.message, kept->status, 0);
     connected_users_count(&conn->user, &kept->traffic);
     if (!kept->reply) {
-        conn->broken = true; /* an answer is missing: the client must not wait for it */
+        conn->broken = true; /* the client must not wait forever for the missing reply */
     } else if (conn->state != CONN_DEAD && !conn->broken) {
         conn_note_position(conn, kept->reply_bytes, kept->position);
         conn_note_reply(conn, kept->request.message.op);
@@ -193,7 +193,7 @@ void conn_take_back(struct conn *conn, struct kept *kept)
     request_free(kept);
 }
 
-/* ---- output that waits for the second copy ---- */
+/* ---- output that waits for the backup ---- */
 
 void conn_go_on(struct conn *conn)
 {
@@ -211,11 +211,11 @@ void conn_go_on(struct conn *conn)
 bool conn_answer_at_once(struct conn *conn)
 {
     bool usual = conn->state == CONN_OPEN && !conn->broken && !conn->stopping && !conn->pending && conn->kept == 0 && !conn->channel.tls &&
-                 conn->out_end - conn->out_at == conn->awaiting.asked; /* only the thread itself may ask anew */
+                 conn->out_end - conn->out_at == conn->awaiting.asked; /* only the I/O thread may request a new confirmation */
     if (!usual || !feed_has_confirmed(conn->io->server->node.feed, &conn->awaiting.ticket))
         return false;
     conn_flush(conn);
-    if (conn->broken) { /* to close it may take long: conn_go_on() will */
+    if (conn->broken) { /* closing may be slow, so leave it to conn_go_on() */
         conn_begin_awaiting(conn);
         return false;
     }
@@ -224,7 +224,7 @@ bool conn_answer_at_once(struct conn *conn)
     return done;
 }
 
-/* ---- settling and closing ---- */
+/* ---- state changes and closing ---- */
 
 static void free_dead(struct conn *conn)
 {
@@ -240,7 +240,7 @@ static void free_dead(struct conn *conn)
         ev_break(io->loop, EVBREAK_ALL);
 }
 
-/** Close the socket and give all memory back; what remains waits for its jobs. */
+/** Closes the socket and frees the buffers. The struct lives on until its retained requests have completed. */
 static void bury(struct conn *conn)
 {
     struct io_thread *io = conn->io;
@@ -253,7 +253,7 @@ static void bury(struct conn *conn)
     restore_gate_unclaim(io->server->node.gate, &conn->claim);
     if (conn->has_sessions)
         txn_cleanup_lost(io->server->cleanup, conn->caller.connection);
-    conn->has_sessions &= conn->kept > 0; /* what these do counts as contact once more */
+    conn->has_sessions &= conn->kept > 0; /* retained requests may touch the sessions again */
     throttle_unpark(conn);
     conn_drop_pending(conn);
     conn_expect_vote(conn, NULL);
@@ -264,7 +264,7 @@ static void bury(struct conn *conn)
     give_back(io, conn->caller.tenant, conn->displaced);
 }
 
-/** Pass it to the council. The first frame is complete. */
+/** Hands the connection over to the council. Its first frame must be complete. */
 static void give_away(struct conn *conn)
 {
     struct channel channel = conn->channel;
@@ -274,7 +274,7 @@ static void give_away(struct conn *conn)
     bury(conn);
 }
 
-/** A stopping server need not wait for a client whose machine has acknowledged all that was sent. What went into a Unix socket is there already. */
+/** Returns true if a stopping server can close now, because the peer has acknowledged all output. Unix sockets deliver immediately. */
 static bool may_leave(const struct conn *conn)
 {
     int unacknowledged;
@@ -286,7 +286,7 @@ static void begin_linger(struct conn *conn)
 {
     conn->state = CONN_LINGER;
     conn->active_ns = clock_mono_ns();
-    conn->channel.more = false; /* what comes is thrown away as it is */
+    conn->channel.more = false; /* further input is discarded undecrypted */
     if (may_leave(conn) || channel_finish(&conn->channel) < 0)
         conn->broken = true;
 }
@@ -298,18 +298,18 @@ static uint64_t silence_wanted_ns(const struct conn *conn)
     return conn->refusals == 0 ? QUIET_NS : conn->refusals < REFUSALS ? REFUSED_ONCE_NS : REFUSED_NS;
 }
 
-/** A stopping server closes only when the client has no request on the way: the outcome of one that reaches a closed socket would be unknown. A client that
- *  supports farewells learns the outcome from that. */
+/** Returns true if a stopping server may close the connection. It must have no request in transit, whose outcome the client could not know,
+ *  unless the client supports the shutdown notice, which tells it the outcome. */
 static bool may_part(struct conn *conn)
 {
     if (conn->takes_farewell)
         return true;
-    if (!conn_may_execute(conn) || (conn->kept > 0 && !conn->displaced)) /* what a displaced one waits for may never come */
+    if (!conn_may_execute(conn) || (conn->kept > 0 && !conn->displaced)) /* an evicted connection's requests might wait forever */
         return false;
     uint64_t received_ns = conn->received_ns;
     if (clock_mono_ns() < received_ns + silence_wanted_ns(conn))
         return false;
-    conn_receive(conn); /* it may have come just now */
+    conn_receive(conn); /* a request may have just arrived */
     return conn->received_ns == received_ns && conn->state == CONN_OPEN && !conn->broken;
 }
 
@@ -327,7 +327,7 @@ static void say_farewell(struct conn *conn)
     conn_flush(conn);
 }
 
-/** libev makes no system call for a watcher that is in the wanted state already, but nearly all are, and need no call of it either. */
+/** Starts or stops a watcher. Skips the libev call in the common case that nothing changes. */
 static void watch(struct conn *conn, ev_io *watcher, bool wanted)
 {
     if (wanted == (bool)ev_is_active(watcher))
@@ -341,7 +341,7 @@ static void watch(struct conn *conn, ev_io *watcher, bool wanted)
 void conn_settle(struct conn *conn)
 {
     arena_reset(&conn->io->arena);
-    conn->io->out_used = 0; /* whatever a broken connection left there */
+    conn->io->out_used = 0; /* discard anything left by a broken connection */
     if (conn->stopping && conn->state == CONN_OPEN && !conn->broken && may_part(conn))
         conn->state = CONN_CLOSING;
     if (conn->state == CONN_CLOSING && !conn->broken) {
@@ -365,7 +365,7 @@ void conn_settle(struct conn *conn)
         return;
     }
     bool reads = conn_may_execute(conn) || conn->state == CONN_LINGER;
-    if (reads || !conn->awaiting.waits) /* else as a rule nothing comes before the answer has left */
+    if (reads || !conn->awaiting.waits) /* otherwise leave it: input rarely arrives before the reply is sent */
         watch(conn, &conn->reader, reads);
     watch(conn, &conn->writer, conn_has_unsent(conn) && !conn->awaiting.waits && !(conn->held & HELD_QUEUED));
     count_tls(conn);
@@ -376,7 +376,7 @@ void conn_renew_rights(struct conn *conn)
 {
     if (!conn->rights || conn->state == CONN_DEAD)
         return;
-    if (conn_refresh_rights(conn)) { /* the client asks again, and then the new rights count */
+    if (conn_refresh_rights(conn)) { /* the client retries its waiting requests under the new rights */
         watch_end(conn);
         lock_service_renew_rights(conn);
         waiting_revoke(&conn->io->server->waiting, conn, &conn->caller.tenant->waiting, atomic_load(&conn->revocations));
@@ -398,7 +398,7 @@ void conn_cut(struct conn *conn)
     conn_settle(conn);
 }
 
-/* ---- time ---- */
+/* ---- timeouts ---- */
 
 void conn_take_turn(struct conn *conn)
 {
@@ -412,7 +412,7 @@ void conn_take_turn(struct conn *conn)
     io->turn = NULL;
 }
 
-/** Why the connection must end now; NULL if it need not. */
+/** Returns the reason why the connection must be closed now ("" to close it without logging), or NULL. */
 static const char *overdue(const struct conn *conn, uint64_t now_ns)
 {
     const struct server *server = conn->io->server;
@@ -436,7 +436,7 @@ static const char *overdue(const struct conn *conn, uint64_t now_ns)
     return NULL;
 }
 
-/** The connection is of no use, or its end tells the client that it has lost locks. */
+/** Returns true if the connection should be closed because it is idle, or to make its client discover lost locks. */
 static bool is_idle(const struct conn *conn, uint64_t now_ns)
 {
     uint64_t idle_ns = conn->io->server->config.server.idle_timeout_ns;
@@ -446,7 +446,7 @@ static bool is_idle(const struct conn *conn, uint64_t now_ns)
     return need == OWNERS_NEED_END || (idle_ns && now_ns - conn->active_ns > idle_ns && need == OWNERS_NEED_NOTHING);
 }
 
-/** The client may not be to blame for its silence: a thread that was stopped, or long busy, has not looked. true: there was something. */
+/** Polls the socket once more before a timeout, in case it was this thread that stalled. Returns true if there was activity. */
 static bool look_again(struct conn *conn)
 {
     uint64_t active_ns = conn->active_ns;
@@ -456,7 +456,7 @@ static bool look_again(struct conn *conn)
     return conn->active_ns != active_ns || conn->state != CONN_OPEN || conn->broken;
 }
 
-/** The certificate has ended since the handshake: let the client come back with a new one. One that never pauses has a minute. */
+/** Closes the connection if its certificate has expired, so that the client reconnects with a new one. A busy client gets a minute. */
 static void see_end(struct conn *conn)
 {
     int64_t over_s = (int64_t)ev_now(conn->io->loop) - conn->rights->who.not_after_s;
@@ -514,14 +514,14 @@ void conn_drain(struct conn *conn)
     conn_settle(conn);
 }
 
-/** Those that wait for something, or hold locks, stay before all others. */
+/** Returns true if `conn` should be evicted before `other`. Connections with waiting requests or locks are evicted last. */
 static bool is_idler(const struct conn *conn, const struct conn *other)
 {
     bool in_use = conn->kept > 0 || conn->watches || conn->contact.number, other_in_use = other->kept > 0 || other->watches || other->contact.number;
     return in_use == other_in_use ? conn->active_ns < other->active_ns : other_in_use;
 }
 
-/** A connection whose tenant has to close one, of that tenant the idlest; NULL: there is none. */
+/** Returns the least active connection of a tenant that has to give one up, or NULL. */
 static struct conn *find_surplus(const struct io_thread *io)
 {
     struct conn *conn, *found = NULL;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Output of a connection: batches, direct sends, what the socket did not take. */
+/** Output side of a connection: batching, direct sends, and buffering of what the socket did not accept. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,9 +13,9 @@
 #include "server/conn/io_thread.h"
 #include "server/conn/time_slices.h"
 
-#define OUT_KEEP_BYTES 4096u /* a drained buffer larger than this is given back */
+#define OUT_KEEP_BYTES 4096u /* A drained buffer larger than this is freed. */
 
-/** After each change of what is not sent yet. */
+/** Updates the buffer accounting. Call it after each change to the unsent output. */
 static void count_unsent(struct conn *conn)
 {
     size_t now = conn->out_end - conn->out_at + channel_unsent(&conn->channel);
@@ -26,7 +26,7 @@ static void count_unsent(struct conn *conn)
     conn->unsent = now;
 }
 
-/* ---- what the second process must have first ---- */
+/* ---- waiting for the backup or journal ---- */
 
 static void stop_awaiting(struct conn *conn)
 {
@@ -53,14 +53,14 @@ void conn_note_position(struct conn *conn, size_t bytes, uint64_t position)
     awaiting->position = position > awaiting->position ? position : awaiting->position;
 }
 
-/** May all output leave, which is so many bytes? What is said before Hello promises nothing. */
+/** Returns true if the backup or journal has confirmed all `bytes` of pending output. Output before Hello needs no confirmation. */
 static bool may_leave(struct conn *conn, size_t bytes)
 {
     struct awaiting *awaiting = &conn->awaiting;
     struct feed *feed = conn->io->server->node.feed;
     if (!conn->caller.greeted || bytes <= awaiting->confirmed)
         return true;
-    if (!awaiting->waits || bytes != awaiting->asked) { /* more was said since */
+    if (!awaiting->waits || bytes != awaiting->asked) { /* more output was added since the last request */
         uint64_t position = bytes - awaiting->confirmed == awaiting->known ? awaiting->position : feed_position(feed);
         awaiting->ticket = (awaiting->binds ? feed_ask_all : feed_ask)(feed, position, spin_for_backup_begin(conn->io));
         awaiting->asked = bytes;
@@ -85,7 +85,7 @@ void conn_drop_out(struct conn *conn)
     count_unsent(conn);
 }
 
-/** Make room for `bytes` behind out_end. */
+/** Ensures that there is space for `bytes` after out_end. */
 static bool grow_out(struct conn *conn, size_t bytes)
 {
     if (conn->out_capacity - conn->out_end >= bytes)
@@ -151,7 +151,7 @@ static size_t iovec_bytes(const struct iovec *parts, size_t count)
     return bytes;
 }
 
-/** Bytes that the socket took; 0 when it takes none now or is broken. */
+/** Sends without blocking. Returns the number of bytes accepted, or 0 if the socket is full or broken. */
 static size_t send_some(struct conn *conn, struct iovec *parts, size_t count)
 {
     bool awaits = conn->io->server->node.feed != NULL;
@@ -223,7 +223,7 @@ void conn_send_direct(struct conn *conn, const void *data, size_t bytes)
 
 void conn_append(struct conn *conn, uint8_t *bytes, size_t count)
 {
-    if (conn->out_end == conn->out_at) { /* take the buffer over */
+    if (conn->out_end == conn->out_at) { /* take over the buffer */
         free(conn->out);
         conn->out = bytes;
         conn->out_at = 0;

@@ -8,20 +8,20 @@
 #include "base/lock_guard.h"
 #include "base/text.h"
 
-/* The first sums of connected_users_sum(). */
+/* Fixed indices in the output of connected_users_sum(). */
 enum { SUM_NODES, SUM_OTHERS, SUM_OWN };
 
-/** Somebody with a certificate. */
+/** A user identified by a certificate. */
 struct person {
-    uint64_t gone[TRAFFIC_KINDS]; /* what was counted on connections that have ended */
-    uint32_t sum;                 /* which of the sums it belongs to */
+    uint64_t gone[TRAFFIC_KINDS]; /* Traffic of closed connections. */
+    uint32_t sum;                 /* Index of the total that this user counts toward. */
     char name[];                  /* never changed */
 };
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards what follows */
-static TAILQ_HEAD(connections, connected_user) connections = TAILQ_HEAD_INITIALIZER(connections); /* the latest first */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Guards the variables below. */
+static TAILQ_HEAD(connections, connected_user) connections = TAILQ_HEAD_INITIALIZER(connections); /* newest first */
 static uint64_t last_connection;
-static struct person *people[UINT16_MAX]; /* owned, from 1 on; never freed */
+static struct person *people[UINT16_MAX]; /* owned; indexed from 1; never freed */
 static uint32_t people_count = 1;
 static uint32_t sum_count = SUM_OWN;
 
@@ -60,7 +60,7 @@ uint16_t connected_users_number(const struct identity *who)
 
 const char *connected_users_name(uint16_t number)
 {
-    return number ? people[number]->name : ""; /* which never changes for those who know the number */
+    return number ? people[number]->name : ""; /* no lock needed: an entry never changes once its number is known */
 }
 
 /* ---- connections ---- */
@@ -75,7 +75,7 @@ void connected_users_enter(struct connected_user *user, const struct oplog_clien
     TAILQ_INSERT_HEAD(&connections, user, link);
 }
 
-/** Of a connection that has ended. */
+/** Adds traffic to the user's total for closed connections. */
 static void count_gone_locked(const struct connected_user *user, const struct traffic *traffic)
 {
     struct person *person = people[user->client.who];
@@ -104,7 +104,7 @@ void connected_users_introduce(struct connected_user *user, const Mcomp__V1__Hel
 
 void connected_users_count(struct connected_user *user, const struct traffic *traffic)
 {
-    if (user->connection) { /* only the thread that calls this lets it leave */
+    if (user->connection) { /* only the calling thread can unregister it */
         traffic_add(&user->traffic, traffic);
         return;
     }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The connections to this process, with what each client says it is and how much it reads and writes: for `mcomp clients`, `mcomp status`, metrics, and the
- *  operation log. Any thread. */
+/** Registry of this process's connections, with each client's self-description and traffic. Used by `mcomp clients`, `mcomp status`,
+ *  metrics and the operation log. Thread-safe. */
 #ifndef SERVER_CONN_CONNECTED_USERS_H
 #define SERVER_CONN_CONNECTED_USERS_H
 
@@ -14,60 +14,60 @@
 #include "server/monitor/oplog.h"
 #include "server/monitor/traffic.h"
 
-#define GUESTS_TOLD_MAX 256u /* in one StatusResult */
-#define GUEST_BYTES 160u     /* of that, for each */
+#define GUESTS_TOLD_MAX 256u /* Maximum users in one StatusResult. */
+#define GUEST_BYTES 160u     /* Space for each user in a StatusResult. */
 
-#define CLIENT_TEXT_BYTES 68u /* a text of Hello, with "..." if it was longer than allowed */
+#define CLIENT_TEXT_BYTES 68u /* A string from Hello, plus "..." if it was truncated. */
 
-/** One connection. Owner: it. Zeroed: nobody. */
+/** Registry entry, embedded in its connection. A zeroed entry is not registered. */
 struct connected_user {
     TAILQ_ENTRY(connected_user) link;
     struct oplog_client client;
-    uint64_t connection; /* number; later ones are higher; 0: it has left */
+    uint64_t connection; /* Increasing connection number, or 0 once unregistered. */
     uint64_t since_ns;   /* monotonic */
-    char program[CLIENT_TEXT_BYTES], library[CLIENT_TEXT_BYTES]; /* escaped; empty: the client has not said */
+    char program[CLIENT_TEXT_BYTES], library[CLIENT_TEXT_BYTES]; /* Escaped. Empty if the client did not send them. */
     uint64_t process_id;
-    stat_counter requests; /* that wait or are being worked on; written once a second */
+    stat_counter requests; /* Requests waiting or in progress. Updated once a second. */
     struct traffic traffic;
-    struct traffic_meter meter; /* the connection's thread has it */
-    _Atomic bool must_end; /* an administrator wants that */
+    struct traffic_meter meter; /* Used only by the connection's thread. */
+    _Atomic bool must_end; /* An administrator has asked to close the connection. */
 };
 
-/** Gives the connection its number. */
+/** Registers a connection and assigns its number. */
 void connected_users_enter(struct connected_user *user, const struct oplog_client *client);
-void connected_users_leave(struct connected_user *user); /* safe on a zeroed one */
+void connected_users_leave(struct connected_user *user); /* Safe on a zeroed entry. */
 
-/** What its client says in Hello. */
+/** Records the client's self-description from Hello. */
 void connected_users_introduce(struct connected_user *user, const Mcomp__V1__Hello *hello);
 
-/** A request is back. Its connection may have left. */
+/** Adds the traffic of a completed request. The connection may already be unregistered. */
 void connected_users_count(struct connected_user *user, const struct traffic *traffic);
 
-/** Call visit for each connection with a number above `after`, in their order, until it returns false. No connection comes or goes meanwhile. */
+/** Calls `visit` for each connection numbered above `after`, in order, until it returns false. The registry is locked meanwhile. */
 void connected_users_each(uint64_t after, bool (*visit)(struct connected_user *user, void *arg), void *arg);
 
-/** How often connections were told to end: I/O threads look for them when it changes. */
+/** Incremented when connections are marked with `must_end`. I/O threads scan their connections when it changes. */
 extern _Atomic uint32_t connected_users_endings;
 
-/** The field `users`, of the latest connections. Texts are the arena's. Leaves out what there is no memory for. */
+/** Fills `result->users` with the newest connections, allocating from `arena`. Leaves it empty if out of memory. */
 void connected_users_fill(struct arena *arena, Mcomp__V1__StatusResult *result);
 
-/** A number for somebody, which stays his while the process lives; 0: there are too many people, or no memory. */
+/** Returns a number for the identity that is stable for the life of the process, or 0 if the table is full or memory runs out. */
 uint16_t connected_users_number(const struct identity *who);
 
-/** "user ana"; "" for 0. */
+/** Returns the name for a user number, such as "user ana", or "" for 0. */
 const char *connected_users_name(uint16_t number);
 
-#define USERS_COUNTED_MAX 256u /* with a sum of their own; further ones share one */
+#define USERS_COUNTED_MAX 256u /* Users with their own totals. Further users share one. */
 
-/** What one user has done since the process started, on all connections. */
+/** Traffic totals of one user over all connections since the process started. */
 struct user_sum {
-    const char *name; /* "user ana"; or "nodes" for all nodes, "others" for those that have no sum of their own */
-    uint32_t connections; /* now */
+    const char *name; /* Such as "user ana"; "nodes" for all nodes; "others" for users beyond the limit. */
+    uint32_t connections; /* Currently open. */
     uint64_t count[TRAFFIC_KINDS];
 };
 
-/** The sums of all users that ever were here. Returns how many. */
+/** Gets the totals of all users that have ever connected. Returns their number. */
 size_t connected_users_sum(struct user_sum sums[USERS_COUNTED_MAX + 2]);
 
 #endif

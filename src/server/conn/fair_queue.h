@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A queue in which tenants take turns: each has a line of its own, first in first out, and after one item of a line comes one of the next. It has no lock, and
- *  no memory of its own. */
+/** An intrusive round-robin queue. Each tenant has its own FIFO line, and the lines are served one item at a time. It does no locking and
+ *  no allocation. */
 #ifndef SERVER_CONN_FAIR_QUEUE_H
 #define SERVER_CONN_FAIR_QUEUE_H
 
@@ -10,13 +10,13 @@ struct fair_item {
     struct fair_item *next;
 };
 
-/** Zeroed: empty. Has to exist as long as it has items. */
+/** One tenant's FIFO. Zero-initialize it, and keep it alive while it has items. */
 struct fair_line {
     struct fair_item *first, *last;
-    struct fair_line *next; /* in the queue, while it has items */
+    struct fair_line *next; /* Next nonempty line in the queue. */
 };
 
-/** Zeroed: empty. */
+/** The nonempty lines, in serving order. A zeroed queue is empty. */
 struct fair_queue {
     struct fair_line *first, *last;
 };
@@ -28,7 +28,7 @@ static inline void fair_append(struct fair_queue *queue, struct fair_line *line)
     queue->last = line;
 }
 
-/** A line belongs to one queue. */
+/** Appends an item to a line. Each line must be used with only one queue. */
 static inline void fair_put(struct fair_queue *queue, struct fair_line *line, struct fair_item *item)
 {
     item->next = NULL;
@@ -38,7 +38,7 @@ static inline void fair_put(struct fair_queue *queue, struct fair_line *line, st
     line->last = item;
 }
 
-/** NULL: there is none. */
+/** Removes and returns the next item, or NULL if the queue is empty. */
 static inline struct fair_item *fair_take(struct fair_queue *queue)
 {
     struct fair_line *line = queue->first;

@@ -12,11 +12,11 @@
 #include "server/request/watch.h"
 #include "server/structures/structure_clock.h"
 
-#define DRAIN_NS 5000000000u /* a stopping server waits this long for clients to take their answers */
-#define DRAIN_TICK_S 0.02    /* and looks so often whether they have */
+#define DRAIN_NS 5000000000u /* Time that a stopping server gives clients to read their replies. */
+#define DRAIN_TICK_S 0.02    /* Tick interval while stopping. */
 #define TICK_S 1.
-#define BEAT_S 0.1            /* from one look at how late the thread runs to the next */
-#define HURRY_S 0.05         /* between two looks for room */
+#define BEAT_S 0.1            /* Sampling interval for the scheduling delay. */
+#define HURRY_S 0.05         /* Interval for reclaiming buffers. */
 
 /* ---- called by other threads ---- */
 
@@ -27,7 +27,8 @@ void io_thread_adopt(struct io_thread *io, struct conn *conn)
     ev_async_send(io->loop, &io->wake);
 }
 
-/** To wake the thread takes longer than to send: if it sleeps, and a single connection waits, that is answered here. False: the thread has to look. */
+/** Sends a confirmed reply on behalf of a sleeping I/O thread, which is faster than waking it. Handles only a single waiting connection.
+ *  Returns false if the thread must be woken. */
 static bool answer_at_once(struct io_thread *io)
 {
     if (pthread_mutex_trylock(&io->awake) != 0)
@@ -50,9 +51,9 @@ void io_thread_drain(struct io_thread *io)
     ev_async_send(io->loop, &io->wake);
 }
 
-/* ---- the loop's own ---- */
+/* ---- run on the I/O thread ---- */
 
-/** Call visit for each connection; it may free the one it is given. */
+/** Calls `visit` for each connection. It may free the connection that it is passed. */
 static void each_conn(struct io_thread *io, void (*visit)(struct conn *conn))
 {
     for (struct conn *conn = TAILQ_FIRST(&io->conns), *next; conn; conn = next) {
@@ -61,7 +62,7 @@ static void each_conn(struct io_thread *io, void (*visit)(struct conn *conn))
     }
 }
 
-/** Replies to neighbouring requests of one connection leave in one send. */
+/** Delivers completed requests to their connections. Consecutive replies for one connection go out in one send. */
 static void take_back(struct task *task)
 {
     while (task) {
@@ -80,7 +81,7 @@ static void take_back(struct task *task)
     }
 }
 
-/** Give the room that there is to those that wait for it, in their order, each once. */
+/** Gives each parked connection one chance to resume, in queue order. */
 static void visit_parked(struct io_thread *io)
 {
     uint32_t left = io->parked_count;
@@ -112,13 +113,13 @@ static void hurry_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
         each_conn(io, make_room);
     visit_parked(io);
     if (TAILQ_EMPTY(&io->parked))
-        ev_timer_stop(loop, watcher); /* a connection that is parked starts it again */
+        ev_timer_stop(loop, watcher); /* parking a connection restarts it */
 }
 
 static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
 {
     struct io_thread *io = watcher->data;
-    bool stop = atomic_load(&io->stop); /* before it takes the arrivals: no more of them come after that */
+    bool stop = atomic_load(&io->stop); /* read before the arrivals, since none are added once it is set */
     pthread_mutex_lock(&io->inbox_lock);
     struct conn *arrival = TAILQ_FIRST(&io->arrivals);
     TAILQ_INIT(&io->arrivals);
@@ -161,10 +162,10 @@ static void beat_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct io_thread *io = watcher->data;
     delay_note(&io->delay, &io->beat_due_ns, clock_mono_ns(), (uint64_t)(BEAT_S * 1e9));
-    ev_timer_again(loop, watcher); /* from now on, and not from when it was due */
+    ev_timer_again(loop, watcher); /* restart from now, not from when it was due */
 }
 
-/** While there are requests, the thread is awake anyway. */
+/** Samples the scheduling delay. The faster timer runs only while requests arrive, when the thread is awake anyway. */
 static void measure_delay(struct io_thread *io, uint64_t now_ns)
 {
     uint64_t bytes = stat_get(&io->stats.bytes_in);
@@ -199,7 +200,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
         each_conn(io, conn_cut);
 }
 
-/** The loop's calls around its sleep. */
+/** libev calls this and awake_cb() just before and after it blocks. */
 static void sleep_cb(struct ev_loop *loop)
 {
     struct io_thread *io = ev_userdata(loop);
@@ -231,7 +232,7 @@ static void watch_cb(struct ev_loop *loop UNUSED, ev_timer *timer, int events UN
     uint64_t now_ns = clock_mono_ns();
     io->watch_looks++;
     turns_begin(io);
-    /* The next look goes on: those that were answered rest. */
+    /* If the slice ends, the next pass gets further, because watches that were just answered are paused. */
     for (struct conn *conn = TAILQ_FIRST(&io->conns), *next; conn && !turns_are_over(io); conn = next) {
         next = TAILQ_NEXT(conn, link);
         if (!conn->watches || conn_has_unsent(conn))
@@ -243,11 +244,11 @@ static void watch_cb(struct ev_loop *loop UNUSED, ev_timer *timer, int events UN
         restore_gate_leave(gate, io->index, ticket);
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
-/* Some processors (AMD Zen 3) copy at a fifteenth of their speed to a place that is 1 to 31 bytes further in its page than where the bytes come from. Whole
- * pages, which are read most, come from the beginning of one, and go behind the short header of an answer. So these buffers begin further on in a page than
- * those of malloc(), and at a multiple of 32, as the kernel's do as a rule. */
+/* Some CPUs (AMD Zen 3) copy 15 times slower if the destination's page offset is 1 to 31 bytes past the source's. The most common read
+ * copies a whole page to just after a short reply header. So these buffers start further into a page than malloc()'s do, and at a multiple
+ * of 32, as the kernel's usually do. */
 #define COPY_PAGE_BYTES 4096u
 #define BUFFER_AT 64u
 

@@ -36,7 +36,7 @@ enum mcomp_status listeners_bind(struct listeners *ports, const struct config_en
     code = metrics_bind(&ports->metrics, listen_at, metrics_port, err);
     if (code != MCOMP_OK)
         listener_close(&ports->listener);
-    else if (!context_own()) /* TLS is for all */
+    else if (!context_own()) /* with TLS, local clients must use it too */
         bind_unix_socket(ports);
     return code;
 }

@@ -1,32 +1,34 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** All that a memory server listens at: the node's address, a Unix socket for clients on this machine, the port for metrics. */
+/** The sockets that a memory server listens on: the node's address, a Unix socket for local clients, and the metrics port. */
 #ifndef SERVER_CONN_LISTENERS_H
 #define SERVER_CONN_LISTENERS_H
 
 #include "net/daemon/listener.h"
 #include "server/monitor/metrics.h"
 
-/** Owner: main() or failover_run(); main loop's thread only.
+/** Owned by main() or failover_run(), and used only on the main thread.
  *
- *  The Unix socket takes less processor time than TCP. Clients are told of it over TCP, in the answer to Hello. Its name is a random number, so nobody can have
- *  taken it before us; and as it stays taken until this process ends, who connects there while his TCP connection is up has reached this process. Who is kept
- *  from the port, as by a firewall, is kept from here, too: Hello has to say a key that is told with the name. */
+ *  The Unix socket costs less CPU time than TCP. Clients learn its name from the Hello response over TCP. The name is random, so no other
+ *  process can have bound it first, and it stays bound until this process exits. A client that connects to it while its TCP connection is
+ *  up has therefore reached this process. Hello on the Unix socket must present a key that was sent with the name, so a firewall on the TCP
+ *  port protects this socket too. */
 struct listeners {
     struct listener listener;
-    struct metrics *metrics;        /* NULL: none */
-    int unix_fd;                    /* owned; -1: there is no Unix socket, and clients use TCP */
-    uint64_t unix_socket, unix_key; /* as in HelloResult; 0: there is none */
+    struct metrics *metrics;        /* NULL if disabled. */
+    int unix_fd;                    /* owned; -1 if there is no Unix socket, in which case clients use TCP */
+    uint64_t unix_socket, unix_key; /* Name and key as sent in HelloResult, or 0. */
 };
 
-/** Whoever has one of them is told before any memory is touched. On OK the caller calls listeners_close(). */
+/** Binds all sockets. Call it before touching memory, so that a port conflict is reported first. On success, the caller must call
+ *  listeners_close(). */
 MUST_CHECK enum mcomp_status listeners_bind(struct listeners *ports, const struct config_endpoint *listen_at, uint32_t metrics_port, struct err *err);
 
-/** Whether whoever reaches the node may do everything. Then the log warns. */
+/** Returns true, and logs a warning, if the node is reachable from other hosts without authentication. */
 bool listeners_are_exposed(const struct listeners *ports, const struct config *config);
 
-/** Safe twice. The Unix socket keeps its name. */
+/** Stops listening. The Unix socket stays bound. May be called twice. */
 void listeners_close(struct listeners *ports);
-/** Let go of that name: behind the last connection. */
+/** Releases the Unix socket's name. Call it after the last connection has closed. */
 void listeners_release(struct listeners *ports);
 
 #endif

@@ -11,7 +11,7 @@
 #include "net/tls/channel.h"
 #include "server/monitor/oplog.h"
 
-#define IPV6_NETWORK_BYTES 8u /* one machine has all addresses of a network of 64 bits */
+#define IPV6_NETWORK_BYTES 8u /* One host typically owns a whole /64 network. */
 
 void tenants_close(struct tenants *tenants)
 {
@@ -19,7 +19,7 @@ void tenants_close(struct tenants *tenants)
         MC_ASSERT(LIST_EMPTY(&tenants->bucket[i]));
 }
 
-/** The machine at the other end. A Unix socket leads to this one. */
+/** Formats the peer's address as a tenant name. A Unix socket counts as localhost. */
 static void address_text(int fd, char text[TENANT_TEXT_BYTES])
 {
     struct oplog_client client;
@@ -30,7 +30,7 @@ static void address_text(int fd, char text[TENANT_TEXT_BYTES])
     if (client.family == AF_INET6 && !is_mapped && !IN6_IS_ADDR_LOOPBACK(&from))
         memset(from.s6_addr + IPV6_NETWORK_BYTES, 0, sizeof from - IPV6_NETWORK_BYTES);
     if (client.family == 0)
-        snprintf(text, TENANT_TEXT_BYTES, "an unknown address"); /* the client has gone */
+        snprintf(text, TENANT_TEXT_BYTES, "an unknown address"); /* the client has disconnected */
     else if (client.family == AF_UNIX)
         snprintf(text, TENANT_TEXT_BYTES, "127.0.0.1");
     else if (is_mapped)
@@ -66,7 +66,7 @@ struct tenant *tenants_enter(struct tenants *tenants, const struct channel *chan
         address_text(channel->fd, text);
     LOCK_GUARD(&tenants->lock);
     struct tenant *tenant = find_or_make(tenants, text);
-    if (tenant && tenant->uses++ == 0) /* later, others read it without the lock */
+    if (tenant && tenant->uses++ == 0) /* set only once, since it is read without the lock */
         tenant->has_reserve = who && (who->role == IDENTITY_ADMIN || who->role == IDENTITY_NODE);
     return tenant;
 }
@@ -94,7 +94,7 @@ bool tenants_are_full(const struct tenants *tenants, const struct tenant *tenant
     return atomic_load(&tenants->connections) >= room + own + atomic_load(&tenants->leaving);
 }
 
-/** The tenant with most connections; tenants->lock is held. NULL: there are none. */
+/** Returns the tenant with the most connections, or NULL if there is none. The caller holds tenants->lock. */
 static struct tenant *find_richest(const struct tenants *tenants, uint32_t *most)
 {
     struct tenant *richest = NULL;

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The users of a node, among whom it is shared: with TLS, those that the certificates name; without, the addresses that connections come from.
+/** Tenants, among which a node's resources are shared. With TLS, a tenant is the user named in the certificate; without, it is the client's
+ *  IP address.
  *
- *  There is one rule: a single tenant may have everything, but when nothing is left, the one with the most gives way to those with less. */
+ *  A single tenant may use everything. When a resource runs out, the tenant with the largest share yields to those with less. */
 #ifndef SERVER_CONN_TENANTS_H
 #define SERVER_CONN_TENANTS_H
 
@@ -19,62 +20,63 @@ struct channel;
 
 #define TENANT_TEXT_BYTES IDENTITY_TEXT_BYTES
 
-/** What a tenant has on one I/O thread. */
+/** A tenant's usage of one I/O thread. */
 struct tenant_part {
-    _Atomic uint32_t connections; /* open, without those that are to close */
-    _Atomic uint32_t surplus;     /* so many have to close, as others need them */
-    struct fair_line turns;       /* the thread's alone, as what follows */
-    uint32_t in_flight, parked_requests; /* as those of struct io_thread */
+    _Atomic uint32_t connections; /* Open connections, excluding those marked for eviction. */
+    _Atomic uint32_t surplus;     /* Number of connections to evict in favor of other tenants. */
+    struct fair_line turns;       /* This and the following fields are private to the I/O thread. */
+    uint32_t in_flight, parked_requests; /* The tenant's share of the counts in struct io_thread. */
     uint32_t watched_pages;
 };
 
-/** Exists as long as it has connections. */
+/** A tenant. It is freed with its last connection. */
 struct tenant {
-    LIST_ENTRY(tenant) link; /* in its bucket */
-    uint32_t uses;          /* guarded by tenants->lock */
-    bool has_reserve;       /* an administrator, or a node */
-    char text[TENANT_TEXT_BYTES]; /* "user ana", "192.0.2.1" */
-    uint64_t number;        /* made from the text; never 0. Others hardly have the same */
+    LIST_ENTRY(tenant) link; /* Link in its hash bucket. */
+    uint32_t uses;          /* Reference count, guarded by tenants->lock. */
+    bool has_reserve;       /* Administrators and nodes may use the reserved connections. */
+    char text[TENANT_TEXT_BYTES]; /* Name, such as "user ana" or "192.0.2.1". */
+    uint64_t number;        /* Nonzero hash of the name. Collisions are rare. */
     struct share waiting;
-    _Atomic uint64_t buffered; /* bytes, of what server->buffers has in and out */
+    _Atomic uint64_t buffered; /* The tenant's share of the bytes in server->buffers. */
     struct fair_line jobs;  /* guarded by the workers' lock */
     struct tenant_part part[];
 };
 
 #define TENANT_BUCKETS 1024u
 
-#define TENANTS_RESERVED 8u     /* connections above max_connections, for administrators and nodes */
-#define TENANTS_LEAVING_MAX 64u /* the same, that are displaced and not closed yet */
+#define TENANTS_RESERVED 8u     /* Extra slots above max_connections for administrators and nodes. */
+#define TENANTS_LEAVING_MAX 64u /* Extra slots for evicted connections that are still closing. */
 
-/** Any thread. What is not set before threads start is zero, and the lock initialized. */
+/** Table of all tenants. Thread-safe. Zero it and initialize the lock before threads start. */
 struct tenants {
-    uint32_t io_threads, max_connections; /* these and the next two are set before threads start */
-    void (*displace)(void *arg, uint32_t io); /* this I/O thread has a surplus of connections, which it has to close: conn_displace_surplus() */
+    uint32_t io_threads, max_connections; /* These and the next two fields are set before threads start. */
+    void (*displace)(void *arg, uint32_t io); /* Asks an I/O thread to call conn_displace_surplus(). */
     void *arg;
-    _Atomic uint32_t connections; /* open now */
-    _Atomic uint32_t leaving;     /* of these, those that are displaced */
-    pthread_mutex_t lock;   /* guards what follows */
+    _Atomic uint32_t connections; /* Currently open. */
+    _Atomic uint32_t leaving;     /* Open connections that are being evicted. */
+    pthread_mutex_t lock;   /* Guards the buckets. */
     LIST_HEAD(tenant_bucket, tenant) bucket[TENANT_BUCKETS];
 };
 
-/** When there are none left. */
+/** Asserts that no tenant is left. */
 void tenants_close(struct tenants *tenants);
 
-/** The tenant at the other end of a channel, for one more connection. NULL: out of memory. */
+/** Finds or creates the tenant of a channel's peer, and takes a reference. Returns NULL if out of memory. */
 struct tenant *tenants_enter(struct tenants *tenants, const struct channel *channel);
-/** That connection is freed. */
+/** Drops the reference of a connection that is being freed. */
 void tenants_leave(struct tenants *tenants, struct tenant *tenant);
 
-/** Does the one who has so much give way to one who has less? With one more, the other must not have more than what is left to the first. */
+/** Returns true if a tenant with `most` units must yield one to a tenant with `less`. The transfer must not leave the receiver with more
+ *  than the giver. */
 static inline bool tenant_gives_way(uint64_t most, uint64_t less)
 {
     return most > less + 1;
 }
 
-/** Are all connections taken for this one? own: of those that are open, so many are the one in question. */
+/** Returns true if no connection slot is free for the tenant. `own` is 1 if the connection in question is already counted as open, else 0. */
 bool tenants_are_full(const struct tenants *tenants, const struct tenant *tenant, uint32_t own);
 
-/** They are: the tenant with most connections has to close one. False: none gives way to this one. */
+/** Evicts a connection of the tenant that has the most. Returns false if no tenant has to yield to `newcomer`. */
 bool tenants_make_room(struct tenants *tenants, const struct tenant *newcomer);
 
 #endif

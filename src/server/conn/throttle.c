@@ -4,7 +4,7 @@
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 
-#define IO_IN_FLIGHT_MAX 1024u /* requests of one I/O thread and one tenant. Others may have half as many, a quarter, … besides */
+#define IO_IN_FLIGHT_MAX 1024u /* Limit per I/O thread for a single tenant. Further tenants get half as many, a quarter, and so on. */
 
 static struct tenant_part *part_of(const struct conn *conn)
 {

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Which connections go on while memory or workers are short. The others are parked: their input waits, in a queue. So does that of their clients, by TCP. */
+/** Backpressure for client connections.
+ *
+ *  When buffer memory or workers run short, the I/O thread parks a connection: it queues the connection and stops processing its input. TCP
+ *  flow control then slows the client. Call these functions only on the I/O thread. */
 #ifndef SERVER_CONN_THROTTLE_H
 #define SERVER_CONN_THROTTLE_H
 
@@ -8,24 +11,23 @@
 struct conn;
 struct io_thread;
 
-/* On the I/O thread. */
 
-/** Let the input of the connection wait for its turn; request: what waits is a request that wants to be in flight. */
+/** Parks the connection. Set `has_request` if it has a request waiting for admission. */
 void throttle_park(struct conn *conn, bool request);
-/** Safe on one that is not parked. */
+/** Unparks the connection. Does nothing if it is not parked. */
 void throttle_unpark(struct conn *conn);
 
-/** May this parked connection go on? One always may, however little memory there is: that with the oldest large frame, and one that has a request if none is in
- *  flight. */
+/** Returns true if a parked connection may resume. To guarantee progress when buffers are full, a connection may still resume if it has the
+ *  oldest large frame, or if the thread has no requests in flight. */
 bool throttle_lets_go_on(const struct conn *conn);
 
-/** May one more request of the connection be in flight? None goes before those that wait already. */
+/** Returns true if the connection may start another request. Its tenant's parked requests go first. */
 bool throttle_admits(const struct conn *conn);
 
-/** Something waits for room: look often which clients hold it in vain. */
+/** Starts the timer that reclaims buffers from stalled clients and retries parked connections. */
 void throttle_hurry(struct io_thread *io);
 
-/** Does the connection receive a frame that is longer than the thread's buffer? */
+/** Records whether the connection is receiving a frame that needs its own buffer. */
 void throttle_set_large(struct conn *conn, bool large);
 
 #endif

@@ -19,7 +19,7 @@ bool turns_end(struct io_thread *io)
     return false;
 }
 
-/** Before each look for events. */
+/** Serves queued connections for one slice before each poll. */
 static void serve_cb(struct ev_loop *loop, ev_prepare *watcher, int events UNUSED)
 {
     struct io_thread *io = watcher->data;
@@ -55,7 +55,7 @@ void turns_queue(struct conn *conn)
     conn->held |= HELD_QUEUED;
     fair_put(&io->turns, &conn->caller.tenant->part[io->index].turns, &conn->turn);
     ev_prepare_start(io->loop, &io->serve_turns);
-    ev_idle_start(io->loop, &io->stay_awake); /* the loop looks for events, but does not sleep */
+    ev_idle_start(io->loop, &io->stay_awake); /* keep polling, but without blocking */
 }
 
 bool turns_has_queued(const struct conn *conn)

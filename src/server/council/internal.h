@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The parts of member.c, each in the file of its name: they ask the council, answer for it, and vote in it. docs/replication.md
+/** The components of a council member: poll.c queries the council, service.c answers queries, and voter.c votes. See docs/replication.md.
  *
- *  All is on the member's loop, but for what council_voter_open() says. */
+ *  Everything runs on the member's event loop, except the `changed` callback of council_voter_open(). */
 #ifndef SERVER_COUNCIL_INTERNAL_H
 #define SERVER_COUNCIL_INTERNAL_H
 
@@ -15,104 +15,104 @@
 #include "net/tls/channel.h"
 #include "server/council/raft/consensus.h"
 
-/* ---- council_poll: asks the leader for the row of a node again and again, and finds out who leads ----
+/* ---- council_poll: long-polls the leader for this node's row, and discovers the leader ----
  *
- *  Each question is answered when there is a newer row, or after 100 ms; then comes the next. When the leader is silent, or gone, all voters are asked: the one
- *  that leads answers with a row, and the others name it. */
+ * The leader replies when there is a newer row or after 100 ms, and the next poll follows at once. If the leader is unresponsive or
+ * unknown, all voters are polled: the leader replies with a row, and the others with the leader's node number. */
 
 struct council_poll {
-    /* set by the owner */
+    /* Set by the owner. */
     const struct config *config; /* borrowed */
     uint32_t node;
     enum council_side side;
     struct ev_loop *loop;        /* borrowed */
-    /** What to ask; `word` is the asker's. */
+    /** Fills in the next poll, except for its token (`word`). */
     void (*fill)(void *arg, struct council_ask *ask);
-    /** The leader's answer. */
+    /** Delivers a row from the leader. */
     void (*row)(void *arg, const struct council_row *row);
     void *arg;
-    /* its own */
+    /* Private. */
     struct dialler dialler;
     uint32_t voters;
     struct {
-        uint64_t id; /* of the question that it has not answered; 0: none */
+        uint64_t id; /* ID of the poll that this voter has not answered yet, or 0. */
         uint64_t asked_ns;
     } voter[CONSENSUS_VOTERS_MAX];
-    uint32_t leader;   /* has answered with a row; UINT32_MAX: nobody */
+    uint32_t leader;   /* The voter that last replied with a row, or UINT32_MAX. */
     uint64_t last_id, word;
     bool rests;
     ev_timer tick;
-    char waits[ERR_TEXT_BYTES]; /* why there is no answer */
+    char waits[ERR_TEXT_BYTES]; /* Why no row has arrived. */
 };
 
 /** Errors: those of dialler_open(). */
 MUST_CHECK enum mcomp_status council_poll_open(struct council_poll *poll, struct err *err);
 
-/** Safe on a zeroed one. */
+/** Closes the poller. Safe on a zeroed struct. */
 void council_poll_close(struct council_poll *poll);
 
-/** There is something new to say: do not wait for the answer. */
+/** Polls the leader now, without waiting for the pending reply. Call it when there is something new to report. */
 void council_poll_hurry(struct council_poll *poll);
 
-/** This process leads itself, and needs no answers. */
+/** Pauses or resumes polling. A process that is the leader itself does not need to poll. */
 void council_poll_rest(struct council_poll *poll, bool rests);
 
-/** A voter leads, as this process knows from elsewhere. */
+/** Suggests a voter that is believed to be the leader, so that it is polled next. */
 void council_poll_name(struct council_poll *poll, uint32_t leader);
 
-/* ---- council_service: answers what other processes ask ---- */
+/* ---- council_service: answers polls from other processes ---- */
 
 struct council_service {
     const struct config *config;  /* borrowed */
     struct ev_loop *loop;         /* borrowed */
-    struct council_voter *voter;  /* borrowed; NULL: this process is none */
-    uint32_t leader;              /* node; UINT32_MAX: none is known. For voters: as consensus says */
+    struct council_voter *voter;  /* borrowed; NULL if this process is not a voter */
+    uint32_t leader;              /* The leader's node, or UINT32_MAX if unknown. Voters get it from Raft. */
     struct council_caller *callers; /* owned; at most one for each process */
 };
 
-/** Take a connection over, and what has been received of it: first, a Request with `ask`. */
+/** Takes ownership of a connection. `bytes` is the input received so far, which starts with an `ask` Request. */
 void council_service_take(struct council_service *desk, struct channel *channel, const uint8_t *bytes, size_t count);
 
-/** Something has changed: answer those for whom it is time, or all that wait. */
+/** Replies to the pending polls that have an update, or to all of them if `all` is set. Frees closed connections. */
 void council_service_review(struct council_service *desk, bool all);
 
 void council_service_close(struct council_service *desk);
 
-/* ---- council_voter: the table that the list of entries makes, and, while this process leads, the judgement of which processes are silent ---- */
+/* ---- council_voter: holds the replicated table and, on the leader, detects unresponsive processes ---- */
 
 #define VOTER_TURN_NS UINT64_C(100000000)
 
 struct council_voter;
 
-/** node: a voter. changed: the table or the leader is another one; called on any thread. Errors: those of consensus_open(); where this node is the council
- *  alone, those of its file. */
+/** Starts the voter of `node`. `changed` is called, on any thread, when the table or the leader changes. Errors: those of consensus_open()
+ *  or, in a single-voter council, those of reading the table file. */
 MUST_CHECK enum mcomp_status council_voter_open(struct council_voter **voter, const struct config *config, uint32_t node, void (*changed)(void *arg), void *arg,
                                                 struct err *err);
 
-/** Names a process, a reign or a term: not 0, and unlike all others. Any thread. */
+/** Returns a random nonzero ID for a process, primary epoch or term. Thread-safe. */
 uint64_t council_voter_random(void);
 
-/** NULL is allowed. */
+/** Stops and frees the voter. Accepts NULL. */
 void council_voter_close(struct council_voter *voter);
 
-/** Take note of who leads: after `changed`, and before all others. Returns the node; UINT32_MAX: nobody is known to. */
+/** Picks up a change of leader. Call it after `changed`, before any other voter function. Returns the leader's node, or UINT32_MAX if unknown. */
 uint32_t council_voter_look(struct council_voter *voter);
 
 struct council_row council_voter_row(struct council_voter *voter, uint32_t node);
 
-/** Why nobody leads. */
+/** Writes the reason why there is no leader to `text`. */
 void council_voter_explain(struct council_voter *voter, char text[ERR_TEXT_BYTES]);
 
-/** A connection of another voter; see consensus_take(). */
+/** Takes ownership of a connection from another voter. See consensus_take(). */
 void council_voter_take(struct council_voter *voter, struct channel *channel, const uint8_t *join, size_t count);
 
-/** The judgement of this process, if it leads; else NULL, also if `voter` is. */
+/** Returns the leader state if this process is the leader. Returns NULL otherwise, or if `voter` is NULL. */
 struct council_leader *council_voter_leader(const struct council_voter *voter);
 
-/** council_leader_hear(), while this process leads. */
+/** Passes a poll to council_leader_hear(). This process must be the leader. */
 bool council_voter_hear(struct council_voter *voter, const struct council_ask *ask);
 
-/** Request all entries for which it is time, while this process leads. */
+/** Proposes all entries that are due. This process must be the leader. */
 void council_voter_decide(struct council_voter *voter);
 
 #endif

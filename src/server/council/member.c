@@ -15,15 +15,15 @@
 #include "server/council/internal.h"
 #include "storage/segment/segment.h"
 
-#define COMPLAIN_TURNS 30u /* without a leader */
-#define FORGOTTEN_TURNS 50u /* in which the leader knows less than we have read: one that is cut off believes in itself for a shorter time */
+#define COMPLAIN_TURNS 30u /* Ticks without a leader before a warning is logged. */
+#define FORGOTTEN_TURNS 50u /* Ticks of stale rows before we assume a new council. A partitioned leader steps down sooner. */
 
-/** A connection on its way to the loop. */
+/** A connection queued for the member's thread. */
 struct taken {
     struct taken *next;
     struct channel channel;
     size_t count;
-    uint8_t bytes[]; /* that were received, the first frame whole */
+    uint8_t bytes[]; /* Input received so far. Includes the complete first frame. */
 };
 
 struct council_member {
@@ -36,22 +36,22 @@ struct council_member {
     ev_prepare settling;
     struct council_poll poll;
     struct council_service desk;
-    struct council_voter *voter;   /* owned; NULL: this process is none */
-    uint32_t turns;        /* without a leader */
-    uint32_t forgotten;    /* see FORGOTTEN_TURNS */
+    struct council_voter *voter;   /* owned; NULL if this process is not a voter */
+    uint32_t turns;        /* Ticks without a leader. */
+    uint32_t forgotten;    /* Consecutive ticks in which the leader's row was older than ours. */
     _Atomic bool stops;
 
-    pthread_mutex_t lock;  /* guards: */
-    uint64_t start;         /* random: names this process */
+    pthread_mutex_t lock;  /* Guards the fields below. */
+    uint64_t start;         /* Random ID of this run of the process. */
     uint64_t generation;    /* council_ask.generation */
-    struct council_row row; /* the newest */
-    bool has_told;          /* the leader, since the last turn, … */
-    bool has_forgotten;     /* … an older row than this */
-    bool has_started;       /* a row with our own START was there */
+    struct council_row row; /* Newest row seen. */
+    bool has_told;          /* The leader has sent a row since the last tick. */
+    bool has_forgotten;     /* The leader's last row was older than `row`. */
+    bool has_started;       /* A row with our own START has been seen. */
     enum council_kind wish;
-    uint64_t wish_seen;     /* the row that it is about */
+    uint64_t wish_seen;     /* Entry of the row that the proposal is based on. */
     struct taken *taken;    /* owned */
-    char waits[ERR_TEXT_BYTES]; /* why there is no row to act on */
+    char waits[ERR_TEXT_BYTES]; /* Why there is no usable row. */
 };
 
 static bool is_own_locked(const struct council_member *member)
@@ -59,7 +59,7 @@ static bool is_own_locked(const struct council_member *member)
     return member->row.start[member->options.side] == member->start;
 }
 
-/** To the council this is another process from now on. */
+/** Picks a new start ID, so that the council sees a new process. */
 static void start_again_locked(struct council_member *member)
 {
     member->start = council_voter_random();
@@ -67,7 +67,7 @@ static void start_again_locked(struct council_member *member)
     member->wish = COUNCIL_NOTHING;
 }
 
-/** What its memory is now, whoever in this process has it open. */
+/** Reads the current generation from this process's segment, regardless of which thread has it open. */
 static void look_at_memory(struct council_member *member)
 {
     const struct council_member_options *options = &member->options;
@@ -84,9 +84,9 @@ static void look_at_memory(struct council_member *member)
         member->generation = found.generation == 0 ? 0 : JUDGE_NONE + found.generation;
 }
 
-/* ---- rows and wishes ---- */
+/* ---- rows and proposals ---- */
 
-/** What the leader says, or the own table of a voter that may not know as much. */
+/** Records a row from the leader, or from this voter's own table, which may lag. */
 static void note_row(struct council_member *member, const struct council_row *row, bool of_leader)
 {
     LOCK_GUARD(&member->lock);
@@ -104,7 +104,8 @@ static void take_row(void *arg, const struct council_row *row)
     note_row(arg, row, true);
 }
 
-/** All voters have lost their folders, and a new council knows nothing of what this process has read. So this is like the start of a server. */
+/** Detects that all voters lost their directories and formed a new council, whose table is older than ours. Rejoins as a newly started
+ *  server would. */
 static void look_for_new_council(struct council_member *member)
 {
     LOCK_GUARD(&member->lock);
@@ -115,7 +116,7 @@ static void look_for_new_council(struct council_member *member)
         return;
     member->forgotten = 0;
     member->row = (struct council_row){0};
-    member->options.has_copy = member->generation != JUDGE_NONE; /* it may have been filled since it started, or be filled now */
+    member->options.has_copy = member->generation != JUDGE_NONE; /* a resync may have completed or started since the process started */
     start_again_locked(member);
     log_line(LOG_WARN, "copies", "council", "",
              "the council has begun anew, and forgotten which process of each node has the newest bytes: this one joins again");
@@ -166,7 +167,7 @@ void council_member_wish(struct council_member *member, enum council_kind wish, 
 
 /* ---- the loop ---- */
 
-/** The leader hears itself, too: again if that is what an entry waits for. */
+/** Feeds the leader its own poll and proposes entries. Repeats once if a decision is waiting for a newer poll. */
 static void decide(struct council_member *member)
 {
     struct council_leader *leader = council_voter_leader(member->voter);
@@ -187,7 +188,7 @@ static bool is_replaced(struct council_member *member)
     return member->has_started && !is_own_locked(member);
 }
 
-/** Act on what has changed, and answer those that wait for it. */
+/** Applies changes of leader or table, and replies to the polls that wait for them. */
 static void settle(struct council_member *member)
 {
     struct council_voter *voter = member->voter;
@@ -209,7 +210,7 @@ static void settle(struct council_member *member)
     council_service_review(&member->desk, leads != led || member->desk.leader != before);
 }
 
-/** Before the loop waits. */
+/** Runs before the event loop blocks. */
 static void settling_cb(struct ev_loop *loop UNUSED, ev_prepare *watcher, int events UNUSED)
 {
     settle(watcher->data);
@@ -232,7 +233,7 @@ static void explain(struct council_member *member)
     bool is_news = strcmp(member->waits, waits) != 0;
     memcpy(member->waits, waits, sizeof waits);
     pthread_mutex_unlock(&member->lock);
-    if (is_news) /* for whoever looks at this process's status */
+    if (is_news) /* refresh the process's status */
         member->options.changed(member->options.arg);
     if (has_leader && member->turns >= COMPLAIN_TURNS)
         log_line(LOG_INFO, "copies", "council", "", "the council has a leader again, on node %u", member->desk.leader);
@@ -253,7 +254,7 @@ static void turn_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
     explain(member);
 }
 
-/** Connections that began with `ask` or `join`. */
+/** Dispatches a connection that started with `ask` or `join`. */
 static void take(struct council_member *member, struct taken *taken)
 {
     size_t header;
@@ -262,7 +263,7 @@ static void take(struct council_member *member, struct taken *taken)
     Mcomp__Copies__V1__Request *request = mcomp__copies__v1__request__unpack(NULL, body, taken->bytes + header);
     if (request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN) {
         uint8_t *join = malloc(mcomp__copies__v1__join__get_packed_size(request->join));
-        if (join && member->voter && taken->count == header + body) /* it waits for an answer before it says more */
+        if (join && member->voter && taken->count == header + body) /* a voter sends nothing more before our reply */
             council_voter_take(member->voter, &taken->channel, join, mcomp__copies__v1__join__pack(request->join, join));
         else
             channel_close(&taken->channel);
@@ -286,7 +287,7 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
         free(taken);
         taken = next;
     }
-    council_poll_hurry(&member->poll); /* there may be another wish */
+    council_poll_hurry(&member->poll); /* the proposal may have changed */
     if (atomic_load(&member->stops))
         ev_break(loop, EVBREAK_ALL);
 }
@@ -306,7 +307,7 @@ void council_member_take(struct council_member *member, struct channel *channel,
     ev_async_send(member->loop, &member->wake);
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 static void changed_cb(void *arg)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** This process's seat at the council: asks the leader again and again for the row of its node, and passes on what it wishes. On a voter it is also where the
- *  table is kept, and the leader's judgement. A thread of its own, with a loop; memory and clients are none of its business. docs/replication.md */
+/** This process's link to the council. It polls the leader for its node's row and forwards its proposals. On a voter, it also holds the
+ *  table and the leader state. It has its own thread and event loop, and serves neither memory nor clients. See docs/replication.md. */
 #ifndef SERVER_COUNCIL_MEMBER_H
 #define SERVER_COUNCIL_MEMBER_H
 
@@ -17,31 +17,31 @@ struct council_member_options {
     const struct config *config; /* borrowed */
     uint32_t node;
     enum council_side side;
-    bool has_copy; /* its memory is there, and not lost: what START says */
-    /** There is a newer row, or it is known now. On the seat's thread: to wake another, not to ask for the row. */
+    bool has_copy; /* The process's memory exists and is not lost. Reported with START. */
+    /** Called on the member's thread when the row or the status changes. It should only wake another thread, and must not read the row. */
     void (*changed)(void *arg);
     void *arg;
 };
 
-/** Begin to ask: START first. Errors: those of consensus_open() on a voter, of pthread_create(3). */
+/** Starts the member's thread, which first proposes START. Errors: those of pthread_create(3) and, on a voter, consensus_open(). */
 MUST_CHECK enum mcomp_status council_member_open(struct council_member **member, const struct council_member_options *options, struct err *err);
 
-/** START once more, as a new process would: whatever this one was to the council is over, and council_member_row() waits until that has counted. Any thread. */
+/** Proposes START again, as if this were a new process. The process gives up its previous role, and council_member_row() returns false
+ *  until the START is applied. Thread-safe. */
 void council_member_start_again(struct council_member *member, bool has_copy);
 
-/** The newest row that this process has read and may act on: its own START has counted in it. False: there is none yet, and `text` says what it waits for.
- *  Any thread. */
+/** Gets the newest row, provided that it includes this process's START. Otherwise returns false and writes the reason to `text`. Thread-safe. */
 bool council_member_row(struct council_member *member, struct council_row *row, char text[ERR_TEXT_BYTES]);
 
-/** What it wishes from now on, until the row changes: BACKUP, SWITCH, OUT (of its partner), or NOTHING, which takes back only what has not been requested yet.
- *  seen: the entry of the row that the wish is about. Any thread. */
+/** Sets the proposal to send until the row changes: BACKUP, SWITCH, or OUT for the partner. NOTHING withdraws a proposal unless the leader
+ *  has already acted on it. `seen` is the entry of the row that the proposal is based on. Thread-safe. */
 void council_member_wish(struct council_member *member, enum council_kind wish, uint64_t seen);
 
-/** A connection whose first frame was no client's: a Request with `ask` or `join` (proto/copies.proto). Takes the channel over. bytes: all that has been
- *  received of it, from that frame on. Any thread. */
+/** Takes ownership of a connection whose first frame is an `ask` or `join` Request (proto/copies.proto). `bytes` is all input received so
+ *  far, including that frame. Thread-safe. */
 void council_member_take(struct council_member *member, struct channel *channel, const uint8_t *bytes, size_t count);
 
-/** So many connections for the council a process may have: they come on top of max_connections, so that clients keep no server from being heard. */
+/** Returns the number of connections reserved for the council on top of max_connections, so that clients cannot lock out other servers. */
 static inline uint32_t council_member_connections_max(const struct config *config)
 {
     return config->copies > 1 ? 2 * config->nodes + 8 : 0;

@@ -8,14 +8,14 @@
 #include "net/wire/wire.h"
 
 #define TICK_S 0.05
-#define SILENCE_NS UINT64_C(250000000)  /* the leader holds answers back for 100 ms; after this, others are asked, too */
-#define PAUSE_NS UINT64_C(100000000)    /* from one question to the next of a voter that does not lead */
-#define CALM_NS UINT64_C(5000000000)    /* the same while another one leads: connections are there when they are needed */
-#define PATIENCE_NS UINT64_C(1000000000) /* a voter that is silent for so long while a leader is wanted: its machine may have forgotten the connection */
+#define SILENCE_NS UINT64_C(250000000)  /* The leader holds replies for 100 ms. After this long, poll the other voters too. */
+#define PAUSE_NS UINT64_C(100000000)    /* Interval for polling other voters while the leader is unknown. */
+#define CALM_NS UINT64_C(5000000000)    /* Interval while the leader is known; keeps connections ready for a failover. */
+#define PATIENCE_NS UINT64_C(1000000000) /* While seeking a leader, reconnect after this long: the voter's host may have lost the connection. */
 
 typedef Mcomp__Copies__V1__AskResult Result;
 
-/* ---- asking ---- */
+/* ---- sending polls ---- */
 
 static struct outgoing *make_ask(struct council_poll *poll, uint64_t id, bool greets)
 {
@@ -43,13 +43,13 @@ static struct outgoing *make_ask(struct council_poll *poll, uint64_t id, bool gr
     return outgoing_message(&request.base);
 }
 
-/** The dialler's call: this question is answered at once. */
+/** Dialler callback: builds the first poll of a connection, which is answered immediately. */
 static struct outgoing *greet(void *arg, uint32_t node UNUSED)
 {
     return make_ask(arg, 0, true);
 }
 
-/** Connects first if needed. Without memory: at the next tick. */
+/** Polls a voter, connecting first if needed. If out of memory, the next tick retries. */
 static void ask(struct council_poll *poll, uint32_t voter)
 {
     struct outgoing *out = make_ask(poll, poll->last_id + 1, false);
@@ -60,14 +60,14 @@ static void ask(struct council_poll *poll, uint32_t voter)
     dialler_send(&poll->dialler, voter, out);
 }
 
-/** Has it answered the last question, and is that so long ago? */
+/** Returns true if the voter has answered the last poll, and that poll was sent at least `pause_ns` ago. */
 static bool may_ask(const struct council_poll *poll, uint32_t voter, uint64_t pause_ns)
 {
     bool is_self = voter == poll->node && poll->side == COUNCIL_HOME;
     return !is_self && poll->voter[voter].id == 0 && clock_mono_ns() >= poll->voter[voter].asked_ns + pause_ns;
 }
 
-/** Drop a connection over which no answer comes, but no slow handshake, which would begin anew all the time. */
+/** Drops an open connection whose poll has timed out. Leaves handshakes alone, since a slow one would otherwise never complete. */
 static void drop_if_silent(struct council_poll *poll, uint32_t voter)
 {
     struct err err;
@@ -117,9 +117,9 @@ void council_poll_name(struct council_poll *poll, uint32_t leader)
         ask(poll, leader);
 }
 
-/* ---- hearing ---- */
+/* ---- replies ---- */
 
-/** From whoever leads. */
+/** Handles a reply from the leader. */
 static void take_row(struct council_poll *poll, uint32_t voter, const Result *result)
 {
     const Mcomp__Copies__V1__Row *from = result->row;
@@ -133,7 +133,7 @@ static void take_row(struct council_poll *poll, uint32_t voter, const Result *re
         ask(poll, voter);
 }
 
-/** From another one. */
+/** Handles a reply from a voter that is not the leader. */
 static void take_name(struct council_poll *poll, uint32_t voter, const Result *result)
 {
     if (poll->leader == voter)
@@ -157,7 +157,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
         err_set(&err, MCOMP_FAILED_PRECONDITION, "%s", response && response->message[0] ? response->message : "it sends an unexpected answer");
         dialler_refuse(&poll->dialler, node, &err);
     } else {
-        if (greets) { /* what waits for the connection was asked before this answer */
+        if (greets) { /* queued polls predate this reply */
             dialler_forget(&poll->dialler, node);
             dialler_accept(&poll->dialler, node);
         }
@@ -181,7 +181,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
         snprintf(poll->waits, sizeof poll->waits, "node %u cannot be reached at %s: %.200s", node, poll->config->node[node].address.text, err->text);
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 enum mcomp_status council_poll_open(struct council_poll *poll, struct err *err)
 {

@@ -12,18 +12,18 @@
 typedef Mcomp__Copies__V1__Request Request;
 typedef Mcomp__Copies__V1__Response Response;
 
-/** A process that asks. */
+/** A connection from a polling process. */
 struct council_caller {
     struct council_caller *next;
     struct council_service *desk; /* borrowed */
-    struct stream stream;      /* closed: to be freed */
-    bool is_known;             /* it has said which process it is */
-    bool waits;                /* for an answer to this: */
+    struct stream stream;      /* Once it is closed, the caller is due to be freed. */
+    bool is_known;             /* The process has identified itself. */
+    bool waits;                /* The poll in `id` and `ask` has not been answered yet. */
     uint64_t id;
     struct council_ask ask;
 };
 
-/* ---- who asks ---- */
+/* ---- authentication ---- */
 
 static enum mcomp_status check_sender(const struct config *config, const struct identity *who, const Mcomp__Copies__V1__Sender *sender, struct err *err)
 {
@@ -40,7 +40,7 @@ static enum mcomp_status check_sender(const struct config *config, const struct 
     return MCOMP_OK;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static struct outgoing *make_answer(const struct council_service *desk, uint64_t id, const struct council_ask *ask)
 {
@@ -80,10 +80,10 @@ static void answer(struct council_caller *caller)
     if (out)
         stream_send(&caller->stream, out);
     else
-        stream_close(&caller->stream); /* it connects and asks again */
+        stream_close(&caller->stream); /* the process reconnects and polls again */
 }
 
-/** Is there something new for this process? */
+/** Returns true if there is an update for the process that sent this poll. */
 static bool is_due(const struct council_service *desk, const struct council_ask *ask)
 {
     const struct council_leader *leader = council_voter_leader(desk->voter);
@@ -92,7 +92,7 @@ static bool is_due(const struct council_service *desk, const struct council_ask 
     return council_voter_row(desk->voter, ask->node).entry > ask->seen || council_leader_is_waiting_for(leader, ask->node, ask->side);
 }
 
-/** Say why nobody is answered here, as far as the socket takes it, and close. */
+/** Sends an error, as far as the socket accepts it, and closes the connection. */
 static void refuse(struct council_caller *caller, uint64_t id, const struct err *err)
 {
     Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
@@ -112,7 +112,7 @@ static void hear(struct council_caller *caller, uint64_t id, const Mcomp__Copies
 {
     const struct council_service *desk = caller->desk;
     struct council_ask *ask = &caller->ask;
-    if (caller->waits) /* it has something new to say, and does not wait either */
+    if (caller->waits) /* a new poll supersedes the pending one */
         answer(caller);
     *ask = (struct council_ask){.node = ask->node, .side = ask->side, .seen = from->seen, .start = from->start, .has_copy = from->has_copy,
                                 .generation = from->generation, .word = from->word};
@@ -120,11 +120,11 @@ static void hear(struct council_caller *caller, uint64_t id, const Mcomp__Copies
     caller->id = id;
     caller->waits = true;
     bool has_time = council_voter_leader(desk->voter) ? council_voter_hear(desk->voter, ask) : desk->voter && desk->leader == UINT32_MAX;
-    if (!has_time || from->sender) /* else it is answered when something has changed */
+    if (!has_time || from->sender) /* otherwise hold the reply until something changes */
         answer(caller);
 }
 
-/** If this is its first message, it must say which process asks. */
+/** Validates the sender in a connection's first message, and closes older connections from the same side of that node. */
 static enum mcomp_status admit(struct council_caller *caller, const Mcomp__Copies__V1__Sender *sender, struct err *err)
 {
     if (caller->is_known)
@@ -134,7 +134,7 @@ static enum mcomp_status admit(struct council_caller *caller, const Mcomp__Copie
         return code;
     caller->ask.node = sender->node;
     caller->ask.side = sender->second ? COUNCIL_SECOND : COUNCIL_HOME;
-    for (struct council_caller *older = caller->desk->callers; older; older = older->next) /* of the same process, or of the one before it */
+    for (struct council_caller *older = caller->desk->callers; older; older = older->next) /* from this process or its predecessor */
         if (older->is_known && older->ask.node == caller->ask.node && older->ask.side == caller->ask.side)
             stream_close(&older->stream);
     caller->is_known = true;
@@ -156,7 +156,7 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
     mcomp__copies__v1__request__free_unpacked(request, NULL);
 }
 
-/** The stream is closed: the next review frees it. */
+/** Nothing to do: council_service_send_replies() frees closed connections. */
 static void ended_cb(void *arg UNUSED, const struct err *err UNUSED)
 {
 }
@@ -167,7 +167,7 @@ void council_service_take(struct council_service *desk, struct channel *channel,
     struct council_caller *caller = calloc(1, sizeof *caller);
     if (!caller || !stream_open(&caller->stream, &calls, caller, desk->loop, channel, FRAME_OVERHEAD_BYTES)) {
         free(caller);
-        channel_close(channel); /* it connects and asks again */
+        channel_close(channel); /* the process reconnects and polls again */
         return;
     }
     caller->desk = desk;

@@ -18,9 +18,9 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 
-#define SILENCE_NS UINT64_C(1000000000) /* of a process, before it is put out */
-#define EARLIER_TURNS 4u                /* in which nobody was heard, for a new leader: who is well has looked for it since the old one fell silent */
-#define CHECKSUM_BYTES 4u               /* behind the table in its file */
+#define SILENCE_NS UINT64_C(1000000000) /* Time without a poll after which a process is removed. */
+#define EARLIER_TURNS 4u                /* Ticks that a new leader counts as elapsed: healthy processes have been seeking it since the old one failed. */
+#define CHECKSUM_BYTES 4u               /* Follows the table in its file. */
 #define PATH_BYTES (CONFIG_PATH_BYTES + GRID_NAME_BYTES_MAX + 32u)
 
 struct council_voter {
@@ -28,16 +28,16 @@ struct council_voter {
     uint32_t node;
     void (*changed)(void *arg);
     void *arg;
-    struct consensus *consensus; /* owned; NULL: this node is the council alone, and the table is in a file */
-    char file[GRID_NAME_BYTES_MAX + 16]; /* its name */
-    bool complained;             /* about the file */
-    struct council_leader *council_leader; /* owned; NULL: another one leads */
-    uint64_t judged;             /* `terms` when it began */
+    struct consensus *consensus; /* owned; NULL in a single-voter council, which keeps the table in a file */
+    char file[GRID_NAME_BYTES_MAX + 16]; /* Name of the table file. */
+    bool complained;             /* A write error has been logged. */
+    struct council_leader *council_leader; /* owned; NULL unless this voter is the leader */
+    uint64_t judged;             /* Value of `leader_changes` when council_leader was created. */
 
-    pthread_mutex_t lock;       /* guards: */
+    pthread_mutex_t lock;       /* Guards the fields below. */
     struct council_table table; /* owned */
-    uint32_t leader;            /* node; UINT32_MAX: nobody is known to lead */
-    uint64_t terms;             /* grows when that changes, or was the same again */
+    uint32_t leader;            /* The leader's node, or UINT32_MAX if unknown. */
+    uint64_t terms;             /* Incremented on each change of leader, including a re-election. */
 };
 
 uint64_t council_voter_random(void)
@@ -48,14 +48,14 @@ uint64_t council_voter_random(void)
     return number;
 }
 
-/* ---- what consensus calls, on its own thread ---- */
+/* ---- callbacks, run on the consensus thread ---- */
 
 static void entry_cb(void *arg, const void *bytes, size_t count)
 {
     struct council_voter *voter = arg;
     struct council_entry entry;
     if (!council_entry_get(&entry, bytes, count))
-        entry = (struct council_entry){0}; /* void, and counted: all voters count the same */
+        entry = (struct council_entry){0}; /* apply it as a void entry, so that all voters number entries alike */
     LOCK_GUARD(&voter->lock);
     (void)table_apply(&voter->table, &entry);
     voter->changed(voter->arg);
@@ -90,7 +90,7 @@ static void leader_cb(void *arg, uint32_t node)
     voter->changed(voter->arg);
 }
 
-/* ---- a council of one ---- */
+/* ---- single-voter council ---- */
 
 static enum mcomp_status read_table(struct council_voter *voter, struct err *err)
 {
@@ -133,7 +133,7 @@ static bool write_table(struct council_voter *voter)
     return ok;
 }
 
-/** Adopt an entry. False: it cannot be stored, and nothing has changed. */
+/** Applies an entry and writes the table file. Returns false, changing nothing, if the write fails. */
 static bool adopt(struct council_voter *voter, const struct council_entry *entry)
 {
     LOCK_GUARD(&voter->lock);
@@ -149,7 +149,7 @@ static bool adopt(struct council_voter *voter, const struct council_entry *entry
     return false;
 }
 
-/* ---- who leads ---- */
+/* ---- leadership ---- */
 
 uint32_t council_voter_look(struct council_voter *voter)
 {
@@ -161,7 +161,7 @@ uint32_t council_voter_look(struct council_voter *voter)
         council_leader_end(voter->council_leader);
         voter->council_leader = NULL;
     }
-    if (!voter->council_leader && leader == voter->node) { /* without memory: at the next look */
+    if (!voter->council_leader && leader == voter->node) { /* if out of memory, the next call retries */
         voter->council_leader = council_leader_begin(voter->config->nodes, VOTER_TURN_NS, SILENCE_NS, council_voter_random());
         voter->judged = terms;
         for (uint32_t i = 0; voter->council_leader && i < EARLIER_TURNS && voter->consensus; i++)
@@ -195,7 +195,7 @@ void council_voter_take(struct council_voter *voter, struct channel *channel, co
         channel_close(channel);
 }
 
-/* ---- judging ---- */
+/* ---- decisions of the leader ---- */
 
 bool council_voter_hear(struct council_voter *voter, const struct council_ask *ask)
 {
@@ -218,11 +218,11 @@ void council_voter_decide(struct council_voter *voter)
         if (voter->consensus ? consensus_request(voter->consensus, bytes, sizeof bytes) : adopt(voter, &entry))
             continue;
         council_leader_forget(voter->council_leader, entry.node);
-        return; /* until the next turn */
+        return; /* retry at the next tick */
     }
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 static enum mcomp_status begin(struct council_voter *voter, struct err *err)
 {

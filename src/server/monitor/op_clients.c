@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** ClientsQuery and EndClients: who is connected, how much each client does, and the end of it. */
+/** ClientsQuery and EndClients: list connected clients with their traffic, and disconnect them. */
 #include "server/request/execute.h"
 
 #include <stdio.h>
@@ -12,11 +12,11 @@
 #include "server/conn/io_thread.h"
 
 #define CLIENTS_TOLD_MAX 256u
-#define CLIENT_REPLY_BYTES 640u /* all numbers at their longest, and all texts */
+#define CLIENT_REPLY_BYTES 640u /* Maximum encoded size of one client. */
 
 /* ---- ClientsQuery ---- */
 
-/** One client, and what its message points to. */
+/** The message for one client, and the storage that it points to. */
 struct told {
     Mcomp__V1__ConnectedClient client;
     Mcomp__V1__Traffic total, rate;
@@ -89,8 +89,8 @@ enum executed run_clients(const struct executor *with, const struct wire_request
 /* ---- EndClients ---- */
 
 struct ending {
-    const char *user, *address;        /* empty: any */
-    const struct connected_user *self; /* whose connection stays */
+    const char *user, *address;        /* Filters. An empty one matches all. */
+    const struct connected_user *self; /* The requester's own connection, which is never closed. */
     uint32_t ended;
 };
 
@@ -102,7 +102,7 @@ enum mcomp_status check_end_clients(const struct node *node UNUSED, const struct
     return err_set(err, MCOMP_INVALID_ARGUMENT, "no user and no address: name the clients whose connections are to end");
 }
 
-/** Is it the address of this connection, or that without the port? */
+/** Returns true if `address` is the client's address, with or without the port. */
 static bool is_address(const struct oplog_client *client, const char *wanted)
 {
     char text[OPLOG_CLIENT_TEXT_BYTES];

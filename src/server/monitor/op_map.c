@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** MapQuery: which memory was written to, when and how often. */
+/** MapQuery: reports which memory was written, when, and how often. */
 #include "server/request/execute.h"
 
 #include <inttypes.h>
 #include <time.h>
 
 #define MAP_CELLS_MAX 65536u
-#define CELL_REPLY_BYTES 25u /* varints: one of 64 bits, three of 32 */
-#define PAGE_LOOK_BYTES 16u  /* read in the segment for each page */
+#define CELL_REPLY_BYTES 25u /* One 64-bit and three 32-bit varints. */
+#define PAGE_LOOK_BYTES 16u  /* Metadata read from the segment per page. */
 
 static uint64_t cells_of(const Mcomp__V1__MapQuery *query)
 {
@@ -50,7 +50,7 @@ enum executed run_map(const struct executor *with, const struct wire_request *re
         struct segment_writes cell;
         bool is_due = segment_may_be_written(node->segment, offset, bytes);
         segment_get_writes(node->segment, offset, bytes, query->since_round, &cell);
-        cell.written += is_due && cell.written == 0; /* so that programs that look for unused memory read it, which waits for the decision */
+        cell.written += is_due && cell.written == 0; /* count a prepared write, so that tools seeking unused memory read the cell and wait for the decision */
         writes[i] = cell.count;
         of_pages[i] = cell.last_s;
         of_pages[cells + i] = cell.written;

@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** StatsQuery: how long requests take. */
+/** StatsQuery: reports request counts and latencies. */
 #include <string.h>
 
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 
-#define BUCKET_REPLY_BYTES 16u    /* a bound below 2^40 and a count of 64 bits */
-#define OPERATION_REPLY_BYTES 96u /* besides the buckets */
+#define BUCKET_REPLY_BYTES 16u    /* A bound below 2^40 and a 64-bit count. */
+#define OPERATION_REPLY_BYTES 96u /* Size per operation, excluding its buckets. */
 
 uint64_t size_stats_reply(const struct wire_request *request UNUSED) /* every bucket of every operation */
 {
     return WIRE_HEADER_BYTES + WIRE_OP_COUNT * (uint64_t)(STAT_BUCKETS * BUCKET_REPLY_BYTES + OPERATION_REPLY_BYTES);
 }
 
-/** One operation, and what its message points to. */
+/** The message for one operation, and the storage that it points to. */
 struct told {
     Mcomp__V1__OperationStats stats;
     Mcomp__V1__OperationCount count;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** How late a thread runs that has something to do: the time for which it did not get the processor, whatever the reason is. Latencies cannot show that, since
- *  they begin when the thread receives a request. */
+/** Measures scheduling delay: how long a runnable thread waits for a CPU, for whatever reason. Request latencies do not show it, because
+ *  they start when the thread receives the request. */
 #ifndef SERVER_MONITOR_SCHEDULING_DELAY_H
 #define SERVER_MONITOR_SCHEDULING_DELAY_H
 
@@ -9,15 +9,15 @@
 
 #define DELAY_SECONDS 10u
 
-/** Of one thread, which writes it; any may read. Zeroed: it was never late. */
+/** Recent delays of one thread. That thread writes it, and any may read it. Zero-initialize it. */
 struct delay {
-    _Atomic uint64_t worst[DELAY_SECONDS]; /* of one second: its number << 32 | microseconds */
+    _Atomic uint64_t worst[DELAY_SECONDS]; /* Worst delay of each second, as second << 32 | microseconds. */
 };
 
-/** A timer ran out now, and will again after interval_ns as its loop has it. *due_ns belongs to it; 0: this is its beginning. */
+/** Records how late a periodic timer fired, and sets *due_ns to its next expiry. *due_ns must be 0 on the first call. */
 void delay_note(struct delay *delay, uint64_t *due_ns, uint64_t now_ns, uint64_t interval_ns);
 
-/** The longest delay in the last DELAY_SECONDS, in nanoseconds. */
+/** Returns the longest delay of the last DELAY_SECONDS, in nanoseconds. */
 uint64_t delay_worst_ns(const struct delay *delay, uint64_t now_ns);
 
 #endif

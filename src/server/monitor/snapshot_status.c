@@ -6,7 +6,7 @@
 
 #include "net/link/dialler.h"
 
-#define PATIENCE_S 3. /* Prometheus waits for 10 */
+#define PATIENCE_S 3. /* Prometheus times out after 10 s. */
 #define FRAME_BYTES_MAX (64u << 10)
 
 typedef Mcomp__Snapshot__V1__Response Response;
@@ -16,10 +16,10 @@ enum { ID_GREETING = 1, ID_STATUS, ID_NEWEST, IDS };
 struct snapshots {
     const struct config *config; /* borrowed */
     uint32_t node;
-    struct ev_loop *loop;        /* owned; runs only while somebody waits */
+    struct ev_loop *loop;        /* owned; runs only during a query */
     ev_timer patience;
     struct dialler dialler;
-    Response *said[IDS];         /* owned; the last answer to each */
+    Response *said[IDS];         /* owned; the last response to each request ID */
     bool awaited[IDS];
 };
 
@@ -41,7 +41,7 @@ static void forget(struct snapshots *snapshots, int id)
     snapshots->said[id] = NULL;
 }
 
-/* ---- the dialler's calls ---- */
+/* ---- dialler callbacks ---- */
 
 static struct outgoing *greet(void *arg, uint32_t node UNUSED)
 {
@@ -80,9 +80,9 @@ static void patience_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int even
     ev_break(loop, EVBREAK_ALL);
 }
 
-/* ---- asking ---- */
+/* ---- queries ---- */
 
-/** One way to ask, unless its last question is still without answer on the same connection. */
+/** Sends one of the queries, unless it is still unanswered on this connection. */
 static void ask(struct snapshots *snapshots, int id)
 {
     struct outgoing *out = snapshots->awaited[id] ? NULL : make_query(snapshots, (uint64_t)id);
@@ -95,12 +95,12 @@ static void ask(struct snapshots *snapshots, int id)
 void snapshot_status_ask(struct snapshots *snapshots, const Mcomp__Snapshot__V1__RoundStatus **status, const Mcomp__Snapshot__V1__RoundStatus **newest)
 {
     struct ev_loop *loop = snapshots->loop;
-    ev_run(loop, EVRUN_NOWAIT); /* a connection that ended since is noticed before it is used */
+    ev_run(loop, EVRUN_NOWAIT); /* notice a closed connection before using it */
     if (dialler_state(&snapshots->dialler, snapshots->node) == DIAL_CLOSED)
         snapshots->awaited[ID_STATUS] = snapshots->awaited[ID_NEWEST] = false;
     forget(snapshots, ID_STATUS);
     ask(snapshots, ID_STATUS);
-    ask(snapshots, ID_NEWEST); /* has to wait for the disk */
+    ask(snapshots, ID_NEWEST); /* this one waits for the disk */
     ev_now_update(loop);
     ev_timer_set(&snapshots->patience, PATIENCE_S, 0.);
     ev_timer_start(loop, &snapshots->patience);
@@ -110,7 +110,7 @@ void snapshot_status_ask(struct snapshots *snapshots, const Mcomp__Snapshot__V1_
     *newest = snapshots->said[ID_NEWEST] ? snapshots->said[ID_NEWEST]->round_status : NULL;
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 enum mcomp_status snapshot_status_open(struct snapshots **out, const struct config *config, uint32_t node, struct err *err)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What the node's snapshot process says of snapshots, for metrics. It is asked over a connection of its own, since it may end and come back at any time. */
+/** Queries the node's snapshot process for its status, for metrics. It uses a separate connection, since that process may restart at any time. */
 #ifndef SERVER_MONITOR_SNAPSHOT_STATUS_H
 #define SERVER_MONITOR_SNAPSHOT_STATUS_H
 
@@ -8,14 +8,14 @@
 
 struct snapshots;
 
-/** One thread at a time uses it. *snapshots is NULL, with OK, when the node has no snapshot_address. config is borrowed. Errors: RESOURCE_EXHAUSTED, those of
- *  pthread_create(3). */
+/** Creates the client, which is not thread-safe and borrows `config`. Succeeds with *snapshots set to NULL if the node has no
+ *  snapshot_address. Errors: RESOURCE_EXHAUSTED, those of pthread_create(3). */
 MUST_CHECK enum mcomp_status snapshot_status_open(struct snapshots **snapshots, const struct config *config, uint32_t node, struct err *err);
-/** NULL is allowed. */
+/** Closes the connection and frees the client. Accepts NULL. */
 void snapshot_status_close(struct snapshots *snapshots);
 
-/** Ask, and wait for some seconds at most. *status: of the process now; NULL: it does not answer. *newest: the last that had the newest file; NULL: there was
- *  none. Both are borrowed until the next call. */
+/** Queries the snapshot process, blocking for a few seconds at most. *status is its current status, or NULL if it does not respond. *newest
+ *  is the last status received for its newest file, or NULL. Both are valid until the next call. */
 void snapshot_status_ask(struct snapshots *snapshots, const Mcomp__Snapshot__V1__RoundStatus **status, const Mcomp__Snapshot__V1__RoundStatus **newest);
 
 #endif

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/monitor/traffic.h"
 
-#define MARK_NS UINT64_C(5000000000) /* from one mark to the next */
+#define MARK_NS UINT64_C(5000000000) /* Interval between marks. */
 
 void traffic_count_plain(struct traffic *traffic, const struct wire_request *request, uint64_t bytes)
 {

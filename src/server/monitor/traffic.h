@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** How much one client reads and writes. Each counter has one writer at a time, so counting takes no locked instruction: the connection's thread counts in
- *  the connection, and a worker in the request that it has, which the connection's thread adds when the request is back. */
+/** Per-client traffic counters. Each counter has one writer at a time, so no locked instructions are needed. The I/O thread counts in the
+ *  connection. A worker counts in its request, and the I/O thread adds that when the request returns. */
 #ifndef SERVER_MONITOR_TRAFFIC_H
 #define SERVER_MONITOR_TRAFFIC_H
 
@@ -12,22 +12,22 @@
 enum traffic_kind { TRAFFIC_READS, TRAFFIC_READ_BYTES, TRAFFIC_WRITES, TRAFFIC_WRITTEN_BYTES, TRAFFIC_OTHERS };
 #define TRAFFIC_KINDS 5u
 
-/** By enum traffic_kind. Any thread may read it. */
+/** Counters indexed by enum traffic_kind. Readable by any thread. */
 struct traffic {
     stat_counter count[TRAFFIC_KINDS];
 };
 
-/** `count` reads or writes, and the bytes that they moved. */
+/** Counts `count` reads or writes that transferred `bytes` in total. */
 static inline void traffic_count(struct traffic *traffic, enum traffic_kind kind, uint32_t count, uint64_t bytes)
 {
     stat_add(&traffic->count[kind], count);
     stat_add(&traffic->count[kind + 1], bytes);
 }
 
-/** traffic_count_request() for what has no items. */
+/** Counts a request that has no transaction items. */
 void traffic_count_plain(struct traffic *traffic, const struct wire_request *request, uint64_t bytes);
 
-/** Any answered request. done: it did what it was to do. payload: as in the statistics. */
+/** Counts an answered request. Its bytes count only if `done`, meaning that it succeeded. `payload` is as in the statistics. */
 static inline void traffic_count_request(struct traffic *traffic, const struct wire_request *request, bool done, uint64_t payload)
 {
     const struct wire_txn *txn = request->txn;
@@ -45,19 +45,19 @@ static inline void traffic_count_request(struct traffic *traffic, const struct w
         stat_add(&traffic->count[TRAFFIC_WRITTEN_BYTES], txn->length[TXN_ITEM_WRITE] + txn->length[TXN_ITEM_ADD]);
 }
 
-/** Add what was counted elsewhere, which no thread changes any more. */
+/** Adds `from` to `into`. No thread may still be updating `from`. */
 void traffic_add(struct traffic *into, const struct traffic *from);
 
-/** What was counted lately. Owner: one thread; `rate` is for any. Zeroed: nothing was yet. */
+/** Measures recent traffic rates. One thread updates it, and any may read `rate`. Zero-initialize it. */
 struct traffic_meter {
-    struct traffic rate; /* per second, on average since the older mark */
+    struct traffic rate; /* Average per second since the older mark. */
     struct traffic_mark {
         uint64_t at_ns;
         uint64_t count[TRAFFIC_KINDS];
     } older, newer;
 };
 
-/** Work the rate out again, from time to time. now_ns: monotonic. */
+/** Recomputes the rates. Call it periodically with the monotonic time. */
 void traffic_measure(struct traffic_meter *meter, const struct traffic *total, uint64_t now_ns);
 
 #endif

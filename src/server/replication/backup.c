@@ -20,10 +20,10 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
-#define DIFFER_MAX 8192u /* stripes: more than checksums find room in one message */
+#define DIFFER_MAX 8192u /* Differing stripes per reply; more than one message has checksums for. */
 #define SWEEP_S 1.
-#define FORSAKEN_SWEEPS 3u /* after which a primary that fills no copy here is taken for gone */
-#define SILENT_NS UINT64_C(60000000000) /* a client that has asked nothing for so long has no reason to stay */
+#define FORSAKEN_SWEEPS 3u /* Sweeps after which a primary that has not connected is reported as down. */
+#define SILENT_NS UINT64_C(60000000000) /* Idle client connections are closed after this long. */
 
 typedef Mcomp__Copies__V1__Request Request;
 typedef Mcomp__Copies__V1__Response Response;
@@ -32,14 +32,14 @@ typedef Mcomp__Copies__V1__Records Records;
 struct backup_caller {
     LIST_ENTRY(backup_caller) link;
     struct backup *backup; /* borrowed */
-    uint64_t number;           /* never used twice */
-    bool is_excess;            /* max_connections is reached: a client goes when it has its answer */
+    uint64_t number;           /* Unique ID of the connection. */
+    bool is_excess;            /* Over max_connections: a client is disconnected after one reply. */
     struct stream stream;
 };
 
 /* ---- records ---- */
 
-/** For clients. result: of the type that `which` says. */
+/** Builds a response for a client. `which` gives the type of `result`. */
 static struct outgoing *make_response(uint64_t id, enum mcomp_status code, const char *text, Mcomp__V1__Response__ResultCase which, void *result)
 {
     Mcomp__V1__Response response = wire_response_ok(id, which, result);
@@ -48,13 +48,13 @@ static struct outgoing *make_response(uint64_t id, enum mcomp_status code, const
     return outgoing_message(&response.base);
 }
 
-/** For the primary, too: both protocols have the same errors. */
+/** Builds an error response for a client or the primary. Both protocols encode errors alike. */
 static struct outgoing *make_error(uint64_t id, enum mcomp_status code, const char *text)
 {
     return make_response(id, code, text, MCOMP__V1__RESPONSE__RESULT__NOT_SET, NULL);
 }
 
-/** Is that the primary of the table? Records of anybody else would make a copy of nothing that there is. */
+/** Checks that the sender is the primary named in the council's table. Records from any other process would corrupt the copy. */
 static enum mcomp_status check_sender(const struct backup_caller *caller, const Records *records, struct err *err)
 {
     const struct backup *backup = caller->backup;
@@ -84,7 +84,7 @@ static void be_no_partner(struct backup_caller *caller)
         caller->backup->partner = NULL;
 }
 
-/** The primary has one connection. What it sent on an earlier one may come much later, and would begin a copy anew that is whole by then. */
+/** Makes this the primary's only connection. Delayed messages on an older one could otherwise restart a resync that has completed. */
 static void be_the_partner(struct backup_caller *caller)
 {
     struct backup *backup = caller->backup;
@@ -137,7 +137,7 @@ static struct outgoing *answer_records(struct backup_caller *caller, const Reque
     return outgoing_message(&response.base);
 }
 
-/** The next message may come soon. */
+/** Keeps the loop busy-polling while another message is likely to arrive soon. */
 static void look_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
 {
     struct backup *backup = watcher->data;
@@ -153,7 +153,7 @@ static void expect_more(struct backup *backup)
 
 /* ---- clients ---- */
 
-/** Which process clients should ask. This one never takes the node without its bytes, however long the other one is gone. */
+/** Writes the message that tells clients which process to use. This process never takes over without the data, however long the primary is down. */
 static void describe(const struct backup *backup, char text[REPLY_TEXT_BYTES])
 {
     const struct config_node *node = &backup->config->node[backup->node];
@@ -196,7 +196,7 @@ static void fill_copies(const struct backup *backup, Mcomp__V1__StatusResult *st
         status->copy_role = MCOMP__V1__COPY_ROLE__COPY_ROLE_FILLING;
 }
 
-/** It is all that anybody may know: there are no counters of what others do. */
+/** Builds a status reply. It has no activity counters, so any user may see it. */
 static struct outgoing *answer_status(const struct backup *backup, uint64_t id)
 {
     char text[REPLY_TEXT_BYTES];
@@ -217,7 +217,7 @@ static struct outgoing *answer_status(const struct backup *backup, uint64_t id)
     return make_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
 }
 
-/* ---- questions about lost memory: which snapshots are in this machine's folder, and restore one ---- */
+/* ---- Recover requests: list or restore the snapshots on this machine ---- */
 
 static struct outgoing *answer_question(const struct backup_question *question)
 {
@@ -238,7 +238,7 @@ static void *question_main(void *arg)
     return NULL;
 }
 
-/** The caller may be gone. */
+/** Sends the reply to a finished query, or drops it if the connection has closed. */
 static void send_answer(const struct backup *backup, const struct backup_question *question)
 {
     struct backup_caller *caller = LIST_FIRST(&backup->callers);
@@ -250,7 +250,7 @@ static void send_answer(const struct backup *backup, const struct backup_questio
         free(question->out);
 }
 
-/** Send the answers that are there, or wait for all. */
+/** Sends the replies of finished queries. If `all` is set, first waits for the running ones. */
 static void collect_answers(struct backup *backup, bool all)
 {
     for (struct backup_question *question = backup->question; question < backup->question + BACKUP_QUESTIONS_MAX; question++) {
@@ -267,7 +267,7 @@ static void answered_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int even
     collect_answers(watcher->data, false);
 }
 
-/** Returns NULL, or an answer for now: too many questions at once, or no memory. */
+/** Starts a thread for a Recover request. Returns NULL, or an error response if no slot or thread is available. */
 static struct outgoing *ask_later(const struct backup_caller *caller, const Mcomp__V1__Request *request)
 {
     struct backup *backup = caller->backup;
@@ -283,16 +283,16 @@ static struct outgoing *ask_later(const struct backup_caller *caller, const Mcom
     return make_error(request->id, MCOMP_RESOURCE_EXHAUSTED, "the process cannot start a thread");
 }
 
-/* ---- requests of clients ---- */
+/* ---- client requests ---- */
 
-/** Clients ask the process that serves the node. That process asks this one. */
+/** Returns true if the caller may send Recover. Ordinary clients send it to the primary, which queries this process. */
 static bool may_ask_of_snapshots(const struct backup_caller *caller)
 {
     const struct identity *who = channel_peer(&caller->stream.channel);
     return !who || who->role == IDENTITY_NODE || who->role == IDENTITY_ADMIN;
 }
 
-/** *later: it is answered later, unless there is an answer. */
+/** Returns the response to a client request. Returns NULL with *later set if it will be sent asynchronously. */
 static struct outgoing *answer_client(struct backup_caller *caller, const uint8_t *body, size_t bytes, bool *later)
 {
     struct backup *backup = caller->backup;
@@ -311,7 +311,7 @@ static struct outgoing *answer_client(struct backup_caller *caller, const uint8_
 
 /* ---- connections ---- */
 
-/** Another process asks the council, or votes in it. This frame, and what has come behind it, goes with the connection. */
+/** Hands a council connection over to the council member, together with this frame and any input after it. */
 static void give_away(struct backup_caller *caller, const uint8_t *body, size_t bytes)
 {
     struct channel channel;
@@ -320,7 +320,7 @@ static void give_away(struct backup_caller *caller, const uint8_t *body, size_t 
     council_member_take(caller->backup->council, &channel, frame, (size_t)(end - frame));
 }
 
-/** May end the connection. */
+/** Handles one frame. May close the connection. */
 static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
 {
     struct backup_caller *caller = arg;
@@ -343,7 +343,7 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
         stream_send(&caller->stream, out);
     if (records)
         expect_more(caller->backup);
-    if ((!out && !later) || (caller->is_excess && caller->backup->partner != caller)) /* out of memory: the other side must not wait for an answer */
+    if ((!out && !later) || (caller->is_excess && caller->backup->partner != caller)) /* if out of memory, close so that the peer does not wait forever */
         stream_finish(&caller->stream);
 }
 
@@ -357,7 +357,7 @@ static void free_caller(struct backup_caller *caller)
     free(caller);
 }
 
-/** A frame is too long. A primary with a longer max_message has to know, for it would send the same again and again. */
+/** Reports an oversized frame. A primary with a larger max_message must be told, or it would resend the frame forever. */
 static void bad_cb(void *arg, const struct err *err)
 {
     struct backup_caller *caller = arg;
@@ -408,7 +408,7 @@ const struct listener_refusal *backup_serve(struct backup *backup, struct channe
     return NULL;
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 static enum mcomp_status open_memory(struct backup *backup, struct err *err)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What a process of a node with copies = 2 does while it does not serve the node: it answers clients that another one does, and applies the records of the
- *  node's primary to its own memory, once it has opened that. docs/replication.md */
+/** The standby role of a process in a grid with copies = 2. It redirects clients to the node's other process and, once its memory is open,
+ *  applies the primary's records to it. See docs/replication.md. */
 #ifndef SERVER_REPLICATION_BACKUP_H
 #define SERVER_REPLICATION_BACKUP_H
 
@@ -17,18 +17,18 @@
 
 #define BACKUP_QUESTIONS_MAX 8u
 
-/** About lost memory. To read the folder of snapshots may take long, and the main loop must not wait for it, since it applies the records of the node's
- *  primary. So each question has its own thread. */
+/** A Recover request in progress. Each runs on its own thread, because reading the snapshot directory may be slow and the main loop must
+ *  keep applying records. */
 struct backup_question {
-    struct backup *backup; /* borrowed; NULL: there is no question */
+    struct backup *backup; /* borrowed; NULL if this slot is free */
     uint64_t caller, id;
     Mcomp__V1__Recover wanted;
-    struct outgoing *out;  /* owned: the answer; NULL: out of memory */
+    struct outgoing *out;  /* owned; the reply, or NULL if out of memory */
     _Atomic bool is_answered;
     pthread_t thread;
 };
 
-/** Owner: failover_run(); all on the main loop. The first members are set before anything else, the rest is zero. */
+/** Owned by failover_run(), and used only on the main loop. Set the fields up to `started_ns`, and zero the others. */
 struct backup {
     const struct config *config; /* borrowed */
     uint32_t node;
@@ -36,18 +36,18 @@ struct backup {
     struct ev_loop *loop;        /* borrowed */
     struct council_member *council;           /* borrowed */
     struct lost_memory *lost;    /* borrowed */
-    uint64_t started_ns;         /* monotonic; of the process */
+    uint64_t started_ns;         /* Monotonic start time of the process. */
 
-    struct segment *segment;     /* owned; NULL: it follows nobody */
-    struct council_row row;      /* while it follows */
-    char waits[ERR_TEXT_BYTES];  /* why nobody can be followed; empty: somebody is */
+    struct segment *segment;     /* owned; NULL while not following a primary */
+    struct council_row row;      /* Valid while following a primary. */
+    char waits[ERR_TEXT_BYTES];  /* Why no primary is being followed, or empty. */
     LIST_HEAD(, backup_caller) callers; /* owned */
-    uint32_t count;              /* of them */
-    struct backup_caller *partner; /* has said that it is the node's primary; NULL: none */
+    uint32_t count;              /* Number of callers. */
+    struct backup_caller *partner; /* The primary's connection, or NULL. */
     uint64_t accepted;
-    ev_timer sweep;              /* frees callers that are gone */
-    uint32_t forsaken;           /* sweeps since the primary was there, or this one began to follow it */
-    ev_idle look;                /* runs while the next message of the primary is expected soon */
+    ev_timer sweep;              /* Frees closed and idle connections. */
+    uint32_t forsaken;           /* Sweeps without a connection from the primary. */
+    ev_idle look;                /* Busy-polls while the primary's next message is expected soon. */
     struct spin spin;
     struct backup_question question[BACKUP_QUESTIONS_MAX];
     ev_async answered;
@@ -56,19 +56,20 @@ struct backup {
 void backup_open(struct backup *backup);
 void backup_close(struct backup *backup);
 
-/** It neither serves nor follows: tell clients why. */
+/** Sets the reason that clients are given while this process neither serves nor follows. */
 void backup_wait(struct backup *backup, const char *why);
 
-/** Follow the primary that the row names. is_equal: this memory has the same bytes as the primary had when its reign began. Errors: those of segment_open(). */
+/** Starts following the row's primary. Set `is_equal` if our memory matches the primary's at the start of its epoch. Errors: those of
+ *  segment_open(). */
 MUST_CHECK enum mcomp_status backup_begin(struct backup *backup, const struct council_row *row, bool is_equal, struct err *err);
 
-/** The process is about to serve, or to end: nothing more is confirmed, all connections are closed, and the memory is free for its next user. */
+/** Stops following, before the process serves or exits. Closes all connections and the segment, so that nothing more is confirmed. */
 void backup_end(struct backup *backup);
 
-/** Whether it has all bytes, and not in part older ones. */
+/** Returns true if the copy is complete, and not in the middle of a resync. */
 bool backup_is_whole(const struct backup *backup);
 
-/** For struct listener_calls. */
+/** Listener callback: takes over an accepted connection. Returns NULL, or the reason for refusing it. */
 const struct listener_refusal *backup_serve(struct backup *backup, struct channel *channel);
 
 #endif

@@ -20,18 +20,18 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
-#define RETURN_S 10.  /* that a node has had two copies before it goes home */
-#define RESTORED_S .05 /* from one look at whether a restore has ended, which it waits for, to the next */
-#define PATIENCE_S 3. /* for the council to let primary and backup change places */
-#define AGAIN_S 5.     /* from one attempt to get memory for the copy to the next */
-#define FAREWELL_S .2 /* from that on a process that ends lets others learn the row: it may lead the council */
+#define RETURN_S 10.  /* Time that a node must have had two copies before it fails back. */
+#define RESTORED_S .05 /* Interval for checking whether a restore that delays a failback has finished. */
+#define PATIENCE_S 3. /* Timeout for the council to swap primary and backup. */
+#define AGAIN_S 5.     /* Interval between attempts to allocate the copy. */
+#define FAREWELL_S .2 /* Delay before exit, so that others learn the new row even if we lead the council. */
 
 #define CHANGING "the node's two processes are switching roles: try again"
 
-/** Owner: failover_run(); all on the main loop. */
+/** Owned by failover_run(), and used only on the main loop. */
 struct failover {
     struct failover_options options;
-    struct node nobody;      /* for refusals while there is no server */
+    struct node nobody;      /* Minimal node for encoding refusals while there is no server. */
     struct listeners ports;
     bool exposed;            /* listeners_are_exposed() */
     struct process running;
@@ -39,31 +39,31 @@ struct failover {
     struct council_member *council;       /* owned */
     struct backup backup;
     struct lost_memory lost;
-    struct server *server;   /* owned; NULL: it does not serve */
-    struct changes_ring ring; /* owned; for whenever it serves */
-    struct council_row row;  /* the newest that was acted on; entry 0: none */
-    uint64_t served;         /* the last reign that it served in */
-    bool is_equal;           /* since then both copies have the same bytes */
-    bool copies_ended;       /* they are switched off */
-    bool changes;            /* it has stopped serving, and asked the council to let the other process go on */
-    bool stopping;           /* the process is asked to end */
-    bool over;               /* it ends */
-    ev_async news;           /* there is a newer row */
-    ev_async home_now;       /* copies are being switched off, so home is to go on */
+    struct server *server;   /* owned; NULL while not serving */
+    struct changes_ring ring; /* owned; reused by each server */
+    struct council_row row;  /* Newest row that was acted on. Its entry is 0 if there is none. */
+    uint64_t served;         /* Last epoch in which this process was the primary. */
+    bool is_equal;           /* Both copies were identical when it stopped serving. */
+    bool copies_ended;       /* Two copies have been switched off. */
+    bool changes;            /* It has stopped serving, and is waiting for the council to promote the partner. */
+    bool stopping;           /* A shutdown was requested. */
+    bool over;               /* The main loop is exiting. */
+    ev_async news;           /* Signalled when there is a newer row. */
+    ev_async home_now;       /* Requests an immediate failback, because copies are being switched off. */
     ev_timer home, patience;
-    ev_timer again;          /* runs while there is no memory for the copy, … */
-    bool has_complained;     /* … of which the log knows */
-    enum mcomp_status code;  /* why it ends */
+    ev_timer again;          /* Runs while the copy cannot be allocated. */
+    bool has_complained;     /* That failure has been logged. */
+    enum mcomp_status code;  /* Exit status. */
     struct err *err;         /* borrowed */
 };
 
 static void end(struct failover *role, enum mcomp_status code)
 {
-    if (role->over) /* the first reason counts */
+    if (role->over) /* keep the first reason */
         return;
     role->code = code;
     role->over = true;
-    ev_async_stop(role->loop, &role->news); /* first: libev runs what is pending also after ev_break() */
+    ev_async_stop(role->loop, &role->news); /* stop these first: libev still runs pending watchers after ev_break() */
     ev_async_stop(role->loop, &role->home_now);
     ev_timer_stop(role->loop, &role->home);
     ev_timer_stop(role->loop, &role->patience);
@@ -73,14 +73,14 @@ static void end(struct failover *role, enum mcomp_status code)
 
 /* ---- serving ---- */
 
-/** Called on any thread, with one of the watchers. */
+/** Signals the ev_async watcher in `arg`. Called on any thread. */
 static void wake_cb(void *arg)
 {
     const struct failover *role = ((ev_async *)arg)->data;
     ev_async_send(role->loop, arg);
 }
 
-/** As the row says; before the council is heard, it is all zero. */
+/** Starts a server for the current row, which is all zero if the council has not answered yet. */
 static enum mcomp_status serve(struct failover *role, struct err *err)
 {
     const struct failover_options *options = &role->options;
@@ -90,7 +90,7 @@ static enum mcomp_status serve(struct failover *role, struct err *err)
     struct server *server = aligned_alloc(_Alignof(struct server), sizeof *server);
     if (!server)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the server");
-    if (options->config->security.on && row->reign != 0) /* only the process that served before may have been told of new rights */
+    if (options->config->security.on && row->reign != 0) /* only the previous primary may have been told to reload rights */
         (void)rights_reload();
     *server = (struct server){.config = *options->config, .side = options->side, .row = *row, .council = role->council, .ring = &role->ring,
                               .listen_at = options->listen_at, .restore_path = options->restore_path, .copies_ended = role->copies_ended};
@@ -102,7 +102,7 @@ static enum mcomp_status serve(struct failover *role, struct err *err)
         free(server);
         return code;
     }
-    role->options.restore_path = NULL; /* once */
+    role->options.restore_path = NULL; /* restore only once */
     atomic_store(&server->exposed, role->exposed);
     role->server = role->running.server = server;
     role->served = row->reign;
@@ -117,7 +117,7 @@ static void stop_serving(struct failover *role)
 {
     uint64_t begin_ns = clock_mono_ns();
     char keys[48];
-    ev_timer_stop(role->loop, &role->home); /* it is about this server, whose end may take longer than the timer */
+    ev_timer_stop(role->loop, &role->home); /* the timer refers to this server, and may expire while it stops */
     metrics_set_server(role->ports.metrics, NULL);
     role->running.server = NULL;
     server_stop(role->server);
@@ -131,7 +131,7 @@ static void stop_serving(struct failover *role)
 
 /* ---- the council ---- */
 
-/** The row that the process has read does not go with what its memory is now: it begins anew, as after a restart. */
+/** Rejoins the council as if after a restart, because the row does not match the state of our memory. */
 static void start_anew(struct failover *role)
 {
     bool has_copy = role->backup.segment ? backup_is_whole(&role->backup) : true;
@@ -140,7 +140,7 @@ static void start_anew(struct failover *role)
     council_member_start_again(role->council, has_copy);
 }
 
-/** A snapshot is put in place of the last bytes that there are, and never of newer ones, which this process may come to serve at any time. */
+/** Drops the --restore option. A snapshot must never replace newer data, which this process may take over at any time. */
 static void keep_from_restoring(struct failover *role)
 {
     if (role->options.restore_path)
@@ -149,13 +149,13 @@ static void keep_from_restoring(struct failover *role)
     role->options.restore_path = NULL;
 }
 
-/** Do what a newer row says. There is no server. */
+/** Becomes primary or backup, as the current row requires. No server may be running. */
 static enum mcomp_status follow_row(struct failover *role, struct err *err)
 {
     const struct council_row *row = &role->row;
     struct backup *backup = &role->backup;
     if (row->side == role->options.side) {
-        if (row->reign == role->served) { /* its records were counted, and a new server would count them anew */
+        if (row->reign == role->served) { /* a new server would restart the record positions of this epoch */
             start_anew(role);
             return MCOMP_OK;
         }
@@ -183,7 +183,7 @@ static enum mcomp_status follow_row(struct failover *role, struct err *err)
     return MCOMP_OK;
 }
 
-/** Without memory for a copy this process is still needed: it may be a voter of the council. */
+/** Keeps running after the copy could not be allocated, since this process may be a voter. Retries later. */
 static void stay_without_copy(struct failover *role)
 {
     if (!role->has_complained)
@@ -193,8 +193,8 @@ static void stay_without_copy(struct failover *role)
     ev_timer_again(role->loop, &role->again);
 }
 
-/** Do what the row says, with threads that take no signals. New memory is allocated in full, which takes up to a second for each GiB: a signal that comes
- *  meanwhile ends that, and then the process. */
+/** Applies the current row with signals blocked, so that new threads inherit the mask. Allocating new memory takes up to a second per GiB;
+ *  a signal during that time aborts it and stops the process. */
 static void take_role(struct failover *role)
 {
     sigset_t before;
@@ -219,7 +219,7 @@ static void start_timer(struct failover *role, ev_timer *timer, double seconds)
     ev_timer_start(role->loop, timer);
 }
 
-/** A node whose primary is its second process goes home after this time. */
+/** Schedules a failback after `seconds` if the second process is the primary and has a backup. */
 static void watch_home(struct failover *role, double seconds)
 {
     ev_timer_stop(role->loop, &role->home);
@@ -227,8 +227,8 @@ static void watch_home(struct failover *role, double seconds)
         start_timer(role, &role->home, seconds);
 }
 
-/** This process is to end. If it is the backup, it tells the council by another START, so that nobody waits until it is found silent; until that has counted
- *  it follows on, if it does. */
+/** Prepares to exit. A backup sends another START, so that the council removes it without waiting for a timeout. It keeps following until
+ *  that is applied. */
 static void leave(struct failover *role)
 {
     bool is_backup = role->row.has_backup && role->row.side != role->options.side;
@@ -249,7 +249,7 @@ static void news_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events U
             backup_wait(&role->backup, waits);
         return;
     }
-    if (role->row.entry == row.entry && role->row.reign == row.reign) /* a new council counts anew */
+    if (role->row.entry == row.entry && role->row.reign == row.reign) /* a new council restarts the entry numbers */
         return;
     role->row = row;
     if (role->changes && role->stopping) {
@@ -260,8 +260,8 @@ static void news_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events U
     ev_timer_stop(role->loop, &role->patience);
     ev_timer_stop(role->loop, &role->again);
     if (role->server && role->served == 0 && row.side != role->options.side) {
-        /* Memory that is served before the council is heard has the only copy of the node's bytes. A table that names the other process knows nothing of that:
-         * it is from a time before. Only a person can tell whose bytes are wanted. */
+        /* Memory that is served before the council answers holds the node's only copy. A table that names the other process predates that,
+         * so only an operator can decide which data to keep. */
         uint32_t node = role->options.node;
         end(role, err_set(role->err, MCOMP_FAILED_PRECONDITION, "both processes of node %" PRIu32 " have bytes that the other one never saw: 'mcomp copies 1' "
                           "was left out when copies were switched off. To keep those of the second process, run 'mcompd --node %" PRIu32 " --reset' here; for "
@@ -270,7 +270,7 @@ static void news_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events U
     }
     bool serves = role->server && server_set_row(role->server, &row);
     if (serves)
-        role->served = row.reign; /* the first one that it hears of, if it was served before the council was heard */
+        role->served = row.reign; /* the first epoch, if we started serving before the council answered */
     else if (role->server)
         stop_serving(role);
     if (!serves)
@@ -287,9 +287,9 @@ static void again_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
         take_role(role);
 }
 
-/* ---- an orderly change ---- */
+/* ---- switchover ---- */
 
-/** Let the backup go on, so that no request fails: all that has begun is finished and answered, then the council is asked. */
+/** Hands the node over to the backup without failing requests: finishes those in flight, then proposes a switch to the council. */
 static void change_places(struct failover *role)
 {
     stop_serving(role);
@@ -303,7 +303,7 @@ static void change_places(struct failover *role)
 static void home_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct failover *role = watcher->data;
-    if (restore_gate_is_alive(role->server->node.gate)) { /* the node's part would have to start over */
+    if (restore_gate_is_alive(role->server->node.gate)) { /* a failback would restart this node's part of the restore */
         watch_home(role, RESTORED_S);
         return;
     }
@@ -320,7 +320,7 @@ static void home_now_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int even
     change_places(role);
 }
 
-/** The council has not answered: this process begins anew, as after a restart. */
+/** Handles a timeout of the council: exits if stopping, otherwise rejoins as if after a restart. */
 static void patience_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct failover *role = watcher->data;
@@ -332,7 +332,7 @@ static void patience_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int even
     start_anew(role);
 }
 
-/** A signal: the second one ends the process at once. */
+/** Handles a termination signal. A second one stops the process immediately. */
 static void stop_cb(void *arg)
 {
     struct failover *role = arg;
@@ -354,14 +354,14 @@ static const struct listener_refusal *serve_cb(void *arg, struct channel *channe
     return role->server ? server_serve(role->server, channel) : backup_serve(&role->backup, channel);
 }
 
-/** Perhaps on another thread. */
+/** Listener callback that sends a refusal. May run on another thread. */
 static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code, const char *why)
 {
     const struct failover *role = arg;
     server_tell_refused(&role->nobody, channel, code, why);
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 static enum mcomp_status begin(struct failover *role, struct err *err)
 {
@@ -373,7 +373,7 @@ static enum mcomp_status begin(struct failover *role, struct err *err)
     council.has_copy = found.whole;
     if (code == MCOMP_OK && options->side == COUNCIL_HOME)
         code = node_journal_retire(options->config, options->node, &role->lost.note, err);
-    if (code == MCOMP_OK) /* what is missing is to show now, and not when the node's other process fails */
+    if (code == MCOMP_OK) /* detect missing resources now, not during a failover */
         code = changes_ring_open(&role->ring, feed_room(options->config), err);
     if (code == MCOMP_OK && options->config->oplog.file[0])
         code = oplog_check(options->config->oplog.file, err);
@@ -432,7 +432,7 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
         code = role.code;
     }
     listeners_close(&role.ports);
-    lost_memory_stop(&role.lost); /* it talks to the server */
+    lost_memory_stop(&role.lost); /* it uses the server */
     if (role.server)
         stop_serving(&role);
     backup_close(&role.backup);

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Modes, and who changes them (docs/replication.md has the rules):
+/* State machine (docs/replication.md has the rules):
  *
- *             greets back            copy is whole          has all that was answered before
- *    ALONE ──────────────▶ FILLING ──────────────▶ HOLDING ──────────────▶ HOLDING, BACKUP is wished ── row with a backup ──▶ PAIRED
- *      ▲                      │                       │                                │                                         │
- *      └──────────────────────┴─ lost, or too slow ───┘                                └───────────── row without one ───────────┘
+ *              handshake            copy complete            caught up
+ *    ALONE ──────────────▶ FILLING ──────────────▶ HOLDING ──────────────▶ HOLDING, BACKUP proposed ── row with a backup ──▶ PAIRED
+ *      ▲                      │                       │                                │                                        │
+ *      └──────────────────────┴─ lost, or too slow ───┘                                └─────────── row without one ────────────┘
  *
- * From the wish on only a newer row tells: the council may have granted it already, and the partner may be the primary by now. So answers wait, whatever
- * becomes of the connection, and the records that are not confirmed are kept. */
+ * Once BACKUP is proposed, only a newer row may change the state: the council may have granted it, and the partner may even be the primary.
+ * So replies wait and unconfirmed records are retained, even if the connection is lost. */
 #include "server/replication/primary.h"
 
 #include <ev.h>
@@ -26,25 +26,25 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
-#define MORE_S 0.001   /* from one look at whether there are more records to the next, where nobody tells */
-#define PAUSE_FIRST_NS UINT64_C(50000000)  /* from one attempt to connect to the next; twice as long each time that … */
-#define PAUSE_LAST_NS UINT64_C(2000000000) /* … nothing was confirmed in between */
-#define PAUSE_HELD_NS UINT64_C(100000000)  /* at most, while answers wait */
-#define PAUSE_NOTED_NS UINT64_C(400000000) /* who is to be filled may need a moment to read the table */
-#define LOST_S 1.      /* from one look at whether lost memory is back to the next */
-#define LOOK_S .1                          /* from one look at how the partner does to the next */
-#define LOOKS_LOST 20u                     /* without an answer: it is to be no backup any more */
-#define LOOKS_SLOW 10u                     /* in which writers waited, or answers: it is filled another time, … */
-#define LOOKS_SILENT 100u                  /* the same if it holds up nobody */
-#define SLOW_BYTES (UINT64_C(8) << 20)     /* … unless it takes so much meanwhile */
+#define MORE_S 0.001   /* Polling interval for new records when no writer notifies us. */
+#define PAUSE_FIRST_NS UINT64_C(50000000)  /* Initial reconnect delay. It doubles until something is confirmed. */
+#define PAUSE_LAST_NS UINT64_C(2000000000) /* Maximum reconnect delay. */
+#define PAUSE_HELD_NS UINT64_C(100000000)  /* Maximum reconnect delay while replies are waiting. */
+#define PAUSE_NOTED_NS UINT64_C(400000000) /* Failures are not logged below this delay: the partner may still be reading the table. */
+#define LOST_S 1.      /* Interval for checking whether lost memory has been recovered. */
+#define LOOK_S .1                          /* Interval between health checks of the partner. */
+#define LOOKS_LOST 20u                     /* Checks without a response before the backup's removal is proposed. */
+#define LOOKS_SLOW 10u                     /* Checks in which writers or replies were delayed before a resync is postponed. */
+#define LOOKS_SILENT 100u                  /* Checks without a response before a resync that delays no one is postponed. */
+#define SLOW_BYTES (UINT64_C(8) << 20)     /* A partner that consumes this much during those checks is not slow. */
 #define SLOW_PAUSE_NS UINT64_C(5000000000)
 
 struct primary {
-    struct receiver receiver; /* first, so that it is also the primary. The partner has all that was taken */
+    struct receiver receiver; /* Must be first, for casts. The partner has all records before `taken`. */
     struct primary_options options;
     struct resync *resync;   /* owned */
-    pthread_mutex_t awake;   /* the thread has it while it does not sleep in its loop; whoever else gets it may use what is the thread's */
-    /* of the thread, until it has ended */
+    pthread_mutex_t awake;   /* Held by the thread except while it sleeps. Another thread that acquires it may use the fields below. */
+    /* Owned by the replication thread until it exits. */
     struct ev_loop *loop;    /* owned */
     ev_async wake;
     ev_timer look_again, look;
@@ -52,35 +52,35 @@ struct primary {
     pthread_t thread;
     bool started;
     enum { ABOUT_NOTHING, ABOUT_COPY, ABOUT_WAITING } complained;
-    bool records;            /* changes are recorded */
-    uint64_t hold_at;        /* HOLDING: when it has those before this, it can be the backup */
-    uint64_t entry;          /* of the last row that was acted on */
-    bool out;                /* OUT is wished */
-    uint64_t rest_until_ns, pause_ns; /* after a lost connection */
-    uint64_t answers;        /* that said something new: whoever only greets back, again and again, is as good as silent */
-    uint64_t looked_answers, looked_at, looked_taken_ns; /* at the last look */
-    uint32_t quiet, slow;    /* looks in a row */
-    bool follows;            /* it has greeted back on this connection */
-    bool refuses;            /* and then did not take what it was sent: it is to be no backup any more */
-    bool soon;               /* look_again was set, which the thread does not know while it sleeps */
+    bool records;            /* Changes are being recorded. */
+    uint64_t hold_at;        /* HOLDING: the partner can become the backup once it reaches this position. */
+    uint64_t entry;          /* Entry of the last row that was acted on. */
+    bool out;                /* OUT has been proposed. */
+    uint64_t rest_until_ns, pause_ns; /* Reconnect backoff. */
+    uint64_t answers;        /* Acknowledgements that made progress. Repeated handshakes alone do not count. */
+    uint64_t looked_answers, looked_at, looked_taken_ns; /* Values at the last health check. */
+    uint32_t quiet, slow;    /* Consecutive health checks that found the partner unresponsive, or slow. */
+    bool follows;            /* The handshake on this connection has succeeded. */
+    bool refuses;            /* The partner rejected records after the handshake, and must be removed as backup. */
+    bool soon;               /* The retry timer was started while the thread was asleep, so it must be woken. */
 
-    pthread_mutex_t lock;    /* guards: row, wished, and who changes the mode */
-    struct council_row row;  /* the newest */
-    bool wished;             /* HOLDING: the council was asked to make the partner the backup */
+    pthread_mutex_t lock;    /* Guards `row`, `proposed` and changes of `mode`. */
+    struct council_row row;  /* Newest row. */
+    bool wished;             /* HOLDING: BACKUP has been proposed to the council. */
     _Atomic enum primary_mode mode;
     _Atomic bool stopping, stopped;
-    _Atomic bool news;       /* all must look again whether they still wait */
-    _Atomic bool ends, ended; /* two copies are being switched off; are off */
+    _Atomic bool news;       /* Waiters must recheck their tickets. */
+    _Atomic bool ends, ended; /* Switching two copies off was requested, and has completed. */
 };
 
-/* ---- asking ---- */
+/* ---- queries and wakeups ---- */
 
 static bool is_over(const struct primary *primary)
 {
     return feed_is_over(primary->options.feed);
 }
 
-/** The partner has all records before this. */
+/** Returns the position before which the partner has all records. */
 static uint64_t applied(const struct primary *primary)
 {
     return atomic_load(&primary->receiver.taken);
@@ -91,7 +91,7 @@ static bool can_send(const struct primary *primary)
     return primary->records && record_sender_state(&primary->sender) == DIAL_OPEN && !is_over(primary);
 }
 
-/** The feed's call. To wake the thread takes longer than to send: whoever asks does so himself while it sleeps. */
+/** Feed callback. If the replication thread is asleep, sends on the calling thread, which is faster than waking it. */
 static void hurry_cb(struct receiver *receiver, bool looks)
 {
     struct primary *primary = (struct primary *)receiver;
@@ -107,7 +107,7 @@ static void hurry_cb(struct receiver *receiver, bool looks)
 
 void primary_look(struct primary *primary)
 {
-    if (pthread_mutex_trylock(&primary->awake) != 0) /* somebody else looks */
+    if (pthread_mutex_trylock(&primary->awake) != 0) /* another thread is already reading */
         return;
     bool wake = false;
     primary->soon = false;
@@ -144,9 +144,9 @@ uint64_t primary_filled(const struct primary *primary)
     return primary_mode(primary) == PARTNER_FILLING ? resync_filled(primary->resync) : 0;
 }
 
-/* ---- modes; the lock is held ---- */
+/* ---- state changes; the lock is held ---- */
 
-/** Nothing waits any more. */
+/** Switches to ALONE, which releases all waiting replies. */
 static void be_alone(struct primary *primary)
 {
     atomic_store(&primary->mode, PARTNER_ALONE);
@@ -170,7 +170,7 @@ void primary_set_row(struct primary *primary, const struct council_row *row)
 {
     LOCK_GUARD(&primary->lock);
     if (row->entry > primary->row.entry && !is_over(primary)) {
-        bool expected = primary->wished || atomic_load(&primary->mode) == PARTNER_PAIRED; /* else its copy may be anything */
+        bool expected = primary->wished || atomic_load(&primary->mode) == PARTNER_PAIRED; /* otherwise its copy is in an unknown state */
         if (is_deposed_by(primary, row) || (row->has_backup && !expected))
             feed_set_over(primary->options.feed);
         else if (row->has_backup)
@@ -192,7 +192,8 @@ static void look_soon(struct primary *primary, double seconds)
     primary->soon = true;
 }
 
-/** Who changes the segment does not tell. Sooner or later he asks, or those do who see it; but not while a copy is filled, or at the end. */
+/** Sends all pending records. Writers do not notify this thread, but a reply normally requests their records soon. That is not so during a
+ *  resync or shutdown, so poll then. */
 static void send_all(struct primary *primary)
 {
     if (primary->records && (record_sender_send(&primary->sender, feed_questions(primary->options.feed)) || atomic_load(&primary->mode) == PARTNER_FILLING ||
@@ -209,7 +210,7 @@ static void record_no_more(struct primary *primary)
     feed_end(primary->options.feed, &primary->receiver);
 }
 
-/** Leave a partner that is no backup yet. False: it is, or may be by now. */
+/** Drops a partner that is not the backup yet. Returns false if it is, or may already be. */
 static bool leave(struct primary *primary)
 {
     LOCK_GUARD(&primary->lock);
@@ -219,14 +220,14 @@ static bool leave(struct primary *primary)
     return can;
 }
 
-/** There is no connection. */
+/** Connects to the partner, unless that must be postponed. There must be no connection. */
 static void connect_to_partner(struct primary *primary, const struct council_row *row)
 {
     uint64_t now_ns = clock_mono_ns();
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE;
     if (row->reign == 0 || (alone && (atomic_load(&primary->stopping) || atomic_load(&primary->ends))))
         return;
-    if (alone && segment_lost_s(primary->options.segment)) /* what the partner has may be worth more */
+    if (alone && segment_lost_s(primary->options.segment)) /* the partner's copy may be more valuable than ours */
         look_soon(primary, LOST_S);
     else if (now_ns < primary->rest_until_ns)
         look_soon(primary, (double)(primary->rest_until_ns - now_ns) / 1e9);
@@ -234,7 +235,7 @@ static void connect_to_partner(struct primary *primary, const struct council_row
         look_soon(primary, MORE_S);
 }
 
-/** It has all that it was sent: whoever only greets back, or is filled, may still refuse that. */
+/** Resets the backoff once the partner has accepted records. A handshake or a partial resync is not enough. */
 static void note_success(struct primary *primary)
 {
     primary->pause_ns = PAUSE_FIRST_NS;
@@ -244,7 +245,7 @@ static void note_success(struct primary *primary)
     primary->complained = ABOUT_NOTHING;
 }
 
-/** The copy is whole. From now on answers wait. */
+/** Switches to HOLDING after the resync has completed. Replies wait for the partner from now on. */
 static void hold(struct primary *primary)
 {
     LOCK_GUARD(&primary->lock);
@@ -254,18 +255,18 @@ static void hold(struct primary *primary)
     }
 }
 
-/** It has all that was answered without it. */
+/** Proposes the partner as backup, now that it has all records of the replies that did not wait for it. */
 static void wish_for_backup(struct primary *primary)
 {
     LOCK_GUARD(&primary->lock);
     if (atomic_load(&primary->mode) != PARTNER_HOLDING || primary->wished)
         return;
     primary->wished = true;
-    segment_mark(primary->options.segment); /* first: from then on only the table says whether this copy is served */
+    segment_mark(primary->options.segment); /* mark first: from now on, only the table decides whether this copy is served */
     primary->options.wish(primary->options.arg, COUNCIL_BACKUP, primary->row.entry);
 }
 
-/** The copy has more than before, or more is known about what it needs. */
+/** Advances the state machine after the resync or the partner has made progress. */
 static void look_how_far(struct primary *primary)
 {
     if (atomic_load(&primary->mode) == PARTNER_FILLING && resync_applied(primary->resync, applied(primary))) {
@@ -276,7 +277,7 @@ static void look_how_far(struct primary *primary)
         wish_for_backup(primary);
 }
 
-/** The thread is to end. First a backup gets what it does not have yet, unless it is silent. */
+/** Returns true if the thread may exit. A responsive backup first gets all remaining records. */
 static bool is_done(const struct primary *primary)
 {
     return atomic_load(&primary->stopped) &&
@@ -284,7 +285,7 @@ static bool is_done(const struct primary *primary)
             primary->quiet >= LOOKS_SLOW || applied(primary) == feed_position(primary->options.feed));
 }
 
-/** Nobody has a copy, and only this thread could change that. */
+/** Turns the segment into an unreplicated one. The partner has no copy, and only this thread could start one. */
 static void end_copies(struct primary *primary)
 {
     if (atomic_load(&primary->ended))
@@ -294,7 +295,7 @@ static void end_copies(struct primary *primary)
     log_line(LOG_INFO, "copies", "off", "", "this process has the only copy of the node's bytes, until it is started again with copies = 2");
 }
 
-/** Do what the mode, the row and the connection ask for. Not from within a call of the sender's. */
+/** Takes the next action for the current state, row and connection. Must not be called from a sender callback. */
 static void act(struct primary *primary)
 {
     bool ends = atomic_load(&primary->ends);
@@ -304,7 +305,7 @@ static void act(struct primary *primary)
     const struct council_row row = primary->row;
     pthread_mutex_unlock(&primary->lock);
     bool over = is_over(primary), alone = atomic_load(&primary->mode) == PARTNER_ALONE;
-    if (row.entry != primary->entry) { /* who was refused may be welcome now */
+    if (row.entry != primary->entry) { /* a partner that rejected us may accept now */
         primary->entry = row.entry;
         primary->out = false;
         primary->refuses = false;
@@ -343,9 +344,9 @@ static void look_again_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int ev
     act(watcher->data);
 }
 
-/* ---- what the partner says ---- */
+/* ---- responses from the partner ---- */
 
-/** Is that where one of the records begins that are still here? */
+/** Returns true if `position` is the boundary of a record that is still in the ring. */
 static bool is_a_place(const struct primary *primary, uint64_t position)
 {
     struct segment *segment = primary->options.segment;
@@ -396,7 +397,7 @@ static void answered_cb(void *arg, uint64_t position, uint64_t question)
 {
     struct primary *primary = arg;
     struct receiver *receiver = &primary->receiver;
-    bool more = primary->records && position > applied(primary); /* less: to the message that waited for the connection */
+    bool more = primary->records && position > applied(primary); /* may be lower in the reply to the message that was queued before connecting */
     bool answers = question > atomic_load(&receiver->answered);
     primary->answers += more || answers;
     if (more) {
@@ -411,7 +412,7 @@ static void answered_cb(void *arg, uint64_t position, uint64_t question)
         feed_advance(primary->options.feed, receiver);
     look_how_far(primary);
     if (atomic_load(&primary->mode) == PARTNER_FILLING && !record_sender_has_much(&primary->sender))
-        look_soon(primary, MORE_S); /* nobody waits for them, and few messages cost writers less */
+        look_soon(primary, MORE_S); /* no reply is waiting, and fewer messages slow writers less */
     else
         send_all(primary);
 }
@@ -442,14 +443,14 @@ static void lost_cb(void *arg, const struct err *err)
     ev_async_send(primary->loop, &primary->wake);
 }
 
-/* ---- how it does ---- */
+/* ---- health checks ---- */
 
 static bool is_asked(const struct primary *primary)
 {
     return atomic_load(&primary->mode) >= PARTNER_HOLDING && atomic_load(&primary->receiver.answered) < feed_questions(primary->options.feed);
 }
 
-/** If it holds up others, or says nothing at all, and is no backup yet, it is filled another time. */
+/** Postpones the resync if the partner is delaying clients or not responding, and is not the backup yet. */
 static void look_whether_slow(struct primary *primary, uint64_t moved)
 {
     bool writers = segment_changes_hold_up(primary->options.segment) && moved < SLOW_BYTES / LOOKS_SLOW;
@@ -462,7 +463,8 @@ static void look_whether_slow(struct primary *primary, uint64_t moved)
     record_sender_hang_up(&primary->sender, why);
 }
 
-/** The backup cannot be reached, though the leader may hear it all the same, or has no memory for what it is to store; or there is to be none any more. */
+/** Proposes removing the backup if we cannot reach it (even if the leader can), if it rejects records, or if copies are being switched off.
+ *  Withdraws the proposal if it recovers. */
 static void look_whether_lost(struct primary *primary)
 {
     bool lost = primary->quiet >= LOOKS_LOST || primary->refuses || atomic_load(&primary->ends);
@@ -484,13 +486,13 @@ static void look_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
     struct primary *primary = watcher->data;
     bool waited_for = record_sender_state(&primary->sender) != DIAL_OPEN || primary->sender.in_flight > 0;
     uint64_t moved = applied(primary) - primary->looked_at, taken_ns = record_sender_taken_ns(&primary->sender);
-    bool takes = taken_ns > primary->looked_taken_ns; /* a single record may be under way for long */
+    bool takes = taken_ns > primary->looked_taken_ns; /* a single large record may take long to send */
     primary->quiet = waited_for && !takes && primary->answers == primary->looked_answers ? primary->quiet + 1 : 0;
     primary->looked_taken_ns = taken_ns;
     primary->looked_answers = primary->answers;
     primary->looked_at = applied(primary);
     if (primary->quiet > 0 && record_sender_state(&primary->sender) == DIAL_OPEN)
-        record_sender_listen(&primary->sender); /* who was to look for the answer may have no reason any more */
+        record_sender_listen(&primary->sender); /* the thread that was polling for the response may have stopped */
     if (atomic_load(&primary->stopped))
         act(primary);
     if (!primary->records)
@@ -507,9 +509,9 @@ static void look_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
         give_up(primary);
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
-/** The row names a backup: it is to have all changes from now on. */
+/** Starts in the PAIRED state, because the row already names a backup. */
 static void begin_with_backup(struct primary *primary)
 {
     atomic_store(&primary->mode, PARTNER_PAIRED);
@@ -519,7 +521,7 @@ static void begin_with_backup(struct primary *primary)
     (void)feed_await(primary->options.feed, &primary->receiver);
 }
 
-/** The loop's calls around its sleep. */
+/** libev calls this and awake_cb() just before and after it blocks. */
 static void sleep_cb(struct ev_loop *loop)
 {
     pthread_mutex_unlock(ev_userdata(loop));
@@ -568,7 +570,7 @@ static void *primary_main(void *arg)
 {
     struct primary *primary = arg;
     (void)pthread_setname_np(pthread_self(), "partner");
-    priority_prompt(); /* clients wait for it */
+    priority_prompt(); /* clients wait for this thread */
     LOCK_GUARD(&primary->awake);
     act(primary);
     ev_run(primary->loop, 0);
@@ -607,7 +609,7 @@ void primary_stop(struct primary *primary)
     ev_async_send(primary->loop, &primary->wake);
     pthread_join(primary->thread, NULL);
     primary->started = false;
-    feed_abandon(primary->options.feed, &primary->receiver); /* but changes are counted: primary_is_equal() */
+    feed_abandon(primary->options.feed, &primary->receiver); /* keep counting changes, for primary_is_equal() */
     resync_stop(primary->resync);
     primary->resync = NULL;
 }

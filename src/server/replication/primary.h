@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The way from a node's primary to its partner, the other process of the node: fills its copy, keeps it equal, and knows what it has. docs/replication.md
+/** The primary's side of replication: resyncs the partner (the node's other process), streams changes to it, and tracks what it has
+ *  confirmed. See docs/replication.md.
  *
- *  The partner is a receiver of the feed (feed.h). While the table names a backup, nothing leaves this server before the backup has all records up to it, and
- *  has answered a message that was sent after it. A primary that is alone waits for nothing, and records changes only while the partner is being filled.
- *  A thread of its own sends and hears, over a connection of its own; the records wait in the segment's ring, so that no client can be in their way. */
+ *  The partner is a receiver of the feed (feed.h). While the table names a backup, no reply is sent until the backup has all records up to
+ *  that reply and has acknowledged a later message. Without a backup, replies do not wait, and changes are recorded only during a resync.
+ *  Replication has its own thread and connection, and records wait in the segment's ring, so clients cannot hold it up. */
 #ifndef SERVER_REPLICATION_PRIMARY_H
 #define SERVER_REPLICATION_PRIMARY_H
 
@@ -18,67 +19,69 @@ struct primary;
 struct primary_options {
     const struct config *config; /* borrowed */
     uint32_t node;
-    enum council_side side;      /* of this process */
-    /** The newest one, which names this process as primary. All zero: it has not heard of the council yet, and serves all the same. */
+    enum council_side side;      /* Side of this process. */
+    /** The newest row, which names this process as primary. All zero if it is serving before the council has answered. */
     struct council_row row;
-    bool ended;                  /* two copies were switched off in this process: primary_end() */
-    struct segment *segment;     /* borrowed; nobody uses it yet */
-    struct feed *feed;           /* borrowed; of this segment */
-    /** For council_member_wish(): BACKUP, OUT of the partner, or NOTHING; `seen` is the entry that it is about. On the partner's thread. */
+    bool ended;                  /* primary_end() was called earlier in this process. */
+    struct segment *segment;     /* borrowed; not in use yet */
+    struct feed *feed;           /* borrowed; the segment's feed */
+    /** Passes a proposal to council_member_wish(): BACKUP, OUT for the partner, or NOTHING. `seen` is the entry that it is based on. Called
+     *  on the replication thread. */
     void (*wish)(void *arg, enum council_kind wish, uint64_t seen);
     void *arg;
 };
 
 enum primary_mode {
-    PARTNER_ALONE,   /* it is not there, or does not follow */
-    PARTNER_FILLING, /* it gets all bytes, and answers do not wait for it */
-    PARTNER_HOLDING, /* they wait, and when it has what was answered before, it is to be the backup */
-    PARTNER_PAIRED   /* it is the backup */
+    PARTNER_ALONE,   /* The partner is unreachable or not following. */
+    PARTNER_FILLING, /* A resync is in progress. Replies do not wait for the partner. */
+    PARTNER_HOLDING, /* Replies wait for the partner. It becomes the backup once it has caught up. */
+    PARTNER_PAIRED   /* The partner is the backup. */
 };
 
-/** If the row names a backup, changes are recorded from now on, and the reign's records begin here: the backup has to have the same bytes
- *  (segment_follow_equal). Errors: RESOURCE_EXHAUSTED. */
+/** Creates the primary. If the row names a backup, starts recording the epoch's changes; the backup must have identical data
+ *  (segment_follow_equal()). Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status primary_open(struct primary **primary, const struct primary_options *options, struct err *err);
 
-/** Start the thread, which connects at once, and one that fills the copy. Errors: those of pthread_create(3). */
+/** Starts the replication thread, which connects at once, and the resync thread. Errors: those of pthread_create(3). */
 MUST_CHECK enum mcomp_status primary_start(struct primary *primary, struct err *err);
 
-/** There is a newer row; older ones are ignored. Without a backup, in the same reign, all that waits is confirmed at once. If it names another primary or
- *  another reign, nothing that waits is ever said, and the server must stop: feed_is_over(). A first reign after none is no other one. Any thread. */
+/** Applies a newer row; older ones are ignored. If it removes the backup, all waiting replies are released. If it names another primary or
+ *  epoch, they are never sent and the server must stop (feed_is_over()). The first epoch after none does not count as a change.
+ *  Thread-safe. */
 void primary_set_row(struct primary *primary, const struct council_row *row);
 
-/** After primary_stop(), when no thread changes the segment any more: does the partner have exactly the same bytes? Then, if the row names this process as
- *  backup, the segment can follow its new primary as it is: segment_follow_equal(). Otherwise it has to be filled. */
+/** Returns true if the partner has identical data, so that this process can become the backup without a resync (segment_follow_equal()).
+ *  Call it after primary_stop(), when no thread writes to the segment. */
 bool primary_is_equal(const struct primary *primary);
 
-/** Two copies are switched off. The partner is left or, if it is the backup, taken out of the table, and never filled again; then the segment is an ordinary
- *  one. Of the home process only. Any thread; once more while that goes on changes nothing. */
+/** Switches two copies off: drops the partner, removing it from the table if it is the backup, and turns the segment into an unreplicated
+ *  one. Home process only. Thread-safe and idempotent. */
 void primary_end(struct primary *primary);
 
-/** Is all of that done? Any thread. */
+/** Returns true once primary_end() has completed. Thread-safe. */
 bool primary_has_ended(const struct primary *primary);
 
-/** For people and tests. Any thread. */
+/** Returns the replication state, for status output and tests. Thread-safe. */
 enum primary_mode primary_mode(const struct primary *primary);
 
-/** For people: bytes of the segment that the partner has while it is being filled. Any thread. */
+/** Returns how many bytes the current resync has covered, for status output. Thread-safe. */
 uint64_t primary_filled(const struct primary *primary);
 
-/** Take what the partner has said by now, which may confirm something. For a thread that looks for the answer itself (feed_ask): to wake the partner's takes
- *  longer. */
+/** Processes any acknowledgements from the partner on the calling thread. For threads that busy-poll after feed_ask(), which is faster than
+ *  waking the replication thread. */
 void primary_look(struct primary *primary);
 
-/** The partner's thread looks for the answer from now on. */
+/** Hands the reading of acknowledgements back to the replication thread. */
 void primary_look_no_more(struct primary *primary);
 
-/** The server stops. If the partner is silent from now on, it is given up: changes are not recorded for it any more, so that no thread waits for room. NULL is
- *  allowed, here, for primary_stop() and for primary_free(). */
+/** Prepares for shutdown. From now on an unresponsive partner is abandoned, so that no writer blocks on a full ring. Accepts NULL, as do
+ *  primary_stop() and primary_free(). */
 void primary_begin_stop(struct primary *primary);
 
-/** End the thread. */
+/** Stops the replication and resync threads. */
 void primary_stop(struct primary *primary);
 
-/** When no thread uses it any more. */
+/** Frees the primary. No thread may still be using it. */
 void primary_free(struct primary *primary);
 
 #endif

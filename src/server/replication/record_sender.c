@@ -9,13 +9,13 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
-#define MESSAGE_BYTES (UINT64_C(256) << 10) /* of records in one message, unless a single one is longer */
-#define HEADER_BYTES 64u                    /* of a message, before its records */
+#define MESSAGE_BYTES (UINT64_C(256) << 10) /* Record bytes per message, unless a single record is larger. */
+#define HEADER_BYTES 64u                    /* Space for the part of a message before its records. */
 #define ANSWER_BYTES_MAX FRAME_OVERHEAD_BYTES
 
 /* ---- messages ---- */
 
-/** The dialler's call: whose records these are. */
+/** Dialler callback: builds the handshake, which identifies the sender. */
 static struct outgoing *greet(void *arg, uint32_t node)
 {
     const struct record_sender *sender = arg;
@@ -39,7 +39,7 @@ static struct outgoing *greet(void *arg, uint32_t node)
     return outgoing_message(&request.base);
 }
 
-/** A Request with Records as generated code writes it, but the records stay where they are: in the ring, until they are confirmed. */
+/** Encodes a Records request by hand, so that the records are sent from the ring without copying. */
 static struct outgoing *make_message(const struct record_sender *sender, uint64_t id, const uint8_t *records, size_t bytes)
 {
     uint8_t inner[HEADER_BYTES], *in = inner;
@@ -71,7 +71,7 @@ static struct outgoing *make_message(const struct record_sender *sender, uint64_
     return message;
 }
 
-/** Send a message with these records, perhaps none. False: out of memory. */
+/** Sends a message with these records, which may be empty. Returns false if out of memory. */
 static bool send_message(struct record_sender *sender, uint64_t question, const uint8_t *records, size_t bytes)
 {
     struct outgoing *message = make_message(sender, sender->last_id + 1, records, bytes);
@@ -112,7 +112,7 @@ uint64_t record_sender_taken_ns(const struct record_sender *sender)
 bool record_sender_send_at_once(struct record_sender *sender, uint64_t question, bool looks)
 {
     struct stream *stream = dialler_stream(&sender->dialler, sender->node);
-    if (!looks || sender->in_flight == 0) /* others may not look for what they have sent */
+    if (!looks || sender->in_flight == 0) /* a thread that sent earlier may not be polling */
         stream_hush(stream, looks);
     if (sender->in_flight > 0)
         return false;
@@ -121,7 +121,7 @@ bool record_sender_send_at_once(struct record_sender *sender, uint64_t question,
     return !stream_give_back(stream) || again;
 }
 
-/* ---- hearing ---- */
+/* ---- acknowledgements ---- */
 
 void record_sender_listen(struct record_sender *sender)
 {
@@ -163,7 +163,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
         response && response->result_case == MCOMP__COPIES__V1__RESPONSE__RESULT_RECORDS ? response->records : NULL;
     if (result && result->n_differ > 0)
         sender->differ(sender->arg, result->differ, result->n_differ);
-    if (result && greeting) { /* what waits for the connection is a message without records, which it answers in the same way */
+    if (result && greeting) { /* the message queued before connecting has no records, and gets the same position */
         sender->sent[sender->last_id % SENDER_IN_FLIGHT_MAX].end = result->applied;
         code = sender->greeted(sender->arg, result->follows, result->applied, &err);
     } else if (result) {
@@ -187,7 +187,7 @@ static void lost_cb(void *arg, uint32_t node UNUSED, const struct err *err)
     sender->lost(sender->arg, err);
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 bool record_sender_connect(struct record_sender *sender, const struct council_row *row)
 {

@@ -1,88 +1,91 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The connection on which a primary sends the records of its segment to its partner, and questions, and hears how far that has come. docs/replication.md
+/** The connection on which a primary sends records and confirmation requests to its partner, and receives acknowledgements. See
+ *  docs/replication.md.
  *
- *  All on one loop's thread, or on another one that keeps that from running. It is made when it is asked for, and not made again by itself. Records go from the
- *  segment's ring to the socket as they are, so they are dropped only when they are confirmed, or the connection is closed. */
+ *  Use it on the loop's thread, or on another thread while the loop is locked out. It connects on request and never reconnects by itself.
+ *  Records are sent straight from the segment's ring, so they may be freed only after they are acknowledged or the connection is closed. */
 #ifndef SERVER_REPLICATION_RECORD_SENDER_H
 #define SERVER_REPLICATION_RECORD_SENDER_H
 
 #include "core/council/table.h"
 #include "net/link/dialler.h"
 
-#define SENDER_IN_FLIGHT_MAX 64u /* messages without an answer */
+#define SENDER_IN_FLIGHT_MAX 64u /* Maximum unacknowledged messages. */
 
-/** A message that is not answered yet. */
+/** A message that has not been acknowledged yet. */
 struct sent {
     uint64_t id, question;
-    uint64_t end; /* position behind its records, which the partner has when it answers */
+    uint64_t end; /* Position after its records, which the acknowledgement must report. */
 };
 
-/** Zeroed: closed. */
+/** A zeroed sender counts as closed. */
 struct record_sender {
-    /* set by the owner */
+    /* Set by the owner. */
     const struct config *config; /* borrowed */
     uint32_t node;
-    enum council_side side;      /* whose records they are */
+    enum council_side side;      /* Side of the sending process. */
     struct segment *segment;     /* borrowed */
-    /** The partner greets back. follows: it has the records of this reign before `applied`. Calls record_sender_begin(), or returns an error, which says why
-     *  it is refused. `answered` comes soon, and then records can be sent. */
+    /** Handles the partner's handshake reply. If `follows` is set, it has this epoch's records before `applied`. Must call
+     *  record_sender_begin() or return an error that explains the rejection. `answered` follows shortly; records can be sent after that. */
     enum mcomp_status (*greeted)(void *arg, bool follows, uint64_t applied, struct err *err);
-    /** It has all records before `applied`, and has answered this question. Before that, which stripes differ, as it has found since the last answer. */
+    /** `answered` reports that the partner has all records before `applied` and has answered the confirmation request `question`. Before
+     *  it, `differ` reports any newly found differing stripes. */
     void (*answered)(void *arg, uint64_t applied, uint64_t question);
     void (*differ)(void *arg, const uint32_t *stripes, size_t count);
-    /** It could not be reached, or the connection is lost or closed. */
+    /** Reports that connecting failed, or that the connection was lost or closed. */
     void (*lost)(void *arg, const struct err *err);
     void *arg;
-    /* its own */
+    /* Private. */
     struct dialler dialler;
-    uint64_t reign, row;         /* of the connection: what it says first */
-    bool anew;                   /* the next message begins the copy anew */
+    uint64_t reign, row;         /* Epoch and row entry sent in the handshake. */
+    bool anew;                   /* The next message starts a resync. */
     uint64_t next;               /* position of the next record to send */
-    uint64_t last_question;      /* that was sent */
+    uint64_t last_question;      /* Last confirmation request sent. */
     uint64_t last_id;
     uint32_t in_flight;
-    struct sent sent[SENDER_IN_FLIGHT_MAX]; /* by id */
+    struct sent sent[SENDER_IN_FLIGHT_MAX]; /* Indexed by message ID, modulo the array size. */
 };
 
 /** Errors: those of dialler_open(). */
 MUST_CHECK enum mcomp_status record_sender_open(struct record_sender *sender, struct ev_loop *loop, struct err *err);
 
-/** `lost` is not called. */
+/** Closes the sender without calling `lost`. */
 static inline void record_sender_close(struct record_sender *sender)
 {
     dialler_close(&sender->dialler);
 }
 
-/** Where the partner listens, for people. */
+/** Returns the partner's address, for log messages. */
 const char *record_sender_partner(const struct record_sender *sender);
 
-/** Try to connect, as the primary of this row; `lost` is called if that fails. False: out of memory. There is no connection, nor an attempt to make one. */
+/** Starts connecting as the primary of `row`; `lost` is called if that fails. Returns false if out of memory. The sender must be disconnected. */
 MUST_CHECK bool record_sender_connect(struct record_sender *sender, const struct council_row *row);
 
-/** In `greeted`: send the records from `first` on. anew: the partner's copy is to be filled from there on. */
+/** Sets the position of the first record to send. Set `anew` to start a resync there. Call it from `greeted`. */
 void record_sender_begin(struct record_sender *sender, uint64_t first, bool anew);
 
-/** Send what there is, and this question if it is a new one. Returns whether to do so again in a moment: somebody is writing a record, and will not tell. */
+/** Sends the available records, and the confirmation request `question` if it is new. Returns true if it should be called again shortly,
+ *  because a record is still being written and its writer will not notify us. */
 bool record_sender_send(struct record_sender *sender, uint64_t question);
 
-/** Are there records for a whole message? */
+/** Returns true if there are enough unsent records to fill a message. */
 bool record_sender_has_much(const struct record_sender *sender);
 
-/** While a long message is on its way: when the partner has last taken a part of it. 0: nothing waits to leave. */
+/** Returns when the partner last accepted part of a pending message, or 0 if no output is pending. */
 uint64_t record_sender_taken_ns(const struct record_sender *sender);
 
-/** As record_sender_send(), on another thread than the loop's, and only if all that was sent before is answered: else an answer is on its way, and what
- *  there is follows that. looks: the thread looks for the answer, too (record_sender_look), so that need not wake the loop. Returns whether the loop has to be
- *  woken now. */
+/** Like record_sender_send(), but for threads other than the loop's. Sends only if nothing is in flight; otherwise the pending
+ *  acknowledgement triggers the next send. Set `polls` if the caller will read the response with record_sender_look(), so that it need not
+ *  wake the loop. Returns true if the loop must be woken. */
 bool record_sender_send_at_once(struct record_sender *sender, uint64_t question, bool looks);
 
-/** On another thread than the loop's: take what the partner has said by now. Returns whether the loop has to be woken. */
+/** Processes pending acknowledgements on a thread other than the loop's. Returns true if the loop must be woken. */
 bool record_sender_look(struct record_sender *sender);
 
-/** The loop's thread is to hear what the partner says, whoever looked for it until now. */
+/** Makes the loop's thread read acknowledgements again, after another thread has polled for them. */
 void record_sender_listen(struct record_sender *sender);
 
-/** Not from within one of its calls. Calls `lost` if there was a connection, or an attempt to make one. */
+/** Closes the connection, and calls `lost` if it was open or connecting. Must not be called from a sender callback. */
 static inline void record_sender_hang_up(struct record_sender *sender, const char *why)
 {
     struct err err;

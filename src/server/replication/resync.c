@@ -15,11 +15,11 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
-#define COMPARED 64u /* stripes, from one look at whether to go on to the next */
-#define SENT 16u     /* the same, of those that are sent */
-#define REST 12u     /* times as long as a step took, as long as the copy follows nothing */
-#define RARE_NS UINT64_C(50000) /* from one change to the next: for others who change less a rest is no longer than a step */
-#define REST_MAX_NS UINT64_C(100000000) /* a step takes long if the machine stands still, or the network is slow */
+#define COMPARED 64u /* Stripes compared per step. */
+#define SENT 16u     /* Stripes considered for sending per step. */
+#define REST 12u     /* Initial pause after a step, as a multiple of the step's duration. */
+#define RARE_NS UINT64_C(50000) /* Pause allowed per concurrent write. With few writes, it is no longer than the step. */
+#define REST_MAX_NS UINT64_C(100000000) /* Caps the pause, since a stall or a slow network can make a step very long. */
 #define BITS 64u
 _Static_assert(BITS % SENT == 0, "they are in one word of differs");
 
@@ -28,22 +28,22 @@ struct resync {
     void (*recorded)(void *arg);
     void *arg;
     uint32_t stripes;
-    _Atomic uint32_t followed; /* of them: changes are recorded. It was compared and not found different, or was sent */
-    uint64_t step_ns, step_others; /* when the thread's step of the work began, and segment_fill_others() then */
+    _Atomic uint32_t followed; /* Stripes whose changes are replicated: those that were found equal or have been sent. */
+    uint64_t step_ns, step_others; /* Start time of the current step, and segment_fill_others() at that time. */
     pthread_t thread;
-    pthread_mutex_t lock;    /* guards all that follows */
+    pthread_mutex_t lock;    /* Guards the fields below. */
     pthread_cond_t changed;
     bool stopping;
-    bool wanted;             /* a copy is to be filled … */
-    bool busy;               /* … and the thread does so, or has not seen yet that it is not wanted any more */
-    uint64_t applied;        /* the copy has all records before it */
-    uint64_t end;            /* when it has those before this, it is whole; UINT64_MAX: not known yet */
-    _Atomic bool compares;   /* the copy may still say which stripes differ */
-    uint32_t *written;       /* behind differs; the thread's own: segment_fill_writes() of each stripe when the filling began */
-    uint64_t differs[];      /* a bit for each stripe. The thread's own when `compares` is over */
+    bool wanted;             /* A resync is requested. */
+    bool busy;               /* The thread is running a resync, or has not noticed its cancellation yet. */
+    uint64_t applied;        /* The copy has all records before this position. */
+    uint64_t end;            /* The copy is complete once it reaches this position. UINT64_MAX if not known yet. */
+    _Atomic bool compares;   /* The partner may still report differing stripes. */
+    uint32_t *written;       /* segment_fill_writes() of each stripe at the start. Stored after `differs`; private to the thread. */
+    uint64_t differs[];      /* One bit per stripe. Private to the thread once `compares` is cleared. */
 };
 
-/** Wait until the copy has all records before `end`, and until that time. False: it is not wanted any more. */
+/** Waits until the copy has all records before `end` and `until_ns` has passed. Returns false if the resync was cancelled. */
 static bool wait_for(struct resync *resync, uint64_t end, uint64_t until_ns)
 {
     LOCK_GUARD(&resync->lock);
@@ -58,8 +58,8 @@ static void begin_step(struct resync *resync)
     resync->step_others = segment_fill_others(resync->segment);
 }
 
-/** For how long both processes leave the processors to others after a step, in which these have changed the segment so often. The more stripes the copy
- *  follows, the more their changes cost. So time is taken where it costs least: the rests are longest at first, and end when the copy follows all. */
+/** Returns how long to yield the CPUs after a step during which clients made `changes` writes. Writes cost more as more stripes are
+ *  replicated, so the pauses are longest at the start and shrink to zero. */
 static uint64_t rest_ns(const struct resync *resync, uint64_t took_ns, uint64_t changes)
 {
     uint64_t all = resync->stripes, followed = atomic_load(&resync->followed), left = followed < all ? all - followed : 0;
@@ -68,7 +68,7 @@ static uint64_t rest_ns(const struct resync *resync, uint64_t took_ns, uint64_t 
     return rest_ns < most_ns ? rest_ns : most_ns;
 }
 
-/** If others have changed the segment meanwhile, wait until the copy has all, and rest. False: it is not wanted any more. */
+/** If clients wrote during the step, waits for the copy to catch up and then pauses. Returns false if the resync was cancelled. */
 static bool end_step(struct resync *resync)
 {
     uint64_t changes = segment_fill_others(resync->segment) - resync->step_others;
@@ -80,7 +80,7 @@ static bool end_step(struct resync *resync)
     return wait_for(resync, 0, now_ns + rest_ns(resync, now_ns - resync->step_ns, changes));
 }
 
-/** Let the copy say which stripes differ. False: it is not wanted any more, or cannot be filled. */
+/** Sends the checksums of all stripes and waits for the partner to compare them. Returns false on cancellation or error. */
 static bool compare(struct resync *resync)
 {
     uint64_t key = 0;
@@ -91,7 +91,7 @@ static bool compare(struct resync *resync)
     for (uint32_t first = 0; first < resync->stripes; first += COMPARED) {
         uint32_t count = resync->stripes - first < COMPARED ? resync->stripes - first : COMPARED;
         begin_step(resync);
-        atomic_fetch_add(&resync->followed, count); /* first: resync_note() takes from it */
+        atomic_fetch_add(&resync->followed, count); /* before sending, since resync_note() decrements it */
         if (segment_fill_compare(resync->segment, key, first, count, &err) != MCOMP_OK) {
             log_err(LOG_ERROR, "copies", "fill", "", &err);
             return false;
@@ -102,7 +102,7 @@ static bool compare(struct resync *resync)
     return wait_for(resync, segment_changes_end(resync->segment), 0);
 }
 
-/** Send those of SENT stripes that differ and were written at most so often. Returns how many. */
+/** Sends the differing stripes in one group that have had at most `writes` writes. Returns their number. */
 static uint32_t send_some(struct resync *resync, uint32_t first, uint32_t writes)
 {
     struct segment *segment = resync->segment;
@@ -119,7 +119,8 @@ static uint32_t send_some(struct resync *resync, uint32_t first, uint32_t writes
     return sent;
 }
 
-/** Returns how many stripes were sent: each once. Those that are written most come last, for when the copy has them, it needs all that is written to them. */
+/** Sends each differing stripe once, and returns their number. The busiest go last, because every write to a stripe that was sent must be
+ *  replicated. */
 static uint32_t send_stripes(struct resync *resync)
 {
     uint32_t sent = 0, differ = resync->stripes - atomic_load(&resync->followed);
@@ -188,7 +189,7 @@ uint64_t resync_filled(const struct resync *resync)
     return atomic_load(&resync->compares) ? 0 : part < size ? part : size;
 }
 
-/* ---- the partner's thread ---- */
+/* ---- called on the replication thread ---- */
 
 bool resync_is_busy(struct resync *resync)
 {
@@ -236,7 +237,7 @@ void resync_cancel(struct resync *resync)
     pthread_cond_signal(&resync->changed);
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 static void resync_free(struct resync *resync)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Fills the partner's copy while clients work: a thread that records checksums of all stripes, then those that differ there, then the sessions
- *  (docs/replication.md). */
+/** Resyncs the partner's copy while clients keep working. A thread records the checksums of all stripes, then the stripes that differ, then
+ *  the sessions. See docs/replication.md. */
 #ifndef SERVER_REPLICATION_RESYNC_H
 #define SERVER_REPLICATION_RESYNC_H
 
@@ -13,31 +13,31 @@
 struct resync;
 struct segment;
 
-/** Start the thread; it waits. recorded: all that the copy needs has been recorded; called on this thread. Errors: RESOURCE_EXHAUSTED, those of
- *  pthread_create(3). */
+/** Starts the resync thread, initially idle. It calls `recorded` once everything that the copy needs has been recorded. Errors:
+ *  RESOURCE_EXHAUSTED, those of pthread_create(3). */
 MUST_CHECK enum mcomp_status resync_start(struct resync **resync, struct segment *segment, void (*recorded)(void *arg), void *arg, struct err *err);
 
-/** End it. Changes are not recorded any more, so that it does not wait for room. NULL is allowed. */
+/** Stops the thread. Recording must already be off, so that it cannot block on a full ring. Accepts NULL. */
 void resync_stop(struct resync *resync);
 
-/** Bytes of the segment that the copy has, or that are on their way to it. 0: not known yet. Any thread. */
+/** Returns how many bytes the copy has or is being sent, or 0 if that is not known yet. Thread-safe. */
 uint64_t resync_filled(const struct resync *resync);
 
-/* ---- the partner's thread ---- */
+/* ---- called on the replication thread ---- */
 
-/** Has the thread still to do with the last copy? Then none can be filled yet. */
+/** Returns true if the thread is still working on the previous resync, so that a new one cannot start. */
 bool resync_is_busy(struct resync *resync);
 
-/** Changes are recorded, and a copy follows from the beginning on: fill it. */
+/** Starts a resync. Recording must be on, and the partner must be receiving the records from the start. */
 void resync_begin(struct resync *resync);
 
-/** These stripes differ. Before resync_applied() for the records that said so. */
+/** Reports stripes that differ. Call it before resync_applied() for the records with their checksums. */
 void resync_note(struct resync *resync, const uint32_t *stripes, size_t count);
 
-/** The copy has all records before `applied`. Returns whether it is whole. */
+/** Reports that the copy has all records before `applied`. Returns true if the resync is complete. */
 bool resync_applied(struct resync *resync, uint64_t applied);
 
-/** The copy follows no more. */
+/** Cancels the current resync. */
 void resync_cancel(struct resync *resync);
 
 #endif

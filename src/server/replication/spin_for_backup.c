@@ -6,11 +6,11 @@
 #include "server/conn/io_thread.h"
 #include "server/replication/primary.h"
 
-/** Answers wait still. Is it worth to look again? */
+/** Returns true if polling again is worthwhile while replies are still waiting. */
 static bool goes_on(struct io_thread *io)
 {
     struct spin *spin = &io->spin_for_backup.spin;
-    if (ev_pending_count(io->loop) > 0 || !spin->began_ns) /* there is other work to do before the next look, or something was confirmed */
+    if (ev_pending_count(io->loop) > 0 || !spin->began_ns) /* other work is pending, or something was confirmed */
         return spin_begin(spin, clock_mono_ns());
     return spin_again(spin, clock_mono_ns());
 }
@@ -25,7 +25,7 @@ static void turn_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
         return;
     ev_idle_stop(loop, watcher);
     atomic_store(&io->spin_for_backup.on, false);
-    io->spin_for_backup.go_on(io); /* what is confirmed from now on is told; what was before is seen here */
+    io->spin_for_backup.go_on(io); /* catch earlier confirmations; later ones will wake us */
     if (!LIST_EMPTY(&io->awaiting) && !ev_is_active(watcher))
         primary_look_no_more(primary);
 }
@@ -34,7 +34,7 @@ void spin_for_backup_open(struct io_thread *io, void (*go_on)(struct io_thread *
 {
     io->spin_for_backup.go_on = go_on;
     ev_idle_init(&io->spin_for_backup.turn, turn_cb);
-    ev_set_priority(&io->spin_for_backup.turn, EV_MAXPRI); /* in each turn of the loop, whatever clients want */
+    ev_set_priority(&io->spin_for_backup.turn, EV_MAXPRI); /* run in every loop iteration, however busy clients are */
     io->spin_for_backup.turn.data = io;
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** An I/O thread whose clients wait for the node's other process receives the confirmation itself, before it sleeps. So no thread has to be woken. base/spin.h
- *  tells when that pays. Only with two copies. */
+/** Lets an I/O thread busy-poll for the backup's acknowledgement before it sleeps, which saves a thread wakeup. base/spin.h decides when
+ *  spinning pays off. Used only with two copies. */
 #ifndef SERVER_REPLICATION_SPIN_FOR_BACKUP_H
 #define SERVER_REPLICATION_SPIN_FOR_BACKUP_H
 
@@ -12,21 +12,21 @@
 
 struct io_thread;
 
-/** Owner: the I/O thread. */
+/** Busy-polling state, owned by the I/O thread. */
 struct spin_for_backup {
-    ev_idle turn;     /* runs while it looks */
-    struct spin spin; /* the wait of the first that was not confirmed yet when it began */
-    _Atomic bool on;  /* any thread may look: this one does not sleep, and finds by itself what is confirmed */
+    ev_idle turn;     /* Active while polling. */
+    struct spin spin; /* Times the wait of the first unconfirmed reply. */
+    _Atomic bool on;  /* The thread is polling, and need not be woken. Readable by any thread. */
     void (*go_on)(struct io_thread *io);
 };
 
-/** go_on: let connections go on whose output is confirmed by now. */
+/** Initializes the state. `flush` resumes the connections whose output has been confirmed. */
 void spin_for_backup_open(struct io_thread *io, void (*go_on)(struct io_thread *io));
 
-/** An answer is about to wait. Returns whether this thread looks: feed_ask(). */
+/** Call it when a reply is about to wait. Returns true if this thread will poll, which is the `spins` argument of feed_ask(). */
 bool spin_for_backup_begin(struct io_thread *io);
 
-/** An answer waits no more. */
+/** Call it when a reply has stopped waiting. */
 void spin_for_backup_end(struct io_thread *io);
 
 #endif

@@ -13,8 +13,8 @@
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/txn/transaction.h"
 
-#define DIRECT_READ_BYTES (16u << 10) /* reads from here on are sent from the segment without another copy, … */
-#define DIRECT_READ_MAX (4u << 20)    /* … up to here: what the socket does not accept is copied, and the thread's other clients wait meanwhile */
+#define DIRECT_READ_BYTES (16u << 10) /* Reads of at least this size are sent from the segment without copying. */
+#define DIRECT_READ_MAX (4u << 20)    /* Limit for direct reads: what the socket does not accept is copied while other clients wait. */
 
 void execute_prefetch(const struct node *node, const struct wire_request *request)
 {
@@ -27,7 +27,7 @@ void execute_prefetch(const struct node *node, const struct wire_request *reques
         segment_prefetch_write(node->segment, offset);
 }
 
-/** Out of line, so that others do not pay for it where there is no log. */
+/** Logs and counts a request. Not inlined, to keep the path without an operation log small. */
 static __attribute__((noinline)) void log_and_count(const struct executor *with, const struct wire_request *request, const struct reply *reply,
                                                     uint64_t payload)
 {
@@ -53,7 +53,7 @@ void execute_count(const struct executor *with, const struct wire_request *reque
 
 /* ---- one request ---- */
 
-/** A long read is sent from the segment's own memory, unless a writer is in the range. */
+/** Prepares to send a long read straight from the segment. Defers to a worker if the range is being written. */
 static enum executed read_directly(const struct node *node, const struct wire_request *request, struct reply *reply)
 {
     if (buffers_are_full(node->buffers, &reply->caller->tenant->buffered))
@@ -65,7 +65,7 @@ static enum executed read_directly(const struct node *node, const struct wire_re
     return reply_end(reply, wire_put_read_result_header(reply->at, request->id, request->length));
 }
 
-/** Is it for a worker, whatever is in its way? */
+/** Returns true if the request is too slow or too large for an I/O thread. */
 static inline bool is_long(const struct node *node, const struct operation *operation, uint64_t payload)
 {
     return operation->is & OP_SLOW || (payload > node->inline_max && !(operation->is & (OP_AT_ONCE | OP_KEPT)));
@@ -99,7 +99,7 @@ static enum executed refuse(const struct executor *with, const struct wire_reque
     return EXECUTED_DONE;
 }
 
-/** Out of line, so that other requests do not pay for the text on the stack. */
+/** Rejects a request during a restore. Not inlined, to keep the text buffer off the stack of other requests. */
 static __attribute__((noinline)) enum executed refuse_while_restoring(const struct executor *with,
                                                                       const struct wire_request *request, struct reply *reply)
 {
@@ -112,13 +112,13 @@ static __attribute__((noinline)) enum executed refuse_without_journal(const stru
     struct journal_writer_status status;
     char text[REPLY_TEXT_BYTES], problem[REPLY_TEXT_BYTES - 128];
     journal_writer_get_status(with->node->journal, &status);
-    text_show(problem, sizeof problem, status.problem, strlen(status.problem)); /* it names a file */
+    text_show(problem, sizeof problem, status.problem, strlen(status.problem)); /* escape it: it contains a file name */
     snprintf(text, sizeof text, "nothing was done, since the node cannot write its journal, and it tries again each second: %s", problem);
     reply->position = 0;
     return refuse(with, request, reply, MCOMP_RESOURCE_EXHAUSTED, text);
 }
 
-/** May it make a dictionary, a queue or a log? */
+/** Returns true if an OpenPart request may create a dictionary, job queue or event log. */
 static bool makes_part(const struct wire_request *request)
 {
     return request->full->open_part->dict || request->full->open_part->jobs || request->full->open_part->log;
@@ -144,8 +144,8 @@ static uint64_t position_of_reads(const struct node *node, const struct wire_txn
     return position;
 }
 
-/** Reads wait only for what they have seen, and not for what others write elsewhere. What tells only of the server does not wait, so that it also answers while
- *  the disk does not. */
+/** Returns the journal position that the reply must wait for, or UINT64_MAX for all records so far. Reads wait only for writes to the bytes
+ *  that they read. Status requests do not wait, so they are answered even if the disk hangs. */
 static __attribute__((noinline)) uint64_t position_of(const struct node *node, const struct wire_request *request, const struct reply *reply)
 {
     switch (request->op) {
@@ -155,13 +155,13 @@ static __attribute__((noinline)) uint64_t position_of(const struct node *node, c
     case WIRE_OP_DIAGNOSE:
     case WIRE_OP_CLIENTS:
     case WIRE_OP_END_CLIENTS:
-    case WIRE_OP_NEW_REGION_EPOCH: return 0; /* memory from the journal has another one */
-    case WIRE_OP_KEEP_OWNER: return request->full->keep_owner->end ? UINT64_MAX : 0; /* its locks are on the disk. A slow one must not cost them */
+    case WIRE_OP_NEW_REGION_EPOCH: return 0; /* memory recovered from the journal gets a new epoch */
+    case WIRE_OP_KEEP_OWNER: return request->full->keep_owner->end ? UINT64_MAX : 0; /* its locks are already durable; a slow disk must not expire them */
     case WIRE_OP_RECOVER: return request->full->recover->choice || request->full->recover->back_file ? UINT64_MAX : 0;
     case WIRE_OP_READ: return segment_journal_seen(node->segment, request->address - node->base, request->length);
     case WIRE_OP_MULTI: return only_reads(request->txn) ? position_of_reads(node, request->txn) : UINT64_MAX;
     case WIRE_OP_DICT_GET:
-    case WIRE_OP_LOG_READ: return reply->position; /* they know what they have seen */
+    case WIRE_OP_LOG_READ: return reply->position; /* these set their own position */
     case WIRE_OP_DICT_SCAN: return position_of_part(node, request->full->dict_scan->part);
     case WIRE_OP_JOB_SCAN: return position_of_part(node, request->full->job_scan->part);
     case WIRE_OP_OPEN_PART: return makes_part(request) ? UINT64_MAX : position_of_part(node, request->full->open_part->part);
@@ -169,12 +169,12 @@ static __attribute__((noinline)) uint64_t position_of(const struct node *node, c
     }
 }
 
-/** Would it change something? */
+/** Returns true if the request must be treated as a write while the journal is failing. */
 static bool changes(const struct wire_request *request)
 {
     switch (request->op) {
-    case WIRE_OP_DECIDE: return false; /* decisions about transactions must go on: lines on other nodes would stay locked */
-    case WIRE_OP_OPEN_SESSION: return true; /* it is only for changes */
+    case WIRE_OP_DECIDE: return false; /* decisions must proceed, or lines on other nodes would stay locked */
+    case WIRE_OP_OPEN_SESSION: return true; /* sessions are needed only for writes */
     case WIRE_OP_OPEN_PART: return makes_part(request);
     case WIRE_OP_MULTI: return !only_reads(request->txn);
     default: return server_operations[request->op].is & OP_CHANGES;
@@ -186,7 +186,7 @@ static inline bool lacks_journal(const struct node *node, const struct wire_requ
     return journal_writer_refuses(node->journal) && changes(request);
 }
 
-/** The disk takes nothing, and it lacks what this reply tells. To say so is better than to say nothing. */
+/** Returns true if the reply reveals data that a failing journal has not stored. An error is then better than a reply that never leaves. */
 static __attribute__((noinline)) bool tells_too_much(const struct node *node, const struct wire_request *request, const struct reply *reply)
 {
     if (!journal_writer_refuses(node->journal) || reply->status != MCOMP_OK || reply->data)
@@ -231,7 +231,7 @@ enum executed execute(const struct executor *with, const struct wire_request *re
             restore_gate_leave(node->gate, with->writer, ticket);
         return refuse(with, request, reply, MCOMP_ABORTED, OLD_EPOCH_TEXT);
     }
-    /* No client sees bytes that a restore is replacing. */
+    /* Clients must never see bytes that a restore is replacing. */
     MC_ASSERT(!MC_DEBUG || !ticket || segment_restore_get(node->segment, &(struct segment_restore){0}) == SEGMENT_RESTORE_NONE);
     if (operation->is & OP_RESTORES && reply->caller->claim)
         restore_gate_claim(node->gate, reply->caller->claim, request->operand);
@@ -271,7 +271,7 @@ enum executed execute_refusal(const struct executor *with, const struct wire_req
     if (!ticket)
         return refuse_while_restoring(with, request, reply);
     enum executed executed = refuse_items(with, request, reply, status, text);
-    MC_ASSERT(executed == EXECUTED_DONE); /* to record this takes no lock that requests wait for */
+    MC_ASSERT(executed == EXECUTED_DONE); /* recording it takes no lock that requests wait for */
     execute_count(with, request, reply, 0);
     restore_gate_leave(with->node->gate, with->writer, ticket);
     return executed;
@@ -279,7 +279,7 @@ enum executed execute_refusal(const struct executor *with, const struct wire_req
 
 /* ---- short reads and writes ---- */
 
-/** What was done, for the statistics. */
+/** Counts of executed requests, for the statistics. */
 struct tally {
     uint32_t count;
     uint64_t bytes;
@@ -299,7 +299,7 @@ static ALWAYS_INLINE void count_short(const struct executor *with, const struct 
     traffic_count(caller->traffic, op == WIRE_OP_READ ? TRAFFIC_READS : TRAFFIC_WRITES, tally->count, tally->bytes);
 }
 
-/** The longest range that is read or written here. */
+/** Returns the maximum length that the fast path handles. */
 static uint64_t longest(const struct node *node)
 {
     uint64_t bytes = DIRECT_READ_BYTES - 1;
@@ -307,7 +307,7 @@ static uint64_t longest(const struct node *node)
     return bytes < node->inline_max ? bytes : node->inline_max;
 }
 
-/** The reply, up to the data of a Read. */
+/** Writes the reply, except for the data of a Read. Returns where the data goes. */
 static ALWAYS_INLINE uint8_t *begin_reply(const struct request *request, uint8_t *out)
 {
     const struct wire_request *message = &request->message;
@@ -327,7 +327,7 @@ unsigned execute_short(const struct executor *with, const struct request *reques
     uint8_t *out = reply->at;
     struct tally reads = {0}, writes = {0};
     unsigned done = 0;
-    struct err refusal; /* execute() tells it */
+    struct err refusal; /* unused: execute() reports the error */
     for (; done < count && is_plain(node, request); done++, request++) {
         const struct wire_request *message = &request->message;
         uint64_t offset = message->address - node->base, length = message->length;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** From a decoded request to its reply: checks, the operation, encoding. I/O threads and workers call the same functions. Knows no socket. */
+/** Executes a decoded request: validates it, runs the operation and encodes the reply. Shared by I/O threads and workers. It does no socket I/O. */
 #ifndef SERVER_REQUEST_EXECUTE_H
 #define SERVER_REQUEST_EXECUTE_H
 
@@ -11,27 +11,27 @@
 #include "server/request/request.h"
 #include "server/txn/txn_sessions.h"
 
-/** What a thread executes with. */
+/** Per-thread context for executing requests. */
 struct executor {
     const struct node *node;
-    uint32_t writer;     /* number of its redo record, its entry in the restore gate, and its ring of the operation log */
-    struct arena *arena; /* of what is being executed */
+    uint32_t writer;     /* Index of the thread's redo record, restore gate slot and operation log ring. */
+    struct arena *arena; /* Allocations for the current request. */
     struct stats *stats;
-    bool may_sleep;      /* a worker: it waits for semaphores, and does what takes long */
+    bool may_sleep;      /* True on workers, which may block on semaphores and run slow operations. */
 };
 
-/** Check and execute a request, and count it if it is done. */
+/** Validates and executes a request. Updates the statistics if it completes. */
 enum executed execute(const struct executor *with, const struct wire_request *request, struct reply *reply);
 
 #define OLD_EPOCH_TEXT "the region may have been dropped, or the node was restored, since the client looked it up: look it up again"
 
-/** Whether a request, which is inside the gate, is for a region that may have lost its bytes to another one since the client looked it up. */
+/** Returns true if the request's region may have been reallocated since the client looked it up. Call it inside the restore gate. */
 static inline bool is_old_epoch(const struct node *node, uint64_t region_epoch)
 {
     return __builtin_expect(region_epoch != 0, 0) && region_epoch != segment_region_epoch(node->segment);
 }
 
-/** Is it a read or a write, of addresses or of a region that still has its bytes? The second counts only inside the gate. */
+/** Returns true for a read or write whose region epoch, if any, is current. The epoch check is reliable only inside the restore gate. */
 static inline bool is_plain(const struct node *node, const struct request *request)
 {
     const struct wire_request *message = &request->message;
@@ -39,29 +39,29 @@ static inline bool is_plain(const struct node *node, const struct request *reque
            (request->is_valid && (message->op == WIRE_OP_READ || message->op == WIRE_OP_WRITE) && !is_old_epoch(node, message->region_epoch));
 }
 
-/** The same for the short reads and writes at the front of a batch, with the common checks made once. The first is_plain(), the
- *  caller is greeted, and its rights are new. Returns how many were executed: up to the first request that is anything else, or that execute() would not
- *  simply do. The replies end at reply->at. */
+/** Fast path of execute() for the short reads and writes at the front of a batch. The first request must satisfy is_plain(), and the caller
+ *  must have sent Hello and have up-to-date rights. Stops at the first request that needs the general path, and returns the number
+ *  executed. The replies end at reply->at. */
 unsigned execute_short(const struct executor *with, const struct request *requests, unsigned count, struct reply *reply);
 
-/** The request has waited, and is not executed any more. Of a transaction whose outcome is on record, this is recorded before it is told. Workers; always
- *  DONE. */
+/** Rejects a request that has been waiting. If it is a transaction with a recorded outcome, records the rejection before replying. Workers
+ *  only. Always returns EXECUTED_DONE. */
 enum executed execute_refusal(const struct executor *with, const struct wire_request *request, struct reply *reply,
                               enum mcomp_status status, const char *text);
 
-/** reply->data was sent. */
+/** Releases the segment range of a direct read after reply->data has been sent. */
 void execute_sent(const struct executor *with, const struct wire_request *request, const struct reply *reply);
 
-/** Count a request that was answered, and write it to the operation log. */
+/** Counts an answered request and writes it to the operation log. */
 void execute_count(const struct executor *with, const struct wire_request *request, const struct reply *reply, uint64_t payload);
 
-/** Let the processor fetch what a request will touch, which may be anywhere: nothing has been checked. */
+/** Prefetches the memory that a request will access. Safe on requests that have not been validated. */
 void execute_prefetch(const struct node *node, const struct wire_request *request);
 
-/** Whether the client may do this. The request has passed its check, so its ranges lie on this node. In op_check.c. */
+/** Checks that `rights` permit the request, which must already be validated. Defined in op_check.c. */
 enum mcomp_status op_check_rights(const struct node *node, const struct rights *rights, const struct wire_request *request, struct err *err);
 
-/** All checks of a request, which are made once, at the beginning. OK, or why it cannot be executed; err has the text for the client. */
+/** Validates and authorizes a request, once, before it first runs. On failure, `err` holds the message for the client. */
 static inline enum mcomp_status op_check(const struct node *node, const struct caller *caller, const struct wire_request *request, struct err *err)
 {
     const struct operation *operation = &server_operations[request->op];

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Why no reply leaves too early, and none waits for ever, when a receiver becomes awaited while a reply is about to leave:
+/* A receiver may become awaited just as a reply is about to be sent. The reply then neither leaves too early nor waits forever:
  *
- *    a reply                                     a receiver
- *    1  position of its records                  a  awaited = true
- *    2  is any receiver awaited? No: it leaves   b  the position that the receiver must have before it counts
- *    3  takes a question                         c  answers all questions up to now
- *    4  is it awaited now? Yes: hurry it
+ *    reply                                       receiver
+ *    1  read the position of its records         a  awaited = true
+ *    2  if no receiver is awaited, send it       b  read the position that it must reach to be in sync
+ *    3  number a confirmation request            c  answer all confirmation requests so far
+ *    4  if the receiver is awaited, wake it
  *
- * If 2 comes before a, the reply leaves, and b is not before 1: the receiver gets its records before it counts. Otherwise the reply waits. If 4 comes before a,
- * the receiver is not hurried for this question, but 3 comes before c, so it answers the question all the same. */
+ * If 2 precedes a, the reply is sent, but b follows 1, so the receiver gets the reply's records before it counts as in sync. Otherwise the
+ * reply waits. If 4 precedes a, the receiver is not woken, but 3 precedes c, so it answers the request anyway. */
 #include "server/request/feed.h"
 
 #include <pthread.h>
@@ -20,12 +20,12 @@
 #include "config/config.h"
 #include "storage/segment/changes/changes.h"
 
-#define ROOM_BYTES (UINT64_C(64) << 20) /* of records that a receiver does not have yet; more where messages are long */
+#define ROOM_BYTES (UINT64_C(64) << 20) /* Default ring capacity. A large max_message raises it. */
 
 struct feed {
     struct feed_options options;
     struct receiver *receivers; /* constant once the segment is in use */
-    pthread_mutex_t lock;       /* guards: which receivers take records, and what is dropped */
+    pthread_mutex_t lock;       /* Guards subscriptions and the freeing of records. */
     pthread_mutex_t wait_lock;
     pthread_cond_t changed;
     _Atomic uint32_t waiting;
@@ -43,7 +43,7 @@ static void look_whether_all_are_needed(struct feed *feed)
     segment_changes_need_all(feed->options.segment, all);
 }
 
-/** Drop what all receivers have. False: there is none. */
+/** Frees the records that all subscribed receivers have consumed. Returns false if none is subscribed. */
 static bool drop(struct feed *feed)
 {
     uint64_t until = UINT64_MAX;
@@ -127,21 +127,21 @@ uint64_t feed_questions(const struct feed *feed)
     return atomic_load(&feed->questions);
 }
 
-/* ---- what waits ---- */
+/* ---- waiting for confirmation ---- */
 
 uint64_t feed_position(const struct feed *feed)
 {
     return segment_changes_end(feed->options.segment);
 }
 
-/** May a reply leave before this receiver has its records? */
+/** Returns true if replies may currently run ahead of this receiver. */
 static bool is_lax(const struct receiver *receiver)
 {
     uint64_t until_ns = atomic_load_explicit(&receiver->lax_until_ns, memory_order_relaxed);
     return until_ns != 0 && clock_coarse_ns() < until_ns;
 }
 
-/** all: also those that replies may be ahead of. */
+/** Returns true if replies wait for any receiver. Asynchronous receivers count only if `all` is set. */
 static bool is_any_awaited(const struct feed *feed, bool all)
 {
     for (const struct receiver *at = feed->receivers; at; at = at->next)
@@ -189,7 +189,7 @@ bool feed_wait(struct feed *feed)
     if (feed_has_confirmed(feed, &ticket))
         return true;
     LOCK_GUARD(&feed->wait_lock);
-    atomic_fetch_add(&feed->waiting, 1); /* and look: whatever confirms later sees it */
+    atomic_fetch_add(&feed->waiting, 1); /* increment before checking, so that a later confirmation sees the waiter */
     bool confirmed;
     while (!(confirmed = feed_has_confirmed(feed, &ticket)) && !atomic_load(&feed->stopping) && !atomic_load(&feed->over))
         pthread_cond_wait(&feed->changed, &feed->wait_lock);
@@ -220,7 +220,7 @@ bool feed_is_over(const struct feed *feed)
     return atomic_load(&feed->over);
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 uint64_t feed_room(const struct config *config)
 {

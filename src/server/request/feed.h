@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The records of all changes, and their receivers: the node's second process, or its journal. docs/replication.md
+/** The feed of change records to their receivers: the node's backup process or its journal. See docs/replication.md.
  *
- *  No reply leaves before each awaited receiver has the records of what it says. So whatever sends something asks first (feed_ask), and sends it when that is
- *  confirmed. While no receiver is awaited, a ticket is confirmed at once. Changes are recorded as long as any receiver takes them.
- *  A receiver may allow replies to be a moment ahead of it (lax_until_ns). */
+ *  A reply must not be sent until every awaited receiver has the records that it depends on. The sender gets a ticket from feed_ask() and
+ *  waits until it is confirmed, which is immediate if no receiver is awaited. Changes are recorded as long as any receiver is subscribed.
+ *  An asynchronous receiver may let replies run briefly ahead of it (lax_until_ns). */
 #ifndef SERVER_REQUEST_FEED_H
 #define SERVER_REQUEST_FEED_H
 
@@ -15,99 +15,101 @@
 
 struct feed;
 
-/** Something that takes the records of all changes. Zeroed, but for what its owner sets before feed_add(). */
+/** A consumer of change records. Zero it and set the first two fields before feed_add(). */
 struct receiver {
-    /** Something waits for it. Any thread. spins: that thread looks for the answer itself. */
+    /** Wakes the receiver because a reply is waiting for it. Called on any thread. If `spins` is set, that thread busy-polls for the
+     *  confirmation. */
     void (*hurry)(struct receiver *receiver, bool spins);
-    bool needs_all;            /* also changes to bytes that it lacks until it is filled */
-    _Atomic uint64_t taken;    /* it needs no records before this. The ring keeps what one of them needs */
-    _Atomic uint64_t has;      /* it has the records before this for good */
-    _Atomic uint64_t answered; /* questions. UINT64_MAX: it need not answer any */
-    _Atomic uint64_t lax_until_ns; /* of clock_coarse_ns(): until then, only feed_wait() and feed_ask_all() wait for it. 0: replies always do */
+    bool needs_all;            /* Also needs changes to ranges that a resync has not copied yet. */
+    _Atomic uint64_t taken;    /* Records before this position are consumed. The ring retains any that a receiver still needs. */
+    _Atomic uint64_t has;      /* Records before this position are stored safely. */
+    _Atomic uint64_t answered; /* Last confirmation request answered, or UINT64_MAX if the receiver need not answer any. */
+    _Atomic uint64_t lax_until_ns; /* Until this clock_coarse_ns() time, only feed_wait() and feed_ask_all() wait for it. 0 if synchronous. */
     /* private to feed.c */
-    _Atomic bool awaited;      /* replies wait for it */
-    bool takes;                /* between feed_begin() and feed_end() */
+    _Atomic bool awaited;      /* Replies wait for this receiver. */
+    bool takes;                /* Set between feed_begin() and feed_end(). */
     struct receiver *next;
 };
 
-/** What a reply waits for. Zeroed: nothing. */
+/** The confirmation that a reply waits for. A zeroed ticket is always confirmed. */
 struct feed_ticket {
-    uint64_t position; /* of records */
-    uint64_t question; /* to each receiver. For the second process it means: is this one still the primary? */
+    uint64_t position; /* Receivers must have the records before this position. */
+    uint64_t question; /* Confirmation request that receivers must answer. The backup's answer proves that we are still the primary. */
 };
 
 struct feed_options {
     const struct config *config; /* borrowed */
     struct segment *segment;     /* borrowed; not in use yet */
-    struct changes_ring *ring;   /* borrowed, of feed_room() bytes. NULL: there is none */
-    /** More is confirmed, or nothing will be. On the thread that calls feed_advance() or feed_tell(). */
+    struct changes_ring *ring;   /* borrowed; feed_room() bytes, or NULL */
+    /** Called when more tickets are confirmed, or none ever will be. Runs on the thread that calls feed_advance() or feed_tell(). */
     void (*confirmed)(void *arg);
     void *arg;
 };
 
-/** Bytes of records that a receiver may not have yet; when there are so many, writers wait. */
+/** Returns the capacity of the record ring in bytes. Writers wait if a receiver lags by this much. */
 uint64_t feed_room(const struct config *config);
 
 /** Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status feed_open(struct feed **feed, const struct feed_options *options, struct err *err);
-/** When no thread uses it any more. NULL is allowed. */
+/** Frees the feed. No thread may still be using it. Accepts NULL. */
 void feed_close(struct feed *feed);
 
 /* ---- receivers ---- */
 
-/** Before the segment is in use. The receiver is borrowed until feed_close(). */
+/** Registers a receiver, which is borrowed until feed_close(). Call it before the segment is in use. */
 void feed_add(struct feed *feed, struct receiver *receiver);
 
-/** Record for this receiver, too. Returns where its records begin. has_all: it has the same bytes now, and the segment is not in use yet. Otherwise it is to be
- *  filled; one at a time. Takes a moment. */
+/** Subscribes the receiver and returns the position of its first record. Set `has_all` if it already has the same bytes and the segment is
+ *  not in use yet. Otherwise it needs a resync, and only one may run at a time. May block briefly. */
 uint64_t feed_begin(struct feed *feed, struct receiver *receiver, bool has_all);
 
-/** It takes no more records. If there is no other one, changes are not recorded any more. */
+/** Unsubscribes the receiver. Recording stops if it was the last one. */
 void feed_end(struct feed *feed, struct receiver *receiver);
 
-/** The same for good: changes still count in feed_position(), so that it can be seen whether there was one after the last that the receiver has. Any thread. */
+/** Unsubscribes the receiver for good. Changes still advance feed_position(), which shows whether the receiver has missed any. Thread-safe. */
 void feed_abandon(struct feed *feed, struct receiver *receiver);
 
-/** `taken`, `has` or `answered` has grown: drop records, and wake what waits. The receiver's thread. */
+/** Frees consumed records and wakes waiters. The receiver's thread calls it after advancing `taken`, `has` or `answered`. */
 void feed_advance(struct feed *feed, struct receiver *receiver);
 
-/** Replies wait for the receiver from now on. Returns a position: all that was sent without it is in the records before that. */
+/** Makes replies wait for the receiver from now on. Returns a position that covers all replies sent without waiting for it. */
 uint64_t feed_await(struct feed *feed, struct receiver *receiver);
 
-/** Replies do not wait for it any more. feed_tell() is to follow. */
+/** Stops replies from waiting for the receiver. Call feed_tell() afterwards. */
 void feed_await_no_more(struct receiver *receiver);
 
-/** What waits is to look again. */
+/** Wakes all waiters so that they recheck their tickets. */
 void feed_tell(struct feed *feed);
 
-/** So many questions were asked. Read it anew after feed_await(): nothing else tells the receiver about those from before. */
+/** Returns the number of confirmation requests so far. Reread it after feed_await(), since the receiver is not woken for earlier ones. */
 uint64_t feed_questions(const struct feed *feed);
 
-/* ---- what waits ---- */
+/* ---- waiting for confirmation ---- */
 
-/** Whatever an operation that is over has changed, or has seen, is in the records before this. Any thread. */
+/** Returns a position that covers everything that completed operations have written or read. Thread-safe. */
 uint64_t feed_position(const struct feed *feed);
 
-/** Ask for the records before this position. spins: this thread looks for the answer itself (primary_look). Any thread; does not wait. */
+/** Requests confirmation of the records before `position`. Set `spins` if this thread will busy-poll for it with primary_look().
+ *  Thread-safe; does not block. */
 struct feed_ticket feed_ask(struct feed *feed, uint64_t position, bool spins);
 
-/** The same for what other nodes act on: also receivers that other replies may be ahead of must have the records. */
+/** Like feed_ask(), but also waits for asynchronous receivers. Use it for replies that other nodes act on. */
 struct feed_ticket feed_ask_all(struct feed *feed, uint64_t position, bool spins);
 
-/** Any thread. */
+/** Returns true if the ticket is confirmed. Thread-safe. */
 bool feed_has_confirmed(const struct feed *feed, const struct feed_ticket *ticket);
 
-/** Ask for all records up to now, and wait, also for receivers that replies may be ahead of. False: never say it; the server stops, or another process is the
- *  primary. NULL: true at once. */
+/** Blocks until all receivers, including asynchronous ones, have all records so far. Returns false if the reply must not be sent, because
+ *  the server is stopping or is no longer the primary. Returns true at once if `feed` is NULL. */
 MUST_CHECK bool feed_wait(struct feed *feed);
 
-/** The server stops: feed_wait() waits no more. NULL is allowed. */
+/** Makes feed_wait() stop blocking, for shutdown. Accepts NULL. */
 void feed_begin_stop(struct feed *feed);
 
-/** Another process is the primary: no ticket is confirmed any more. */
+/** Records that another process has become the primary. No further ticket is confirmed. */
 void feed_set_over(struct feed *feed);
 
-/** Then close all connections without a word. */
+/** Returns true after feed_set_over(). All connections must then be closed without a reply. */
 bool feed_is_over(const struct feed *feed);
 
 #endif

@@ -15,23 +15,23 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
 
-#define BYTES_MAX (128u << 20)     /* of memory for owners, locks and waiting requests */
-/* The end of the last server ended all connections, which their clients noticed. They are given longer than after the end of one, since all come at once. A
- * client that was cut off by the network meanwhile has no lease any more: its fence keeps it from doing harm. */
+#define BYTES_MAX (128u << 20)     /* Memory limit for owners, locks and waiting requests. */
+/* Time for clients to reclaim their locks after a restart. It is longer than for a single lost connection, because all clients reconnect at
+ * once. A client that is partitioned meanwhile loses its lease, and its fence keeps it from doing harm. */
 #define GRACE_NS UINT64_C(5000000000)
-#define TICKET_BYTES 10u        /* of a varint */
-#define CLOSED_NS 50000000u        /* between two looks whether a restore is over */
+#define TICKET_BYTES 10u        /* Maximum length of a ticket as a varint. */
+#define CLOSED_NS 50000000u        /* Interval for checking whether a restore has finished. */
 
 struct lock_service {
     const struct node *node; /* borrowed */
-    pthread_mutex_t lock;    /* guards all that follows */
+    pthread_mutex_t lock;    /* Guards the fields below. */
     struct owners *owners;
-    struct alarm tick;       /* rings when something is due */
-    uint64_t tick_ns;        /* when it is set; UINT64_MAX: it is not */
+    struct alarm tick;       /* Fires when a lock timer is due. */
+    uint64_t tick_ns;        /* When `tick` fires, or UINT64_MAX if it is not set. */
     uint64_t closed_until_ns;
     bool stopping;
-    uint32_t writer;         /* of the call that is under way */
-    uint64_t busy;           /* address of a word that another writer was at; 0: there is none */
+    uint32_t writer;         /* Writer index of the thread that holds the mutex. */
+    uint64_t busy;           /* Address of a lock word that another writer blocked, or 0. */
 };
 
 /* ---- checks ---- */
@@ -91,9 +91,9 @@ enum mcomp_status check_holders(const struct node *node, const struct wire_reque
     return check_lock_word(node, holders->address, err);
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-/** What a client is told if its request is not executed. */
+/** Error replies for each unsuccessful result. */
 static const struct {
     enum mcomp_status status;
     const char *text;
@@ -126,7 +126,8 @@ static Mcomp__V1__TakeResult take_result(const struct owners_taken *taken)
     return result;
 }
 
-/** The request goes back to its I/O thread with this answer, which only OWNERS_DONE has; without one, if memory is short, the connection ends. */
+/** Builds the reply to a waiting request and hands it back to its I/O thread. `result` is used only for OWNERS_DONE. If out of memory, the
+ *  connection is closed instead. */
 static void answer_waiting(struct lock_service *locks, struct kept *kept, enum owners_says says, Mcomp__V1__Response__ResultCase which, void *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(kept->request.message.id, which, result);
@@ -179,7 +180,7 @@ static void seen_cb(void *arg, void *request, enum owners_says says, const struc
     free(one);
 }
 
-/* ---- the lock ---- */
+/* ---- mutex and callbacks ---- */
 
 static void enter(struct lock_service *locks, uint32_t writer)
 {
@@ -241,14 +242,14 @@ static struct owners_id id_of(const struct caller *caller, const ProtobufCBinary
     return id;
 }
 
-/** What owners know of the connection. */
+/** Returns the connection's lock state, marking it as in use. */
 static struct owners_contact *contact_of(const struct caller *caller)
 {
     caller->conn->contact.number = caller->connection;
     return &caller->conn->contact;
 }
 
-/** Keep the request until the lock service answers it. NULL: out of memory, or the user has too many waiting. */
+/** Retains the request until the lock service replies. Returns NULL if out of memory or if the user has too many waiting requests. */
 static struct kept *keep(const struct executor *with, const struct wire_request *request, const struct reply *reply)
 {
     const struct request asked = {.message = *request};
@@ -340,7 +341,7 @@ enum executed run_holders(const struct executor *with, const struct wire_request
     return refuse(with, request, reply, says);
 }
 
-/** Tell owners something about the connection, if they know it. */
+/** Calls `what` under the mutex, if the connection has used locks. */
 static void tell(struct conn *conn, void (*what)(struct owners *owners, struct owners_contact *contact, uint64_t now_ns))
 {
     struct lock_service *locks = conn->io->server->node.locks;
@@ -368,9 +369,9 @@ enum owners_need lock_service_needs(const struct conn *conn)
     return owners_need(&conn->contact);
 }
 
-/* ---- time ---- */
+/* ---- timers ---- */
 
-/** Sleep until the other writer is done; with the lock held others would have to wait, too. */
+/** Blocks until the writer that held up a lock word has finished. Does so without the mutex, so that other requests can proceed. */
 static void wait_for_word(struct lock_service *locks)
 {
     uint8_t bytes[ATOMIC_WORD_BYTES];
@@ -384,7 +385,7 @@ static void wait_for_word(struct lock_service *locks)
     MC_ASSERT(outcome != SEGMENT_BUSY);
 }
 
-/** A worker's. */
+/** Runs the lock timers. Called on a worker. */
 static void tick(struct task *task, const struct executor *with)
 {
     struct lock_service *locks = (struct lock_service *)(void *)((char *)task - offsetof(struct lock_service, tick.task));
@@ -395,7 +396,7 @@ static void tick(struct task *task, const struct executor *with)
     uint64_t now_ns = clock_mono_ns();
     if (ticket && !locks->stopping) {
         owners_tick(locks->owners, now_ns);
-    } else if (!ticket) { /* a restore: no client can be heard, and no word be changed */
+    } else if (!ticket) { /* during a restore, leases cannot be renewed and lock words cannot be written */
         locks->closed_until_ns = now_ns + CLOSED_NS;
         owners_pardon(locks->owners, now_ns + OWNERS_AWAY_NS);
     }
@@ -406,14 +407,14 @@ static void tick(struct task *task, const struct executor *with)
         restore_gate_leave(locks->node->gate, with->writer, ticket);
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
-/** Another number whenever the bytes are those of a snapshot. */
+/** Returns an ID for the memory's contents that changes whenever a snapshot is loaded. */
 static uint64_t memory_of(const struct segment *segment)
 {
     struct segment_restore last;
     (void)segment_restore_get(segment, &last);
-    uint64_t original = segment_copy_of(segment); /* as for Hello: both processes of a node have the same bytes */
+    uint64_t original = segment_copy_of(segment); /* as in Hello, both processes of a node use the same ID */
     uint64_t id = original ? original : segment_info(segment).id;
     return id ^ (last.id * UINT64_C(0x9e3779b97f4a7c15)) ^ (segment_start_file(segment) * UINT64_C(0xd6e8feb86659fd93));
 }

@@ -1,40 +1,40 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Locks that free themselves: what src/core/locks decides, carried out on the node's memory and told to clients.
+/** The lock service: applies the decisions of src/core/locks to the node's memory and replies to clients.
  *
- *  Requests for locks are executed on their I/O thread, in the order of arrival, under one mutex that is held for some hundred nanoseconds. One that has to
- *  wait is kept, and goes back to its I/O thread with the reply from whichever thread frees the lock. A worker does what is due at a certain time, and changes
- *  words that a snapshot, a transaction or another writer kept from being changed. */
+ *  Lock requests run on their I/O thread, in arrival order, under one mutex that is held for a few hundred nanoseconds. A request that must
+ *  wait is retained, and whichever thread frees the lock hands it back with its reply. A worker runs the timers, and retries updates of
+ *  lock words that a snapshot, a transaction or another writer has blocked. */
 #ifndef SERVER_REQUEST_LOCK_SERVICE_H
 #define SERVER_REQUEST_LOCK_SERVICE_H
 
 #include "server/conn/conn.h"
 
-struct lock_service; /* opaque; any thread */
+struct lock_service; /* opaque; thread-safe */
 
-/** What the server finds in its memory. */
+/** State of the memory when the server starts. */
 enum lock_memory {
-    LOCK_MEMORY_KEPT,     /* what the last server left: clients claim their locks */
-    LOCK_MEMORY_REPLACED, /* other bytes: clients of the last server learn that they have lost their locks */
-    LOCK_MEMORY_NEW       /* there was no server before */
+    LOCK_MEMORY_KEPT,     /* Left by the previous server. Clients reclaim their locks. */
+    LOCK_MEMORY_REPLACED, /* Replaced since the previous server. Its clients have lost their locks. */
+    LOCK_MEMORY_NEW       /* There was no previous server. */
 };
 
 MUST_CHECK enum mcomp_status lock_service_start(struct lock_service **locks, const struct node *node, enum lock_memory memory, struct err *err);
 
-/** The server stops: clients that wait are told, and holders keep their locks in memory. Before workers_stop(). NULL is allowed. */
+/** Fails the waiting requests at shutdown. Held locks stay held in memory. Call it before workers_stop(). Accepts NULL. */
 void lock_service_stop(struct lock_service *locks);
-/** After the end of all I/O threads. NULL is allowed. */
+/** Frees the service after all I/O threads have exited. Accepts NULL. */
 void lock_service_free(struct lock_service *locks);
 
-/** The connection of owners ends: they have a moment to come back on another one. */
+/** Handles a closing connection. Its lock owners have a short time to reconnect. */
 void lock_service_lost(struct conn *conn);
 
-/** Whether the client needs an idle connection for its locks. */
+/** Returns whether an idle connection must stay open, or be closed, for the sake of its client's locks. */
 enum owners_need lock_service_needs(const struct conn *conn);
 
 /** The client's rights have changed: its waiting requests are to be sent again, and it loses the locks that it may no longer hold. */
 void lock_service_renew_rights(struct conn *conn);
 
-/** A restore has brought other bytes, and they are about to be served. No operation is running. */
+/** Revokes all locks after a restore, before the new memory is served. No operation may be running. */
 void lock_service_restored(struct lock_service *locks, uint32_t writer);
 
 struct owners_counts lock_service_count(struct lock_service *locks);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A node, as far as its requests need it. */
+/** The state of a node that requests need. */
 #ifndef SERVER_REQUEST_NODE_H
 #define SERVER_REQUEST_NODE_H
 
@@ -16,7 +16,7 @@ struct waiting;
 
 #define SERVER_NAME "mcompd/" MCOMP_VERSION
 
-/** Filled in while the server starts, and constant from then on: any thread. Its parts are the server's, which starts and ends them. */
+/** Filled in at startup and constant afterwards, so any thread may read it. The server owns the components. */
 struct node {
     const struct config *config;
     uint32_t number;
@@ -25,25 +25,25 @@ struct node {
     struct txn_sessions *sessions;
     struct lock_service *locks;
     struct lost_memory *lost;    /* borrowed */
-    struct feed *feed;           /* NULL: changes are never recorded */
-    struct primary *primary;     /* NULL: there is one copy of each byte */
-    struct journal_writer *journal; /* NULL: there is none */
-    struct oplog *oplog;         /* NULL: there is none */
-    /** Let the home process serve the node, which is the backup. Any thread. NULL: this is the home process, or there is one copy. */
+    struct feed *feed;           /* NULL if changes are never recorded. */
+    struct primary *primary;     /* NULL in a grid with one copy. */
+    struct journal_writer *journal; /* NULL without a journal. */
+    struct oplog *oplog;         /* NULL without an operation log. */
+    /** Fails back to the home process, which must be the backup. Thread-safe. NULL in the home process and in a grid with one copy. */
     void (*go_home)(void *arg);
     void *go_home_arg;
-    uint64_t base;               /* grid address of the segment's first byte */
-    uint64_t size;               /* k, bytes */
-    uint64_t max_message;        /* bytes of payload: the smaller of the configured and k */
-    uint64_t inline_max;         /* bytes of payload that I/O threads move themselves */
+    uint64_t base;               /* Grid address of the segment's first byte. */
+    uint64_t size;               /* Segment size in bytes. */
+    uint64_t max_message;        /* Maximum payload in bytes: the configured limit, capped at the segment size. */
+    uint64_t inline_max;         /* Largest payload in bytes that I/O threads handle themselves. */
     struct buffers *buffers;
     struct waiting *waiting;
-    struct structure_table *structures; /* NULL: nothing is noted */
-    struct dict_reads *cache_reads; /* cache_reads.h; NULL: the same */
-    uint64_t unix_socket, unix_key; /* see listeners.h; 0: there is none */
+    struct structure_table *structures; /* NULL if structures are not tracked. */
+    struct dict_reads *cache_reads; /* See cache_reads.h. NULL if reads are not tracked. */
+    uint64_t unix_socket, unix_key; /* See listeners.h. 0 without a Unix socket. */
 };
 
-/** The range lies on this node, or why not. */
+/** Checks that an address range is within this node. */
 static inline enum mcomp_status node_check_range(const struct node *node, uint64_t address, uint64_t length, struct err *err)
 {
     return wire_check_range(node->config, node->number, address, length, err);

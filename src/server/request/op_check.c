@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Every check of a request, made once at the edge; what runs later only asserts. */
+/** Validation and authorization of requests. Each request is checked once on arrival; later code only asserts. */
 #include "server/request/execute.h"
 
 #include <inttypes.h>
@@ -80,7 +80,7 @@ enum mcomp_status check_unknown(const struct node *node UNUSED, const struct wir
 
 /* ---- rights ---- */
 
-/** A region that was dropped is cleared by the first client that needs the room. So the client that drops it must have the right to clear it. */
+/** Checks that a client that drops a region may write to all of it, because the next client that needs the space will clear it. */
 static enum mcomp_status check_drop(const struct node *node, const struct rights *rights, const struct txn_item *item, struct err *err)
 {
     uint64_t grid_bytes = config_grid_bytes(node->config), header = region_header_address(grid_bytes);
@@ -96,7 +96,7 @@ static enum mcomp_status check_drop(const struct node *node, const struct rights
 static enum mcomp_status check_item(const struct node *node, const struct rights *rights, const struct txn_item *item, struct err *err)
 {
     uint64_t end = item->address + item->length;
-    bool read = item->kind != TXN_ITEM_WRITE, write = txn_item_changes(item); /* an add tells what was there */
+    bool read = item->kind != TXN_ITEM_WRITE, write = txn_item_changes(item); /* an add also returns the old value */
     enum mcomp_status code = read ? rights_check(rights, false, item->address, end, err) : MCOMP_OK;
     if (code == MCOMP_OK && write)
         code = rights_check(rights, true, item->address, end, err);
@@ -118,7 +118,7 @@ static enum mcomp_status check_recovery(const struct rights *rights, const struc
     return rights_check_may(rights, MAY_MONITOR, "see what became of lost memory", err);
 }
 
-/** The regions of all steps, and the other items. */
+/** Checks the rights to each step's region and to the transaction's other items. */
 static enum mcomp_status check_all_steps(const struct node *node, const struct rights *rights, const struct wire_request *request, struct err *err)
 {
     const Mcomp__V1__Items *items = wire_steps(request->full);

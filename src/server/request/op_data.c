@@ -2,7 +2,7 @@
 /** Read, Write, FetchAdd and CompareAndSwap. */
 #include "server/request/execute.h"
 
-/** Where the request's range begins in the segment. An empty one may lie anywhere, and begins at 0. */
+/** Returns the request's offset in the segment. An empty range may have any address, and maps to 0. */
 static uint64_t offset_of(const struct node *node, const struct wire_request *request)
 {
     return request->length ? request->address - node->base : 0;

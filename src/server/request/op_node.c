@@ -12,16 +12,16 @@
 #include "server/replication/primary.h"
 #include "storage/segment/changes/changes.h"
 
-#define STATUS_COUNTS 7u /* fields of StatusResult that count operations */
+#define STATUS_COUNTS 7u /* Number of operation counters in StatusResult. */
 
-/** May the client read the node's memory itself, if it is on this machine? */
+/** Returns true if the client's rights allow direct reads of the node's memory. */
 static bool reads_all(const struct node *node, const struct rights *rights)
 {
     struct err err;
     return !context_own() || (rights && rights_check(rights, false, 0, config_grid_bytes(node->config), &err) == MCOMP_OK);
 }
 
-/** Where there is a directory already, it stays one. */
+/** Records whether the client uses the grid's last page for its own data. An existing region directory takes precedence. */
 static void take_end_use(const struct node *node, const struct rights *rights, Mcomp__V1__EndUse use)
 {
     uint64_t end = config_grid_bytes(node->config);
@@ -39,7 +39,7 @@ static void take_end_use(const struct node *node, const struct rights *rights, M
 enum executed run_hello(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
-    uint64_t original = segment_copy_of(node->segment); /* nothing was lost when the other process took over, nor when copies were switched off after that */
+    uint64_t original = segment_copy_of(node->segment); /* the ID survives a failover, and disabling copies after it: no data was lost */
     Mcomp__V1__HelloResult result = MCOMP__V1__HELLO_RESULT__INIT;
     take_end_use(node, reply->caller->rights, request->full->hello->end_use);
     result.protocol_version = 1;
@@ -52,13 +52,13 @@ enum executed run_hello(const struct executor *with, const struct wire_request *
     result.segment_id = original ? original : segment_info(node->segment).id;
     result.region_epoch = segment_region_epoch(node->segment);
     result.server = (char *)SERVER_NAME;
-    if (reads_all(node, reply->caller->rights) && !(node->oplog && node->config->oplog.reads)) /* a log of all reads has no gaps */
+    if (reads_all(node, reply->caller->rights) && !(node->oplog && node->config->oplog.reads)) /* direct reads would bypass a log of all reads */
         result.local_reads = segment_reading(node->segment);
     result.unix_socket = node->unix_socket;
     result.unix_key = node->unix_key;
     result.client_port = node->unix_socket ? reply->caller->client.port : 0;
     if (node->config->copies > 1) {
-        result.local_reads = 0; /* the other process's memory may be on this machine, too, and be older */
+        result.local_reads = 0; /* the partner's memory may be on this machine too, and be stale */
         result.address = node->config->node[node->number].address.text;
         result.second_address = node->config->node[node->number].second_address.text;
     }
@@ -72,7 +72,7 @@ uint64_t size_status_reply(const struct wire_request *request)
     return size_small(request) + (context_own() ? GUESTS_TOLD_MAX * GUEST_BYTES : 0);
 }
 
-/** What never changes, and counts of 0. */
+/** Initializes a StatusResult with the constant fields and zeroed counters. */
 static void begin_status(const struct node *node, Mcomp__V1__StatusResult *result, Mcomp__V1__OperationCount counts[STATUS_COUNTS])
 {
     *result = (Mcomp__V1__StatusResult)MCOMP__V1__STATUS_RESULT__INIT;
@@ -89,7 +89,7 @@ static void begin_status(const struct node *node, Mcomp__V1__StatusResult *resul
     result->server = (char *)SERVER_NAME;
 }
 
-/** What remains is about the node, and not about what its users do. */
+/** Removes everything about the activity of other users from the status. */
 static void hide_others(const struct node *node, Mcomp__V1__StatusResult *result, Mcomp__V1__OperationCount counts[STATUS_COUNTS])
 {
     const Mcomp__V1__StatusResult all = *result;
@@ -118,9 +118,9 @@ enum executed run_status(const struct executor *with, const struct wire_request 
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &result);
 }
 
-/* ---- EndCopies: one step back to one copy of each byte (docs/copies.md) ---- */
+/* ---- EndCopies: one step of the return to a single copy (docs/copies.md) ---- */
 
-/** The second process serves the node: home goes on, if it can. */
+/** Starts a failback from the second process if the home process is in sync. Describes the progress in `text`. */
 static void go_home(const struct node *node, char text[REPLY_TEXT_BYTES])
 {
     if (primary_mode(node->primary) == PARTNER_PAIRED) {

@@ -58,7 +58,7 @@ const struct operation server_operations[WIRE_OP_COUNT] = {
     [WIRE_OP_LOG_READ] = {"log-read", OTHER, LOOK | OP_LOGGED, RIGHT_TO_REGION, check_log_read, size_none, size_small, run_log_read},
 
     [WIRE_OP_RESTORE_BEGIN] = {"restore-begin", OTHER, RESTORE | OP_SLOW, RIGHT_TO_RESTORE, check_restore_begin, size_none, size_small, run_restore_begin},
-    /* The node serves no data meanwhile, so it runs where its data is in the cache. */
+    /* The node serves no data during a restore, so run it on the thread that has the data in its cache. */
     [WIRE_OP_RESTORE_DATA] = {"restore-data", OTHER, RESTORE | OP_AT_ONCE, RIGHT_TO_RESTORE, check_restore_data, size_length, size_small, run_restore_data},
     [WIRE_OP_RESTORE_END] = {"restore-end", OTHER, RESTORE | OP_SLOW, RIGHT_TO_RESTORE, check_restore_end, size_none, size_small, run_restore_end},
 };

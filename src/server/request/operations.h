@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** One row for each operation: all that differs between operations on the server's side. */
+/** The server's operation table, which has one row of flags and functions for each kind of request. */
 #ifndef SERVER_REQUEST_OPERATIONS_H
 #define SERVER_REQUEST_OPERATIONS_H
 
@@ -12,62 +12,62 @@
 
 struct executor;
 
-/** All checks of a request: OK, or err has the text for the client. */
+/** Validates a request. On failure, `err` holds the message for the client. */
 typedef enum mcomp_status operation_check(const struct node *node, const struct wire_request *request, struct err *err);
 
-/** A number of bytes; the request has passed its check. */
+/** Computes a size in bytes from a validated request. */
 typedef uint64_t operation_size(const struct wire_request *request);
 
-/** Execute a request that has passed its check, and write its reply. */
+/** Executes a validated request and writes its reply. */
 typedef enum executed operation_run(const struct executor *with, const struct wire_request *request, struct reply *reply);
 
-/** What an operation is, as a set of these. */
+/** Flags that describe an operation. */
 enum operation_is {
-    OP_GUARDED = 1 << 0,    /* it needs the segment's bytes or sessions: refused while a restore replaces them */
-    OP_RESTORES = 1 << 1,   /* it is a step of that restore: the request's operand is the restore's id, and the connection is its client's */
-    OP_CHANGES = 1 << 2,    /* it may change bytes, or which bytes are served */
-    OP_REPEATABLE = 1 << 3, /* done again it changes nothing more: always, whatever is in the request */
-    OP_LOGGED = 1 << 4,     /* the operation log has it; with oplog.reads = false only what changes bytes */
-    OP_EARLY = 1 << 5,      /* it is answered before Hello, */
-    OP_ALWAYS = 1 << 6,     /* and while the server stops */
-    OP_AT_ONCE = 1 << 7,    /* the I/O thread tries it, however much it moves. Others it leaves to a worker if they move more than inline_max */
-    OP_SLOW = 1 << 8,       /* it may take long, so only workers do it */
-    OP_KEPT = 1 << 9,       /* only I/O threads execute it, in the order of arrival, and it may be answered later: EXECUTED_KEPT */
-    OP_CLIENT = 1 << 10,    /* it comes from the client of a session. Other requests about sessions may come from another node */
-    OP_RECORDED = 1 << 11   /* if it has an id, its outcome is on record, and so is that it was refused after it had waited */
+    OP_GUARDED = 1 << 0,    /* Uses the segment's data or sessions, so it is rejected during a restore. */
+    OP_RESTORES = 1 << 1,   /* A step of a restore. Its operand is the restore ID, and its connection claims the restore. */
+    OP_CHANGES = 1 << 2,    /* May change data, or which data is served. */
+    OP_REPEATABLE = 1 << 3, /* Idempotent, whatever its arguments. */
+    OP_LOGGED = 1 << 4,     /* Written to the operation log. With oplog.reads = false, only if it changes data. */
+    OP_EARLY = 1 << 5,      /* Allowed before Hello. */
+    OP_ALWAYS = 1 << 6,     /* Allowed during shutdown. */
+    OP_AT_ONCE = 1 << 7,    /* Tried on the I/O thread even if its payload exceeds inline_max. */
+    OP_SLOW = 1 << 8,       /* May be slow, so it runs only on workers. */
+    OP_KEPT = 1 << 9,       /* Runs only on I/O threads, in arrival order, and may be answered later (EXECUTED_KEPT). */
+    OP_CLIENT = 1 << 10,    /* Sent by the session's own client. Other session requests may come from another node. */
+    OP_RECORDED = 1 << 11   /* If it has a transaction ID, its outcome is recorded, including a rejection after waiting. */
 };
 
-/** Which right it takes, where there are rights (net/daemon/rights.h). */
+/** The right that an operation requires, if rights are enforced (net/daemon/rights.h). */
 enum operation_right {
-    RIGHT_TO_ENTER = 1, /* each user may ask, but learns nothing of others (caller.may_monitor), and has only sessions of its own */
-    RIGHT_TO_READ,      /* the request's range */
-    RIGHT_TO_WRITE,     /* it */
-    RIGHT_TO_BOTH,      /* to write it, and be told what was there */
-    RIGHT_TO_PAGES,     /* to read all pages that its range touches, since it tells how often they change */
-    RIGHT_TO_ITEMS,     /* to read or write each, or both */
-    RIGHT_TO_REGION,    /* to read the request's range, the region of a dictionary; to write it, too, if the operation or the request may change it */
-    RIGHT_TO_NAME,      /* to write the directory of regions */
+    RIGHT_TO_ENTER = 1, /* Any user, but limited to its own data and sessions (see caller.may_monitor). */
+    RIGHT_TO_READ,      /* Read access to the request's range. */
+    RIGHT_TO_WRITE,     /* Write access to the request's range. */
+    RIGHT_TO_BOTH,      /* Read and write access to the request's range. */
+    RIGHT_TO_PAGES,     /* Read access to all pages that the range touches, since the reply reveals how often they change. */
+    RIGHT_TO_ITEMS,     /* Read or write access to each item, as its kind requires. */
+    RIGHT_TO_REGION,    /* Read access to the structure's region, and write access if the request may change it. */
+    RIGHT_TO_NAME,      /* Write access to the region directory. */
     RIGHT_TO_MONITOR,
     RIGHT_TO_RESTORE,
-    RIGHT_TO_RECOVER,   /* the same if it makes a choice, else to monitor */
-    RIGHT_TO_MANAGE     /* administrators have it */
+    RIGHT_TO_RECOVER,   /* The restore right if the request makes a choice, otherwise the monitor right. */
+    RIGHT_TO_MANAGE     /* Administrators only. */
 };
 
 struct operation {
-    const char *name; /* in logs, statistics and metrics */
+    const char *name; /* Name in logs, statistics and metrics. */
     size_t counter;   /* offset of the field of StatusResult that counts it */
-    unsigned is;      /* enum operation_is */
+    unsigned is;      /* Flags from enum operation_is. */
     enum operation_right right;
     operation_check *check;
-    operation_size *payload; /* copied to or from the segment: what decides where the request runs */
-    operation_size *reply;   /* room that the response needs */
-    operation_run *run;      /* NULL: no operation */
+    operation_size *payload; /* Bytes copied to or from the segment. Decides which thread runs the request. */
+    operation_size *reply;   /* Buffer space that the reply needs. */
+    operation_run *run;      /* NULL for an unknown operation. */
 };
 
-/** By enum wire_op; WIRE_OP_NONE: requests that are not understood. */
+/** Indexed by enum wire_op. The row WIRE_OP_NONE handles unknown requests. */
 extern const struct operation server_operations[WIRE_OP_COUNT];
 
-/* ---- what the rows consist of, by the file that has it ---- */
+/* ---- functions in the table, by the file that defines them ---- */
 
 /* op_check.c */
 operation_check check_nothing, check_unknown, check_hello, check_range, check_word;
@@ -87,17 +87,19 @@ operation_run run_new_region_epoch, run_restore_begin, run_restore_data, run_res
 operation_size size_items, size_items_reply, size_multi_reply, size_list_reply;
 operation_run run_multi, run_open_session, run_close_session, run_items, run_outcome, run_list;
 void prefetch_items(const struct node *node, const struct wire_txn *txn);
-/** An Execute or Prepare will not be executed any more. Record that, if it has an id; if it has an outcome already, reply with that instead. */
+/** Rejects an Execute or Prepare, and records that outcome if it has an ID. If an outcome is already recorded, replies with that instead. */
 enum executed refuse_items(const struct executor *with, const struct wire_request *request, struct reply *reply, enum mcomp_status status, const char *text);
-/** Ranges of a transaction, their sum, and that its changes do not overlap. remedy: what to do if it is too much. In op_check_txn.c. */
+/** Validates a transaction's ranges and total size, and that its writes do not overlap. `remedy` is the advice given if it is too large.
+ *  Defined in op_check_txn.c. */
 MUST_CHECK enum mcomp_status check_txn_items(const struct node *node, const struct wire_txn *txn, const char *remedy, struct err *err);
-/** The id and the list of nodes of a Prepare. In op_check_txn.c. */
+/** Validates the transaction ID and node list of a Prepare. Defined in op_check_txn.c. */
 MUST_CHECK enum mcomp_status check_participants(const struct node *node, const struct wire_txn *txn, struct err *err);
-/** Its numbers are such as a transaction may have. */
+/** Checks that the fields of a transaction ID are in range. */
 MUST_CHECK enum mcomp_status check_txn_id(const Mcomp__V1__TransactionId *id, struct err *err);
-/** Of a transaction that was executed before, the answer is on record. If that cannot be seen now, the request is executed, which is right in any case. */
+/** Returns false if the transaction has already run, so that its reply is on record. Returns true if that cannot be determined now, since
+ *  executing it is always safe. */
 bool txn_is_new(const struct node *node, const struct lane_id *id);
-#define WAIT_MS_MAX 60000u /* Execute.wait_ms */
+#define WAIT_MS_MAX 60000u /* Limit for Execute.wait_ms. */
 
 /* op_dict.c */
 operation_check check_open_part, check_dict_get, check_dict_scan;

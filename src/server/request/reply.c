@@ -3,7 +3,7 @@
 
 #include "server/request/operations.h"
 
-/** The node that has the first byte of a range that is not this node's; UINT32_MAX: all are this node's. */
+/** Returns the node that owns the first byte of the range that is outside this node, or UINT32_MAX if there is none. */
 static uint32_t foreign_node(const struct node *node, uint64_t address, uint64_t length)
 {
     if (length == 0)

@@ -12,43 +12,43 @@
 #include "storage/segment/segment.h"
 
 #define REPLY_TEXT_BYTES 512u   /* Response.message */
-#define REPLY_SMALL_BYTES 2048u /* any reply that carries no data of the segment; asserted when it is encoded */
+#define REPLY_SMALL_BYTES 2048u /* Enough for any reply without segment data. Asserted when encoding. */
 #define REPLY_NO_MEMORY_TEXT "the node is out of memory"
 
 enum executed {
-    EXECUTED_DONE,   /* the reply is complete, perhaps an error */
-    EXECUTED_WAIT,   /* nothing was done; reply->wait tells what is missing */
-    EXECUTED_WORKER, /* nothing was done: it moves much data, or needs a taken semaphore or a longer reply. Workers never get this */
-    EXECUTED_KEPT    /* it is answered later, from elsewhere (watch.h, lock_service.h). Only on I/O threads */
+    EXECUTED_DONE,   /* The reply, possibly an error, is complete. */
+    EXECUTED_WAIT,   /* No effect; the request must wait for reply->wait. */
+    EXECUTED_WORKER, /* No effect; a worker must run it, because it is large or would block. Never returned on workers. */
+    EXECUTED_KEPT    /* Will be answered later (watch.h, lock_service.h). Only on I/O threads. */
 };
 
 struct caller;
 struct kept;
 
-/** What is not marked `in` is set by execute(). */
+/** A reply under construction. The caller sets the fields marked "in", and execute() sets the others. */
 struct reply {
-    const struct caller *caller; /* in: who sent the request */
-    uint8_t *at, *limit;         /* in: room, at least REPLY_SMALL_BYTES. After DONE, `at` is the end of the reply */
-    /** In: make room for so many bytes from the beginning on. Returns NULL, or why that is not possible. NULL: only a worker can do that. */
+    const struct caller *caller; /* in: the client that sent the request */
+    uint8_t *at, *limit;         /* in: buffer of at least REPLY_SMALL_BYTES. After EXECUTED_DONE, `at` is the end of the reply. */
+    /** in: enlarges the buffer to `bytes` and rewinds `at`. Returns NULL or an error message. Set only on workers. */
     const char *(*grow)(struct reply *reply, uint64_t bytes);
-    struct kept *kept;           /* in, if there is grow(): the request */
-    struct wait_for wait;        /* in: what the request has waited for; until_ns 0: nothing. After WAIT: what it has to wait for */
-    const void *data;            /* NULL, or what follows `at`: a long read, still in the segment until execute_sent() */
+    struct kept *kept;           /* in: the retained request, if `grow` is set */
+    struct wait_for wait;        /* in: what the request last waited for (until_ns 0 if nothing). After EXECUTED_WAIT, what it must wait for. */
+    const void *data;            /* Data of a direct read, to be sent after the buffer, or NULL. Points into the segment until execute_sent(). */
     uint64_t data_bytes;
-    uint32_t ticket;             /* for execute_sent() */
-    uint64_t position;           /* it tells only of records before this one (conn_note_position) */
+    uint32_t ticket;             /* Restore gate ticket, released by execute_sent(). */
+    uint64_t position;           /* The reply depends only on records before this position. See conn_note_position(). */
     enum mcomp_status status;
-    bool aborted;                /* the request was a transaction that did not take place. The operation log has this for its status */
+    bool aborted;                /* The request was a transaction that aborted. The operation log shows it as ABORTED. */
 };
 
-/** The reply ends here. */
+/** Completes a reply that ends at `end`. */
 static inline enum executed reply_end(struct reply *reply, uint8_t *end)
 {
     reply->at = end;
     return EXECUTED_DONE;
 }
 
-/** The segment has not done it, and this is why. */
+/** Converts a segment outcome other than SEGMENT_DONE into a wait or a handoff to a worker. */
 static inline enum executed reply_not_yet(struct reply *reply, enum segment_outcome met)
 {
     reply->wait.kind = met == SEGMENT_FROZEN ? WAIT_THAW : WAIT_LINE;
@@ -58,12 +58,12 @@ static inline enum executed reply_not_yet(struct reply *reply, enum segment_outc
 enum executed reply_fail(const struct node *node, const struct wire_request *request, struct reply *reply, enum mcomp_status status, const char *text);
 enum executed reply_fail_memory(const struct node *node, const struct wire_request *request, struct reply *reply);
 
-/** A reply that is OK and has this message for its result. It fits into the operation's size (asserted). */
+/** Writes a successful reply containing `result`. Asserts that it fits the operation's reply size. */
 enum executed reply_put(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result);
-/** The same for one that may be longer than that: the caller has made room for it. */
+/** Like reply_put(), for a larger reply. The caller must have enlarged the buffer. */
 enum executed reply_put_long(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result);
 
-/** Write the reply to a request that failed (room REPLY_SMALL_BYTES), and return its end. WRONG_NODE names the right node. */
+/** Writes an error reply to `out`, which must hold REPLY_SMALL_BYTES, and returns its end. A WRONG_NODE reply names the correct node. */
 uint8_t *reply_put_error(const struct node *node, uint8_t *out, const struct wire_request *request, enum mcomp_status status, const char *text);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Requests that outlive their batch: their memory, their way to a worker and back. */
+/** Retained requests: their memory accounting, and their trip to a worker and back. */
 #include "server/request/request.h"
 
 #include <stdlib.h>
@@ -9,7 +9,7 @@
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 
-/** For struct reply. */
+/** Implements reply->grow. */
 static const char *grow(struct reply *reply, uint64_t bytes)
 {
     struct kept *kept = reply->kept;
@@ -35,7 +35,7 @@ static bool may_write(const struct rights *rights, const struct wire_request *me
     return !rights || rights_check(rights, true, message->address, message->address + message->length, &err) == MCOMP_OK;
 }
 
-/** Set kept->refusal if the request must not be executed any more. */
+/** Sets kept->refusal if the client has lost rights or the deadline has passed. */
 static void look_at_time_and_rights(struct kept *kept)
 {
     if (kept->refusal == MCOMP_OK && atomic_load_explicit(&kept->conn->revocations, memory_order_relaxed) != kept->revocations) {
@@ -47,7 +47,7 @@ static void look_at_time_and_rights(struct kept *kept)
     }
 }
 
-/** On a worker. */
+/** Executes a retained request on a worker. */
 static void run(struct task *task, const struct executor *with)
 {
     struct kept *kept = (struct kept *)task;
@@ -58,7 +58,7 @@ static void run(struct task *task, const struct executor *with)
     if (kept->reply) {
         reply.limit = reply.at + kept->room;
         look_at_time_and_rights(kept);
-        /* It was decoded before: only memory can be missing now. */
+        /* It was decoded successfully before, so a failure means out of memory. */
         if (!wire_request_decode(&message, kept->request.body, (size_t)(kept->request.end - kept->request.body), with->arena))
             executed = execute_refusal(with, &message, &reply, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         else if (kept->refusal == MCOMP_OK)
@@ -122,7 +122,7 @@ struct kept *request_keep(struct conn *conn, const struct request *request, uint
     kept->request.message.txn = NULL;
     kept->request.message.full = NULL;
     kept->caller.may_create = message->op == WIRE_OP_OPEN_PART && may_write(conn->caller.rights, message);
-    kept->caller.rights = NULL; /* they have been checked */
+    kept->caller.rights = NULL; /* already checked */
     kept->caller.claim = NULL;
     kept->caller.traffic = &kept->traffic;
     conn->kept++;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A request, the client that sent it, and requests that outlive their batch. */
+/** Requests, the clients that send them, and retained requests, which outlive their batch. */
 #ifndef SERVER_REQUEST_REQUEST_H
 #define SERVER_REQUEST_REQUEST_H
 
@@ -17,69 +17,70 @@ struct conn;
 struct restore_gate_claim;
 struct tenant;
 
-#define IN_FLIGHT_MAX 64u /* requests of one connection that are in flight; then its input waits */
+#define IN_FLIGHT_MAX 64u /* Maximum requests in flight per connection. Further input waits. */
 
-/** A request on its way from the frame to the reply. While its batch is executed, it is on the stack of the I/O thread and owns nothing. */
+/** A decoded request. While its batch runs, it lives on the I/O thread's stack and owns no memory. */
 struct request {
-    struct wire_request message; /* in the arena of the thread that decoded it */
+    struct wire_request message; /* Allocated in the arena of the thread that decoded it. */
     const uint8_t *body, *end;   /* the encoded message */
-    uint32_t id_bytes;           /* not 0: from wire_take_short_request(), and message has no id and no time-out */
-    bool is_valid;               /* the frame holds a request */
-    bool has_key;                /* from wire_key_take(), and message has only its operation */
+    uint32_t id_bytes;           /* Nonzero if decoded by wire_take_short_request(); `message` then lacks the ID and timeout. */
+    bool is_valid;               /* The frame was decoded successfully. */
+    bool has_key;                /* Decoded by wire_key_take(); only `message.op` is set. */
 };
 
-/** The client that sent it. Owner: its connection; a request that outlives its batch has a copy. */
+/** The client that sent a request. Owned by its connection; a retained request has a copy. */
 struct caller {
-    struct conn *conn;                /* its connection: for what belongs to that */
-    uint64_t connection;              /* number, never 0 */
-    uint64_t owner;                   /* whose sessions it may name; 0: all */
-    struct tenant *tenant;            /* borrowed: the user that the node is shared with */
-    const struct rights *rights;      /* NULL: there are none to check, or they have been checked */
-    struct restore_gate_claim *claim; /* of its connection; NULL: it has claimed what it had to */
-    struct traffic *traffic;          /* where the thread that executes its requests counts them */
+    struct conn *conn;
+    uint64_t connection;              /* Connection number, never 0. */
+    uint64_t owner;                   /* Owner ID of the sessions that it may use, or 0 for all. */
+    struct tenant *tenant;            /* borrowed */
+    const struct rights *rights;      /* NULL if rights are not enforced or were already checked. */
+    struct restore_gate_claim *claim; /* The connection's restore claim, or NULL if any needed claim was already made. */
+    struct traffic *traffic;          /* Counters that the executing thread updates. */
     struct oplog_client client;
-    bool greeted;                     /* its Hello was answered */
-    bool may_monitor;                 /* it may learn what other users do */
-    bool may_create;                  /* Set only in a kept OpenPart: the client may write the region. */
-    bool is_node;                     /* it may ask in the name of a session's owner */
+    bool greeted;                     /* Its Hello has been answered. */
+    bool may_monitor;                 /* May see the activity of other users. */
+    bool may_create;                  /* Set only in a retained OpenPart: the client may write the region. */
+    bool is_node;                     /* May act on behalf of any session's owner. */
 };
 
-/** A request that outlives its batch. One thread has it at a time: its I/O thread, waiting, a worker, its I/O thread. */
+/** A retained request, which outlives its batch. One thread owns it at a time: it passes from its I/O thread through the wait list and a
+ *  worker back to its I/O thread. */
 struct kept {
-    struct task task;          /* of a worker: execute it, or refuse it */
-    struct request request;    /* `message` has only numbers: each thread decodes the rest again */
-    struct conn *conn;         /* borrowed; exists until the request is back */
+    struct task task;          /* Worker task that executes or rejects it. */
+    struct request request;    /* Only the scalar fields of `message` are valid. Each thread decodes the rest again. */
+    struct conn *conn;         /* borrowed; outlives the request */
     struct caller caller;
-    uint8_t *frame;            /* owned: holds the body, if that does not stand behind this struct */
-    uint64_t received_ns, deadline_ns; /* monotonic; deadline 0: none */
-    uint64_t bytes;            /* counted in buffers.in until it is back */
-    uint64_t room;             /* for the reply */
-    uint32_t revocations;      /* of the client's rights, when it was checked. If there are more by now, it must not begin */
-    bool in_flight;            /* it counts as that */
-    bool waits;                /* returned by a worker: for waiter.wait */
-    bool is_counted;           /* in the statistics and the operation log, */
-    struct traffic traffic;    /* and here, for the connection */
-    enum mcomp_status refusal; /* not OK: it is not executed any more, and this is why */
+    uint8_t *frame;            /* owned; holds the body, unless that is stored after this struct */
+    uint64_t received_ns, deadline_ns; /* Monotonic times. The deadline is 0 if there is none. */
+    uint64_t bytes;            /* Bytes charged to buffers.in until the request is freed. */
+    uint64_t room;             /* Size of the reply buffer. */
+    uint32_t revocations;      /* The connection's revocation count when the request was authorized. It must not start if that has grown. */
+    bool in_flight;            /* Counts toward the in-flight limits. */
+    bool waits;                /* A worker returned it because it must wait for waiter.wait. */
+    bool is_counted;           /* Already counted in the statistics and the operation log. */
+    struct traffic traffic;    /* Traffic to add to the connection's counters. */
+    enum mcomp_status refusal; /* If not OK, the request is rejected with this status. */
     const char *refusal_text;
-    struct lane_id vote;       /* Prepare: its transaction, since other nodes may ask about it. Generation 0: they are not told */
+    struct lane_id vote;       /* For a Prepare, the transaction announced to nodes that query it. Generation 0 if none. */
     struct waiter waiter;
-    enum mcomp_status status;  /* of the reply */
-    uint8_t *reply;            /* owned; NULL when it is back: out of memory, and the connection ends */
+    enum mcomp_status status;  /* Status of the reply. */
+    uint8_t *reply;            /* owned; NULL on return means out of memory, and the connection is closed */
     size_t reply_bytes;
-    uint64_t position;     /* conn_note_position() */
+    uint64_t position;     /* See conn_note_position(). */
 };
 
-/** Copy a request that was checked, and count it. frame: NULL, or the buffer from malloc() that holds it, which is taken over; *frame becomes NULL. I/O thread.
- *  NULL: out of memory. */
+/** Retains a validated request and accounts for it. If `frame` is not NULL, takes over the malloc()ed buffer that holds the request and
+ *  clears *frame; otherwise copies the request. Returns NULL if out of memory. I/O thread only. */
 struct kept *request_keep(struct conn *conn, const struct request *request, uint8_t **frame, bool in_flight);
 
-/** It does not count as in flight any more. I/O thread. */
+/** Stops counting the request as in flight. I/O thread only. */
 void request_set_aside(struct kept *kept);
 
-/** Give it back to its I/O thread, which sends the reply. Any thread. */
+/** Hands the request back to its I/O thread, which sends the reply. Thread-safe. */
 void request_return(struct kept *kept);
 
-/** It is over. I/O thread. */
+/** Frees a retained request. I/O thread only. */
 void request_free(struct kept *kept);
 
 #endif

@@ -11,47 +11,47 @@
 #include "storage/segment/txn/transaction.h"
 
 #define BUCKETS_SHIFT 16u
-#define LOOK_PACE_NS UINT64_C(100000)    /* between two looks at all pages, whatever is written; longer, if a look takes long */
-#define LOOK_REST 4u                     /* so many times as long as the look itself */
-#define LOOK_ALONE_NS UINT64_C(100000000) /* from one look to the next if nothing calls for it */
+#define LOOK_PACE_NS UINT64_C(100000)    /* Minimum interval between scans of the watched pages. */
+#define LOOK_REST 4u                     /* After a slow scan, pause this many times as long as it took. */
+#define LOOK_ALONE_NS UINT64_C(100000000) /* Interval between scans if no change is signalled. */
 enum { IS_REQUEST, IS_ALARM, IS_ROW };  /* struct timer.kind */
-#define LOOK_PART 1024u                  /* requests that are looked at without letting other threads use the list */
+#define LOOK_PART 1024u                  /* Requests scanned before the lock is briefly released. */
 
-/** What a look at many of them needs, close together in memory. */
+/** The fields of a waiter that scans need, packed for cache locality. */
 struct entry {
     uint64_t place, seen, region_epoch;
     struct kept *kept;
     enum wait_kind kind;
 };
 
-/** Requests that wait for jobs of one queue, in the order of their arrival. */
+/** FIFO of the requests that wait for one job queue. */
 struct row {
     struct row *next;
     uint64_t place, seen;        /* as in struct wait_for */
     struct kept *first, *last;
-    const struct kept *has_turn; /* NULL: none was called */
-    struct timer timer;          /* until the next job is due */
+    const struct kept *has_turn; /* The request that was woken and is still running, or NULL. */
+    struct timer timer;          /* Fires when the next job is due. */
 };
 
 struct waiting_rest {
     struct segment *segment; /* borrowed */
     struct workers *workers; /* borrowed */
     pthread_t thread;
-    _Atomic bool told;       /* waiting_look() was called since the last look */
-    pthread_mutex_t lock;    /* guards what follows */
+    _Atomic bool told;       /* waiting_look() was called since the last scan. */
+    pthread_mutex_t lock;    /* Guards the fields below. */
     pthread_cond_t changed;
-    struct entry *entry;     /* owned: all that wait, in no order */
+    struct entry *entry;     /* owned; all waiters, unordered */
     uint32_t count, room;
-    struct kept **bucket;    /* owned: those that wait for lines, by a hash of their line */
+    struct kept **bucket;    /* owned; LINE waiters, hashed by line */
     struct row *rows;       /* owned */
-    uint64_t seed;           /* of the hash: no client can choose lines that share a bucket */
+    uint64_t seed;           /* Hash seed, so that clients cannot force collisions. */
     struct timers timers;
-    uint64_t bytes, bytes_max; /* of all shares */
-    uint64_t wake_ns;        /* until then the thread sleeps */
+    uint64_t bytes, bytes_max; /* Total over all tenants, and its limit. */
+    uint64_t wake_ns;        /* When the thread next wakes. */
     bool refuses, stopping;
 };
 
-/* ---- the list; the lock is held ---- */
+/* ---- buckets and shares; the lock is held ---- */
 
 static struct kept **bucket_of(const struct waiting_rest *rest, uint64_t line)
 {
@@ -81,7 +81,7 @@ static void leave_share(struct waiting_rest *rest, struct kept *kept)
     rest->bytes -= kept->bytes;
 }
 
-/* ---- rows; the lock is held ---- */
+/* ---- job FIFOs; the lock is held ---- */
 
 static struct row *find_row(const struct waiting_rest *rest, uint64_t place)
 {
@@ -91,7 +91,7 @@ static struct row *find_row(const struct waiting_rest *rest, uint64_t place)
     return row;
 }
 
-/** NULL: out of memory. */
+/** Finds or creates the FIFO for a job queue. Returns NULL if out of memory. */
 static struct row *make_row(struct waiting *waiting, uint64_t place)
 {
     struct waiting_rest *rest = waiting->rest;
@@ -119,7 +119,7 @@ static void free_row_if_empty(struct waiting *waiting, struct row *row)
     free(row);
 }
 
-/** The request cannot enter the row after all. */
+/** Detaches a request that could not be inserted, and frees its FIFO if that is empty. */
 static void leave_empty_row(struct waiting *waiting, struct kept *kept)
 {
     struct row *row = kept->waiter.row;
@@ -129,7 +129,7 @@ static void leave_empty_row(struct waiting *waiting, struct kept *kept)
     free_row_if_empty(waiting, row);
 }
 
-/** What is known of the queue by now. */
+/** Updates the FIFO with the latest known state of its job queue. */
 static void inform_row(struct waiting_rest *rest, struct row *row, const struct wait_for *wait)
 {
     row->seen = wait->seen;
@@ -142,7 +142,7 @@ static void inform_row(struct waiting_rest *rest, struct row *row, const struct 
         pthread_cond_signal(&rest->changed);
 }
 
-/** At the end, or in front if it had the turn. waiter.row is set. */
+/** Appends the request to waiter.row, or puts it back in front if it was just woken from there. */
 static void enter_row(struct waiting_rest *rest, struct kept *kept)
 {
     struct waiter *waiter = &kept->waiter;
@@ -172,10 +172,10 @@ static void leave_row(struct waiting *waiting, struct kept *kept)
 
 /* ---- the list; the lock is held ---- */
 
-/** For one more, and the alarm. False: out of memory. */
+/** Reserves space for one more waiter and for the alarm. Returns false if out of memory. */
 static bool make_room(struct waiting_rest *rest)
 {
-    if (!timers_reserve(&rest->timers, 2 * rest->count + 3)) /* a row has one, too */
+    if (!timers_reserve(&rest->timers, 2 * rest->count + 3)) /* each FIFO has a timer too */
         return false;
     if (rest->count < rest->room)
         return true;
@@ -238,14 +238,14 @@ static void leave(struct waiting *waiting, struct kept *kept)
     atomic_fetch_sub(&waiting->watching, waiting_is_watching(waiter->wait.kind));
 }
 
-/** It waits no more, and is executed. */
+/** Removes the request from the list and passes it to the workers. */
 static void wake(struct waiting *waiting, struct kept *kept)
 {
     leave(waiting, kept);
     workers_put(waiting->rest->workers, &kept->task);
 }
 
-/** It is the turn of the first in the row. */
+/** Wakes the head of the FIFO, unless a request from it is still running. */
 static void call_first(struct waiting *waiting, struct row *row)
 {
     struct kept *kept = row->first;
@@ -258,7 +258,7 @@ static void call_first(struct waiting *waiting, struct row *row)
 
 static bool is_over(const struct waiting_rest *rest, const struct share *share)
 {
-    return share->oldest != share->newest && share->bytes + rest->bytes > rest->bytes_max; /* a single one may always wait */
+    return share->oldest != share->newest && share->bytes + rest->bytes > rest->bytes_max; /* a single request may always wait */
 }
 
 static void refuse(struct waiting *waiting, struct kept *kept, enum mcomp_status status, const char *text)
@@ -268,7 +268,7 @@ static void refuse(struct waiting *waiting, struct kept *kept, enum mcomp_status
     wake(waiting, kept);
 }
 
-/** The user has more waiting than there is room for: its oldest requests make room. Those for locks stay, since they have a place in the order. */
+/** Evicts a tenant's oldest waiters until it is within its share. Lock waiters stay, so that they keep their place in the queue. */
 static void make_room_in(struct waiting *waiting, struct share *share)
 {
     struct waiting_rest *rest = waiting->rest;
@@ -277,7 +277,7 @@ static void make_room_in(struct waiting *waiting, struct share *share)
         if (kept->waiter.wait.kind == WAIT_LINE) {
             refuse(waiting, kept, MCOMP_RESOURCE_EXHAUSTED, "too many requests are waiting for undecided transactions; try again later");
         } else if (waiting_is_watching(kept->waiter.wait.kind)) {
-            kept->waiter.wait.until_ns = 1; /* as if its time was over */
+            kept->waiter.wait.until_ns = 1; /* as if it had timed out */
             wake(waiting, kept);
         }
     }
@@ -285,13 +285,13 @@ static void make_room_in(struct waiting *waiting, struct share *share)
 
 /* ---- changes ---- */
 
-/** The bytes may belong to another region than the one that the request is for. */
+/** Returns true if the request's region may have been reallocated. */
 static bool is_for_old_region(const struct waiting_rest *rest, const struct entry *entry)
 {
     return __builtin_expect(entry->region_epoch != 0, 0) && entry->region_epoch != segment_region_epoch(rest->segment);
 }
 
-/** Has the change come? */
+/** Returns true if the condition that the request waits for is met. */
 static bool has_come(const struct waiting_rest *rest, struct entry *entry)
 {
     const struct wait_for *wait = &entry->kept->waiter.wait;
@@ -307,20 +307,20 @@ static bool has_come(const struct waiting_rest *rest, struct entry *entry)
     if (!wait->bytes || writes == entry->seen)
         return writes != entry->seen;
     if (segment_read(rest->segment, wait->place, wait->bytes, found, false) != SEGMENT_DONE)
-        return false; /* a writer is there. The next look tells more */
+        return false; /* a write is in progress; the next scan retries */
     entry->seen = writes;
     return memcmp(found, wait->wanted, wait->bytes) == 0;
 }
 
-/** Look at all that wait for this. Other threads may use the list in between: what enters it meanwhile has looked itself, and what leaves it is replaced by
- *  one that was looked at already. */
+/** Checks all waiters of one kind. The lock is released periodically. That is safe: new waiters check for themselves, and a removed entry
+ *  is replaced by one that was already checked. */
 static void look_at_all(struct waiting *waiting, enum wait_kind kind)
 {
     struct waiting_rest *rest = waiting->rest;
     for (uint32_t i = rest->count, looked = 1; i > 0; looked++) {
         struct entry *entry = &rest->entry[--i];
         bool is_unchanged = kind == WAIT_PAGE && segment_page_writes(rest->segment, entry->place) == entry->seen &&
-                            !is_for_old_region(rest, entry); /* as most are: the request is not needed */
+                            !is_for_old_region(rest, entry); /* the common case, which avoids touching the request */
         if (entry->kind == kind && !is_unchanged && has_come(rest, entry))
             wake(waiting, entry->kept);
         if (looked % LOOK_PART == 0) {
@@ -336,7 +336,7 @@ static void look_at_rows(struct waiting *waiting)
     struct waiting_rest *rest = waiting->rest;
     for (struct row *row = rest->rows; row; row = row->next)
         if (!row->has_turn && segment_page_writes(rest->segment, row->place) != row->seen)
-            call_first(waiting, row); /* which does not free it */
+            call_first(waiting, row); /* does not free the FIFO */
 }
 
 void waiting_thawed(struct waiting *waiting)
@@ -350,7 +350,7 @@ void waiting_thawed(struct waiting *waiting)
 void waiting_unlocked_all(struct waiting *waiting)
 {
     struct waiting_rest *rest = waiting->rest;
-    atomic_thread_fence(memory_order_seq_cst); /* with the one in waiting_put() */
+    atomic_thread_fence(memory_order_seq_cst); /* pairs with the fence in waiting_put() */
     if (atomic_load_explicit(&waiting->count[WAIT_LINE], memory_order_relaxed) == 0)
         return;
     pthread_mutex_lock(&rest->lock);
@@ -373,7 +373,7 @@ void waiting_unlocked(void *arg, const struct layout_lock *locks, uint32_t count
     struct waiting *waiting = arg;
     struct waiting_rest *rest = waiting->rest;
     uint64_t lines = 0;
-    atomic_thread_fence(memory_order_seq_cst); /* with the one in waiting_put() */
+    atomic_thread_fence(memory_order_seq_cst); /* pairs with the fence in waiting_put() */
     if (atomic_load_explicit(&waiting->count[WAIT_LINE], memory_order_relaxed) == 0)
         return;
     for (uint32_t i = 0; i < count; i++)
@@ -417,7 +417,7 @@ void waiting_put(struct waiting *waiting, struct kept *kept)
         return;
     }
     enter(waiting, kept);
-    atomic_thread_fence(memory_order_seq_cst); /* the thread that makes the change looks whether something waits, and one of the two sees the other */
+    atomic_thread_fence(memory_order_seq_cst); /* the thread that makes the change checks for waiters, so one of us sees the other */
     if (is_job && !rest->refuses)
         look_at_rows(waiting);
     else if (!is_job && has_come(rest, &rest->entry[kept->waiter.index]))
@@ -520,7 +520,7 @@ void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct sha
 
 /* ---- the thread ---- */
 
-/** The time of a request or of the alarm has come. */
+/** Handles the expired timer of a request, a FIFO or the alarm. */
 static void ring(struct waiting *waiting, struct timer *timer)
 {
     if (timer->kind == IS_ROW) {
@@ -574,7 +574,7 @@ static void *waiting_main(void *arg)
     return NULL;
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 static void free_rest(struct waiting_rest *rest)
 {

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Requests that wait for a change. When it comes, they go to the workers, and execute() decides again.
+/** The wait list, for requests that cannot run until something changes. They are then passed to the workers, and execute() tries again.
  *
- *  Nothing is known here of operations: one that has to wait returns EXECUTED_WAIT, with what it waits for in reply->wait. No thread waits with a request, and
- *  no request waits for another that waits for something else. While none waits, this costs one look at a counter in each batch and each decision.
+ *  This module is independent of the operations: one that must wait returns EXECUTED_WAIT and describes the condition in reply->wait. No
+ *  thread blocks on a waiting request, and requests that wait for different things never delay each other. While the list is empty, it
+ *  costs one counter check per batch and per transaction decision.
  *
- *  Each user may fill a part of the memory for waiting requests: as much as is still free. So a single one gets half, and there is always room for the next. */
+ *  Each tenant may use as much of the list's memory as is still free. A single tenant thus gets half, and there is always space for the
+ *  next. */
 #ifndef SERVER_REQUEST_WAITING_H
 #define SERVER_REQUEST_WAITING_H
 
@@ -25,24 +27,24 @@ struct segment;
 #define NODE_STOPPING_TEXT "the node is stopping"
 
 enum wait_kind {
-    WAIT_THAW, /* a snapshot has frozen the segment. That is short, so the request still counts as in flight. The others do not */
-    WAIT_LINE, /* a prepared transaction has locked a line */
-    WAIT_PAGE, /* a page has to change, because the request wants to find something else there */
-    WAIT_LOCK, /* a lock is taken. The lock service has the order, and answers the request */
-    WAIT_JOB,  /* a queue has no job that can be taken. Those that wait for the same queue stand in a row */
+    WAIT_THAW, /* A snapshot has frozen the segment. This wait is short, so it is the only one that counts as in flight. */
+    WAIT_LINE, /* A prepared transaction has locked a line. */
+    WAIT_PAGE, /* The request waits for the contents of a page to change. */
+    WAIT_LOCK, /* A lock is held. The lock service orders these requests and answers them. */
+    WAIT_JOB,  /* A job queue has no available job. Waiters for the same queue are served in order. */
     WAIT_KINDS
 };
 
 struct wait_for {
     enum wait_kind kind;
-    bool writes;        /* LINE: shared locks are in the way, too */
-    uint8_t bytes;      /* PAGE: not 0: the request need not be executed before so many bytes at `place`, all in one page, … */
-    uint8_t wanted[8];  /* … are these */
-    uint64_t place;     /* LINE: its number; PAGE: offset of a byte in the segment; JOB: the same, of one that changes when there is a job earlier */
-    uint64_t seen;      /* PAGE, JOB: segment_page_writes(), called before the bytes were read */
-    uint64_t until_ns;  /* PAGE, JOB: monotonic; then it is executed for the last time, and waits no more. 0: at its deadline, when it is refused */
-    uint64_t region_epoch; /* PAGE: not 0: the request is also to be executed, and refused, when the node has another one */
-    uint64_t due_ns;    /* JOB: monotonic; when the next job that is known can be taken. 0: none is known */
+    bool writes;        /* LINE: the request writes, so shared locks block it too. */
+    uint8_t bytes;      /* PAGE: if nonzero, wake only when this many bytes at `place`, all in one page, equal `wanted`. */
+    uint8_t wanted[8];
+    uint64_t place;     /* LINE: line number. PAGE: segment offset. JOB: offset of a byte that changes when an earlier job arrives. */
+    uint64_t seen;      /* PAGE, JOB: segment_page_writes() from before the bytes were read. */
+    uint64_t until_ns;  /* PAGE, JOB: monotonic time of the final attempt. If 0, the request is rejected at its deadline. */
+    uint64_t region_epoch; /* PAGE: if nonzero, also wake (to be rejected) when the node's region epoch differs. */
+    uint64_t due_ns;    /* JOB: monotonic time when the next known job becomes available, or 0. */
 };
 
 struct row;
@@ -52,85 +54,87 @@ static inline bool waiting_is_watching(enum wait_kind kind)
     return kind == WAIT_PAGE || kind == WAIT_JOB;
 }
 
-/** What a tenant has waiting. Zeroed: nothing. */
+/** A tenant's waiting requests. A zeroed struct is empty. */
 struct share {
     struct kept *oldest, *newest;
     uint64_t bytes;
 };
 
-/** The part of a kept request that is waiting's while it waits. */
+/** The wait list's state in a retained request. */
 struct waiter {
     struct wait_for wait;
     struct share *share;
-    struct kept *older, *newer;            /* of the share */
-    struct kept *next_there, **link_there; /* LINE: in the same bucket */
-    struct kept *before, *behind;          /* JOB: in the row */
-    struct row *row;                       /* JOB: where it waits, or whose turn it has */
-    uint32_t index;                        /* among all that wait */
+    struct kept *older, *newer;            /* Links in the tenant's list. */
+    struct kept *next_there, **link_there; /* LINE: links in the hash bucket. */
+    struct kept *before, *behind;          /* JOB: links in the FIFO. */
+    struct row *row;                       /* JOB: the FIFO that it waits in or was woken from. */
+    uint32_t index;                        /* Index in the array of all waiters. */
     struct timer timer;
 };
 
-/** A task that a worker gets at a certain time. */
+/** A task that is passed to the workers at a given time. */
 struct alarm {
     struct task task;
     struct timer timer;
-    _Atomic bool rang; /* the task clears it when it runs */
+    _Atomic bool rang; /* Set when the alarm fires. The task clears it. */
 };
 
 struct waiting {
     _Atomic uint32_t count[WAIT_KINDS];
-    _Atomic uint32_t watching; /* those for pages and jobs */
-    _Atomic uint32_t rows;     /* of those for jobs */
+    _Atomic uint32_t watching; /* Number of PAGE and JOB waiters. */
+    _Atomic uint32_t rows;     /* Number of FIFOs of JOB waiters. */
     struct waiting_rest *rest; /* owned */
 };
 
-/** Starts a thread, which looks after deadlines and pages. Errors: RESOURCE_EXHAUSTED. */
+/** Starts the thread that handles deadlines and polls pages. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status waiting_start(struct waiting *waiting, struct segment *segment, struct workers *workers, uint64_t bytes_max, struct err *err);
 
-/** The server stops: all that wait, or would, are refused. */
+/** Rejects all current and future waiters, for shutdown. */
 void waiting_refuse_all(struct waiting *waiting);
-/** When nothing waits any more, and nothing can. Safe on a zeroed one. */
+/** Stops the thread and frees the list, which must be empty and stay so. Safe on a zeroed struct. */
 void waiting_stop(struct waiting *waiting);
 
-/** Takes the request over, whose waiter.wait and waiter.share are set. Looks at the place again after it has entered it, so that no change is missed. */
+/** Takes ownership of a request whose waiter.wait and waiter.share are set. Rechecks the condition after inserting it, so that no wakeup is lost. */
 void waiting_put(struct waiting *waiting, struct kept *kept);
 
-/** The same for WAIT_LOCK, which only counts: the caller answers the request, after waiting_release(). False: its user's share is full. */
+/** Accounts for a WAIT_LOCK request. The caller answers it, after waiting_release(). Returns false if the tenant's share is full. */
 bool waiting_hold(struct waiting *waiting, struct kept *kept);
 void waiting_release(struct waiting *waiting, struct kept *kept);
 
-/* Requests that wait for jobs are served in the order of arrival, and one job wakes one of them. The first in a row is called when its queue has changed,
- * or the next job is due. Until it has its answer, or waits again, it has the turn, and no other in the row is called. */
+/* Requests for jobs are served in arrival order, and each job wakes only one. The head of a FIFO is woken when its job queue changes or the
+ * next job is due. No other request in that FIFO is woken until it completes or waits again. */
 
-/** Does a row wait for this queue? Then a new request joins it, with due_ns 1. */
+/** Returns true if requests are waiting for this job queue. A new request must then join them, with due_ns set to 1. */
 bool waiting_has_row(struct waiting *waiting, uint64_t place);
 
-/** A request that had the turn has its answer. Its waiter.wait says what is known of the queue: the next is called when that is out of date. */
+/** Reports that a request woken from a FIFO has completed. Its waiter.wait describes the job queue as it last saw it; the next waiter is
+ *  woken when that changes. */
 void waiting_end_turn(struct waiting *waiting, struct kept *kept);
 
-/** Set the alarm, or set it anew; UINT64_MAX: stop it. Has no effect between its ringing and the task. One thread at a time; there is one alarm. */
+/** Sets or moves the alarm; UINT64_MAX cancels it. Has no effect while it has fired and its task has not run. Only one alarm is supported,
+ *  used by one thread at a time. */
 void waiting_set_alarm(struct waiting *waiting, struct alarm *alarm, uint64_t at_ns);
 
-/** The connection closes: refuse what it has waiting for pages and jobs. What waits for a line or a thaw was sent to be executed as soon as possible, and
- *  will be. */
+/** Rejects a closing connection's PAGE and JOB waiters. Requests that wait for a line or a thaw are still executed as soon as possible. */
 void waiting_end(struct waiting *waiting, const struct conn *conn, struct share *share);
 
 /** Like waiting_end(), but refuses only the requests that were checked before the client last lost rights. The client repeats them.
  *  `revocations` is the connection's current count. */
 void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct share *share, uint32_t revocations);
 
-/* Any thread. */
+/* The following functions are thread-safe. */
 
-/** The segment takes writes again. */
+/** Wakes the requests that wait for the segment to accept writes again. */
 void waiting_thawed(struct waiting *waiting);
-/** These lines are unlocked. waiting: struct waiting; for segment_set_unlocked(). */
+/** Wakes the requests that wait for these lines. Callback for segment_set_unlocked(); `waiting` is a struct waiting. */
 void waiting_unlocked(void *waiting, const struct layout_lock *locks, uint32_t count);
-/** All lines are. */
+/** Rechecks all requests that wait for a line. */
 void waiting_unlocked_all(struct waiting *waiting);
-/** Look at the pages soon. The thread does so at most 10,000 times a second, and every 100 ms without being called, since not all that writes calls this. */
+/** Requests a check of the watched pages. The thread checks at most 10,000 times a second, and at least every 100 ms, since not all writers
+ *  call this. */
 void waiting_look(struct waiting *waiting);
 
-/** Bytes may have changed. To be called once for each batch, and for each request of a worker. */
+/** Signals that data may have changed. Call it once per batch, and once per request on a worker. */
 static inline void waiting_changed(struct waiting *waiting)
 {
     if (__builtin_expect(atomic_load_explicit(&waiting->watching, memory_order_relaxed) > 0, 0))

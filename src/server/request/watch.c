@@ -12,17 +12,17 @@
 
 #define ANSWER_BYTES (WATCH_ANSWER_PAGES * (PAGE_BYTES + 32u) + WIRE_HEADER_BYTES)
 
-/** A request that waits. Owner: its connection. */
+/** A pending Watch request, owned by its connection. */
 struct watch {
     struct watch *next;
     uint64_t id;
-    uint64_t offset, length; /* in the segment, bytes */
-    uint64_t from_ns;        /* monotonic: not before is it answered with changes, */
-    uint64_t until_ns;       /* and then in any case */
-    uint64_t region_epoch;   /* of the request */
-    uint32_t pages;          /* that the range touches */
-    bool gives_way;          /* its pages are not counted any more, and the next look answers it */
-    uint64_t seen[];         /* versions, one for each */
+    uint64_t offset, length; /* Range in the segment, in bytes. */
+    uint64_t from_ns;        /* Monotonic time before which changes are not reported. */
+    uint64_t until_ns;       /* Monotonic time at which it is answered even without changes. */
+    uint64_t region_epoch;   /* Region epoch from the request. */
+    uint32_t pages;          /* Number of pages that the range touches. */
+    bool gives_way;          /* Its pages are no longer counted, and the next poll answers it. */
+    uint64_t seen[];         /* Version of each page that the client has seen. */
 };
 
 static uint64_t pages_of(uint64_t address, uint64_t length)
@@ -48,7 +48,7 @@ enum mcomp_status check_watch(const struct node *node, const struct wire_request
     return MCOMP_OK;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 static void put_answer(struct conn *conn, const struct watch *watch, Mcomp__V1__WatchedPage **pages, size_t count, uint64_t bytes)
 {
@@ -64,10 +64,10 @@ static void put_answer(struct conn *conn, const struct watch *watch, Mcomp__V1__
     if (count > 0)
         conn_count(conn, &request, MCOMP_OK, bytes);
     else
-        stats_count(&conn->io->stats, WIRE_OP_WATCH, MCOMP_OK, 0); /* it has told no bytes, so the operation log need not have it */
+        stats_count(&conn->io->stats, WIRE_OP_WATCH, MCOMP_OK, 0); /* no data was returned, so skip the operation log */
 }
 
-/** Copy a page's part of the range. false: a writer is in it, or a transaction has locked it: another time. */
+/** Copies the part of the range that is in one page. Returns false if it is being written or is locked by a transaction. */
 static bool take_page(struct conn *conn, const struct watch *watch, uint32_t index, uint64_t version, Mcomp__V1__WatchedPage *page)
 {
     uint64_t first = watch->offset / PAGE_BYTES + index, end = watch->offset + watch->length;
@@ -83,14 +83,14 @@ static bool take_page(struct conn *conn, const struct watch *watch, uint32_t ind
     return true;
 }
 
-/** Answer with pages that have other versions than were seen. false: there are none that can be read now. */
+/** Replies with the pages whose versions have changed. Returns false if none can be read now. */
 static bool answer_changes(struct conn *conn, const struct watch *watch)
 {
     struct io_thread *io = conn->io;
     Mcomp__V1__WatchedPage page[WATCH_ANSWER_PAGES], *pages[WATCH_ANSWER_PAGES];
     uint64_t first = watch->offset / PAGE_BYTES, bytes = 0;
     size_t count = 0;
-    /* Each look begins elsewhere, so that pages which change all the time do not hide others. */
+    /* Rotate the starting page, so that busy pages do not starve others. */
     uint32_t start = (uint32_t)(io->watch_looks * WATCH_ANSWER_PAGES % watch->pages);
     for (uint32_t i = 0; i < watch->pages && count < WATCH_ANSWER_PAGES; i++) {
         uint32_t index = start + i < watch->pages ? start + i : start + i - watch->pages;
@@ -106,7 +106,7 @@ static bool answer_changes(struct conn *conn, const struct watch *watch)
     return count > 0;
 }
 
-/* ---- life of a request ---- */
+/* ---- creating and freeing watches ---- */
 
 static struct watch *make_watch(const struct node *node, const struct wire_request *request)
 {
@@ -142,9 +142,9 @@ static void free_watch(struct conn *conn, struct watch *watch)
     free(watch);
 }
 
-/* ---- when all pages that can be watched are ---- */
+/* ---- eviction at the page limit ---- */
 
-/** The tenant that watches the most. */
+/** Returns the tenant that watches the most pages. */
 static struct tenant *find_richest(struct io_thread *io)
 {
     struct tenant *richest = NULL;
@@ -156,12 +156,13 @@ static struct tenant *find_richest(struct io_thread *io)
     return richest;
 }
 
-/** Let the tenant that watches the most give up `pages` of them, if this one has fewer: those requests are answered as if their time was over. */
+/** Frees `pages` by evicting watches of the tenant that has the most, if the newcomer has fewer. Evicted watches are answered as if they
+ *  had timed out. */
 static bool make_room(struct conn *newcomer, uint32_t pages)
 {
     struct io_thread *io = newcomer->io;
     uint64_t own = newcomer->caller.tenant->part[io->index].watched_pages + pages;
-    if (io->watched_pages < 2 * own) /* no other has more */
+    if (io->watched_pages < 2 * own) /* no other tenant can have more */
         return false;
     const struct tenant *richest = find_richest(io);
     if (!richest || richest->part[io->index].watched_pages < own + pages)
@@ -204,7 +205,7 @@ enum executed run_watch(const struct executor *with, const struct wire_request *
     count(conn, watch->pages);
     conn->watch_count++;
     io->watch_looks++;
-    if (!knows_all(watch) && answer_changes(conn, watch)) { /* the first answer does not wait */
+    if (!knows_all(watch) && answer_changes(conn, watch)) { /* pages that the client has never seen are sent at once */
         free_watch(conn, watch);
     } else {
         watch->next = conn->watches;

@@ -1,30 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Watch: a request that is answered when its range changes.
+/** The Watch request, which is answered when its range changes.
  *
- *  DESIGN. Writers know nothing of it: each write counts itself in the pages that it touches (segment_page_writes()), and an I/O thread that keeps
- *  requests of this kind looks at their pages' numbers every WATCH_PERIOD_S. What a look costs is bounded by the pages that may be watched, and an answer by
- *  WATCH_ANSWER_PAGES; so watching takes some thousandths of a thread, however much is written. A connection that does not take its answers is not looked at.
- *  All state that has to outlive an answer is with the client: the versions that it has seen. */
+ *  Writers are unaware of watches. Each write increments a counter for the pages that it touches (segment_page_writes()), and an I/O thread
+ *  with pending watches polls those counters every WATCH_PERIOD_S. The page limits bound the cost of a poll and WATCH_ANSWER_PAGES that of
+ *  a reply, so watching takes a fraction of a percent of a thread, whatever the write load. Connections with unsent output are skipped. The
+ *  server keeps no state between requests: the client sends the versions that it has seen. */
 #ifndef SERVER_REQUEST_WATCH_H
 #define SERVER_REQUEST_WATCH_H
 
 #include "server/conn/conn.h"
 
 #define WATCH_PERIOD_S 0.02
-#define WATCH_REST_NS UINT64_C(200000000) /* from a request to its answer with changes: a client hears of a busy range five times a second */
-#define WATCH_PAGES_MAX 1024u       /* of one request */
-#define WATCH_CONN_PAGES_MAX 8192u  /* of all requests that a connection has waiting */
-#define WATCH_IO_PAGES_MAX 65536u   /* of all connections of an I/O thread */
-#define WATCH_ANSWER_PAGES 16u      /* in one answer */
+#define WATCH_REST_NS UINT64_C(200000000) /* Minimum delay before changes are reported, so a busy range causes five replies a second. */
+#define WATCH_PAGES_MAX 1024u       /* Limit per request. */
+#define WATCH_CONN_PAGES_MAX 8192u  /* Limit per connection. */
+#define WATCH_IO_PAGES_MAX 65536u   /* Limit per I/O thread. */
+#define WATCH_ANSWER_PAGES 16u      /* Maximum pages in one reply. */
 #define WATCH_WAIT_MS_MAX 60000u
 
-/** Answer what the connection has waiting with no pages: it will be closed. The answers are sent as far as the socket takes them. */
+/** Answers all watches of a closing connection with no pages, and sends as much as the socket accepts. */
 void watch_end(struct conn *conn);
 
-/** Forget what the connection has waiting. */
+/** Frees the connection's watches without replying. */
 void watch_drop(struct conn *conn);
 
-/** Look at what the connection has waiting. Answers leave in one send. closed: NULL, or why the node serves no bytes now. */
+/** Polls the connection's watches, and sends all replies at once. If `closed` is not NULL, fails them with that message. */
 void watch_look(struct conn *conn, uint64_t now_ns, const char *closed);
 
 #endif

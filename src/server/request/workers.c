@@ -17,10 +17,10 @@ struct worker {
 
 struct workers {
     uint32_t started;
-    pthread_mutex_t lock;  /* guards what follows */
+    pthread_mutex_t lock;  /* Guards the fields below. */
     pthread_cond_t changed;
     struct fair_queue queue;
-    struct fair_line own;  /* what no tenant asked for */
+    struct fair_line own;  /* Tasks that belong to no tenant. */
     uint32_t waiting;
     bool stopping;
     struct worker worker[];

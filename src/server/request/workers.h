@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Threads for what takes long or has to sleep. They have one queue, in which tenants take turns. So requests of one connection may run side by side. */
+/** Worker threads for requests that are slow or may block. They share one queue, served round-robin by tenant, so requests of one
+ *  connection may run concurrently. */
 #ifndef SERVER_REQUEST_WORKERS_H
 #define SERVER_REQUEST_WORKERS_H
 
@@ -13,27 +14,27 @@ struct node;
 struct stats;
 struct workers;
 
-/** Something for a worker to do: the first member of what it is about. */
+/** A unit of work, embedded as the first member of the struct that it operates on. */
 struct task {
-    struct fair_item place;                                     /* the queue's */
-    struct fair_line *line;                                     /* of its tenant; NULL: the server's own */
-    struct task *next;                                          /* of whoever has it when it is not in the queue */
-    void (*run)(struct task *task, const struct executor *with); /* on a worker, which gives the task back to it */
+    struct fair_item place;                                     /* Link in the workers' queue. */
+    struct fair_line *line;                                     /* The tenant's FIFO, or NULL for the server's own tasks. */
+    struct task *next;                                          /* Free for the task's owner to use while it is not queued. */
+    void (*run)(struct task *task, const struct executor *with); /* Called on a worker. Takes back ownership of the task. */
 };
 
-/** Worker i uses redo record, entry in the restore gate and log ring first_writer + i. */
+/** Starts `count` workers. Worker i uses redo record, restore gate slot and log ring number first_writer + i. */
 MUST_CHECK enum mcomp_status workers_start(struct workers **workers, const struct node *node, uint32_t count, uint32_t first_writer, struct err *err);
 
-/** Any thread; does not wait. The task is the workers' until it runs. */
+/** Queues a task, which the workers own until it runs. Thread-safe; does not block. */
 void workers_put(struct workers *workers, struct task *task);
 
-/** Tasks that have not begun. Any thread. */
+/** Returns the number of queued tasks. Thread-safe. */
 uint32_t workers_waiting(struct workers *workers);
 
-/** Counters of worker i. */
+/** Returns a worker's statistics. */
 const struct stats *workers_stats(const struct workers *workers, uint32_t worker);
 
-/** Let the workers finish the queue, and end them. NULL is allowed. */
+/** Lets the workers drain the queue, then stops and frees them. Accepts NULL. */
 void workers_stop(struct workers *workers);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Every check of a request about minitransactions, made once at the edge. */
+/** Validation of minitransaction requests. Each request is checked once on arrival. */
 #include <inttypes.h>
 
 #include "core/regions/format.h"
@@ -31,7 +31,7 @@ static enum mcomp_status check_id(const struct wire_txn *txn, struct err *err)
     return check_one_id(&txn->id, err);
 }
 
-/** Of a Decide, or a Resolve, which is about one transaction. */
+/** Validates a Decide or a Resolve. */
 enum mcomp_status check_outcome(const struct node *node UNUSED, const struct wire_request *request, struct err *err)
 {
     const struct wire_txn *txn = request->txn;
@@ -45,7 +45,7 @@ enum mcomp_status check_outcome(const struct node *node UNUSED, const struct wir
     return code;
 }
 
-/** No directory of regions may be made where a disk or an array is. One that is there, perhaps since a restore, may be changed. */
+/** Rejects creating a region directory over the end of a disk or array. An existing directory, such as a restored one, may be changed. */
 static enum mcomp_status check_end(const struct node *node, const struct wire_txn *txn, struct err *err)
 {
     uint64_t address = region_header_address(config_grid_bytes(node->config));
@@ -74,7 +74,7 @@ enum mcomp_status check_txn_items(const struct node *node, const struct wire_txn
     }
     if (__builtin_expect(segment_end_is_used(node->segment), 0) && check_end(node, txn, err) != MCOMP_OK)
         return err->code;
-    uint64_t total = wire_txn_payload(txn); /* did not overflow: each is at most k, and there are few */
+    uint64_t total = wire_txn_payload(txn); /* cannot overflow: there are few items, each within the segment */
     if (total > node->max_message)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the ranges have %" PRIu64 " bytes in total, max_message is %" PRIu64 ": %s", total, node->max_message,
                        remedy);

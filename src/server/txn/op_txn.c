@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Requests about minitransactions and sessions, from what they hold to their responses; op_check_txn.c has their checks. */
+/** Executes minitransaction and session requests. op_check_txn.c validates them. */
 #include "server/request/execute.h"
 
 #include <stdlib.h>
@@ -9,13 +9,13 @@
 #include "server/conn/tenants.h"
 #include "server/structures/multi_step.h"
 
-#define HEAD_BYTES 192u /* a response of these without failed compares and bytes; or with one of the texts below */
-#define PREFETCHED_RANGES 4u /* of a transaction; the processor has not many places for more */
-#define PREFETCH_BYTES 64u   /* what the processor fetches at once */
-#define LOOK_BYTES 512u     /* of a compare, at once */
-#define FAILED_BYTES 4u /* of a failed compare in a response: its number, and what stands before what it found */
+#define HEAD_BYTES 192u /* Size of a response without data or failed compares, or with one of the error messages below. */
+#define PREFETCHED_RANGES 4u /* Ranges prefetched per transaction. CPUs track only a few misses at once. */
+#define PREFETCH_BYTES 64u   /* Cache line size. */
+#define LOOK_BYTES 512u     /* Bytes of a compare that are checked at a time. */
+#define FAILED_BYTES 4u /* Overhead of a failed compare in a response: its index and a length prefix. */
 
-/* ---- what a request holds ---- */
+/* ---- sizes and items ---- */
 
 void prefetch_items(const struct node *node, const struct wire_txn *txn)
 {
@@ -33,7 +33,7 @@ uint64_t size_items(const struct wire_request *request)
     return wire_txn_payload(request->txn);
 }
 
-/** Of all compares, if all fail: no fewer than what they found, as far as it is told. */
+/** Returns an upper bound on the bytes that failed compares report. */
 static uint64_t found_bytes(const struct wire_txn *txn)
 {
     uint64_t most = txn->of_kind[TXN_ITEM_COMPARE] * (uint64_t)TXN_FOUND_BYTES_MAX;
@@ -57,7 +57,7 @@ uint64_t size_multi_reply(const struct wire_request *request)
     return WIRE_HEADER_BYTES + request->txn->length[TXN_ITEM_READ] + request->txn->of_kind[TXN_ITEM_READ] * WIRE_READ_HEADER_BYTES;
 }
 
-/** The work of an Execute or Prepare, all but the place of the answer. false: out of memory. */
+/** Fills in `items` for an Execute or Prepare, except for the result buffer. Returns false if out of memory. */
 static bool make_items(const struct node *node, const struct wire_txn *txn, struct arena *arena, struct segment_items *items)
 {
     uint32_t compares = txn->of_kind[TXN_ITEM_COMPARE];
@@ -84,7 +84,7 @@ _Static_assert((int)MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED ==
                    (int)MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_MISUSE == (int)TXN_MISUSE,
                "so have outcomes");
 
-/** Which compares failed, and what they found. false: out of memory. */
+/** Adds the failed compares and the bytes that they found to the result. Returns false if out of memory. */
 static bool take_failed(const struct txn_said *said, const struct segment_items *items, struct arena *arena, struct wire_txn_result *result)
 {
     uint32_t count = said->fresh ? items->difference_count : 1;
@@ -94,7 +94,7 @@ static bool take_failed(const struct txn_said *said, const struct segment_items 
     if (!result->failed || !result->found)
         return false;
     result->failed_count = result->found_count = count;
-    result->failed[0] = said->answer.failed_compare; /* of one that was recorded before, no more is known */
+    result->failed[0] = said->answer.failed_compare; /* all that is known of a previously recorded outcome */
     result->found[0] = (struct wire_blob){0};
     for (uint32_t i = 0; said->fresh && i < count; i++) {
         const struct segment_difference *difference = &items->differences[i];
@@ -108,7 +108,7 @@ static enum executed put_result(const struct node *node, const struct wire_reque
 {
     size_t bytes = wire_txn_result_frame_bytes(request->id, result);
     reply->aborted = result->outcome != TXN_COMMITTED && result->outcome != TXN_PREPARED;
-    if (bytes > (size_t)(reply->limit - reply->at)) { /* a recorded answer may be longer than the request suggests */
+    if (bytes > (size_t)(reply->limit - reply->at)) { /* a recorded result may be longer than the request suggests */
         const char *why = reply->grow ? reply->grow(reply, bytes) : NULL;
         if (!reply->grow)
             return EXECUTED_WORKER;
@@ -121,7 +121,7 @@ static enum executed put_result(const struct node *node, const struct wire_reque
     return reply_end(reply, at + result->answer.bytes);
 }
 
-/** The reply if all goes well is written first: the segment puts the answer right behind it, and then it is complete. Returns the place of the answer. */
+/** Writes the header of a successful reply in advance, so that the segment can put the results directly after it. Returns where they go. */
 static uint8_t *put_hoped(const struct wire_request *request, uint8_t *out)
 {
     enum txn_says outcome = request->op == WIRE_OP_EXECUTE ? TXN_COMMITTED : TXN_PREPARED;
@@ -133,9 +133,9 @@ static bool is_as_hoped(const struct txn_said *said)
     return said->fresh && (said->answer.says == TXN_COMMITTED || said->answer.says == TXN_PREPARED);
 }
 
-/* ---- running ---- */
+/* ---- execution ---- */
 
-/** What the client is told of a transaction that will not be executed, unless it has an outcome already. */
+/** The error for a rejected transaction that has no recorded outcome. */
 struct refusal {
     enum mcomp_status status;
     const char *text;
@@ -148,7 +148,7 @@ static enum txn_message message_of(const struct wire_request *request)
     return request->op == WIRE_OP_EXECUTE ? TXN_EXECUTE : request->op == WIRE_OP_PREPARE ? TXN_PREPARE : TXN_RESOLVE;
 }
 
-/** Whose sessions the request may name; 0: all. */
+/** Returns the owner whose sessions the request may use, or 0 for all. */
 static uint64_t caller_owner(const struct caller *caller, const struct wire_request *request)
 {
     return caller->is_node && request->txn && request->txn->owner ? request->txn->owner : caller->owner;
@@ -159,7 +159,7 @@ static bool has_items(const struct wire_request *request)
     return request->op == WIRE_OP_EXECUTE || request->op == WIRE_OP_PREPARE;
 }
 
-/** Put the recorded answer into the result, if the request wants it; the session is locked. One that is forgotten is as good as a lane that has gone on. */
+/** Adds the recorded result data, if the request wants it. Reports TXN_STALE if that has been discarded. The session must be locked. */
 static void take_answer(const struct node *node, const struct wire_request *request, struct wire_txn_result *result)
 {
     const struct wire_txn *txn = request->txn;
@@ -170,7 +170,7 @@ static void take_answer(const struct node *node, const struct wire_request *requ
         result->outcome = TXN_STALE;
 }
 
-/** A step was refused: tell which, and why. recorded: failed_compare, with STEP_REFUSAL. */
+/** Replies that a step was refused, and why. `recorded` is the failed_compare value, with STEP_REFUSAL set. */
 static enum executed put_refused(const struct wire_request *request, struct reply *reply, uint32_t recorded)
 {
     Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
@@ -181,7 +181,7 @@ static enum executed put_refused(const struct wire_request *request, struct repl
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_TRANSACTION, &result);
 }
 
-/** Say what became of a transaction: what was done now, or is on record. */
+/** Replies with the transaction's outcome, whether new or previously recorded. */
 static ALWAYS_INLINE enum executed tell(const struct executor *with, const struct wire_request *request, struct reply *reply,
                                         const struct segment_items *items, const struct txn_said *said)
 {
@@ -197,7 +197,7 @@ static ALWAYS_INLINE enum executed tell(const struct executor *with, const struc
     return put_result(with->node, request, reply, &result);
 }
 
-/** Everything that needs the session's lock. */
+/** Executes a transaction message and writes the reply. The session must be locked. */
 static enum executed run_locked(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct txn_work *work,
                                 const struct refusal *refusal)
 {
@@ -215,7 +215,7 @@ static enum executed run_locked(const struct executor *with, const struct wire_r
     return tell(with, request, reply, work->items, &said);
 }
 
-/** False: another thread has it, and this one does not wait. */
+/** Locks the session. Returns false if it is busy and this thread may not block. */
 static bool lock_session(const struct executor *with, uint32_t session)
 {
     if (!with->may_sleep)
@@ -224,7 +224,7 @@ static bool lock_session(const struct executor *with, uint32_t session)
     return true;
 }
 
-/** A message about a transaction that is remembered. */
+/** Executes a message for a transaction that has an ID. */
 static enum executed run_message(const struct executor *with, const struct wire_request *request, struct reply *reply, struct segment_items *items,
                                  const struct refusal *refusal)
 {
@@ -248,7 +248,7 @@ static enum executed run_message(const struct executor *with, const struct wire_
     return executed;
 }
 
-/** Carry out one decision and say what became of it. */
+/** Applies one decision, and stores the transaction's outcome in *result. */
 static enum executed decide(const struct executor *with, struct reply *reply, const struct txn_work *work, uint8_t *says)
 {
     const struct node *node = with->node;
@@ -269,7 +269,8 @@ static enum executed decide(const struct executor *with, struct reply *reply, co
     return EXECUTED_DONE;
 }
 
-/** A Decide about several transactions. What is in the way of one ends it. It is run again from the first, which may be told twice. */
+/** Executes a Decide for several transactions. If one is blocked, the whole request is retried later, which is safe because decisions are
+ *  idempotent. */
 static enum executed run_decisions(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
@@ -305,7 +306,8 @@ bool txn_is_new(const struct node *node, const struct lane_id *id)
     return view.generation == id->generation && view.sequence < id->sequence;
 }
 
-/** Where the bytes differ from those that the compare expects. False: nowhere, or it cannot be seen now. */
+/** Finds the first word that differs from what the compare expects, and describes it in `wait`. Returns false if there is none, or if the
+ *  range cannot be read now. */
 static bool find_difference(const struct node *node, const struct txn_item *compare, struct wait_for *wait)
 {
     uint8_t found[LOOK_BYTES];
@@ -322,7 +324,7 @@ static bool find_difference(const struct node *node, const struct txn_item *comp
         uint64_t first = 0;
         while (found[first] == compare->data[at + first])
             first++;
-        first -= first % sizeof wait->wanted; /* of a word all bytes */
+        first -= first % sizeof wait->wanted; /* round down to a whole word */
         wait->place = offset + at + first;
         wait->bytes = (uint8_t)(bytes - first < sizeof wait->wanted ? bytes - first : sizeof wait->wanted);
         memcpy(wait->wanted, compare->data + at + first, wait->bytes);
@@ -331,7 +333,7 @@ static bool find_difference(const struct node *node, const struct txn_item *comp
     return false;
 }
 
-/** Its client wants to wait if a compare fails. Does one? */
+/** Returns true if a transaction with wait_ms must keep waiting because one of its compares fails. */
 static bool has_to_wait(const struct node *node, const struct wire_txn *txn, struct wait_for *wait)
 {
     uint64_t now_ns = clock_mono_ns();
@@ -358,7 +360,7 @@ enum executed run_items(const struct executor *with, const struct wire_request *
         items.answer = put_hoped(request, reply->at);
         items.waits = request->txn->wait_ms && clock_mono_ns() < reply->wait.until_ns;
         executed = request->txn->has_id ? run_message(with, request, reply, &items, NULL) : run_once(with, request, reply, &items);
-    } while (items.waits && executed == EXECUTED_WAIT && items.difference_count > 0); /* another transaction was faster */
+    } while (items.waits && executed == EXECUTED_WAIT && items.difference_count > 0); /* lost a race with another transaction */
     return executed;
 }
 
@@ -369,7 +371,7 @@ enum executed refuse_items(const struct executor *with, const struct wire_reques
     return run_message(with, request, reply, NULL, &(struct refusal){status, text});
 }
 
-/** Decide, or Resolve, which is about one transaction. */
+/** Executes a Decide or a Resolve. */
 enum executed run_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     return request->txn->more_count ? run_decisions(with, request, reply) : run_message(with, request, reply, NULL, NULL);

@@ -22,25 +22,25 @@
 
 #define TICK_BUSY_S 0.02
 #define TICK_IDLE_S 1.
-#define END_NS 3000000000u /* a server that stops waits so long at most for the end of long transactions */
+#define END_NS 3000000000u /* Time that a stopping server waits for long transactions to be resolved. */
 
-/** A prepared transaction whose outcome is being found out, and then carried out by a worker. */
+/** An in-doubt transaction. Once it is resolved, a worker applies the outcome. */
 struct doubt {
-    struct task task; /* first */
+    struct task task; /* must be first */
     LIST_ENTRY(doubt) link;
     struct lane_id id;
-    uint64_t look; /* the last one at all prepared transactions that has found it */
+    uint64_t look; /* Number of the last scan that found it. */
     struct resolver resolver;
     struct lane_participant participants[];
 };
 
-/** A session that is being given back. */
+/** A session that is being collected. */
 struct collecting {
     uint32_t session;
-    uint64_t generation; /* 0: not looked at yet */
-    uint64_t heard_ns;   /* of its client, when this began */
+    uint64_t generation; /* 0 until the session is first read. */
+    uint64_t heard_ns;   /* Time of the client's last activity when collection started. */
     struct collector collector;
-    struct lane_participant participants[GRID_NODES_MAX]; /* of what is being told */
+    struct lane_participant participants[GRID_NODES_MAX]; /* Participants of the transaction whose commit is being sent. */
 };
 
 struct txn_cleanup {
@@ -53,17 +53,17 @@ struct txn_cleanup {
     ev_timer tick;
     pthread_t thread;
     struct txn_peers peers;
-    _Atomic bool has_lost;          /* connections with sessions, since it looked */
-    struct doubt **doubt_of;        /* owned: by session * LANES + lane */
+    _Atomic bool has_lost;          /* A connection with sessions has closed since the last scan. */
+    struct doubt **doubt_of;        /* owned; indexed by session * LANES + lane */
     LIST_HEAD(, doubt) doubts;      /* owned */
-    uint64_t looks;                 /* at all prepared transactions */
-    struct collecting **collecting; /* owned, like its elements: by session */
-    bool collects;                  /* there are some */
-    uint64_t look_ns;               /* when forsaken sessions are looked for again */
-    uint64_t oldest_found_ns;       /* by the look that is under way */
-    _Atomic uint64_t end_ns;        /* the thread ends then, or sooner; UINT64_MAX: it was not told to */
+    uint64_t looks;                 /* Number of scans so far. */
+    struct collecting **collecting; /* owned, as are its elements; indexed by session */
+    bool collects;                  /* Some session is being collected. */
+    uint64_t look_ns;               /* When to search for abandoned sessions again. */
+    uint64_t oldest_found_ns;       /* Oldest prepare time found by the current scan. */
+    _Atomic uint64_t end_ns;        /* Deadline for the thread to exit, or UINT64_MAX if it is not stopping. */
     _Atomic uint32_t in_doubt;
-    _Atomic uint64_t oldest_ns;     /* when the oldest prepared one was prepared; UINT64_MAX: there is none */
+    _Atomic uint64_t oldest_ns;     /* Prepare time of the oldest prepared transaction, or UINT64_MAX. */
 };
 
 /* ---- transactions in doubt ---- */
@@ -78,7 +78,7 @@ static bool same_id(const struct lane_id *a, const struct lane_id *b)
     return a->session == b->session && a->lane == b->lane && a->generation == b->generation && a->sequence == b->sequence;
 }
 
-/** Nothing more is to be found out about it. It stays the caller's. */
+/** Removes the transaction from the in-doubt list, without freeing it. */
 static void forget_doubt(struct txn_cleanup *cleanup, struct doubt *doubt)
 {
     struct doubt **at = doubt_at(cleanup, doubt->id.session, doubt->id.lane);
@@ -95,7 +95,7 @@ static void log_txn(const struct lane_id *id, const char *what)
     log_line(LOG_WARN, "txn", "resolve", keys, "%s", what);
 }
 
-/** Begin to find out what becomes of a prepared transaction; its session is locked. When memory is short, later. */
+/** Starts resolving a prepared transaction. Its session must be locked. If out of memory, a later scan retries. */
 static void make_doubt(struct txn_cleanup *cleanup, const struct lane_id *id, uint64_t now_ns)
 {
     const struct node *node = cleanup->node;
@@ -118,7 +118,7 @@ static void make_doubt(struct txn_cleanup *cleanup, const struct lane_id *id, ui
     atomic_fetch_add_explicit(&cleanup->in_doubt, 1, memory_order_relaxed);
 }
 
-/** One prepared lane, whose session is locked. */
+/** Checks whether a prepared lane is in doubt. Its session must be locked. */
 static void look_at_lane(struct txn_cleanup *cleanup, uint32_t session, uint32_t lane, bool frozen, uint64_t now_ns)
 {
     struct segment *segment = cleanup->node->segment;
@@ -141,7 +141,7 @@ static void look_at_lane(struct txn_cleanup *cleanup, uint32_t session, uint32_t
         make_doubt(cleanup, &id, now_ns);
 }
 
-/** Find what is in doubt by now, and what is not any more. */
+/** Scans all prepared transactions and updates the in-doubt list. */
 static void look_at_prepared(struct txn_cleanup *cleanup, uint64_t now_ns)
 {
     struct segment *segment = cleanup->node->segment;
@@ -155,7 +155,7 @@ static void look_at_prepared(struct txn_cleanup *cleanup, uint64_t now_ns)
             look_at_lane(cleanup, session, lane, frozen, now_ns);
             segment_session_unlock(segment, session);
         } else if (doubt) {
-            doubt->look = cleanup->looks; /* another thread acts on it: the next look will tell */
+            doubt->look = cleanup->looks; /* another thread holds the session; keep it until the next scan */
         }
     }
     atomic_store_explicit(&cleanup->oldest_ns, cleanup->oldest_found_ns, memory_order_relaxed);
@@ -168,7 +168,7 @@ static void look_at_prepared(struct txn_cleanup *cleanup, uint64_t now_ns)
     }
 }
 
-/** On a worker. Where the node is being restored nothing is done: all sessions end. */
+/** Applies a resolved outcome on a worker. Does nothing during a restore, which closes all sessions. */
 static void carry_out(struct task *task, const struct executor *with)
 {
     struct doubt *doubt = (struct doubt *)task;
@@ -191,7 +191,7 @@ static void carry_out(struct task *task, const struct executor *with)
     free(doubt);
 }
 
-/** If its outcome is known, let a worker carry that out. */
+/** Passes the transaction to a worker if its outcome is known. */
 static void conclude(struct txn_cleanup *cleanup, struct doubt *doubt)
 {
     if (doubt->resolver.conclusion == RESOLVER_IN_DOUBT)
@@ -201,7 +201,7 @@ static void conclude(struct txn_cleanup *cleanup, struct doubt *doubt)
     workers_put(cleanup->workers, &doubt->task);
 }
 
-/** In whose name other nodes are asked, so that nobody can make this node speak about the transactions of others. */
+/** Returns the owner on whose behalf other nodes are queried, so that a client cannot use this node to affect other users' transactions. */
 static uint64_t owner_of(const struct txn_cleanup *cleanup, uint32_t session)
 {
     return context_own() ? txn_sessions_owner(cleanup->node->sessions, session) : 0;
@@ -220,9 +220,9 @@ static void ask(struct txn_cleanup *cleanup, uint64_t now_ns)
     }
 }
 
-/* ---- sessions that nobody uses ---- */
+/* ---- abandoned sessions ---- */
 
-/** The lane that the collector wants to see; its session is locked. */
+/** Passes the lane that the collector asked for to it. The session must be locked. */
 static void show_lane(struct txn_cleanup *cleanup, struct collecting *collecting, const struct lane_view *view, uint64_t now_ns)
 {
     const struct node *node = cleanup->node;
@@ -235,13 +235,13 @@ static void show_lane(struct txn_cleanup *cleanup, struct collecting *collecting
             log_txn(&id, "the record of its participants is damaged: they are not told about it");
             count = 0;
         }
-        if (count) /* memcpy takes no null pointer */
+        if (count) /* memcpy() must not get a null pointer */
             memcpy(collecting->participants, participants, count * sizeof *participants);
     }
     collector_on_lane(&collecting->collector, view, collecting->participants, count, self, now_ns);
 }
 
-/** Go on as far as it goes without others. False: it is over, one way or the other. */
+/** Advances the collection as far as possible without waiting for other nodes. Returns false once it has finished or was cancelled. */
 static bool collect(struct txn_cleanup *cleanup, struct collecting *collecting, uint64_t now_ns)
 {
     const struct node *node = cleanup->node;
@@ -277,7 +277,7 @@ static bool collect(struct txn_cleanup *cleanup, struct collecting *collecting, 
     return !over;
 }
 
-/** NULL: out of memory, so the next look finds it again. */
+/** Starts collecting a session. Returns NULL if out of memory; the next scan retries. */
 static struct collecting *begin_to_collect(const struct txn_cleanup *cleanup, uint32_t session)
 {
     struct collecting *collecting = calloc(1, sizeof *collecting);
@@ -340,7 +340,7 @@ static void look(struct txn_cleanup *cleanup)
 {
     uint64_t now_ns = clock_mono_ns();
     uint32_t ticket = restore_gate_enter(cleanup->node->gate, cleanup->actor);
-    if (ticket) { /* else the node is being restored, and all sessions end */
+    if (ticket) { /* otherwise a restore is running, which closes all sessions */
         look_at_prepared(cleanup, now_ns);
         ask(cleanup, now_ns);
         collect_all(cleanup, now_ns);
@@ -350,7 +350,8 @@ static void look(struct txn_cleanup *cleanup)
     txn_peers_tick(&cleanup->peers, now_ns);
 }
 
-/** The successor may be an older version, to which a segment with a long transaction in doubt looks damaged: find out what becomes of it, if possible. */
+/** Exits the loop when stopping, but first tries to resolve long transactions: an older server would take a segment with one in doubt for
+ *  damaged. */
 static void end_if_done(struct txn_cleanup *cleanup)
 {
     uint64_t end_ns = atomic_load(&cleanup->end_ns);
@@ -368,7 +369,7 @@ static void wake_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events U
 {
     struct txn_cleanup *cleanup = watcher->data;
     if (atomic_exchange(&cleanup->has_lost, false))
-        look(cleanup); /* their transactions are in doubt at once */
+        look(cleanup); /* their transactions are in doubt immediately */
     else
         set_pace(cleanup, true);
     end_if_done(cleanup);
@@ -378,12 +379,12 @@ static void *txn_cleanup_main(void *arg)
 {
     struct txn_cleanup *cleanup = arg;
     (void)pthread_setname_np(pthread_self(), "resolving");
-    look(cleanup); /* at what an earlier server left prepared */
+    look(cleanup); /* handle what an earlier server left prepared */
     ev_run(cleanup->loop, 0);
     return NULL;
 }
 
-/* ---- called by others ---- */
+/* ---- called by other threads ---- */
 
 static void prepared_cb(void *arg)
 {
@@ -405,7 +406,7 @@ void txn_cleanup_fill_status(const struct txn_cleanup *cleanup, Mcomp__V1__Statu
     result->prepared_oldest_ms = result->prepared && oldest_ns < now_ns ? (now_ns - oldest_ns) / 1000000u : 0;
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 void txn_cleanup_stop(struct txn_cleanup *cleanup)
 {

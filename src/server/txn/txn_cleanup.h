@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The thread that brings to an end what clients have left behind: transactions that are prepared and not decided, and sessions that nobody uses.
- *  What is right is decided by core/txn/resolver.h and core/txn/collector.h; the other participants are asked over connections of its own (txn_peers.h).
+/** A thread that cleans up after clients: it resolves transactions that are prepared but undecided, and collects unused sessions. The logic
+ *  is in core/txn/resolver.h and core/txn/collector.h. It queries the other participants over its own connections (txn_peers.h).
  *
- *  It looks at all prepared transactions every 20 ms while there are any, else once a second. */
+ *  It scans the prepared transactions every 20 ms while there are any, and otherwise once a second. */
 #ifndef SERVER_TXN_TXN_CLEANUP_H
 #define SERVER_TXN_TXN_CLEANUP_H
 
@@ -15,19 +15,19 @@ struct node;
 struct workers;
 struct txn_cleanup;
 
-/** Before anything acts on transactions. workers carry decisions out. actor: the thread's number for restore_gate_enter() and txn_sessions.h; it has no redo
- *  record. */
+/** Starts the thread. Call it before any transaction runs. `workers` apply its decisions. `actor` is its thread index for
+ *  restore_gate_enter() and txn_sessions.h; it has no redo record. */
 MUST_CHECK enum mcomp_status txn_cleanup_start(struct txn_cleanup **cleanup, const struct node *node, struct workers *workers, uint32_t actor, struct err *err);
 
-/** A connection that had sessions is gone. Any thread. */
+/** Reports that a connection with sessions has closed. Thread-safe. */
 void txn_cleanup_lost(struct txn_cleanup *cleanup, uint64_t conn);
 
-/** in_doubt and prepared_oldest_ms, as the thread found them at its last look; after txn_sessions_fill_status. Any thread. */
+/** Fills in `in_doubt` and `prepared_oldest_ms` from the last scan. Call it after txn_sessions_fill_status(). Thread-safe. */
 void txn_cleanup_fill_status(const struct txn_cleanup *cleanup, Mcomp__V1__StatusResult *result);
 
-/** End the thread. What is in doubt stays so. NULL is allowed. */
+/** Stops the thread. Unresolved transactions stay in doubt. Accepts NULL. */
 void txn_cleanup_stop(struct txn_cleanup *cleanup);
-/** After txn_cleanup_stop, when nobody can call anything of this any more. NULL is allowed. */
+/** Frees the state after txn_cleanup_stop(). No thread may still be using it. Accepts NULL. */
 void txn_cleanup_free(struct txn_cleanup *cleanup);
 
 #endif

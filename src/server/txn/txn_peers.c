@@ -13,8 +13,8 @@
 #include "server/request/node.h"
 
 #define HELLO_ID UINT64_MAX
-#define SILENCE_NS 5000000000ull /* a node that owes an answer for so long is given up */
-#define PROCESS_SILENCE_NS 1000000000ull /* the same where another process may have taken over */
+#define SILENCE_NS 5000000000ull /* Time without a response after which the connection is dropped. */
+#define PROCESS_SILENCE_NS 1000000000ull /* Shorter timeout for nodes that may have failed over. */
 
 static void lost_cb(void *arg, uint32_t node, const struct err *err)
 {
@@ -33,7 +33,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
     peer->calls = 0;
 }
 
-/* ---- answers ---- */
+/* ---- responses ---- */
 
 static enum mcomp_status greeted(struct txn_peers *peers, uint32_t node, const struct wire_response *response, struct err *err)
 {
@@ -67,7 +67,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     peers->peer[node].heard_ns = clock_mono_ns();
     if (!wire_response_decode(&response, body, bytes, &peers->arena))
         code = err_set(&err, MCOMP_INTERNAL, "invalid response");
-    else if (response.id == 0) /* why it is about to close */
+    else if (response.id == 0) /* the reason why the peer is about to close */
         code = err_set(&err, response.status == MCOMP_OK ? MCOMP_UNKNOWN : response.status, "%.*s", (int)response.message_bytes,
                        response.message ? response.message : "");
     else
@@ -100,7 +100,7 @@ static struct outgoing *make_hello(void *arg, uint32_t node)
     return txn_peers_hello(((const struct txn_peers *)arg)->config, node);
 }
 
-/* ---- asking ---- */
+/* ---- requests ---- */
 
 static struct outgoing *make_request(const struct peer_call *call, const struct lane_id *there)
 {
@@ -122,7 +122,7 @@ void txn_peers_send(struct txn_peers *peers, uint32_t node, const struct peer_ca
         return;
     asked.id = peer->last_id + 1;
     struct peer_call *place = &peer->call[asked.id % PEER_CALLS_MAX];
-    if (place->id != 0 || !feed_wait(peers->feed)) /* a decision that others carry out must outlive this server */
+    if (place->id != 0 || !feed_wait(peers->feed)) /* a decision that others apply must survive this server */
         return;
     struct outgoing *out = make_request(&asked, there);
     if (!out)
@@ -147,7 +147,7 @@ void txn_peers_tick(struct txn_peers *peers, uint64_t now_ns)
     }
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *config, uint32_t self, struct ev_loop *loop, peer_answer *answer, void *arg,
                                  struct feed *feed, struct err *err)

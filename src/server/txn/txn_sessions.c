@@ -12,31 +12,31 @@
 #include "server/conn/tenants.h"
 #include "server/monitor/stats.h"
 
-#define TAKE_TRIES 8u /* sessions that are looked at for one that can be closed at once, and that are revoked at a time if none can */
-#define REVOKED_NS UINT64_C(500000000) /* a connected client that is silent for so long has all answers */
-#define WANTED_NS (2 * COLLECTOR_LOST_NS) /* so long after a client found no session free, silent ones have less time */
+#define TAKE_TRIES 8u /* Sessions tried for immediate eviction, and the most that may be revoked at once. */
+#define REVOKED_NS UINT64_C(500000000) /* A connected client that is idle this long has received all its replies. */
+#define WANTED_NS (2 * COLLECTOR_LOST_NS) /* How long sessions count as scarce after a client found none free. */
 
-/** What is known of a session's client. */
+/** Volatile state of a session's client. */
 struct contact {
-    _Atomic uint64_t heard_ns; /* 0: nobody has had the session since the server began */
-    _Atomic uint64_t lost_ns;  /* when its connection ended; 0: it has not */
-    _Atomic uint64_t conn;     /* number of the connection that used it last; 0: none that is open */
-    _Atomic uint64_t owner;    /* as txn_sessions_owner() has it */
-    _Atomic uint64_t tenant;   /* who opened it; 0: that was at another server */
-    _Atomic bool revoked;      /* another tenant needs it: no transaction begins in it, and it is collected soon */
+    _Atomic uint64_t heard_ns; /* Time of the last activity, or 0 if the session is unused. */
+    _Atomic uint64_t lost_ns;  /* When its connection closed, or 0. */
+    _Atomic uint64_t conn;     /* Number of the connection that used it last, or 0 if that has closed. */
+    _Atomic uint64_t owner;    /* Cached value of txn_sessions_owner(). */
+    _Atomic uint64_t tenant;   /* Tenant that opened it, or 0 if it was opened on another server. */
+    _Atomic bool revoked;      /* Needed by another tenant. It accepts no new transactions and is collected soon. */
 };
 
-/** What is known of the transaction of a lane that comes after the one on record. */
+/** Prepares announced for the next transaction of a lane. */
 struct expected {
-    _Atomic uint64_t sequence; /* of which Prepares are on their way */
-    _Atomic uint32_t count;    /* so many */
+    _Atomic uint64_t sequence; /* Sequence number of the announced Prepares. */
+    _Atomic uint32_t count;    /* Number of announced Prepares. */
     struct participant_wait wait;
 };
 
-/** Counters of one acting thread, on cache lines of their own. */
+/** Per-thread counters, on their own cache lines. */
 struct counts {
     _Alignas(64) stat_counter committed;
-    stat_counter busy, compare, frozen, other; /* aborted */
+    stat_counter busy, compare, frozen, other; /* Aborts, by reason. */
     stat_counter resolved, collected;
 };
 
@@ -44,16 +44,16 @@ struct txn_sessions {
     struct segment *segment; /* borrowed */
     void (*prepared)(void *arg);
     void *prepared_arg;
-    uint32_t sessions;       /* that there can be */
-    struct contact *contact; /* owned, of each */
-    struct expected *expected; /* owned, of each lane */
+    uint32_t sessions;       /* Maximum number of sessions. */
+    struct contact *contact; /* owned; one per session */
+    struct expected *expected; /* owned; one per lane */
     uint32_t actors;
-    struct counts *counts;   /* owned, of each */
-    _Atomic uint64_t refused_ns; /* when a client found no session free; 0: none did */
+    struct counts *counts;   /* owned; one per thread */
+    _Atomic uint64_t refused_ns; /* When a client last found no free session, or 0. */
     _Alignas(64) _Atomic bool watched;
 };
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 enum mcomp_status txn_sessions_open(struct txn_sessions **out, struct segment *segment, uint32_t actors, struct err *err)
 {
@@ -73,7 +73,7 @@ enum mcomp_status txn_sessions_open(struct txn_sessions **out, struct segment *s
     for (uint32_t i = 0; i < limit; i++) {
         struct contact *contact = &sessions->contact[i];
         segment_session_lock(segment, i);
-        if (segment_session_client(segment, i, client)) { /* its connection ended with the server that had it */
+        if (segment_session_client(segment, i, client)) { /* its connection closed with the previous server */
             atomic_init(&contact->heard_ns, now_ns);
             atomic_init(&contact->lost_ns, now_ns);
             atomic_init(&contact->owner, le64_get(client));
@@ -120,7 +120,7 @@ void txn_sessions_touch(struct txn_sessions *sessions, uint32_t session, uint64_
     atomic_store_explicit(&contact->lost_ns, 0, memory_order_relaxed);
 }
 
-/** The client's number as it is kept. An owner takes the first half of it: so he is known to later servers, too, and is the same at all nodes. */
+/** Builds the stored client ID. An owner replaces its first half, so that the owner survives restarts and is the same at all nodes. */
 static void mark_client(uint8_t marked[SEGMENT_CLIENT_BYTES], const uint8_t client[SEGMENT_CLIENT_BYTES], uint64_t owner)
 {
     memcpy(marked, client, SEGMENT_CLIENT_BYTES);
@@ -162,7 +162,7 @@ enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint
     return MCOMP_OK;
 }
 
-/* ---- when all are taken ---- */
+/* ---- eviction when all sessions are in use ---- */
 
 static uint64_t tenant_of(const struct txn_sessions *sessions, uint32_t session)
 {
@@ -170,8 +170,8 @@ static uint64_t tenant_of(const struct txn_sessions *sessions, uint32_t session)
     return atomic_load_explicit(&contact->heard_ns, memory_order_relaxed) ? atomic_load_explicit(&contact->tenant, memory_order_relaxed) : 0;
 }
 
-/** The tenant with the most sessions, found with one look at each. Tenants whose numbers have the same remainder count as one. That is rare, and may lead to
- *  another one, which then has fewer than it seems. */
+/** Returns the tenant with the most sessions, in one pass. Tenants whose numbers collide modulo the table size are counted together, which
+ *  in rare cases picks the wrong one. */
 static uint64_t find_richest(const struct txn_sessions *sessions)
 {
     enum { SHARES = 1021 };
@@ -187,8 +187,8 @@ static uint64_t find_richest(const struct txn_sessions *sessions)
     return richest;
 }
 
-/** May the session, which is locked, be closed at once if nothing is prepared in it? Its client is there and has all answers, and no other node needs a record
- *  of it. */
+/** Returns true if a locked session without prepared transactions can be closed at once: its client is connected and has all replies, and
+ *  no other node needs its records. */
 static bool is_dispensable(const struct txn_sessions *sessions, uint32_t session, uint64_t *generation)
 {
     struct lane_view view;
@@ -204,7 +204,7 @@ static bool is_dispensable(const struct txn_sessions *sessions, uint32_t session
     return view.generation != 0;
 }
 
-/** Close the session if that does no harm. Its client opens another one when it is told that this one is gone. */
+/** Closes the session if that is harmless. Its client opens a new one when it finds out. */
 static bool take_session(struct txn_sessions *sessions, uint32_t session)
 {
     uint64_t generation;
@@ -221,7 +221,8 @@ static bool is_revoked(const struct txn_sessions *sessions, uint32_t session)
     return atomic_load_explicit(&sessions->contact[session].revoked, memory_order_relaxed);
 }
 
-/** Close a session of the tenant that has the most of them, if `newcomer` has fewer. False: there is none, or some were revoked, and are free in a moment. */
+/** Closes a session of the tenant with the most, if `newcomer` has fewer. Returns false if none could be closed; some may then have been
+ *  revoked, to be freed shortly. */
 static bool take_away(struct txn_sessions *sessions, uint64_t newcomer)
 {
     uint64_t richest = find_richest(sessions), before_ns = 0;
@@ -234,7 +235,7 @@ static bool take_away(struct txn_sessions *sessions, uint64_t newcomer)
     }
     if (!richest || !tenant_gives_way(most, own))
         return false;
-    for (uint32_t tries = 0; tries < TAKE_TRIES; tries++) { /* the idlest first */
+    for (uint32_t tries = 0; tries < TAKE_TRIES; tries++) { /* least active first */
         uint32_t idlest = UINT32_MAX;
         uint64_t idlest_ns = UINT64_MAX;
         for (uint32_t i = 0; i < sessions->sessions; i++) {
@@ -255,11 +256,11 @@ static bool take_away(struct txn_sessions *sessions, uint64_t newcomer)
     return false;
 }
 
-/** What was opened, unless it was given to another client meanwhile. */
+/** Opens the session in the segment and records its client. */
 static enum mcomp_status open_session(struct txn_sessions *sessions, const struct txn_client *client, const uint8_t name[SEGMENT_CLIENT_BYTES],
                                       uint32_t *session, uint64_t *generation, struct err *err)
 {
-    for (int i = 0; i < 2; i++) { /* it may have been collected before it was touched; from then on it is not */
+    for (int i = 0; i < 2; i++) { /* twice, since it may be collected before the first touch but not after */
         enum mcomp_status code = segment_session_open(sessions->segment, name, session, generation, err);
         if (code != MCOMP_OK)
             return code;
@@ -292,7 +293,7 @@ void txn_sessions_lose(struct txn_sessions *sessions, uint64_t conn, uint64_t no
         if (found != conn)
             continue;
         atomic_store_explicit(&contact->lost_ns, now_ns, memory_order_relaxed);
-        /* Another connection has taken over meanwhile: it may have reset lost_ns too early. */
+        /* Another connection has taken over, and may have cleared lost_ns before we set it. */
         if (!atomic_compare_exchange_strong(&contact->conn, &found, 0))
             atomic_store_explicit(&contact->lost_ns, 0, memory_order_relaxed);
     }
@@ -322,7 +323,7 @@ bool txn_sessions_is_forsaken(const struct txn_sessions *sessions, uint32_t sess
     return lost || wanted || now_ns > heard_ns + COLLECTOR_IDLE_NS;
 }
 
-/* ---- votes on their way ---- */
+/* ---- announced Prepares ---- */
 
 static struct expected *expected_of(const struct txn_sessions *sessions, const struct lane_id *id)
 {
@@ -342,7 +343,8 @@ void txn_sessions_expect(struct txn_sessions *sessions, const struct lane_id *id
     }
 }
 
-/** Somebody asks about a transaction that would be aborted by that. Its client's own question comes behind its Prepare, if there is one. */
+/** Returns true if a Resolve should not abort the transaction yet, because its Prepare may be in transit. The client's own Resolve always
+ *  arrives after its Prepare. */
 static bool is_on_its_way(struct txn_sessions *sessions, const struct txn_work *work)
 {
     struct expected *lane = expected_of(sessions, &work->id);
@@ -356,7 +358,7 @@ static bool is_on_its_way(struct txn_sessions *sessions, const struct txn_work *
 
 /* ---- messages ---- */
 
-/** The record was made just now. */
+/** Reports and counts an outcome that was just recorded. */
 static ALWAYS_INLINE void say_end(struct txn_sessions *sessions, uint32_t writer, const struct lane_view *view, struct txn_said *said)
 {
     struct counts *counts = &sessions->counts[writer];
@@ -366,7 +368,7 @@ static ALWAYS_INLINE void say_end(struct txn_sessions *sessions, uint32_t writer
         stat_add(&counts->committed, 1);
     if (view->state != LANE_ABORTED)
         return;
-    if (view->reason == LANE_MEMORY) /* records of silent clients are in the way, as their sessions may be */
+    if (view->reason == LANE_MEMORY) /* idle clients' records use up the space, so collect their sessions sooner */
         atomic_store_explicit(&sessions->refused_ns, clock_coarse_ns(), memory_order_relaxed);
     stat_add(view->reason == LANE_BUSY      ? &counts->busy
              : view->reason == LANE_COMPARE ? &counts->compare
@@ -391,7 +393,7 @@ static enum segment_outcome carry_out(struct txn_sessions *sessions, uint32_t wr
     case PARTICIPANT_COMMIT:
         outcome = segment_commit(segment, writer, &work->id, may_wait);
         break;
-    default: /* ABORT and FORCE; WAIT and ANSWER do not come here */
+    default: /* ABORT and FORCE; the caller handles WAIT and ANSWER */
         outcome = segment_abort(segment, &work->id, decision->reason, may_wait);
         break;
     }
@@ -400,7 +402,7 @@ static enum segment_outcome carry_out(struct txn_sessions *sessions, uint32_t wr
     return outcome;
 }
 
-/** Would the message begin a transaction? Then it is not on record, so nothing was done for it. */
+/** Returns true if the message would start a new transaction, of which there is no record yet. */
 static bool begins(const struct lane_view *view, const struct txn_work *work)
 {
     return (work->message == TXN_PREPARE || work->message == TXN_EXECUTE) && (view->state == LANE_NONE || work->id.sequence > view->sequence);
@@ -441,7 +443,7 @@ enum segment_outcome txn_sessions_act(struct txn_sessions *sessions, uint32_t wr
         *said = (struct txn_said){.later = true};
         return SEGMENT_DONE;
     }
-    MC_ASSERT(decision.action != PARTICIPANT_WAIT); /* who commits has the session's lock from the beginning to the end */
+    MC_ASSERT(decision.action != PARTICIPANT_WAIT); /* a commit holds the session's lock throughout */
     enum segment_outcome outcome = carry_out(sessions, writer, may_wait, work, &decision, &view);
     if (outcome == SEGMENT_DONE)
         say_end(sessions, writer, &view, said);
@@ -463,7 +465,7 @@ enum segment_outcome txn_sessions_execute_once(struct txn_sessions *sessions, ui
 bool txn_sessions_unwatch(struct txn_sessions *sessions)
 {
     struct segment_transaction_counts counts;
-    atomic_exchange(&sessions->watched, false); /* with the one in carry_out: either this sees what is prepared, or that sees that no thread watches */
+    atomic_exchange(&sessions->watched, false); /* pairs with the exchange in apply_decision(), so one side sees the other */
     segment_count_transactions(sessions->segment, &counts);
     if (counts.prepared == 0)
         return true;
@@ -477,10 +479,10 @@ void txn_sessions_count(struct txn_sessions *sessions, uint32_t writer, bool col
     stat_add(collected ? &counts->collected : &counts->resolved, 1);
 }
 
-/* ---- for people ---- */
+/* ---- monitoring ---- */
 
 struct listed {
-    Mcomp__V1__PreparedTransaction one; /* first */
+    Mcomp__V1__PreparedTransaction one; /* must be first */
     Mcomp__V1__TransactionId id;
     uint32_t node[GRID_NODES_MAX];
     uint64_t prepared_ns;
@@ -531,7 +533,7 @@ void *txn_sessions_list(struct txn_sessions *sessions, uint64_t owner, Mcomp__V1
         if (result->n_transactions < TXNS_LIST_MAX)
             spare = &row[++result->n_transactions];
         else
-            spare = (struct listed *)list[TXNS_LIST_MAX]; /* the youngest */
+            spare = (struct listed *)list[TXNS_LIST_MAX]; /* reuse the newest */
     }
     return row;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Minitransactions at this node: carries out what src/core/txn decides on what src/storage/segment keeps, and remembers what of it need not outlive the
- *  server: who is behind a session, and when it was heard of last. Knows no socket and no message. */
+/** Minitransactions at this node. Applies the decisions of src/core/txn to the records in src/storage/segment, and tracks the volatile
+ *  state of each session: its connection and last activity. It does no I/O. */
 #ifndef SERVER_TXN_TXN_SESSIONS_H
 #define SERVER_TXN_TXN_SESSIONS_H
 
@@ -12,110 +12,115 @@
 #include "mcomp.pb-c.h"
 #include "storage/segment/txn/transaction.h"
 
-struct txn_sessions; /* opaque; any thread */
+struct txn_sessions; /* opaque; thread-safe */
 
-/** Sessions that clients have already count as heard of now, and their connections as lost. actors: threads that call what has a parameter `writer`; each has a
- *  number below, which is that of its redo record if it has one. Errors: RESOURCE_EXHAUSTED. */
+/** Creates the session table. Existing sessions start as just active but disconnected. `actors` is the number of threads that call
+ *  functions with a `writer` parameter; that is the thread's index, and also its redo record if it has one. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status txn_sessions_open(struct txn_sessions **sessions, struct segment *segment, uint32_t actors, struct err *err);
-/** No other call may be running. NULL is allowed. */
+/** Frees the table. No other call may be running. Accepts NULL. */
 void txn_sessions_close(struct txn_sessions *sessions);
-/** prepared: there are prepared transactions, and no thread watches them. Called with a session locked, so it must not lock one. Before anything acts. */
+/** Sets the callback for when a transaction is prepared while no thread is watching. It runs with a session locked, so it must not lock
+ *  one. Set it before any transaction runs. */
 void txn_sessions_on_prepared(struct txn_sessions *sessions, void (*prepared)(void *arg), void *arg);
 
 /* ---- sessions ---- */
 
-/** A client that wants a session. */
+/** A client that requests a session. */
 struct txn_client {
-    uint64_t conn;   /* number of its connection, not 0 */
-    uint64_t owner;  /* who alone may name the session from then on, at whatever node; 0: everybody */
-    uint64_t tenant; /* struct tenant.number */
-    const uint8_t *name; /* SEGMENT_CLIENT_BYTES, chosen by it */
+    uint64_t conn;   /* Connection number, never 0. */
+    uint64_t owner;  /* The only owner that may use the session, at any node. 0 allows everyone. */
+    uint64_t tenant; /* The tenant's `number`. */
+    const uint8_t *name; /* SEGMENT_CLIENT_BYTES chosen by the client. */
 };
 
-/** The client's session. If all are taken, the tenant with the most loses its idlest one to one with fewer.
- *  Errors: RESOURCE_EXHAUSTED, all sessions are taken. */
+/** Opens the client's session. If all are in use, evicts the least active session of the tenant with the most, provided that this tenant
+ *  has fewer.
+ *  Errors: RESOURCE_EXHAUSTED if no session is free. */
 MUST_CHECK enum mcomp_status txn_sessions_open_session(struct txn_sessions *sessions, const struct txn_client *client, uint32_t *session, uint64_t *generation,
                                                        struct err *err);
 
-/** Who may name the session, which is one and locked, or has a transaction in doubt. Of use only where sessions were opened with an owner. */
+/** Returns the session's owner. The session must be valid, and be locked or have a transaction in doubt. Meaningful only if sessions are
+ *  opened with an owner. */
 uint64_t txn_sessions_owner(const struct txn_sessions *sessions, uint32_t session);
 
-/** Is it a session at all, somebody's or not? */
+/** Returns true if the session number is in range, whether or not it is in use. */
 bool txn_sessions_has_session(const struct txn_sessions *sessions, uint32_t session);
 
-/** Whether a session is this owner's, as far as can be told without its lock: for what does no harm if it is not. Any number is allowed. */
+/** Checks the session's owner without locking, so the result may be stale. Use it only where that is harmless. Accepts any session number. */
 bool txn_sessions_seems_owned(const struct txn_sessions *sessions, uint32_t session, uint64_t owner);
 
-/** A message about the session, which is one, came over connection conn (not 0). client: only its client sends such; what others send as well, counts only if
- *  it comes over the connection that is known for its client's. */
+/** Records activity for a valid session on connection `conn` (not 0). Set `client` for messages that only the session's client sends.
+ *  Others count only if they arrive on the client's known connection. */
 void txn_sessions_touch(struct txn_sessions *sessions, uint32_t session, uint64_t conn, bool client);
 
-/** A Prepare of this transaction is being received, or waits for a worker: until it is executed, or lost (expected false), nobody's question aborts the
- *  transaction, as long as no snapshot waits. Each call with true is followed by one with false. Any id is allowed. */
+/** Announces (`expected` true) or withdraws a Prepare that is being received or is waiting for a worker. While it is announced, a Resolve
+ *  does not abort the transaction, unless a snapshot is waiting. Calls must be paired. Accepts any ID. */
 void txn_sessions_expect(struct txn_sessions *sessions, const struct lane_id *id, bool expected);
 
-/** Close the session, which is locked, if it has this generation and owner (0: any). FAILED_PRECONDITION: a transaction is prepared in it. */
+/** Closes a locked session if it has this generation and owner (0 matches any owner). Errors: FAILED_PRECONDITION if it has a prepared
+ *  transaction. */
 MUST_CHECK enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint32_t session, uint64_t generation, uint64_t owner, struct err *err);
 
-/** A connection is gone: its sessions count as lost from now_ns on. conn: not 0. */
+/** Marks the sessions of connection `conn` (not 0) as disconnected since `now_ns`. */
 void txn_sessions_lose(struct txn_sessions *sessions, uint64_t conn, uint64_t now_ns);
 
-/** Its client is gone, or has been silent, for so long that it is to be collected; silent clients have less time while others find no session free. */
+/** Returns true if the client has been disconnected or idle long enough for its session to be collected. Idle clients get less time while
+ *  sessions are scarce. */
 bool txn_sessions_is_forsaken(const struct txn_sessions *sessions, uint32_t session, uint64_t now_ns);
-/** No connection of its client is there: it ended, or the server is another by now, and no other has named the session since. */
+/** Returns true if the session has no open connection, because that closed or the server restarted, and the client has not returned. */
 bool txn_sessions_is_lost(const struct txn_sessions *sessions, uint32_t session);
-/** When it was heard of last; monotonic nanoseconds. */
+/** Returns the monotonic time of the session's last activity. */
 uint64_t txn_sessions_contact_ns(const struct txn_sessions *sessions, uint32_t session);
 
 /* ---- messages ---- */
 
-/** Whether an Execute with this id, whose session is one and locked, begins a transaction, as nearly all do. False: txn_sessions_act() says what it does. Who
- *  executes it without that counts it then. */
+/** Returns true if an Execute with this ID starts a new transaction, which is the common case. Otherwise use txn_sessions_act(). The
+ *  session must be valid and locked. A caller that then executes it directly must call txn_sessions_count_committed(). */
 MUST_CHECK bool txn_sessions_begins(const struct txn_sessions *sessions, const struct lane_id *id, uint64_t owner);
 void txn_sessions_count_committed(struct txn_sessions *sessions, uint32_t writer, uint32_t count);
 
 struct txn_work {
     enum txn_message message;
-    struct lane_id id;           /* of a session that is one, and locked */
+    struct lane_id id;           /* Its session must be valid and locked. */
     struct segment_items *items; /* PREPARE, EXECUTE */
     const struct lane_participant *participants; /* PREPARE */
     uint32_t participant_count;
-    uint64_t owner; /* to whom the session must belong; 0: to anybody. Otherwise it is as if it was closed */
-    uint64_t conn; /* RESOLVE from a client or node: number of its connection; 0: an answer is needed now */
+    uint64_t owner; /* Required owner of the session, or 0 for any. Other sessions appear closed. */
+    uint64_t conn; /* For RESOLVE, the requester's connection number, or 0 if the reply cannot be deferred. */
 };
 
 struct txn_said {
     struct txn_answer answer;
-    bool later; /* there is no answer yet: the node may still be asked for its vote */
-    bool fresh; /* the record was made by this very call: items tell which compares failed, and have the answer */
+    bool later; /* No outcome yet: the Prepare may still arrive. */
+    bool fresh; /* This call created the record, so `items` holds the results and failed compares. */
 };
 
-/** Carry a message out and say what is recorded. The caller holds the session's lock before and after. DONE: *said is set; else nothing was done, and
- *  what the transaction met. may_wait: never BUSY. writer: the calling thread's. */
+/** Applies a transaction message. The caller holds the session's lock. Returns SEGMENT_DONE and sets *said to the recorded outcome, or else
+ *  returns what blocked it, with no effect. Never returns SEGMENT_BUSY if `may_wait` is set. `writer` is the calling thread's index. */
 MUST_CHECK enum segment_outcome txn_sessions_act(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_work *work,
                                                  struct txn_said *said);
 
-/** Execute a transaction of which nothing is remembered; no session is needed. */
+/** Executes a transaction without recording its outcome. Needs no session. */
 MUST_CHECK enum segment_outcome txn_sessions_execute_once(struct txn_sessions *sessions, uint32_t writer, bool may_wait, struct segment_items *items,
                                                           struct txn_said *said);
 
-/* ---- watching; one thread ---- */
+/* ---- for the cleanup thread ---- */
 
-/** No thread watches prepared transactions any more, so `prepared` will be called; false: there are some, so go on. */
+/** Stops watching prepared transactions, which rearms the `prepared` callback. Returns false, and keeps watching, if there are any. */
 bool txn_sessions_unwatch(struct txn_sessions *sessions);
 
-/** The thread with this number has brought a transaction to its end that its client had left, or has collected a session. */
+/** Counts a resolved transaction or, if `collected` is set, a collected session, for thread `writer`. */
 void txn_sessions_count(struct txn_sessions *sessions, uint32_t writer, bool collected);
 
-/* ---- for people ---- */
+/* ---- monitoring ---- */
 
-/** The fields of a StatusResult, but what txn_cleanup_fill_status knows. */
+/** Fills in the transaction fields of a StatusResult, except those of txn_cleanup_fill_status(). */
 void txn_sessions_fill_status(struct txn_sessions *sessions, Mcomp__V1__StatusResult *result);
 
 #define TXNS_LIST_MAX 100u
 
-/** Transactions that are prepared, the oldest TXNS_LIST_MAX of them. owner: only of its sessions; 0: all. May sleep on sessions' locks. Returns the memory that
- *  *result, which was empty, points to, to be freed with free(). NULL: out of memory. */
+/** Lists the oldest TXNS_LIST_MAX prepared transactions of `owner` (0 for all) in *result, which must be empty. May block on session locks.
+ *  Returns the memory that *result points into, which the caller must free(), or NULL if out of memory. */
 void *txn_sessions_list(struct txn_sessions *sessions, uint64_t owner, Mcomp__V1__ListTransactionsResult *result);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* In place of all others here where the library is missing. */
+/* Stubs that replace the rest of this directory in builds without libraft. */
 #include "server/council/raft/consensus.h"
 
 bool consensus_is_built(void)

@@ -15,34 +15,34 @@
 #include "server/council/raft/engine.h"
 #include "server/council/raft/transport.h"
 
-#define RETRY_NS UINT64_C(1000000000)      /* after a disk has failed */
-#define COMPLAINT_NS UINT64_C(60000000000) /* from one line about it to the next */
-#define FAREWELL_S 0.3                     /* for another voter to lead in our place */
-#define DISK_S 5                           /* for a disk to answer, when we want to close */
+#define RETRY_NS UINT64_C(1000000000)      /* Delay before reopening the store after a disk error. */
+#define COMPLAINT_NS UINT64_C(60000000000) /* Minimum interval between log lines about disk errors. */
+#define FAREWELL_S 0.3                     /* Time allowed for transferring leadership at shutdown. */
+#define DISK_S 5                           /* Time to wait for a hung disk at shutdown. */
 
-/** What another thread has for ours. */
+/** A connection or proposal queued by another thread. */
 struct parcel {
     struct parcel *next;
-    struct channel channel; /* fd -1: it is a request */
+    struct channel channel; /* fd is -1 for a proposal. */
     size_t count;
     uint8_t bytes[];
 };
 
 struct consensus {
     struct consensus_options options;
-    char folder[CONFIG_PATH_BYTES]; /* options.folder: it is opened again after errors of the disk */
+    char folder[CONFIG_PATH_BYTES]; /* Copy of options.folder, needed to reopen the store after disk errors. */
     struct engine engine;
     struct talk talk;
     struct ev_loop *loop; /* owned */
     ev_async wake;
     ev_timer tick, engine_tick, farewell;
-    uint64_t retry_ns;    /* when to look at the disk again; 0: it works */
+    uint64_t retry_ns;    /* When to retry the disk, or 0 if it works. */
     uint64_t complaint_ns;
-    bool complained;      /* that the disk fails */
-    uint32_t leader;      /* as `leader` was told last */
+    bool complained;      /* A disk error has been logged. */
+    uint32_t leader;      /* Last value passed to the `leader` callback. */
     pthread_t thread;
     _Atomic bool stopping, leads;
-    pthread_mutex_t lock; /* guards what follows */
+    pthread_mutex_t lock; /* Guards the fields below. */
     struct parcel *first, *last;
     bool formed;
     char waits[ERR_TEXT_BYTES];
@@ -53,7 +53,7 @@ bool consensus_is_built(void)
     return true;
 }
 
-/* ---- what it waits for ---- */
+/* ---- status messages ---- */
 
 static void add_text(char text[ERR_TEXT_BYTES], const char *more)
 {
@@ -61,7 +61,7 @@ static void add_text(char text[ERR_TEXT_BYTES], const char *more)
     snprintf(text + used, ERR_TEXT_BYTES - used, "%s", more);
 }
 
-enum which { MISSING, FORGETFUL }; /* not there; there, but empty, and not as the voter that we know */
+enum which { MISSING, FORGETFUL }; /* Not connected; or connected with an empty directory and an unknown ID. */
 
 static bool is_so(const struct consensus *consensus, uint32_t node, enum which which)
 {
@@ -71,7 +71,7 @@ static bool is_so(const struct consensus *consensus, uint32_t node, enum which w
     return peer->is_new && engine_voter(&consensus->engine, node) != peer->id;
 }
 
-/** Name the nodes whose voters are so. Returns how many. */
+/** Appends the node numbers of the voters in this condition to `text`. Returns their count. */
 static uint32_t name_voters(const struct consensus *consensus, enum which which, char text[ERR_TEXT_BYTES])
 {
     uint32_t count = 0;
@@ -90,14 +90,14 @@ static bool is_formed(const struct consensus *consensus)
     return engine_voters(&consensus->engine) > consensus->talk.voters / 2;
 }
 
-/** "the server of node 2", "the servers of the nodes 0, 1": nodes as name_voters() names them. */
+/** Formats "the server of node 2" or "the servers of the nodes 0, 1" from the output of list_voters(). */
 static const char *servers_of(uint32_t count, const char *nodes, char text[ERR_TEXT_BYTES])
 {
     snprintf(text, ERR_TEXT_BYTES, "%s %.100s", count == 1 ? "the server of node" : "the servers of the nodes", nodes);
     return text;
 }
 
-/** Why a voter that has never been part of a council, or has forgotten it, has nobody who leads. */
+/** Explains why a voter with an empty log has no leader. */
 static void explain_new(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
 {
     char nodes[ERR_TEXT_BYTES] = "", who[ERR_TEXT_BYTES];
@@ -132,7 +132,7 @@ static void explain(const struct consensus *consensus, char text[ERR_TEXT_BYTES]
                  lost == 1 ? "has lost its folder" : "have lost their folders", gone ? ", and these are missing: " : "", missing);
 }
 
-/** Tell everybody who leads, and what we wait for. */
+/** Publishes the current leader, or the reason why there is none, to other threads. */
 static void publish(struct consensus *consensus)
 {
     uint32_t leader = is_formed(consensus) ? engine_leader(&consensus->engine) : UINT32_MAX;
@@ -151,9 +151,10 @@ static void publish(struct consensus *consensus)
     consensus->options.leader(consensus->options.arg, leader);
 }
 
-/* ---- the beginning of a council, and the replacement of voters ---- */
+/* ---- bootstrapping and replacing voters ---- */
 
-/** Node 0 begins a council of all voters, once all others are blank: then nobody has, or will get, the first entry of a node 0 that has lost its folder. */
+/** Bootstraps a council on node 0 once all other voters are blank. This ensures that no voter has, or will receive, a first entry from an
+ *  earlier node 0 that lost its directory. */
 static void found(struct consensus *consensus)
 {
     if (consensus->options.self != 0 || !engine_is_new(&consensus->engine))
@@ -169,7 +170,8 @@ static void found(struct consensus *consensus)
     engine_found(&consensus->engine, ids, consensus->talk.voters);
 }
 
-/** A voter that is not the one that we know for its node has a new folder: the old one is gone, and its votes with it. One step at a time. */
+/** Replaces a voter whose ID has changed, which means that it lost its directory and its votes. Each call makes one configuration change:
+ *  first the old ID is removed, then the new one added. */
 static void replace(struct consensus *consensus)
 {
     struct engine *engine = &consensus->engine;
@@ -214,7 +216,7 @@ static void complain(struct consensus *consensus, uint64_t now_ns)
     consensus->complained = true;
 }
 
-/** Its disk has failed, or its memory was short: begin again from what the disk has. */
+/** Restarts the engine from its store after a disk error or an allocation failure. */
 static void recover(struct consensus *consensus)
 {
     struct engine *engine = &consensus->engine;
@@ -252,7 +254,7 @@ static void farewell_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int even
     ev_break(loop, EVBREAK_ALL);
 }
 
-/** Let another voter lead before we are gone: the others would need a second to notice, and to elect one. */
+/** Transfers leadership before shutdown. Otherwise the other voters would need a second to notice and elect a leader. */
 static void say_farewell(struct consensus *consensus)
 {
     for (uint32_t node = 0; node < consensus->talk.voters; node++)
@@ -294,7 +296,7 @@ static void *consensus_main(void *arg)
     return NULL;
 }
 
-/* ---- calls of the talk and the engine ---- */
+/* ---- callbacks from the transport and the engine ---- */
 
 static void introduce(void *arg, uint64_t *id, bool *is_new)
 {
@@ -365,9 +367,9 @@ bool consensus_is_formed(struct consensus *consensus, char text[ERR_TEXT_BYTES])
     return formed;
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
-/** Errors of a disk that may get well by itself do not keep a server from starting. */
+/** Returns true for disk errors that may be temporary. These do not prevent the server from starting. */
 static bool may_pass(const struct err *err)
 {
     return err->sys_errno == ENOSPC || err->sys_errno == EDQUOT || err->sys_errno == EIO;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A list of entries on which a majority of the voters agrees, kept on their disks. By Raft, of which nothing is seen here; a thread of its own does it all.
- *  Optional in the build: without the library, consensus_open() says so. */
+/** A replicated log, stored on the voters' disks. It hides Raft from its users and runs on its own thread. libraft is optional: without it,
+ *  consensus_open() fails. */
 #ifndef SERVER_COUNCIL_RAFT_CONSENSUS_H
 #define SERVER_COUNCIL_RAFT_CONSENSUS_H
 
@@ -18,39 +18,40 @@
 struct consensus;
 
 struct consensus_options {
-    const struct config *config; /* borrowed: the voters are the home processes of the first nodes, consensus_voters() of them */
-    uint32_t self;               /* node; a voter */
-    const char *folder;          /* for the log, made if it is missing */
-    /* Called on consensus' own thread. */
-    /** The next entry of the list. */
+    const struct config *config; /* borrowed; the voters are the home processes of the first consensus_voters() nodes */
+    uint32_t self;               /* This voter's node. */
+    const char *folder;          /* Directory for the log. Created if missing. */
+    /* The callbacks run on the consensus thread. */
+    /** Applies the next committed entry. */
     void (*entry)(void *arg, const void *bytes, size_t count);
-    /** All that the entries so far have made, to replace them by: *bytes is malloc'ed. False: out of memory. */
+    /** Serializes the state machine for log compaction. Allocate *bytes with malloc(). Returns false if out of memory. */
     bool (*save)(void *arg, void **bytes, size_t *count);
-    /** In place of all entries so far. False: it makes no sense. */
+    /** Replaces the state machine with a snapshot. Returns false if the snapshot is malformed. */
     bool (*load)(void *arg, const void *bytes, size_t count);
-    /** Who leads has changed; node: UINT32_MAX if nobody is known to. When `self` leads, it has been told all entries of its predecessors first. */
+    /** Reports a new leader, or UINT32_MAX if none is known. Before `self` is reported, all entries of earlier leaders have been applied. */
     void (*leader)(void *arg, uint32_t node);
     void *arg;
 };
 
-/** 0 … 4, or 0 … 2 if there are fewer than five nodes; fewer than three nodes: node 0 alone. */
+/** Returns the number of voters: 5, or 3 in a grid of fewer than five nodes, or 1 in a grid of fewer than three. */
 uint32_t consensus_voters(const struct config *config);
 
-/** Whether this build has the library. */
+/** Returns true if this build includes libraft. */
 bool consensus_is_built(void);
 
-/** Begin or go on, and return at once. A new council begins when all voters are there and have empty folders. A voter whose folder is empty while a council
- *  exists does not vote with what it has forgotten.
- *  Errors: UNIMPLEMENTED this build has no library for it; those of the folder, with its path. */
+/** Starts or resumes the voter without blocking. A new council forms once all voters are running with empty directories. A voter that lost
+ *  its directory rejoins an existing council under a new ID, so it cannot vote twice.
+ *  Errors: UNIMPLEMENTED if built without libraft; errors from the directory, with its path. */
 MUST_CHECK enum mcomp_status consensus_open(struct consensus **consensus, const struct consensus_options *options, struct err *err);
 
-/** Request an entry; only the leader can. Nobody says what became of it: it comes by `entry`, or never. Any thread. False: not now. */
+/** Proposes an entry. Returns false if this voter is not the leader or cannot queue it. There is no completion callback: the entry either
+ *  arrives through `entry` or is lost. Thread-safe. */
 bool consensus_request(struct consensus *consensus, const void *bytes, size_t count);
 
-/** A connection from another voter, whose first frame was a Request with `join`: `join` is its packed message. Takes the channel over. Any thread. */
+/** Takes ownership of a connection from another voter. `join` is the packed Join message from its first frame. Thread-safe. */
 void consensus_take(struct consensus *consensus, struct channel *channel, const uint8_t *join, size_t count);
 
-/** Is there a council? Else `text` says what it waits for. */
+/** Returns true if the council has a leader. Otherwise writes the reason to `text`. */
 bool consensus_is_formed(struct consensus *consensus, char text[ERR_TEXT_BYTES]);
 
 void consensus_close(struct consensus *consensus);

@@ -12,13 +12,13 @@
 #include "base/log.h"
 
 #define HEARTBEAT_MS 100u
-#define ELECTION_MS 500u     /* up to twice as long, at random */
-#define INSTALL_MS 2000u     /* for a snapshot, which is short, to arrive */
-#define SNAPSHOT_ENTRIES 512u /* since the last one */
+#define ELECTION_MS 500u     /* Randomized up to twice this value. */
+#define INSTALL_MS 2000u     /* Timeout for installing a snapshot, which is small. */
+#define SNAPSHOT_ENTRIES 512u /* Entries between log compactions. */
 #define REST_MIN_MS 10u
 #define REST_MAX_MS 1000u
 #define FIRST_TERM 1u
-#define NAME_BYTES 16u       /* of a voter, for the library: its node */
+#define NAME_BYTES 16u       /* A voter's address in libraft is its node number as text. */
 
 static void handle(struct engine *engine, struct raft_event *event);
 
@@ -32,7 +32,7 @@ void engine_stop(struct engine *engine)
     store_close(&engine->store);
 }
 
-/** It cannot go on. What has been changed in memory only is forgotten, and nobody has been told of it. */
+/** Stops the engine after a fatal error. Changes that were not persisted are dropped; no peer has seen them. */
 static void fail(struct engine *engine, const struct err *err)
 {
     engine->err = *err;
@@ -46,7 +46,7 @@ static void fail_library(struct engine *engine, int error)
     fail(engine, &err);
 }
 
-/* ---- the disk ---- */
+/* ---- disk ---- */
 
 static void leave_if_abandoned(const struct engine *engine)
 {
@@ -71,9 +71,9 @@ enum mcomp_status engine_open(struct engine *engine, struct err *err)
     return code;
 }
 
-/* ---- what follows from an event ---- */
+/* ---- processing updates ---- */
 
-/** Put on the disk what must be there before anybody is told. */
+/** Persists an update, which must happen before its messages are sent. Stops the engine and returns false on failure. */
 static bool keep(struct engine *engine, const struct raft_update *update)
 {
     struct store *store = &engine->store;
@@ -120,7 +120,7 @@ static void speak(struct engine *engine, const struct raft_update *update)
     }
 }
 
-/** An adopted change of who votes. */
+/** Applies a committed configuration change. */
 static void adopt_voters(struct engine *engine, uint64_t index, const struct store_bytes *voters)
 {
     const struct raft_buffer encoded = {.base = voters->at, .len = voters->count};
@@ -144,7 +144,7 @@ static void load(struct engine *engine)
     fail(engine, &err);
 }
 
-/** Tell what has been adopted. */
+/** Applies newly committed entries and snapshots to the state machine. */
 static void apply(struct engine *engine)
 {
     const struct consensus_options *options = engine->options;
@@ -162,7 +162,7 @@ static void apply(struct engine *engine)
     }
 }
 
-/** A step of the library, and all that follows from it. Returns why the library refuses, or 0. */
+/** Runs one step of libraft and processes the resulting update. Returns libraft's error code, or 0. */
 static int step(struct engine *engine, struct raft_event *event)
 {
     struct raft_update update;
@@ -194,7 +194,7 @@ static void handle(struct engine *engine, struct raft_event *event)
         fail_library(engine, rc);
 }
 
-/* ---- leading ---- */
+/* ---- leadership ---- */
 
 static bool submit(struct engine *engine, enum raft_entry_type type, const void *bytes, size_t count)
 {
@@ -212,12 +212,12 @@ static bool submit(struct engine *engine, enum raft_entry_type type, const void 
     return false;
 }
 
-/** A leader knows what its predecessors adopted once it has an entry of its own. */
+/** Appends a barrier entry in a new leader's term. Committing it also commits the entries of earlier leaders. */
 static void begin_to_lead(struct engine *engine)
 {
     if (engine_rules(engine) &&
         store_term_of(&engine->store, store_last(&engine->store)) != raft_current_term(&engine->raft))
-        (void)submit(engine, RAFT_BARRIER, NULL, 0); /* if there is no memory for it now, the next tick tries again */
+        (void)submit(engine, RAFT_BARRIER, NULL, 0); /* if out of memory, the next tick retries */
 }
 
 bool engine_rules(const struct engine *engine)
@@ -248,7 +248,7 @@ void engine_request(struct engine *engine, const void *bytes, size_t count)
         (void)submit(engine, RAFT_COMMAND, bytes, count);
 }
 
-/* ---- who votes ---- */
+/* ---- membership ---- */
 
 uint64_t engine_voter(const struct engine *engine, uint32_t node)
 {
@@ -281,7 +281,7 @@ static int add_voter(struct raft_configuration *voters, uint32_t node, uint64_t 
     return raft_configuration_add(voters, id, name, RAFT_VOTER);
 }
 
-/** The voters without that of a node, and with this one. */
+/** Encodes the configuration `from` with the voter of `node` replaced by `id`, or removed if `id` is 0. */
 static int make_voters(const struct raft_configuration *from, uint32_t node, uint64_t id, struct raft_buffer *encoded)
 {
     struct raft_configuration to;
@@ -312,7 +312,7 @@ bool engine_replace(struct engine *engine, uint32_t node, uint64_t id)
 
 /* ---- snapshots ---- */
 
-/** Have the entries so far replaced by what they have made. Without memory for it the list stays longer, and the next entry tries again. */
+/** Replaces the applied entries with a snapshot once there are enough. If out of memory, a later call retries. */
 static void shorten(struct engine *engine)
 {
     const struct consensus_options *options = engine->options;
@@ -344,7 +344,7 @@ static void shorten(struct engine *engine)
     free(bytes);
 }
 
-/* ---- events from outside ---- */
+/* ---- external events ---- */
 
 static void settle(struct engine *engine)
 {
@@ -352,7 +352,8 @@ static void settle(struct engine *engine)
     shorten(engine);
 }
 
-/** How many of a message's entries the library can take at once: it takes the first one for a change of voters that comes later (0.22.1). */
+/** Returns how many entries libraft can accept at once. Version 0.22.1 mistakes the first entry of a batch for a configuration change that
+ *  comes later in it. */
 static unsigned count_together(const struct raft_append_entries *append)
 {
     unsigned count = append->n_entries ? 1 : 0;
@@ -361,7 +362,7 @@ static unsigned count_together(const struct raft_append_entries *append)
     return count;
 }
 
-/** Hear the entries of a message part by part, as if each came in one of its own. */
+/** Passes an AppendEntries message to libraft in batches, as if each had arrived separately. */
 static void hear_entries(struct engine *engine, const struct raft_message *message)
 {
     const struct raft_append_entries *all = &message->append_entries;
@@ -371,7 +372,7 @@ static void hear_entries(struct engine *engine, const struct raft_message *messa
         append->entries = all->entries ? all->entries + (all->n_entries - left) : NULL;
         append->n_entries = left;
         append->n_entries = count_together(append);
-        void *batch = raft_malloc(1); /* the library frees it, or has us free it; the entries' bytes are not in it */
+        void *batch = raft_malloc(1); /* a dummy that libraft frees or has us free; the entries are not stored in it */
         if (!batch) {
             fail_library(engine, RAFT_NOMEM);
             return;
@@ -390,8 +391,8 @@ static void hear_entries(struct engine *engine, const struct raft_message *messa
     }
 }
 
-/** The library has nobody vote whose own list does not say that it is a voter. But a candidate may have a newer list, and asks nobody who is not in it. If the
- *  others waited for us to have that list, too, while we waited for one of them to lead and send it, it would be for ever. */
+/** Handles a vote request. libraft refuses to vote unless its own log lists it as a voter, but the candidate may have a newer log that
+ *  does. Refusing could deadlock, since only a leader can send us that log. So pretend to be a voter for this request. */
 static void hear_candidate(struct engine *engine, struct raft_event *event)
 {
     struct raft_configuration *voters = &engine->raft.configuration, own = *voters;
@@ -443,9 +444,9 @@ uint64_t engine_rest_ms(const struct engine *engine)
     return at < now + REST_MIN_MS ? REST_MIN_MS : at > now + REST_MAX_MS ? REST_MAX_MS : at - now;
 }
 
-/* ---- beginning ---- */
+/* ---- startup ---- */
 
-/** The library's first event: what the store has. */
+/** Sends libraft its start event, with the contents of the store. */
 static int begin(struct engine *engine)
 {
     const struct store *store = &engine->store;
@@ -511,7 +512,8 @@ bool engine_is_new(const struct engine *engine)
     return engine->runs && store_last(&engine->store) == 0;
 }
 
-/** The first entry has the lowest term, whatever we have voted before: nobody who has more than that is led by somebody who has no more. */
+/** Writes the initial configuration. It gets the lowest term, whatever our current one, so that a voter with only this entry never wins
+ *  against one with more. */
 static bool write_first(struct engine *engine, const uint64_t *ids, uint32_t voters)
 {
     struct store *store = &engine->store;

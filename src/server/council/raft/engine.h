@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** One voter: the library's algorithm, the store that it relies on, and what becomes of both. Does no networking, and knows the time only when it is called.
+/** One Raft voter: drives libraft's state machine and persists its updates in the store. It does no networking and has no timers of its
+ *  own.
  *
- *  A disk that fails is like a crash: the voter stops, says nothing to anybody, and begins again from what the disk has, as soon as that can be written. */
+ *  A disk error is treated like a crash: the voter stops, sends nothing, and restarts from the store once the disk is writable. */
 #ifndef SERVER_COUNCIL_RAFT_ENGINE_H
 #define SERVER_COUNCIL_RAFT_ENGINE_H
 
@@ -13,56 +14,58 @@
 
 #define ENGINE_NODES_MAX CONSENSUS_VOTERS_MAX
 
-/** Owner: one thread. */
+/** State of a Raft voter. Not thread-safe. */
 struct engine {
     const struct consensus_options *options; /* borrowed */
-    /** Send a frame to the home process of a node, or drop it. */
+    /** Sends a frame to a node's home process. May drop it. */
     void (*send)(void *arg, uint32_t node, struct outgoing *out);
     void *arg;
     struct store store;
-    struct raft raft; /* while it runs */
+    struct raft raft; /* Valid while the engine is running. */
     bool runs;
-    uint64_t applied; /* last entry that `entry` or `load` has told */
-    struct err err;   /* why it does not run */
-    /** Set by another thread, which waits no longer for a disk that does not answer: if it ever does, the engine's thread ends there and then, for all that it
-     *  would use may be gone. */
+    uint64_t applied; /* Index of the last entry passed to the `entry` or `load` callback. */
+    struct err err;   /* Why the engine stopped. */
+    /** Set by a thread that has given up waiting for a hung disk. If the disk call ever returns, the engine's thread exits immediately,
+     *  since the data that it uses may have been freed. */
     _Atomic bool abandoned;
 };
 
-/** Read what the folder has. Errors: those of store_open(). */
+/** Opens and reads the store. Errors: those of store_open(). */
 MUST_CHECK enum mcomp_status engine_open(struct engine *engine, struct err *err);
-/** Begin with it. */
+/** Starts Raft from the contents of the store. */
 void engine_start(struct engine *engine);
-/** Safe on one that does not run. */
+/** Stops Raft and closes the store. Safe if the engine is not running. */
 void engine_stop(struct engine *engine);
 
-/** Has it never been part of a council? */
+/** Returns true if the voter's log is empty, so it has never been part of a council. */
 bool engine_is_new(const struct engine *engine);
-/** Begin a council of the voters with these ids, one for each node; ours is not looked at. Its first leader needs a majority of them. */
+/** Bootstraps a council from the voter IDs in `ids`, indexed by node. Our own element is ignored. The first leader needs a majority of
+ *  these voters. */
 void engine_found(struct engine *engine, const uint64_t *ids, uint32_t voters);
 
-/** A message from another voter, which the engine takes over. */
+/** Processes a message from another voter, and frees it. */
 void engine_hear(struct engine *engine, uint32_t node, uint64_t id, struct message_in *in);
-/** Time has passed. */
+/** Processes Raft's timeouts. */
 void engine_tick(struct engine *engine);
-/** Milliseconds until the next engine_tick(). */
+/** Returns the milliseconds until engine_tick() is due. */
 uint64_t engine_rest_ms(const struct engine *engine);
 
-/** Does it lead, and has it been told all entries of its predecessors? */
+/** Returns true if this voter is the leader and has applied all entries of earlier leaders. */
 bool engine_leads(const struct engine *engine);
-/** The node that leads. UINT32_MAX: nobody is known to. */
+/** Returns the leader's node, or UINT32_MAX if unknown. */
 uint32_t engine_leader(const struct engine *engine);
-/** Does it lead, ready or not? */
+/** Returns true if this voter is the Raft leader, even if it has not applied all earlier entries yet. */
 bool engine_rules(const struct engine *engine);
-/** Have the voter of a node lead from now on, if it has all entries. False: it has not, or we do not lead. */
+/** Transfers leadership to a node's voter. Returns false if that voter lacks entries, or if we are not the leader. */
 bool engine_hand_over(struct engine *engine, uint32_t node);
-/** Request an entry; the leader only. */
+/** Proposes an entry. Does nothing unless this voter is the leader. */
 void engine_request(struct engine *engine, const void *bytes, size_t count);
 
-/** The voter of a node, 0 if there is none; and how many there are. */
+/** Return the ID of a node's voter (0 if it has none), and the number of voters. */
 uint64_t engine_voter(const struct engine *engine, uint32_t node);
 uint32_t engine_voters(const struct engine *engine);
-/** Request that the voter of a node is replaced by this one; id 0: by none. False: not now. The leader only; one at a time. */
+/** Proposes replacing a node's voter with `id`, or removing it if `id` is 0. Returns false if we are not the leader or another change is in
+ *  progress. */
 bool engine_replace(struct engine *engine, uint32_t node, uint64_t id);
 
 #endif

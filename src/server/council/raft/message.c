@@ -7,12 +7,12 @@
 #include "base/le.h"
 #include "council.pb-c.h"
 
-#define VOTE_VERSION 2 /* of the library's structures: those that know of first_ask */
+#define VOTE_VERSION 2 /* Version of libraft's structs that have pre_vote. */
 #define VOTERS_MAX 64u
 
 typedef Mcomp__Council__V1__Message Message;
 
-/* ---- out ---- */
+/* ---- encoding ---- */
 
 static struct outgoing *make_append(Message *message, const struct raft_append_entries *from, const struct store *store)
 {
@@ -133,7 +133,7 @@ struct outgoing *message_make_empty(uint64_t to)
     return outgoing_message(&message.base);
 }
 
-/* ---- in ---- */
+/* ---- decoding ---- */
 
 bool message_are_voters(const void *bytes, size_t count)
 {

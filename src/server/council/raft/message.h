@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The library's messages as those of proto/council.proto, and back. */
+/** Converts between libraft's messages and those of proto/council.proto. */
 #ifndef SERVER_COUNCIL_RAFT_MESSAGE_H
 #define SERVER_COUNCIL_RAFT_MESSAGE_H
 
@@ -10,26 +10,26 @@
 
 #define COUNCIL_MESSAGE_BYTES (16u << 20)
 
-/** A message as a frame, with the entries or the snapshot that it is about. NULL: out of memory, or nothing that needs to be said. */
+/** Encodes a message as a frame, including its entries or snapshot. Returns NULL if out of memory or if there is nothing to send. */
 struct outgoing *message_make(const struct raft_message *message, const struct store *store);
 
-/** The same without anything in it: the sender is there. `to` not 0: and it is blank, as below. */
+/** Encodes a heartbeat. A nonzero `to` also tells that voter that the sender is blank (see struct message_in). */
 struct outgoing *message_make_empty(uint64_t to);
 
 struct message_in {
-    bool is_empty;               /* the sender is there, or means another voter; that is all */
-    bool is_blank;               /* and its folder is empty, and it hears us: from now on, nobody who spoke for our node before */
-    struct raft_message message; /* without sender, and entries without `batch`. A snapshot's memory is the library's once that has it */
-    void *unpacked;              /* owned: what its entries point to */
+    bool is_empty;               /* A heartbeat, or addressed to another voter. There is nothing to process. */
+    bool is_blank;               /* The sender's log is empty, and it accepts messages only from us, not from an earlier voter of our node. */
+    struct raft_message message; /* Sender and entry `batch` fields are unset. libraft takes ownership of snapshot data. */
+    void *unpacked;              /* owned; the entries point into it */
 };
 
-/** Read a frame's body, as the voter `self`. False: it is none, or makes no sense. */
+/** Decodes a frame body for the voter with ID `self`. Returns false if it is malformed. */
 MUST_CHECK bool message_take(struct message_in *in, uint64_t self, const uint8_t *body, size_t bytes);
 
-/** After the library has had the message. */
+/** Frees a decoded message after libraft has processed it. */
 void message_free(struct message_in *in);
 
-/** The voters as the library writes them. False: these bytes are none. (The library itself relies on them.) */
+/** Returns true if the bytes are a well-formed libraft configuration. libraft does not validate them itself. */
 MUST_CHECK bool message_are_voters(const void *bytes, size_t count);
 
 #endif

@@ -15,11 +15,11 @@
 #include "base/file_permissions.h"
 #include "server/council/raft/store_file.h"
 
-#define SLACK_BYTES (256u << 10) /* of a file that need not be written anew */
+#define SLACK_BYTES (256u << 10) /* Extra growth allowed before the file is rewritten. */
 
 static const struct store_bytes nothing;
 
-/* ---- looking ---- */
+/* ---- queries ---- */
 
 uint64_t store_last(const struct store *store)
 {
@@ -37,7 +37,7 @@ uint64_t store_term_of(const struct store *store, uint64_t index)
     return entry ? entry->term : index && index == store->snapshot.index ? store->snapshot.term : 0;
 }
 
-/* ---- changing ---- */
+/* ---- updates ---- */
 
 static bool copy(struct store_bytes *to, const void *bytes, size_t count)
 {
@@ -54,7 +54,7 @@ bool store_set_vote(struct store *store, uint64_t term, uint64_t vote)
     return store_file_put(store, STORE_VOTE, (uint64_t[3]){term, vote}, nothing, nothing);
 }
 
-/** Forget entries from this position on. */
+/** Discards the entries from this array position on. */
 static void cut(struct store *store, size_t position)
 {
     while (store->count > position)
@@ -66,7 +66,7 @@ bool store_put(struct store *store, uint64_t index, uint64_t term, uint32_t type
     if (store->count == 0)
         store->first = index;
     if (index < store->first || index > store->first + store->count)
-        return false; /* nobody who makes sense does that */
+        return false; /* a valid log has no gaps */
     cut(store, (size_t)(index - store->first));
     if (store->count == store->room) {
         size_t room = store->room ? 2 * store->room : 64;
@@ -114,7 +114,7 @@ bool store_put_snapshot(struct store *store, const struct store_snapshot *snapsh
     return store_file_put(store, STORE_SNAPSHOT, (uint64_t[3]){mine.index, mine.term, mine.voters_index}, mine.voters, mine.bytes);
 }
 
-/* ---- the disk ---- */
+/* ---- disk ---- */
 
 static enum mcomp_status write_anew(struct store *store, struct err *err)
 {

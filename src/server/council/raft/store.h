@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What a voter must not forget: for whom it voted, and the list of entries, the older ones as one snapshot. All of it is in memory, too.
+/** Persistent state of a voter: its term and vote, and its log, with older entries compacted into a snapshot. All of it is also held in
+ *  memory.
  *
- *  One file, FOLDER/log, of frames: their length, their CRC-32C, and items. Each frame is written at once and is on the disk before the next one begins, so
- *  only the last can be cut short. When the file gets long it is written anew, as one frame, and takes the old one's place. */
+ *  The file DIRECTORY/log is a sequence of frames, each with a length, a CRC-32C and items. Each frame is synced before the next is
+ *  written, so only the last can be torn. When the file grows too long, it is replaced by a new one with a single frame. */
 #ifndef SERVER_COUNCIL_RAFT_STORE_H
 #define SERVER_COUNCIL_RAFT_STORE_H
 
@@ -14,10 +15,10 @@
 #include "base/limits.h"
 #include "config/config.h"
 
-#define STORE_TRAILING 64u /* entries before the end of a snapshot that stay: for voters that are a little behind */
+#define STORE_TRAILING 64u /* Entries retained before the end of a snapshot, for voters that lag slightly. */
 
 struct store_bytes {
-    uint8_t *at; /* owned by whatever it is part of */
+    uint8_t *at; /* Owned by the enclosing struct. */
     size_t count;
 };
 
@@ -28,20 +29,20 @@ struct store_entry {
 };
 
 struct store_snapshot {
-    uint64_t index, term; /* of its last entry; index 0: there is none */
+    uint64_t index, term; /* Last entry covered. The index is 0 if there is no snapshot. */
     uint64_t voters_index;
     struct store_bytes voters, bytes;
 };
 
-/** Owner: one thread. */
+/** An open store. Not thread-safe. */
 struct store {
     char folder[CONFIG_PATH_BYTES];
     char grid[GRID_NAME_BYTES_MAX + 1];
     uint32_t node;
-    int folder_fd, fd;         /* owned; the folder is locked */
+    int folder_fd, fd;         /* owned; the directory is locked */
     int watermark_fd;          /* owned; -1 until the first write (store_watermark.h) */
     uint64_t first_frame;      /* length and checksum of the log's first frame */
-    uint64_t id;               /* random, not 0: of this folder */
+    uint64_t id;               /* Random nonzero voter ID, tied to this directory. */
     uint64_t term, vote;
     struct store_snapshot snapshot;
     uint64_t first;            /* index of entry[0] */
@@ -49,28 +50,30 @@ struct store {
     size_t count, room;
     struct store_bytes out;    /* owned: the frame that store_sync() writes */
     size_t out_room;
-    size_t file_bytes, anew_bytes; /* now, and when it was written anew */
+    size_t file_bytes, anew_bytes; /* Size of the file now, and when it was last rewritten. */
 };
 
-/** Read a folder, which is made if it is missing, and write its file anew: what a crash or a failed write has left in doubt is on the disk then.
- *  Errors: those of the folder and the file, with the path and a remedy; FAILED_PRECONDITION: it is another node's, or in use. */
+/** Opens and reads the store, creating the directory if needed. Rewrites the file, so that anything left in doubt by a crash or failed
+ *  write becomes durable.
+ *  Errors: I/O errors, with the path and a remedy; FAILED_PRECONDITION if the directory is in use or belongs to another node. */
 MUST_CHECK enum mcomp_status store_open(struct store *store, const char *folder, const char *grid, uint32_t node, struct err *err);
-/** Safe on a closed one. */
+/** Closes the store. Safe if it is already closed. */
 void store_close(struct store *store);
 
-/* The next three are durable with the next store_sync(). False: out of memory; the store is to be closed. */
+/* The next three changes become durable with store_sync(). They return false if out of memory; the store must then be closed. */
 MUST_CHECK bool store_set_vote(struct store *store, uint64_t term, uint64_t vote);
-/** The entry `index`, in place of it and all that follow. At most one behind the last. */
+/** Writes the entry at `index`, discarding any entries from there on. `index` may be at most one past the last entry. */
 MUST_CHECK bool store_put(struct store *store, uint64_t index, uint64_t term, uint32_t type, const void *bytes, size_t count);
-/** In place of all entries up to its index, but for STORE_TRAILING of them; and of all others, unless the last one of it is in the list. */
+/** Installs a snapshot and discards the entries that it covers, except the last STORE_TRAILING. Discards the whole log unless it contains
+ *  the snapshot's last entry. */
 MUST_CHECK bool store_put_snapshot(struct store *store, const struct store_snapshot *snapshot);
 
-/** Errors: those of write(2) and fdatasync(2); the store is to be closed: what the file has is in doubt. */
+/** Makes all changes durable. Errors: those of write(2) and fdatasync(2). The file's contents are then uncertain, and the store must be closed. */
 MUST_CHECK enum mcomp_status store_sync(struct store *store, struct err *err);
 
-/** NULL: there is none. */
+/** Returns the entry at `index`, or NULL if it is not in the log. */
 const struct store_entry *store_get(const struct store *store, uint64_t index);
-/** 0: not known. */
+/** Returns the term of the entry at `index`, or 0 if unknown. */
 uint64_t store_term_of(const struct store *store, uint64_t index);
 uint64_t store_last(const struct store *store);
 

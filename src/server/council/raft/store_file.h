@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The file of a store. Private to store*.c. */
+/** The on-disk log of a Raft store. Private to store*.c. */
 #ifndef SERVER_COUNCIL_RAFT_STORE_FILE_H
 #define SERVER_COUNCIL_RAFT_STORE_FILE_H
 
@@ -12,16 +12,16 @@ enum store_item {
     STORE_SNAPSHOT = 4  /* a: index. b: term. c: index of `voters`. first: voters. second: its bytes */
 };
 
-/** Put an item into the frame that is written next. False: out of memory. */
+/** Appends an item to the pending frame. Returns false if out of memory. */
 MUST_CHECK bool store_file_put(struct store *store, enum store_item item, const uint64_t numbers[3], struct store_bytes first, struct store_bytes second);
 
-/** Read FOLDER/log into an empty store. Errors: NOT_FOUND there is none. */
+/** Reads DIRECTORY/log into an empty store. Errors: NOT_FOUND if the file does not exist. */
 MUST_CHECK enum mcomp_status store_file_read(struct store *store, struct err *err);
 
-/** Write the frame, and wait for the disk. */
+/** Appends the pending frame to the file and syncs it. */
 MUST_CHECK enum mcomp_status store_file_append(struct store *store, struct err *err);
 
-/** The same as a file of its own, in place of the present one, if there is one. On failure that one stays. */
+/** Atomically replaces the file with one that contains only the pending frame. On failure, the old file remains. */
 MUST_CHECK enum mcomp_status store_file_replace(struct store *store, struct err *err);
 
 #endif

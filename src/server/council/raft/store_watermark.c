@@ -11,7 +11,7 @@
 
 /** The whole file, little-endian. It is overwritten in place. */
 struct watermark {
-    uint64_t id;          /* of the store */
+    uint64_t id;          /* ID of the store. */
     uint64_t first_frame; /* identifies the log file that `bytes` refers to; versions up to 0.3.0 replace the log without updating the watermark */
     uint64_t bytes;
     uint64_t term;
@@ -31,7 +31,7 @@ int store_watermark_write(struct store *store, size_t bytes)
         store->watermark_fd = openat(store->folder_fd, FILE_NAME, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     if (store->watermark_fd < 0)
         return errno;
-    errno = ENOSPC; /* of a short write */
+    errno = ENOSPC; /* reported for a short write */
     return pwrite(store->watermark_fd, &mark, sizeof mark, 0) == (ssize_t)sizeof mark && fdatasync(store->watermark_fd) == 0 ? 0 : errno;
 }
 

@@ -12,9 +12,9 @@
 #include "net/wire/wire.h"
 #include "server/council/raft/message.h"
 
-#define UNSENT_MAX (4u << 20)             /* bytes for a voter that takes none: what comes then is dropped */
-#define SILENCE_NS UINT64_C(2000000000)   /* of a voter that speaks every TALK_TICK_MS as long as it is there */
-#define STATE_NEW 0u                      /* Join.state: a byte */
+#define UNSENT_MAX (4u << 20)             /* Frames are dropped while this many bytes are queued for a voter. */
+#define SILENCE_NS UINT64_C(2000000000)   /* A live voter sends a heartbeat every TALK_TICK_MS. */
+#define STATE_NEW 0u                      /* Values of the one-byte Join.state. */
 #define STATE_MEMBER 1u
 
 struct inbound {
@@ -24,12 +24,12 @@ struct inbound {
     uint32_t node;
     uint64_t id;
     uint64_t heard_ns;
-    bool refused;      /* it is only told why */
+    bool refused;      /* Rejected; stays open only to deliver the error. */
 };
 
-/* ---- those who come ---- */
+/* ---- inbound connections ---- */
 
-/** It speaks for its node no longer. */
+/** Detaches the connection from its peer and ignores its further messages. */
 static void leave(struct inbound *inbound)
 {
     if (!inbound->refused && inbound->talk->peer[inbound->node].inbound == inbound)
@@ -69,7 +69,7 @@ static void inbound_ended(void *arg, const struct err *err UNUSED)
 
 static const struct stream_calls inbound_calls = {.frame = inbound_frame, .ended = inbound_ended};
 
-/** Is this a voter of our grid, and who it says it is? */
+/** Checks that a Join comes from an authenticated voter of our grid. */
 static enum mcomp_status check_join(const struct talk *talk, const struct channel *channel, const Mcomp__Copies__V1__Join *join, struct err *err)
 {
     const Mcomp__Copies__V1__Sender *sender = join->sender;
@@ -83,7 +83,7 @@ static enum mcomp_status check_join(const struct talk *talk, const struct channe
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the voters are the home processes of the nodes 0 to %" PRIu32 ", and this is the one of node %" PRIu32,
                        talk->voters - 1, talk->self);
     const struct talk_peer *peer = &talk->peer[sender->node];
-    if (peer->inbound && peer->id != join->id) /* if it is gone, it is forgotten in a moment */
+    if (peer->inbound && peer->id != join->id) /* if the old one is dead, it times out shortly */
         return err_set(err, MCOMP_UNAVAILABLE, "another server speaks for node %" PRIu32 ": if it runs twice, stop one of them", sender->node);
     if (context_own() && (!who || who->role != IDENTITY_NODE || who->node != sender->node))
         return err_set(err, MCOMP_PERMISSION_DENIED, "only the server of node %" PRIu32 " may speak for it, with a certificate of that node", sender->node);
@@ -139,9 +139,9 @@ void talk_take(struct talk *talk, struct channel *channel, const uint8_t *join_b
         mcomp__copies__v1__join__free_unpacked(join, NULL);
 }
 
-/* ---- those whom we call ---- */
+/* ---- outbound connections ---- */
 
-/** The dialler's call. */
+/** Dialler callback: builds the Join request. */
 static struct outgoing *greet(void *arg, uint32_t node UNUSED)
 {
     const struct talk *talk = arg;
@@ -164,7 +164,7 @@ static struct outgoing *greet(void *arg, uint32_t node UNUSED)
     return outgoing_message(&request.base);
 }
 
-/** The dialler's call: the answer to Join, the only one that there is. */
+/** Dialler callback: handles the response to Join, the only frame expected on an outbound connection. */
 static void frame(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
 {
     struct talk *talk = arg;
@@ -181,7 +181,7 @@ static void frame(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
         mcomp__copies__v1__response__free_unpacked(response, NULL);
 }
 
-/** The dialler's call. */
+/** Dialler callback: logs a failed connection. */
 static void lost(void *arg, uint32_t node, const struct err *err)
 {
     struct talk *talk = arg;
@@ -200,9 +200,9 @@ void talk_send(struct talk *talk, uint32_t node, struct outgoing *out)
         dialler_send(&talk->dialler, node, out);
 }
 
-/* ---- time ---- */
+/* ---- timers ---- */
 
-/** Call a voter that is not connected: at once if it has just called us, else after the dialler's rest. */
+/** Connects to a voter if needed. Honors the dialler's backoff unless that voter has connected to us. */
 static void call(struct talk *talk, uint32_t node, uint64_t now_ns)
 {
     if (dialler_state(&talk->dialler, node) != DIAL_CLOSED || (dialler_rests(&talk->dialler, node, now_ns) && !talk->peer[node].inbound))
@@ -212,10 +212,10 @@ static void call(struct talk *talk, uint32_t node, uint64_t now_ns)
         dialler_send(&talk->dialler, node, out);
 }
 
-/** A machine that is gone, or cut off, closes nothing. Then our own connection to it is of no use, either. */
+/** Drops both connections to voters whose heartbeats have stopped. A dead or partitioned host does not close them itself. */
 static void drop_silent(struct talk *talk, uint64_t now_ns)
 {
-    bool slept = now_ns > talk->tick_ns + SILENCE_NS / 2; /* it may be we who were not there to listen */
+    bool slept = now_ns > talk->tick_ns + SILENCE_NS / 2; /* we may have been stalled ourselves */
     struct err err;
     err_set(&err, MCOMP_UNAVAILABLE, "it is silent");
     for (struct inbound *inbound = talk->inbounds, *next; inbound; inbound = next) {
@@ -257,7 +257,7 @@ void talk_again(struct talk *talk)
     }
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 enum mcomp_status talk_open(struct talk *talk, struct err *err)
 {
