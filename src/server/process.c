@@ -4,15 +4,15 @@
 #include "base/log.h"
 #include "net/daemon/notify.h"
 
-#define SIGN_S 5. /* Maximum ping interval, so that a server resumed after `docker pause` pings before it is declared hung. */
+#define PING_INTERVAL_S 5. /* Maximum ping interval, so that a server resumed after `docker pause` pings before it is declared hung. */
 
-static void stop(void *arg)
+static void stop_cb(void *arg)
 {
     struct process *running = arg;
     running->stop(running->arg);
 }
 
-static void reopen(void *arg)
+static void reopen_cb(void *arg)
 {
     struct process *running = arg;
     if (running->server && running->server->node.oplog)
@@ -37,8 +37,8 @@ static void watchdog_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int even
 
 void process_begin(struct process *running)
 {
-    double half_s = notify_watchdog_s() / 2, period_s = half_s < SIGN_S ? half_s : SIGN_S;
-    running->signals = (struct daemon_signals){.stop = stop, .reopen = reopen, .arg = running};
+    double half_s = notify_watchdog_s() / 2, period_s = half_s < PING_INTERVAL_S ? half_s : PING_INTERVAL_S;
+    running->signals = (struct daemon_signals){.stop = stop_cb, .reopen = reopen_cb, .arg = running};
     daemon_signals_start(&running->signals, running->loop);
     ev_timer_init(&running->watchdog, watchdog_cb, period_s, period_s);
     running->watchdog.data = running;

@@ -382,7 +382,7 @@ void server_stop(struct server *server)
     free(server->node.cache_reads);
     restore_gate_close(server->node.gate);
     server->primary_is_equal = server->node.primary && primary_is_equal(server->node.primary); /* not before: all threads that change the segment have ended */
-    server->copies_ended = server->node.primary && primary_has_ended(server->node.primary);
+    server->copies_ended = server->node.primary && primary_copies_disabled(server->node.primary);
     primary_free(server->node.primary);
     node_journal_close(&server->journal);
     feed_close(server->node.feed);
@@ -448,7 +448,7 @@ static bool has_room(struct server *server, const struct tenant *tenant, bool mo
         return true;
     if (more > 0)
         return atomic_load(&server->tenants.connections) < server->config.server.max_connections + more + atomic_load(&server->tenants.leaving);
-    return tenants_make_room(&server->tenants, tenant);
+    return tenants_evict_for(&server->tenants, tenant);
 }
 
 const struct listener_refusal *server_serve(void *arg, struct channel *channel)
@@ -458,11 +458,11 @@ const struct listener_refusal *server_serve(void *arg, struct channel *channel)
     socklen_t bytes = sizeof domain; /* who comes to the Unix socket was accepted as a TCP connection, which is just being closed */
     bool moving = getsockopt(channel->fd, SOL_SOCKET, SO_DOMAIN, &domain, &bytes) == 0 && domain == AF_UNIX;
     struct conn *conn = calloc(1, sizeof *conn);
-    struct tenant *tenant = conn ? tenants_enter(&server->tenants, channel) : NULL;
+    struct tenant *tenant = conn ? tenants_acquire(&server->tenants, channel) : NULL;
     if (!tenant || !has_room(server, tenant, moving)) {
         free(conn);
         if (tenant)
-            tenants_leave(&server->tenants, tenant);
+            tenants_release(&server->tenants, tenant);
         return tenant ? &full : &listener_no_memory;
     }
     uint32_t io = server->next_io++ % server->config.server.io_threads;
@@ -540,8 +540,8 @@ static void fill_copies(const struct server *server, Mcomp__V1__StatusResult *re
     result->copy_role = MCOMP__V1__COPY_ROLE__COPY_ROLE_PRIMARY;
     result->second_process = server->side == COUNCIL_SECOND;
     result->copies = mode == PARTNER_PAIRED ? 2 : 1;
-    result->copy_text = primary_has_ended(server->node.primary) ? (char *)"two copies are switched off" : (char *)why[mode];
-    result->copy_filled = primary_filled(server->node.primary);
+    result->copy_text = primary_copies_disabled(server->node.primary) ? (char *)"two copies are switched off" : (char *)why[mode];
+    result->copy_filled = primary_resynced_bytes(server->node.primary);
 }
 
 static void fill_journal(const struct config *config, struct journal_writer *writer, Mcomp__V1__StatusResult *result)

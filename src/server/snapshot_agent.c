@@ -26,32 +26,32 @@ struct hold {
     bool drained;  /* No write is in progress, and the leader has been told. */
     uint64_t since_ns, lease_end_ns;
     uint64_t gap_end_ns;          /* No new hold starts before this time, so that writers cannot be starved. */
-    struct segment_command asked; /* The HOLD to answer once the segment has drained. */
+    struct segment_command pending; /* The HOLD to answer once the segment has drained. */
 };
 
 /** All fields except `stopping` are private to the running thread. */
 struct snapshot_agent {
     const struct node *node; /* borrowed */
     struct freeze freeze;
-    struct segment_command asked; /* The FREEZE to answer once the segment has drained. */
+    struct segment_command pending; /* The FREEZE to answer once the segment has drained. */
     struct hold hold;             /* Active only while `freeze` is not holding writers. */
     uint32_t progress;            /* Progress of the capture at the last check. */
     _Atomic bool stopping;
     pthread_t thread;
 };
 
-static void answer(struct snapshot_agent *agent, const struct segment_command *command, const struct freeze_effects *effects)
+static void send_answer(struct snapshot_agent *agent, const struct segment_command *command, const struct freeze_effects *effects)
 {
     _Static_assert(FREEZE_ANSWER_FROZEN == (int)SEGMENT_ANSWER_FROZEN && FREEZE_ANSWER_OK == (int)SEGMENT_ANSWER_OK, "answers travel as they are");
     if (effects->answer == FREEZE_ANSWER_NONE || command->kind == SEGMENT_COMMAND_END)
         return;
-    struct segment_answer said = {.result = effects->answer, .max_round = agent->freeze.max_round, .pause_ns = effects->pause_ns};
+    struct segment_answer reply = {.result = effects->answer, .max_round = agent->freeze.max_round, .pause_ns = effects->pause_ns};
     if (feed_wait(agent->node->feed)) /* the snapshot process passes the answer on */
-        segment_mailbox_answer(agent->node->segment, command, &said);
+        segment_mailbox_answer(agent->node->segment, command, &reply);
 }
 
 /** Applies the effects and then answers, so that the answer is true when the snapshot process reads it. */
-static void carry_out(struct snapshot_agent *agent, const struct segment_command *command, const struct freeze_effects *effects)
+static void apply_effects(struct snapshot_agent *agent, const struct segment_command *command, const struct freeze_effects *effects)
 {
     if (effects->store_max_round)
         segment_set_max_round(agent->node->segment, agent->freeze.max_round);
@@ -65,11 +65,11 @@ static void carry_out(struct snapshot_agent *agent, const struct segment_command
         segment_thaw(agent->node->segment);
         waiting_thawed(agent->node->waiting);
     }
-    answer(agent, command, effects);
+    send_answer(agent, command, effects);
 }
 
 /** Checks the capture, which writers or the snapshot process may have advanced or ended without this thread. */
-static void look_at_capture(struct snapshot_agent *agent)
+static void check_capture(struct snapshot_agent *agent)
 {
     bool live;
     uint32_t progress = segment_capture_progress(agent->node->segment);
@@ -82,15 +82,15 @@ static void look_at_capture(struct snapshot_agent *agent)
 
 /* ---- marks ---- */
 
-static void say(struct snapshot_agent *agent, const struct segment_command *command, enum segment_answer_result result, uint64_t pause_ns)
+static void send_mark_answer(struct snapshot_agent *agent, const struct segment_command *command, enum segment_answer_result result, uint64_t pause_ns)
 {
-    struct segment_answer said = {.result = result, .max_round = agent->freeze.max_round, .pause_ns = pause_ns};
+    struct segment_answer reply = {.result = result, .max_round = agent->freeze.max_round, .pause_ns = pause_ns};
     if (result == SEGMENT_ANSWER_FROZEN)
-        said.last_time_ns = journal_writer_newest_mark(agent->node->journal, &said.last_shift_ns);
-    segment_mailbox_answer(agent->node->segment, command, &said);
+        reply.last_time_ns = journal_writer_newest_mark(agent->node->journal, &reply.last_shift_ns);
+    segment_mailbox_answer(agent->node->segment, command, &reply);
 }
 
-static void let_go(struct snapshot_agent *agent)
+static void release_hold(struct snapshot_agent *agent)
 {
     agent->hold = (struct hold){.gap_end_ns = clock_mono_ns() + FREEZE_GAP_NS};
     segment_thaw(agent->node->segment);
@@ -100,25 +100,25 @@ static void let_go(struct snapshot_agent *agent)
 static void begin_hold(struct snapshot_agent *agent, const struct segment_command *command)
 {
     uint64_t now_ns = clock_mono_ns();
-    bool may = agent->node->journal && !agent->hold.mark && agent->freeze.mode == FREEZE_NORMAL && command->mark && command->lease_ms <= HOLD_MS_MAX &&
+    bool allowed = agent->node->journal && !agent->hold.mark && agent->freeze.mode == FREEZE_NORMAL && command->mark && command->lease_ms <= HOLD_MS_MAX &&
         now_ns >= agent->hold.gap_end_ns;
-    if (!may || !restore_gate_freeze_begin(agent->node->gate)) {
-        say(agent, command, SEGMENT_ANSWER_BUSY, 0);
+    if (!allowed || !restore_gate_freeze_begin(agent->node->gate)) {
+        send_mark_answer(agent, command, SEGMENT_ANSWER_BUSY, 0);
         return;
     }
-    agent->hold = (struct hold){.mark = command->mark, .since_ns = now_ns, .lease_end_ns = now_ns + command->lease_ms * UINT64_C(1000000), .asked = *command};
+    agent->hold = (struct hold){.mark = command->mark, .since_ns = now_ns, .lease_end_ns = now_ns + command->lease_ms * UINT64_C(1000000), .pending = *command};
     segment_freeze(agent->node->segment);
     restore_gate_freeze_end(agent->node->gate);
 }
 
 /** Handles a command that concerns a mark, or rejects one that conflicts with a hold. Returns false for other commands. It never waits for
  *  the disk: if the journal loses records, it loses the mark too. */
-static bool obey_for_mark(struct snapshot_agent *agent, const struct segment_command *command)
+static bool handle_mark_command(struct snapshot_agent *agent, const struct segment_command *command)
 {
     struct hold *hold = &agent->hold;
     uint64_t now_ns = clock_mono_ns(), pause_ns = now_ns - hold->since_ns;
     if (hold->mark && now_ns >= hold->lease_end_ns)
-        let_go(agent);
+        release_hold(agent);
     bool held = hold->mark && hold->mark == command->mark;
     switch (command->kind) {
     case SEGMENT_COMMAND_HOLD:
@@ -126,93 +126,93 @@ static bool obey_for_mark(struct snapshot_agent *agent, const struct segment_com
         return true;
     case SEGMENT_COMMAND_MARK:
         if (held && hold->drained && journal_writer_mark(agent->node->journal, command->time_ns, command->shift_ns, command->measured))
-            say(agent, command, SEGMENT_ANSWER_CUT, pause_ns);
+            send_mark_answer(agent, command, SEGMENT_ANSWER_CUT, pause_ns);
         else
-            say(agent, command, SEGMENT_ANSWER_REFUSED, pause_ns);
+            send_mark_answer(agent, command, SEGMENT_ANSWER_REFUSED, pause_ns);
         break;
     case SEGMENT_COMMAND_RELEASE:
-        say(agent, command, SEGMENT_ANSWER_OK, 0);
+        send_mark_answer(agent, command, SEGMENT_ANSWER_OK, 0);
         break;
     case SEGMENT_COMMAND_FREEZE:
         if (hold->mark)
-            say(agent, command, SEGMENT_ANSWER_BUSY, 0);
+            send_mark_answer(agent, command, SEGMENT_ANSWER_BUSY, 0);
         return hold->mark != 0;
     default:
         return false;
     }
     if (held)
-        let_go(agent);
+        release_hold(agent);
     return true;
 }
 
-static void look_at_hold(struct snapshot_agent *agent)
+static void check_hold(struct snapshot_agent *agent)
 {
     struct hold *hold = &agent->hold;
     if (!hold->mark)
         return;
     if (clock_mono_ns() >= hold->lease_end_ns) {
-        let_go(agent);
+        release_hold(agent);
     } else if (!hold->drained && segment_wait_drained(agent->node->segment, 0)) {
         hold->drained = true;
-        say(agent, &hold->asked, SEGMENT_ANSWER_FROZEN, 0);
+        send_mark_answer(agent, &hold->pending, SEGMENT_ANSWER_FROZEN, 0);
     }
 }
 
 /* ---- snapshots ---- */
 
-static void obey_freeze(struct snapshot_agent *agent, const struct segment_command *command)
+static void handle_freeze(struct snapshot_agent *agent, const struct segment_command *command)
 {
     struct freeze_effects effects;
     if (!restore_gate_freeze_begin(agent->node->gate)) { /* a restore is running, so there is nothing to snapshot */
-        const struct segment_answer said = {.result = SEGMENT_ANSWER_RESTORING, .max_round = agent->freeze.max_round};
-        segment_mailbox_answer(agent->node->segment, command, &said);
+        const struct segment_answer reply = {.result = SEGMENT_ANSWER_RESTORING, .max_round = agent->freeze.max_round};
+        segment_mailbox_answer(agent->node->segment, command, &reply);
         return;
     }
     freeze_know_round(&agent->freeze, segment_max_round(agent->node->segment)); /* a restore may have raised it */
     freeze_on_freeze(&agent->freeze, command->round, (uint64_t)command->lease_ms * 1000000u, clock_mono_ns(), &effects);
     if (effects.answer == FREEZE_ANSWER_NONE) /* do not store a command that was rejected */
-        agent->asked = *command;
-    carry_out(agent, command, &effects);
+        agent->pending = *command;
+    apply_effects(agent, command, &effects);
     restore_gate_freeze_end(agent->node->gate);
 }
 
-static void obey(struct snapshot_agent *agent, const struct segment_command *command)
+static void handle_command(struct snapshot_agent *agent, const struct segment_command *command)
 {
     static void (*const decide[])(struct freeze *freeze, uint32_t round, uint64_t now_ns, struct freeze_effects *effects) = {
         [SEGMENT_COMMAND_CUT] = freeze_on_cut, [SEGMENT_COMMAND_UNFREEZE] = freeze_on_unfreeze, [SEGMENT_COMMAND_END] = freeze_on_end};
     struct freeze_effects effects;
-    if (obey_for_mark(agent, command))
+    if (handle_mark_command(agent, command))
         return;
-    look_at_capture(agent);
+    check_capture(agent);
     if (command->kind == SEGMENT_COMMAND_FREEZE) {
-        obey_freeze(agent, command);
+        handle_freeze(agent, command);
         return;
     }
     decide[command->kind](&agent->freeze, command->round, clock_mono_ns(), &effects); /* the mailbox admits no other kinds */
-    carry_out(agent, command, &effects);
+    apply_effects(agent, command, &effects);
 }
 
-static void look_at_drain(struct snapshot_agent *agent)
+static void check_drained(struct snapshot_agent *agent)
 {
     struct freeze_effects effects;
     if (agent->freeze.mode != FREEZE_DRAINING || !segment_wait_drained(agent->node->segment, 0))
         return;
     freeze_on_drained(&agent->freeze, clock_mono_ns(), &effects);
-    carry_out(agent, &agent->asked, &effects);
+    apply_effects(agent, &agent->pending, &effects);
 }
 
-static void look_at_time(struct snapshot_agent *agent)
+static void check_timeouts(struct snapshot_agent *agent)
 {
     struct freeze_effects effects;
     bool held = agent->freeze.mode != FREEZE_NORMAL;
-    look_at_capture(agent);
+    check_capture(agent);
     freeze_on_time(&agent->freeze, clock_mono_ns(), &effects);
     if (held && effects.open_gate) {
         char keys[48];
         snprintf(keys, sizeof keys, "round=%" PRIu32, agent->freeze.round);
         log_line(LOG_WARN, "agent", "lease", keys, "the lease ran out before the snapshot's leader took its cut: writers continue");
     }
-    carry_out(agent, &agent->asked, &effects);
+    apply_effects(agent, &agent->pending, &effects);
 }
 
 static uint32_t wait_ms(const struct snapshot_agent *agent)
@@ -231,13 +231,13 @@ static void *snapshot_agent_main(void *arg)
     priority_prompt(); /* writers wait for this thread between freeze and cut */
     while (!atomic_load(&agent->stopping)) {
         struct segment_command command;
-        bool asked = segment_mailbox_wait(agent->node->segment, wait_ms(agent), &command);
-        look_at_drain(agent);
-        if (asked)
-            obey(agent, &command);
-        look_at_drain(agent); /* no writer will signal us if none was active at the freeze */
-        look_at_time(agent);
-        look_at_hold(agent);
+        bool pending = segment_mailbox_wait(agent->node->segment, wait_ms(agent), &command);
+        check_drained(agent);
+        if (pending)
+            handle_command(agent, &command);
+        check_drained(agent); /* no writer will signal us if none was active at the freeze */
+        check_timeouts(agent);
+        check_hold(agent);
     }
     if (agent->freeze.mode != FREEZE_NORMAL || agent->hold.mark) {
         segment_thaw(agent->node->segment);

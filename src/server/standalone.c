@@ -15,9 +15,9 @@
 #include "server/recovery/lost_memory.h"
 
 /** Owned by standalone_run(), and used only on the main loop. */
-struct single {
+struct standalone {
     struct standalone_options options;
-    struct node absent;     /* Minimal node for encoding refusals while there is no server. */
+    struct node stub_node;     /* Minimal node for encoding refusals while there is no server. */
     struct listeners ports;
     struct process running;
     struct ev_loop *loop;   /* borrowed */
@@ -25,7 +25,7 @@ struct single {
     pthread_mutex_t lock;   /* Guards `server`, since refusals may be sent on another thread. */
     struct server *server;  /* owned; NULL while no server is running */
     bool exposed;           /* listeners_are_exposed() */
-    ev_async again;         /* Requests a restart of the server. */
+    ev_async restart;         /* Requests a restart of the server. */
     enum mcomp_status code; /* Exit status. */
     struct err *err;        /* borrowed */
 };
@@ -34,86 +34,86 @@ struct single {
 
 static const struct listener_refusal *serve_cb(void *arg, struct channel *channel)
 {
-    struct single *single = arg;
-    return server_serve(single->server, channel);
+    struct standalone *self = arg;
+    return server_serve(self->server, channel);
 }
 
 /** Listener callback that sends a refusal. May run on another thread. */
-static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code, const char *why)
+static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code, const char *reason)
 {
-    struct single *single = arg;
-    LOCK_GUARD(&single->lock);
-    if (single->server)
-        server_refuse(single->server, channel, code, why);
+    struct standalone *self = arg;
+    LOCK_GUARD(&self->lock);
+    if (self->server)
+        server_refuse(self->server, channel, code, reason);
     else
-        server_tell_refused(&single->absent, channel, code, why);
+        server_tell_refused(&self->stub_node, channel, code, reason);
 }
 
 /* ---- the server ---- */
 
-static void set_server(struct single *single, struct server *server)
+static void set_server(struct standalone *self, struct server *server)
 {
-    LOCK_GUARD(&single->lock);
-    single->server = single->running.server = server;
+    LOCK_GUARD(&self->lock);
+    self->server = self->running.server = server;
 }
 
-static enum mcomp_status start(struct single *single, struct err *err)
+static enum mcomp_status start_server(struct standalone *self, struct err *err)
 {
-    const struct standalone_options *options = &single->options;
+    const struct standalone_options *options = &self->options;
     struct server *server = aligned_alloc(_Alignof(struct server), sizeof *server);
     if (!server)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the server");
-    *server = (struct server){.config = *options->config, .listen_at = options->listen_at, .restore_path = options->restore_path, .exposed = single->exposed};
-    server->node = (struct node){.number = options->node, .unix_socket = single->ports.unix_socket, .unix_key = single->ports.unix_key, .lost = &single->lost};
+    *server = (struct server){.config = *options->config, .listen_at = options->listen_at, .restore_path = options->restore_path, .exposed = self->exposed};
+    server->node = (struct node){.number = options->node, .unix_socket = self->ports.unix_socket, .unix_key = self->ports.unix_key, .lost = &self->lost};
     enum mcomp_status code = server_start(server, err);
     if (code != MCOMP_OK) {
         server_stop(server);
         free(server);
         return code;
     }
-    set_server(single, server);
-    metrics_set_server(single->ports.metrics, server);
+    set_server(self, server);
+    metrics_set_server(self->ports.metrics, server);
     return MCOMP_OK;
 }
 
-static void end_server(struct single *single)
+static void stop_server(struct standalone *self)
 {
-    struct server *server = single->server;
+    struct server *server = self->server;
     if (!server)
         return;
-    metrics_set_server(single->ports.metrics, NULL);
-    set_server(single, NULL);
+    metrics_set_server(self->ports.metrics, NULL);
+    set_server(self, NULL);
     server_stop(server);
     free(server);
 }
 
 /** Restarts the server. New connections wait meanwhile. A signal aborts the journal replay and stops the process. */
-static void again_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int events UNUSED)
+static void restart_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int events UNUSED)
 {
-    struct single *single = watcher->data;
+    struct standalone *self = watcher->data;
     sigset_t before;
     log_line(LOG_INFO, "main", "again", "", "it is decided what the node's data is: the server starts anew");
     signals_block(&before);
     notify_long_work(true);
-    metrics_expect_long_work(single->ports.metrics);
-    end_server(single);
-    enum mcomp_status code = start(single, single->err);
+    metrics_expect_long_work(self->ports.metrics);
+    stop_server(self);
+    enum mcomp_status code = start_server(self, self->err);
     notify_long_work(false);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (code == MCOMP_OK)
         return;
-    single->code = code;
+    self->code = code;
     ev_break(loop, EVBREAK_ALL);
 }
 
 /** Requests a restart of the server. Thread-safe. */
-static void begin_again(void *arg)
+static void request_restart(void *arg)
 {
-    struct single *single = arg;
-    ev_async_send(single->loop, &single->again);
+    struct standalone *self = arg;
+    ev_async_send(self->loop, &self->restart);
 }
 
-static void stop(void *arg)
+static void stop_cb(void *arg)
 {
     ev_break(arg, EVBREAK_ALL);
 }
@@ -121,61 +121,61 @@ static void stop(void *arg)
 /* ---- startup and shutdown ---- */
 
 /** Runs the main loop until a signal stops it. */
-static void run(struct single *single)
+static void run_loop(struct standalone *self)
 {
-    const struct standalone_options *options = &single->options;
-    process_begin(&single->running);
+    const struct standalone_options *options = &self->options;
+    process_begin(&self->running);
     log_line(LOG_INFO, "main", "ready", "", "serving node %u of grid \"%s\" on %s", options->node, options->config->grid, options->listen_at->text);
-    single->exposed = listeners_are_exposed(&single->ports, options->config);
-    atomic_store(&single->server->exposed, single->exposed);
+    self->exposed = listeners_are_exposed(&self->ports, options->config);
+    atomic_store(&self->server->exposed, self->exposed);
     notify_ready();
-    ev_run(single->loop, 0);
-    process_end(&single->running);
-    if (single->server)
-        segment_close_soon(single->server->node.segment);
-    listener_close(&single->ports.listener);
+    ev_run(self->loop, 0);
+    process_end(&self->running);
+    if (self->server)
+        segment_close_soon(self->server->node.segment);
+    listener_close(&self->ports.listener);
 }
 
-static enum mcomp_status begin(struct single *single, struct err *err)
+static enum mcomp_status start_components(struct standalone *self, struct err *err)
 {
-    const struct standalone_options *options = &single->options;
-    const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .arg = single};
-    enum mcomp_status code = metrics_start(single->ports.metrics, options->config, options->node, single->loop, err);
+    const struct standalone_options *options = &self->options;
+    const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .arg = self};
+    enum mcomp_status code = metrics_start(self->ports.metrics, options->config, options->node, self->loop, err);
     if (code == MCOMP_OK)
-        code = start(single, err);
-    return code == MCOMP_OK ? listener_start(&single->ports.listener, &calls, single->loop, err) : code;
+        code = start_server(self, err);
+    return code == MCOMP_OK ? listener_start(&self->ports.listener, &calls, self->loop, err) : code;
 }
 
 enum mcomp_status standalone_run(const struct standalone_options *options, struct err *err)
 {
-    struct single single = {.options = *options, .absent = {.config = options->config, .number = options->node}, .loop = ev_default_loop(0),
-                            .lock = PTHREAD_MUTEX_INITIALIZER, .err = err};
-    if (!single.loop)
+    struct standalone self = {.options = *options, .stub_node = {.config = options->config, .number = options->node}, .loop = ev_default_loop(0),
+                              .lock = PTHREAD_MUTEX_INITIALIZER, .err = err};
+    if (!self.loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop");
-    enum mcomp_status code = listeners_bind(&single.ports, options->listen_at, options->metrics_port, err);
+    enum mcomp_status code = listeners_bind(&self.ports, options->listen_at, options->metrics_port, err);
     if (code != MCOMP_OK)
         return code;
     daemon_block_signals();
-    single.running = (struct process){.metrics = single.ports.metrics, .loop = single.loop, .stop = stop, .arg = single.loop};
-    ev_async_init(&single.again, again_cb);
-    single.again.data = &single;
-    ev_async_start(single.loop, &single.again);
-    code = lost_memory_open(&single.lost, options->config, options->node, false, options->listen_at, err);
+    self.running = (struct process){.metrics = self.ports.metrics, .loop = self.loop, .stop = stop_cb, .arg = self.loop};
+    ev_async_init(&self.restart, restart_cb);
+    self.restart.data = &self;
+    ev_async_start(self.loop, &self.restart);
+    code = lost_memory_open(&self.lost, options->config, options->node, false, options->listen_at, err);
     if (code != MCOMP_OK) {
-        listeners_close(&single.ports);
+        listeners_close(&self.ports);
         return code;
     }
-    single.lost.journal.begin = begin_again;
-    single.lost.journal.arg = &single;
-    code = begin(&single, err);
+    self.lost.journal.begin = request_restart;
+    self.lost.journal.arg = &self;
+    code = start_components(&self, err);
     if (code == MCOMP_OK) {
-        run(&single);
-        code = single.code;
+        run_loop(&self);
+        code = self.code;
     }
-    listeners_close(&single.ports);
-    lost_memory_stop(&single.lost); /* it uses the server */
-    end_server(&single);
-    lost_memory_close(&single.lost);
-    listeners_release(&single.ports);
+    listeners_close(&self.ports);
+    lost_memory_stop(&self.lost); /* it uses the server */
+    stop_server(&self);
+    lost_memory_close(&self.lost);
+    listeners_release(&self.ports);
     return code;
 }

@@ -3,224 +3,226 @@
 
 #include <stdlib.h>
 
-#define TURNS_MIN 2u /* The first tick may come almost immediately. */
+#define TIMEOUT_TICKS_MIN 2u /* The first tick may come almost immediately. */
 
 /** The leader's view of one process. */
 struct process {
-    uint64_t heard;  /* Newest token that the process has echoed, or 0. */
-    uint64_t reason; /* Token that the partner must echo (or exceed) before this process is demoted or removed. 0 if neither is pending. */
-    uint32_t silent; /* Ticks since its last poll. */
+    uint64_t last_token;  /* Newest token that the process has echoed, or 0. */
+    uint64_t required_token; /* Token that the partner must echo (or exceed) before this process is demoted or removed. 0 if neither is pending. */
+    uint32_t idle_ticks; /* Ticks since its last poll. */
     bool has_copy;
     uint64_t generation;
     enum council_kind wish;
     uint64_t seen, start; /* Sent with the proposal. */
 };
 
-struct watch {
+struct node_state {
     struct process process[2];
     uint64_t entry;   /* The row's entry that the required tokens refer to. */
     enum council_side newer; /* For the first primary: the side with the newer copy. */
     uint64_t newer_since;    /* Token that side must echo (or exceed), or 0 if the side is not known yet. */
-    bool is_awaited;  /* An entry for this node is in flight. */
+    bool in_flight;  /* An entry for this node is in flight. */
     uint64_t last;    /* The row's `last` when that entry was proposed. */
     uint32_t waited;  /* Ticks since that entry was proposed. */
 };
 
 struct council_leader {
-    uint64_t random, words; /* Tokens run from random + 1 to random + token_count. They are stored as offsets from `random`. */
-    uint32_t patience;
+    uint64_t random, token_count; /* Tokens run from random + 1 to random + token_count. They are stored as offsets from `random`. */
+    uint32_t timeout_ticks;
     uint32_t nodes;
-    struct watch watch[];
+    struct node_state state[];
 };
 
-static enum council_side other(enum council_side side)
+static enum council_side other_side(enum council_side side)
 {
     return side == COUNCIL_HOME ? COUNCIL_SECOND : COUNCIL_HOME;
 }
 
-struct council_leader *council_leader_begin(uint32_t nodes, uint64_t turn_ns, uint64_t silence_ns, uint64_t random)
+struct council_leader *council_leader_begin(uint32_t nodes, uint64_t tick_ns, uint64_t timeout_ns, uint64_t random)
 {
-    struct council_leader *judge = calloc(1, sizeof *judge + nodes * sizeof *judge->watch);
-    if (!judge)
+    struct council_leader *leader = calloc(1, sizeof *leader + nodes * sizeof *leader->state);
+    if (!leader)
         return NULL;
-    uint64_t turns = silence_ns / turn_ns;
-    judge->patience = turns < TURNS_MIN ? TURNS_MIN : turns > UINT32_MAX ? UINT32_MAX : (uint32_t)turns;
-    judge->random = random;
-    judge->nodes = nodes;
-    return judge;
+    uint64_t ticks = timeout_ns / tick_ns;
+    leader->timeout_ticks = ticks < TIMEOUT_TICKS_MIN ? TIMEOUT_TICKS_MIN : ticks > UINT32_MAX ? UINT32_MAX : (uint32_t)ticks;
+    leader->random = random;
+    leader->nodes = nodes;
+    return leader;
 }
 
-void council_leader_end(struct council_leader *judge)
+void council_leader_end(struct council_leader *leader)
 {
-    free(judge);
+    free(leader);
 }
 
-uint64_t council_leader_word(struct council_leader *judge)
+uint64_t council_leader_word(struct council_leader *leader)
 {
-    return judge->random + ++judge->words;
+    return leader->random + ++leader->token_count;
 }
 
 /* ---- processes ---- */
 
-static bool is_silent(const struct council_leader *judge, const struct process *process)
+static bool is_unresponsive(const struct council_leader *leader, const struct process *process)
 {
-    return process->silent >= judge->patience;
+    return process->idle_ticks >= leader->timeout_ticks;
 }
 
-bool council_leader_hear(struct council_leader *judge, const struct council_table *table, const struct council_ask *ask)
+bool council_leader_hear(struct council_leader *leader, const struct council_table *table, const struct council_ask *poll)
 {
-    if (ask->node >= judge->nodes)
+    if (poll->node >= leader->nodes)
         return true;
-    struct watch *watch = &judge->watch[ask->node];
-    struct process *process = &watch->process[ask->side];
-    uint64_t word = ask->word - judge->random;
-    if (word == 0 || word > judge->words || word < process->heard)
+    struct node_state *state = &leader->state[poll->node];
+    struct process *process = &state->process[poll->side];
+    uint64_t word = poll->word - leader->random;
+    if (word == 0 || word > leader->token_count || word < process->last_token)
         return false;
     /* If both processes were unresponsive, the leader itself may have been partitioned. Restart the partner's timeout too. */
-    if (is_silent(judge, process))
-        watch->process[other(ask->side)].silent = 0;
-    process->heard = word;
-    process->silent = 0;
-    process->has_copy = ask->has_copy;
-    process->generation = ask->generation;
-    process->seen = ask->seen;
-    process->start = ask->start;
-    bool has_started = ask->wish == COUNCIL_START && table->row[ask->node].start[ask->side] == ask->start;
-    process->wish = has_started ? COUNCIL_NOTHING : ask->wish;
+    if (is_unresponsive(leader, process))
+        state->process[other_side(poll->side)].idle_ticks = 0;
+    process->last_token = word;
+    process->idle_ticks = 0;
+    process->has_copy = poll->has_copy;
+    process->generation = poll->generation;
+    process->seen = poll->seen;
+    process->start = poll->start;
+    bool has_started = poll->wish == COUNCIL_START && table->row[poll->node].start[poll->side] == poll->start;
+    process->wish = has_started ? COUNCIL_NOTHING : poll->wish;
     return true;
 }
 
-bool council_leader_is_waiting_for(const struct council_leader *judge, uint32_t node, enum council_side side)
+bool council_leader_is_waiting_for(const struct council_leader *leader, uint32_t node, enum council_side side)
 {
-    const struct watch *watch = &judge->watch[node];
-    return watch->process[side].heard < watch->process[other(side)].reason;
+    const struct node_state *state = &leader->state[node];
+    return state->process[side].last_token < state->process[other_side(side)].required_token;
 }
 
-void council_leader_turn(struct council_leader *judge)
+void council_leader_turn(struct council_leader *leader)
 {
-    for (struct watch *watch = judge->watch; watch < judge->watch + judge->nodes; watch++) {
+    for (struct node_state *state = leader->state; state < leader->state + leader->nodes; state++) {
         for (unsigned side = 0; side < 2; side++)
-            if (!is_silent(judge, &watch->process[side]))
-                watch->process[side].silent++;
-        watch->waited++;
+            if (!is_unresponsive(leader, &state->process[side]))
+                state->process[side].idle_ticks++;
+        state->waited++;
     }
 }
 
 /* ---- entries ---- */
 
-static bool starts(const struct process *process, const struct council_row *row, enum council_side side)
+static bool is_starting(const struct process *process, const struct council_row *row, enum council_side side)
 {
     return process->wish == COUNCIL_START && process->start != row->start[side];
 }
 
 /** Returns true if the primary proposes `proposal` and has seen the current row. */
-static bool wishes(const struct watch *watch, const struct council_row *row, enum council_kind wish)
+static bool primary_proposes(const struct node_state *state, const struct council_row *row, enum council_kind proposal)
 {
-    const struct process *primary = &watch->process[row->side];
-    return primary->wish == wish && primary->seen == row->entry;
+    const struct process *primary = &state->process[row->side];
+    return primary->wish == proposal && primary->seen == row->entry;
 }
 
 /** Returns the kind of entry to append for `side` once its partner is able to take over. */
-static enum council_kind charge(const struct council_leader *judge, const struct watch *watch, const struct council_row *row, enum council_side side)
+static enum council_kind pending_action(const struct council_leader *leader, const struct node_state *state, const struct council_row *row,
+                                        enum council_side side)
 {
-    const struct process *process = &watch->process[side];
-    if (starts(process, row, side))
+    const struct process *process = &state->process[side];
+    if (is_starting(process, row, side))
         return COUNCIL_START;
     if (!row->has_backup)
         return COUNCIL_NOTHING;
-    if (is_silent(judge, process))
+    if (is_unresponsive(leader, process))
         return COUNCIL_OUT;
     if (side != row->side)
-        return wishes(watch, row, COUNCIL_OUT) ? COUNCIL_OUT : COUNCIL_NOTHING;
-    return wishes(watch, row, COUNCIL_SWITCH) ? COUNCIL_SWITCH : COUNCIL_NOTHING;
+        return primary_proposes(state, row, COUNCIL_OUT) ? COUNCIL_OUT : COUNCIL_NOTHING;
+    return primary_proposes(state, row, COUNCIL_SWITCH) ? COUNCIL_SWITCH : COUNCIL_NOTHING;
 }
 
 /** Returns true if `side` can serve the node, and has polled since the leader found cause to remove its partner. */
-static bool can_have(const struct council_leader *judge, const struct watch *watch, const struct council_row *row, enum council_side side)
+static bool can_take_over(const struct council_leader *leader, const struct node_state *state, const struct council_row *row, enum council_side side)
 {
-    const struct process *process = &watch->process[side];
-    return process->heard >= watch->process[other(side)].reason && !is_silent(judge, process) && (process->has_copy || !starts(process, row, side));
+    const struct process *process = &state->process[side];
+    return process->last_token >= state->process[other_side(side)].required_token && !is_unresponsive(leader, process) &&
+           (process->has_copy || !is_starting(process, row, side));
 }
 
-static enum council_kind council_leader_side(const struct council_leader *judge, struct watch *watch, const struct council_row *row, enum council_side side)
+static enum council_kind decide_for_side(const struct council_leader *leader, struct node_state *state, const struct council_row *row, enum council_side side)
 {
-    struct process *process = &watch->process[side];
-    enum council_kind kind = charge(judge, watch, row, side);
+    struct process *process = &state->process[side];
+    enum council_kind kind = pending_action(leader, state, row, side);
     if (kind == COUNCIL_NOTHING)
-        process->reason = 0;
-    else if (process->reason == 0)
-        process->reason = judge->words + 1;
+        process->required_token = 0;
+    else if (process->required_token == 0)
+        process->required_token = leader->token_count + 1;
     /* A starting process need not wait for its partner if the node has no backup or the process has no copy. */
     bool is_free = kind == COUNCIL_START && (!row->has_backup || !process->has_copy);
-    return is_free || can_have(judge, watch, row, other(side)) ? kind : COUNCIL_NOTHING;
+    return is_free || can_take_over(leader, state, row, other_side(side)) ? kind : COUNCIL_NOTHING;
 }
 
 /** Picks the first primary of a node that this council has never seen served. Usually the grid is new, and the home process has empty
  *  memory or the only copy. But if all voters lost their directories, only the copies can tell which is newer. Both processes must then
  *  report their generation, since an absent one may have the newer copy, and the chosen one must poll once more. */
-static enum council_kind council_leader_first(const struct council_leader *judge, struct watch *watch, enum council_kind kind, enum council_side *side)
+static enum council_kind choose_first_primary(const struct council_leader *leader, struct node_state *state, enum council_kind kind, enum council_side *side)
 {
-    const struct process *home = &watch->process[COUNCIL_HOME], *second = &watch->process[COUNCIL_SECOND];
+    const struct process *home = &state->process[COUNCIL_HOME], *second = &state->process[COUNCIL_SECOND];
     if (kind != COUNCIL_START || *side != COUNCIL_HOME || home->generation == 0 || home->generation == JUDGE_ONLY)
         return kind;
     if (home->generation == JUDGE_NONE && second->generation <= JUDGE_NONE) /* a new grid, unless the second process has a copy and is just late */
-        return second->heard == 0 && !is_silent(judge, second) ? COUNCIL_NOTHING : kind;
-    if (second->heard == 0 || is_silent(judge, home) || is_silent(judge, second)) {
-        watch->newer_since = 0;
+        return second->last_token == 0 && !is_unresponsive(leader, second) ? COUNCIL_NOTHING : kind;
+    if (second->last_token == 0 || is_unresponsive(leader, home) || is_unresponsive(leader, second)) {
+        state->newer_since = 0;
         return COUNCIL_NOTHING;
     }
     *side = second->generation > home->generation ? COUNCIL_SECOND : COUNCIL_HOME;
-    if (watch->newer_since == 0 || watch->newer != *side)
-        watch->newer_since = judge->words + 1;
-    watch->newer = *side;
-    watch->process[other(*side)].reason = watch->newer_since;
-    return watch->process[*side].heard >= watch->newer_since ? COUNCIL_FOUND : COUNCIL_NOTHING;
+    if (state->newer_since == 0 || state->newer != *side)
+        state->newer_since = leader->token_count + 1;
+    state->newer = *side;
+    state->process[other_side(*side)].required_token = state->newer_since;
+    return state->process[*side].last_token >= state->newer_since ? COUNCIL_FOUND : COUNCIL_NOTHING;
 }
 
-static void forget(struct watch *watch)
+static void clear_pending(struct node_state *state)
 {
-    watch->is_awaited = false;
-    watch->newer_since = 0;
-    watch->process[0].reason = watch->process[1].reason = 0;
+    state->in_flight = false;
+    state->newer_since = 0;
+    state->process[0].required_token = state->process[1].required_token = 0;
 }
 
-void council_leader_forget(struct council_leader *judge, uint32_t node)
+void council_leader_forget(struct council_leader *leader, uint32_t node)
 {
-    forget(&judge->watch[node]);
+    clear_pending(&leader->state[node]);
 }
 
-static bool council_leader_node(const struct council_leader *judge, struct watch *watch, const struct council_table *table, struct council_entry *entry)
+static bool decide_for_node(const struct council_leader *leader, struct node_state *state, const struct council_table *table, struct council_entry *entry)
 {
     const struct council_row *row = &table->row[entry->node];
-    if (watch->entry != row->entry || (watch->is_awaited && (watch->last != row->last || watch->waited > judge->patience)))
-        forget(watch);
-    watch->entry = row->entry;
-    if (watch->is_awaited)
+    if (state->entry != row->entry || (state->in_flight && (state->last != row->last || state->waited > leader->timeout_ticks)))
+        clear_pending(state);
+    state->entry = row->entry;
+    if (state->in_flight)
         return false;
     /* Handle the backup first, so that the primary does not move if both processes are starting. */
-    enum council_side backup = other(row->side);
-    enum council_kind of_backup = council_leader_side(judge, watch, row, backup), of_primary = council_leader_side(judge, watch, row, row->side);
-    entry->side = of_backup != COUNCIL_NOTHING ? backup : row->side;
-    entry->kind = of_backup != COUNCIL_NOTHING ? of_backup : of_primary;
+    enum council_side backup = other_side(row->side);
+    enum council_kind backup_kind = decide_for_side(leader, state, row, backup), primary_kind = decide_for_side(leader, state, row, row->side);
+    entry->side = backup_kind != COUNCIL_NOTHING ? backup : row->side;
+    entry->kind = backup_kind != COUNCIL_NOTHING ? backup_kind : primary_kind;
     if (row->reign == 0)
-        entry->kind = council_leader_first(judge, watch, entry->kind, &entry->side);
-    if (entry->kind == COUNCIL_NOTHING && !row->has_backup && wishes(watch, row, COUNCIL_BACKUP))
+        entry->kind = choose_first_primary(leader, state, entry->kind, &entry->side);
+    if (entry->kind == COUNCIL_NOTHING && !row->has_backup && primary_proposes(state, row, COUNCIL_BACKUP))
         entry->kind = COUNCIL_BACKUP;
-    entry->start = entry->kind == COUNCIL_START ? watch->process[entry->side].start : 0;
+    entry->start = entry->kind == COUNCIL_START ? state->process[entry->side].start : 0;
     entry->seen = row->entry;
     if (!table_takes(table, entry)) /* Also rejects NOTHING, and keeps invalid entries from being proposed forever. */
         return false;
-    watch->is_awaited = true;
-    watch->last = row->last;
-    watch->waited = 0;
+    state->in_flight = true;
+    state->last = row->last;
+    state->waited = 0;
     return true;
 }
 
-bool council_leader_next(struct council_leader *judge, const struct council_table *table, uint64_t random, struct council_entry *entry)
+bool council_leader_next(struct council_leader *leader, const struct council_table *table, uint64_t random, struct council_entry *entry)
 {
-    for (uint32_t node = 0; node < judge->nodes; node++) {
+    for (uint32_t node = 0; node < leader->nodes; node++) {
         *entry = (struct council_entry){.node = node, .reign = random != 0 ? random : 1};
-        if (council_leader_node(judge, &judge->watch[node], table, entry))
+        if (decide_for_node(leader, &leader->state[node], table, entry))
             return true;
     }
     return false;

@@ -7,7 +7,7 @@
 
 #define ENTRY_FORMAT 1u
 #define TABLE_FORMAT 1u
-#define TABLE_HEAD_BYTES 24u
+#define TABLE_HEADER_BYTES 24u
 #define ROW_BYTES 48u
 
 /* Flags in the last word of a serialized row. */
@@ -29,23 +29,23 @@ void table_close(struct council_table *table)
 
 /* ---- entries ---- */
 
-static enum council_side other(enum council_side side)
+static enum council_side other_side(enum council_side side)
 {
     return side == COUNCIL_HOME ? COUNCIL_SECOND : COUNCIL_HOME;
 }
 
-static bool is_kind(uint64_t kind)
+static bool is_valid_kind(uint64_t kind)
 {
     return kind >= COUNCIL_OUT && kind <= COUNCIL_FOUND;
 }
 
-static bool makes_sense(const struct council_entry *entry)
+static bool is_valid_entry(const struct council_entry *entry)
 {
-    return is_kind(entry->kind) && (entry->side == COUNCIL_HOME || entry->side == COUNCIL_SECOND) && entry->reign != 0 &&
+    return is_valid_kind(entry->kind) && (entry->side == COUNCIL_HOME || entry->side == COUNCIL_SECOND) && entry->reign != 0 &&
            (entry->start != 0) == (entry->kind == COUNCIL_START);
 }
 
-static void begin_reign(struct council_row *row, enum council_side side, uint64_t reign)
+static void start_epoch(struct council_row *row, enum council_side side, uint64_t reign)
 {
     row->side = side;
     row->reign = reign;
@@ -56,11 +56,11 @@ static void remove_copy(struct council_row *row, const struct council_entry *ent
 {
     row->has_backup = false;
     if (row->side == entry->side)
-        begin_reign(row, other(entry->side), entry->reign);
+        start_epoch(row, other_side(entry->side), entry->reign);
 }
 
 /** Applies the entry to the row. Returns false if the entry is void. */
-static bool change(struct council_row *row, const struct council_entry *entry)
+static bool apply_to_row(struct council_row *row, const struct council_entry *entry)
 {
     if (entry->seen != row->entry)
         return false;
@@ -78,7 +78,7 @@ static bool change(struct council_row *row, const struct council_entry *entry)
         if (row->has_backup)
             remove_copy(row, entry);
         else if (is_primary)
-            begin_reign(row, entry->side, entry->reign);
+            start_epoch(row, entry->side, entry->reign);
         return true;
     case COUNCIL_BACKUP:
         if (!is_primary || row->has_backup || row->reign == 0)
@@ -88,13 +88,13 @@ static bool change(struct council_row *row, const struct council_entry *entry)
     case COUNCIL_SWITCH:
         if (!is_primary || !row->has_backup)
             return false;
-        begin_reign(row, other(entry->side), entry->reign);
+        start_epoch(row, other_side(entry->side), entry->reign);
         return true;
     case COUNCIL_FOUND:
         if (row->reign != 0)
             return false;
         row->had_backup = true;
-        begin_reign(row, entry->side, entry->reign);
+        start_epoch(row, entry->side, entry->reign);
         return true;
     case COUNCIL_NOTHING: break;
     }
@@ -104,11 +104,11 @@ static bool change(struct council_row *row, const struct council_entry *entry)
 bool table_apply(struct council_table *table, const struct council_entry *entry)
 {
     uint64_t number = ++table->last;
-    if (!makes_sense(entry) || entry->node >= table->nodes)
+    if (!is_valid_entry(entry) || entry->node >= table->nodes)
         return false;
     struct council_row *row = &table->row[entry->node];
     row->last = number;
-    if (!change(row, entry))
+    if (!apply_to_row(row, entry))
         return false;
     row->entry = number;
     return true;
@@ -116,10 +116,10 @@ bool table_apply(struct council_table *table, const struct council_entry *entry)
 
 bool table_takes(const struct council_table *table, const struct council_entry *entry)
 {
-    if (!makes_sense(entry) || entry->node >= table->nodes)
+    if (!is_valid_entry(entry) || entry->node >= table->nodes)
         return false;
     struct council_row row = table->row[entry->node];
-    return change(&row, entry);
+    return apply_to_row(&row, entry);
 }
 
 /* ---- serialization ---- */
@@ -137,9 +137,9 @@ bool council_entry_get(struct council_entry *entry, const uint8_t *bytes, size_t
 {
     if (count != COUNCIL_ENTRY_BYTES)
         return false;
-    uint64_t head = le64_get(bytes), kind = head >> 32 & 0xff, side = head >> 40;
+    uint64_t header = le64_get(bytes), kind = header >> 32 & 0xff, side = header >> 40;
     uint64_t node = le64_get(bytes + 8);
-    if ((uint32_t)head != ENTRY_FORMAT || !is_kind(kind) || side > COUNCIL_SECOND || node > UINT32_MAX)
+    if ((uint32_t)header != ENTRY_FORMAT || !is_valid_kind(kind) || side > COUNCIL_SECOND || node > UINT32_MAX)
         return false;
     struct council_entry read = {
         .kind = (enum council_kind)kind,
@@ -149,7 +149,7 @@ bool council_entry_get(struct council_entry *entry, const uint8_t *bytes, size_t
         .start = le64_get(bytes + 24),
         .reign = le64_get(bytes + 32),
     };
-    if (!makes_sense(&read))
+    if (!is_valid_entry(&read))
         return false;
     *entry = read;
     return true;
@@ -157,7 +157,7 @@ bool council_entry_get(struct council_entry *entry, const uint8_t *bytes, size_t
 
 size_t table_bytes(const struct council_table *table)
 {
-    return TABLE_HEAD_BYTES + (size_t)table->nodes * ROW_BYTES;
+    return TABLE_HEADER_BYTES + (size_t)table->nodes * ROW_BYTES;
 }
 
 void table_put(const struct council_table *table, uint8_t *bytes)
@@ -165,7 +165,7 @@ void table_put(const struct council_table *table, uint8_t *bytes)
     le64_put(bytes, TABLE_FORMAT);
     le64_put(bytes + 8, table->nodes);
     le64_put(bytes + 16, table->last);
-    bytes += TABLE_HEAD_BYTES;
+    bytes += TABLE_HEADER_BYTES;
     for (uint32_t node = 0; node < table->nodes; node++, bytes += ROW_BYTES) {
         const struct council_row *row = &table->row[node];
         le64_put(bytes, row->entry);
@@ -178,7 +178,7 @@ void table_put(const struct council_table *table, uint8_t *bytes)
 }
 
 /** Decodes a row. Returns false if no sequence of entries could have produced it. */
-static bool get_row(struct council_row *row, const uint8_t *bytes, uint64_t last)
+static bool decode_row(struct council_row *row, const uint8_t *bytes, uint64_t last)
 {
     uint64_t bits = le64_get(bytes + 40);
     *row = (struct council_row){
@@ -200,13 +200,13 @@ bool table_get(struct council_table *table, const uint8_t *bytes, size_t count)
     if (count != table_bytes(table) || le64_get(bytes) != TABLE_FORMAT || le64_get(bytes + 8) != table->nodes)
         return false;
     uint64_t last = le64_get(bytes + 16);
-    const uint8_t *rows = bytes + TABLE_HEAD_BYTES;
+    const uint8_t *rows = bytes + TABLE_HEADER_BYTES;
     struct council_row row;
     for (uint32_t node = 0; node < table->nodes; node++)
-        if (!get_row(&row, rows + (size_t)node * ROW_BYTES, last))
+        if (!decode_row(&row, rows + (size_t)node * ROW_BYTES, last))
             return false;
     for (uint32_t node = 0; node < table->nodes; node++)
-        (void)get_row(&table->row[node], rows + (size_t)node * ROW_BYTES, last);
+        (void)decode_row(&table->row[node], rows + (size_t)node * ROW_BYTES, last);
     table->last = last;
     return true;
 }

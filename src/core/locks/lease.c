@@ -22,43 +22,43 @@ struct owner *owner_find(const struct owners *owners, const struct owners_id *id
 }
 
 /** Returns when the owner expires unless its lease is renewed. */
-static uint64_t owner_end_ns(const struct owner *owner)
+static uint64_t owner_expiry_ns(const struct owner *owner)
 {
-    uint64_t silent_ns = owner->heard_ns + ns_of(owner->lease_ms);
-    return !owner->contact && owner->away_ns < silent_ns ? owner->away_ns : silent_ns;
+    uint64_t lease_end_ns = owner->renewed_ns + ms_to_ns(owner->lease_ms);
+    return !owner->contact && owner->reconnect_by_ns < lease_end_ns ? owner->reconnect_by_ns : lease_end_ns;
 }
 
 /** Moves the owner to `contact`, or detaches it if that is NULL. Requests waiting on the previous connection get `result`. */
-static void owner_connect(struct owners *owners, struct owner *owner, struct owners_contact *contact, enum owners_says says)
+static void owner_connect(struct owners *owners, struct owner *owner, struct owners_contact *contact, enum owners_says result)
 {
     if (owner->contact) {
-        LIST_REMOVE(owner, there);
-        for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, of_owner))
-            ticket_answer(owners, ticket, says);
+        LIST_REMOVE(owner, contact_link);
+        for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, owner_link))
+            ticket_reply(owners, ticket, result);
     }
     owner->contact = contact;
     if (!contact)
         return;
     owner->connection = contact->number;
-    LIST_INSERT_HEAD(&contact->owners, owner, there);
+    LIST_INSERT_HEAD(&contact->owners, owner, contact_link);
 }
 
 void owner_check_rights(struct owners *owners, struct owner *owner, uint64_t now_ns)
 {
     const struct owners_calls *calls = &owners->options.calls;
     for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets), *next; ticket && calls->may_hold; ticket = next) {
-        next = LIST_NEXT(ticket, of_owner);
+        next = LIST_NEXT(ticket, owner_link);
         bool allowed = calls->may_hold(calls->arg, owner->contact, ticket->address);
-        if (ticket->state == TICKET_WAITS && !allowed)
+        if (ticket->state == TICKET_WAITING && !allowed)
             ticket_drop(owners, ticket, now_ns);
-        else if (ticket->state == TICKET_HOLDS && allowed)
+        else if (ticket->state == TICKET_HELD && allowed)
             timers_stop(&owners->timers, &ticket->timer);
-        else if (ticket->state == TICKET_HOLDS && !ticket->timer.place)
-            timers_set(&owners->timers, &ticket->timer, now_ns + ns_of(owner->lease_ms));
+        else if (ticket->state == TICKET_HELD && !ticket->timer.place)
+            timers_set(&owners->timers, &ticket->timer, now_ns + ms_to_ns(owner->lease_ms));
     }
 }
 
-bool owner_hear(struct owners *owners, struct owner *owner, struct owners_contact *contact, uint32_t lease_ms, uint64_t now_ns)
+bool owner_renew(struct owners *owners, struct owner *owner, struct owners_contact *contact, uint32_t lease_ms, uint64_t now_ns)
 {
     if (contact->number < owner->connection)
         return false;
@@ -66,14 +66,14 @@ bool owner_hear(struct owners *owners, struct owner *owner, struct owners_contac
         owner_connect(owners, owner, contact, OWNERS_GONE);
         owner_check_rights(owners, owner, now_ns); /* rights may have changed while it was disconnected */
     }
-    owner->heard_ns = now_ns;
+    owner->renewed_ns = now_ns;
     owner->lease_ms = lease_ms ? lease_ms : owner->lease_ms;
-    if (!owner->timer.place || owner_end_ns(owner) < owner->timer.due_ns) /* otherwise the timer is extended when it fires */
-        timers_set(&owners->timers, &owner->timer, owner_end_ns(owner));
+    if (!owner->timer.place || owner_expiry_ns(owner) < owner->timer.due_ns) /* otherwise the timer is extended when it fires */
+        timers_set(&owners->timers, &owner->timer, owner_expiry_ns(owner));
     return true;
 }
 
-struct owner *owner_make(struct owners *owners, const struct owners_id *id)
+struct owner *owner_create(struct owners *owners, const struct owners_id *id)
 {
     struct owner *owner = owners_alloc(owners, sizeof *owner);
     if (!owner)
@@ -84,13 +84,13 @@ struct owner *owner_make(struct owners *owners, const struct owners_id *id)
     return owner;
 }
 
-void owner_end(struct owners *owners, struct owner *owner, enum owners_says says, uint64_t now_ns)
+void owner_remove(struct owners *owners, struct owner *owner, enum owners_says result, uint64_t now_ns)
 {
-    for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, of_owner))
-        ticket_answer(owners, ticket, says);
+    for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, owner_link))
+        ticket_reply(owners, ticket, result);
     owner_connect(owners, owner, NULL, OWNERS_GONE);
     for (struct owners_ticket *ticket; (ticket = LIST_FIRST(&owner->tickets));) {
-        bool loses = says == OWNERS_LATER && ticket->state == TICKET_HOLDS;
+        bool loses = result == OWNERS_LATER && ticket->state == TICKET_HELD;
         owners->counts.freed += loses;
         if (loses && owners->grace.place && ticket->shared)
             ticket->lock->unclaimed++; /* As after a restart, only the count is known. A returning holder takes a reserved slot. */
@@ -102,19 +102,19 @@ void owner_end(struct owners *owners, struct owner *owner, enum owners_says says
     owners->counts.owners--;
 }
 
-void owner_leave(struct owners *owners, struct owner *owner, uint64_t now_ns)
+void owner_disconnect(struct owners *owners, struct owner *owner, uint64_t now_ns)
 {
     owner_connect(owners, owner, NULL, OWNERS_LATER); /* the client may still read this reply, and then retries on a new connection */
-    owner->away_ns = now_ns + OWNERS_AWAY_NS;
-    timers_set(&owners->timers, &owner->timer, owner_end_ns(owner));
+    owner->reconnect_by_ns = now_ns + OWNERS_AWAY_NS;
+    timers_set(&owners->timers, &owner->timer, owner_expiry_ns(owner));
 }
 
-void owner_due(struct owners *owners, struct owner *owner, uint64_t now_ns)
+void owner_on_timer(struct owners *owners, struct owner *owner, uint64_t now_ns)
 {
-    uint64_t end_ns = owner_end_ns(owner);
-    end_ns = end_ns > owners->pardon_ns ? end_ns : owners->pardon_ns;
+    uint64_t end_ns = owner_expiry_ns(owner);
+    end_ns = end_ns > owners->no_expiry_until_ns ? end_ns : owners->no_expiry_until_ns;
     if (end_ns > now_ns)
         timers_set(&owners->timers, &owner->timer, end_ns);
     else
-        owner_end(owners, owner, OWNERS_LATER, now_ns);
+        owner_remove(owners, owner, OWNERS_LATER, now_ns);
 }

@@ -9,17 +9,17 @@
 #define RETRY_NS UINT64_C(1000000) /* Half of the first retry delay. The delay doubles with each attempt. */
 #define RETRY_SHIFT_MAX 4u         /* Maximum number of doublings. */
 
-static uint64_t word_of(uint64_t number, uint64_t holders)
+static uint64_t encode_word(uint64_t number, uint64_t holders)
 {
     return number << OWNERS_HOLDERS_BITS | holders;
 }
 
-static uint64_t number_of(uint64_t word)
+static uint64_t word_lock_number(uint64_t word)
 {
     return word >> OWNERS_HOLDERS_BITS;
 }
 
-static uint32_t busy(const struct owners_lock *lock)
+static uint32_t holder_count(const struct owners_lock *lock)
 {
     return lock->holders.count + lock->unclaimed;
 }
@@ -41,7 +41,7 @@ struct owners_lock *lock_get(struct owners *owners, uint64_t address)
     return lock;
 }
 
-void lock_settle(struct owners *owners, struct owners_lock *lock)
+void lock_free_if_unused(struct owners *owners, struct owners_lock *lock)
 {
     if (lock->holders.count || lock->queue.count || !LIST_EMPTY(&lock->observers) || lock->timer.place || (lock->was_held && owners->pause.place))
         return; /* the unclaimed count can be recovered from the lock word */
@@ -60,7 +60,7 @@ static void append(struct ticket_list *list, struct owners_ticket *ticket)
     list->count++;
 }
 
-static void take_out(struct ticket_list *list, struct owners_ticket *ticket)
+static void list_remove(struct ticket_list *list, struct owners_ticket *ticket)
 {
     *(ticket->older ? &ticket->older->newer : &list->oldest) = ticket->newer;
     *(ticket->newer ? &ticket->newer->older : &list->newest) = ticket->older;
@@ -72,7 +72,7 @@ static struct owners_ticket *merge(struct owners_ticket *a, struct owners_ticket
 {
     struct owners_ticket *first = NULL, **end = &first;
     while (a && b) {
-        struct owners_ticket **next = b->asked_ns < a->asked_ns ? &b : &a;
+        struct owners_ticket **next = b->requested_ns < a->requested_ns ? &b : &a;
         *end = *next;
         end = &(*next)->newer;
         *next = *end;
@@ -104,36 +104,36 @@ static void sort(struct ticket_list *list)
 
 void lock_enqueue(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket)
 {
-    lock->unsorted |= lock->queue.newest && ticket->asked_ns < lock->queue.newest->asked_ns;
+    lock->unsorted |= lock->queue.newest && ticket->requested_ns < lock->queue.newest->requested_ns;
     ticket->lock = lock;
-    ticket->state = TICKET_WAITS;
+    ticket->state = TICKET_WAITING;
     append(&lock->queue, ticket);
     owners->counts.waiting++;
 }
 
-void lock_hold(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t now_ns)
+void lock_add_holder(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t now_ns)
 {
     lock->version = ++owners->version;
     ticket->lock = lock;
-    ticket->state = TICKET_HOLDS;
+    ticket->state = TICKET_HELD;
     ticket->since_ns = now_ns;
     append(&lock->holders, ticket);
     owners->counts.held++;
 }
 
-void lock_leave(struct owners *owners, struct owners_ticket *ticket)
+void lock_remove_ticket(struct owners *owners, struct owners_ticket *ticket)
 {
     struct owners_lock *lock = ticket->lock;
     ticket->lock = NULL;
     timers_stop(&owners->timers, &ticket->timer);
-    if (ticket->state == TICKET_WAITS) {
-        take_out(&lock->queue, ticket);
+    if (ticket->state == TICKET_WAITING) {
+        list_remove(&lock->queue, ticket);
         owners->counts.waiting--;
         return;
     }
-    take_out(&lock->holders, ticket);
+    list_remove(&lock->holders, ticket);
     owners->counts.held--;
-    lock->owes = true;
+    lock->dirty = true;
     lock->version = ++owners->version;
 }
 
@@ -141,59 +141,59 @@ void lock_leave(struct owners *owners, struct owners_ticket *ticket)
 
 /** Revokes the lock from all holders and rejects all waiters. The word was overwritten, so the holders' fences are invalid and the address
  *  may now hold something else. */
-static void lose_all(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
+static void revoke_all(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
 {
     while (lock->holders.count) {
         struct owners_ticket *ticket = lock->holders.oldest;
-        lock_leave(owners, ticket);
+        lock_remove_ticket(owners, ticket);
         ticket->state = TICKET_LOST;
-        owners->untold++;
+        owners->unreported++;
     }
     while (lock->queue.count) {
         struct owners_ticket *ticket = lock->queue.oldest;
-        lock_leave(owners, ticket);
+        lock_remove_ticket(owners, ticket);
         ticket->state = TICKET_REPLACED;
         if (!ticket->request)
             continue; /* the client is notified when it reconnects */
-        ticket_answer(owners, ticket, OWNERS_REPLACED);
+        ticket_reply(owners, ticket, OWNERS_REPLACED);
         timers_set(&owners->timers, &ticket->timer, now_ns); /* free it from the timer, since callers may still refer to it */
     }
     lock->unclaimed = 0;
-    lock->alone = lock->owes = lock->was_held = lock->unsorted = false;
+    lock->exclusive = lock->dirty = lock->was_held = lock->unsorted = false;
 }
 
 /** Caches the value read from the lock word. If another value was cached, the word was overwritten and the lock is lost. */
-static void see_word(struct owners *owners, struct owners_lock *lock, uint64_t found, uint64_t now_ns)
+static void cache_word(struct owners *owners, struct owners_lock *lock, uint64_t found, uint64_t now_ns)
 {
     uint64_t low = found & OWNERS_ALONE;
     if (lock->known) {
-        lose_all(owners, lock, now_ns);
+        revoke_all(owners, lock, now_ns);
     } else if (owners->grace.place && low) {
-        lock->alone = low == OWNERS_ALONE;
-        lock->unclaimed = lock->alone ? 1 : (uint32_t)low;
+        lock->exclusive = low == OWNERS_ALONE;
+        lock->unclaimed = lock->exclusive ? 1 : (uint32_t)low;
         lock->was_held = owners->pause.place != 0;
     }
     lock->known = true;
     lock->value = found;
 }
 
-bool lock_learn(struct owners *owners, struct owners_lock *lock)
+bool lock_load_word(struct owners *owners, struct owners_lock *lock)
 {
     uint64_t found;
     if (lock->known)
         return true;
     if (!owners->options.calls.read(owners->options.calls.arg, lock->address, &found))
         return false;
-    see_word(owners, lock, found, 0);
+    cache_word(owners, lock, found, 0);
     return true;
 }
 
-void lock_look(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
+void lock_check_word(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
 {
     uint64_t found;
     if (!lock->known || !owners->options.calls.read(owners->options.calls.arg, lock->address, &found) || found == lock->value)
         return;
-    see_word(owners, lock, found, now_ns);
+    cache_word(owners, lock, found, now_ns);
     lock_advance(owners, lock, now_ns);
 }
 
@@ -210,11 +210,11 @@ static uint64_t next_number(struct owners *owners, uint64_t before)
 
 /** Returns how many waiters are eligible for the lock. Shared requests do not overtake an exclusive one. Nor do they join unclaimed holders
  *  before one of those has returned, because the word may come from a snapshot and contain a number that was already issued. */
-static uint32_t next_in_line(const struct owners_lock *lock)
+static uint32_t count_eligible(const struct owners_lock *lock)
 {
     const struct owners_ticket *ticket = lock->queue.oldest;
-    uint32_t count = 0, room = (uint32_t)SHARED_MAX - busy(lock);
-    if (!ticket || (busy(lock) && (lock->alone || !ticket->shared || !lock->holders.count)))
+    uint32_t count = 0, room = (uint32_t)SHARED_MAX - holder_count(lock);
+    if (!ticket || (holder_count(lock) && (lock->exclusive || !ticket->shared || !lock->holders.count)))
         return 0;
     if (!ticket->shared)
         return 1;
@@ -225,66 +225,66 @@ static uint32_t next_in_line(const struct owners_lock *lock)
 
 bool lock_is_next(const struct owners_lock *lock)
 {
-    return next_in_line(lock) == lock->queue.count;
+    return count_eligible(lock) == lock->queue.count;
 }
 
 /** Returns how many waiters can be granted the lock now, which is none during a pause or shutdown. */
-static uint32_t grantable(const struct owners *owners, struct owners_lock *lock)
+static uint32_t count_grantable(const struct owners *owners, struct owners_lock *lock)
 {
-    if (owners->ended || (owners->pause.place && (owners->pauses_all || lock->was_held)))
+    if (owners->stopping || (owners->pause.place && (owners->pauses_all || lock->was_held)))
         return 0;
     if (lock->unsorted)
         sort(&lock->queue);
     lock->unsorted = false;
-    return next_in_line(lock);
+    return count_eligible(lock);
 }
 
 static void grant(struct owners *owners, struct owners_lock *lock, uint32_t count, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < count; i++) {
         struct owners_ticket *ticket = lock->queue.oldest;
-        lock_leave(owners, ticket);
-        lock_hold(owners, lock, ticket, now_ns);
-        ticket_answer(owners, ticket, OWNERS_DONE);
+        lock_remove_ticket(owners, ticket);
+        lock_add_holder(owners, lock, ticket, now_ns);
+        ticket_reply(owners, ticket, OWNERS_DONE);
     }
 }
 
 /** Makes one attempt to update the lock word and grant the lock. Returns true if the word is up to date. */
-static bool advance(struct owners *owners, struct owners_lock *lock, bool *refused, uint64_t now_ns)
+static bool try_advance(struct owners *owners, struct owners_lock *lock, bool *refused, uint64_t now_ns)
 {
-    uint32_t given = grantable(owners, lock), total = busy(lock) + given;
-    if (!given && !lock->owes)
+    uint32_t given = count_grantable(owners, lock), total = holder_count(lock) + given;
+    if (!given && !lock->dirty)
         return true; /* nothing to write, whatever the word contains */
-    bool fresh = given && !busy(lock), alone = total && (fresh ? !lock->queue.oldest->shared : lock->alone);
-    uint64_t number = fresh ? next_number(owners, number_of(lock->value)) : number_of(lock->value);
-    uint64_t wanted = word_of(number, alone ? OWNERS_ALONE : total), found = lock->value;
-    if (!lock->known || wanted != lock->value) {
-        *refused = !owners->options.calls.swap(owners->options.calls.arg, lock->address, &found, wanted);
+    bool fresh = given && !holder_count(lock), exclusive = total && (fresh ? !lock->queue.oldest->shared : lock->exclusive);
+    uint64_t number = fresh ? next_number(owners, word_lock_number(lock->value)) : word_lock_number(lock->value);
+    uint64_t desired = encode_word(number, exclusive ? OWNERS_ALONE : total), found = lock->value;
+    if (!lock->known || desired != lock->value) {
+        *refused = !owners->options.calls.swap(owners->options.calls.arg, lock->address, &found, desired);
         if (*refused)
             return false;
     }
     if (found != lock->value) {
-        see_word(owners, lock, found, now_ns);
+        cache_word(owners, lock, found, now_ns);
         return false;
     }
     lock->known = true;
-    lock->owes = false;
-    lock->value = wanted;
-    lock->alone = alone;
+    lock->dirty = false;
+    lock->value = desired;
+    lock->exclusive = exclusive;
     grant(owners, lock, given, now_ns);
     return true;
 }
 
 void lock_advance(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
 {
-    uint64_t version = lock->told;
+    uint64_t version = lock->notified_version;
     bool done = false, refused = false;
     for (uint32_t i = 0; i < TRIES && !done && !refused; i++)
-        done = advance(owners, lock, &refused, now_ns);
-    lock->told = lock_version(lock);
-    for (struct observer *observer = lock->told == version ? NULL : LIST_FIRST(&lock->observers), *next; observer; observer = next) {
-        next = LIST_NEXT(observer, of_lock);
-        observer_look(owners, observer, now_ns);
+        done = try_advance(owners, lock, &refused, now_ns);
+    lock->notified_version = lock_version(lock);
+    for (struct observer *observer = lock->notified_version == version ? NULL : LIST_FIRST(&lock->observers), *next; observer; observer = next) {
+        next = LIST_NEXT(observer, lock_link);
+        observer_check(owners, observer, now_ns);
     }
     if (done) {
         lock->refusals = 0;
@@ -296,28 +296,28 @@ void lock_advance(struct owners *owners, struct owners_lock *lock, uint64_t now_
     timers_set(&owners->timers, &lock->timer, now_ns + (lock->refusals++ ? RETRY_NS << shift : 0));
 }
 
-bool lock_join(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t now_ns)
+bool lock_reclaim(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t now_ns)
 {
-    uint64_t before = lock->value, found = before, total = busy(lock) + (lock->unclaimed == 0);
-    uint64_t wanted = word_of(number_of(before), ticket->shared ? total : OWNERS_ALONE);
-    if (wanted != before && (!owners->options.calls.swap(owners->options.calls.arg, lock->address, &found, wanted) || found != before))
+    uint64_t before = lock->value, found = before, total = holder_count(lock) + (lock->unclaimed == 0);
+    uint64_t desired = encode_word(word_lock_number(before), ticket->shared ? total : OWNERS_ALONE);
+    if (desired != before && (!owners->options.calls.swap(owners->options.calls.arg, lock->address, &found, desired) || found != before))
         return false;
-    lock->value = wanted;
+    lock->value = desired;
     lock->unclaimed -= lock->unclaimed > 0;
-    lock->alone = !ticket->shared;
-    lock_hold(owners, lock, ticket, now_ns);
+    lock->exclusive = !ticket->shared;
+    lock_add_holder(owners, lock, ticket, now_ns);
     lock_advance(owners, lock, now_ns);
     return true;
 }
 
-void lock_forget(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
+void lock_reset(struct owners *owners, struct owners_lock *lock, uint64_t now_ns)
 {
-    lose_all(owners, lock, now_ns);
+    revoke_all(owners, lock, now_ns);
     timers_stop(&owners->timers, &lock->timer);
     lock->known = false;
     lock->value = 0;
     lock_advance(owners, lock, now_ns);
-    lock_settle(owners, lock);
+    lock_free_if_unused(owners, lock);
 }
 
 /* ---- watching ---- */
@@ -327,25 +327,25 @@ uint64_t lock_version(const struct owners_lock *lock)
     return lock->holders.count ? lock->version : 1 + lock->unclaimed; /* stable even if the lock is freed in between */
 }
 
-void observer_end(struct owners *owners, struct observer *observer, enum owners_says says)
+void observer_finish(struct owners *owners, struct observer *observer, enum owners_says result)
 {
     struct owners_lock *lock = observer->lock;
     timers_stop(&owners->timers, &observer->timer);
-    LIST_REMOVE(observer, of_lock);
-    LIST_REMOVE(observer, there);
-    owners->options.calls.seen(owners->options.calls.arg, observer->request, says, lock);
+    LIST_REMOVE(observer, lock_link);
+    LIST_REMOVE(observer, contact_link);
+    owners->options.calls.seen(owners->options.calls.arg, observer->request, result, lock);
     owners_free(owners, observer, sizeof *observer);
 }
 
-void observer_look(struct owners *owners, struct observer *observer, uint64_t now_ns)
+void observer_check(struct owners *owners, struct observer *observer, uint64_t now_ns)
 {
     const struct owners_lock *lock = observer->lock;
-    bool news = lock_version(lock) != observer->seen;
-    uint64_t from_ns = lock->holders.count > OWNERS_CROWD ? observer->from_ns : 0;
-    if (now_ns >= observer->until_ns || (news && now_ns >= from_ns))
-        observer_end(owners, observer, OWNERS_DONE);
+    bool changed = lock_version(lock) != observer->seen;
+    uint64_t from_ns = lock->holders.count > OWNERS_WATCH_HOLDERS ? observer->from_ns : 0;
+    if (now_ns >= observer->until_ns || (changed && now_ns >= from_ns))
+        observer_finish(owners, observer, OWNERS_DONE);
     else
-        timers_set(&owners->timers, &observer->timer, news && from_ns < observer->until_ns ? from_ns : observer->until_ns);
+        timers_set(&owners->timers, &observer->timer, changed && from_ns < observer->until_ns ? from_ns : observer->until_ns);
 }
 
 void owners_look(const struct owners_lock *lock, struct owners_view *view, struct owners_holder *holders)
@@ -353,5 +353,5 @@ void owners_look(const struct owners_lock *lock, struct owners_view *view, struc
     *view = (struct owners_view){.version = lock_version(lock), .value = lock->value, .total = lock->holders.count, .waiting = lock->queue.count,
                                  .unclaimed = lock->unclaimed};
     for (const struct owners_ticket *ticket = lock->holders.oldest; ticket && view->count < OWNERS_TOLD_MAX; ticket = ticket->newer, view->count++)
-        holders[view->count] = (struct owners_holder){.name = ticket->name, .id = ticket_holder(ticket), .since_ns = ticket->since_ns, .user = ticket->user};
+        holders[view->count] = (struct owners_holder){.name = ticket->name, .id = ticket_holder_id(ticket), .since_ns = ticket->since_ns, .user = ticket->user};
 }

@@ -31,8 +31,8 @@
 #define OWNERS_WATCH_MS_MAX 60000u
 #define OWNERS_TOLD_MAX 1000u               /* Maximum holders or lost tickets in one reply. */
 #define OWNERS_TICKETS_MAX 16384u           /* Maximum tickets per owner. Bounds the time that removing an owner takes. */
-#define OWNERS_CROWD 16u                    /* Watches of locks with more holders than this are rate-limited. */
-#define OWNERS_REST_NS UINT64_C(200000000)  /* Minimum interval between rate-limited watch replies. */
+#define OWNERS_WATCH_HOLDERS 16u                    /* Watches of locks with more holders than this are rate-limited. */
+#define OWNERS_WATCH_INTERVAL_NS UINT64_C(200000000)  /* Minimum interval between rate-limited watch replies. */
 
 /* Layout of the lock word: the lock number above a 16-bit holder count, in which all ones means exclusive. */
 #define OWNERS_HOLDERS_BITS 16u
@@ -60,7 +60,7 @@ enum owners_says {
     OWNERS_WAITS,  /* The reply will be delivered through a callback. */
     OWNERS_LATER,  /* No effect; retry. The lock word cannot be read now, a waiter's lease expired, or the server is stopping. */
     OWNERS_FULL,   /* No effect: out of memory. */
-    OWNERS_MANY,   /* No effect: the owner already has OWNERS_TICKETS_MAX tickets. */
+    OWNERS_TOO_MANY,   /* No effect: the owner already has OWNERS_TICKETS_MAX tickets. */
     OWNERS_MOVED,  /* No effect: the owner has a newer connection. */
     OWNERS_MISUSE, /* No effect: the ticket belongs to another lock or mode. */
     OWNERS_REPLACED, /* Not acquired: the memory was replaced after the client started to wait. */
@@ -80,12 +80,12 @@ struct owners_calls {
     uint64_t (*reserve)(void *arg, uint64_t least, uint64_t count);
     /** Compare-and-swap: writes `desired` if the word equals *found, else stores the word in *found. Returns false, with no effect, if it
      *  must be retried later. */
-    bool (*swap)(void *arg, uint64_t address, uint64_t *found, uint64_t wanted);
+    bool (*swap)(void *arg, uint64_t address, uint64_t *found, uint64_t desired);
     bool (*read)(void *arg, uint64_t address, uint64_t *found); /* Returns false if it must be retried later. */
     /** Deliver the result of a request that waited for a lock (`taken`) or for a change (`seen`). These callbacks may call no function of
      *  this module except owners_look(). */
-    void (*taken)(void *arg, void *request, enum owners_says says, const struct owners_taken *taken);
-    void (*seen)(void *arg, void *request, enum owners_says says, const struct owners_lock *lock);
+    void (*taken)(void *arg, void *request, enum owners_says result, const struct owners_taken *taken);
+    void (*seen)(void *arg, void *request, enum owners_says result, const struct owners_lock *lock);
     /** Returns true if the connection's user may hold the lock at this address. Called only from functions that were passed this contact.
      *  NULL allows every lock. */
     bool (*may_hold)(void *arg, const struct owners_contact *contact, uint64_t address);
@@ -165,7 +165,7 @@ enum owners_need {
 enum owners_need owners_need(const struct owners_contact *contact);
 
 /** The client's rights may have changed. Makes it repeat the requests that wait on this connection, and revokes the locks that it may no longer hold. */
-void owners_ask_again(struct owners *owners, struct owners_contact *contact, uint64_t now_ns);
+void owners_recheck_rights(struct owners *owners, struct owners_contact *contact, uint64_t now_ns);
 
 /** Returns when owners_tick() is next due, or UINT64_MAX if no timer is running. */
 uint64_t owners_due_ns(const struct owners *owners);
@@ -173,7 +173,7 @@ uint64_t owners_due_ns(const struct owners *owners);
 void owners_tick(struct owners *owners, uint64_t now_ns);
 
 /** Keeps all leases from expiring before `until_ns`. Use it when the node was unable to receive renewals. */
-void owners_pardon(struct owners *owners, uint64_t until_ns);
+void owners_extend_leases(struct owners *owners, uint64_t until_ns);
 
 /** Call after a restore, before the new memory is served. All locks are lost and all waiters are rejected; no lock word is written. No lock
  *  is granted until the clients have been notified of their losses. */

@@ -18,11 +18,11 @@ struct losses {
 static inline void losses_add(struct losses *losses, uint32_t round)
 {
     for (size_t i = 0; i < LOSSES_MAX && round != 0 && round != losses->round[i]; i++) {
-        uint32_t there = losses->round[i];
-        if (round < there)
+        uint32_t displaced = losses->round[i];
+        if (round < displaced)
             continue;
         losses->round[i] = round;
-        round = there; /* shift the displaced round down */
+        round = displaced; /* shift the displaced round down */
     }
 }
 

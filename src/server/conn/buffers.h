@@ -19,7 +19,7 @@ struct buffers {
 };
 
 /** Updates a counter for a buffer whose size changed from `before` to `now`. */
-static inline void buffers_count(_Atomic uint64_t *part, uint64_t before, uint64_t now)
+static inline void buffers_account(_Atomic uint64_t *part, uint64_t before, uint64_t now)
 {
     atomic_fetch_add_explicit(part, now - before, memory_order_relaxed);
 }
@@ -29,19 +29,19 @@ static inline uint64_t buffers_get(const _Atomic uint64_t *part)
     return atomic_load_explicit(part, memory_order_relaxed);
 }
 
-#define BUFFERS_KEPT 4u /* A tenant's own usage counts 1/4 extra, so one tenant leaves a fifth free and the next always finds space. */
+#define BUFFERS_RESERVE_DIVISOR 4u /* A tenant's own usage counts 1/4 extra, so one tenant leaves a fifth free and the next always finds space. */
 
 /** Returns true if a tenant may not use more buffer memory. `own` is its share of `in` and `out`. */
 static inline bool buffers_are_full(const struct buffers *buffers, const _Atomic uint64_t *own)
 {
-    return buffers_get(&buffers->in) + buffers_get(&buffers->out) + buffers_get(own) / BUFFERS_KEPT >= buffers->max;
+    return buffers_get(&buffers->in) + buffers_get(&buffers->out) + buffers_get(own) / BUFFERS_RESERVE_DIVISOR >= buffers->max;
 }
 
 /** Returns true if the buffers may be full for some tenant. */
-static inline bool buffers_are_short(const struct buffers *buffers)
+static inline bool buffers_are_low(const struct buffers *buffers)
 {
     uint64_t all = buffers_get(&buffers->in) + buffers_get(&buffers->out);
-    return all + all / BUFFERS_KEPT >= buffers->max;
+    return all + all / BUFFERS_RESERVE_DIVISOR >= buffers->max;
 }
 
 /** Returns the error message for full buffers, which names the larger consumer. */

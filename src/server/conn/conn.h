@@ -110,7 +110,7 @@ void conn_open(struct io_thread *io, struct conn *conn);
 void conn_displace_surplus(struct io_thread *io);
 
 /** It waited in the queue of time_slices.h: go on. May free conn. */
-void conn_take_its_turn(struct conn *conn);
+void conn_run_slice(struct conn *conn);
 
 /** A kept request is back: take its reply, or let it wait. */
 void conn_take_back(struct conn *conn, struct kept *kept);
@@ -119,7 +119,7 @@ void conn_take_back(struct conn *conn, struct kept *kept);
 void conn_renew_rights(struct conn *conn);
 
 /** An administrator has told some connections to end: do so if it is one of them. May free conn. */
-void conn_end_if_asked(struct conn *conn);
+void conn_close_if_requested(struct conn *conn);
 
 /** Decide what happens next. May free conn. */
 void conn_settle(struct conn *conn);
@@ -131,13 +131,13 @@ void conn_tick(struct conn *conn);
 void conn_drain(struct conn *conn);
 
 /** It is this parked connection's turn: go on, if there is room now. If it cannot finish, it goes to the end of the queue. May free conn. */
-void conn_take_turn(struct conn *conn);
+void conn_try_unpark(struct conn *conn);
 
 /** Close at once, even if replies are missing. May free conn. */
 void conn_cut(struct conn *conn);
 
 /** More is confirmed: send what may be sent by now. May free conn. */
-void conn_go_on(struct conn *conn);
+void conn_flush_confirmed(struct conn *conn);
 
 /** The same on a thread that has io->awake. Returns whether the connection's own thread has nothing left to do. */
 bool conn_answer_at_once(struct conn *conn);
@@ -160,7 +160,7 @@ static inline void conn_note_unusual(struct conn *conn)
 
 /** Others need the room that half a frame takes. If its client is silent, give the frame up: its rest is thrown away, and the request refused. Returns whether
  *  conn_settle() is to follow. */
-bool conn_make_room(struct conn *conn);
+bool conn_reclaim_buffer(struct conn *conn);
 
 /** Forget pending input and free its memory. */
 void conn_drop_pending(struct conn *conn);
@@ -196,7 +196,7 @@ void conn_send_direct(struct conn *conn, const void *data, size_t bytes);
 /** Append a buffer from malloc, which is owned from here on. */
 void conn_append(struct conn *conn, uint8_t *bytes, size_t count);
 
-/** Its output waits to be confirmed: conn_go_on() will be called. */
+/** Its output waits to be confirmed: conn_flush_confirmed() will be called. */
 void conn_begin_awaiting(struct conn *conn);
 
 /** Free the output buffer. */

@@ -16,12 +16,12 @@ const char *conn_stopping_text(const struct conn *conn)
 static bool is_for_council(const struct request *request)
 {
     Mcomp__Copies__V1__Request *found = mcomp__copies__v1__request__unpack(NULL, (size_t)(request->end - request->body), request->body);
-    bool is = found && (found->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK || found->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN);
+    bool matches = found && (found->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK || found->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN);
     mcomp__copies__v1__request__free_unpacked(found, NULL);
-    return is;
+    return matches;
 }
 
-static bool close_with(struct conn *conn, const struct request *request, enum mcomp_status status, const char *text)
+static bool close_with_error(struct conn *conn, const struct request *request, enum mcomp_status status, const char *text)
 {
     conn_answer_error(conn, &request->message, status, text);
     conn->state = CONN_CLOSING;
@@ -29,23 +29,23 @@ static bool close_with(struct conn *conn, const struct request *request, enum mc
 }
 
 /** Checks that the first request on a Unix socket is a Hello with the key that the node sends over TCP. */
-static bool prove(struct conn *conn, const struct request *request)
+static bool check_unix_key(struct conn *conn, const struct request *request)
 {
     const struct wire_request *message = &request->message;
     conn->unproven = !request->is_valid || message->op != WIRE_OP_HELLO || message->full->hello->unix_key != conn->io->server->node.unix_key;
     if (conn->unproven)
-        return close_with(conn, request, MCOMP_UNAUTHENTICATED,
-                          "the first request on a Unix socket must be Hello with the unix_key that the node sends over TCP");
+        return close_with_error(conn, request, MCOMP_UNAUTHENTICATED,
+                                "the first request on a Unix socket must be Hello with the unix_key that the node sends over TCP");
     return true;
 }
 
-static bool admit_first(struct conn *conn, const struct request *request)
+static bool admit_first_request(struct conn *conn, const struct request *request)
 {
     const struct server *server = conn->io->server;
     struct err err;
     if (!request->is_valid && channel_is_tls(request->body, (size_t)(request->end - request->body))) {
         conn_log(conn, MCOMP_UNAUTHENTICATED, "hello", CHANNEL_NO_TLS_TEXT);
-        return close_with(conn, request, MCOMP_UNAUTHENTICATED, CHANNEL_NO_TLS_TEXT);
+        return close_with_error(conn, request, MCOMP_UNAUTHENTICATED, CHANNEL_NO_TLS_TEXT);
     }
     if (request->is_valid && server->council && op_check(&server->node, &conn->caller, &request->message, &err) != MCOMP_OK && is_for_council(request)) {
         conn->state = CONN_LEAVING;
@@ -56,13 +56,13 @@ static bool admit_first(struct conn *conn, const struct request *request)
 
 bool conn_admit(struct conn *conn, const struct request *request)
 {
-    if (conn->unproven && !prove(conn, request))
+    if (conn->unproven && !check_unix_key(conn, request))
         return false;
     if (conn->excess && !is_for_council(request)) /* a client connection, subject to the normal limit */
-        conn->excess = !tenants_make_room(&conn->io->server->tenants, conn->caller.tenant);
+        conn->excess = !tenants_evict_for(&conn->io->server->tenants, conn->caller.tenant);
     if (conn->excess && !is_for_council(request)) {
         atomic_fetch_add(&conn->io->server->refused, 1);
-        return close_with(conn, request, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);
+        return close_with_error(conn, request, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);
     }
     if (conn->refusing && request->is_valid && !(server_operations[request->message.op].is & OP_ALWAYS)) {
         conn->refusals += conn->received_ns > conn->refused_ns + REFUSAL_PAUSE_NS;
@@ -70,7 +70,7 @@ bool conn_admit(struct conn *conn, const struct request *request)
         conn_answer_error(conn, &request->message, MCOMP_UNAVAILABLE, conn_stopping_text(conn));
         return false;
     }
-    return conn->caller.greeted || admit_first(conn, request);
+    return conn->caller.greeted || admit_first_request(conn, request);
 }
 
 /* ---- rights ---- */

@@ -17,9 +17,9 @@
 #include "storage/segment/changes/journaled.h"
 
 #define LARGE_FRAME_BYTES (IO_IN_BYTES / 2) /* Larger frames are received into a dedicated buffer. */
-#define HESITATION_NS 100000000u           /* A partial frame that stalls this long may be dropped when buffers are low. */
-#define REST_BYTES_MAX 16384u               /* Do not wait for the remainder of longer requests; it arrives too late. */
-#define AHEAD DICT_FAST_PATH_MAX            /* Requests decoded ahead of execution. */
+#define STALL_NS 100000000u           /* A partial frame that stalls this long may be dropped when buffers are low. */
+#define REMAINDER_BYTES_MAX 16384u               /* Do not wait for the remainder of longer requests; it arrives too late. */
+#define DECODE_AHEAD DICT_FAST_PATH_MAX            /* Requests decoded ahead of execution. */
 
 /** Returns the maximum frame size, which is small until the client has sent Hello. */
 static uint64_t frame_limit(const struct conn *conn)
@@ -36,14 +36,14 @@ bool conn_may_execute(const struct conn *conn)
 
 static void set_pending_used(struct conn *conn, size_t used)
 {
-    buffers_count(&conn->io->server->buffers.in, conn->pending_used, used);
-    buffers_count(&conn->caller.tenant->buffered, conn->pending_used, used);
+    buffers_account(&conn->io->server->buffers.in, conn->pending_used, used);
+    buffers_account(&conn->caller.tenant->buffered, conn->pending_used, used);
     conn->pending_used = used;
 }
 
 void conn_drop_pending(struct conn *conn)
 {
-    throttle_set_large(conn, false);
+    throttle_set_large_frame(conn, false);
     if (!conn->pending_capacity)
         return;
     set_pending_used(conn, 0);
@@ -54,16 +54,16 @@ void conn_drop_pending(struct conn *conn)
 
 /** Inspects the start of a partial frame. If it is a vote request, registers it, because the transaction's outcome may be queried before
  *  the rest arrives. */
-static void look_for_vote(struct conn *conn, const uint8_t *body, size_t there)
+static void register_partial_vote(struct conn *conn, const uint8_t *body, size_t available)
 {
     struct wire_beginning beginning;
-    if (!conn->vote.generation && wire_request_peek(body, there, &beginning) && beginning.vote.generation &&
+    if (!conn->vote.generation && wire_request_peek(body, available, &beginning) && beginning.vote.generation &&
         conn_may_announce(conn, &beginning.vote))
         conn_expect_vote(conn, &beginning.vote);
 }
 
 /** Saves received bytes that could not be executed yet. A large frame gets a full-size buffer at once, since untouched pages cost nothing. */
-static void keep_pending(struct conn *conn, const uint8_t *bytes, size_t count)
+static void save_pending(struct conn *conn, const uint8_t *bytes, size_t count)
 {
     MC_ASSERT(conn->pending == NULL);
     if (count == 0 || conn->broken || (conn->state != CONN_OPEN && conn->state != CONN_LEAVING))
@@ -73,7 +73,7 @@ static void keep_pending(struct conn *conn, const uint8_t *bytes, size_t count)
     bool part = wire_frame_peek(bytes, count, frame_limit(conn), &header, &body) == WIRE_FRAME_PART;
     bool large = part && header && header + body > LARGE_FRAME_BYTES && count >= header + WIRE_BEGINNING_BYTES;
     if (part && header)
-        look_for_vote(conn, bytes + header, count - header);
+        register_partial_vote(conn, bytes + header, count - header);
     if (large)
         capacity = header + body;
     conn->pending = malloc(capacity + WIRE_SHORT_REQUEST_BYTES);
@@ -86,20 +86,20 @@ static void keep_pending(struct conn *conn, const uint8_t *bytes, size_t count)
     memcpy(conn->pending, bytes, count);
     set_pending_used(conn, count);
     if (large)
-        throttle_set_large(conn, true);
+        throttle_set_large_frame(conn, true);
 }
 
 /* ---- executing ---- */
 
 /** A batch of requests decoded ahead of execution. */
-struct window {
-    struct request request[AHEAD];
-    struct wire_key key[AHEAD]; /* Valid for requests with `has_key`. */
+struct decoded_batch {
+    struct request request[DECODE_AHEAD];
+    struct wire_key key[DECODE_AHEAD]; /* Valid for requests with `has_key`. */
 };
 
 /** Slow path of decode_frame(), for anything but short reads and writes. Not inlined, to keep the fast path small. */
-static __attribute__((noinline)) const uint8_t *decode_other(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit, struct window *window,
-                                                             struct request *request)
+static __attribute__((noinline)) const uint8_t *decode_other(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit,
+                                                             struct decoded_batch *window, struct request *request)
 {
     struct wire_key *key = &window->key[request - window->request];
     size_t header;
@@ -121,7 +121,7 @@ static __attribute__((noinline)) const uint8_t *decode_other(struct conn *conn, 
 
 /** Decodes the frame at `bytes` and prefetches the memory that it will access. Returns the end of the frame, or NULL if it is incomplete or
  *  invalid. */
-static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit, struct window *window,
+static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit, struct decoded_batch *window,
                                                  struct request *request)
 {
     request->id_bytes = *bytes < count ? wire_take_short_request(bytes, &request->message) : 0;
@@ -135,20 +135,20 @@ static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_
     return request->end;
 }
 
-/** Decodes up to `room` frames from [bytes + at, bytes + count). Returns the number decoded. */
-static unsigned look_ahead(struct conn *conn, const uint8_t *bytes, size_t count, size_t at, struct window *window, unsigned room)
+/** Decodes up to `space` frames from [bytes + at, bytes + count). Returns the number decoded. */
+static unsigned decode_ahead(struct conn *conn, const uint8_t *bytes, size_t count, size_t at, struct decoded_batch *window, unsigned space)
 {
     const uint8_t *next = bytes + at, *end = bytes + count;
     uint64_t limit = frame_limit(conn);
     struct request *request = window->request;
     unsigned found = 0;
-    for (; found < room && next < end && (next = decode_frame(conn, next, (size_t)(end - next), limit, window, request)); found++)
+    for (; found < space && next < end && (next = decode_frame(conn, next, (size_t)(end - next), limit, window, request)); found++)
         request++;
     return found;
 }
 
 /** If `bytes` starts with an invalid frame header, sends an error and closes the connection, since framing is lost. */
-static void refuse_frame_at(struct conn *conn, const uint8_t *bytes, size_t count)
+static void reject_bad_frame(struct conn *conn, const uint8_t *bytes, size_t count)
 {
     size_t header;
     uint64_t announced, limit = frame_limit(conn);
@@ -217,13 +217,13 @@ static unsigned run_keys(struct conn *conn, const struct request *requests, cons
 {
     struct io_thread *io = conn->io;
     struct reply reply; /* the other fields are unused */
-    if (conn->unusual || (conn->rights && rights_are_old(conn->rights)) || turns_are_over(io))
+    if (conn->unusual || (conn->rights && rights_are_old(conn->rights)) || time_slice_is_over(io))
         return 0;
     reply.caller = &conn->caller;
     reply.at = io->out + io->out_used;
     reply.limit = io->out + IO_OUT_BYTES;
     unsigned done = dict_fast_path_execute(&io->with, requests, keys, count, &reply);
-    turns_count(io, (uint64_t)done * TURN_REQUEST_BYTES);
+    time_slice_charge(io, (uint64_t)done * TIME_SLICE_REQUEST_BYTES);
     io->out_used = (size_t)(reply.at - io->out);
     conn->has_sessions |= done > 0;
     return done;
@@ -241,22 +241,22 @@ static bool run_any(struct conn *conn, struct request *request)
  *  that their memory is prefetched, because cache misses dominate the cost at random addresses. */
 static size_t consume_batch(struct conn *conn, const uint8_t *bytes, size_t count)
 {
-    struct window window;
+    struct decoded_batch window;
     size_t done = 0;
     while (done < count && conn_may_execute(conn)) {
         /* Hello changes the size limit for the next frame. */
-        unsigned found = look_ahead(conn, bytes, count, done, &window, conn->caller.greeted ? AHEAD : 1);
+        unsigned found = decode_ahead(conn, bytes, count, done, &window, conn->caller.greeted ? DECODE_AHEAD : 1);
         if (found == 0) {
-            refuse_frame_at(conn, bytes + done, count - done);
+            reject_bad_frame(conn, bytes + done, count - done);
             break;
         }
         struct request *request = window.request, *end = request + found;
-        bool keys_stop = false; /* the dictionary fast path declined a request, and would do so again */
+        bool keys_declined = false; /* the dictionary fast path declined a request, and would do so again */
         do {
             unsigned executed = run_short(conn, request, (unsigned)(end - request));
-            if (!executed && request->has_key && !keys_stop) {
+            if (!executed && request->has_key && !keys_declined) {
                 executed = run_keys(conn, request, window.key + (request - window.request), (unsigned)(end - request));
-                keys_stop = !executed;
+                keys_declined = !executed;
             }
             if (!executed && !run_any(conn, request))
                 return done;
@@ -279,7 +279,7 @@ static void count_latency(struct conn *conn)
 
 /** Sends the replies of a batch that consumed `done` of `count` bytes. Returns true if the next batch must run at once, because the flush
  *  freed the space that this one lacked and no event will follow. */
-static bool answer_batch(struct conn *conn, size_t done, size_t count)
+static bool flush_batch(struct conn *conn, size_t done, size_t count)
 {
     conn_flush(conn);
     count_latency(conn);
@@ -293,7 +293,7 @@ static size_t consume(struct conn *conn, const uint8_t *bytes, size_t count)
     do {
         done = consume_batch(conn, bytes + at, count - at);
         at += done;
-    } while (answer_batch(conn, done, done + count - at));
+    } while (flush_batch(conn, done, done + count - at));
     return at;
 }
 
@@ -315,15 +315,15 @@ static void consume_large(struct conn *conn)
         conn_drop_pending(conn);
 }
 
-static bool large_complete(const struct conn *conn)
+static bool is_large_complete(const struct conn *conn)
 {
     return conn->large && conn->pending_used == conn->pending_capacity;
 }
 
-/** Receives up to `room` bytes. Returns their number, or 0 if none are available or the connection has closed (see its state). */
-static size_t receive_some(struct conn *conn, uint8_t *to, size_t room)
+/** Receives up to `space` bytes. Returns their number, or 0 if none are available or the connection has closed (see its state). */
+static size_t receive_some(struct conn *conn, uint8_t *to, size_t space)
 {
-    ssize_t n = channel_recv(&conn->channel, to, room);
+    ssize_t n = channel_recv(&conn->channel, to, space);
     if (n > 0) {
         conn->active_ns = conn->received_ns = clock_mono_ns();
         stat_add(&conn->io->stats.bytes_in, (uint64_t)n);
@@ -345,22 +345,22 @@ static void receive_large(struct conn *conn)
         return;
     }
     size_t left = conn->pending_capacity - conn->pending_used;
-    size_t n = receive_some(conn, conn->pending + conn->pending_used, left < TURN_BYTES ? left : TURN_BYTES);
+    size_t n = receive_some(conn, conn->pending + conn->pending_used, left < TIME_SLICE_BYTES ? left : TIME_SLICE_BYTES);
     set_pending_used(conn, conn->pending_used + n);
-    if (large_complete(conn))
+    if (is_large_complete(conn))
         consume_large(conn);
 }
 
-bool conn_make_room(struct conn *conn)
+bool conn_reclaim_buffer(struct conn *conn)
 {
     size_t header;
     uint64_t body, received_ns = conn->received_ns;
     struct wire_beginning beginning;
-    if (!conn->pending || !conn_may_execute(conn) || !buffers_are_short(&conn->io->server->buffers) || clock_mono_ns() < received_ns + HESITATION_NS)
+    if (!conn->pending || !conn_may_execute(conn) || !buffers_are_low(&conn->io->server->buffers) || clock_mono_ns() < received_ns + STALL_NS)
         return false;
     conn_receive(conn); /* this thread may have been too busy to poll the socket */
-    bool silent = conn->received_ns == received_ns && conn->pending && conn_may_execute(conn);
-    if (silent && wire_frame_peek(conn->pending, conn->pending_used, frame_limit(conn), &header, &body) == WIRE_FRAME_PART && header &&
+    bool stalled = conn->received_ns == received_ns && conn->pending && conn_may_execute(conn);
+    if (stalled && wire_frame_peek(conn->pending, conn->pending_used, frame_limit(conn), &header, &body) == WIRE_FRAME_PART && header &&
         wire_request_peek(conn->pending + header, conn->pending_used - header, &beginning)) {
         conn->discard_left = header + body - conn->pending_used;
         conn->discard_id = beginning.id;
@@ -389,15 +389,15 @@ static bool receive_unusual(struct conn *conn)
 
 /** Tries once to receive the remainder of a partial request. The last request of a pipelined burst often arrives slightly late, because a
  *  kernel segment holds 64 KiB. If we replied first, it would stay a separate batch from then on, costing several system calls each time.
- *  `part` holds the first `count` bytes and has space for `room` more. Returns the number of bytes received. */
-static size_t receive_rest(struct conn *conn, uint8_t *part, size_t count, size_t room)
+ *  `part` holds the first `count` bytes and has space for `space` more. Returns the number of bytes received. */
+static size_t receive_remainder(struct conn *conn, uint8_t *part, size_t count, size_t space)
 {
     size_t header;
     uint64_t body, received_ns = conn->received_ns;
-    if (!conn_may_execute(conn) || wire_frame_peek(part, count, frame_limit(conn), &header, &body) != WIRE_FRAME_PART || body > REST_BYTES_MAX ||
-        header + body > count + room || room == 0)
+    if (!conn_may_execute(conn) || wire_frame_peek(part, count, frame_limit(conn), &header, &body) != WIRE_FRAME_PART || body > REMAINDER_BYTES_MAX ||
+        header + body > count + space || space == 0)
         return 0;
-    size_t n = receive_some(conn, part + count, room);
+    size_t n = receive_some(conn, part + count, space);
     conn->received_ns = received_ns; /* latency counts from the arrival of the earlier requests */
     return n;
 }
@@ -407,7 +407,7 @@ void conn_receive(struct conn *conn)
     struct io_thread *io = conn->io;
     if (conn->unusual && receive_unusual(conn))
         return;
-    if (conn->large && !large_complete(conn)) {
+    if (conn->large && !is_large_complete(conn)) {
         receive_large(conn);
         return;
     }
@@ -421,13 +421,13 @@ void conn_receive(struct conn *conn)
     conn_drop_pending(conn);
     n += used;
     size_t done = consume_batch(conn, io->in, n);
-    size_t more = done > 0 && done < n ? receive_rest(conn, io->in + done, n - done, IO_IN_BYTES - n) : 0;
+    size_t more = done > 0 && done < n ? receive_remainder(conn, io->in + done, n - done, IO_IN_BYTES - n) : 0;
     n += more;
     if (more > 0)
         done += consume_batch(conn, io->in + done, n - done);
-    if (answer_batch(conn, done, n))
+    if (flush_batch(conn, done, n))
         done += consume(conn, io->in + done, n - done);
-    keep_pending(conn, io->in + done, n - done);
+    save_pending(conn, io->in + done, n - done);
 }
 
 void conn_resume(struct conn *conn)
@@ -435,7 +435,7 @@ void conn_resume(struct conn *conn)
     if (!conn->pending || !conn_may_execute(conn))
         return;
     if (conn->large) {
-        if (large_complete(conn))
+        if (is_large_complete(conn))
             consume_large(conn);
         return;
     }
@@ -446,6 +446,6 @@ void conn_resume(struct conn *conn)
     uint8_t *old = conn->pending;
     conn->pending = NULL;
     conn_drop_pending(conn);
-    keep_pending(conn, old + done, count - done);
+    save_pending(conn, old + done, count - done);
     free(old);
 }

@@ -31,7 +31,7 @@ void conn_wait(struct conn *conn, struct kept *kept)
 {
     struct server *server = conn->io->server;
     if (kept->waiter.wait.kind != WAIT_THAW)
-        request_set_aside(kept);
+        request_end_in_flight(kept);
     if (waiting_is_watching(kept->waiter.wait.kind) && conn->state != CONN_OPEN) {
         kept->refusal = MCOMP_UNAVAILABLE;
         kept->refusal_text = conn_stopping_text(conn);
@@ -47,11 +47,11 @@ static bool keep(struct conn *conn, const struct request *request, const struct 
     struct server *server = conn->io->server;
     const struct wire_request *message = &request->message;
     bool in_flight = !wait || wait->kind == WAIT_THAW || buffers_are_full(&server->buffers, &conn->caller.tenant->buffered);
-    if (in_flight && !throttle_admits(conn)) {
+    if (in_flight && !throttle_can_admit(conn)) {
         throttle_park(conn, true);
         return false;
     }
-    struct kept *kept = request_keep(conn, request, frame, in_flight);
+    struct kept *kept = request_retain(conn, request, frame, in_flight);
     if (!kept) {
         conn_answer_error(conn, message, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         return true;
@@ -110,7 +110,7 @@ static void take_reply(struct conn *conn, const struct wire_request *message, co
     if (message->op == WIRE_OP_HELLO && reply->status == MCOMP_OK)
         greet(conn, message->full->hello);
     if (reply->status == MCOMP_RESOURCE_EXHAUSTED)
-        throttle_hurry(conn->io);
+        throttle_start_reclaim_timer(conn->io);
 }
 
 static bool execute_one(struct conn *conn, const struct request *request, uint8_t **frame)
@@ -122,11 +122,11 @@ static bool execute_one(struct conn *conn, const struct request *request, uint8_
         conn_answer_error(conn, message, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request of package mcomp.v1, or has too many fields");
         return true;
     }
-    if (turns_are_over(conn->io)) {
-        turns_queue(conn);
+    if (time_slice_is_over(conn->io)) {
+        time_slice_enqueue(conn);
         return false;
     }
-    turns_count(conn->io, TURN_REQUEST_BYTES);
+    time_slice_charge(conn->io, TIME_SLICE_REQUEST_BYTES);
     if (conn->rights && !conn_refresh_rights(conn))
         return true;
     if (!begin_reply(conn, &reply))

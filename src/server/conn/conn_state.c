@@ -33,13 +33,13 @@
 #define REFUSALS 5u
 #define REFUSED_NS 20000000u
 #define REFUSED_ONCE_NS 250000000u /* After fewer refusals, a client that is idle this long has given up. */
-#define UNSAVED_NS 2000000000u     /* Limit for replies waiting on a failed journal, since they block all later output. */
-#define UNFINISHED_NS 500000000u   /* Idle time required in the middle of a frame. */
-#define SILENT_S 900               /* TCP keepalive timeout. Generous, because the client may just be suspended. */
+#define JOURNAL_STALL_NS 2000000000u     /* Limit for replies waiting on a failed journal, since they block all later output. */
+#define MID_FRAME_NS 500000000u   /* Idle time required in the middle of a frame. */
+#define KEEPALIVE_S 900               /* TCP keepalive timeout. Generous, because the client may just be suspended. */
 
 /* ---- events ---- */
 
-static void take_input(struct conn *conn)
+static void read_input(struct conn *conn)
 {
     if (conn->state != CONN_LINGER) {
         conn_receive(conn);
@@ -57,24 +57,24 @@ static void reader_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSED)
         ev_io_stop(loop, watcher);
         return;
     }
-    if (turns_wait(conn->io, conn))
+    if (time_slice_defer(conn->io, conn))
         conn->has_input = true;
     else
-        take_input(conn);
+        read_input(conn);
     conn_settle(conn);
 }
 
 static void writer_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UNUSED)
 {
     struct conn *conn = watcher->data;
-    if (!turns_wait(conn->io, conn)) {
+    if (!time_slice_defer(conn->io, conn)) {
         conn_flush(conn);
         conn_resume(conn);
     }
     conn_settle(conn);
 }
 
-void conn_take_its_turn(struct conn *conn)
+void conn_run_slice(struct conn *conn)
 {
     bool has_input = conn->has_input;
     conn->held &= (uint8_t)~HELD_QUEUED;
@@ -83,7 +83,7 @@ void conn_take_its_turn(struct conn *conn)
         conn_flush(conn);
         conn_resume(conn);
         if (has_input && (conn_may_execute(conn) || conn->state == CONN_LINGER))
-            take_input(conn);
+            read_input(conn);
     }
     conn_settle(conn);
 }
@@ -91,7 +91,7 @@ void conn_take_its_turn(struct conn *conn)
 /* ---- opening ---- */
 
 /** Schedules another read if TLS holds decrypted bytes, which the socket does not signal. */
-static void come_back(struct conn *conn)
+static void schedule_tls_read(struct conn *conn)
 {
     if (__builtin_expect(channel_has_more(&conn->channel), 0) && ev_is_active(&conn->reader))
         ev_feed_event(conn->io->loop, &conn->reader, EV_READ);
@@ -109,12 +109,12 @@ static void count_tls(struct conn *conn)
         now = channel_buffers(&conn->channel);
     }
     if (now != conn->tls_bytes)
-        buffers_count(&buffers->tls, conn->tls_bytes, now);
+        buffers_account(&buffers->tls, conn->tls_bytes, now);
     conn->tls_bytes = now;
 }
 
 /** Releases a tenant's connection slot. A connection that closes on its own also satisfies a pending eviction. */
-static void give_back(struct io_thread *io, struct tenant *tenant, bool displaced)
+static void release_slot(struct io_thread *io, struct tenant *tenant, bool displaced)
 {
     struct tenant_part *part = &tenant->part[io->index];
     if (!displaced && atomic_load(&part->surplus) > 0) { /* only this thread decrements it */
@@ -127,13 +127,13 @@ static void give_back(struct io_thread *io, struct tenant *tenant, bool displace
 
 void conn_open(struct io_thread *io, struct conn *conn)
 {
-    const struct identity *who = channel_peer(&conn->channel);
+    const struct identity *identity = channel_peer(&conn->channel);
     struct rights *rights = NULL;
     int fd = conn->channel.fd, on = 1;
-    if (who && rights_make(&rights, who, NULL) != MCOMP_OK) { /* rights were revoked since the handshake */
+    if (identity && rights_make(&rights, identity, NULL) != MCOMP_OK) { /* rights were revoked since the handshake */
         channel_close(&conn->channel);
-        give_back(io, conn->caller.tenant, false);
-        tenants_leave(&io->server->tenants, conn->caller.tenant);
+        release_slot(io, conn->caller.tenant, false);
+        tenants_release(&io->server->tenants, conn->caller.tenant);
         atomic_fetch_add(&io->server->refused, 1);
         free(conn);
         return;
@@ -159,14 +159,14 @@ void conn_open(struct io_thread *io, struct conn *conn)
     conn->caller.connection = conn->user.connection;
     conn->caller.traffic = &conn->user.traffic;
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on); /* these two calls cannot fail on TCP, and do not matter on other sockets */
-    (void)keep_alive(fd, SILENT_S);
+    (void)keep_alive(fd, KEEPALIVE_S);
     TAILQ_INSERT_HEAD(&io->conns, conn, link);
     ev_io_init(&conn->reader, reader_cb, fd, EV_READ);
     ev_io_init(&conn->writer, writer_cb, fd, EV_WRITE);
     conn->reader.data = conn->writer.data = conn;
     ev_io_start(io->loop, &conn->reader);
     count_tls(conn);
-    come_back(conn);
+    schedule_tls_read(conn);
 }
 
 /* ---- completed requests ---- */
@@ -195,7 +195,7 @@ void conn_take_back(struct conn *conn, struct kept *kept)
 
 /* ---- output that waits for the backup ---- */
 
-void conn_go_on(struct conn *conn)
+void conn_flush_confirmed(struct conn *conn)
 {
     const struct feed *feed = conn->io->server->node.feed;
     if (!feed_has_confirmed(feed, &conn->awaiting.ticket)) {
@@ -215,7 +215,7 @@ bool conn_answer_at_once(struct conn *conn)
     if (!usual || !feed_has_confirmed(conn->io->server->node.feed, &conn->awaiting.ticket))
         return false;
     conn_flush(conn);
-    if (conn->broken) { /* closing may be slow, so leave it to conn_go_on() */
+    if (conn->broken) { /* closing may be slow, so leave it to conn_flush_confirmed() */
         conn_begin_awaiting(conn);
         return false;
     }
@@ -231,17 +231,17 @@ static void free_dead(struct conn *conn)
     struct io_thread *io = conn->io;
     MC_ASSERT(conn->state == CONN_DEAD && conn->kept == 0 && !(conn->held & HELD_QUEUED));
     if (conn->has_sessions)
-        txn_cleanup_lost(io->server->cleanup, conn->caller.connection);
+        txn_cleanup_disconnect(io->server->cleanup, conn->caller.connection);
     TAILQ_REMOVE(&io->conns, conn, link);
     rights_free(conn->rights);
-    tenants_leave(&io->server->tenants, conn->caller.tenant);
+    tenants_release(&io->server->tenants, conn->caller.tenant);
     free(conn);
     if (io->draining && TAILQ_EMPTY(&io->conns))
         ev_break(io->loop, EVBREAK_ALL);
 }
 
 /** Closes the socket and frees the buffers. The struct lives on until its retained requests have completed. */
-static void bury(struct conn *conn)
+static void close_socket(struct conn *conn)
 {
     struct io_thread *io = conn->io;
     ev_io_stop(io->loop, &conn->reader);
@@ -252,68 +252,68 @@ static void bury(struct conn *conn)
     conn->state = CONN_DEAD;
     restore_gate_unclaim(io->server->node.gate, &conn->claim);
     if (conn->has_sessions)
-        txn_cleanup_lost(io->server->cleanup, conn->caller.connection);
+        txn_cleanup_disconnect(io->server->cleanup, conn->caller.connection);
     conn->has_sessions &= conn->kept > 0; /* retained requests may touch the sessions again */
     throttle_unpark(conn);
     conn_drop_pending(conn);
     conn_expect_vote(conn, NULL);
     conn_drop_out(conn);
     watch_drop(conn);
-    lock_service_lost(conn);
+    lock_service_disconnect(conn);
     waiting_end(&io->server->waiting, conn, &conn->caller.tenant->waiting);
-    give_back(io, conn->caller.tenant, conn->displaced);
+    release_slot(io, conn->caller.tenant, conn->displaced);
 }
 
 /** Hands the connection over to the council. Its first frame must be complete. */
-static void give_away(struct conn *conn)
+static void hand_to_council(struct conn *conn)
 {
     struct channel channel = conn->channel;
     ev_io_stop(conn->io->loop, &conn->reader);
     conn->channel = channel_plain(-1);
     council_member_take(conn->io->server->council, &channel, conn->pending, conn->pending_used);
-    bury(conn);
+    close_socket(conn);
 }
 
 /** Returns true if a stopping server can close now, because the peer has acknowledged all output. Unix sockets deliver immediately. */
-static bool may_leave(const struct conn *conn)
+static bool can_skip_linger(const struct conn *conn)
 {
     int unacknowledged;
-    bool near = conn->caller.client.family == AF_UNIX;
-    return conn->io->draining && (near || (ioctl(conn->channel.fd, SIOCOUTQ, &unacknowledged) == 0 && unacknowledged == 0));
+    bool is_local = conn->caller.client.family == AF_UNIX;
+    return conn->io->draining && (is_local || (ioctl(conn->channel.fd, SIOCOUTQ, &unacknowledged) == 0 && unacknowledged == 0));
 }
 
-static void begin_linger(struct conn *conn)
+static void start_linger(struct conn *conn)
 {
     conn->state = CONN_LINGER;
     conn->active_ns = clock_mono_ns();
     conn->channel.more = false; /* further input is discarded undecrypted */
-    if (may_leave(conn) || channel_finish(&conn->channel) < 0)
+    if (can_skip_linger(conn) || channel_finish(&conn->channel) < 0)
         conn->broken = true;
 }
 
-static uint64_t silence_wanted_ns(const struct conn *conn)
+static uint64_t required_idle_ns(const struct conn *conn)
 {
     if (conn->pending || conn->discard_left)
-        return UNFINISHED_NS;
+        return MID_FRAME_NS;
     return conn->refusals == 0 ? QUIET_NS : conn->refusals < REFUSALS ? REFUSED_ONCE_NS : REFUSED_NS;
 }
 
 /** Returns true if a stopping server may close the connection. It must have no request in transit, whose outcome the client could not know,
  *  unless the client supports the shutdown notice, which tells it the outcome. */
-static bool may_part(struct conn *conn)
+static bool can_close_safely(struct conn *conn)
 {
     if (conn->takes_farewell)
         return true;
     if (!conn_may_execute(conn) || (conn->kept > 0 && !conn->displaced)) /* an evicted connection's requests might wait forever */
         return false;
     uint64_t received_ns = conn->received_ns;
-    if (clock_mono_ns() < received_ns + silence_wanted_ns(conn))
+    if (clock_mono_ns() < received_ns + required_idle_ns(conn))
         return false;
     conn_receive(conn); /* a request may have just arrived */
     return conn->received_ns == received_ns && conn->state == CONN_OPEN && !conn->broken;
 }
 
-static void say_farewell(struct conn *conn)
+static void send_shutdown_notice(struct conn *conn)
 {
     const struct wire_request none = {.op = WIRE_OP_NONE};
     if (conn->has_parted || !conn->stopping || !(conn->takes_farewell || conn->displaced))
@@ -328,11 +328,11 @@ static void say_farewell(struct conn *conn)
 }
 
 /** Starts or stops a watcher. Skips the libev call in the common case that nothing changes. */
-static void watch(struct conn *conn, ev_io *watcher, bool wanted)
+static void set_watcher(struct conn *conn, ev_io *watcher, bool active)
 {
-    if (wanted == (bool)ev_is_active(watcher))
+    if (active == (bool)ev_is_active(watcher))
         return;
-    if (wanted)
+    if (active)
         ev_io_start(conn->io->loop, watcher);
     else
         ev_io_stop(conn->io->loop, watcher);
@@ -342,34 +342,34 @@ void conn_settle(struct conn *conn)
 {
     arena_reset(&conn->io->arena);
     conn->io->out_used = 0; /* discard anything left by a broken connection */
-    if (conn->stopping && conn->state == CONN_OPEN && !conn->broken && may_part(conn))
+    if (conn->stopping && conn->state == CONN_OPEN && !conn->broken && can_close_safely(conn))
         conn->state = CONN_CLOSING;
     if (conn->state == CONN_CLOSING && !conn->broken) {
         conn_drop_pending(conn);
         throttle_unpark(conn);
-        watch_end(conn);
-        lock_service_lost(conn);
+        watch_finish_all(conn);
+        lock_service_disconnect(conn);
         waiting_end(&conn->io->server->waiting, conn, &conn->caller.tenant->waiting);
         if (conn->kept == 0 && !conn_has_unsent(conn))
-            say_farewell(conn);
+            send_shutdown_notice(conn);
         if (conn->kept == 0 && !conn_has_unsent(conn) && !conn->broken)
-            begin_linger(conn);
+            start_linger(conn);
     }
     if (conn->broken && conn->state != CONN_DEAD)
-        bury(conn);
+        close_socket(conn);
     if (conn->state >= CONN_DEAD) {
         if (conn->state == CONN_LEAVING)
-            give_away(conn);
+            hand_to_council(conn);
         if (conn->kept == 0 && !(conn->held & HELD_QUEUED))
             free_dead(conn);
         return;
     }
     bool reads = conn_may_execute(conn) || conn->state == CONN_LINGER;
     if (reads || !conn->awaiting.waits) /* otherwise leave it: input rarely arrives before the reply is sent */
-        watch(conn, &conn->reader, reads);
-    watch(conn, &conn->writer, conn_has_unsent(conn) && !conn->awaiting.waits && !(conn->held & HELD_QUEUED));
+        set_watcher(conn, &conn->reader, reads);
+    set_watcher(conn, &conn->writer, conn_has_unsent(conn) && !conn->awaiting.waits && !(conn->held & HELD_QUEUED));
     count_tls(conn);
-    come_back(conn);
+    schedule_tls_read(conn);
 }
 
 void conn_renew_rights(struct conn *conn)
@@ -377,14 +377,14 @@ void conn_renew_rights(struct conn *conn)
     if (!conn->rights || conn->state == CONN_DEAD)
         return;
     if (conn_refresh_rights(conn)) { /* the client retries its waiting requests under the new rights */
-        watch_end(conn);
+        watch_finish_all(conn);
         lock_service_renew_rights(conn);
         waiting_revoke(&conn->io->server->waiting, conn, &conn->caller.tenant->waiting, atomic_load(&conn->revocations));
     }
     conn_settle(conn);
 }
 
-void conn_end_if_asked(struct conn *conn)
+void conn_close_if_requested(struct conn *conn)
 {
     if (!atomic_load_explicit(&conn->user.must_end, memory_order_relaxed) || conn->state == CONN_DEAD)
         return;
@@ -400,9 +400,9 @@ void conn_cut(struct conn *conn)
 
 /* ---- timeouts ---- */
 
-void conn_take_turn(struct conn *conn)
+void conn_try_unpark(struct conn *conn)
 {
-    if (!throttle_lets_go_on(conn))
+    if (!throttle_can_resume(conn))
         return;
     struct io_thread *io = conn->io;
     io->turn = conn;
@@ -413,24 +413,24 @@ void conn_take_turn(struct conn *conn)
 }
 
 /** Returns the reason why the connection must be closed now ("" to close it without logging), or NULL. */
-static const char *overdue(const struct conn *conn, uint64_t now_ns)
+static const char *timeout_reason(const struct conn *conn, uint64_t now_ns)
 {
     const struct server *server = conn->io->server;
-    uint64_t silent_ns = now_ns > conn->active_ns ? now_ns - conn->active_ns : 0;
+    uint64_t inactive_ns = now_ns > conn->active_ns ? now_ns - conn->active_ns : 0;
     if (conn->state == CONN_LINGER)
-        return silent_ns > LINGER_NS || may_leave(conn) ? "" : NULL;
+        return inactive_ns > LINGER_NS || can_skip_linger(conn) ? "" : NULL;
     if (conn->state == CONN_CLOSING)
-        return conn->kept == 0 && silent_ns > CLOSING_NS ? "the client did not read its last responses" : NULL;
-    if (silent_ns > TRIM_NS && channel_has_part(&conn->channel) && conn_may_execute(conn) &&
+        return conn->kept == 0 && inactive_ns > CLOSING_NS ? "the client did not read its last responses" : NULL;
+    if (inactive_ns > TRIM_NS && channel_has_part(&conn->channel) && conn_may_execute(conn) &&
         buffers_get(&server->buffers.tls) > 2 * buffers_tls_share(&server->buffers))
         return "the client sent half a record of TLS, then nothing, and the node needs its memory";
-    if (silent_ns > UNSAVED_NS && conn->awaiting.waits && !conn->contact.number && journal_writer_refuses(server->node.journal))
+    if (inactive_ns > JOURNAL_STALL_NS && conn->awaiting.waits && !conn->contact.number && journal_writer_refuses(server->node.journal))
         return "the node cannot write its journal: what became of the client's last requests is unknown";
     uint64_t stall_ns = server->config.server.stall_timeout_ns;
-    if (stall_ns && silent_ns > stall_ns) {
+    if (stall_ns && inactive_ns > stall_ns) {
         if ((conn->pending || conn->discard_left || channel_has_part(&conn->channel)) && conn_may_execute(conn))
             return "the client sent half a frame, then nothing for stall_timeout";
-        if (conn_has_unsent(conn) && buffers_are_short(&server->buffers))
+        if (conn_has_unsent(conn) && buffers_are_low(&server->buffers))
             return "the client does not read its responses, and the node needs their memory";
     }
     return NULL;
@@ -447,7 +447,7 @@ static bool is_idle(const struct conn *conn, uint64_t now_ns)
 }
 
 /** Polls the socket once more before a timeout, in case it was this thread that stalled. Returns true if there was activity. */
-static bool look_again(struct conn *conn)
+static bool poll_once_more(struct conn *conn)
 {
     uint64_t active_ns = conn->active_ns;
     if (!conn_may_execute(conn))
@@ -457,7 +457,7 @@ static bool look_again(struct conn *conn)
 }
 
 /** Closes the connection if its certificate has expired, so that the client reconnects with a new one. A busy client gets a minute. */
-static void see_end(struct conn *conn)
+static void check_certificate_expiry(struct conn *conn)
 {
     int64_t over_s = (int64_t)ev_now(conn->io->loop) - conn->rights->who.not_after_s;
     if (over_s <= 0 || conn->state != CONN_OPEN)
@@ -478,18 +478,18 @@ void conn_tick(struct conn *conn)
     stat_set(&conn->user.requests, conn->kept + conn->watch_count);
     traffic_measure(&conn->user.meter, &conn->user.traffic, now_ns);
     if (conn->rights)
-        see_end(conn);
+        check_certificate_expiry(conn);
     if (conn->channel.tls && now_ns > conn->active_ns + TRIM_NS)
         channel_trim(&conn->channel);
-    const char *why = overdue(conn, now_ns);
+    const char *reason = timeout_reason(conn, now_ns);
     bool idle = is_idle(conn, now_ns);
-    if ((why || idle) && look_again(conn)) {
+    if ((reason || idle) && poll_once_more(conn)) {
         conn_settle(conn);
         return;
     }
-    if (why) {
-        if (*why) {
-            conn_log(conn, MCOMP_DEADLINE_EXCEEDED, "close", why);
+    if (reason) {
+        if (*reason) {
+            conn_log(conn, MCOMP_DEADLINE_EXCEEDED, "close", reason);
             stat_add(&conn->io->stats.connections_broken, 1);
         }
         conn_cut(conn);
@@ -507,7 +507,7 @@ void conn_drain(struct conn *conn)
         conn_resume(conn);
         if (conn_may_execute(conn) && !conn->large)
             conn_receive(conn);
-        watch_end(conn);
+        watch_finish_all(conn);
         conn->stopping = true;
         conn_note_unusual(conn);
     }
@@ -515,7 +515,7 @@ void conn_drain(struct conn *conn)
 }
 
 /** Returns true if `conn` should be evicted before `other`. Connections with waiting requests or locks are evicted last. */
-static bool is_idler(const struct conn *conn, const struct conn *other)
+static bool is_less_active(const struct conn *conn, const struct conn *other)
 {
     bool in_use = conn->kept > 0 || conn->watches || conn->contact.number, other_in_use = other->kept > 0 || other->watches || other->contact.number;
     return in_use == other_in_use ? conn->active_ns < other->active_ns : other_in_use;
@@ -528,7 +528,7 @@ static struct conn *find_surplus(const struct io_thread *io)
     TAILQ_FOREACH(conn, &io->conns, link) {
         if (conn->state == CONN_DEAD || conn->displaced || atomic_load(&conn->caller.tenant->part[io->index].surplus) == 0)
             continue;
-        if (!found || (conn->caller.tenant == found->caller.tenant && is_idler(conn, found)))
+        if (!found || (conn->caller.tenant == found->caller.tenant && is_less_active(conn, found)))
             found = conn;
     }
     return found;

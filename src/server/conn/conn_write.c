@@ -21,8 +21,8 @@ static void count_unsent(struct conn *conn)
     size_t now = conn->out_end - conn->out_at + channel_unsent(&conn->channel);
     if (now == conn->unsent)
         return;
-    buffers_count(&conn->io->server->buffers.out, conn->unsent, now);
-    buffers_count(&conn->caller.tenant->buffered, conn->unsent, now);
+    buffers_account(&conn->io->server->buffers.out, conn->unsent, now);
+    buffers_account(&conn->caller.tenant->buffered, conn->unsent, now);
     conn->unsent = now;
 }
 
@@ -54,7 +54,7 @@ void conn_note_position(struct conn *conn, size_t bytes, uint64_t position)
 }
 
 /** Returns true if the backup or journal has confirmed all `bytes` of pending output. Output before Hello needs no confirmation. */
-static bool may_leave(struct conn *conn, size_t bytes)
+static bool is_output_confirmed(struct conn *conn, size_t bytes)
 {
     struct awaiting *awaiting = &conn->awaiting;
     struct feed *feed = conn->io->server->node.feed;
@@ -111,12 +111,12 @@ static bool grow_out(struct conn *conn, size_t bytes)
     return true;
 }
 
-static void keep_unsent(struct conn *conn, const void *bytes, size_t count)
+static void buffer_unsent(struct conn *conn, const void *bytes, size_t count)
 {
     if (count == 0 || conn->broken || !grow_out(conn, count))
         return;
     memcpy(conn->out + conn->out_end, bytes, count);
-    turns_count(conn->io, count);
+    time_slice_charge(conn->io, count);
     conn->out_end += count;
     count_unsent(conn);
 }
@@ -155,7 +155,7 @@ static size_t iovec_bytes(const struct iovec *parts, size_t count)
 static size_t send_some(struct conn *conn, struct iovec *parts, size_t count)
 {
     bool awaits = conn->io->server->node.feed != NULL;
-    if (__builtin_expect(awaits, 0) && !may_leave(conn, iovec_bytes(parts, count)))
+    if (__builtin_expect(awaits, 0) && !is_output_confirmed(conn, iovec_bytes(parts, count)))
         return 0;
     ssize_t n = channel_send(&conn->channel, parts, count);
     if (conn->channel.tls)
@@ -174,7 +174,7 @@ static size_t send_some(struct conn *conn, struct iovec *parts, size_t count)
     return (size_t)n;
 }
 
-static void send_kept(struct conn *conn)
+static void send_buffered(struct conn *conn)
 {
     struct iovec part = {conn->out + conn->out_at, conn->out_end - conn->out_at};
     conn->out_at += send_some(conn, &part, 1);
@@ -195,7 +195,7 @@ void conn_flush(struct conn *conn)
     }
     if (conn_has_unsent(conn)) {
         MC_ASSERT(io->out_used == 0);
-        send_kept(conn);
+        send_buffered(conn);
         return;
     }
     if (io->out_used == 0)
@@ -204,7 +204,7 @@ void conn_flush(struct conn *conn)
     size_t sent = send_some(conn, &part, 1);
     size_t left = io->out_used - sent;
     io->out_used = 0;
-    keep_unsent(conn, io->out + sent, left);
+    buffer_unsent(conn, io->out + sent, left);
 }
 
 void conn_send_direct(struct conn *conn, const void *data, size_t bytes)
@@ -217,7 +217,7 @@ void conn_send_direct(struct conn *conn, const void *data, size_t bytes)
     for (size_t i = 0; i < 2; i++) {
         size_t skip = sent < parts[i].iov_len ? sent : parts[i].iov_len;
         sent -= skip;
-        keep_unsent(conn, (const uint8_t *)parts[i].iov_base + skip, parts[i].iov_len - skip);
+        buffer_unsent(conn, (const uint8_t *)parts[i].iov_base + skip, parts[i].iov_len - skip);
     }
 }
 
@@ -231,7 +231,7 @@ void conn_append(struct conn *conn, uint8_t *bytes, size_t count)
         count_unsent(conn);
         return;
     }
-    keep_unsent(conn, bytes, count);
+    buffer_unsent(conn, bytes, count);
     free(bytes);
 }
 

@@ -12,8 +12,8 @@
 enum { SUM_NODES, SUM_OTHERS, SUM_OWN };
 
 /** A user identified by a certificate. */
-struct person {
-    uint64_t gone[TRAFFIC_KINDS]; /* Traffic of closed connections. */
+struct known_user {
+    uint64_t closed[TRAFFIC_KINDS]; /* Traffic of closed connections. */
     uint32_t sum;                 /* Index of the total that this user counts toward. */
     char name[];                  /* never changed */
 };
@@ -21,26 +21,26 @@ struct person {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Guards the variables below. */
 static TAILQ_HEAD(connections, connected_user) connections = TAILQ_HEAD_INITIALIZER(connections); /* newest first */
 static uint64_t last_connection;
-static struct person *people[UINT16_MAX]; /* owned; indexed from 1; never freed */
-static uint32_t people_count = 1;
+static struct known_user *known_users[UINT16_MAX]; /* owned; indexed from 1; never freed */
+static uint32_t known_count = 1;
 static uint32_t sum_count = SUM_OWN;
 
-_Atomic uint32_t connected_users_endings;
+_Atomic uint32_t connected_users_close_requests;
 
 /* ---- names ---- */
 
-static struct person *make_person(const struct identity *who, const char *name)
+static struct known_user *create_known_user(const struct identity *who, const char *name)
 {
     size_t bytes = strlen(name) + 1;
-    struct person *person = calloc(1, sizeof *person + bytes);
-    if (!person)
+    struct known_user *known = calloc(1, sizeof *known + bytes);
+    if (!known)
         return NULL;
-    memcpy(person->name, name, bytes);
+    memcpy(known->name, name, bytes);
     if (who->role == IDENTITY_NODE)
-        person->sum = SUM_NODES;
+        known->sum = SUM_NODES;
     else
-        person->sum = sum_count < SUM_OWN + USERS_COUNTED_MAX ? sum_count++ : SUM_OTHERS;
-    return person;
+        known->sum = sum_count < SUM_OWN + USERS_COUNTED_MAX ? sum_count++ : SUM_OTHERS;
+    return known;
 }
 
 uint16_t connected_users_number(const struct identity *who)
@@ -48,19 +48,19 @@ uint16_t connected_users_number(const struct identity *who)
     char text[IDENTITY_TEXT_BYTES];
     identity_text(who, text);
     LOCK_GUARD(&lock);
-    for (uint32_t number = 1; number < people_count; number++)
-        if (strcmp(people[number]->name, text) == 0)
+    for (uint32_t number = 1; number < known_count; number++)
+        if (strcmp(known_users[number]->name, text) == 0)
             return (uint16_t)number;
-    struct person *person = people_count < UINT16_MAX ? make_person(who, text) : NULL;
-    if (!person)
+    struct known_user *known = known_count < UINT16_MAX ? create_known_user(who, text) : NULL;
+    if (!known)
         return 0;
-    people[people_count] = person;
-    return (uint16_t)people_count++;
+    known_users[known_count] = known;
+    return (uint16_t)known_count++;
 }
 
 const char *connected_users_name(uint16_t number)
 {
-    return number ? people[number]->name : ""; /* no lock needed: an entry never changes once its number is known */
+    return number ? known_users[number]->name : ""; /* no lock needed: an entry never changes once its number is known */
 }
 
 /* ---- connections ---- */
@@ -76,11 +76,11 @@ void connected_users_enter(struct connected_user *user, const struct oplog_clien
 }
 
 /** Adds traffic to the user's total for closed connections. */
-static void count_gone_locked(const struct connected_user *user, const struct traffic *traffic)
+static void count_closed_locked(const struct connected_user *user, const struct traffic *traffic)
 {
-    struct person *person = people[user->client.who];
-    for (uint32_t i = 0; person && i < TRAFFIC_KINDS; i++)
-        person->gone[i] += stat_get(&traffic->count[i]);
+    struct known_user *known = known_users[user->client.who];
+    for (uint32_t i = 0; known && i < TRAFFIC_KINDS; i++)
+        known->closed[i] += stat_get(&traffic->count[i]);
 }
 
 void connected_users_leave(struct connected_user *user)
@@ -90,7 +90,7 @@ void connected_users_leave(struct connected_user *user)
     LOCK_GUARD(&lock);
     TAILQ_REMOVE(&connections, user, link);
     user->connection = 0;
-    count_gone_locked(user, &user->traffic);
+    count_closed_locked(user, &user->traffic);
 }
 
 void connected_users_introduce(struct connected_user *user, const Mcomp__V1__Hello *hello)
@@ -109,7 +109,7 @@ void connected_users_count(struct connected_user *user, const struct traffic *tr
         return;
     }
     LOCK_GUARD(&lock);
-    count_gone_locked(user, traffic);
+    count_closed_locked(user, traffic);
 }
 
 void connected_users_each(uint64_t after, bool (*visit)(struct connected_user *user, void *arg), void *arg)
@@ -125,18 +125,18 @@ size_t connected_users_sum(struct user_sum sums[USERS_COUNTED_MAX + 2])
 {
     const struct connected_user *user;
     LOCK_GUARD(&lock);
-    size_t count = people_count > 1 ? sum_count : 0;
+    size_t count = known_count > 1 ? sum_count : 0;
     for (size_t i = 0; i < count; i++)
         sums[i] = (struct user_sum){.name = i == SUM_NODES ? "nodes" : "others"};
-    for (uint32_t number = 1; number < people_count; number++) {
-        const struct person *person = people[number];
-        struct user_sum *sum = &sums[person->sum];
-        sum->name = person->sum < SUM_OWN ? sum->name : person->name;
+    for (uint32_t number = 1; number < known_count; number++) {
+        const struct known_user *known = known_users[number];
+        struct user_sum *sum = &sums[known->sum];
+        sum->name = known->sum < SUM_OWN ? sum->name : known->name;
         for (uint32_t i = 0; i < TRAFFIC_KINDS; i++)
-            sum->count[i] += person->gone[i];
+            sum->count[i] += known->closed[i];
     }
     TAILQ_FOREACH(user, &connections, link) {
-        struct user_sum *sum = user->client.who ? &sums[people[user->client.who]->sum] : NULL;
+        struct user_sum *sum = user->client.who ? &sums[known_users[user->client.who]->sum] : NULL;
         for (uint32_t i = 0; sum && i < TRAFFIC_KINDS; i++)
             sum->count[i] += stat_get(&user->traffic.count[i]);
         if (sum)
@@ -147,15 +147,15 @@ size_t connected_users_sum(struct user_sum sums[USERS_COUNTED_MAX + 2])
 
 void connected_users_fill(struct arena *arena, Mcomp__V1__StatusResult *result)
 {
-    Mcomp__V1__ConnectedUser *users = arena_alloc(arena, GUESTS_TOLD_MAX * sizeof *users), **list = arena_alloc(arena, GUESTS_TOLD_MAX * sizeof(void *));
-    char(*addresses)[OPLOG_CLIENT_TEXT_BYTES] = arena_alloc(arena, GUESTS_TOLD_MAX * sizeof *addresses);
+    Mcomp__V1__ConnectedUser *users = arena_alloc(arena, STATUS_USERS_MAX * sizeof *users), **list = arena_alloc(arena, STATUS_USERS_MAX * sizeof(void *));
+    char(*addresses)[OPLOG_CLIENT_TEXT_BYTES] = arena_alloc(arena, STATUS_USERS_MAX * sizeof *addresses);
     size_t count = 0;
     if (!users || !list || !addresses)
         return;
     LOCK_GUARD(&lock);
-    for (const struct connected_user *user = TAILQ_FIRST(&connections); user && count < GUESTS_TOLD_MAX; user = TAILQ_NEXT(user, link), count++) {
+    for (const struct connected_user *user = TAILQ_FIRST(&connections); user && count < STATUS_USERS_MAX; user = TAILQ_NEXT(user, link), count++) {
         users[count] = (Mcomp__V1__ConnectedUser)MCOMP__V1__CONNECTED_USER__INIT;
-        users[count].user = user->client.who ? people[user->client.who]->name : (char *)"?";
+        users[count].user = user->client.who ? known_users[user->client.who]->name : (char *)"?";
         users[count].address = (char *)(uintptr_t)oplog_client_text(&user->client, addresses[count]);
         list[count] = &users[count];
     }

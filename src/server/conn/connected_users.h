@@ -14,8 +14,8 @@
 #include "server/monitor/oplog.h"
 #include "server/monitor/traffic.h"
 
-#define GUESTS_TOLD_MAX 256u /* Maximum users in one StatusResult. */
-#define GUEST_BYTES 160u     /* Space for each user in a StatusResult. */
+#define STATUS_USERS_MAX 256u /* Maximum users in one StatusResult. */
+#define STATUS_USER_BYTES 160u     /* Space for each user in a StatusResult. */
 
 #define CLIENT_TEXT_BYTES 68u /* A string from Hello, plus "..." if it was truncated. */
 
@@ -47,7 +47,7 @@ void connected_users_count(struct connected_user *user, const struct traffic *tr
 void connected_users_each(uint64_t after, bool (*visit)(struct connected_user *user, void *arg), void *arg);
 
 /** Incremented when connections are marked with `must_end`. I/O threads scan their connections when it changes. */
-extern _Atomic uint32_t connected_users_endings;
+extern _Atomic uint32_t connected_users_close_requests;
 
 /** Fills `result->users` with the newest connections, allocating from `arena`. Leaves it empty if out of memory. */
 void connected_users_fill(struct arena *arena, Mcomp__V1__StatusResult *result);

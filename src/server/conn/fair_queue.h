@@ -21,7 +21,7 @@ struct fair_queue {
     struct fair_line *first, *last;
 };
 
-static inline void fair_append(struct fair_queue *queue, struct fair_line *line)
+static inline void fair_queue_append_line(struct fair_queue *queue, struct fair_line *line)
 {
     line->next = NULL;
     *(queue->first ? &queue->last->next : &queue->first) = line;
@@ -33,7 +33,7 @@ static inline void fair_put(struct fair_queue *queue, struct fair_line *line, st
 {
     item->next = NULL;
     if (!line->first)
-        fair_append(queue, line);
+        fair_queue_append_line(queue, line);
     *(line->first ? &line->last->next : &line->first) = item;
     line->last = item;
 }
@@ -48,7 +48,7 @@ static inline struct fair_item *fair_take(struct fair_queue *queue)
     queue->first = line->next;
     line->first = item->next;
     if (line->first)
-        fair_append(queue, line);
+        fair_queue_append_line(queue, line);
     return item;
 }
 

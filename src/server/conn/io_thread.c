@@ -16,7 +16,7 @@
 #define DRAIN_TICK_S 0.02    /* Tick interval while stopping. */
 #define TICK_S 1.
 #define BEAT_S 0.1            /* Sampling interval for the scheduling delay. */
-#define HURRY_S 0.05         /* Interval for reclaiming buffers. */
+#define RECLAIM_S 0.05         /* Interval for reclaiming buffers. */
 
 /* ---- called by other threads ---- */
 
@@ -29,7 +29,7 @@ void io_thread_adopt(struct io_thread *io, struct conn *conn)
 
 /** Sends a confirmed reply on behalf of a sleeping I/O thread, which is faster than waking it. Handles only a single waiting connection.
  *  Returns false if the thread must be woken. */
-static bool answer_at_once(struct io_thread *io)
+static bool reply_for_sleeping_thread(struct io_thread *io)
 {
     if (pthread_mutex_trylock(&io->awake) != 0)
         return false;
@@ -41,7 +41,7 @@ static bool answer_at_once(struct io_thread *io)
 
 void io_thread_confirmed(struct io_thread *io)
 {
-    if (!atomic_load(&io->spin_for_backup.on) && !answer_at_once(io))
+    if (!atomic_load(&io->spin_for_backup.on) && !reply_for_sleeping_thread(io))
         ev_async_send(io->loop, &io->wake);
 }
 
@@ -54,7 +54,7 @@ void io_thread_drain(struct io_thread *io)
 /* ---- run on the I/O thread ---- */
 
 /** Calls `visit` for each connection. It may free the connection that it is passed. */
-static void each_conn(struct io_thread *io, void (*visit)(struct conn *conn))
+static void for_each_conn(struct io_thread *io, void (*visit)(struct conn *conn))
 {
     for (struct conn *conn = TAILQ_FIRST(&io->conns), *next; conn; conn = next) {
         next = TAILQ_NEXT(conn, link);
@@ -63,7 +63,7 @@ static void each_conn(struct io_thread *io, void (*visit)(struct conn *conn))
 }
 
 /** Delivers completed requests to their connections. Consecutive replies for one connection go out in one send. */
-static void take_back(struct task *task)
+static void deliver_completed(struct task *task)
 {
     while (task) {
         struct task *next = task->next;
@@ -71,7 +71,7 @@ static void take_back(struct task *task)
         bool more = next && ((struct kept *)next)->conn == conn;
         conn_take_back(conn, (struct kept *)task);
         if (!more) {
-            if (conn->state != CONN_DEAD && !turns_wait(conn->io, conn)) {
+            if (conn->state != CONN_DEAD && !time_slice_defer(conn->io, conn)) {
                 conn_flush(conn);
                 conn_resume(conn);
             }
@@ -82,36 +82,36 @@ static void take_back(struct task *task)
 }
 
 /** Gives each parked connection one chance to resume, in queue order. */
-static void visit_parked(struct io_thread *io)
+static void resume_parked(struct io_thread *io)
 {
     uint32_t left = io->parked_count;
     for (struct conn *conn = TAILQ_FIRST(&io->parked), *next; conn && left > 0; conn = next, left--) {
         next = TAILQ_NEXT(conn, parked_link);
-        conn_take_turn(conn);
+        conn_try_unpark(conn);
     }
     MC_ASSERT(io->parked_requests == 0 || io->in_flight > 0);
 }
 
-static void go_on(struct io_thread *io)
+static void flush_confirmed(struct io_thread *io)
 {
     for (struct conn *conn = LIST_FIRST(&io->awaiting), *next; conn; conn = next) {
         next = LIST_NEXT(conn, awaiting.link);
-        conn_go_on(conn);
+        conn_flush_confirmed(conn);
     }
 }
 
-static void make_room(struct conn *conn)
+static void reclaim_buffer(struct conn *conn)
 {
-    if (conn_make_room(conn))
+    if (conn_reclaim_buffer(conn))
         conn_settle(conn);
 }
 
-static void hurry_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
+static void reclaim_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct io_thread *io = watcher->data;
-    if (buffers_are_short(&io->server->buffers))
-        each_conn(io, make_room);
-    visit_parked(io);
+    if (buffers_are_low(&io->server->buffers))
+        for_each_conn(io, reclaim_buffer);
+    resume_parked(io);
     if (TAILQ_EMPTY(&io->parked))
         ev_timer_stop(loop, watcher); /* parking a connection restarts it */
 }
@@ -133,26 +133,26 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
     }
     if (atomic_exchange(&io->has_surplus, false))
         conn_displace_surplus(io);
-    take_back(back);
+    deliver_completed(back);
     if (back) {
         waiting_changed(&io->server->waiting);
-        visit_parked(io);
+        resume_parked(io);
     }
-    go_on(io);
+    flush_confirmed(io);
     if (io->rights_version != atomic_load(&rights_version)) {
         io->rights_version = atomic_load(&rights_version);
-        each_conn(io, conn_renew_rights);
+        for_each_conn(io, conn_renew_rights);
     }
-    if (io->endings != atomic_load(&connected_users_endings)) {
-        io->endings = atomic_load(&connected_users_endings);
-        each_conn(io, conn_end_if_asked);
+    if (io->endings != atomic_load(&connected_users_close_requests)) {
+        io->endings = atomic_load(&connected_users_close_requests);
+        for_each_conn(io, conn_close_if_requested);
     }
     if (stop && !io->draining) {
         io->draining = true;
         io->drain_end_ns = clock_mono_ns() + DRAIN_NS;
         io->tick.repeat = DRAIN_TICK_S;
         ev_timer_again(loop, &io->tick);
-        each_conn(io, atomic_load(&io->server->is_deposed) ? conn_cut : conn_drain);
+        for_each_conn(io, atomic_load(&io->server->is_deposed) ? conn_cut : conn_drain);
     }
     if (io->draining && TAILQ_EMPTY(&io->conns))
         ev_break(loop, EVBREAK_ALL);
@@ -194,10 +194,10 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
         journal_writer_look(io->server->journal.writer);
     if (io->index == 0 && !io->draining)
         structure_clock_sync_all(&io->with);
-    each_conn(io, conn_tick);
-    visit_parked(io);
+    for_each_conn(io, conn_tick);
+    resume_parked(io);
     if (io->draining && clock_mono_ns() > io->drain_end_ns)
-        each_conn(io, conn_cut);
+        for_each_conn(io, conn_cut);
 }
 
 /** libev calls this and awake_cb() just before and after it blocks. */
@@ -230,14 +230,14 @@ static void watch_cb(struct ev_loop *loop UNUSED, ev_timer *timer, int events UN
     uint32_t ticket = restore_gate_enter(gate, io->index);
     const char *closed = ticket ? NULL : restore_gate_text(gate, text);
     uint64_t now_ns = clock_mono_ns();
-    io->watch_looks++;
-    turns_begin(io);
+    io->watch_polls++;
+    time_slice_start(io);
     /* If the slice ends, the next pass gets further, because watches that were just answered are paused. */
-    for (struct conn *conn = TAILQ_FIRST(&io->conns), *next; conn && !turns_are_over(io); conn = next) {
+    for (struct conn *conn = TAILQ_FIRST(&io->conns), *next; conn && !time_slice_is_over(io); conn = next) {
         next = TAILQ_NEXT(conn, link);
         if (!conn->watches || conn_has_unsent(conn))
             continue;
-        watch_look(conn, now_ns, closed);
+        watch_poll(conn, now_ns, closed);
         conn_settle(conn);
     }
     if (ticket)
@@ -250,18 +250,18 @@ static void watch_cb(struct ev_loop *loop UNUSED, ev_timer *timer, int events UN
  * copies a whole page to just after a short reply header. So these buffers start further into a page than malloc()'s do, and at a multiple
  * of 32, as the kernel's usually do. */
 #define COPY_PAGE_BYTES 4096u
-#define BUFFER_AT 64u
+#define BUFFER_OFFSET 64u
 
-static uint8_t *make_buffer(size_t bytes)
+static uint8_t *alloc_buffer(size_t bytes)
 {
     void *page;
-    return posix_memalign(&page, COPY_PAGE_BYTES, BUFFER_AT + bytes) == 0 ? (uint8_t *)page + BUFFER_AT : NULL;
+    return posix_memalign(&page, COPY_PAGE_BYTES, BUFFER_OFFSET + bytes) == 0 ? (uint8_t *)page + BUFFER_OFFSET : NULL;
 }
 
 static void free_buffer(uint8_t *buffer)
 {
     if (buffer)
-        free(buffer - BUFFER_AT);
+        free(buffer - BUFFER_OFFSET);
 }
 
 void io_thread_free(struct io_thread *io)
@@ -292,8 +292,8 @@ enum mcomp_status io_thread_start(struct io_thread **out, struct server *server,
     io->index = index;
     atomic_init(&io->ticked_ns, clock_mono_ns());
     io->loop = ev_loop_new(EVFLAG_AUTO);
-    io->in = make_buffer(IO_IN_BYTES + WIRE_SHORT_REQUEST_BYTES);
-    io->out = make_buffer(IO_OUT_BYTES);
+    io->in = alloc_buffer(IO_IN_BYTES + WIRE_SHORT_REQUEST_BYTES);
+    io->out = alloc_buffer(IO_OUT_BYTES);
     if (!io->loop || !io->in || !io->out) {
         io_thread_free(io);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop of I/O thread %u", index);
@@ -301,19 +301,19 @@ enum mcomp_status io_thread_start(struct io_thread **out, struct server *server,
     if (server->node.feed) {
         ev_set_userdata(io->loop, io);
         ev_set_loop_release_cb(io->loop, sleep_cb, awake_cb);
-        spin_for_backup_open(io, go_on);
+        spin_for_backup_open(io, flush_confirmed);
     }
     TAILQ_INIT(&io->arrivals);
     TAILQ_INIT(&io->conns);
     TAILQ_INIT(&io->large);
     TAILQ_INIT(&io->parked);
-    turns_open(io, conn_take_its_turn);
+    time_slice_init(io, conn_run_slice);
     ev_async_init(&io->wake, wake_cb);
     ev_timer_init(&io->tick, tick_cb, TICK_S, TICK_S);
     ev_timer_init(&io->beat, beat_cb, 0., BEAT_S);
-    ev_timer_init(&io->hurry, hurry_cb, 0., HURRY_S);
+    ev_timer_init(&io->reclaim_timer, reclaim_cb, 0., RECLAIM_S);
     ev_timer_init(&io->watch_timer, watch_cb, 0., WATCH_PERIOD_S);
-    io->wake.data = io->tick.data = io->beat.data = io->hurry.data = io->watch_timer.data = io;
+    io->wake.data = io->tick.data = io->beat.data = io->reclaim_timer.data = io->watch_timer.data = io;
     ev_async_start(io->loop, &io->wake);
     ev_timer_start(io->loop, &io->tick);
     int rc = pthread_create(&io->thread, NULL, io_thread_main, io);

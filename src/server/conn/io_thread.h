@@ -47,17 +47,17 @@ struct io_thread {
     struct conn *turn;     /* The parked connection that is currently being resumed. */
     uint32_t kept, in_flight; /* Request counts over all connections. */
     struct fair_queue turns; /* Connections waiting for a time slice (time_slices.h). */
-    void (*serve_turn)(struct conn *conn);
-    ev_prepare serve_turns;  /* Serves that queue while it is not empty. */
+    void (*serve_queued)(struct conn *conn);
+    ev_prepare queue_watcher;  /* Serves that queue while it is not empty. */
     ev_idle stay_awake;      /* Keeps the loop from sleeping meanwhile. */
-    uint64_t turn_end;       /* Value of turns_moved() at which the current time slice ends. */
-    unsigned turn_look;      /* ev_iteration() at the start of the slice. */
-    ev_timer hurry;        /* Reclaims buffers and retries while connections are parked. */
+    uint64_t turn_end;       /* Value of time_slice_bytes_moved() at which the current time slice ends. */
+    unsigned slice_iteration;      /* ev_iteration() at the start of the slice. */
+    ev_timer reclaim_timer;        /* Reclaims buffers and retries while connections are parked. */
     ev_timer watch_timer;  /* Runs while there are watches (watch.h). */
     uint32_t watched_pages; /* Total over all connections. */
-    uint64_t watch_looks;
+    uint64_t watch_polls;
     _Atomic bool has_surplus; /* Set by io_thread_displace(). */
-    uint32_t endings;      /* Last value of connected_users_endings that was handled. */
+    uint32_t endings;      /* Last value of connected_users_close_requests that was handled. */
     uint32_t rights_version; /* Version from which the connections' rights were computed. */
     bool draining;         /* The server is stopping. */
     uint64_t drain_end_ns; /* Deadline after which the remaining connections are aborted. */
@@ -79,7 +79,7 @@ void io_thread_adopt(struct io_thread *io, struct conn *conn);
 /** Makes the thread evict the surplus connections of its tenants. Thread-safe. */
 void io_thread_displace(struct io_thread *io);
 
-/** Wakes the thread after rights_reload() or a change of connected_users_endings. Thread-safe. */
+/** Wakes the thread after rights_reload() or a change of connected_users_close_requests. Thread-safe. */
 void io_thread_wake(struct io_thread *io);
 
 /** Notifies the thread that the backup or journal has confirmed more records (feed.h). Thread-safe. */

@@ -39,7 +39,7 @@ static void address_text(int fd, char text[TENANT_TEXT_BYTES])
         (void)inet_ntop(client.family, &from, text, TENANT_TEXT_BYTES);
 }
 
-static struct tenant *find_or_make(struct tenants *tenants, const char *text)
+static struct tenant *find_or_create(struct tenants *tenants, const char *text)
 {
     uint32_t hash = crc32c(0, text, strlen(text));
     struct tenant_bucket *bucket = &tenants->bucket[hash % TENANT_BUCKETS];
@@ -56,22 +56,22 @@ static struct tenant *find_or_make(struct tenants *tenants, const char *text)
     return tenant;
 }
 
-struct tenant *tenants_enter(struct tenants *tenants, const struct channel *channel)
+struct tenant *tenants_acquire(struct tenants *tenants, const struct channel *channel)
 {
-    const struct identity *who = channel_peer(channel);
+    const struct identity *identity = channel_peer(channel);
     char text[TENANT_TEXT_BYTES];
-    if (who)
-        identity_text(who, text);
+    if (identity)
+        identity_text(identity, text);
     else
         address_text(channel->fd, text);
     LOCK_GUARD(&tenants->lock);
-    struct tenant *tenant = find_or_make(tenants, text);
+    struct tenant *tenant = find_or_create(tenants, text);
     if (tenant && tenant->uses++ == 0) /* set only once, since it is read without the lock */
-        tenant->has_reserve = who && (who->role == IDENTITY_ADMIN || who->role == IDENTITY_NODE);
+        tenant->has_reserve = identity && (identity->role == IDENTITY_ADMIN || identity->role == IDENTITY_NODE);
     return tenant;
 }
 
-void tenants_leave(struct tenants *tenants, struct tenant *tenant)
+void tenants_release(struct tenants *tenants, struct tenant *tenant)
 {
     LOCK_GUARD(&tenants->lock);
     if (--tenant->uses == 0) {
@@ -90,14 +90,14 @@ static uint32_t count_connections(const struct tenants *tenants, const struct te
 
 bool tenants_are_full(const struct tenants *tenants, const struct tenant *tenant, uint32_t own)
 {
-    uint32_t room = tenants->max_connections + (tenant->has_reserve ? TENANTS_RESERVED : 0);
-    return atomic_load(&tenants->connections) >= room + own + atomic_load(&tenants->leaving);
+    uint32_t limit = tenants->max_connections + (tenant->has_reserve ? TENANTS_RESERVED : 0);
+    return atomic_load(&tenants->connections) >= limit + own + atomic_load(&tenants->leaving);
 }
 
 /** Returns the tenant with the most connections, or NULL if there is none. The caller holds tenants->lock. */
-static struct tenant *find_richest(const struct tenants *tenants, uint32_t *most)
+static struct tenant *find_largest_locked(const struct tenants *tenants, uint32_t *most)
 {
-    struct tenant *richest = NULL;
+    struct tenant *largest = NULL;
     *most = 0;
     for (uint32_t i = 0; i < TENANT_BUCKETS; i++) {
         struct tenant *tenant;
@@ -105,26 +105,26 @@ static struct tenant *find_richest(const struct tenants *tenants, uint32_t *most
             uint32_t count = count_connections(tenants, tenant);
             if (count > *most) {
                 *most = count;
-                richest = tenant;
+                largest = tenant;
             }
         }
     }
-    return richest;
+    return largest;
 }
 
-bool tenants_make_room(struct tenants *tenants, const struct tenant *newcomer)
+bool tenants_evict_for(struct tenants *tenants, const struct tenant *newcomer)
 {
     uint32_t most, from = 0;
     LOCK_GUARD(&tenants->lock);
-    struct tenant *richest = atomic_load(&tenants->leaving) < TENANTS_LEAVING_MAX ? find_richest(tenants, &most) : NULL;
-    if (!richest || !tenant_gives_way(most, count_connections(tenants, newcomer)))
+    struct tenant *largest = atomic_load(&tenants->leaving) < TENANTS_LEAVING_MAX ? find_largest_locked(tenants, &most) : NULL;
+    if (!largest || !tenant_must_yield(most, count_connections(tenants, newcomer)))
         return false;
     for (uint32_t i = 1; i < tenants->io_threads; i++)
-        if (atomic_load(&richest->part[i].connections) > atomic_load(&richest->part[from].connections))
+        if (atomic_load(&largest->part[i].connections) > atomic_load(&largest->part[from].connections))
             from = i;
     atomic_fetch_add(&tenants->leaving, 1);
-    atomic_fetch_sub(&richest->part[from].connections, 1);
-    atomic_fetch_add(&richest->part[from].surplus, 1);
+    atomic_fetch_sub(&largest->part[from].connections, 1);
+    atomic_fetch_add(&largest->part[from].surplus, 1);
     tenants->displace(tenants->arg, from);
     return true;
 }

@@ -62,13 +62,13 @@ struct tenants {
 void tenants_close(struct tenants *tenants);
 
 /** Finds or creates the tenant of a channel's peer, and takes a reference. Returns NULL if out of memory. */
-struct tenant *tenants_enter(struct tenants *tenants, const struct channel *channel);
+struct tenant *tenants_acquire(struct tenants *tenants, const struct channel *channel);
 /** Drops the reference of a connection that is being freed. */
-void tenants_leave(struct tenants *tenants, struct tenant *tenant);
+void tenants_release(struct tenants *tenants, struct tenant *tenant);
 
 /** Returns true if a tenant with `most` units must yield one to a tenant with `less`. The transfer must not leave the receiver with more
  *  than the giver. */
-static inline bool tenant_gives_way(uint64_t most, uint64_t less)
+static inline bool tenant_must_yield(uint64_t most, uint64_t less)
 {
     return most > less + 1;
 }
@@ -77,6 +77,6 @@ static inline bool tenant_gives_way(uint64_t most, uint64_t less)
 bool tenants_are_full(const struct tenants *tenants, const struct tenant *tenant, uint32_t own);
 
 /** Evicts a connection of the tenant that has the most. Returns false if no tenant has to yield to `newcomer`. */
-bool tenants_make_room(struct tenants *tenants, const struct tenant *newcomer);
+bool tenants_evict_for(struct tenants *tenants, const struct tenant *newcomer);
 
 #endif

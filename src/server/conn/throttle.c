@@ -6,24 +6,24 @@
 
 #define IO_IN_FLIGHT_MAX 1024u /* Limit per I/O thread for a single tenant. Further tenants get half as many, a quarter, and so on. */
 
-static struct tenant_part *part_of(const struct conn *conn)
+static struct tenant_part *tenant_part_of(const struct conn *conn)
 {
     return &conn->caller.tenant->part[conn->io->index];
 }
 
 /* ---- parked connections ---- */
 
-void throttle_park(struct conn *conn, bool request)
+void throttle_park(struct conn *conn, bool has_request)
 {
     struct io_thread *io = conn->io;
     MC_ASSERT(!(conn->held & HELD_PARKED));
     conn->held |= HELD_PARKED;
-    conn->parked_request = request;
-    io->parked_requests += request;
-    part_of(conn)->parked_requests += request;
+    conn->parked_request = has_request;
+    io->parked_requests += has_request;
+    tenant_part_of(conn)->parked_requests += has_request;
     TAILQ_INSERT_TAIL(&io->parked, conn, parked_link);
     io->parked_count++;
-    throttle_hurry(io);
+    throttle_start_reclaim_timer(io);
 }
 
 void throttle_unpark(struct conn *conn)
@@ -35,35 +35,35 @@ void throttle_unpark(struct conn *conn)
     TAILQ_REMOVE(&io->parked, conn, parked_link);
     io->parked_count--;
     io->parked_requests -= conn->parked_request;
-    part_of(conn)->parked_requests -= conn->parked_request;
+    tenant_part_of(conn)->parked_requests -= conn->parked_request;
     conn->parked_request = false;
 }
 
-bool throttle_lets_go_on(const struct conn *conn)
+bool throttle_can_resume(const struct conn *conn)
 {
     const struct io_thread *io = conn->io;
     return !buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered) || TAILQ_FIRST(&io->large) == conn || io->in_flight == 0;
 }
 
-bool throttle_admits(const struct conn *conn)
+bool throttle_can_admit(const struct conn *conn)
 {
     const struct io_thread *io = conn->io;
-    const struct tenant_part *part = part_of(conn);
+    const struct tenant_part *part = tenant_part_of(conn);
     if (part->parked_requests > 0 && io->turn != conn)
         return false;
     return io->in_flight == 0 || (io->in_flight + part->in_flight < 2 * IO_IN_FLIGHT_MAX &&
                                   !buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered));
 }
 
-void throttle_hurry(struct io_thread *io)
+void throttle_start_reclaim_timer(struct io_thread *io)
 {
-    if (!ev_is_active(&io->hurry))
-        ev_timer_again(io->loop, &io->hurry);
+    if (!ev_is_active(&io->reclaim_timer))
+        ev_timer_again(io->loop, &io->reclaim_timer);
 }
 
 /* ---- large frames ---- */
 
-void throttle_set_large(struct conn *conn, bool large)
+void throttle_set_large_frame(struct conn *conn, bool large)
 {
     if (large && !conn->large)
         TAILQ_INSERT_TAIL(&conn->io->large, conn, large_link);

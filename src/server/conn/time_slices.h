@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Time slicing among the connections of an I/O thread.
  *
- *  Events are handled immediately until the thread has transferred TURN_BYTES since it last polled. Connections with work left then join a
+ *  Events are handled immediately until the thread has transferred TIME_SLICE_BYTES since it last polled. Connections with work left then join a
  *  queue that is served round-robin by tenant, for one slice between polls. A short request thus waits only a few slices, whatever other
  *  clients do. Under light load, no connection is queued. Call these functions only on the I/O thread. */
 #ifndef SERVER_CONN_TIME_SLICES_H
@@ -11,50 +11,50 @@
 
 #include "server/conn/io_thread.h"
 
-#define TURN_BYTES (512u << 10)  /* Length of a slice: under a millisecond even with TLS, but more than one receive, so that requests also run. */
-#define TURN_EVENT_BYTES 2048u /* Cost of an event, in bytes transferred. */
-#define TURN_REQUEST_BYTES 2048u /* Cost of a request other than a short read or write. */
+#define TIME_SLICE_BYTES (512u << 10)  /* Length of a slice: under a millisecond even with TLS, but more than one receive, so that requests also run. */
+#define TIME_SLICE_EVENT_BYTES 2048u /* Cost of an event, in bytes transferred. */
+#define TIME_SLICE_REQUEST_BYTES 2048u /* Cost of a request other than a short read or write. */
 
 
 /** Initializes time slicing. `serve` runs the pending work of a queued connection, and may free it. */
-void turns_open(struct io_thread *io, void (*serve)(struct conn *conn));
+void time_slice_init(struct io_thread *io, void (*serve)(struct conn *conn));
 
-static inline uint64_t turns_moved(const struct io_thread *io)
+static inline uint64_t time_slice_bytes_moved(const struct io_thread *io)
 {
     return stat_get(&io->stats.bytes_in) + stat_get(&io->stats.bytes_out);
 }
 
 /** Starts a new slice. Call it just before or after polling for events. */
-void turns_begin(struct io_thread *io);
+void time_slice_start(struct io_thread *io);
 
 /** Handles an exhausted slice. If the thread has polled since the slice started, starts a new one and returns false. Otherwise returns true. */
-bool turns_end(struct io_thread *io);
+bool time_slice_expire(struct io_thread *io);
 
 /** Returns true if the current slice is used up. */
-static inline bool turns_are_over(struct io_thread *io)
+static inline bool time_slice_is_over(struct io_thread *io)
 {
-    return __builtin_expect((int64_t)(io->turn_end - turns_moved(io)) <= 0, 0) && turns_end(io);
+    return __builtin_expect((int64_t)(io->turn_end - time_slice_bytes_moved(io)) <= 0, 0) && time_slice_expire(io);
 }
 
 /** Charges work equivalent to transferring `bytes` to the current slice. */
-static inline void turns_count(struct io_thread *io, uint64_t bytes)
+static inline void time_slice_charge(struct io_thread *io, uint64_t bytes)
 {
     io->turn_end -= bytes;
 }
 
 /** Queues the connection for a later slice. Does nothing if it is already queued. */
-void turns_queue(struct conn *conn);
+void time_slice_enqueue(struct conn *conn);
 
 /** Returns true if this connection or another one of its tenant is queued. */
-bool turns_has_queued(const struct conn *conn);
+bool time_slice_has_queued(const struct conn *conn);
 
 /** Charges an event of the connection. Returns true if the connection was queued, or false if the event should be handled now. */
-static inline bool turns_wait(struct io_thread *io, struct conn *conn)
+static inline bool time_slice_defer(struct io_thread *io, struct conn *conn)
 {
-    turns_count(io, TURN_EVENT_BYTES);
-    if (!turns_are_over(io) && __builtin_expect(!io->turns.first || !turns_has_queued(conn), 1))
+    time_slice_charge(io, TIME_SLICE_EVENT_BYTES);
+    if (!time_slice_is_over(io) && __builtin_expect(!io->turns.first || !time_slice_has_queued(conn), 1))
         return false;
-    turns_queue(conn);
+    time_slice_enqueue(conn);
     return true;
 }
 

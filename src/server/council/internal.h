@@ -36,11 +36,11 @@ struct council_poll {
     uint32_t voters;
     struct {
         uint64_t id; /* ID of the poll that this voter has not answered yet, or 0. */
-        uint64_t asked_ns;
+        uint64_t sent_ns;
     } voter[CONSENSUS_VOTERS_MAX];
     uint32_t leader;   /* The voter that last replied with a row, or UINT32_MAX. */
     uint64_t last_id, word;
-    bool rests;
+    bool paused;
     ev_timer tick;
     char waits[ERR_TEXT_BYTES]; /* Why no row has arrived. */
 };
@@ -52,13 +52,13 @@ MUST_CHECK enum mcomp_status council_poll_open(struct council_poll *poll, struct
 void council_poll_close(struct council_poll *poll);
 
 /** Polls the leader now, without waiting for the pending reply. Call it when there is something new to report. */
-void council_poll_hurry(struct council_poll *poll);
+void council_poll_now(struct council_poll *poll);
 
 /** Pauses or resumes polling. A process that is the leader itself does not need to poll. */
-void council_poll_rest(struct council_poll *poll, bool rests);
+void council_poll_set_paused(struct council_poll *poll, bool paused);
 
 /** Suggests a voter that is believed to be the leader, so that it is polled next. */
-void council_poll_name(struct council_poll *poll, uint32_t leader);
+void council_poll_suggest_leader(struct council_poll *poll, uint32_t leader);
 
 /* ---- council_service: answers polls from other processes ---- */
 
@@ -71,16 +71,16 @@ struct council_service {
 };
 
 /** Takes ownership of a connection. `bytes` is the input received so far, which starts with an `ask` Request. */
-void council_service_take(struct council_service *desk, struct channel *channel, const uint8_t *bytes, size_t count);
+void council_service_accept(struct council_service *service, struct channel *channel, const uint8_t *bytes, size_t count);
 
 /** Replies to the pending polls that have an update, or to all of them if `all` is set. Frees closed connections. */
-void council_service_review(struct council_service *desk, bool all);
+void council_service_send_replies(struct council_service *service, bool all);
 
-void council_service_close(struct council_service *desk);
+void council_service_close(struct council_service *service);
 
 /* ---- council_voter: holds the replicated table and, on the leader, detects unresponsive processes ---- */
 
-#define VOTER_TURN_NS UINT64_C(100000000)
+#define VOTER_TICK_NS UINT64_C(100000000)
 
 struct council_voter;
 
@@ -96,7 +96,7 @@ uint64_t council_voter_random(void);
 void council_voter_close(struct council_voter *voter);
 
 /** Picks up a change of leader. Call it after `changed`, before any other voter function. Returns the leader's node, or UINT32_MAX if unknown. */
-uint32_t council_voter_look(struct council_voter *voter);
+uint32_t council_voter_update_leader(struct council_voter *voter);
 
 struct council_row council_voter_row(struct council_voter *voter, uint32_t node);
 
@@ -104,13 +104,13 @@ struct council_row council_voter_row(struct council_voter *voter, uint32_t node)
 void council_voter_explain(struct council_voter *voter, char text[ERR_TEXT_BYTES]);
 
 /** Takes ownership of a connection from another voter. See consensus_take(). */
-void council_voter_take(struct council_voter *voter, struct channel *channel, const uint8_t *join, size_t count);
+void council_voter_accept(struct council_voter *voter, struct channel *channel, const uint8_t *join, size_t count);
 
 /** Returns the leader state if this process is the leader. Returns NULL otherwise, or if `voter` is NULL. */
 struct council_leader *council_voter_leader(const struct council_voter *voter);
 
 /** Passes a poll to council_leader_hear(). This process must be the leader. */
-bool council_voter_hear(struct council_voter *voter, const struct council_ask *ask);
+bool council_voter_record_poll(struct council_voter *voter, const struct council_ask *ask);
 
 /** Proposes all entries that are due. This process must be the leader. */
 void council_voter_decide(struct council_voter *voter);

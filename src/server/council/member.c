@@ -15,12 +15,12 @@
 #include "server/council/internal.h"
 #include "storage/segment/segment.h"
 
-#define COMPLAIN_TURNS 30u /* Ticks without a leader before a warning is logged. */
-#define FORGOTTEN_TURNS 50u /* Ticks of stale rows before we assume a new council. A partitioned leader steps down sooner. */
+#define NO_LEADER_WARN_TICKS 30u /* Ticks without a leader before a warning is logged. */
+#define STALE_LEADER_TICKS 50u /* Ticks of stale rows before we assume a new council. A partitioned leader steps down sooner. */
 
 /** A connection queued for the member's thread. */
-struct taken {
-    struct taken *next;
+struct pending_conn {
+    struct pending_conn *next;
     struct channel channel;
     size_t count;
     uint8_t bytes[]; /* Input received so far. Includes the complete first frame. */
@@ -32,29 +32,29 @@ struct council_member {
     pthread_t thread;
     bool started;
     ev_async wake;
-    ev_timer turn;
-    ev_prepare settling;
+    ev_timer tick;
+    ev_prepare prepare;
     struct council_poll poll;
-    struct council_service desk;
+    struct council_service service;
     struct council_voter *voter;   /* owned; NULL if this process is not a voter */
-    uint32_t turns;        /* Ticks without a leader. */
-    uint32_t forgotten;    /* Consecutive ticks in which the leader's row was older than ours. */
-    _Atomic bool stops;
+    uint32_t leaderless_ticks;        /* Ticks without a leader. */
+    uint32_t stale_ticks;    /* Consecutive ticks in which the leader's row was older than ours. */
+    _Atomic bool stopping;
 
     pthread_mutex_t lock;  /* Guards the fields below. */
     uint64_t start;         /* Random ID of this run of the process. */
     uint64_t generation;    /* council_ask.generation */
     struct council_row row; /* Newest row seen. */
-    bool has_told;          /* The leader has sent a row since the last tick. */
-    bool has_forgotten;     /* The leader's last row was older than `row`. */
+    bool got_leader_row;          /* The leader has sent a row since the last tick. */
+    bool leader_is_stale;     /* The leader's last row was older than `row`. */
     bool has_started;       /* A row with our own START has been seen. */
     enum council_kind wish;
     uint64_t wish_seen;     /* Entry of the row that the proposal is based on. */
-    struct taken *taken;    /* owned */
+    struct pending_conn *pending;    /* owned */
     char waits[ERR_TEXT_BYTES]; /* Why there is no usable row. */
 };
 
-static bool is_own_locked(const struct council_member *member)
+static bool has_own_start_locked(const struct council_member *member)
 {
     return member->row.start[member->options.side] == member->start;
 }
@@ -68,7 +68,7 @@ static void start_again_locked(struct council_member *member)
 }
 
 /** Reads the current generation from this process's segment, regardless of which thread has it open. */
-static void look_at_memory(struct council_member *member)
+static void read_generation(struct council_member *member)
 {
     const struct council_member_options *options = &member->options;
     struct segment_found found;
@@ -87,34 +87,34 @@ static void look_at_memory(struct council_member *member)
 /* ---- rows and proposals ---- */
 
 /** Records a row from the leader, or from this voter's own table, which may lag. */
-static void note_row(struct council_member *member, const struct council_row *row, bool of_leader)
+static void record_row(struct council_member *member, const struct council_row *row, bool from_leader)
 {
     LOCK_GUARD(&member->lock);
-    member->has_told = member->has_told || of_leader;
-    member->has_forgotten = of_leader ? row->entry < member->row.entry : member->has_forgotten;
+    member->got_leader_row = member->got_leader_row || from_leader;
+    member->leader_is_stale = from_leader ? row->entry < member->row.entry : member->leader_is_stale;
     if (row->entry > member->row.entry) {
         member->row = *row;
         member->options.changed(member->options.arg);
     }
-    member->has_started = member->has_started || is_own_locked(member);
+    member->has_started = member->has_started || has_own_start_locked(member);
 }
 
-static void take_row(void *arg, const struct council_row *row)
+static void on_leader_row(void *arg, const struct council_row *row)
 {
-    note_row(arg, row, true);
+    record_row(arg, row, true);
 }
 
 /** Detects that all voters lost their directories and formed a new council, whose table is older than ours. Rejoins as a newly started
  *  server would. */
-static void look_for_new_council(struct council_member *member)
+static void detect_new_council(struct council_member *member)
 {
     LOCK_GUARD(&member->lock);
-    if (member->has_told)
-        member->forgotten = member->has_forgotten ? member->forgotten + 1 : 0;
-    member->has_told = false;
-    if (member->forgotten < FORGOTTEN_TURNS)
+    if (member->got_leader_row)
+        member->stale_ticks = member->leader_is_stale ? member->stale_ticks + 1 : 0;
+    member->got_leader_row = false;
+    if (member->stale_ticks < STALE_LEADER_TICKS)
         return;
-    member->forgotten = 0;
+    member->stale_ticks = 0;
     member->row = (struct council_row){0};
     member->options.has_copy = member->generation != JUDGE_NONE; /* a resync may have completed or started since the process started */
     start_again_locked(member);
@@ -123,7 +123,7 @@ static void look_for_new_council(struct council_member *member)
     member->options.changed(member->options.arg);
 }
 
-static void fill_ask(void *arg, struct council_ask *ask)
+static void fill_poll(void *arg, struct council_ask *ask)
 {
     struct council_member *member = arg;
     LOCK_GUARD(&member->lock);
@@ -138,7 +138,7 @@ static void fill_ask(void *arg, struct council_ask *ask)
 bool council_member_row(struct council_member *member, struct council_row *row, char text[ERR_TEXT_BYTES])
 {
     LOCK_GUARD(&member->lock);
-    bool is_own = is_own_locked(member);
+    bool is_own = has_own_start_locked(member);
     *row = is_own ? member->row : (struct council_row){0};
     if (is_own)
         text[0] = '\0';
@@ -168,14 +168,14 @@ void council_member_wish(struct council_member *member, enum council_kind wish, 
 /* ---- the loop ---- */
 
 /** Feeds the leader its own poll and proposes entries. Repeats once if a decision is waiting for a newer poll. */
-static void decide(struct council_member *member)
+static void run_leader(struct council_member *member)
 {
     struct council_leader *leader = council_voter_leader(member->voter);
     struct council_ask ask;
     for (int i = 0; i < 2; i++) {
-        fill_ask(member, &ask);
+        fill_poll(member, &ask);
         ask.word = council_leader_word(leader);
-        (void)council_voter_hear(member->voter, &ask);
+        (void)council_voter_record_poll(member->voter, &ask);
         council_voter_decide(member->voter);
         if (!council_leader_is_waiting_for(leader, ask.node, ask.side))
             return;
@@ -185,91 +185,91 @@ static void decide(struct council_member *member)
 static bool is_replaced(struct council_member *member)
 {
     LOCK_GUARD(&member->lock);
-    return member->has_started && !is_own_locked(member);
+    return member->has_started && !has_own_start_locked(member);
 }
 
 /** Applies changes of leader or table, and replies to the polls that wait for them. */
-static void settle(struct council_member *member)
+static void process_changes(struct council_member *member)
 {
     struct council_voter *voter = member->voter;
-    uint32_t before = member->desk.leader;
+    uint32_t before = member->service.leader;
     if (!voter) {
-        member->desk.leader = member->poll.leader;
-        council_poll_rest(&member->poll, is_replaced(member));
+        member->service.leader = member->poll.leader;
+        council_poll_set_paused(&member->poll, is_replaced(member));
         return;
     }
     bool led = council_voter_leader(voter);
-    member->desk.leader = council_voter_look(voter);
+    member->service.leader = council_voter_update_leader(voter);
     bool leads = council_voter_leader(voter);
-    council_poll_rest(&member->poll, leads || is_replaced(member));
-    council_poll_name(&member->poll, member->desk.leader);
+    council_poll_set_paused(&member->poll, leads || is_replaced(member));
+    council_poll_suggest_leader(&member->poll, member->service.leader);
     if (leads)
-        decide(member);
+        run_leader(member);
     const struct council_row row = council_voter_row(voter, member->options.node);
-    note_row(member, &row, leads);
-    council_service_review(&member->desk, leads != led || member->desk.leader != before);
+    record_row(member, &row, leads);
+    council_service_send_replies(&member->service, leads != led || member->service.leader != before);
 }
 
 /** Runs before the event loop blocks. */
-static void settling_cb(struct ev_loop *loop UNUSED, ev_prepare *watcher, int events UNUSED)
+static void prepare_cb(struct ev_loop *loop UNUSED, ev_prepare *watcher, int events UNUSED)
 {
-    settle(watcher->data);
+    process_changes(watcher->data);
 }
 
-static void explain(struct council_member *member)
+static void update_status(struct council_member *member)
 {
-    char why[ERR_TEXT_BYTES], waits[ERR_TEXT_BYTES];
-    bool has_leader = member->desk.leader != UINT32_MAX;
+    char reason[ERR_TEXT_BYTES], waits[ERR_TEXT_BYTES];
+    bool has_leader = member->service.leader != UINT32_MAX;
     if (member->voter && !has_leader)
-        council_voter_explain(member->voter, why);
+        council_voter_explain(member->voter, reason);
     else
-        memcpy(why, member->poll.waits, sizeof why);
+        memcpy(reason, member->poll.waits, sizeof reason);
     if (has_leader)
         snprintf(waits, sizeof waits, "the council has not decided yet which process serves this node. It may have to hear the node's other process first: "
                                       "start that, or a new one if its machine is gone");
     else
-        snprintf(waits, sizeof waits, "the council cannot say which process serves this node: %.400s", why);
+        snprintf(waits, sizeof waits, "the council cannot say which process serves this node: %.400s", reason);
     pthread_mutex_lock(&member->lock);
-    bool is_news = strcmp(member->waits, waits) != 0;
+    bool changed = strcmp(member->waits, waits) != 0;
     memcpy(member->waits, waits, sizeof waits);
     pthread_mutex_unlock(&member->lock);
-    if (is_news) /* refresh the process's status */
+    if (changed) /* refresh the process's status */
         member->options.changed(member->options.arg);
-    if (has_leader && member->turns >= COMPLAIN_TURNS)
-        log_line(LOG_INFO, "copies", "council", "", "the council has a leader again, on node %u", member->desk.leader);
-    member->turns = has_leader ? 0 : member->turns + 1;
-    if (member->turns == COMPLAIN_TURNS)
-        log_line(LOG_WARN, "copies", "council", "", "no process can take over until the council has a leader: %s", why);
+    if (has_leader && member->leaderless_ticks >= NO_LEADER_WARN_TICKS)
+        log_line(LOG_INFO, "copies", "council", "", "the council has a leader again, on node %u", member->service.leader);
+    member->leaderless_ticks = has_leader ? 0 : member->leaderless_ticks + 1;
+    if (member->leaderless_ticks == NO_LEADER_WARN_TICKS)
+        log_line(LOG_WARN, "copies", "council", "", "no process can take over until the council has a leader: %s", reason);
 }
 
-static void turn_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct council_member *member = watcher->data;
-    look_at_memory(member);
+    read_generation(member);
     if (council_voter_leader(member->voter))
         council_leader_turn(council_voter_leader(member->voter));
-    settle(member);
-    council_service_review(&member->desk, true);
-    look_for_new_council(member);
-    explain(member);
+    process_changes(member);
+    council_service_send_replies(&member->service, true);
+    detect_new_council(member);
+    update_status(member);
 }
 
 /** Dispatches a connection that started with `ask` or `join`. */
-static void take(struct council_member *member, struct taken *taken)
+static void dispatch_conn(struct council_member *member, struct pending_conn *pending)
 {
     size_t header;
     uint64_t body;
-    (void)wire_frame_peek(taken->bytes, taken->count, FRAME_OVERHEAD_BYTES, &header, &body);
-    Mcomp__Copies__V1__Request *request = mcomp__copies__v1__request__unpack(NULL, body, taken->bytes + header);
+    (void)wire_frame_peek(pending->bytes, pending->count, FRAME_OVERHEAD_BYTES, &header, &body);
+    Mcomp__Copies__V1__Request *request = mcomp__copies__v1__request__unpack(NULL, body, pending->bytes + header);
     if (request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN) {
         uint8_t *join = malloc(mcomp__copies__v1__join__get_packed_size(request->join));
-        if (join && member->voter && taken->count == header + body) /* a voter sends nothing more before our reply */
-            council_voter_take(member->voter, &taken->channel, join, mcomp__copies__v1__join__pack(request->join, join));
+        if (join && member->voter && pending->count == header + body) /* a voter sends nothing more before our reply */
+            council_voter_accept(member->voter, &pending->channel, join, mcomp__copies__v1__join__pack(request->join, join));
         else
-            channel_close(&taken->channel);
+            channel_close(&pending->channel);
         free(join);
     } else {
-        council_service_take(&member->desk, &taken->channel, taken->bytes, taken->count);
+        council_service_accept(&member->service, &pending->channel, pending->bytes, pending->count);
     }
     mcomp__copies__v1__request__free_unpacked(request, NULL);
 }
@@ -278,32 +278,32 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
 {
     struct council_member *member = watcher->data;
     pthread_mutex_lock(&member->lock);
-    struct taken *taken = member->taken;
-    member->taken = NULL;
+    struct pending_conn *pending = member->pending;
+    member->pending = NULL;
     pthread_mutex_unlock(&member->lock);
-    while (taken) {
-        struct taken *next = taken->next;
-        take(member, taken);
-        free(taken);
-        taken = next;
+    while (pending) {
+        struct pending_conn *next = pending->next;
+        dispatch_conn(member, pending);
+        free(pending);
+        pending = next;
     }
-    council_poll_hurry(&member->poll); /* the proposal may have changed */
-    if (atomic_load(&member->stops))
+    council_poll_now(&member->poll); /* the proposal may have changed */
+    if (atomic_load(&member->stopping))
         ev_break(loop, EVBREAK_ALL);
 }
 
 void council_member_take(struct council_member *member, struct channel *channel, const uint8_t *bytes, size_t count)
 {
-    struct taken *taken = malloc(sizeof *taken + count);
-    if (!taken) {
+    struct pending_conn *pending = malloc(sizeof *pending + count);
+    if (!pending) {
         channel_close(channel);
         return;
     }
-    *taken = (struct taken){.channel = *channel, .count = count};
-    memcpy(taken->bytes, bytes, count);
+    *pending = (struct pending_conn){.channel = *channel, .count = count};
+    memcpy(pending->bytes, bytes, count);
     LOCK_GUARD(&member->lock);
-    taken->next = member->taken;
-    member->taken = taken;
+    pending->next = member->pending;
+    member->pending = pending;
     ev_async_send(member->loop, &member->wake);
 }
 
@@ -326,32 +326,33 @@ static void *council_member_main(void *arg)
 static void init_loop(struct council_member *member)
 {
     ev_async_init(&member->wake, wake_cb);
-    ev_timer_init(&member->turn, turn_cb, 0., VOTER_TURN_NS / 1e9);
-    ev_prepare_init(&member->settling, settling_cb);
-    member->wake.data = member->turn.data = member->settling.data = member;
+    ev_timer_init(&member->tick, tick_cb, 0., VOTER_TICK_NS / 1e9);
+    ev_prepare_init(&member->prepare, prepare_cb);
+    member->wake.data = member->tick.data = member->prepare.data = member;
     ev_async_start(member->loop, &member->wake);
-    ev_timer_start(member->loop, &member->turn);
-    ev_prepare_start(member->loop, &member->settling);
+    ev_timer_start(member->loop, &member->tick);
+    ev_prepare_start(member->loop, &member->prepare);
 }
 
-static enum mcomp_status start(struct council_member *member, struct err *err)
+static enum mcomp_status start_member(struct council_member *member, struct err *err)
 {
     const struct config *config = member->options.config;
     uint32_t node = member->options.node;
     enum council_side side = member->options.side;
     member->start = council_voter_random();
-    look_at_memory(member);
+    read_generation(member);
     member->loop = ev_loop_new(EVFLAG_AUTO);
     if (!member->loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make an event loop");
     init_loop(member);
-    member->poll = (struct council_poll){.config = config, .node = node, .side = side, .loop = member->loop, .fill = fill_ask, .row = take_row, .arg = member};
+    member->poll = (struct council_poll){.config = config, .node = node, .side = side, .loop = member->loop,
+                                         .fill = fill_poll, .row = on_leader_row, .arg = member};
     enum mcomp_status code = council_poll_open(&member->poll, err);
     if (code == MCOMP_OK && side == COUNCIL_HOME && node < consensus_voters(config))
         code = council_voter_open(&member->voter, config, node, changed_cb, member, err);
     if (code != MCOMP_OK)
         return code;
-    member->desk = (struct council_service){.config = config, .loop = member->loop, .voter = member->voter, .leader = UINT32_MAX};
+    member->service = (struct council_service){.config = config, .loop = member->loop, .voter = member->voter, .leader = UINT32_MAX};
     int rc = pthread_create(&member->thread, NULL, council_member_main, member);
     member->started = rc == 0;
     return rc == 0 ? MCOMP_OK : err_thread(err, rc, "start the thread for the council");
@@ -365,7 +366,7 @@ enum mcomp_status council_member_open(struct council_member **out, const struct 
     member->options = *options;
     pthread_mutex_init(&member->lock, NULL);
     snprintf(member->waits, sizeof member->waits, "the council has not been asked yet which process serves this node");
-    enum mcomp_status code = start(member, err);
+    enum mcomp_status code = start_member(member, err);
     if (code == MCOMP_OK)
         *out = member;
     else
@@ -378,18 +379,18 @@ void council_member_close(struct council_member *member)
     if (!member)
         return;
     if (member->started) {
-        atomic_store(&member->stops, true);
+        atomic_store(&member->stopping, true);
         ev_async_send(member->loop, &member->wake);
         pthread_join(member->thread, NULL);
     }
     council_voter_close(member->voter);
-    council_service_close(&member->desk);
+    council_service_close(&member->service);
     council_poll_close(&member->poll);
-    while (member->taken) {
-        struct taken *taken = member->taken;
-        member->taken = taken->next;
-        channel_close(&taken->channel);
-        free(taken);
+    while (member->pending) {
+        struct pending_conn *pending = member->pending;
+        member->pending = pending->next;
+        channel_close(&pending->channel);
+        free(pending);
     }
     if (member->loop)
         ev_loop_destroy(member->loop);

@@ -8,34 +8,34 @@
 #include "net/wire/wire.h"
 
 #define TICK_S 0.05
-#define SILENCE_NS UINT64_C(250000000)  /* The leader holds replies for 100 ms. After this long, poll the other voters too. */
-#define PAUSE_NS UINT64_C(100000000)    /* Interval for polling other voters while the leader is unknown. */
-#define CALM_NS UINT64_C(5000000000)    /* Interval while the leader is known; keeps connections ready for a failover. */
-#define PATIENCE_NS UINT64_C(1000000000) /* While seeking a leader, reconnect after this long: the voter's host may have lost the connection. */
+#define LEADER_TIMEOUT_NS UINT64_C(250000000)  /* The leader holds replies for 100 ms. After this long, poll the other voters too. */
+#define SEARCH_INTERVAL_NS UINT64_C(100000000)    /* Interval for polling other voters while the leader is unknown. */
+#define IDLE_INTERVAL_NS UINT64_C(5000000000)    /* Interval while the leader is known; keeps connections ready for a failover. */
+#define RECONNECT_TIMEOUT_NS UINT64_C(1000000000) /* While seeking a leader, reconnect after this long: the voter's host may have lost the connection. */
 
 typedef Mcomp__Copies__V1__AskResult Result;
 
 /* ---- sending polls ---- */
 
-static struct outgoing *make_ask(struct council_poll *poll, uint64_t id, bool greets)
+static struct outgoing *build_poll(struct council_poll *poll, uint64_t id, bool is_first)
 {
     const struct config *config = poll->config;
-    struct council_ask what = {0};
+    struct council_ask fields = {0};
     Mcomp__Copies__V1__Request request = MCOMP__COPIES__V1__REQUEST__INIT;
     Mcomp__Copies__V1__Ask ask = MCOMP__COPIES__V1__ASK__INIT;
     Mcomp__Copies__V1__Sender sender = MCOMP__COPIES__V1__SENDER__INIT;
-    poll->fill(poll->arg, &what);
+    poll->fill(poll->arg, &fields);
     sender.grid = (char *)config->grid;
     sender.node = poll->node;
     sender.second = poll->side == COUNCIL_SECOND;
     sender.nodes = config->nodes;
     sender.segment_size = config->segment_size;
-    ask.sender = greets ? &sender : NULL;
-    ask.seen = what.seen;
-    ask.wish = what.wish;
-    ask.start = what.start;
-    ask.has_copy = what.has_copy;
-    ask.generation = what.generation;
+    ask.sender = is_first ? &sender : NULL;
+    ask.seen = fields.seen;
+    ask.wish = fields.wish;
+    ask.start = fields.start;
+    ask.has_copy = fields.has_copy;
+    ask.generation = fields.generation;
     ask.word = poll->word;
     request.id = id;
     request.op_case = MCOMP__COPIES__V1__REQUEST__OP_ASK;
@@ -44,34 +44,34 @@ static struct outgoing *make_ask(struct council_poll *poll, uint64_t id, bool gr
 }
 
 /** Dialler callback: builds the first poll of a connection, which is answered immediately. */
-static struct outgoing *greet(void *arg, uint32_t node UNUSED)
+static struct outgoing *build_first_poll(void *arg, uint32_t node UNUSED)
 {
-    return make_ask(arg, 0, true);
+    return build_poll(arg, 0, true);
 }
 
 /** Polls a voter, connecting first if needed. If out of memory, the next tick retries. */
-static void ask(struct council_poll *poll, uint32_t voter)
+static void send_poll(struct council_poll *poll, uint32_t voter)
 {
-    struct outgoing *out = make_ask(poll, poll->last_id + 1, false);
+    struct outgoing *out = build_poll(poll, poll->last_id + 1, false);
     if (!out)
         return;
     poll->voter[voter].id = ++poll->last_id;
-    poll->voter[voter].asked_ns = clock_mono_ns();
+    poll->voter[voter].sent_ns = clock_mono_ns();
     dialler_send(&poll->dialler, voter, out);
 }
 
 /** Returns true if the voter has answered the last poll, and that poll was sent at least `pause_ns` ago. */
-static bool may_ask(const struct council_poll *poll, uint32_t voter, uint64_t pause_ns)
+static bool may_poll(const struct council_poll *poll, uint32_t voter, uint64_t pause_ns)
 {
     bool is_self = voter == poll->node && poll->side == COUNCIL_HOME;
-    return !is_self && poll->voter[voter].id == 0 && clock_mono_ns() >= poll->voter[voter].asked_ns + pause_ns;
+    return !is_self && poll->voter[voter].id == 0 && clock_mono_ns() >= poll->voter[voter].sent_ns + pause_ns;
 }
 
 /** Drops an open connection whose poll has timed out. Leaves handshakes alone, since a slow one would otherwise never complete. */
-static void drop_if_silent(struct council_poll *poll, uint32_t voter)
+static void drop_if_unresponsive(struct council_poll *poll, uint32_t voter)
 {
     struct err err;
-    if (dialler_state(&poll->dialler, voter) != DIAL_OPEN || poll->voter[voter].id == 0 || clock_mono_ns() < poll->voter[voter].asked_ns + PATIENCE_NS)
+    if (dialler_state(&poll->dialler, voter) != DIAL_OPEN || poll->voter[voter].id == 0 || clock_mono_ns() < poll->voter[voter].sent_ns + RECONNECT_TIMEOUT_NS)
         return;
     err_set(&err, MCOMP_UNAVAILABLE, "it does not answer");
     dialler_drop(&poll->dialler, voter, &err);
@@ -81,46 +81,46 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
 {
     struct council_poll *poll = watcher->data;
     uint32_t leader = poll->leader;
-    if (leader != UINT32_MAX && poll->voter[leader].id != 0 && clock_mono_ns() >= poll->voter[leader].asked_ns + SILENCE_NS) {
+    if (leader != UINT32_MAX && poll->voter[leader].id != 0 && clock_mono_ns() >= poll->voter[leader].sent_ns + LEADER_TIMEOUT_NS) {
         snprintf(poll->waits, sizeof poll->waits, "node %u, which leads it, does not answer", leader);
         poll->leader = UINT32_MAX;
     }
     for (uint32_t i = 0; i < poll->voters; i++) {
         if (poll->leader == UINT32_MAX)
-            drop_if_silent(poll, i);
-        if (may_ask(poll, i, i == poll->leader ? 0 : poll->leader == UINT32_MAX ? PAUSE_NS : CALM_NS))
-            ask(poll, i);
+            drop_if_unresponsive(poll, i);
+        if (may_poll(poll, i, i == poll->leader ? 0 : poll->leader == UINT32_MAX ? SEARCH_INTERVAL_NS : IDLE_INTERVAL_NS))
+            send_poll(poll, i);
     }
 }
 
-void council_poll_hurry(struct council_poll *poll)
+void council_poll_now(struct council_poll *poll)
 {
-    if (!poll->rests && poll->leader != UINT32_MAX)
-        ask(poll, poll->leader);
+    if (!poll->paused && poll->leader != UINT32_MAX)
+        send_poll(poll, poll->leader);
 }
 
-void council_poll_rest(struct council_poll *poll, bool rests)
+void council_poll_set_paused(struct council_poll *poll, bool paused)
 {
-    if (rests == poll->rests)
+    if (paused == poll->paused)
         return;
-    poll->rests = rests;
+    poll->paused = paused;
     poll->leader = UINT32_MAX;
-    if (rests)
+    if (paused)
         ev_timer_stop(poll->loop, &poll->tick);
     else
         ev_timer_again(poll->loop, &poll->tick);
 }
 
-void council_poll_name(struct council_poll *poll, uint32_t leader)
+void council_poll_suggest_leader(struct council_poll *poll, uint32_t leader)
 {
-    if (leader < poll->voters && leader != poll->leader && !poll->rests && may_ask(poll, leader, PAUSE_NS))
-        ask(poll, leader);
+    if (leader < poll->voters && leader != poll->leader && !poll->paused && may_poll(poll, leader, SEARCH_INTERVAL_NS))
+        send_poll(poll, leader);
 }
 
 /* ---- replies ---- */
 
 /** Handles a reply from the leader. */
-static void take_row(struct council_poll *poll, uint32_t voter, const Result *result)
+static void handle_row(struct council_poll *poll, uint32_t voter, const Result *result)
 {
     const Mcomp__Copies__V1__Row *from = result->row;
     const struct council_row row = {.entry = from->entry, .reign = from->reign, .side = from->second ? COUNCIL_SECOND : COUNCIL_HOME,
@@ -129,19 +129,19 @@ static void take_row(struct council_poll *poll, uint32_t voter, const Result *re
     poll->word = result->word;
     poll->waits[0] = '\0';
     poll->row(poll->arg, &row);
-    if (poll->voter[voter].id == 0 && !poll->rests)
-        ask(poll, voter);
+    if (poll->voter[voter].id == 0 && !poll->paused)
+        send_poll(poll, voter);
 }
 
 /** Handles a reply from a voter that is not the leader. */
-static void take_name(struct council_poll *poll, uint32_t voter, const Result *result)
+static void handle_redirect(struct council_poll *poll, uint32_t voter, const Result *result)
 {
     if (poll->leader == voter)
         poll->leader = UINT32_MAX;
     if (poll->leader != UINT32_MAX)
         return;
     if (result->leader > 0)
-        council_poll_name(poll, result->leader - 1);
+        council_poll_suggest_leader(poll, result->leader - 1);
     else
         snprintf(poll->waits, sizeof poll->waits, "%s", result->waits);
 }
@@ -151,22 +151,22 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     struct council_poll *poll = arg;
     struct err err;
     Mcomp__Copies__V1__Response *response = mcomp__copies__v1__response__unpack(NULL, bytes, body);
-    bool greets = dialler_is_greeting(&poll->dialler, node);
+    bool is_first = dialler_is_greeting(&poll->dialler, node);
     const Result *result = response && response->result_case == MCOMP__COPIES__V1__RESPONSE__RESULT_ASK ? response->ask : NULL;
     if (!result) {
         err_set(&err, MCOMP_FAILED_PRECONDITION, "%s", response && response->message[0] ? response->message : "it sends an unexpected answer");
         dialler_refuse(&poll->dialler, node, &err);
     } else {
-        if (greets) { /* queued polls predate this reply */
+        if (is_first) { /* queued polls predate this reply */
             dialler_forget(&poll->dialler, node);
             dialler_accept(&poll->dialler, node);
         }
-        if (greets || response->id == poll->voter[node].id)
+        if (is_first || response->id == poll->voter[node].id)
             poll->voter[node].id = 0;
         if (result->row)
-            take_row(poll, node, result);
+            handle_row(poll, node, result);
         else
-            take_name(poll, node, result);
+            handle_redirect(poll, node, result);
     }
     mcomp__copies__v1__response__free_unpacked(response, NULL);
 }
@@ -185,7 +185,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
 
 enum mcomp_status council_poll_open(struct council_poll *poll, struct err *err)
 {
-    const struct dialler_calls calls = {.greet = greet, .frame = frame_cb, .lost = lost_cb, .arg = poll};
+    const struct dialler_calls calls = {.greet = build_first_poll, .frame = frame_cb, .lost = lost_cb, .arg = poll};
     poll->leader = UINT32_MAX;
     poll->voters = consensus_voters(poll->config);
     snprintf(poll->waits, sizeof poll->waits, "it has not answered yet");

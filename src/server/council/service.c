@@ -15,7 +15,7 @@ typedef Mcomp__Copies__V1__Response Response;
 /** A connection from a polling process. */
 struct council_caller {
     struct council_caller *next;
-    struct council_service *desk; /* borrowed */
+    struct council_service *service; /* borrowed */
     struct stream stream;      /* Once it is closed, the caller is due to be freed. */
     bool is_known;             /* The process has identified itself. */
     bool waits;                /* The poll in `id` and `ask` has not been answered yet. */
@@ -25,7 +25,7 @@ struct council_caller {
 
 /* ---- authentication ---- */
 
-static enum mcomp_status check_sender(const struct config *config, const struct identity *who, const Mcomp__Copies__V1__Sender *sender, struct err *err)
+static enum mcomp_status check_sender(const struct config *config, const struct identity *identity, const Mcomp__Copies__V1__Sender *sender, struct err *err)
 {
     if (!sender)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must say who asks");
@@ -34,7 +34,7 @@ static enum mcomp_status check_sender(const struct config *config, const struct 
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "this is grid \"%s\", with %" PRIu32 " nodes of %" PRIu64 " bytes: give all processes the same mcomp.cfg", config->grid,
                        config->nodes, config->segment_size);
-    if (who && (who->role != IDENTITY_NODE || who->node != sender->node))
+    if (identity && (identity->role != IDENTITY_NODE || identity->node != sender->node))
         return err_set(err, MCOMP_PERMISSION_DENIED, "only the processes of node %" PRIu32 " may ask for it: give this one the node's own certificate",
                        sender->node);
     return MCOMP_OK;
@@ -42,15 +42,15 @@ static enum mcomp_status check_sender(const struct config *config, const struct 
 
 /* ---- replies ---- */
 
-static struct outgoing *make_answer(const struct council_service *desk, uint64_t id, const struct council_ask *ask)
+static struct outgoing *build_reply(const struct council_service *service, uint64_t id, const struct council_ask *ask)
 {
     Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
     Mcomp__Copies__V1__AskResult result = MCOMP__COPIES__V1__ASK_RESULT__INIT;
     Mcomp__Copies__V1__Row row = MCOMP__COPIES__V1__ROW__INIT;
-    struct council_leader *leader = council_voter_leader(desk->voter);
+    struct council_leader *leader = council_voter_leader(service->voter);
     char waits[ERR_TEXT_BYTES] = "";
     if (leader) {
-        const struct council_row from = council_voter_row(desk->voter, ask->node);
+        const struct council_row from = council_voter_row(service->voter, ask->node);
         row.entry = from.entry;
         row.reign = from.reign;
         row.second = from.side == COUNCIL_SECOND;
@@ -61,9 +61,9 @@ static struct outgoing *make_answer(const struct council_service *desk, uint64_t
         result.row = &row;
         result.word = council_leader_word(leader);
     } else {
-        if (desk->voter && desk->leader == UINT32_MAX)
-            council_voter_explain(desk->voter, waits);
-        result.leader = desk->leader + 1;
+        if (service->voter && service->leader == UINT32_MAX)
+            council_voter_explain(service->voter, waits);
+        result.leader = service->leader + 1;
         result.waits = waits;
     }
     response.id = id;
@@ -73,9 +73,9 @@ static struct outgoing *make_answer(const struct council_service *desk, uint64_t
     return outgoing_message(&response.base);
 }
 
-static void answer(struct council_caller *caller)
+static void send_reply(struct council_caller *caller)
 {
-    struct outgoing *out = make_answer(caller->desk, caller->id, &caller->ask);
+    struct outgoing *out = build_reply(caller->service, caller->id, &caller->ask);
     caller->waits = false;
     if (out)
         stream_send(&caller->stream, out);
@@ -84,16 +84,16 @@ static void answer(struct council_caller *caller)
 }
 
 /** Returns true if there is an update for the process that sent this poll. */
-static bool is_due(const struct council_service *desk, const struct council_ask *ask)
+static bool has_update(const struct council_service *service, const struct council_ask *ask)
 {
-    const struct council_leader *leader = council_voter_leader(desk->voter);
+    const struct council_leader *leader = council_voter_leader(service->voter);
     if (!leader)
-        return !desk->voter || desk->leader != UINT32_MAX;
-    return council_voter_row(desk->voter, ask->node).entry > ask->seen || council_leader_is_waiting_for(leader, ask->node, ask->side);
+        return !service->voter || service->leader != UINT32_MAX;
+    return council_voter_row(service->voter, ask->node).entry > ask->seen || council_leader_is_waiting_for(leader, ask->node, ask->side);
 }
 
 /** Sends an error, as far as the socket accepts it, and closes the connection. */
-static void refuse(struct council_caller *caller, uint64_t id, const struct err *err)
+static void reject_caller(struct council_caller *caller, uint64_t id, const struct err *err)
 {
     Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
     response.id = id;
@@ -108,33 +108,33 @@ static void refuse(struct council_caller *caller, uint64_t id, const struct err 
 
 /* ---- connections ---- */
 
-static void hear(struct council_caller *caller, uint64_t id, const Mcomp__Copies__V1__Ask *from)
+static void handle_poll(struct council_caller *caller, uint64_t id, const Mcomp__Copies__V1__Ask *from)
 {
-    const struct council_service *desk = caller->desk;
+    const struct council_service *service = caller->service;
     struct council_ask *ask = &caller->ask;
     if (caller->waits) /* a new poll supersedes the pending one */
-        answer(caller);
+        send_reply(caller);
     *ask = (struct council_ask){.node = ask->node, .side = ask->side, .seen = from->seen, .start = from->start, .has_copy = from->has_copy,
                                 .generation = from->generation, .word = from->word};
     ask->wish = from->wish <= COUNCIL_SWITCH ? (enum council_kind)from->wish : COUNCIL_NOTHING;
     caller->id = id;
     caller->waits = true;
-    bool has_time = council_voter_leader(desk->voter) ? council_voter_hear(desk->voter, ask) : desk->voter && desk->leader == UINT32_MAX;
-    if (!has_time || from->sender) /* otherwise hold the reply until something changes */
-        answer(caller);
+    bool can_wait = council_voter_leader(service->voter) ? council_voter_record_poll(service->voter, ask) : service->voter && service->leader == UINT32_MAX;
+    if (!can_wait || from->sender) /* otherwise hold the reply until something changes */
+        send_reply(caller);
 }
 
 /** Validates the sender in a connection's first message, and closes older connections from the same side of that node. */
-static enum mcomp_status admit(struct council_caller *caller, const Mcomp__Copies__V1__Sender *sender, struct err *err)
+static enum mcomp_status admit_caller(struct council_caller *caller, const Mcomp__Copies__V1__Sender *sender, struct err *err)
 {
     if (caller->is_known)
         return MCOMP_OK;
-    enum mcomp_status code = check_sender(caller->desk->config, channel_peer(&caller->stream.channel), sender, err);
+    enum mcomp_status code = check_sender(caller->service->config, channel_peer(&caller->stream.channel), sender, err);
     if (code != MCOMP_OK)
         return code;
     caller->ask.node = sender->node;
     caller->ask.side = sender->second ? COUNCIL_SECOND : COUNCIL_HOME;
-    for (struct council_caller *older = caller->desk->callers; older; older = older->next) /* from this process or its predecessor */
+    for (struct council_caller *older = caller->service->callers; older; older = older->next) /* from this process or its predecessor */
         if (older->is_known && older->ask.node == caller->ask.node && older->ask.side == caller->ask.side)
             stream_close(&older->stream);
     caller->is_known = true;
@@ -147,12 +147,12 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
     struct err err;
     Request *request = mcomp__copies__v1__request__unpack(NULL, bytes, body);
     enum mcomp_status code = request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK
-                                 ? admit(caller, request->ask->sender, &err)
+                                 ? admit_caller(caller, request->ask->sender, &err)
                                  : err_set(&err, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request to the council");
     if (code == MCOMP_OK)
-        hear(caller, request->id, request->ask);
+        handle_poll(caller, request->id, request->ask);
     else
-        refuse(caller, request ? request->id : 0, &err);
+        reject_caller(caller, request ? request->id : 0, &err);
     mcomp__copies__v1__request__free_unpacked(request, NULL);
 }
 
@@ -161,27 +161,27 @@ static void ended_cb(void *arg UNUSED, const struct err *err UNUSED)
 {
 }
 
-void council_service_take(struct council_service *desk, struct channel *channel, const uint8_t *bytes, size_t count)
+void council_service_accept(struct council_service *service, struct channel *channel, const uint8_t *bytes, size_t count)
 {
     static const struct stream_calls calls = {.frame = frame_cb, .ended = ended_cb};
     struct council_caller *caller = calloc(1, sizeof *caller);
-    if (!caller || !stream_open(&caller->stream, &calls, caller, desk->loop, channel, FRAME_OVERHEAD_BYTES)) {
+    if (!caller || !stream_open(&caller->stream, &calls, caller, service->loop, channel, FRAME_OVERHEAD_BYTES)) {
         free(caller);
         channel_close(channel); /* the process reconnects and polls again */
         return;
     }
-    caller->desk = desk;
-    caller->next = desk->callers;
-    desk->callers = caller;
+    caller->service = service;
+    caller->next = service->callers;
+    service->callers = caller;
     if (!stream_put_back(&caller->stream, bytes, count))
         stream_close(&caller->stream);
 }
 
-void council_service_review(struct council_service *desk, bool all)
+void council_service_send_replies(struct council_service *service, bool all)
 {
-    for (struct council_caller **at = &desk->callers, *caller; (caller = *at) != NULL;) {
-        if (caller->waits && stream_is_open(&caller->stream) && (all || is_due(desk, &caller->ask)))
-            answer(caller);
+    for (struct council_caller **at = &service->callers, *caller; (caller = *at) != NULL;) {
+        if (caller->waits && stream_is_open(&caller->stream) && (all || has_update(service, &caller->ask)))
+            send_reply(caller);
         if (stream_is_open(&caller->stream)) {
             at = &caller->next;
             continue;
@@ -191,11 +191,11 @@ void council_service_review(struct council_service *desk, bool all)
     }
 }
 
-void council_service_close(struct council_service *desk)
+void council_service_close(struct council_service *service)
 {
-    while (desk->callers) {
-        struct council_caller *caller = desk->callers;
-        desk->callers = caller->next;
+    while (service->callers) {
+        struct council_caller *caller = service->callers;
+        service->callers = caller->next;
         stream_close(&caller->stream);
         free(caller);
     }

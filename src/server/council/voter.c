@@ -18,8 +18,8 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 
-#define SILENCE_NS UINT64_C(1000000000) /* Time without a poll after which a process is removed. */
-#define EARLIER_TURNS 4u                /* Ticks that a new leader counts as elapsed: healthy processes have been seeking it since the old one failed. */
+#define PROCESS_TIMEOUT_NS UINT64_C(1000000000) /* Time without a poll after which a process is removed. */
+#define ELAPSED_TICKS 4u                /* Ticks that a new leader counts as elapsed: healthy processes have been seeking it since the old one failed. */
 #define CHECKSUM_BYTES 4u               /* Follows the table in its file. */
 #define PATH_BYTES (CONFIG_PATH_BYTES + GRID_NAME_BYTES_MAX + 32u)
 
@@ -30,14 +30,14 @@ struct council_voter {
     void *arg;
     struct consensus *consensus; /* owned; NULL in a single-voter council, which keeps the table in a file */
     char file[GRID_NAME_BYTES_MAX + 16]; /* Name of the table file. */
-    bool complained;             /* A write error has been logged. */
+    bool logged_error;             /* A write error has been logged. */
     struct council_leader *council_leader; /* owned; NULL unless this voter is the leader */
-    uint64_t judged;             /* Value of `leader_changes` when council_leader was created. */
+    uint64_t leader_change_seen;             /* Value of `leader_changes` when council_leader was created. */
 
     pthread_mutex_t lock;       /* Guards the fields below. */
     struct council_table table; /* owned */
     uint32_t leader;            /* The leader's node, or UINT32_MAX if unknown. */
-    uint64_t terms;             /* Incremented on each change of leader, including a re-election. */
+    uint64_t leader_changes;             /* Incremented on each change of leader, including a re-election. */
 };
 
 uint64_t council_voter_random(void)
@@ -86,7 +86,7 @@ static void leader_cb(void *arg, uint32_t node)
     struct council_voter *voter = arg;
     LOCK_GUARD(&voter->lock);
     voter->leader = node;
-    voter->terms++;
+    voter->leader_changes++;
     voter->changed(voter->arg);
 }
 
@@ -101,12 +101,12 @@ static enum mcomp_status read_table(struct council_voter *voter, struct err *err
     if (fd < 0)
         return errno == ENOENT || errno == ENOTDIR ? MCOMP_OK : err_path(err, errno, path, "cannot open %s", path);
     uint8_t *content = malloc(bytes + CHECKSUM_BYTES + 1);
-    ssize_t there = content ? read(fd, content, bytes + CHECKSUM_BYTES + 1) : 0;
-    enum mcomp_status code = there < 0 ? err_sys(err, errno, "cannot read %s", path) : MCOMP_OK;
+    ssize_t length = content ? read(fd, content, bytes + CHECKSUM_BYTES + 1) : 0;
+    enum mcomp_status code = length < 0 ? err_sys(err, errno, "cannot read %s", path) : MCOMP_OK;
     close(fd);
     if (!content)
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", path);
-    else if (code == MCOMP_OK && ((size_t)there != bytes + CHECKSUM_BYTES || le32_get(content + bytes) != crc32c(0, content, bytes) ||
+    else if (code == MCOMP_OK && ((size_t)length != bytes + CHECKSUM_BYTES || le32_get(content + bytes) != crc32c(0, content, bytes) ||
                                   !table_get(&voter->table, content, bytes)))
         code = err_set(err, MCOMP_DATA_LOSS,
                        "%s is damaged, or of a grid with another number of nodes: it says which process of each node has the newest bytes. If the home "
@@ -126,15 +126,15 @@ static bool write_table(struct council_voter *voter)
     uint32_t checksum = crc32c(0, content, bytes);
     memcpy(content + bytes, &checksum, sizeof checksum);
     bool ok = durable_file_write(voter->config->state, voter->file, content, bytes + CHECKSUM_BYTES, &err) == MCOMP_OK;
-    if (!ok && !voter->complained)
+    if (!ok && !voter->logged_error)
         log_err(LOG_ERROR, "copies", "council", "", &err);
-    voter->complained = !ok;
+    voter->logged_error = !ok;
     free(content);
     return ok;
 }
 
 /** Applies an entry and writes the table file. Returns false, changing nothing, if the write fails. */
-static bool adopt(struct council_voter *voter, const struct council_entry *entry)
+static bool commit_locally(struct council_voter *voter, const struct council_entry *entry)
 {
     LOCK_GUARD(&voter->lock);
     struct council_row *row = &voter->table.row[entry->node], old_row = *row;
@@ -151,20 +151,20 @@ static bool adopt(struct council_voter *voter, const struct council_entry *entry
 
 /* ---- leadership ---- */
 
-uint32_t council_voter_look(struct council_voter *voter)
+uint32_t council_voter_update_leader(struct council_voter *voter)
 {
     pthread_mutex_lock(&voter->lock);
     uint32_t leader = voter->leader;
-    uint64_t terms = voter->terms;
+    uint64_t leader_changes = voter->leader_changes;
     pthread_mutex_unlock(&voter->lock);
-    if (voter->council_leader && (leader != voter->node || terms != voter->judged)) {
+    if (voter->council_leader && (leader != voter->node || leader_changes != voter->leader_change_seen)) {
         council_leader_end(voter->council_leader);
         voter->council_leader = NULL;
     }
     if (!voter->council_leader && leader == voter->node) { /* if out of memory, the next call retries */
-        voter->council_leader = council_leader_begin(voter->config->nodes, VOTER_TURN_NS, SILENCE_NS, council_voter_random());
-        voter->judged = terms;
-        for (uint32_t i = 0; voter->council_leader && i < EARLIER_TURNS && voter->consensus; i++)
+        voter->council_leader = council_leader_begin(voter->config->nodes, VOTER_TICK_NS, PROCESS_TIMEOUT_NS, council_voter_random());
+        voter->leader_change_seen = leader_changes;
+        for (uint32_t i = 0; voter->council_leader && i < ELAPSED_TICKS && voter->consensus; i++)
             council_leader_turn(voter->council_leader);
     }
     return leader;
@@ -187,7 +187,7 @@ void council_voter_explain(struct council_voter *voter, char text[ERR_TEXT_BYTES
         snprintf(text, ERR_TEXT_BYTES, "its members are choosing a leader");
 }
 
-void council_voter_take(struct council_voter *voter, struct channel *channel, const uint8_t *join, size_t count)
+void council_voter_accept(struct council_voter *voter, struct channel *channel, const uint8_t *join, size_t count)
 {
     if (voter->consensus)
         consensus_take(voter->consensus, channel, join, count);
@@ -197,7 +197,7 @@ void council_voter_take(struct council_voter *voter, struct channel *channel, co
 
 /* ---- decisions of the leader ---- */
 
-bool council_voter_hear(struct council_voter *voter, const struct council_ask *ask)
+bool council_voter_record_poll(struct council_voter *voter, const struct council_ask *ask)
 {
     LOCK_GUARD(&voter->lock);
     return council_leader_hear(voter->council_leader, &voter->table, ask);
@@ -215,7 +215,7 @@ void council_voter_decide(struct council_voter *voter)
     while (next_entry(voter, &entry)) {
         uint8_t bytes[COUNCIL_ENTRY_BYTES];
         council_entry_put(bytes, &entry);
-        if (voter->consensus ? consensus_request(voter->consensus, bytes, sizeof bytes) : adopt(voter, &entry))
+        if (voter->consensus ? consensus_request(voter->consensus, bytes, sizeof bytes) : commit_locally(voter, &entry))
             continue;
         council_leader_forget(voter->council_leader, entry.node);
         return; /* retry at the next tick */
@@ -224,7 +224,7 @@ void council_voter_decide(struct council_voter *voter)
 
 /* ---- startup and shutdown ---- */
 
-static enum mcomp_status begin(struct council_voter *voter, struct err *err)
+static enum mcomp_status start_voter(struct council_voter *voter, struct err *err)
 {
     const struct config *config = voter->config;
     char folder[PATH_BYTES];
@@ -250,7 +250,7 @@ enum mcomp_status council_voter_open(struct council_voter **out, const struct co
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the council's table");
     }
     pthread_mutex_init(&voter->lock, NULL);
-    enum mcomp_status code = begin(voter, err);
+    enum mcomp_status code = start_voter(voter, err);
     if (code == MCOMP_OK)
         *out = voter;
     else

@@ -215,7 +215,7 @@ static void put_last_snapshot(FILE *out, const RoundStatus *status, const RoundS
 static void put_snapshots(FILE *out, const struct config *config, struct snapshots *snapshots)
 {
     const RoundStatus *status, *newest;
-    snapshot_status_ask(snapshots, &status, &newest);
+    snapshot_status_query(snapshots, &status, &newest);
     const struct figure always[] = {
         {"mcomp_snapshot_process_up", "gauge", "1: the node's snapshot process answers.", status != NULL},
         {"mcomp_snapshot_interval_seconds", "gauge", "Time from one snapshot to the next; 0: only on request.", seconds(config->snapshot.interval_ns)},

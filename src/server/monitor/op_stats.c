@@ -14,42 +14,42 @@ uint64_t size_stats_reply(const struct wire_request *request UNUSED) /* every bu
 }
 
 /** The message for one operation, and the storage that it points to. */
-struct told {
+struct stats_entry {
     Mcomp__V1__OperationStats stats;
     Mcomp__V1__OperationCount count;
     uint64_t below_ns[STAT_BUCKETS], counts[STAT_BUCKETS];
 };
 
-static void tell(struct told *told, enum wire_op op, const struct stat_operation *from)
+static void fill_entry(struct stats_entry *entry, enum wire_op op, const struct stat_operation *from)
 {
-    told->stats = (Mcomp__V1__OperationStats)MCOMP__V1__OPERATION_STATS__INIT;
-    told->count = (Mcomp__V1__OperationCount)MCOMP__V1__OPERATION_COUNT__INIT;
-    told->count.count = stat_get(&from->count);
-    told->count.errors = stat_get(&from->errors);
-    told->count.bytes = stat_get(&from->bytes);
-    told->stats.operation = (char *)server_operations[op].name;
-    told->stats.count = &told->count;
-    told->stats.latency_sum_ns = stat_get(&from->latency_sum_ns);
-    told->stats.latency_below_ns = told->below_ns;
-    told->stats.latency_count = told->counts;
+    entry->stats = (Mcomp__V1__OperationStats)MCOMP__V1__OPERATION_STATS__INIT;
+    entry->count = (Mcomp__V1__OperationCount)MCOMP__V1__OPERATION_COUNT__INIT;
+    entry->count.count = stat_get(&from->count);
+    entry->count.errors = stat_get(&from->errors);
+    entry->count.bytes = stat_get(&from->bytes);
+    entry->stats.operation = (char *)server_operations[op].name;
+    entry->stats.count = &entry->count;
+    entry->stats.latency_sum_ns = stat_get(&from->latency_sum_ns);
+    entry->stats.latency_below_ns = entry->below_ns;
+    entry->stats.latency_count = entry->counts;
     size_t used = 0;
     for (uint32_t i = 0; i < STAT_BUCKETS; i++) {
         uint64_t count = stat_get(&from->latency[i]);
         if (count == 0)
             continue;
-        told->below_ns[used] = stats_bucket_end(i);
-        told->counts[used++] = count;
+        entry->below_ns[used] = stats_bucket_end(i);
+        entry->counts[used++] = count;
     }
-    told->stats.n_latency_below_ns = told->stats.n_latency_count = used;
+    entry->stats.n_latency_below_ns = entry->stats.n_latency_count = used;
 }
 
 enum executed run_stats(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     struct stats *all = arena_alloc(with->arena, sizeof *all + _Alignof(struct stats));
-    struct told *told = arena_alloc(with->arena, WIRE_OP_COUNT * sizeof *told);
+    struct stats_entry *entry = arena_alloc(with->arena, WIRE_OP_COUNT * sizeof *entry);
     Mcomp__V1__OperationStats *list[WIRE_OP_COUNT];
-    if (!all || !told)
+    if (!all || !entry)
         return reply_fail_memory(node, request, reply);
     all = (struct stats *)(((uintptr_t)all + _Alignof(struct stats) - 1) / _Alignof(struct stats) * _Alignof(struct stats));
     memset(all, 0, sizeof *all);
@@ -59,8 +59,8 @@ enum executed run_stats(const struct executor *with, const struct wire_request *
     for (int op = 0; op < WIRE_OP_COUNT; op++) {
         if (stat_get(&all->operation[op].count) == 0)
             continue;
-        tell(&told[op], (enum wire_op)op, &all->operation[op]);
-        list[result.n_operations++] = &told[op].stats;
+        fill_entry(&entry[op], (enum wire_op)op, &all->operation[op]);
+        list[result.n_operations++] = &entry[op].stats;
     }
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_STATS, &result);
 }

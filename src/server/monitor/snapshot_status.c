@@ -6,24 +6,24 @@
 
 #include "net/link/dialler.h"
 
-#define PATIENCE_S 3. /* Prometheus times out after 10 s. */
+#define TIMEOUT_S 3. /* Prometheus times out after 10 s. */
 #define FRAME_BYTES_MAX (64u << 10)
 
 typedef Mcomp__Snapshot__V1__Response Response;
 
-enum { ID_GREETING = 1, ID_STATUS, ID_NEWEST, IDS };
+enum { ID_HANDSHAKE = 1, ID_STATUS, ID_NEWEST, IDS };
 
 struct snapshots {
     const struct config *config; /* borrowed */
     uint32_t node;
     struct ev_loop *loop;        /* owned; runs only during a query */
-    ev_timer patience;
+    ev_timer timeout;
     struct dialler dialler;
-    Response *said[IDS];         /* owned; the last response to each request ID */
+    Response *responses[IDS];         /* owned; the last response to each request ID */
     bool awaited[IDS];
 };
 
-static struct outgoing *make_query(const struct snapshots *snapshots, uint64_t id)
+static struct outgoing *build_query(const struct snapshots *snapshots, uint64_t id)
 {
     Mcomp__Snapshot__V1__Request request = MCOMP__SNAPSHOT__V1__REQUEST__INIT;
     Mcomp__Snapshot__V1__RoundQuery query = MCOMP__SNAPSHOT__V1__ROUND_QUERY__INIT;
@@ -35,17 +35,17 @@ static struct outgoing *make_query(const struct snapshots *snapshots, uint64_t i
     return outgoing_message(&request.base);
 }
 
-static void forget(struct snapshots *snapshots, int id)
+static void free_response(struct snapshots *snapshots, int id)
 {
-    mcomp__snapshot__v1__response__free_unpacked(snapshots->said[id], NULL);
-    snapshots->said[id] = NULL;
+    mcomp__snapshot__v1__response__free_unpacked(snapshots->responses[id], NULL);
+    snapshots->responses[id] = NULL;
 }
 
 /* ---- dialler callbacks ---- */
 
-static struct outgoing *greet(void *arg, uint32_t node UNUSED)
+static struct outgoing *build_handshake(void *arg, uint32_t node UNUSED)
 {
-    return make_query(arg, ID_GREETING);
+    return build_query(arg, ID_HANDSHAKE);
 }
 
 static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
@@ -53,16 +53,16 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     struct snapshots *snapshots = arg;
     struct err err;
     Response *response = mcomp__snapshot__v1__response__unpack(NULL, bytes, body);
-    bool sound = response && response->id >= ID_GREETING && response->id < IDS &&
+    bool valid = response && response->id >= ID_HANDSHAKE && response->id < IDS &&
                  response->result_case == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS && response->round_status->node == node;
-    if (!sound) {
+    if (!valid) {
         err_set(&err, MCOMP_UNAVAILABLE, "it is not the snapshot process of node %" PRIu32, node);
         mcomp__snapshot__v1__response__free_unpacked(response, NULL);
         dialler_refuse(&snapshots->dialler, node, &err);
         return;
     }
-    forget(snapshots, (int)response->id);
-    snapshots->said[response->id] = response;
+    free_response(snapshots, (int)response->id);
+    snapshots->responses[response->id] = response;
     snapshots->awaited[response->id] = false;
     if (dialler_is_greeting(&snapshots->dialler, node))
         dialler_accept(&snapshots->dialler, node);
@@ -75,7 +75,7 @@ static void lost_cb(void *arg, uint32_t node UNUSED, const struct err *err UNUSE
     ev_break(((struct snapshots *)arg)->loop, EVBREAK_ALL);
 }
 
-static void patience_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int events UNUSED)
+static void timeout_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int events UNUSED)
 {
     ev_break(loop, EVBREAK_ALL);
 }
@@ -83,31 +83,31 @@ static void patience_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int even
 /* ---- queries ---- */
 
 /** Sends one of the queries, unless it is still unanswered on this connection. */
-static void ask(struct snapshots *snapshots, int id)
+static void send_query(struct snapshots *snapshots, int id)
 {
-    struct outgoing *out = snapshots->awaited[id] ? NULL : make_query(snapshots, (uint64_t)id);
+    struct outgoing *out = snapshots->awaited[id] ? NULL : build_query(snapshots, (uint64_t)id);
     if (!out)
         return;
     snapshots->awaited[id] = true;
     dialler_send(&snapshots->dialler, snapshots->node, out);
 }
 
-void snapshot_status_ask(struct snapshots *snapshots, const Mcomp__Snapshot__V1__RoundStatus **status, const Mcomp__Snapshot__V1__RoundStatus **newest)
+void snapshot_status_query(struct snapshots *snapshots, const Mcomp__Snapshot__V1__RoundStatus **status, const Mcomp__Snapshot__V1__RoundStatus **newest)
 {
     struct ev_loop *loop = snapshots->loop;
     ev_run(loop, EVRUN_NOWAIT); /* notice a closed connection before using it */
     if (dialler_state(&snapshots->dialler, snapshots->node) == DIAL_CLOSED)
         snapshots->awaited[ID_STATUS] = snapshots->awaited[ID_NEWEST] = false;
-    forget(snapshots, ID_STATUS);
-    ask(snapshots, ID_STATUS);
-    ask(snapshots, ID_NEWEST); /* this one waits for the disk */
+    free_response(snapshots, ID_STATUS);
+    send_query(snapshots, ID_STATUS);
+    send_query(snapshots, ID_NEWEST); /* this one waits for the disk */
     ev_now_update(loop);
-    ev_timer_set(&snapshots->patience, PATIENCE_S, 0.);
-    ev_timer_start(loop, &snapshots->patience);
+    ev_timer_set(&snapshots->timeout, TIMEOUT_S, 0.);
+    ev_timer_start(loop, &snapshots->timeout);
     ev_run(loop, 0);
-    ev_timer_stop(loop, &snapshots->patience);
-    *status = snapshots->said[ID_STATUS] ? snapshots->said[ID_STATUS]->round_status : NULL;
-    *newest = snapshots->said[ID_NEWEST] ? snapshots->said[ID_NEWEST]->round_status : NULL;
+    ev_timer_stop(loop, &snapshots->timeout);
+    *status = snapshots->responses[ID_STATUS] ? snapshots->responses[ID_STATUS]->round_status : NULL;
+    *newest = snapshots->responses[ID_NEWEST] ? snapshots->responses[ID_NEWEST]->round_status : NULL;
 }
 
 /* ---- startup and shutdown ---- */
@@ -126,8 +126,8 @@ enum mcomp_status snapshot_status_open(struct snapshots **out, const struct conf
     snapshots->config = config;
     snapshots->node = node;
     snapshots->loop = loop;
-    ev_init(&snapshots->patience, patience_cb);
-    const struct dialler_calls calls = {.greet = greet, .frame = frame_cb, .lost = lost_cb, .arg = snapshots};
+    ev_init(&snapshots->timeout, timeout_cb);
+    const struct dialler_calls calls = {.greet = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = snapshots};
     enum mcomp_status code = dialler_open(&snapshots->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, FRAME_BYTES_MAX, &calls, err);
     if (code == MCOMP_OK)
         *out = snapshots;
@@ -142,7 +142,7 @@ void snapshot_status_close(struct snapshots *snapshots)
         return;
     dialler_close(&snapshots->dialler);
     for (int id = 0; id < IDS; id++)
-        forget(snapshots, id);
+        free_response(snapshots, id);
     ev_loop_destroy(snapshots->loop);
     free(snapshots);
 }

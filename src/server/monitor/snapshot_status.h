@@ -16,6 +16,6 @@ void snapshot_status_close(struct snapshots *snapshots);
 
 /** Queries the snapshot process, blocking for a few seconds at most. *status is its current status, or NULL if it does not respond. *newest
  *  is the last status received for its newest file, or NULL. Both are valid until the next call. */
-void snapshot_status_ask(struct snapshots *snapshots, const Mcomp__Snapshot__V1__RoundStatus **status, const Mcomp__Snapshot__V1__RoundStatus **newest);
+void snapshot_status_query(struct snapshots *snapshots, const Mcomp__Snapshot__V1__RoundStatus **status, const Mcomp__Snapshot__V1__RoundStatus **newest);
 
 #endif

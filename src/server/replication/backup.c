@@ -22,8 +22,8 @@
 
 #define DIFFER_MAX 8192u /* Differing stripes per reply; more than one message has checksums for. */
 #define SWEEP_S 1.
-#define FORSAKEN_SWEEPS 3u /* Sweeps after which a primary that has not connected is reported as down. */
-#define SILENT_NS UINT64_C(60000000000) /* Idle client connections are closed after this long. */
+#define PRIMARY_DOWN_SWEEPS 3u /* Sweeps after which a primary that has not connected is reported as down. */
+#define IDLE_TIMEOUT_NS UINT64_C(60000000000) /* Idle client connections are closed after this long. */
 
 typedef Mcomp__Copies__V1__Request Request;
 typedef Mcomp__Copies__V1__Response Response;
@@ -40,7 +40,7 @@ struct backup_caller {
 /* ---- records ---- */
 
 /** Builds a response for a client. `which` gives the type of `result`. */
-static struct outgoing *make_response(uint64_t id, enum mcomp_status code, const char *text, Mcomp__V1__Response__ResultCase which, void *result)
+static struct outgoing *build_response(uint64_t id, enum mcomp_status code, const char *text, Mcomp__V1__Response__ResultCase which, void *result)
 {
     Mcomp__V1__Response response = wire_response_ok(id, which, result);
     response.status = wire_status_put(code);
@@ -49,9 +49,9 @@ static struct outgoing *make_response(uint64_t id, enum mcomp_status code, const
 }
 
 /** Builds an error response for a client or the primary. Both protocols encode errors alike. */
-static struct outgoing *make_error(uint64_t id, enum mcomp_status code, const char *text)
+static struct outgoing *build_error(uint64_t id, enum mcomp_status code, const char *text)
 {
-    return make_response(id, code, text, MCOMP__V1__RESPONSE__RESULT__NOT_SET, NULL);
+    return build_response(id, code, text, MCOMP__V1__RESPONSE__RESULT__NOT_SET, NULL);
 }
 
 /** Checks that the sender is the primary named in the council's table. Records from any other process would corrupt the copy. */
@@ -60,8 +60,8 @@ static enum mcomp_status check_sender(const struct backup_caller *caller, const 
     const struct backup *backup = caller->backup;
     const struct config *config = backup->config;
     const Mcomp__Copies__V1__Sender *sender = records->sender;
-    const struct identity *who = channel_peer(&caller->stream.channel);
-    if (who && (who->role != IDENTITY_NODE || who->node != backup->node))
+    const struct identity *identity = channel_peer(&caller->stream.channel);
+    if (identity && (identity->role != IDENTITY_NODE || identity->node != backup->node))
         return err_set(err, MCOMP_PERMISSION_DENIED, "only the other process of node %" PRIu32 " may send records", backup->node);
     if (strcmp(sender->grid, config->grid) != 0 || sender->node != backup->node || sender->nodes != config->nodes ||
         sender->segment_size != config->segment_size || sender->second == (backup->side == COUNCIL_SECOND))
@@ -78,14 +78,14 @@ static enum mcomp_status check_sender(const struct backup_caller *caller, const 
     return MCOMP_OK;
 }
 
-static void be_no_partner(struct backup_caller *caller)
+static void clear_partner(struct backup_caller *caller)
 {
     if (caller->backup->partner == caller)
         caller->backup->partner = NULL;
 }
 
 /** Makes this the primary's only connection. Delayed messages on an older one could otherwise restart a resync that has completed. */
-static void be_the_partner(struct backup_caller *caller)
+static void set_partner(struct backup_caller *caller)
 {
     struct backup *backup = caller->backup;
     if (backup->partner)
@@ -94,15 +94,15 @@ static void be_the_partner(struct backup_caller *caller)
     caller->stream.frame_limit = server_segment_options(backup->config, backup->node, backup->side).record_bytes + FRAME_OVERHEAD_BYTES;
 }
 
-static enum mcomp_status take_records(struct backup_caller *caller, const Records *records, struct err *err)
+static enum mcomp_status apply_records(struct backup_caller *caller, const Records *records, struct err *err)
 {
     struct backup *backup = caller->backup;
     enum mcomp_status code = MCOMP_OK;
     if (records->sender) {
-        be_no_partner(caller);
+        clear_partner(caller);
         code = check_sender(caller, records, err);
         if (code == MCOMP_OK)
-            be_the_partner(caller);
+            set_partner(caller);
     } else if (backup->partner != caller) {
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must say whose records these are");
     }
@@ -115,7 +115,7 @@ static enum mcomp_status take_records(struct backup_caller *caller, const Record
     return code;
 }
 
-static struct outgoing *answer_records(struct backup_caller *caller, const Request *request)
+static struct outgoing *handle_records(struct backup_caller *caller, const Request *request)
 {
     Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
     Mcomp__Copies__V1__RecordsResult result = MCOMP__COPIES__V1__RECORDS_RESULT__INIT;
@@ -123,8 +123,8 @@ static struct outgoing *answer_records(struct backup_caller *caller, const Reque
     uint32_t differ[DIFFER_MAX];
     uint64_t reign;
     struct err err;
-    if (take_records(caller, request->records, &err) != MCOMP_OK) /* the primary logs it */
-        return make_error(request->id, err.code, err.text);
+    if (apply_records(caller, request->records, &err) != MCOMP_OK) /* the primary logs it */
+        return build_error(request->id, err.code, err.text);
     result.applied = segment_applied(backup->segment, &reign);
     result.follows = reign == request->records->reign;
     result.applied = result.follows ? result.applied : 0;
@@ -138,44 +138,44 @@ static struct outgoing *answer_records(struct backup_caller *caller, const Reque
 }
 
 /** Keeps the loop busy-polling while another message is likely to arrive soon. */
-static void look_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
+static void spin_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
 {
     struct backup *backup = watcher->data;
     if (!spin_again(&backup->spin, clock_mono_ns()))
         ev_idle_stop(loop, watcher);
 }
 
-static void expect_more(struct backup *backup)
+static void start_spinning(struct backup *backup)
 {
     if (spin_begin(&backup->spin, clock_mono_ns()))
-        ev_idle_start(backup->loop, &backup->look);
+        ev_idle_start(backup->loop, &backup->spin_watcher);
 }
 
 /* ---- clients ---- */
 
 /** Writes the message that tells clients which process to use. This process never takes over without the data, however long the primary is down. */
-static void describe(const struct backup *backup, char text[REPLY_TEXT_BYTES])
+static void describe_role(const struct backup *backup, char text[REPLY_TEXT_BYTES])
 {
     const struct config_node *node = &backup->config->node[backup->node];
-    bool second = backup->row.side == COUNCIL_SECOND, is_forsaken = backup->forsaken >= FORSAKEN_SWEEPS && !backup->row.has_backup;
+    bool second = backup->row.side == COUNCIL_SECOND, primary_is_down = backup->sweeps_without_primary >= PRIMARY_DOWN_SWEEPS && !backup->row.has_backup;
     if (backup->waits[0])
         snprintf(text, REPLY_TEXT_BYTES, "%s", backup->waits);
     else
         snprintf(text, REPLY_TEXT_BYTES, "node %" PRIu32 " is served by its %s process, at %s%s", backup->node, second ? "second" : "home",
                  second ? node->second_address.text : node->address.text,
-                 is_forsaken ? ", which does not answer: start it, or replace its machine if that will not come back" : "");
+                 primary_is_down ? ", which does not answer: start it, or replace its machine if that will not come back" : "");
 }
 
-static struct outgoing *answer_unavailable(const struct backup *backup, uint64_t id)
+static struct outgoing *build_redirect(const struct backup *backup, uint64_t id)
 {
     const struct config_node *node = &backup->config->node[backup->node];
     char text[REPLY_TEXT_BYTES];
     Mcomp__V1__WrongNode where = MCOMP__V1__WRONG_NODE__INIT;
-    describe(backup, text);
+    describe_role(backup, text);
     where.node = backup->node;
     where.address = (char *)node->address.text;
     where.second_address = (char *)node->second_address.text;
-    return make_response(id, MCOMP_UNAVAILABLE, text, MCOMP__V1__RESPONSE__RESULT_WRONG_NODE, &where);
+    return build_response(id, MCOMP_UNAVAILABLE, text, MCOMP__V1__RESPONSE__RESULT_WRONG_NODE, &where);
 }
 
 static void fill_copies(const struct backup *backup, Mcomp__V1__StatusResult *status, char text[REPLY_TEXT_BYTES])
@@ -183,7 +183,7 @@ static void fill_copies(const struct backup *backup, Mcomp__V1__StatusResult *st
     status->second_process = backup->side == COUNCIL_SECOND;
     status->copy_role = MCOMP__V1__COPY_ROLE__COPY_ROLE_WAITING;
     status->copy_text = text;
-    describe(backup, text);
+    describe_role(backup, text);
     if (!backup->segment)
         return;
     const struct segment_info info = segment_info(backup->segment);
@@ -197,7 +197,7 @@ static void fill_copies(const struct backup *backup, Mcomp__V1__StatusResult *st
 }
 
 /** Builds a status reply. It has no activity counters, so any user may see it. */
-static struct outgoing *answer_status(const struct backup *backup, uint64_t id)
+static struct outgoing *build_status(const struct backup *backup, uint64_t id)
 {
     char text[REPLY_TEXT_BYTES];
     Mcomp__V1__OperationCount none = MCOMP__V1__OPERATION_COUNT__INIT;
@@ -214,97 +214,97 @@ static struct outgoing *answer_status(const struct backup *backup, uint64_t id)
     status.connections_accepted = backup->accepted;
     status.secure = context_own() != NULL;
     fill_copies(backup, &status, text);
-    return make_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
+    return build_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
 }
 
 /* ---- Recover requests: list or restore the snapshots on this machine ---- */
 
-static struct outgoing *answer_question(const struct backup_question *question)
+static struct outgoing *run_query(const struct backup_query *query)
 {
     Mcomp__V1__RecoverResult result = MCOMP__V1__RECOVER_RESULT__INIT;
     struct lost_memory_texts texts;
     struct err err;
-    if (lost_memory_answer(question->backup->lost, &question->wanted, &result, &texts, &err) != MCOMP_OK)
-        return make_error(question->id, err.code, err.text);
-    return make_response(question->id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_RECOVER, &result);
+    if (lost_memory_answer(query->backup->lost, &query->params, &result, &texts, &err) != MCOMP_OK)
+        return build_error(query->id, err.code, err.text);
+    return build_response(query->id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_RECOVER, &result);
 }
 
-static void *question_main(void *arg)
+static void *query_main(void *arg)
 {
-    struct backup_question *question = arg;
-    question->out = answer_question(question);
-    atomic_store(&question->is_answered, true);
-    ev_async_send(question->backup->loop, &question->backup->answered);
+    struct backup_query *query = arg;
+    query->out = run_query(query);
+    atomic_store(&query->is_answered, true);
+    ev_async_send(query->backup->loop, &query->backup->answered);
     return NULL;
 }
 
 /** Sends the reply to a finished query, or drops it if the connection has closed. */
-static void send_answer(const struct backup *backup, const struct backup_question *question)
+static void send_query_reply(const struct backup *backup, const struct backup_query *query)
 {
     struct backup_caller *caller = LIST_FIRST(&backup->callers);
-    while (caller && caller->number != question->caller)
+    while (caller && caller->number != query->caller)
         caller = LIST_NEXT(caller, link);
-    if (caller && question->out && stream_is_open(&caller->stream))
-        stream_send(&caller->stream, question->out);
+    if (caller && query->out && stream_is_open(&caller->stream))
+        stream_send(&caller->stream, query->out);
     else
-        free(question->out);
+        free(query->out);
 }
 
 /** Sends the replies of finished queries. If `all` is set, first waits for the running ones. */
-static void collect_answers(struct backup *backup, bool all)
+static void collect_queries(struct backup *backup, bool all)
 {
-    for (struct backup_question *question = backup->question; question < backup->question + BACKUP_QUESTIONS_MAX; question++) {
-        if (!question->backup || (!all && !atomic_load(&question->is_answered)))
+    for (struct backup_query *query = backup->query; query < backup->query + BACKUP_QUERIES_MAX; query++) {
+        if (!query->backup || (!all && !atomic_load(&query->is_answered)))
             continue;
-        pthread_join(question->thread, NULL);
-        send_answer(backup, question);
-        question->backup = NULL;
+        pthread_join(query->thread, NULL);
+        send_query_reply(backup, query);
+        query->backup = NULL;
     }
 }
 
 static void answered_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
-    collect_answers(watcher->data, false);
+    collect_queries(watcher->data, false);
 }
 
 /** Starts a thread for a Recover request. Returns NULL, or an error response if no slot or thread is available. */
-static struct outgoing *ask_later(const struct backup_caller *caller, const Mcomp__V1__Request *request)
+static struct outgoing *start_query(const struct backup_caller *caller, const Mcomp__V1__Request *request)
 {
     struct backup *backup = caller->backup;
-    struct backup_question *question = backup->question, *end = question + BACKUP_QUESTIONS_MAX;
-    while (question < end && question->backup)
-        question++;
-    if (question == end)
-        return make_error(request->id, MCOMP_RESOURCE_EXHAUSTED, "the process is answering other questions about lost memory: try again");
-    *question = (struct backup_question){.backup = backup, .caller = caller->number, .id = request->id, .wanted = *request->recover};
-    if (pthread_create(&question->thread, NULL, question_main, question) == 0)
+    struct backup_query *query = backup->query, *end = query + BACKUP_QUERIES_MAX;
+    while (query < end && query->backup)
+        query++;
+    if (query == end)
+        return build_error(request->id, MCOMP_RESOURCE_EXHAUSTED, "the process is answering other questions about lost memory: try again");
+    *query = (struct backup_query){.backup = backup, .caller = caller->number, .id = request->id, .params = *request->recover};
+    if (pthread_create(&query->thread, NULL, query_main, query) == 0)
         return NULL;
-    question->backup = NULL;
-    return make_error(request->id, MCOMP_RESOURCE_EXHAUSTED, "the process cannot start a thread");
+    query->backup = NULL;
+    return build_error(request->id, MCOMP_RESOURCE_EXHAUSTED, "the process cannot start a thread");
 }
 
 /* ---- client requests ---- */
 
 /** Returns true if the caller may send Recover. Ordinary clients send it to the primary, which queries this process. */
-static bool may_ask_of_snapshots(const struct backup_caller *caller)
+static bool may_query_snapshots(const struct backup_caller *caller)
 {
-    const struct identity *who = channel_peer(&caller->stream.channel);
-    return !who || who->role == IDENTITY_NODE || who->role == IDENTITY_ADMIN;
+    const struct identity *identity = channel_peer(&caller->stream.channel);
+    return !identity || identity->role == IDENTITY_NODE || identity->role == IDENTITY_ADMIN;
 }
 
 /** Returns the response to a client request. Returns NULL with *later set if it will be sent asynchronously. */
-static struct outgoing *answer_client(struct backup_caller *caller, const uint8_t *body, size_t bytes, bool *later)
+static struct outgoing *handle_client(struct backup_caller *caller, const uint8_t *body, size_t bytes, bool *later)
 {
     struct backup *backup = caller->backup;
     struct outgoing *out;
     Mcomp__V1__Request *request = mcomp__v1__request__unpack(NULL, bytes, body);
     if (!request)
-        return make_error(0, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request");
-    *later = request->op_case == MCOMP__V1__REQUEST__OP_RECOVER && may_ask_of_snapshots(caller);
+        return build_error(0, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request");
+    *later = request->op_case == MCOMP__V1__REQUEST__OP_RECOVER && may_query_snapshots(caller);
     if (*later)
-        out = ask_later(caller, request);
+        out = start_query(caller, request);
     else
-        out = (request->op_case == MCOMP__V1__REQUEST__OP_STATUS ? answer_status : answer_unavailable)(backup, request->id);
+        out = (request->op_case == MCOMP__V1__REQUEST__OP_STATUS ? build_status : build_redirect)(backup, request->id);
     mcomp__v1__request__free_unpacked(request, NULL);
     return out;
 }
@@ -312,7 +312,7 @@ static struct outgoing *answer_client(struct backup_caller *caller, const uint8_
 /* ---- connections ---- */
 
 /** Hands a council connection over to the council member, together with this frame and any input after it. */
-static void give_away(struct backup_caller *caller, const uint8_t *body, size_t bytes)
+static void hand_to_council(struct backup_caller *caller, const uint8_t *body, size_t bytes)
 {
     struct channel channel;
     const uint8_t *frame = body - varint_size(bytes), *end = caller->stream.in + caller->stream.in_used;
@@ -328,21 +328,21 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
     Request *request = mcomp__copies__v1__request__unpack(NULL, bytes, body);
     if (request && (request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK || request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN)) {
         mcomp__copies__v1__request__free_unpacked(request, NULL);
-        give_away(caller, body, bytes);
+        hand_to_council(caller, body, bytes);
         return;
     }
     bool records = request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_RECORDS, later = false;
     if (records)
         spin_end(&caller->backup->spin, clock_mono_ns());
     if (records)
-        out = answer_records(caller, request);
+        out = handle_records(caller, request);
     else
-        out = answer_client(caller, body, bytes, &later);
+        out = handle_client(caller, body, bytes, &later);
     mcomp__copies__v1__request__free_unpacked(request, NULL);
     if (out)
         stream_send(&caller->stream, out);
     if (records)
-        expect_more(caller->backup);
+        start_spinning(caller->backup);
     if ((!out && !later) || (caller->is_excess && caller->backup->partner != caller)) /* if out of memory, close so that the peer does not wait forever */
         stream_finish(&caller->stream);
 }
@@ -350,7 +350,7 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
 static void free_caller(struct backup_caller *caller)
 {
     struct backup *backup = caller->backup;
-    be_no_partner(caller);
+    clear_partner(caller);
     LIST_REMOVE(caller, link);
     backup->count--;
     stream_close(&caller->stream);
@@ -363,8 +363,8 @@ static void bad_cb(void *arg, const struct err *err)
     struct backup_caller *caller = arg;
     char text[ERR_TEXT_BYTES];
     snprintf(text, sizeof text, "%.400s%s", err->text, caller->backup->partner == caller ? ": give both processes of the node the same max_message" : "");
-    struct outgoing *out = make_error(0, err->code, text);
-    be_no_partner(caller);
+    struct outgoing *out = build_error(0, err->code, text);
+    clear_partner(caller);
     if (out)
         stream_send(&caller->stream, out);
     stream_finish(&caller->stream);
@@ -379,10 +379,10 @@ static void sweep_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events 
 {
     struct backup *backup = watcher->data;
     uint64_t now_ns = clock_mono_ns();
-    backup->forsaken = backup->partner ? 0 : backup->forsaken + 1;
+    backup->sweeps_without_primary = backup->partner ? 0 : backup->sweeps_without_primary + 1;
     for (struct backup_caller *caller = LIST_FIRST(&backup->callers), *next; caller; caller = next) {
         next = LIST_NEXT(caller, link);
-        if (!stream_is_open(&caller->stream) || (caller != backup->partner && now_ns > caller->stream.active_ns + SILENT_NS))
+        if (!stream_is_open(&caller->stream) || (caller != backup->partner && now_ns > caller->stream.active_ns + IDLE_TIMEOUT_NS))
             free_caller(caller);
     }
 }
@@ -392,8 +392,8 @@ const struct listener_refusal *backup_serve(struct backup *backup, struct channe
     static const struct stream_calls calls = {.frame = frame_cb, .bad = bad_cb, .ended = ended_cb};
     static const struct listener_refusal full = {"the process has reached max_connections; try again later",
                                                  "max_connections is reached: connections are being refused"};
-    uint32_t most = backup->config->server.max_connections;
-    if (backup->count >= most + council_member_connections_max(backup->config))
+    uint32_t limit = backup->config->server.max_connections;
+    if (backup->count >= limit + council_member_connections_max(backup->config))
         return &full;
     struct backup_caller *caller = calloc(1, sizeof *caller);
     if (!caller || !stream_open(&caller->stream, &calls, caller, backup->loop, channel, FRAME_OVERHEAD_BYTES)) {
@@ -401,7 +401,7 @@ const struct listener_refusal *backup_serve(struct backup *backup, struct channe
         return &listener_no_memory;
     }
     caller->backup = backup;
-    caller->is_excess = backup->count >= most;
+    caller->is_excess = backup->count >= limit;
     LIST_INSERT_HEAD(&backup->callers, caller, link);
     backup->count++;
     caller->number = ++backup->accepted;
@@ -436,23 +436,23 @@ enum mcomp_status backup_begin(struct backup *backup, const struct council_row *
         segment_follow_equal(backup->segment, row->reign);
     backup->row = *row;
     backup->waits[0] = 0;
-    backup->forsaken = 0;
-    describe(backup, text);
+    backup->sweeps_without_primary = 0;
+    describe_role(backup, text);
     log_line(LOG_INFO, "copies", "follow", "", "%s; this one keeps a copy", text);
     return MCOMP_OK;
 }
 
-void backup_wait(struct backup *backup, const char *why)
+void backup_set_reason(struct backup *backup, const char *reason)
 {
-    snprintf(backup->waits, sizeof backup->waits, "%s", why);
+    snprintf(backup->waits, sizeof backup->waits, "%s", reason);
 }
 
-bool backup_is_whole(const struct backup *backup)
+bool backup_is_complete(const struct backup *backup)
 {
     return backup->segment && !segment_is_filling(backup->segment);
 }
 
-void backup_end(struct backup *backup)
+void backup_stop_following(struct backup *backup)
 {
     while (!LIST_EMPTY(&backup->callers))
         free_caller(LIST_FIRST(&backup->callers));
@@ -463,18 +463,18 @@ void backup_end(struct backup *backup)
 void backup_open(struct backup *backup)
 {
     ev_timer_init(&backup->sweep, sweep_cb, SWEEP_S, SWEEP_S);
-    ev_idle_init(&backup->look, look_cb);
+    ev_idle_init(&backup->spin_watcher, spin_cb);
     ev_async_init(&backup->answered, answered_cb);
-    backup->sweep.data = backup->look.data = backup->answered.data = backup;
+    backup->sweep.data = backup->spin_watcher.data = backup->answered.data = backup;
     ev_timer_start(backup->loop, &backup->sweep);
     ev_async_start(backup->loop, &backup->answered);
 }
 
 void backup_close(struct backup *backup)
 {
-    backup_end(backup);
-    collect_answers(backup, true);
+    backup_stop_following(backup);
+    collect_queries(backup, true);
     ev_async_stop(backup->loop, &backup->answered);
-    ev_idle_stop(backup->loop, &backup->look);
+    ev_idle_stop(backup->loop, &backup->spin_watcher);
     ev_timer_stop(backup->loop, &backup->sweep);
 }

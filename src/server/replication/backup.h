@@ -15,14 +15,14 @@
 #include "net/daemon/listener.h"
 #include "net/link/stream.h"
 
-#define BACKUP_QUESTIONS_MAX 8u
+#define BACKUP_QUERIES_MAX 8u
 
 /** A Recover request in progress. Each runs on its own thread, because reading the snapshot directory may be slow and the main loop must
  *  keep applying records. */
-struct backup_question {
+struct backup_query {
     struct backup *backup; /* borrowed; NULL if this slot is free */
     uint64_t caller, id;
-    Mcomp__V1__Recover wanted;
+    Mcomp__V1__Recover params;
     struct outgoing *out;  /* owned; the reply, or NULL if out of memory */
     _Atomic bool is_answered;
     pthread_t thread;
@@ -46,10 +46,10 @@ struct backup {
     struct backup_caller *partner; /* The primary's connection, or NULL. */
     uint64_t accepted;
     ev_timer sweep;              /* Frees closed and idle connections. */
-    uint32_t forsaken;           /* Sweeps without a connection from the primary. */
-    ev_idle look;                /* Busy-polls while the primary's next message is expected soon. */
+    uint32_t sweeps_without_primary;           /* Sweeps without a connection from the primary. */
+    ev_idle spin_watcher;                /* Busy-polls while the primary's next message is expected soon. */
     struct spin spin;
-    struct backup_question question[BACKUP_QUESTIONS_MAX];
+    struct backup_query query[BACKUP_QUERIES_MAX];
     ev_async answered;
 };
 
@@ -57,17 +57,17 @@ void backup_open(struct backup *backup);
 void backup_close(struct backup *backup);
 
 /** Sets the reason that clients are given while this process neither serves nor follows. */
-void backup_wait(struct backup *backup, const char *why);
+void backup_set_reason(struct backup *backup, const char *why);
 
 /** Starts following the row's primary. Set `is_equal` if our memory matches the primary's at the start of its epoch. Errors: those of
  *  segment_open(). */
 MUST_CHECK enum mcomp_status backup_begin(struct backup *backup, const struct council_row *row, bool is_equal, struct err *err);
 
 /** Stops following, before the process serves or exits. Closes all connections and the segment, so that nothing more is confirmed. */
-void backup_end(struct backup *backup);
+void backup_stop_following(struct backup *backup);
 
 /** Returns true if the copy is complete, and not in the middle of a resync. */
-bool backup_is_whole(const struct backup *backup);
+bool backup_is_complete(const struct backup *backup);
 
 /** Listener callback: takes over an accepted connection. Returns NULL, or the reason for refusing it. */
 const struct listener_refusal *backup_serve(struct backup *backup, struct channel *channel);

@@ -20,18 +20,18 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
-#define RETURN_S 10.  /* Time that a node must have had two copies before it fails back. */
-#define RESTORED_S .05 /* Interval for checking whether a restore that delays a failback has finished. */
-#define PATIENCE_S 3. /* Timeout for the council to swap primary and backup. */
-#define AGAIN_S 5.     /* Interval between attempts to allocate the copy. */
-#define FAREWELL_S .2 /* Delay before exit, so that others learn the new row even if we lead the council. */
+#define FAILBACK_DELAY_S 10.  /* Time that a node must have had two copies before it fails back. */
+#define RESTORE_POLL_S .05 /* Interval for checking whether a restore that delays a failback has finished. */
+#define SWITCH_TIMEOUT_S 3. /* Timeout for the council to swap primary and backup. */
+#define ALLOCATE_RETRY_S 5.     /* Interval between attempts to allocate the copy. */
+#define EXIT_DELAY_S .2 /* Delay before exit, so that others learn the new row even if we lead the council. */
 
-#define CHANGING "the node's two processes are switching roles: try again"
+#define SWITCHING_TEXT "the node's two processes are switching roles: try again"
 
 /** Owned by failover_run(), and used only on the main loop. */
 struct failover {
     struct failover_options options;
-    struct node nobody;      /* Minimal node for encoding refusals while there is no server. */
+    struct node stub_node;      /* Minimal node for encoding refusals while there is no server. */
     struct listeners ports;
     bool exposed;            /* listeners_are_exposed() */
     struct process running;
@@ -45,29 +45,29 @@ struct failover {
     uint64_t served;         /* Last epoch in which this process was the primary. */
     bool is_equal;           /* Both copies were identical when it stopped serving. */
     bool copies_ended;       /* Two copies have been switched off. */
-    bool changes;            /* It has stopped serving, and is waiting for the council to promote the partner. */
+    bool switching;            /* It has stopped serving, and is waiting for the council to promote the partner. */
     bool stopping;           /* A shutdown was requested. */
-    bool over;               /* The main loop is exiting. */
-    ev_async news;           /* Signalled when there is a newer row. */
-    ev_async home_now;       /* Requests an immediate failback, because copies are being switched off. */
-    ev_timer home, patience;
-    ev_timer again;          /* Runs while the copy cannot be allocated. */
-    bool has_complained;     /* That failure has been logged. */
+    bool exiting;               /* The main loop is exiting. */
+    ev_async row_changed;           /* Signalled when there is a newer row. */
+    ev_async failback_now;       /* Requests an immediate failback, because copies are being switched off. */
+    ev_timer failback_timer, switch_timer;
+    ev_timer retry;          /* Runs while the copy cannot be allocated. */
+    bool logged_error;     /* That failure has been logged. */
     enum mcomp_status code;  /* Exit status. */
     struct err *err;         /* borrowed */
 };
 
-static void end(struct failover *role, enum mcomp_status code)
+static void exit_loop(struct failover *role, enum mcomp_status code)
 {
-    if (role->over) /* keep the first reason */
+    if (role->exiting) /* keep the first reason */
         return;
     role->code = code;
-    role->over = true;
-    ev_async_stop(role->loop, &role->news); /* stop these first: libev still runs pending watchers after ev_break() */
-    ev_async_stop(role->loop, &role->home_now);
-    ev_timer_stop(role->loop, &role->home);
-    ev_timer_stop(role->loop, &role->patience);
-    ev_timer_stop(role->loop, &role->again);
+    role->exiting = true;
+    ev_async_stop(role->loop, &role->row_changed); /* stop these first: libev still runs pending watchers after ev_break() */
+    ev_async_stop(role->loop, &role->failback_now);
+    ev_timer_stop(role->loop, &role->failback_timer);
+    ev_timer_stop(role->loop, &role->switch_timer);
+    ev_timer_stop(role->loop, &role->retry);
     ev_break(role->loop, EVBREAK_ALL);
 }
 
@@ -81,7 +81,7 @@ static void wake_cb(void *arg)
 }
 
 /** Starts a server for the current row, which is all zero if the council has not answered yet. */
-static enum mcomp_status serve(struct failover *role, struct err *err)
+static enum mcomp_status start_serving(struct failover *role, struct err *err)
 {
     const struct failover_options *options = &role->options;
     const struct council_row *row = &role->row;
@@ -95,7 +95,7 @@ static enum mcomp_status serve(struct failover *role, struct err *err)
     *server = (struct server){.config = *options->config, .side = options->side, .row = *row, .council = role->council, .ring = &role->ring,
                               .listen_at = options->listen_at, .restore_path = options->restore_path, .copies_ended = role->copies_ended};
     server->node = (struct node){.number = options->node, .unix_socket = role->ports.unix_socket, .unix_key = role->ports.unix_key, .lost = &role->lost,
-                                 .go_home = options->side == COUNCIL_SECOND ? wake_cb : NULL, .go_home_arg = &role->home_now};
+                                 .fail_back = options->side == COUNCIL_SECOND ? wake_cb : NULL, .fail_back_arg = &role->failback_now};
     enum mcomp_status code = server_start(server, err);
     if (code != MCOMP_OK) {
         server_stop(server);
@@ -117,7 +117,7 @@ static void stop_serving(struct failover *role)
 {
     uint64_t begin_ns = clock_mono_ns();
     char keys[48];
-    ev_timer_stop(role->loop, &role->home); /* the timer refers to this server, and may expire while it stops */
+    ev_timer_stop(role->loop, &role->failback_timer); /* the timer refers to this server, and may expire while it stops */
     metrics_set_server(role->ports.metrics, NULL);
     role->running.server = NULL;
     server_stop(role->server);
@@ -132,16 +132,16 @@ static void stop_serving(struct failover *role)
 /* ---- the council ---- */
 
 /** Rejoins the council as if after a restart, because the row does not match the state of our memory. */
-static void start_anew(struct failover *role)
+static void rejoin_council(struct failover *role)
 {
-    bool has_copy = role->backup.segment ? backup_is_whole(&role->backup) : true;
-    backup_end(&role->backup);
-    backup_wait(&role->backup, CHANGING);
+    bool has_copy = role->backup.segment ? backup_is_complete(&role->backup) : true;
+    backup_stop_following(&role->backup);
+    backup_set_reason(&role->backup, SWITCHING_TEXT);
     council_member_start_again(role->council, has_copy);
 }
 
 /** Drops the --restore option. A snapshot must never replace newer data, which this process may take over at any time. */
-static void keep_from_restoring(struct failover *role)
+static void cancel_restore(struct failover *role)
 {
     if (role->options.restore_path)
         log_line(LOG_WARN, "segment", "restore", "", "--restore=%s is ignored: the node's other process serves it, and has newer bytes. To restore "
@@ -150,66 +150,66 @@ static void keep_from_restoring(struct failover *role)
 }
 
 /** Becomes primary or backup, as the current row requires. No server may be running. */
-static enum mcomp_status follow_row(struct failover *role, struct err *err)
+static enum mcomp_status apply_row(struct failover *role, struct err *err)
 {
     const struct council_row *row = &role->row;
     struct backup *backup = &role->backup;
     if (row->side == role->options.side) {
         if (row->reign == role->served) { /* a new server would restart the record positions of this epoch */
-            start_anew(role);
+            rejoin_council(role);
             return MCOMP_OK;
         }
-        backup_end(backup);
-        return serve(role, err);
+        backup_stop_following(backup);
+        return start_serving(role, err);
     }
-    keep_from_restoring(role);
+    cancel_restore(role);
     uint64_t reign = 0;
     if (backup->segment)
         reign = backup->row.reign;
     else if (role->is_equal && row->has_backup)
         reign = row->reign;
-    if (row->has_backup && (reign != row->reign || (backup->segment && !backup_is_whole(backup)))) {
-        start_anew(role);
+    if (row->has_backup && (reign != row->reign || (backup->segment && !backup_is_complete(backup)))) {
+        rejoin_council(role);
         return MCOMP_OK;
     }
     role->copies_ended = false;
     if (!backup->segment) {
         enum mcomp_status code = backup_begin(backup, row, reign != 0, err);
-        role->has_complained = role->has_complained && code != MCOMP_OK;
+        role->logged_error = role->logged_error && code != MCOMP_OK;
         return code;
     }
     backup->row = *row;
-    backup->forsaken = 0;
+    backup->sweeps_without_primary = 0;
     return MCOMP_OK;
 }
 
 /** Keeps running after the copy could not be allocated, since this process may be a voter. Retries later. */
-static void stay_without_copy(struct failover *role)
+static void continue_without_copy(struct failover *role)
 {
-    if (!role->has_complained)
+    if (!role->logged_error)
         log_err(LOG_ERROR, "copies", "follow", "", role->err);
-    role->has_complained = true;
-    backup_wait(&role->backup, role->err->text);
-    ev_timer_again(role->loop, &role->again);
+    role->logged_error = true;
+    backup_set_reason(&role->backup, role->err->text);
+    ev_timer_again(role->loop, &role->retry);
 }
 
 /** Applies the current row with signals blocked, so that new threads inherit the mask. Allocating new memory takes up to a second per GiB;
  *  a signal during that time aborts it and stops the process. */
-static void take_role(struct failover *role)
+static void assume_role(struct failover *role)
 {
     sigset_t before;
     signals_block(&before);
     notify_long_work(true);
     metrics_expect_long_work(role->ports.metrics);
-    enum mcomp_status code = follow_row(role, role->err);
+    enum mcomp_status code = apply_row(role, role->err);
     notify_long_work(false);
     if (code == MCOMP_ABORTED && signals_ask_to_end())
         code = MCOMP_OK;
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (code == MCOMP_RESOURCE_EXHAUSTED && role->row.side != role->options.side)
-        stay_without_copy(role);
+        continue_without_copy(role);
     else if (code != MCOMP_OK)
-        end(role, code);
+        exit_loop(role, code);
 }
 
 static void start_timer(struct failover *role, ev_timer *timer, double seconds)
@@ -220,52 +220,53 @@ static void start_timer(struct failover *role, ev_timer *timer, double seconds)
 }
 
 /** Schedules a failback after `seconds` if the second process is the primary and has a backup. */
-static void watch_home(struct failover *role, double seconds)
+static void schedule_failback(struct failover *role, double seconds)
 {
-    ev_timer_stop(role->loop, &role->home);
+    ev_timer_stop(role->loop, &role->failback_timer);
     if (role->server && role->options.side == COUNCIL_SECOND && role->row.has_backup)
-        start_timer(role, &role->home, seconds);
+        start_timer(role, &role->failback_timer, seconds);
 }
 
 /** Prepares to exit. A backup sends another START, so that the council removes it without waiting for a timeout. It keeps following until
  *  that is applied. */
-static void leave(struct failover *role)
+static void start_exit(struct failover *role)
 {
     bool is_backup = role->row.has_backup && role->row.side != role->options.side;
-    role->changes = true;
+    role->switching = true;
     if (is_backup)
         council_member_start_again(role->council, true);
-    start_timer(role, &role->patience, is_backup ? PATIENCE_S : FAREWELL_S);
+    start_timer(role, &role->switch_timer, is_backup ? SWITCH_TIMEOUT_S : EXIT_DELAY_S);
 }
 
-static void news_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
     struct failover *role = watcher->data;
     struct council_row row;
     char text[ERR_TEXT_BYTES], waits[ERR_TEXT_BYTES];
     if (!council_member_row(role->council, &row, text)) {
         snprintf(waits, sizeof waits, "this process does not know yet who serves node %" PRIu32 ": %.400s", role->options.node, text);
-        if (!role->server && !role->changes && !role->backup.segment)
-            backup_wait(&role->backup, waits);
+        if (!role->server && !role->switching && !role->backup.segment)
+            backup_set_reason(&role->backup, waits);
         return;
     }
     if (role->row.entry == row.entry && role->row.reign == row.reign) /* a new council restarts the entry numbers */
         return;
     role->row = row;
-    if (role->changes && role->stopping) {
-        leave(role);
+    if (role->switching && role->stopping) {
+        start_exit(role);
         return;
     }
-    role->changes = false;
-    ev_timer_stop(role->loop, &role->patience);
-    ev_timer_stop(role->loop, &role->again);
+    role->switching = false;
+    ev_timer_stop(role->loop, &role->switch_timer);
+    ev_timer_stop(role->loop, &role->retry);
     if (role->server && role->served == 0 && row.side != role->options.side) {
         /* Memory that is served before the council answers holds the node's only copy. A table that names the other process predates that,
          * so only an operator can decide which data to keep. */
         uint32_t node = role->options.node;
-        end(role, err_set(role->err, MCOMP_FAILED_PRECONDITION, "both processes of node %" PRIu32 " have bytes that the other one never saw: 'mcomp copies 1' "
+        exit_loop(role, err_set(role->err, MCOMP_FAILED_PRECONDITION,
+                                "both processes of node %" PRIu32 " have bytes that the other one never saw: 'mcomp copies 1' "
                           "was left out when copies were switched off. To keep those of the second process, run 'mcompd --node %" PRIu32 " --reset' here; for "
-                          "the others see docs/copies.md", node, node));
+                                "the others see docs/copies.md", node, node));
         return;
     }
     bool serves = role->server && server_set_row(role->server, &row);
@@ -274,76 +275,76 @@ static void news_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events U
     else if (role->server)
         stop_serving(role);
     if (!serves)
-        take_role(role);
-    if (!role->over)
-        watch_home(role, RETURN_S);
+        assume_role(role);
+    if (!role->exiting)
+        schedule_failback(role, FAILBACK_DELAY_S);
 }
 
-static void again_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
+static void retry_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct failover *role = watcher->data;
     ev_timer_stop(loop, watcher);
-    if (!role->changes && !role->server && !role->backup.segment)
-        take_role(role);
+    if (!role->switching && !role->server && !role->backup.segment)
+        assume_role(role);
 }
 
 /* ---- switchover ---- */
 
 /** Hands the node over to the backup without failing requests: finishes those in flight, then proposes a switch to the council. */
-static void change_places(struct failover *role)
+static void switch_over(struct failover *role)
 {
     stop_serving(role);
-    backup_wait(&role->backup, CHANGING);
-    role->changes = true;
+    backup_set_reason(&role->backup, SWITCHING_TEXT);
+    role->switching = true;
     if (role->is_equal)
         council_member_wish(role->council, COUNCIL_SWITCH, role->row.entry);
-    start_timer(role, &role->patience, role->is_equal ? PATIENCE_S : 0.);
+    start_timer(role, &role->switch_timer, role->is_equal ? SWITCH_TIMEOUT_S : 0.);
 }
 
-static void home_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+static void failback_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct failover *role = watcher->data;
     if (restore_gate_is_alive(role->server->node.gate)) { /* a failback would restart this node's part of the restore */
-        watch_home(role, RESTORED_S);
+        schedule_failback(role, RESTORE_POLL_S);
         return;
     }
     log_line(LOG_INFO, "copies", "switch", "", "the home process has all data again, and takes over");
-    change_places(role);
+    switch_over(role);
 }
 
-static void home_now_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+static void failback_now_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
     struct failover *role = watcher->data;
     if (!role->server || !role->row.has_backup || role->stopping)
         return;
     log_line(LOG_INFO, "copies", "switch", "", "two copies are being switched off: the home process takes over");
-    change_places(role);
+    switch_over(role);
 }
 
 /** Handles a timeout of the council: exits if stopping, otherwise rejoins as if after a restart. */
-static void patience_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+static void switch_timeout_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct failover *role = watcher->data;
-    role->changes = false;
+    role->switching = false;
     if (role->stopping) {
-        end(role, MCOMP_OK);
+        exit_loop(role, MCOMP_OK);
         return;
     }
-    start_anew(role);
+    rejoin_council(role);
 }
 
 /** Handles a termination signal. A second one stops the process immediately. */
 static void stop_cb(void *arg)
 {
     struct failover *role = arg;
-    bool again = role->stopping;
+    bool repeated = role->stopping;
     role->stopping = true;
-    if (!again && role->server && role->row.has_backup)
-        change_places(role);
-    else if (!again && role->backup.segment && role->row.has_backup && !role->changes)
-        leave(role);
-    else if (again || !role->changes)
-        end(role, MCOMP_OK);
+    if (!repeated && role->server && role->row.has_backup)
+        switch_over(role);
+    else if (!repeated && role->backup.segment && role->row.has_backup && !role->switching)
+        start_exit(role);
+    else if (repeated || !role->switching)
+        exit_loop(role, MCOMP_OK);
 }
 
 /* ---- connections ---- */
@@ -355,20 +356,21 @@ static const struct listener_refusal *serve_cb(void *arg, struct channel *channe
 }
 
 /** Listener callback that sends a refusal. May run on another thread. */
-static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code, const char *why)
+static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code, const char *reason)
 {
     const struct failover *role = arg;
-    server_tell_refused(&role->nobody, channel, code, why);
+    server_tell_refused(&role->stub_node, channel, code, reason);
 }
 
 /* ---- startup and shutdown ---- */
 
-static enum mcomp_status begin(struct failover *role, struct err *err)
+static enum mcomp_status start_components(struct failover *role, struct err *err)
 {
     const struct failover_options *options = &role->options;
     const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .urgent = true, .arg = role};
     struct segment_found found;
-    struct council_member_options council = {.config = options->config, .node = options->node, .side = options->side, .changed = wake_cb, .arg = &role->news};
+    struct council_member_options council = {.config = options->config, .node = options->node, .side = options->side, .changed = wake_cb,
+                                             .arg = &role->row_changed};
     enum mcomp_status code = segment_find(options->config->grid, options->node | (options->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), &found, err);
     council.has_copy = found.whole;
     if (code == MCOMP_OK && options->side == COUNCIL_HOME)
@@ -383,25 +385,25 @@ static enum mcomp_status begin(struct failover *role, struct err *err)
     if (code == MCOMP_OK)
         code = metrics_start(role->ports.metrics, options->config, options->node, role->loop, err);
     if (code == MCOMP_OK && found.exists && !found.marked) /* it is the only copy */
-        code = serve(role, err);
+        code = start_serving(role, err);
     return code == MCOMP_OK ? listener_start(&role->ports.listener, &calls, role->loop, err) : code;
 }
 
-static void run(struct failover *role)
+static void run_loop(struct failover *role)
 {
     const struct failover_options *options = &role->options;
     process_begin(&role->running);
     log_line(LOG_INFO, "main", "ready", "", "%s process of node %" PRIu32 " of grid \"%s\" on %s", options->side == COUNCIL_SECOND ? "second" : "home",
              options->node, options->config->grid, options->listen_at->text);
     notify_ready();
-    ev_async_send(role->loop, &role->news);
+    ev_async_send(role->loop, &role->row_changed);
     ev_run(role->loop, 0);
     process_end(&role->running);
 }
 
 enum mcomp_status failover_run(const struct failover_options *options, struct err *err)
 {
-    struct failover role = {.options = *options, .nobody = {.config = options->config, .number = options->node}, .loop = ev_default_loop(0), .err = err};
+    struct failover role = {.options = *options, .stub_node = {.config = options->config, .number = options->node}, .loop = ev_default_loop(0), .err = err};
     if (!role.loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop");
     enum mcomp_status code = listeners_bind(&role.ports, options->listen_at, options->metrics_port, err);
@@ -417,18 +419,18 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
     role.running = (struct process){.metrics = role.ports.metrics, .loop = role.loop, .stop = stop_cb, .arg = &role};
     role.backup = (struct backup){.config = options->config, .node = options->node, .side = options->side, .loop = role.loop,
                                   .started_ns = clock_mono_ns(), .lost = &role.lost};
-    ev_async_init(&role.news, news_cb);
-    ev_timer_init(&role.home, home_cb, 0., 0.);
-    ev_timer_init(&role.patience, patience_cb, 0., 0.);
-    ev_timer_init(&role.again, again_cb, 0., AGAIN_S);
-    ev_async_init(&role.home_now, home_now_cb);
-    role.news.data = role.home_now.data = role.home.data = role.patience.data = role.again.data = &role;
-    ev_async_start(role.loop, &role.news);
-    ev_async_start(role.loop, &role.home_now);
+    ev_async_init(&role.row_changed, row_changed_cb);
+    ev_timer_init(&role.failback_timer, failback_cb, 0., 0.);
+    ev_timer_init(&role.switch_timer, switch_timeout_cb, 0., 0.);
+    ev_timer_init(&role.retry, retry_cb, 0., ALLOCATE_RETRY_S);
+    ev_async_init(&role.failback_now, failback_now_cb);
+    role.row_changed.data = role.failback_now.data = role.failback_timer.data = role.switch_timer.data = role.retry.data = &role;
+    ev_async_start(role.loop, &role.row_changed);
+    ev_async_start(role.loop, &role.failback_now);
     backup_open(&role.backup);
-    code = begin(&role, err);
+    code = start_components(&role, err);
     if (code == MCOMP_OK) {
-        run(&role);
+        run_loop(&role);
         code = role.code;
     }
     listeners_close(&role.ports);

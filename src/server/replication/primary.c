@@ -26,16 +26,16 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
-#define MORE_S 0.001   /* Polling interval for new records when no writer notifies us. */
+#define POLL_RECORDS_S 0.001   /* Polling interval for new records when no writer notifies us. */
 #define PAUSE_FIRST_NS UINT64_C(50000000)  /* Initial reconnect delay. It doubles until something is confirmed. */
 #define PAUSE_LAST_NS UINT64_C(2000000000) /* Maximum reconnect delay. */
 #define PAUSE_HELD_NS UINT64_C(100000000)  /* Maximum reconnect delay while replies are waiting. */
-#define PAUSE_NOTED_NS UINT64_C(400000000) /* Failures are not logged below this delay: the partner may still be reading the table. */
-#define LOST_S 1.      /* Interval for checking whether lost memory has been recovered. */
-#define LOOK_S .1                          /* Interval between health checks of the partner. */
-#define LOOKS_LOST 20u                     /* Checks without a response before the backup's removal is proposed. */
-#define LOOKS_SLOW 10u                     /* Checks in which writers or replies were delayed before a resync is postponed. */
-#define LOOKS_SILENT 100u                  /* Checks without a response before a resync that delays no one is postponed. */
+#define PAUSE_QUIET_NS UINT64_C(400000000) /* Failures are not logged below this delay: the partner may still be reading the table. */
+#define LOST_MEMORY_POLL_S 1.      /* Interval for checking whether lost memory has been recovered. */
+#define HEALTH_CHECK_S .1                          /* Interval between health checks of the partner. */
+#define CHECKS_LOST 20u                     /* Checks without a response before the backup's removal is proposed. */
+#define CHECKS_SLOW 10u                     /* Checks in which writers or replies were delayed before a resync is postponed. */
+#define CHECKS_UNRESPONSIVE 100u                  /* Checks without a response before a resync that delays no one is postponed. */
 #define SLOW_BYTES (UINT64_C(8) << 20)     /* A partner that consumes this much during those checks is not slow. */
 #define SLOW_PAUSE_NS UINT64_C(5000000000)
 
@@ -47,18 +47,18 @@ struct primary {
     /* Owned by the replication thread until it exits. */
     struct ev_loop *loop;    /* owned */
     ev_async wake;
-    ev_timer look_again, look;
+    ev_timer retry_timer, health_timer;
     struct record_sender sender;
     pthread_t thread;
     bool started;
-    enum { ABOUT_NOTHING, ABOUT_COPY, ABOUT_WAITING } complained;
+    enum { ABOUT_NOTHING, ABOUT_COPY, ABOUT_WAITING } last_warning;
     bool records;            /* Changes are being recorded. */
     uint64_t hold_at;        /* HOLDING: the partner can become the backup once it reaches this position. */
     uint64_t entry;          /* Entry of the last row that was acted on. */
     bool out;                /* OUT has been proposed. */
-    uint64_t rest_until_ns, pause_ns; /* Reconnect backoff. */
-    uint64_t answers;        /* Acknowledgements that made progress. Repeated handshakes alone do not count. */
-    uint64_t looked_answers, looked_at, looked_taken_ns; /* Values at the last health check. */
+    uint64_t reconnect_ns, pause_ns; /* Reconnect backoff. */
+    uint64_t acks;        /* Acknowledgements that made progress. Repeated handshakes alone do not count. */
+    uint64_t checked_acks, checked_position, checked_taken_ns; /* Values at the last health check. */
     uint32_t quiet, slow;    /* Consecutive health checks that found the partner unresponsive, or slow. */
     bool follows;            /* The handshake on this connection has succeeded. */
     bool refuses;            /* The partner rejected records after the handshake, and must be removed as backup. */
@@ -66,39 +66,39 @@ struct primary {
 
     pthread_mutex_t lock;    /* Guards `row`, `proposed` and changes of `mode`. */
     struct council_row row;  /* Newest row. */
-    bool wished;             /* HOLDING: BACKUP has been proposed to the council. */
+    bool proposed;             /* HOLDING: BACKUP has been proposed to the council. */
     _Atomic enum primary_mode mode;
     _Atomic bool stopping, stopped;
-    _Atomic bool news;       /* Waiters must recheck their tickets. */
+    _Atomic bool must_notify;       /* Waiters must recheck their tickets. */
     _Atomic bool ends, ended; /* Switching two copies off was requested, and has completed. */
 };
 
 /* ---- queries and wakeups ---- */
 
-static bool is_over(const struct primary *primary)
+static bool is_deposed(const struct primary *primary)
 {
     return feed_is_over(primary->options.feed);
 }
 
 /** Returns the position before which the partner has all records. */
-static uint64_t applied(const struct primary *primary)
+static uint64_t applied_position(const struct primary *primary)
 {
     return atomic_load(&primary->receiver.taken);
 }
 
 static bool can_send(const struct primary *primary)
 {
-    return primary->records && record_sender_state(&primary->sender) == DIAL_OPEN && !is_over(primary);
+    return primary->records && record_sender_state(&primary->sender) == DIAL_OPEN && !is_deposed(primary);
 }
 
 /** Feed callback. If the replication thread is asleep, sends on the calling thread, which is faster than waking it. */
-static void hurry_cb(struct receiver *receiver, bool looks)
+static void flush_cb(struct receiver *receiver, bool polls)
 {
     struct primary *primary = (struct primary *)receiver;
     bool wake = true;
     if (pthread_mutex_trylock(&primary->awake) == 0) {
         if (can_send(primary))
-            wake = record_sender_send_at_once(&primary->sender, feed_questions(primary->options.feed), looks);
+            wake = record_sender_send_inline(&primary->sender, feed_questions(primary->options.feed), polls);
         pthread_mutex_unlock(&primary->awake);
     }
     if (wake)
@@ -112,7 +112,7 @@ void primary_look(struct primary *primary)
     bool wake = false;
     primary->soon = false;
     if (can_send(primary) && atomic_load(&primary->mode) == PARTNER_PAIRED)
-        wake = record_sender_look(&primary->sender) || primary->soon;
+        wake = record_sender_poll(&primary->sender) || primary->soon;
     pthread_mutex_unlock(&primary->awake);
     if (wake)
         ev_async_send(primary->loop, &primary->wake);
@@ -120,7 +120,7 @@ void primary_look(struct primary *primary)
 
 void primary_look_no_more(struct primary *primary)
 {
-    hurry_cb(&primary->receiver, false);
+    flush_cb(&primary->receiver, false);
 }
 
 enum primary_mode primary_mode(const struct primary *primary)
@@ -128,37 +128,37 @@ enum primary_mode primary_mode(const struct primary *primary)
     return atomic_load(&primary->mode);
 }
 
-void primary_end(struct primary *primary)
+void primary_disable_copies(struct primary *primary)
 {
     atomic_store(&primary->ends, true);
     ev_async_send(primary->loop, &primary->wake);
 }
 
-bool primary_has_ended(const struct primary *primary)
+bool primary_copies_disabled(const struct primary *primary)
 {
     return atomic_load(&primary->ended);
 }
 
-uint64_t primary_filled(const struct primary *primary)
+uint64_t primary_resynced_bytes(const struct primary *primary)
 {
-    return primary_mode(primary) == PARTNER_FILLING ? resync_filled(primary->resync) : 0;
+    return primary_mode(primary) == PARTNER_FILLING ? resync_progress_bytes(primary->resync) : 0;
 }
 
 /* ---- state changes; the lock is held ---- */
 
 /** Switches to ALONE, which releases all waiting replies. */
-static void be_alone(struct primary *primary)
+static void set_alone(struct primary *primary)
 {
     atomic_store(&primary->mode, PARTNER_ALONE);
-    primary->wished = false;
+    primary->proposed = false;
     feed_await_no_more(&primary->receiver);
-    atomic_store(&primary->news, true);
+    atomic_store(&primary->must_notify, true);
 }
 
-static bool can_be_left(const struct primary *primary)
+static bool can_drop_partner(const struct primary *primary)
 {
     enum primary_mode mode = atomic_load(&primary->mode);
-    return !is_over(primary) && (mode == PARTNER_FILLING || (mode == PARTNER_HOLDING && !primary->wished));
+    return !is_deposed(primary) && (mode == PARTNER_FILLING || (mode == PARTNER_HOLDING && !primary->proposed));
 }
 
 static bool is_deposed_by(const struct primary *primary, const struct council_row *row)
@@ -169,14 +169,14 @@ static bool is_deposed_by(const struct primary *primary, const struct council_ro
 void primary_set_row(struct primary *primary, const struct council_row *row)
 {
     LOCK_GUARD(&primary->lock);
-    if (row->entry > primary->row.entry && !is_over(primary)) {
-        bool expected = primary->wished || atomic_load(&primary->mode) == PARTNER_PAIRED; /* otherwise its copy is in an unknown state */
+    if (row->entry > primary->row.entry && !is_deposed(primary)) {
+        bool expected = primary->proposed || atomic_load(&primary->mode) == PARTNER_PAIRED; /* otherwise its copy is in an unknown state */
         if (is_deposed_by(primary, row) || (row->has_backup && !expected))
             feed_set_over(primary->options.feed);
         else if (row->has_backup)
             atomic_store(&primary->mode, PARTNER_PAIRED);
         else
-            be_alone(primary);
+            set_alone(primary);
         primary->row = *row;
     }
     ev_async_send(primary->loop, &primary->wake);
@@ -184,11 +184,11 @@ void primary_set_row(struct primary *primary, const struct council_row *row)
 
 /* ---- the thread ---- */
 
-static void look_soon(struct primary *primary, double seconds)
+static void schedule_retry(struct primary *primary, double seconds)
 {
-    ev_timer_stop(primary->loop, &primary->look_again);
-    ev_timer_set(&primary->look_again, seconds, 0.);
-    ev_timer_start(primary->loop, &primary->look_again);
+    ev_timer_stop(primary->loop, &primary->retry_timer);
+    ev_timer_set(&primary->retry_timer, seconds, 0.);
+    ev_timer_start(primary->loop, &primary->retry_timer);
     primary->soon = true;
 }
 
@@ -198,10 +198,10 @@ static void send_all(struct primary *primary)
 {
     if (primary->records && (record_sender_send(&primary->sender, feed_questions(primary->options.feed)) || atomic_load(&primary->mode) == PARTNER_FILLING ||
                              atomic_load(&primary->stopping)))
-        look_soon(primary, MORE_S);
+        schedule_retry(primary, POLL_RECORDS_S);
 }
 
-static void record_no_more(struct primary *primary)
+static void stop_recording(struct primary *primary)
 {
     if (!primary->records)
         return;
@@ -211,12 +211,12 @@ static void record_no_more(struct primary *primary)
 }
 
 /** Drops a partner that is not the backup yet. Returns false if it is, or may already be. */
-static bool leave(struct primary *primary)
+static bool drop_partner(struct primary *primary)
 {
     LOCK_GUARD(&primary->lock);
-    bool can = can_be_left(primary);
+    bool can = can_drop_partner(primary);
     if (can)
-        be_alone(primary);
+        set_alone(primary);
     return can;
 }
 
@@ -228,25 +228,25 @@ static void connect_to_partner(struct primary *primary, const struct council_row
     if (row->reign == 0 || (alone && (atomic_load(&primary->stopping) || atomic_load(&primary->ends))))
         return;
     if (alone && segment_lost_s(primary->options.segment)) /* the partner's copy may be more valuable than ours */
-        look_soon(primary, LOST_S);
-    else if (now_ns < primary->rest_until_ns)
-        look_soon(primary, (double)(primary->rest_until_ns - now_ns) / 1e9);
+        schedule_retry(primary, LOST_MEMORY_POLL_S);
+    else if (now_ns < primary->reconnect_ns)
+        schedule_retry(primary, (double)(primary->reconnect_ns - now_ns) / 1e9);
     else if (!record_sender_connect(&primary->sender, row))
-        look_soon(primary, MORE_S);
+        schedule_retry(primary, POLL_RECORDS_S);
 }
 
 /** Resets the backoff once the partner has accepted records. A handshake or a partial resync is not enough. */
-static void note_success(struct primary *primary)
+static void reset_backoff(struct primary *primary)
 {
     primary->pause_ns = PAUSE_FIRST_NS;
     primary->refuses = false;
-    if (primary->complained != ABOUT_NOTHING)
+    if (primary->last_warning != ABOUT_NOTHING)
         log_line(LOG_INFO, "copies", "partner", "", "the node's other process at %s follows again", record_sender_partner(&primary->sender));
-    primary->complained = ABOUT_NOTHING;
+    primary->last_warning = ABOUT_NOTHING;
 }
 
 /** Switches to HOLDING after the resync has completed. Replies wait for the partner from now on. */
-static void hold(struct primary *primary)
+static void start_holding(struct primary *primary)
 {
     LOCK_GUARD(&primary->lock);
     if (atomic_load(&primary->mode) == PARTNER_FILLING) {
@@ -256,33 +256,33 @@ static void hold(struct primary *primary)
 }
 
 /** Proposes the partner as backup, now that it has all records of the replies that did not wait for it. */
-static void wish_for_backup(struct primary *primary)
+static void propose_backup(struct primary *primary)
 {
     LOCK_GUARD(&primary->lock);
-    if (atomic_load(&primary->mode) != PARTNER_HOLDING || primary->wished)
+    if (atomic_load(&primary->mode) != PARTNER_HOLDING || primary->proposed)
         return;
-    primary->wished = true;
+    primary->proposed = true;
     segment_mark(primary->options.segment); /* mark first: from now on, only the table decides whether this copy is served */
     primary->options.wish(primary->options.arg, COUNCIL_BACKUP, primary->row.entry);
 }
 
 /** Advances the state machine after the resync or the partner has made progress. */
-static void look_how_far(struct primary *primary)
+static void check_progress(struct primary *primary)
 {
-    if (atomic_load(&primary->mode) == PARTNER_FILLING && resync_applied(primary->resync, applied(primary))) {
-        hold(primary);
-        note_success(primary);
+    if (atomic_load(&primary->mode) == PARTNER_FILLING && resync_applied(primary->resync, applied_position(primary))) {
+        start_holding(primary);
+        reset_backoff(primary);
     }
-    if (atomic_load(&primary->mode) == PARTNER_HOLDING && applied(primary) >= primary->hold_at)
-        wish_for_backup(primary);
+    if (atomic_load(&primary->mode) == PARTNER_HOLDING && applied_position(primary) >= primary->hold_at)
+        propose_backup(primary);
 }
 
 /** Returns true if the thread may exit. A responsive backup first gets all remaining records. */
-static bool is_done(const struct primary *primary)
+static bool may_exit(const struct primary *primary)
 {
     return atomic_load(&primary->stopped) &&
-           (atomic_load(&primary->mode) != PARTNER_PAIRED || is_over(primary) || record_sender_state(&primary->sender) != DIAL_OPEN ||
-            primary->quiet >= LOOKS_SLOW || applied(primary) == feed_position(primary->options.feed));
+           (atomic_load(&primary->mode) != PARTNER_PAIRED || is_deposed(primary) || record_sender_state(&primary->sender) != DIAL_OPEN ||
+            primary->quiet >= CHECKS_SLOW || applied_position(primary) == feed_position(primary->options.feed));
 }
 
 /** Turns the segment into an unreplicated one. The partner has no copy, and only this thread could start one. */
@@ -296,37 +296,37 @@ static void end_copies(struct primary *primary)
 }
 
 /** Takes the next action for the current state, row and connection. Must not be called from a sender callback. */
-static void act(struct primary *primary)
+static void run_state_machine(struct primary *primary)
 {
     bool ends = atomic_load(&primary->ends);
     if (ends)
-        (void)leave(primary);
+        (void)drop_partner(primary);
     pthread_mutex_lock(&primary->lock);
     const struct council_row row = primary->row;
     pthread_mutex_unlock(&primary->lock);
-    bool over = is_over(primary), alone = atomic_load(&primary->mode) == PARTNER_ALONE;
+    bool deposed = is_deposed(primary), alone = atomic_load(&primary->mode) == PARTNER_ALONE;
     if (row.entry != primary->entry) { /* a partner that rejected us may accept now */
         primary->entry = row.entry;
         primary->out = false;
         primary->refuses = false;
         primary->quiet = 0;
-        primary->rest_until_ns = 0;
+        primary->reconnect_ns = 0;
         primary->pause_ns = PAUSE_FIRST_NS;
     }
-    if (atomic_exchange(&primary->news, false) || over)
+    if (atomic_exchange(&primary->must_notify, false) || deposed)
         feed_tell(primary->options.feed);
-    if (over || (alone && (primary->records || ends)))
-        record_sender_hang_up(&primary->sender, "the council's table has changed");
-    if (is_done(primary))
+    if (deposed || (alone && (primary->records || ends)))
+        record_sender_disconnect(&primary->sender, "the council's table has changed");
+    if (may_exit(primary))
         ev_break(primary->loop, EVBREAK_ALL);
-    if (over)
+    if (deposed)
         return;
     if (alone)
-        record_no_more(primary);
+        stop_recording(primary);
     if (alone && ends)
         end_copies(primary);
     if (record_sender_state(&primary->sender) == DIAL_OPEN) {
-        look_how_far(primary);
+        check_progress(primary);
         record_sender_listen(&primary->sender);
         send_all(primary);
     } else if (record_sender_state(&primary->sender) == DIAL_CLOSED) {
@@ -336,22 +336,22 @@ static void act(struct primary *primary)
 
 static void wake_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
-    act(watcher->data);
+    run_state_machine(watcher->data);
 }
 
-static void look_again_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+static void retry_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
-    act(watcher->data);
+    run_state_machine(watcher->data);
 }
 
 /* ---- responses from the partner ---- */
 
 /** Returns true if `position` is the boundary of a record that is still in the ring. */
-static bool is_a_place(const struct primary *primary, uint64_t position)
+static bool is_record_boundary(const struct primary *primary, uint64_t position)
 {
     struct segment *segment = primary->options.segment;
     const uint8_t *records;
-    uint64_t at = applied(primary);
+    uint64_t at = applied_position(primary);
     if (position > segment_changes_end(segment))
         return false;
     for (size_t bytes = 1; at < position && bytes > 0; at += bytes)
@@ -359,18 +359,18 @@ static bool is_a_place(const struct primary *primary, uint64_t position)
     return at == position;
 }
 
-static enum mcomp_status go_on(struct primary *primary, bool follows, uint64_t next, struct err *err)
+static enum mcomp_status resume_stream(struct primary *primary, bool follows, uint64_t next, struct err *err)
 {
-    if (!follows || next < applied(primary) || !is_a_place(primary, next))
+    if (!follows || next < applied_position(primary) || !is_record_boundary(primary, next))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "it is the backup, but does not have the records that it has confirmed");
     record_sender_begin(&primary->sender, next, false);
     return MCOMP_OK;
 }
 
-static enum mcomp_status begin_to_fill(struct primary *primary, struct err *err)
+static enum mcomp_status start_resync(struct primary *primary, struct err *err)
 {
     pthread_mutex_lock(&primary->lock);
-    bool can = atomic_load(&primary->mode) == PARTNER_ALONE && primary->row.entry == primary->sender.row && !is_over(primary) &&
+    bool can = atomic_load(&primary->mode) == PARTNER_ALONE && primary->row.entry == primary->sender.row && !is_deposed(primary) &&
                !primary->records && !resync_is_busy(primary->resync) && !atomic_load(&primary->ends);
     if (can)
         atomic_store(&primary->mode, PARTNER_FILLING);
@@ -384,35 +384,35 @@ static enum mcomp_status begin_to_fill(struct primary *primary, struct err *err)
     return MCOMP_OK;
 }
 
-static enum mcomp_status greeted_cb(void *arg, bool follows, uint64_t next, struct err *err)
+static enum mcomp_status handshake_cb(void *arg, bool follows, uint64_t next, struct err *err)
 {
     struct primary *primary = arg;
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE;
-    enum mcomp_status code = alone ? begin_to_fill(primary, err) : go_on(primary, follows, next, err);
+    enum mcomp_status code = alone ? start_resync(primary, err) : resume_stream(primary, follows, next, err);
     primary->follows = code == MCOMP_OK;
     return code;
 }
 
-static void answered_cb(void *arg, uint64_t position, uint64_t question)
+static void ack_cb(void *arg, uint64_t position, uint64_t question)
 {
     struct primary *primary = arg;
     struct receiver *receiver = &primary->receiver;
-    bool more = primary->records && position > applied(primary); /* may be lower in the reply to the message that was queued before connecting */
-    bool answers = question > atomic_load(&receiver->answered);
-    primary->answers += more || answers;
+    bool more = primary->records && position > applied_position(primary); /* may be lower in the reply to the message that was queued before connecting */
+    bool acks = question > atomic_load(&receiver->answered);
+    primary->acks += more || acks;
     if (more) {
         atomic_store(&receiver->taken, position);
         atomic_store(&receiver->has, position);
         if (atomic_load(&primary->mode) >= PARTNER_HOLDING)
-            note_success(primary);
+            reset_backoff(primary);
     }
-    if (answers)
+    if (acks)
         atomic_store(&receiver->answered, question);
-    if (more || answers)
+    if (more || acks)
         feed_advance(primary->options.feed, receiver);
-    look_how_far(primary);
-    if (atomic_load(&primary->mode) == PARTNER_FILLING && !record_sender_has_much(&primary->sender))
-        look_soon(primary, MORE_S); /* no reply is waiting, and fewer messages slow writers less */
+    check_progress(primary);
+    if (atomic_load(&primary->mode) == PARTNER_FILLING && !record_sender_has_full_message(&primary->sender))
+        schedule_retry(primary, POLL_RECORDS_S); /* no reply is waiting, and fewer messages slow writers less */
     else
         send_all(primary);
 }
@@ -420,7 +420,7 @@ static void answered_cb(void *arg, uint64_t position, uint64_t question)
 static void differ_cb(void *arg, const uint32_t *stripes, size_t count)
 {
     struct primary *primary = arg;
-    resync_note(primary->resync, stripes, count);
+    resync_mark_differing(primary->resync, stripes, count);
 }
 
 static void lost_cb(void *arg, const struct err *err)
@@ -428,91 +428,91 @@ static void lost_cb(void *arg, const struct err *err)
     struct primary *primary = arg;
     primary->refuses |= primary->follows && err->code == MCOMP_FAILED_PRECONDITION;
     primary->follows = false;
-    if (leave(primary) || atomic_load(&primary->mode) == PARTNER_ALONE)
-        record_no_more(primary);
-    bool alone = atomic_load(&primary->mode) == PARTNER_ALONE, soon = alone && primary->pause_ns < PAUSE_NOTED_NS;
-    if (!soon && primary->complained != (alone ? ABOUT_COPY : ABOUT_WAITING) && !is_over(primary)) {
+    if (drop_partner(primary) || atomic_load(&primary->mode) == PARTNER_ALONE)
+        stop_recording(primary);
+    bool alone = atomic_load(&primary->mode) == PARTNER_ALONE, soon = alone && primary->pause_ns < PAUSE_QUIET_NS;
+    if (!soon && primary->last_warning != (alone ? ABOUT_COPY : ABOUT_WAITING) && !is_deposed(primary)) {
         log_line(LOG_WARN, "copies", "partner", "", "%s the node's other process at %s: %s", alone ? "there is no second copy in" : "all answers wait for",
                  record_sender_partner(&primary->sender), err->text);
-        primary->complained = alone ? ABOUT_COPY : ABOUT_WAITING;
+        primary->last_warning = alone ? ABOUT_COPY : ABOUT_WAITING;
     }
     if (!alone && primary->pause_ns > PAUSE_HELD_NS)
         primary->pause_ns = PAUSE_HELD_NS;
-    primary->rest_until_ns = clock_mono_ns() + primary->pause_ns;
+    primary->reconnect_ns = clock_mono_ns() + primary->pause_ns;
     primary->pause_ns = 2 * primary->pause_ns < PAUSE_LAST_NS ? 2 * primary->pause_ns : PAUSE_LAST_NS;
     ev_async_send(primary->loop, &primary->wake);
 }
 
 /* ---- health checks ---- */
 
-static bool is_asked(const struct primary *primary)
+static bool has_waiting_replies(const struct primary *primary)
 {
     return atomic_load(&primary->mode) >= PARTNER_HOLDING && atomic_load(&primary->receiver.answered) < feed_questions(primary->options.feed);
 }
 
 /** Postpones the resync if the partner is delaying clients or not responding, and is not the backup yet. */
-static void look_whether_slow(struct primary *primary, uint64_t moved)
+static void check_slow_partner(struct primary *primary, uint64_t moved)
 {
-    bool writers = segment_changes_hold_up(primary->options.segment) && moved < SLOW_BYTES / LOOKS_SLOW;
-    primary->slow = writers || (primary->quiet > 0 && is_asked(primary)) ? primary->slow + 1 : 0;
-    if ((primary->slow < LOOKS_SLOW && primary->quiet < LOOKS_SILENT) || !leave(primary))
+    bool writers = segment_changes_hold_up(primary->options.segment) && moved < SLOW_BYTES / CHECKS_SLOW;
+    primary->slow = writers || (primary->quiet > 0 && has_waiting_replies(primary)) ? primary->slow + 1 : 0;
+    if ((primary->slow < CHECKS_SLOW && primary->quiet < CHECKS_UNRESPONSIVE) || !drop_partner(primary))
         return;
-    const char *why = primary->slow < LOOKS_SLOW ? "it does not answer" : "it receives the records too slowly, and delays clients";
+    const char *reason = primary->slow < CHECKS_SLOW ? "it does not answer" : "it receives the records too slowly, and delays clients";
     primary->slow = 0;
     primary->pause_ns = SLOW_PAUSE_NS;
-    record_sender_hang_up(&primary->sender, why);
+    record_sender_disconnect(&primary->sender, reason);
 }
 
 /** Proposes removing the backup if we cannot reach it (even if the leader can), if it rejects records, or if copies are being switched off.
  *  Withdraws the proposal if it recovers. */
-static void look_whether_lost(struct primary *primary)
+static void check_lost_backup(struct primary *primary)
 {
-    bool lost = primary->quiet >= LOOKS_LOST || primary->refuses || atomic_load(&primary->ends);
+    bool lost = primary->quiet >= CHECKS_LOST || primary->refuses || atomic_load(&primary->ends);
     if (lost == primary->out || atomic_load(&primary->mode) != PARTNER_PAIRED)
         return;
     primary->out = lost;
     primary->options.wish(primary->options.arg, lost ? COUNCIL_OUT : COUNCIL_NOTHING, primary->entry);
 }
 
-static void give_up(struct primary *primary)
+static void abandon_partner(struct primary *primary)
 {
     feed_set_over(primary->options.feed);
     feed_abandon(primary->options.feed, &primary->receiver);
     feed_tell(primary->options.feed);
 }
 
-static void look_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+static void health_check_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct primary *primary = watcher->data;
     bool waited_for = record_sender_state(&primary->sender) != DIAL_OPEN || primary->sender.in_flight > 0;
-    uint64_t moved = applied(primary) - primary->looked_at, taken_ns = record_sender_taken_ns(&primary->sender);
-    bool takes = taken_ns > primary->looked_taken_ns; /* a single large record may take long to send */
-    primary->quiet = waited_for && !takes && primary->answers == primary->looked_answers ? primary->quiet + 1 : 0;
-    primary->looked_taken_ns = taken_ns;
-    primary->looked_answers = primary->answers;
-    primary->looked_at = applied(primary);
+    uint64_t moved = applied_position(primary) - primary->checked_position, taken_ns = record_sender_taken_ns(&primary->sender);
+    bool takes = taken_ns > primary->checked_taken_ns; /* a single large record may take long to send */
+    primary->quiet = waited_for && !takes && primary->acks == primary->checked_acks ? primary->quiet + 1 : 0;
+    primary->checked_taken_ns = taken_ns;
+    primary->checked_acks = primary->acks;
+    primary->checked_position = applied_position(primary);
     if (primary->quiet > 0 && record_sender_state(&primary->sender) == DIAL_OPEN)
         record_sender_listen(&primary->sender); /* the thread that was polling for the response may have stopped */
     if (atomic_load(&primary->stopped))
-        act(primary);
+        run_state_machine(primary);
     if (!primary->records)
         return;
     pthread_mutex_lock(&primary->lock);
-    bool can = can_be_left(primary);
+    bool can = can_drop_partner(primary);
     pthread_mutex_unlock(&primary->lock);
     if (can)
-        look_whether_slow(primary, moved);
+        check_slow_partner(primary, moved);
     else
-        look_whether_lost(primary);
-    bool in_vain = is_over(primary) || (atomic_load(&primary->stopping) && primary->quiet >= LOOKS_SLOW);
-    if (in_vain && (segment_changes_hold_up(primary->options.segment) || is_asked(primary)))
-        give_up(primary);
+        check_lost_backup(primary);
+    bool is_futile = is_deposed(primary) || (atomic_load(&primary->stopping) && primary->quiet >= CHECKS_SLOW);
+    if (is_futile && (segment_changes_hold_up(primary->options.segment) || has_waiting_replies(primary)))
+        abandon_partner(primary);
 }
 
 /* ---- startup and shutdown ---- */
 
 /** Starts in the PAIRED state, because the row already names a backup. */
-static void begin_with_backup(struct primary *primary)
+static void start_paired(struct primary *primary)
 {
     atomic_store(&primary->mode, PARTNER_PAIRED);
     primary->records = true;
@@ -537,10 +537,10 @@ enum mcomp_status primary_open(struct primary **out, const struct primary_option
     struct primary *primary = aligned_alloc(_Alignof(struct primary), sizeof *primary);
     if (!primary)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the connection to the node's other process");
-    *primary = (struct primary){.receiver.hurry = hurry_cb, .options = *options, .row = options->row, .entry = options->row.entry, .ends = options->ended,
+    *primary = (struct primary){.receiver.hurry = flush_cb, .options = *options, .row = options->row, .entry = options->row.entry, .ends = options->ended,
                                 .pause_ns = PAUSE_FIRST_NS};
     primary->sender = (struct record_sender){.config = options->config, .node = options->node, .side = options->side, .segment = options->segment,
-                                             .greeted = greeted_cb, .answered = answered_cb, .differ = differ_cb, .lost = lost_cb, .arg = primary};
+                                             .greeted = handshake_cb, .answered = ack_cb, .differ = differ_cb, .lost = lost_cb, .arg = primary};
     primary->loop = ev_loop_new(EVFLAG_AUTO);
     pthread_mutex_init(&primary->awake, NULL);
     pthread_mutex_init(&primary->lock, NULL);
@@ -553,15 +553,15 @@ enum mcomp_status primary_open(struct primary **out, const struct primary_option
     }
     feed_add(options->feed, &primary->receiver);
     if (options->row.has_backup)
-        begin_with_backup(primary);
+        start_paired(primary);
     ev_set_userdata(primary->loop, &primary->awake);
     ev_set_loop_release_cb(primary->loop, sleep_cb, awake_cb);
     ev_async_init(&primary->wake, wake_cb);
-    ev_timer_init(&primary->look_again, look_again_cb, 0., 0.);
-    ev_timer_init(&primary->look, look_cb, LOOK_S, LOOK_S);
-    primary->wake.data = primary->look_again.data = primary->look.data = primary;
+    ev_timer_init(&primary->retry_timer, retry_cb, 0., 0.);
+    ev_timer_init(&primary->health_timer, health_check_cb, HEALTH_CHECK_S, HEALTH_CHECK_S);
+    primary->wake.data = primary->retry_timer.data = primary->health_timer.data = primary;
     ev_async_start(primary->loop, &primary->wake);
-    ev_timer_start(primary->loop, &primary->look);
+    ev_timer_start(primary->loop, &primary->health_timer);
     *out = primary;
     return MCOMP_OK;
 }
@@ -572,7 +572,7 @@ static void *primary_main(void *arg)
     (void)pthread_setname_np(pthread_self(), "partner");
     priority_prompt(); /* clients wait for this thread */
     LOCK_GUARD(&primary->awake);
-    act(primary);
+    run_state_machine(primary);
     ev_run(primary->loop, 0);
     return NULL;
 }
@@ -616,7 +616,7 @@ void primary_stop(struct primary *primary)
 
 bool primary_is_equal(const struct primary *primary)
 {
-    return primary->records && atomic_load(&primary->mode) == PARTNER_PAIRED && applied(primary) == feed_position(primary->options.feed);
+    return primary->records && atomic_load(&primary->mode) == PARTNER_PAIRED && applied_position(primary) == feed_position(primary->options.feed);
 }
 
 void primary_free(struct primary *primary)

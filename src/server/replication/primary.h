@@ -22,7 +22,7 @@ struct primary_options {
     enum council_side side;      /* Side of this process. */
     /** The newest row, which names this process as primary. All zero if it is serving before the council has answered. */
     struct council_row row;
-    bool ended;                  /* primary_end() was called earlier in this process. */
+    bool ended;                  /* primary_disable_copies() was called earlier in this process. */
     struct segment *segment;     /* borrowed; not in use yet */
     struct feed *feed;           /* borrowed; the segment's feed */
     /** Passes a proposal to council_member_wish(): BACKUP, OUT for the partner, or NOTHING. `seen` is the entry that it is based on. Called
@@ -56,16 +56,16 @@ bool primary_is_equal(const struct primary *primary);
 
 /** Switches two copies off: drops the partner, removing it from the table if it is the backup, and turns the segment into an unreplicated
  *  one. Home process only. Thread-safe and idempotent. */
-void primary_end(struct primary *primary);
+void primary_disable_copies(struct primary *primary);
 
-/** Returns true once primary_end() has completed. Thread-safe. */
-bool primary_has_ended(const struct primary *primary);
+/** Returns true once primary_disable_copies() has completed. Thread-safe. */
+bool primary_copies_disabled(const struct primary *primary);
 
 /** Returns the replication state, for status output and tests. Thread-safe. */
 enum primary_mode primary_mode(const struct primary *primary);
 
 /** Returns how many bytes the current resync has covered, for status output. Thread-safe. */
-uint64_t primary_filled(const struct primary *primary);
+uint64_t primary_resynced_bytes(const struct primary *primary);
 
 /** Processes any acknowledgements from the partner on the calling thread. For threads that busy-poll after feed_ask(), which is faster than
  *  waking the replication thread. */

@@ -11,28 +11,28 @@
 
 #define MESSAGE_BYTES (UINT64_C(256) << 10) /* Record bytes per message, unless a single record is larger. */
 #define HEADER_BYTES 64u                    /* Space for the part of a message before its records. */
-#define ANSWER_BYTES_MAX FRAME_OVERHEAD_BYTES
+#define RESPONSE_BYTES_MAX FRAME_OVERHEAD_BYTES
 
 /* ---- messages ---- */
 
 /** Dialler callback: builds the handshake, which identifies the sender. */
-static struct outgoing *greet(void *arg, uint32_t node)
+static struct outgoing *build_handshake(void *arg, uint32_t node)
 {
     const struct record_sender *sender = arg;
     const struct config *config = sender->config;
     Mcomp__Copies__V1__Request request = MCOMP__COPIES__V1__REQUEST__INIT;
     Mcomp__Copies__V1__Records records = MCOMP__COPIES__V1__RECORDS__INIT;
-    Mcomp__Copies__V1__Sender own = MCOMP__COPIES__V1__SENDER__INIT;
-    own.grid = (char *)config->grid;
-    own.node = node;
-    own.nodes = config->nodes;
-    own.segment_size = config->segment_size;
-    own.segment_id = segment_copy_of(sender->segment);
-    if (own.segment_id == 0)
-        own.segment_id = segment_info(sender->segment).id;
-    own.second = sender->side == COUNCIL_SECOND;
-    own.row = sender->row;
-    records.sender = &own;
+    Mcomp__Copies__V1__Sender self = MCOMP__COPIES__V1__SENDER__INIT;
+    self.grid = (char *)config->grid;
+    self.node = node;
+    self.nodes = config->nodes;
+    self.segment_size = config->segment_size;
+    self.segment_id = segment_copy_of(sender->segment);
+    if (self.segment_id == 0)
+        self.segment_id = segment_info(sender->segment).id;
+    self.second = sender->side == COUNCIL_SECOND;
+    self.row = sender->row;
+    records.sender = &self;
     records.reign = sender->reign;
     request.op_case = MCOMP__COPIES__V1__REQUEST__OP_RECORDS;
     request.records = &records;
@@ -40,7 +40,7 @@ static struct outgoing *greet(void *arg, uint32_t node)
 }
 
 /** Encodes a Records request by hand, so that the records are sent from the ring without copying. */
-static struct outgoing *make_message(const struct record_sender *sender, uint64_t id, const uint8_t *records, size_t bytes)
+static struct outgoing *encode_message(const struct record_sender *sender, uint64_t id, const uint8_t *records, size_t bytes)
 {
     uint8_t inner[HEADER_BYTES], *in = inner;
     struct outgoing *message = outgoing_make(HEADER_BYTES);
@@ -74,14 +74,14 @@ static struct outgoing *make_message(const struct record_sender *sender, uint64_
 /** Sends a message with these records, which may be empty. Returns false if out of memory. */
 static bool send_message(struct record_sender *sender, uint64_t question, const uint8_t *records, size_t bytes)
 {
-    struct outgoing *message = make_message(sender, sender->last_id + 1, records, bytes);
+    struct outgoing *message = encode_message(sender, sender->last_id + 1, records, bytes);
     if (!message)
         return false;
     uint64_t id = ++sender->last_id;
     sender->anew = false;
     sender->next += bytes;
     sender->last_question = question;
-    sender->sent[id % SENDER_IN_FLIGHT_MAX] = (struct sent){id, question, sender->next};
+    sender->sent[id % SENDER_IN_FLIGHT_MAX] = (struct sent_message){id, question, sender->next};
     sender->in_flight++;
     dialler_send(&sender->dialler, sender->node, message);
     return true;
@@ -98,7 +98,7 @@ bool record_sender_send(struct record_sender *sender, uint64_t question)
     return sender->in_flight < SENDER_IN_FLIGHT_MAX && sender->next != segment_changes_end(sender->segment);
 }
 
-bool record_sender_has_much(const struct record_sender *sender)
+bool record_sender_has_full_message(const struct record_sender *sender)
 {
     return segment_changes_end(sender->segment) - sender->next >= MESSAGE_BYTES;
 }
@@ -109,11 +109,11 @@ uint64_t record_sender_taken_ns(const struct record_sender *sender)
     return stream->unsent > 0 ? stream->active_ns : 0;
 }
 
-bool record_sender_send_at_once(struct record_sender *sender, uint64_t question, bool looks)
+bool record_sender_send_inline(struct record_sender *sender, uint64_t question, bool polls)
 {
     struct stream *stream = dialler_stream(&sender->dialler, sender->node);
-    if (!looks || sender->in_flight == 0) /* a thread that sent earlier may not be polling */
-        stream_hush(stream, looks);
+    if (!polls || sender->in_flight == 0) /* a thread that sent earlier may not be polling */
+        stream_hush(stream, polls);
     if (sender->in_flight > 0)
         return false;
     stream_borrow(stream);
@@ -128,7 +128,7 @@ void record_sender_listen(struct record_sender *sender)
     stream_hush(dialler_stream(&sender->dialler, sender->node), false);
 }
 
-bool record_sender_look(struct record_sender *sender)
+bool record_sender_poll(struct record_sender *sender)
 {
     struct stream *stream = dialler_stream(&sender->dialler, sender->node);
     stream_borrow(stream);
@@ -142,9 +142,9 @@ void record_sender_begin(struct record_sender *sender, uint64_t first, bool anew
     sender->anew = anew;
 }
 
-static enum mcomp_status take_answer(struct record_sender *sender, uint64_t id, uint64_t applied, struct err *err)
+static enum mcomp_status handle_ack(struct record_sender *sender, uint64_t id, uint64_t applied, struct err *err)
 {
-    struct sent *sent = &sender->sent[id % SENDER_IN_FLIGHT_MAX];
+    struct sent_message *sent = &sender->sent[id % SENDER_IN_FLIGHT_MAX];
     if (sender->in_flight == 0 || id != sender->last_id - sender->in_flight + 1 || sent->id != id || applied != sent->end)
         return err_set(err, MCOMP_INTERNAL, "its answer does not fit what was sent");
     sender->in_flight--;
@@ -167,7 +167,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
         sender->sent[sender->last_id % SENDER_IN_FLIGHT_MAX].end = result->applied;
         code = sender->greeted(sender->arg, result->follows, result->applied, &err);
     } else if (result) {
-        code = take_answer(sender, response->id, result->applied, &err);
+        code = handle_ack(sender, response->id, result->applied, &err);
     } else {
         code = err_set(&err, MCOMP_FAILED_PRECONDITION, "%s", response && response->message[0] ? response->message : "it sends an unexpected answer");
     }
@@ -204,7 +204,7 @@ const char *record_sender_partner(const struct record_sender *sender)
 
 enum mcomp_status record_sender_open(struct record_sender *sender, struct ev_loop *loop, struct err *err)
 {
-    const struct dialler_calls calls = {.greet = greet, .frame = frame_cb, .lost = lost_cb, .arg = sender};
+    const struct dialler_calls calls = {.greet = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = sender};
     enum lookup_of partners = sender->side == COUNCIL_HOME ? LOOKUP_SECOND_PROCESSES : LOOKUP_HOME_PROCESSES;
-    return dialler_open(&sender->dialler, sender->config, partners, loop, ANSWER_BYTES_MAX, &calls, err);
+    return dialler_open(&sender->dialler, sender->config, partners, loop, RESPONSE_BYTES_MAX, &calls, err);
 }

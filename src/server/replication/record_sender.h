@@ -13,7 +13,7 @@
 #define SENDER_IN_FLIGHT_MAX 64u /* Maximum unacknowledged messages. */
 
 /** A message that has not been acknowledged yet. */
-struct sent {
+struct sent_message {
     uint64_t id, question;
     uint64_t end; /* Position after its records, which the acknowledgement must report. */
 };
@@ -43,7 +43,7 @@ struct record_sender {
     uint64_t last_question;      /* Last confirmation request sent. */
     uint64_t last_id;
     uint32_t in_flight;
-    struct sent sent[SENDER_IN_FLIGHT_MAX]; /* Indexed by message ID, modulo the array size. */
+    struct sent_message sent[SENDER_IN_FLIGHT_MAX]; /* Indexed by message ID, modulo the array size. */
 };
 
 /** Errors: those of dialler_open(). */
@@ -69,27 +69,27 @@ void record_sender_begin(struct record_sender *sender, uint64_t first, bool anew
 bool record_sender_send(struct record_sender *sender, uint64_t question);
 
 /** Returns true if there are enough unsent records to fill a message. */
-bool record_sender_has_much(const struct record_sender *sender);
+bool record_sender_has_full_message(const struct record_sender *sender);
 
 /** Returns when the partner last accepted part of a pending message, or 0 if no output is pending. */
 uint64_t record_sender_taken_ns(const struct record_sender *sender);
 
 /** Like record_sender_send(), but for threads other than the loop's. Sends only if nothing is in flight; otherwise the pending
- *  acknowledgement triggers the next send. Set `polls` if the caller will read the response with record_sender_look(), so that it need not
+ *  acknowledgement triggers the next send. Set `polls` if the caller will read the response with record_sender_poll(), so that it need not
  *  wake the loop. Returns true if the loop must be woken. */
-bool record_sender_send_at_once(struct record_sender *sender, uint64_t question, bool looks);
+bool record_sender_send_inline(struct record_sender *sender, uint64_t question, bool polls);
 
 /** Processes pending acknowledgements on a thread other than the loop's. Returns true if the loop must be woken. */
-bool record_sender_look(struct record_sender *sender);
+bool record_sender_poll(struct record_sender *sender);
 
 /** Makes the loop's thread read acknowledgements again, after another thread has polled for them. */
 void record_sender_listen(struct record_sender *sender);
 
 /** Closes the connection, and calls `lost` if it was open or connecting. Must not be called from a sender callback. */
-static inline void record_sender_hang_up(struct record_sender *sender, const char *why)
+static inline void record_sender_disconnect(struct record_sender *sender, const char *reason)
 {
     struct err err;
-    err_set(&err, MCOMP_UNAVAILABLE, "%s", why);
+    err_set(&err, MCOMP_UNAVAILABLE, "%s", reason);
     dialler_drop(&sender->dialler, sender->node, &err);
 }
 

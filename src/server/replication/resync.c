@@ -15,13 +15,13 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
-#define COMPARED 64u /* Stripes compared per step. */
-#define SENT 16u     /* Stripes considered for sending per step. */
-#define REST 12u     /* Initial pause after a step, as a multiple of the step's duration. */
-#define RARE_NS UINT64_C(50000) /* Pause allowed per concurrent write. With few writes, it is no longer than the step. */
-#define REST_MAX_NS UINT64_C(100000000) /* Caps the pause, since a stall or a slow network can make a step very long. */
+#define COMPARE_BATCH 64u /* Stripes compared per step. */
+#define SEND_BATCH 16u     /* Stripes considered for sending per step. */
+#define PAUSE_FACTOR 12u     /* Initial pause after a step, as a multiple of the step's duration. */
+#define PAUSE_PER_WRITE_NS UINT64_C(50000) /* Pause allowed per concurrent write. With few writes, it is no longer than the step. */
+#define PAUSE_MAX_NS UINT64_C(100000000) /* Caps the pause, since a stall or a slow network can make a step very long. */
 #define BITS 64u
-_Static_assert(BITS % SENT == 0, "they are in one word of differs");
+_Static_assert(BITS % SEND_BATCH == 0, "they are in one word of differs");
 
 struct resync {
     struct segment *segment; /* borrowed */
@@ -34,7 +34,7 @@ struct resync {
     pthread_mutex_t lock;    /* Guards the fields below. */
     pthread_cond_t changed;
     bool stopping;
-    bool wanted;             /* A resync is requested. */
+    bool requested;             /* A resync is requested. */
     bool busy;               /* The thread is running a resync, or has not noticed its cancellation yet. */
     uint64_t applied;        /* The copy has all records before this position. */
     uint64_t end;            /* The copy is complete once it reaches this position. UINT64_MAX if not known yet. */
@@ -44,12 +44,12 @@ struct resync {
 };
 
 /** Waits until the copy has all records before `end` and `until_ns` has passed. Returns false if the resync was cancelled. */
-static bool wait_for(struct resync *resync, uint64_t end, uint64_t until_ns)
+static bool wait_for_partner(struct resync *resync, uint64_t end, uint64_t until_ns)
 {
     LOCK_GUARD(&resync->lock);
-    while (resync->wanted && !resync->stopping && (resync->applied < end || clock_mono_ns() < until_ns))
+    while (resync->requested && !resync->stopping && (resync->applied < end || clock_mono_ns() < until_ns))
         (void)clock_cond_wait(&resync->changed, &resync->lock, resync->applied < end ? UINT64_MAX : until_ns);
-    return resync->wanted && !resync->stopping;
+    return resync->requested && !resync->stopping;
 }
 
 static void begin_step(struct resync *resync)
@@ -60,12 +60,13 @@ static void begin_step(struct resync *resync)
 
 /** Returns how long to yield the CPUs after a step during which clients made `changes` writes. Writes cost more as more stripes are
  *  replicated, so the pauses are longest at the start and shrink to zero. */
-static uint64_t rest_ns(const struct resync *resync, uint64_t took_ns, uint64_t changes)
+static uint64_t compute_pause_ns(const struct resync *resync, uint64_t took_ns, uint64_t changes)
 {
     uint64_t all = resync->stripes, followed = atomic_load(&resync->followed), left = followed < all ? all - followed : 0;
-    uint64_t rest_ns = took_ns * REST * left / all * left / all, most_ns = changes * RARE_NS > took_ns ? changes * RARE_NS : took_ns;
-    most_ns = most_ns < REST_MAX_NS ? most_ns : REST_MAX_NS;
-    return rest_ns < most_ns ? rest_ns : most_ns;
+    uint64_t scaled_ns = took_ns * PAUSE_FACTOR * left / all * left / all;
+    uint64_t most_ns = changes * PAUSE_PER_WRITE_NS > took_ns ? changes * PAUSE_PER_WRITE_NS : took_ns;
+    most_ns = most_ns < PAUSE_MAX_NS ? most_ns : PAUSE_MAX_NS;
+    return scaled_ns < most_ns ? scaled_ns : most_ns;
 }
 
 /** If clients wrote during the step, waits for the copy to catch up and then pauses. Returns false if the resync was cancelled. */
@@ -73,25 +74,25 @@ static bool end_step(struct resync *resync)
 {
     uint64_t changes = segment_fill_others(resync->segment) - resync->step_others;
     if (changes == 0)
-        return wait_for(resync, 0, 0);
-    if (!wait_for(resync, segment_changes_end(resync->segment), 0))
+        return wait_for_partner(resync, 0, 0);
+    if (!wait_for_partner(resync, segment_changes_end(resync->segment), 0))
         return false;
     uint64_t now_ns = clock_mono_ns();
-    return wait_for(resync, 0, now_ns + rest_ns(resync, now_ns - resync->step_ns, changes));
+    return wait_for_partner(resync, 0, now_ns + compute_pause_ns(resync, now_ns - resync->step_ns, changes));
 }
 
 /** Sends the checksums of all stripes and waits for the partner to compare them. Returns false on cancellation or error. */
-static bool compare(struct resync *resync)
+static bool compare_stripes(struct resync *resync)
 {
     uint64_t key = 0;
     struct err err;
     while (key == 0)
         if (getrandom(&key, sizeof key, 0) != (ssize_t)sizeof key)
             return false;
-    for (uint32_t first = 0; first < resync->stripes; first += COMPARED) {
-        uint32_t count = resync->stripes - first < COMPARED ? resync->stripes - first : COMPARED;
+    for (uint32_t first = 0; first < resync->stripes; first += COMPARE_BATCH) {
+        uint32_t count = resync->stripes - first < COMPARE_BATCH ? resync->stripes - first : COMPARE_BATCH;
         begin_step(resync);
-        atomic_fetch_add(&resync->followed, count); /* before sending, since resync_note() decrements it */
+        atomic_fetch_add(&resync->followed, count); /* before sending, since resync_mark_differing() decrements it */
         if (segment_fill_compare(resync->segment, key, first, count, &err) != MCOMP_OK) {
             log_err(LOG_ERROR, "copies", "fill", "", &err);
             return false;
@@ -99,15 +100,15 @@ static bool compare(struct resync *resync)
         if (!end_step(resync))
             return false;
     }
-    return wait_for(resync, segment_changes_end(resync->segment), 0);
+    return wait_for_partner(resync, segment_changes_end(resync->segment), 0);
 }
 
 /** Sends the differing stripes in one group that have had at most `writes` writes. Returns their number. */
-static uint32_t send_some(struct resync *resync, uint32_t first, uint32_t writes)
+static uint32_t send_batch(struct resync *resync, uint32_t first, uint32_t writes)
 {
     struct segment *segment = resync->segment;
     uint32_t sent = 0;
-    for (uint64_t bits = resync->differs[first / BITS] >> first % BITS & ((UINT64_C(1) << SENT) - 1); bits; bits &= bits - 1) {
+    for (uint64_t bits = resync->differs[first / BITS] >> first % BITS & ((UINT64_C(1) << SEND_BATCH) - 1); bits; bits &= bits - 1) {
         uint32_t stripe = first + (uint32_t)__builtin_ctzll(bits);
         if (segment_fill_writes(segment, stripe) - resync->written[stripe] > writes)
             continue;
@@ -125,9 +126,9 @@ static uint32_t send_stripes(struct resync *resync)
 {
     uint32_t sent = 0, differ = resync->stripes - atomic_load(&resync->followed);
     for (uint32_t writes = 0; sent < differ; writes = 16 * writes + 15) { /* up to UINT32_MAX */
-        for (uint32_t first = 0; first < resync->stripes; first += SENT) {
+        for (uint32_t first = 0; first < resync->stripes; first += SEND_BATCH) {
             begin_step(resync);
-            uint32_t now = send_some(resync, first, writes);
+            uint32_t now = send_batch(resync, first, writes);
             sent += now;
             if (now > 0 && !end_step(resync))
                 return sent;
@@ -136,7 +137,7 @@ static uint32_t send_stripes(struct resync *resync)
     return sent;
 }
 
-static void fill(struct resync *resync)
+static void run_resync(struct resync *resync)
 {
     struct segment *segment = resync->segment;
     uint64_t begin_ns = clock_mono_ns();
@@ -145,14 +146,14 @@ static void fill(struct resync *resync)
     for (uint32_t stripe = 0; stripe < resync->stripes; stripe++)
         resync->written[stripe] = segment_fill_writes(segment, stripe);
     segment_fill_begin(segment);
-    if (!compare(resync))
+    if (!compare_stripes(resync))
         return;
     pthread_mutex_lock(&resync->lock);
     resync->compares = false;
     pthread_mutex_unlock(&resync->lock);
     uint32_t sent = send_stripes(resync);
     segment_fill_sessions(segment);
-    if (!wait_for(resync, 0, 0))
+    if (!wait_for_partner(resync, 0, 0))
         return;
     segment_fill_end(segment);
     uint64_t end = segment_changes_end(segment);
@@ -175,7 +176,7 @@ static void *resync_main(void *arg)
             continue;
         }
         pthread_mutex_unlock(&resync->lock);
-        fill(resync);
+        run_resync(resync);
         pthread_mutex_lock(&resync->lock);
         resync->busy = false;
     }
@@ -183,7 +184,7 @@ static void *resync_main(void *arg)
     return NULL;
 }
 
-uint64_t resync_filled(const struct resync *resync)
+uint64_t resync_progress_bytes(const struct resync *resync)
 {
     uint64_t size = segment_size(resync->segment), part = size / resync->stripes * atomic_load(&resync->followed);
     return atomic_load(&resync->compares) ? 0 : part < size ? part : size;
@@ -201,17 +202,17 @@ void resync_begin(struct resync *resync)
 {
     LOCK_GUARD(&resync->lock);
     MC_ASSERT(!resync->busy);
-    resync->compares = resync->wanted = resync->busy = true;
+    resync->compares = resync->requested = resync->busy = true;
     resync->applied = 0;
     resync->end = UINT64_MAX;
     memset(resync->differs, 0, (resync->stripes / BITS + 1) * sizeof *resync->differs);
     pthread_cond_signal(&resync->changed);
 }
 
-void resync_note(struct resync *resync, const uint32_t *stripes, size_t count)
+void resync_mark_differing(struct resync *resync, const uint32_t *stripes, size_t count)
 {
     LOCK_GUARD(&resync->lock);
-    for (size_t i = 0; i < count && resync->wanted && resync->compares; i++) {
+    for (size_t i = 0; i < count && resync->requested && resync->compares; i++) {
         uint64_t *word = &resync->differs[stripes[i] / BITS], bit = UINT64_C(1) << stripes[i] % BITS;
         if (stripes[i] >= resync->stripes || *word & bit)
             continue;
@@ -225,15 +226,15 @@ bool resync_applied(struct resync *resync, uint64_t applied)
 {
     LOCK_GUARD(&resync->lock);
     resync->applied = applied;
-    bool whole = resync->wanted && applied >= resync->end;
+    bool complete = resync->requested && applied >= resync->end;
     pthread_cond_signal(&resync->changed);
-    return whole;
+    return complete;
 }
 
 void resync_cancel(struct resync *resync)
 {
     LOCK_GUARD(&resync->lock);
-    resync->wanted = false;
+    resync->requested = false;
     pthread_cond_signal(&resync->changed);
 }
 

@@ -21,7 +21,7 @@ MUST_CHECK enum mcomp_status resync_start(struct resync **resync, struct segment
 void resync_stop(struct resync *resync);
 
 /** Returns how many bytes the copy has or is being sent, or 0 if that is not known yet. Thread-safe. */
-uint64_t resync_filled(const struct resync *resync);
+uint64_t resync_progress_bytes(const struct resync *resync);
 
 /* ---- called on the replication thread ---- */
 
@@ -32,7 +32,7 @@ bool resync_is_busy(struct resync *resync);
 void resync_begin(struct resync *resync);
 
 /** Reports stripes that differ. Call it before resync_applied() for the records with their checksums. */
-void resync_note(struct resync *resync, const uint32_t *stripes, size_t count);
+void resync_mark_differing(struct resync *resync, const uint32_t *stripes, size_t count);
 
 /** Reports that the copy has all records before `applied`. Returns true if the resync is complete. */
 bool resync_applied(struct resync *resync, uint64_t applied);

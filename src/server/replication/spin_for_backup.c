@@ -7,7 +7,7 @@
 #include "server/replication/primary.h"
 
 /** Returns true if polling again is worthwhile while replies are still waiting. */
-static bool goes_on(struct io_thread *io)
+static bool should_keep_spinning(struct io_thread *io)
 {
     struct spin *spin = &io->spin_for_backup.spin;
     if (ev_pending_count(io->loop) > 0 || !spin->began_ns) /* other work is pending, or something was confirmed */
@@ -15,40 +15,40 @@ static bool goes_on(struct io_thread *io)
     return spin_again(spin, clock_mono_ns());
 }
 
-static void turn_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
+static void idle_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
 {
     struct io_thread *io = watcher->data;
     struct primary *primary = io->server->node.primary;
     primary_look(primary);
-    io->spin_for_backup.go_on(io);
-    if (!LIST_EMPTY(&io->awaiting) && goes_on(io))
+    io->spin_for_backup.flush(io);
+    if (!LIST_EMPTY(&io->awaiting) && should_keep_spinning(io))
         return;
     ev_idle_stop(loop, watcher);
     atomic_store(&io->spin_for_backup.on, false);
-    io->spin_for_backup.go_on(io); /* catch earlier confirmations; later ones will wake us */
+    io->spin_for_backup.flush(io); /* catch earlier confirmations; later ones will wake us */
     if (!LIST_EMPTY(&io->awaiting) && !ev_is_active(watcher))
         primary_look_no_more(primary);
 }
 
-void spin_for_backup_open(struct io_thread *io, void (*go_on)(struct io_thread *io))
+void spin_for_backup_open(struct io_thread *io, void (*flush)(struct io_thread *io))
 {
-    io->spin_for_backup.go_on = go_on;
-    ev_idle_init(&io->spin_for_backup.turn, turn_cb);
-    ev_set_priority(&io->spin_for_backup.turn, EV_MAXPRI); /* run in every loop iteration, however busy clients are */
-    io->spin_for_backup.turn.data = io;
+    io->spin_for_backup.flush = flush;
+    ev_idle_init(&io->spin_for_backup.idle, idle_cb);
+    ev_set_priority(&io->spin_for_backup.idle, EV_MAXPRI); /* run in every loop iteration, however busy clients are */
+    io->spin_for_backup.idle.data = io;
 }
 
 bool spin_for_backup_begin(struct io_thread *io)
 {
     struct spin_for_backup *spin_for_backup = &io->spin_for_backup;
-    if (ev_is_active(&spin_for_backup->turn))
+    if (ev_is_active(&spin_for_backup->idle))
         return true;
     if (!io->server->node.primary || primary_mode(io->server->node.primary) != PARTNER_PAIRED)
         return false;
     if (spin_for_backup->spin.began_ns || !spin_begin(&spin_for_backup->spin, clock_mono_ns()))
         return false;
     atomic_store(&spin_for_backup->on, true);
-    ev_idle_start(io->loop, &spin_for_backup->turn);
+    ev_idle_start(io->loop, &spin_for_backup->idle);
     return true;
 }
 

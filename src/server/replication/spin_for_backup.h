@@ -14,14 +14,14 @@ struct io_thread;
 
 /** Busy-polling state, owned by the I/O thread. */
 struct spin_for_backup {
-    ev_idle turn;     /* Active while polling. */
+    ev_idle idle;     /* Active while polling. */
     struct spin spin; /* Times the wait of the first unconfirmed reply. */
     _Atomic bool on;  /* The thread is polling, and need not be woken. Readable by any thread. */
-    void (*go_on)(struct io_thread *io);
+    void (*flush)(struct io_thread *io);
 };
 
 /** Initializes the state. `flush` resumes the connections whose output has been confirmed. */
-void spin_for_backup_open(struct io_thread *io, void (*go_on)(struct io_thread *io));
+void spin_for_backup_open(struct io_thread *io, void (*flush)(struct io_thread *io));
 
 /** Call it when a reply is about to wait. Returns true if this thread will poll, which is the `spins` argument of feed_ask(). */
 bool spin_for_backup_begin(struct io_thread *io);

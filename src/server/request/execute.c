@@ -36,7 +36,7 @@ static __attribute__((noinline)) void log_and_count(const struct executor *with,
     traffic_count_request(reply->caller->traffic, request, done && !reply->aborted, payload);
 }
 
-static ALWAYS_INLINE void count(const struct executor *with, const struct wire_request *request, const struct reply *reply, uint64_t payload)
+static ALWAYS_INLINE void count_request(const struct executor *with, const struct wire_request *request, const struct reply *reply, uint64_t payload)
 {
     bool done = reply->status == MCOMP_OK;
     stats_count(with->stats, request->op, reply->status, done ? payload : 0);
@@ -48,7 +48,7 @@ static ALWAYS_INLINE void count(const struct executor *with, const struct wire_r
 
 void execute_count(const struct executor *with, const struct wire_request *request, const struct reply *reply, uint64_t payload)
 {
-    count(with, request, reply, payload);
+    count_request(with, request, reply, payload);
 }
 
 /* ---- one request ---- */
@@ -66,19 +66,19 @@ static enum executed read_directly(const struct node *node, const struct wire_re
 }
 
 /** Returns true if the request is too slow or too large for an I/O thread. */
-static inline bool is_long(const struct node *node, const struct operation *operation, uint64_t payload)
+static inline bool needs_worker(const struct node *node, const struct operation *operation, uint64_t payload)
 {
     return operation->is & OP_SLOW || (payload > node->inline_max && !(operation->is & (OP_AT_ONCE | OP_KEPT)));
 }
 
-static ALWAYS_INLINE enum executed run(const struct executor *with, const struct wire_request *request, uint64_t payload,
-                                       struct reply *reply)
+static ALWAYS_INLINE enum executed run_operation(const struct executor *with, const struct wire_request *request, uint64_t payload,
+                                                 struct reply *reply)
 {
     const struct operation *operation = &server_operations[request->op];
     if (!with->may_sleep) {
         if (request->op == WIRE_OP_READ && payload >= DIRECT_READ_BYTES && payload <= DIRECT_READ_MAX && !journal_writer_refuses(with->node->journal))
             return read_directly(with->node, request, reply);
-        if (is_long(with->node, operation, payload))
+        if (needs_worker(with->node, operation, payload))
             return EXECUTED_WORKER;
     }
     if ((uint64_t)(reply->limit - reply->at) < operation->reply(request)) {
@@ -91,8 +91,8 @@ static ALWAYS_INLINE enum executed run(const struct executor *with, const struct
     return executed;
 }
 
-static enum executed refuse(const struct executor *with, const struct wire_request *request, struct reply *reply,
-                            enum mcomp_status status, const char *text)
+static enum executed reject_request(const struct executor *with, const struct wire_request *request, struct reply *reply,
+                                    enum mcomp_status status, const char *text)
 {
     (void)reply_fail(with->node, request, reply, status, text);
     execute_count(with, request, reply, 0);
@@ -100,14 +100,14 @@ static enum executed refuse(const struct executor *with, const struct wire_reque
 }
 
 /** Rejects a request during a restore. Not inlined, to keep the text buffer off the stack of other requests. */
-static __attribute__((noinline)) enum executed refuse_while_restoring(const struct executor *with,
+static __attribute__((noinline)) enum executed reject_while_restoring(const struct executor *with,
                                                                       const struct wire_request *request, struct reply *reply)
 {
     char text[RESTORING_TEXT_BYTES];
-    return refuse(with, request, reply, MCOMP_UNAVAILABLE, restore_gate_text(with->node->gate, text));
+    return reject_request(with, request, reply, MCOMP_UNAVAILABLE, restore_gate_text(with->node->gate, text));
 }
 
-static __attribute__((noinline)) enum executed refuse_without_journal(const struct executor *with, const struct wire_request *request, struct reply *reply)
+static __attribute__((noinline)) enum executed reject_without_journal(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     struct journal_writer_status status;
     char text[REPLY_TEXT_BYTES], problem[REPLY_TEXT_BYTES - 128];
@@ -115,11 +115,11 @@ static __attribute__((noinline)) enum executed refuse_without_journal(const stru
     text_show(problem, sizeof problem, status.problem, strlen(status.problem)); /* escape it: it contains a file name */
     snprintf(text, sizeof text, "nothing was done, since the node cannot write its journal, and it tries again each second: %s", problem);
     reply->position = 0;
-    return refuse(with, request, reply, MCOMP_RESOURCE_EXHAUSTED, text);
+    return reject_request(with, request, reply, MCOMP_RESOURCE_EXHAUSTED, text);
 }
 
 /** Returns true if an OpenPart request may create a dictionary, job queue or event log. */
-static bool makes_part(const struct wire_request *request)
+static bool creates_part(const struct wire_request *request)
 {
     return request->full->open_part->dict || request->full->open_part->jobs || request->full->open_part->log;
 }
@@ -146,7 +146,7 @@ static uint64_t position_of_reads(const struct node *node, const struct wire_txn
 
 /** Returns the journal position that the reply must wait for, or UINT64_MAX for all records so far. Reads wait only for writes to the bytes
  *  that they read. Status requests do not wait, so they are answered even if the disk hangs. */
-static __attribute__((noinline)) uint64_t position_of(const struct node *node, const struct wire_request *request, const struct reply *reply)
+static __attribute__((noinline)) uint64_t journal_position_of(const struct node *node, const struct wire_request *request, const struct reply *reply)
 {
     switch (request->op) {
     case WIRE_OP_HELLO:
@@ -164,30 +164,30 @@ static __attribute__((noinline)) uint64_t position_of(const struct node *node, c
     case WIRE_OP_LOG_READ: return reply->position; /* these set their own position */
     case WIRE_OP_DICT_SCAN: return position_of_part(node, request->full->dict_scan->part);
     case WIRE_OP_JOB_SCAN: return position_of_part(node, request->full->job_scan->part);
-    case WIRE_OP_OPEN_PART: return makes_part(request) ? UINT64_MAX : position_of_part(node, request->full->open_part->part);
+    case WIRE_OP_OPEN_PART: return creates_part(request) ? UINT64_MAX : position_of_part(node, request->full->open_part->part);
     default: return UINT64_MAX;
     }
 }
 
 /** Returns true if the request must be treated as a write while the journal is failing. */
-static bool changes(const struct wire_request *request)
+static bool is_write(const struct wire_request *request)
 {
     switch (request->op) {
     case WIRE_OP_DECIDE: return false; /* decisions must proceed, or lines on other nodes would stay locked */
     case WIRE_OP_OPEN_SESSION: return true; /* sessions are needed only for writes */
-    case WIRE_OP_OPEN_PART: return makes_part(request);
+    case WIRE_OP_OPEN_PART: return creates_part(request);
     case WIRE_OP_MULTI: return !only_reads(request->txn);
     default: return server_operations[request->op].is & OP_CHANGES;
     }
 }
 
-static inline bool lacks_journal(const struct node *node, const struct wire_request *request)
+static inline bool is_blocked_by_journal(const struct node *node, const struct wire_request *request)
 {
-    return journal_writer_refuses(node->journal) && changes(request);
+    return journal_writer_refuses(node->journal) && is_write(request);
 }
 
 /** Returns true if the reply reveals data that a failing journal has not stored. An error is then better than a reply that never leaves. */
-static __attribute__((noinline)) bool tells_too_much(const struct node *node, const struct wire_request *request, const struct reply *reply)
+static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node *node, const struct wire_request *request, const struct reply *reply)
 {
     if (!journal_writer_refuses(node->journal) || reply->status != MCOMP_OK || reply->data)
         return false;
@@ -221,15 +221,15 @@ enum executed execute(const struct executor *with, const struct wire_request *re
     reply->position = UINT64_MAX;
     enum mcomp_status code = op_check(node, reply->caller, request, &err);
     if (code != MCOMP_OK)
-        return refuse(with, request, reply, code, err.text);
-    if (lacks_journal(node, request))
-        return refuse_without_journal(with, request, reply);
+        return reject_request(with, request, reply, code, err.text);
+    if (is_blocked_by_journal(node, request))
+        return reject_without_journal(with, request, reply);
     if (operation->is & OP_GUARDED && !(ticket = restore_gate_enter(node->gate, with->writer)))
-        return refuse_while_restoring(with, request, reply);
+        return reject_while_restoring(with, request, reply);
     if (is_old_epoch(node, request->region_epoch)) {
         if (ticket)
             restore_gate_leave(node->gate, with->writer, ticket);
-        return refuse(with, request, reply, MCOMP_ABORTED, OLD_EPOCH_TEXT);
+        return reject_request(with, request, reply, MCOMP_ABORTED, OLD_EPOCH_TEXT);
     }
     /* Clients must never see bytes that a restore is replacing. */
     MC_ASSERT(!MC_DEBUG || !ticket || segment_restore_get(node->segment, &(struct segment_restore){0}) == SEGMENT_RESTORE_NONE);
@@ -237,22 +237,22 @@ enum executed execute(const struct executor *with, const struct wire_request *re
         restore_gate_claim(node->gate, reply->caller->claim, request->operand);
     uint64_t payload = operation->payload(request);
     uint8_t *begin = reply->at;
-    bool is_told = true;
-    enum executed executed = run(with, request, payload, reply);
+    bool may_reply = true;
+    enum executed executed = run_operation(with, request, payload, reply);
     if (__builtin_expect(node->journal != NULL, 0)) {
-        reply->position = position_of(node, request, reply);
-        is_told = executed != EXECUTED_DONE || !tells_too_much(node, request, reply);
+        reply->position = journal_position_of(node, request, reply);
+        may_reply = executed != EXECUTED_DONE || !reveals_unjournaled_data(node, request, reply);
     }
-    if (executed == EXECUTED_DONE && is_told)
-        count(with, request, reply, payload);
+    if (executed == EXECUTED_DONE && may_reply)
+        count_request(with, request, reply, payload);
     if (reply->data)
         reply->ticket = ticket;
     else if (ticket)
         restore_gate_leave(node->gate, with->writer, ticket);
-    if (__builtin_expect(is_told, 1))
+    if (__builtin_expect(may_reply, 1))
         return executed;
     reply->at = begin;
-    return refuse_without_journal(with, request, reply);
+    return reject_without_journal(with, request, reply);
 }
 
 void execute_sent(const struct executor *with, const struct wire_request *request, const struct reply *reply)
@@ -264,12 +264,12 @@ void execute_sent(const struct executor *with, const struct wire_request *reques
 enum executed execute_refusal(const struct executor *with, const struct wire_request *request, struct reply *reply,
                               enum mcomp_status status, const char *text)
 {
-    bool may_come_again = status == MCOMP_RESOURCE_EXHAUSTED || (status == MCOMP_UNAVAILABLE && waiting_is_watching(reply->wait.kind));
-    if (may_come_again || !(server_operations[request->op].is & OP_RECORDED))
-        return refuse(with, request, reply, status, text);
+    bool is_retryable = status == MCOMP_RESOURCE_EXHAUSTED || (status == MCOMP_UNAVAILABLE && waiting_is_watching(reply->wait.kind));
+    if (is_retryable || !(server_operations[request->op].is & OP_RECORDED))
+        return reject_request(with, request, reply, status, text);
     uint32_t ticket = restore_gate_enter(with->node->gate, with->writer);
     if (!ticket)
-        return refuse_while_restoring(with, request, reply);
+        return reject_while_restoring(with, request, reply);
     enum executed executed = refuse_items(with, request, reply, status, text);
     MC_ASSERT(executed == EXECUTED_DONE); /* recording it takes no lock that requests wait for */
     execute_count(with, request, reply, 0);
@@ -285,7 +285,7 @@ struct tally {
     uint64_t bytes;
 };
 
-static ALWAYS_INLINE void add(struct tally *tally, uint64_t bytes)
+static ALWAYS_INLINE void tally_add(struct tally *tally, uint64_t bytes)
 {
     tally->count++;
     tally->bytes += bytes;
@@ -300,7 +300,7 @@ static ALWAYS_INLINE void count_short(const struct executor *with, const struct 
 }
 
 /** Returns the maximum length that the fast path handles. */
-static uint64_t longest(const struct node *node)
+static uint64_t short_length_max(const struct node *node)
 {
     uint64_t bytes = DIRECT_READ_BYTES - 1;
     bytes = bytes < node->max_message ? bytes : node->max_message;
@@ -308,7 +308,7 @@ static uint64_t longest(const struct node *node)
 }
 
 /** Writes the reply, except for the data of a Read. Returns where the data goes. */
-static ALWAYS_INLINE uint8_t *begin_reply(const struct request *request, uint8_t *out)
+static ALWAYS_INLINE uint8_t *put_reply_header(const struct request *request, uint8_t *out)
 {
     const struct wire_request *message = &request->message;
     if (request->id_bytes)
@@ -323,7 +323,7 @@ unsigned execute_short(const struct executor *with, const struct request *reques
     uint32_t ticket = restore_gate_enter(node->gate, with->writer);
     if (!ticket)
         return 0;
-    uint64_t length_max = longest(node);
+    uint64_t length_max = short_length_max(node);
     uint8_t *out = reply->at;
     struct tally reads = {0}, writes = {0};
     unsigned done = 0;
@@ -333,17 +333,17 @@ unsigned execute_short(const struct executor *with, const struct request *reques
         uint64_t offset = message->address - node->base, length = message->length;
         if (offset >= node->size || length > node->size - offset || length > length_max || (size_t)(reply->limit - out) < WIRE_HEADER_BYTES + length)
             break;
-        bool reads_it = message->op == WIRE_OP_READ;
-        if (caller->rights && rights_check(caller->rights, !reads_it, message->address, message->address + length, &refusal) != MCOMP_OK)
+        bool is_read = message->op == WIRE_OP_READ;
+        if (caller->rights && rights_check(caller->rights, !is_read, message->address, message->address + length, &refusal) != MCOMP_OK)
             break;
-        uint8_t *data = begin_reply(request, out);
-        if ((reads_it ? segment_read(node->segment, offset, length, data, false)
+        uint8_t *data = put_reply_header(request, out);
+        if ((is_read ? segment_read(node->segment, offset, length, data, false)
                       : segment_write(node->segment, with->writer, offset, length, message->data, false)) != SEGMENT_DONE)
             break;
         if (node->oplog)
             oplog_record(node->oplog, with->writer, &caller->client, message, MCOMP_OK);
-        out = data + (reads_it ? length : 0);
-        add(reads_it ? &reads : &writes, length);
+        out = data + (is_read ? length : 0);
+        tally_add(is_read ? &reads : &writes, length);
     }
     reply->at = out;
     restore_gate_leave(node->gate, with->writer, ticket);

@@ -20,7 +20,7 @@
 #include "config/config.h"
 #include "storage/segment/changes/changes.h"
 
-#define ROOM_BYTES (UINT64_C(64) << 20) /* Default ring capacity. A large max_message raises it. */
+#define RING_BYTES (UINT64_C(64) << 20) /* Default ring capacity. A large max_message raises it. */
 
 struct feed {
     struct feed_options options;
@@ -35,7 +35,7 @@ struct feed {
 
 /* ---- receivers ---- */
 
-static void look_whether_all_are_needed(struct feed *feed)
+static void update_needs_all(struct feed *feed)
 {
     bool all = false;
     for (const struct receiver *at = feed->receivers; at; at = at->next)
@@ -44,7 +44,7 @@ static void look_whether_all_are_needed(struct feed *feed)
 }
 
 /** Frees the records that all subscribed receivers have consumed. Returns false if none is subscribed. */
-static bool drop(struct feed *feed)
+static bool drop_consumed(struct feed *feed)
 {
     uint64_t until = UINT64_MAX;
     for (const struct receiver *at = feed->receivers; at; at = at->next)
@@ -66,30 +66,30 @@ uint64_t feed_begin(struct feed *feed, struct receiver *receiver, bool has_all)
     LOCK_GUARD(&feed->lock);
     MC_ASSERT(!receiver->takes);
     receiver->takes = true;
-    look_whether_all_are_needed(feed);
+    update_needs_all(feed);
     uint64_t first = segment_changes_start(feed->options.segment, has_all || receiver->needs_all);
     atomic_store(&receiver->taken, first);
     atomic_store(&receiver->has, first);
     return first;
 }
 
-static void leave(struct feed *feed, struct receiver *receiver, void (*when_none_is_left)(struct segment *segment))
+static void unsubscribe(struct feed *feed, struct receiver *receiver, void (*when_none_is_left)(struct segment *segment))
 {
     LOCK_GUARD(&feed->lock);
     receiver->takes = false;
-    look_whether_all_are_needed(feed);
-    if (!drop(feed))
+    update_needs_all(feed);
+    if (!drop_consumed(feed))
         when_none_is_left(feed->options.segment);
 }
 
 void feed_end(struct feed *feed, struct receiver *receiver)
 {
-    leave(feed, receiver, segment_changes_stop);
+    unsubscribe(feed, receiver, segment_changes_stop);
 }
 
 void feed_abandon(struct feed *feed, struct receiver *receiver)
 {
-    leave(feed, receiver, segment_changes_abandon);
+    unsubscribe(feed, receiver, segment_changes_abandon);
 }
 
 void feed_tell(struct feed *feed)
@@ -105,7 +105,7 @@ void feed_tell(struct feed *feed)
 void feed_advance(struct feed *feed, struct receiver *receiver)
 {
     pthread_mutex_lock(&feed->lock);
-    (void)drop(feed);
+    (void)drop_consumed(feed);
     pthread_mutex_unlock(&feed->lock);
     if (atomic_load(&receiver->awaited))
         feed_tell(feed);
@@ -135,7 +135,7 @@ uint64_t feed_position(const struct feed *feed)
 }
 
 /** Returns true if replies may currently run ahead of this receiver. */
-static bool is_lax(const struct receiver *receiver)
+static bool is_async(const struct receiver *receiver)
 {
     uint64_t until_ns = atomic_load_explicit(&receiver->lax_until_ns, memory_order_relaxed);
     return until_ns != 0 && clock_coarse_ns() < until_ns;
@@ -145,12 +145,12 @@ static bool is_lax(const struct receiver *receiver)
 static bool is_any_awaited(const struct feed *feed, bool all)
 {
     for (const struct receiver *at = feed->receivers; at; at = at->next)
-        if (atomic_load(&at->awaited) && (all || !is_lax(at)))
+        if (atomic_load(&at->awaited) && (all || !is_async(at)))
             return true;
     return false;
 }
 
-static struct feed_ticket ask(struct feed *feed, uint64_t position, bool spins, bool all)
+static struct feed_ticket request_confirmation(struct feed *feed, uint64_t position, bool spins, bool all)
 {
     if (!is_any_awaited(feed, all) && !atomic_load(&feed->over))
         return (struct feed_ticket){0};
@@ -163,12 +163,12 @@ static struct feed_ticket ask(struct feed *feed, uint64_t position, bool spins, 
 
 struct feed_ticket feed_ask(struct feed *feed, uint64_t position, bool spins)
 {
-    return ask(feed, position, spins, false);
+    return request_confirmation(feed, position, spins, false);
 }
 
 struct feed_ticket feed_ask_all(struct feed *feed, uint64_t position, bool spins)
 {
-    return ask(feed, position, spins, true);
+    return request_confirmation(feed, position, spins, true);
 }
 
 bool feed_has_confirmed(const struct feed *feed, const struct feed_ticket *ticket)
@@ -185,7 +185,7 @@ bool feed_wait(struct feed *feed)
 {
     if (!feed)
         return true;
-    struct feed_ticket ticket = ask(feed, feed_position(feed), false, true);
+    struct feed_ticket ticket = request_confirmation(feed, feed_position(feed), false, true);
     if (feed_has_confirmed(feed, &ticket))
         return true;
     LOCK_GUARD(&feed->wait_lock);
@@ -197,22 +197,22 @@ bool feed_wait(struct feed *feed)
     return confirmed;
 }
 
-static void end_waiting(struct feed *feed, _Atomic bool *why)
+static void abort_waits(struct feed *feed, _Atomic bool *flag)
 {
     LOCK_GUARD(&feed->wait_lock);
-    atomic_store(why, true);
+    atomic_store(flag, true);
     pthread_cond_broadcast(&feed->changed);
 }
 
 void feed_begin_stop(struct feed *feed)
 {
     if (feed)
-        end_waiting(feed, &feed->stopping);
+        abort_waits(feed, &feed->stopping);
 }
 
 void feed_set_over(struct feed *feed)
 {
-    end_waiting(feed, &feed->over);
+    abort_waits(feed, &feed->over);
 }
 
 bool feed_is_over(const struct feed *feed)
@@ -225,7 +225,7 @@ bool feed_is_over(const struct feed *feed)
 uint64_t feed_room(const struct config *config)
 {
     uint64_t least = changes_room_min(config->server.max_message < config->segment_size ? config->server.max_message : config->segment_size);
-    return least > ROOM_BYTES ? least : ROOM_BYTES;
+    return least > RING_BYTES ? least : RING_BYTES;
 }
 
 enum mcomp_status feed_open(struct feed **out, const struct feed_options *options, struct err *err)

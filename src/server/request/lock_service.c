@@ -20,7 +20,7 @@
  * once. A client that is partitioned meanwhile loses its lease, and its fence keeps it from doing harm. */
 #define GRACE_NS UINT64_C(5000000000)
 #define TICKET_BYTES 10u        /* Maximum length of a ticket as a varint. */
-#define CLOSED_NS 50000000u        /* Interval for checking whether a restore has finished. */
+#define RESTORE_POLL_NS 50000000u        /* Interval for checking whether a restore has finished. */
 
 struct lock_service {
     const struct node *node; /* borrowed */
@@ -99,7 +99,7 @@ static const struct {
     const char *text;
 } refusals[] = {
     [OWNERS_FULL] = {MCOMP_RESOURCE_EXHAUSTED, "the node has no room for more locks, owners or requests that wait for locks; try again later"},
-    [OWNERS_MANY] = {MCOMP_FAILED_PRECONDITION, "the client has 16384 locks and waiting requests on this node, which is the maximum: release some, or use "
+    [OWNERS_TOO_MANY] = {MCOMP_FAILED_PRECONDITION, "the client has 16384 locks and waiting requests on this node, which is the maximum: release some, or use "
                                                 "another client"},
     [OWNERS_LATER] = {MCOMP_UNAVAILABLE, "the request was not executed: the lock cannot be changed at this moment, the owner's lease is over, or the node is "
                                          "stopping; send it again"},
@@ -110,9 +110,9 @@ static const struct {
     [OWNERS_MISUSE] = {MCOMP_FAILED_PRECONDITION, "the owner has used this ticket for another lock, or in another way: use each number once"},
 };
 
-static enum executed refuse(const struct executor *with, const struct wire_request *request, struct reply *reply, enum owners_says says)
+static enum executed reply_error(const struct executor *with, const struct wire_request *request, struct reply *reply, enum owners_says outcome)
 {
-    return reply_fail(with->node, request, reply, refusals[says].status, refusals[says].text);
+    return reply_fail(with->node, request, reply, refusals[outcome].status, refusals[outcome].text);
 }
 
 static Mcomp__V1__TakeResult take_result(const struct owners_taken *taken)
@@ -128,28 +128,28 @@ static Mcomp__V1__TakeResult take_result(const struct owners_taken *taken)
 
 /** Builds the reply to a waiting request and hands it back to its I/O thread. `result` is used only for OWNERS_DONE. If out of memory, the
  *  connection is closed instead. */
-static void answer_waiting(struct lock_service *locks, struct kept *kept, enum owners_says says, Mcomp__V1__Response__ResultCase which, void *result)
+static void reply_to_waiter(struct lock_service *locks, struct kept *kept, enum owners_says outcome, Mcomp__V1__Response__ResultCase which, void *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(kept->request.message.id, which, result);
-    kept->status = refusals[says].status;
-    size_t room = says == OWNERS_DONE ? wire_message_frame_bytes(&response.base) : REPLY_SMALL_BYTES;
-    kept->reply = malloc(room);
+    kept->status = refusals[outcome].status;
+    size_t capacity = outcome == OWNERS_DONE ? wire_message_frame_bytes(&response.base) : REPLY_SMALL_BYTES;
+    kept->reply = malloc(capacity);
     if (kept->reply) {
-        const uint8_t *end = says == OWNERS_DONE ? wire_put_message(kept->reply, &response.base)
-                                                 : reply_put_error(locks->node, kept->reply, &kept->request.message, kept->status, refusals[says].text);
+        const uint8_t *end = outcome == OWNERS_DONE ? wire_put_message(kept->reply, &response.base)
+                                                 : reply_put_error(locks->node, kept->reply, &kept->request.message, kept->status, refusals[outcome].text);
         kept->reply_bytes = (size_t)(end - kept->reply);
     }
     waiting_release(locks->node->waiting, kept);
     request_return(kept);
 }
 
-static void taken_cb(void *arg, void *request, enum owners_says says, const struct owners_taken *taken)
+static void taken_cb(void *arg, void *request, enum owners_says outcome, const struct owners_taken *taken)
 {
     Mcomp__V1__TakeResult result = take_result(taken);
-    answer_waiting(arg, request, says, MCOMP__V1__RESPONSE__RESULT_TAKE, &result);
+    reply_to_waiter(arg, request, outcome, MCOMP__V1__RESPONSE__RESULT_TAKE, &result);
 }
 
-static void seen_cb(void *arg, void *request, enum owners_says says, const struct owners_lock *lock)
+static void seen_cb(void *arg, void *request, enum owners_says outcome, const struct owners_lock *lock)
 {
     struct kept *kept = request;
     struct owners_view view;
@@ -176,19 +176,19 @@ static void seen_cb(void *arg, void *request, enum owners_says says, const struc
     const struct node *node = ((struct lock_service *)arg)->node;
     if (node->journal)
         kept->position = segment_journal_seen(node->segment, kept->request.message.address - node->base, 8);
-    answer_waiting(arg, kept, one ? says : OWNERS_FULL, MCOMP__V1__RESPONSE__RESULT_HOLDERS, &result);
+    reply_to_waiter(arg, kept, one ? outcome : OWNERS_FULL, MCOMP__V1__RESPONSE__RESULT_HOLDERS, &result);
     free(one);
 }
 
 /* ---- mutex and callbacks ---- */
 
-static void enter(struct lock_service *locks, uint32_t writer)
+static void acquire_service(struct lock_service *locks, uint32_t writer)
 {
     pthread_mutex_lock(&locks->lock);
     locks->writer = writer;
 }
 
-static void leave(struct lock_service *locks)
+static void release_service(struct lock_service *locks)
 {
     uint64_t due_ns = owners_due_ns(locks->owners);
     due_ns = due_ns > locks->closed_until_ns ? due_ns : locks->closed_until_ns;
@@ -199,11 +199,11 @@ static void leave(struct lock_service *locks)
     pthread_mutex_unlock(&locks->lock);
 }
 
-static bool swap_cb(void *arg, uint64_t address, uint64_t *found, uint64_t wanted)
+static bool swap_cb(void *arg, uint64_t address, uint64_t *found, uint64_t params)
 {
     struct lock_service *locks = arg;
     const struct node *node = locks->node;
-    enum segment_outcome outcome = segment_cas(node->segment, locks->writer, address - node->base, *found, wanted, found, false);
+    enum segment_outcome outcome = segment_cas(node->segment, locks->writer, address - node->base, *found, params, found, false);
     if (outcome == SEGMENT_BUSY)
         locks->busy = address;
     return outcome == SEGMENT_DONE;
@@ -235,7 +235,7 @@ static bool may_hold_cb(void *arg UNUSED, const struct owners_contact *contact, 
 
 /* ---- requests ---- */
 
-static struct owners_id id_of(const struct caller *caller, const ProtobufCBinaryData *owner)
+static struct owners_id owner_id_of(const struct caller *caller, const ProtobufCBinaryData *owner)
 {
     struct owners_id id = {.user = caller->owner};
     memcpy(id.bytes, owner->data, OWNERS_ID_BYTES);
@@ -250,10 +250,10 @@ static struct owners_contact *contact_of(const struct caller *caller)
 }
 
 /** Retains the request until the lock service replies. Returns NULL if out of memory or if the user has too many waiting requests. */
-static struct kept *keep(const struct executor *with, const struct wire_request *request, const struct reply *reply)
+static struct kept *retain_request(const struct executor *with, const struct wire_request *request, const struct reply *reply)
 {
-    const struct request asked = {.message = *request};
-    struct kept *kept = request_keep(reply->caller->conn, &asked, NULL, false);
+    const struct request args = {.message = *request};
+    struct kept *kept = request_retain(reply->caller->conn, &args, NULL, false);
     if (!kept || waiting_hold(with->node->waiting, kept))
         return kept;
     request_free(kept);
@@ -264,42 +264,42 @@ enum executed run_take(const struct executor *with, const struct wire_request *r
 {
     struct lock_service *locks = with->node->locks;
     const struct caller *caller = reply->caller;
-    const Mcomp__V1__Take *wanted = request->full->take;
-    const struct owners_request asked = {.id = id_of(caller, &wanted->owner), .ticket = wanted->ticket, .address = wanted->address, .value = wanted->value,
-                                         .memory = wanted->memory, .shared = wanted->shared, .wait_ms = wanted->wait_ms, .lease_ms = wanted->lease_ms,
-                                         .waited_ns = wanted->waited_us < UINT64_MAX / 1000u ? 1000u * wanted->waited_us : 0, .name = wanted->name,
-                                         .user = caller->client.who};
+    const Mcomp__V1__Take *params = request->full->take;
+    const struct owners_request args = {.id = owner_id_of(caller, &params->owner), .ticket = params->ticket, .address = params->address, .value = params->value,
+                                        .memory = params->memory, .shared = params->shared, .wait_ms = params->wait_ms, .lease_ms = params->lease_ms,
+                                        .waited_ns = params->waited_us < UINT64_MAX / 1000u ? 1000u * params->waited_us : 0, .name = params->name,
+                                        .user = caller->client.who};
     struct owners_taken taken = {0};
     struct owners_ticket *ticket;
     uint64_t now_ns = clock_mono_ns();
-    enter(locks, with->writer);
-    enum owners_says says = owners_take(locks->owners, contact_of(caller), &asked, now_ns, &taken, &ticket);
-    if (says == OWNERS_WAITS) {
-        struct kept *kept = keep(with, request, reply);
+    acquire_service(locks, with->writer);
+    enum owners_says outcome = owners_take(locks->owners, contact_of(caller), &args, now_ns, &taken, &ticket);
+    if (outcome == OWNERS_WAITS) {
+        struct kept *kept = retain_request(with, request, reply);
         bool held;
         if (kept)
             owners_attach(ticket, kept);
         else
-            says = owners_release(locks->owners, contact_of(caller), &asked, now_ns, &held) == OWNERS_DONE ? OWNERS_FULL : OWNERS_LATER;
+            outcome = owners_release(locks->owners, contact_of(caller), &args, now_ns, &held) == OWNERS_DONE ? OWNERS_FULL : OWNERS_LATER;
     }
-    leave(locks);
-    if (says == OWNERS_WAITS)
+    release_service(locks);
+    if (outcome == OWNERS_WAITS)
         return EXECUTED_KEPT;
     Mcomp__V1__TakeResult result = take_result(&taken);
-    return says == OWNERS_DONE ? reply_end(reply, wire_put_take_result(reply->at, request->id, &result)) : refuse(with, request, reply, says);
+    return outcome == OWNERS_DONE ? reply_end(reply, wire_put_take_result(reply->at, request->id, &result)) : reply_error(with, request, reply, outcome);
 }
 
 enum executed run_release(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     struct lock_service *locks = with->node->locks;
-    const Mcomp__V1__Release *wanted = request->full->release;
-    const struct owners_request asked = {.id = id_of(reply->caller, &wanted->owner), .ticket = wanted->ticket, .address = wanted->address,
-                                         .value = wanted->value, .memory = wanted->memory};
+    const Mcomp__V1__Release *params = request->full->release;
+    const struct owners_request args = {.id = owner_id_of(reply->caller, &params->owner), .ticket = params->ticket, .address = params->address,
+                                        .value = params->value, .memory = params->memory};
     bool held;
-    enter(locks, with->writer);
-    enum owners_says says = owners_release(locks->owners, contact_of(reply->caller), &asked, clock_mono_ns(), &held);
-    leave(locks);
-    return says == OWNERS_DONE ? reply_end(reply, wire_put_release_result(reply->at, request->id, held)) : refuse(with, request, reply, says);
+    acquire_service(locks, with->writer);
+    enum owners_says outcome = owners_release(locks->owners, contact_of(reply->caller), &args, clock_mono_ns(), &held);
+    release_service(locks);
+    return outcome == OWNERS_DONE ? reply_end(reply, wire_put_release_result(reply->at, request->id, held)) : reply_error(with, request, reply, outcome);
 }
 
 uint64_t size_keep_owner_reply(const struct wire_request *request UNUSED)
@@ -310,57 +310,57 @@ uint64_t size_keep_owner_reply(const struct wire_request *request UNUSED)
 enum executed run_keep_owner(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     struct lock_service *locks = with->node->locks;
-    const Mcomp__V1__KeepOwner *wanted = request->full->keep_owner;
-    const struct owners_id id = id_of(reply->caller, &wanted->owner);
+    const Mcomp__V1__KeepOwner *params = request->full->keep_owner;
+    const struct owners_id id = owner_id_of(reply->caller, &params->owner);
     Mcomp__V1__KeepOwnerResult result = MCOMP__V1__KEEP_OWNER_RESULT__INIT;
     uint64_t lost[OWNERS_TOLD_MAX];
     bool known;
-    enter(locks, with->writer);
-    enum owners_says says = owners_keep(locks->owners, contact_of(reply->caller), &id, wanted->end, clock_mono_ns(), &known, lost, &result.n_lost);
-    leave(locks);
+    acquire_service(locks, with->writer);
+    enum owners_says outcome = owners_keep(locks->owners, contact_of(reply->caller), &id, params->end, clock_mono_ns(), &known, lost, &result.n_lost);
+    release_service(locks);
     result.known = known;
     result.lost = lost;
-    return says == OWNERS_DONE ? reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_KEEP_OWNER, &result) : refuse(with, request, reply, says);
+    return outcome == OWNERS_DONE ? reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_KEEP_OWNER, &result) : reply_error(with, request, reply, outcome);
 }
 
 enum executed run_holders(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     struct lock_service *locks = with->node->locks;
-    const Mcomp__V1__Holders *wanted = request->full->holders;
-    struct kept *kept = keep(with, request, reply);
+    const Mcomp__V1__Holders *params = request->full->holders;
+    struct kept *kept = retain_request(with, request, reply);
     if (!kept)
-        return refuse(with, request, reply, OWNERS_FULL);
-    enter(locks, with->writer);
-    enum owners_says says =
-        owners_watch(locks->owners, contact_of(reply->caller), wanted->address, wanted->seen, wanted->wait_ms, clock_mono_ns(), kept);
-    leave(locks);
-    if (says == OWNERS_WAITS)
+        return reply_error(with, request, reply, OWNERS_FULL);
+    acquire_service(locks, with->writer);
+    enum owners_says outcome =
+        owners_watch(locks->owners, contact_of(reply->caller), params->address, params->seen, params->wait_ms, clock_mono_ns(), kept);
+    release_service(locks);
+    if (outcome == OWNERS_WAITS)
         return EXECUTED_KEPT;
     waiting_release(with->node->waiting, kept);
     request_free(kept);
-    return refuse(with, request, reply, says);
+    return reply_error(with, request, reply, outcome);
 }
 
 /** Calls `what` under the mutex, if the connection has used locks. */
-static void tell(struct conn *conn, void (*what)(struct owners *owners, struct owners_contact *contact, uint64_t now_ns))
+static void notify_owners(struct conn *conn, void (*what)(struct owners *owners, struct owners_contact *contact, uint64_t now_ns))
 {
     struct lock_service *locks = conn->io->server->node.locks;
     if (!conn->contact.number)
         return;
-    enter(locks, conn->io->index);
+    acquire_service(locks, conn->io->index);
     what(locks->owners, &conn->contact, clock_mono_ns());
-    leave(locks);
+    release_service(locks);
 }
 
-void lock_service_lost(struct conn *conn)
+void lock_service_disconnect(struct conn *conn)
 {
-    tell(conn, owners_disconnected);
+    notify_owners(conn, owners_disconnected);
     conn->contact.number = 0;
 }
 
 void lock_service_renew_rights(struct conn *conn)
 {
-    tell(conn, owners_ask_again);
+    notify_owners(conn, owners_recheck_rights);
 }
 
 enum owners_need lock_service_needs(const struct conn *conn)
@@ -386,23 +386,23 @@ static void wait_for_word(struct lock_service *locks)
 }
 
 /** Runs the lock timers. Called on a worker. */
-static void tick(struct task *task, const struct executor *with)
+static void run_timers(struct task *task, const struct executor *with)
 {
     struct lock_service *locks = (struct lock_service *)(void *)((char *)task - offsetof(struct lock_service, tick.task));
     uint32_t ticket = restore_gate_enter(locks->node->gate, with->writer);
     if (ticket)
         wait_for_word(locks);
-    enter(locks, with->writer);
+    acquire_service(locks, with->writer);
     uint64_t now_ns = clock_mono_ns();
     if (ticket && !locks->stopping) {
         owners_tick(locks->owners, now_ns);
     } else if (!ticket) { /* during a restore, leases cannot be renewed and lock words cannot be written */
-        locks->closed_until_ns = now_ns + CLOSED_NS;
-        owners_pardon(locks->owners, now_ns + OWNERS_AWAY_NS);
+        locks->closed_until_ns = now_ns + RESTORE_POLL_NS;
+        owners_extend_leases(locks->owners, now_ns + OWNERS_AWAY_NS);
     }
     atomic_store(&locks->tick.rang, false);
     locks->tick_ns = UINT64_MAX;
-    leave(locks);
+    release_service(locks);
     if (ticket)
         restore_gate_leave(locks->node->gate, with->writer, ticket);
 }
@@ -410,7 +410,7 @@ static void tick(struct task *task, const struct executor *with)
 /* ---- startup and shutdown ---- */
 
 /** Returns an ID for the memory's contents that changes whenever a snapshot is loaded. */
-static uint64_t memory_of(const struct segment *segment)
+static uint64_t memory_id_of(const struct segment *segment)
 {
     struct segment_restore last;
     (void)segment_restore_get(segment, &last);
@@ -432,9 +432,9 @@ static bool is_unrestored_copy(const struct segment *segment)
 
 void lock_service_restored(struct lock_service *locks, uint32_t writer)
 {
-    enter(locks, writer);
-    owners_restored(locks->owners, memory_of(locks->node->segment), clock_mono_ns());
-    leave(locks);
+    acquire_service(locks, writer);
+    owners_restored(locks->owners, memory_id_of(locks->node->segment), clock_mono_ns());
+    release_service(locks);
 }
 
 struct owners_counts lock_service_count(struct lock_service *locks)
@@ -451,14 +451,14 @@ enum mcomp_status lock_service_start(struct lock_service **out, const struct nod
     uint64_t now_ns = clock_mono_ns();
     const struct owners_options options = {.calls = {.swap = swap_cb, .read = read_cb, .reserve = reserve_cb, .taken = taken_cb, .seen = seen_cb,
                                                      .may_hold = may_hold_cb, .arg = locks},
-                                           .memory = memory_of(node->segment),
+                                           .memory = memory_id_of(node->segment),
                                            .never_restored = memory == LOCK_MEMORY_KEPT && is_unrestored_copy(node->segment),
                                            .utc_ns = clock_utc_ns(),
                                            .grace_ns = memory == LOCK_MEMORY_KEPT ? GRACE_NS : 0,
                                            .replaced = memory == LOCK_MEMORY_REPLACED,
                                            .bytes_max = BYTES_MAX,
                                            .seed = now_ns ^ (uintptr_t)locks};
-    *locks = (struct lock_service){.node = node, .tick.task.run = tick, .tick_ns = UINT64_MAX};
+    *locks = (struct lock_service){.node = node, .tick.task.run = run_timers, .tick_ns = UINT64_MAX};
     enum mcomp_status code = owners_open(&locks->owners, &options, now_ns, err);
     if (code != MCOMP_OK) {
         free(locks);

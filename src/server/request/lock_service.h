@@ -26,7 +26,7 @@ void lock_service_stop(struct lock_service *locks);
 void lock_service_free(struct lock_service *locks);
 
 /** Handles a closing connection. Its lock owners have a short time to reconnect. */
-void lock_service_lost(struct conn *conn);
+void lock_service_disconnect(struct conn *conn);
 
 /** Returns whether an idle connection must stay open, or be closed, for the sake of its client's locks. */
 enum owners_need lock_service_needs(const struct conn *conn);

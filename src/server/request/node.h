@@ -30,8 +30,8 @@ struct node {
     struct journal_writer *journal; /* NULL without a journal. */
     struct oplog *oplog;         /* NULL without an operation log. */
     /** Fails back to the home process, which must be the backup. Thread-safe. NULL in the home process and in a grid with one copy. */
-    void (*go_home)(void *arg);
-    void *go_home_arg;
+    void (*fail_back)(void *arg);
+    void *fail_back_arg;
     uint64_t base;               /* Grid address of the segment's first byte. */
     uint64_t size;               /* Segment size in bytes. */
     uint64_t max_message;        /* Maximum payload in bytes: the configured limit, capped at the segment size. */

@@ -103,12 +103,12 @@ static enum mcomp_status check_item(const struct node *node, const struct rights
     return code == MCOMP_OK && item->kind == TXN_ITEM_WRITE ? check_drop(node, rights, item, err) : code;
 }
 
-static enum mcomp_status check_manager(const struct rights *rights, const char *doing, struct err *err)
+static enum mcomp_status check_admin(const struct rights *rights, const char *action, struct err *err)
 {
     char who[IDENTITY_TEXT_BYTES];
     if (rights->who.role == IDENTITY_ADMIN)
         return MCOMP_OK;
-    return err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s: use the certificate of an administrator", identity_text(&rights->who, who), doing);
+    return err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s: use the certificate of an administrator", identity_text(&rights->who, who), action);
 }
 
 static enum mcomp_status check_recovery(const struct rights *rights, const struct wire_request *request, struct err *err)
@@ -174,7 +174,7 @@ enum mcomp_status op_check_rights(const struct node *node, const struct rights *
     case RIGHT_TO_RECOVER:
         return check_recovery(rights, request, err);
     case RIGHT_TO_MANAGE:
-        return check_manager(rights, request->op == WIRE_OP_END_CLIENTS ? "end connections" : "switch copies off", err);
+        return check_admin(rights, request->op == WIRE_OP_END_CLIENTS ? "end connections" : "switch copies off", err);
     }
     return err_set(err, MCOMP_PERMISSION_DENIED, "no user may use this operation");
 }

@@ -15,14 +15,14 @@
 #define STATUS_COUNTS 7u /* Number of operation counters in StatusResult. */
 
 /** Returns true if the client's rights allow direct reads of the node's memory. */
-static bool reads_all(const struct node *node, const struct rights *rights)
+static bool may_read_directly(const struct node *node, const struct rights *rights)
 {
     struct err err;
     return !context_own() || (rights && rights_check(rights, false, 0, config_grid_bytes(node->config), &err) == MCOMP_OK);
 }
 
 /** Records whether the client uses the grid's last page for its own data. An existing region directory takes precedence. */
-static void take_end_use(const struct node *node, const struct rights *rights, Mcomp__V1__EndUse use)
+static void record_end_use(const struct node *node, const struct rights *rights, Mcomp__V1__EndUse use)
 {
     uint64_t end = config_grid_bytes(node->config);
     uint8_t header[REGION_HEADER_BYTES];
@@ -41,7 +41,7 @@ enum executed run_hello(const struct executor *with, const struct wire_request *
     const struct node *node = with->node;
     uint64_t original = segment_copy_of(node->segment); /* the ID survives a failover, and disabling copies after it: no data was lost */
     Mcomp__V1__HelloResult result = MCOMP__V1__HELLO_RESULT__INIT;
-    take_end_use(node, reply->caller->rights, request->full->hello->end_use);
+    record_end_use(node, reply->caller->rights, request->full->hello->end_use);
     result.protocol_version = 1;
     result.grid = (char *)node->config->grid;
     result.segment_size = node->size;
@@ -52,7 +52,7 @@ enum executed run_hello(const struct executor *with, const struct wire_request *
     result.segment_id = original ? original : segment_info(node->segment).id;
     result.region_epoch = segment_region_epoch(node->segment);
     result.server = (char *)SERVER_NAME;
-    if (reads_all(node, reply->caller->rights) && !(node->oplog && node->config->oplog.reads)) /* direct reads would bypass a log of all reads */
+    if (may_read_directly(node, reply->caller->rights) && !(node->oplog && node->config->oplog.reads)) /* direct reads would bypass a log of all reads */
         result.local_reads = segment_reading(node->segment);
     result.unix_socket = node->unix_socket;
     result.unix_key = node->unix_key;
@@ -69,18 +69,18 @@ enum executed run_hello(const struct executor *with, const struct wire_request *
 
 uint64_t size_status_reply(const struct wire_request *request)
 {
-    return size_small(request) + (context_own() ? GUESTS_TOLD_MAX * GUEST_BYTES : 0);
+    return size_small(request) + (context_own() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0);
 }
 
 /** Initializes a StatusResult with the constant fields and zeroed counters. */
-static void begin_status(const struct node *node, Mcomp__V1__StatusResult *result, Mcomp__V1__OperationCount counts[STATUS_COUNTS])
+static void init_status(const struct node *node, Mcomp__V1__StatusResult *result, Mcomp__V1__OperationCount counts[STATUS_COUNTS])
 {
     *result = (Mcomp__V1__StatusResult)MCOMP__V1__STATUS_RESULT__INIT;
-    Mcomp__V1__OperationCount **const places[STATUS_COUNTS] = {
+    Mcomp__V1__OperationCount **const fields[STATUS_COUNTS] = {
         &result->read, &result->write, &result->fetch_add, &result->compare_and_swap, &result->multi, &result->other, &result->transaction};
     for (size_t i = 0; i < STATUS_COUNTS; i++) {
         counts[i] = (Mcomp__V1__OperationCount)MCOMP__V1__OPERATION_COUNT__INIT;
-        *places[i] = &counts[i];
+        *fields[i] = &counts[i];
     }
     result->grid = (char *)node->config->grid;
     result->node = node->number;
@@ -90,10 +90,10 @@ static void begin_status(const struct node *node, Mcomp__V1__StatusResult *resul
 }
 
 /** Removes everything about the activity of other users from the status. */
-static void hide_others(const struct node *node, Mcomp__V1__StatusResult *result, Mcomp__V1__OperationCount counts[STATUS_COUNTS])
+static void redact_status(const struct node *node, Mcomp__V1__StatusResult *result, Mcomp__V1__OperationCount counts[STATUS_COUNTS])
 {
     const Mcomp__V1__StatusResult all = *result;
-    begin_status(node, result, counts);
+    init_status(node, result, counts);
     result->segment_id = all.segment_id;
     result->uptime_ms = all.uptime_ms;
     result->restore_state = all.restore_state;
@@ -109,10 +109,10 @@ enum executed run_status(const struct executor *with, const struct wire_request 
     const struct node *node = with->node;
     Mcomp__V1__OperationCount counts[STATUS_COUNTS];
     Mcomp__V1__StatusResult result;
-    begin_status(node, &result, counts);
+    init_status(node, &result, counts);
     server_fill_status(reply->caller->conn->io->server, &result);
     if (!reply->caller->may_monitor)
-        hide_others(node, &result, counts);
+        redact_status(node, &result, counts);
     else if (result.secure)
         connected_users_fill(with->arena, &result);
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &result);
@@ -121,10 +121,10 @@ enum executed run_status(const struct executor *with, const struct wire_request 
 /* ---- EndCopies: one step of the return to a single copy (docs/copies.md) ---- */
 
 /** Starts a failback from the second process if the home process is in sync. Describes the progress in `text`. */
-static void go_home(const struct node *node, char text[REPLY_TEXT_BYTES])
+static void fail_back(const struct node *node, char text[REPLY_TEXT_BYTES])
 {
     if (primary_mode(node->primary) == PARTNER_PAIRED) {
-        node->go_home(node->go_home_arg);
+        node->fail_back(node->fail_back_arg);
         snprintf(text, REPLY_TEXT_BYTES, "the home process is taking over from the second one");
         return;
     }
@@ -141,11 +141,11 @@ enum executed run_end_copies(const struct executor *with, const struct wire_requ
         return reply_fail(node, request, reply, MCOMP_FAILED_PRECONDITION, "the node has lost its memory: see 'mcomp recover' first");
     if (!node->primary) {
         result.done = true;
-    } else if (node->go_home) {
-        go_home(node, text);
+    } else if (node->fail_back) {
+        fail_back(node, text);
     } else {
-        primary_end(node->primary);
-        result.done = primary_has_ended(node->primary);
+        primary_disable_copies(node->primary);
+        result.done = primary_copies_disabled(node->primary);
         if (!result.done)
             snprintf(text, sizeof text, "the second process is being taken out, which takes a majority of the council");
     }

@@ -10,18 +10,18 @@
 #include "server/conn/io_thread.h"
 
 /** Implements reply->grow. */
-static const char *grow(struct reply *reply, uint64_t bytes)
+static const char *grow_reply(struct reply *reply, uint64_t bytes)
 {
     struct kept *kept = reply->kept;
     struct buffers *buffers = &kept->conn->io->server->buffers;
-    _Atomic uint64_t *own = &kept->caller.tenant->buffered;
-    if (buffers_are_full(buffers, own))
+    _Atomic uint64_t *tenant_bytes = &kept->caller.tenant->buffered;
+    if (buffers_are_full(buffers, tenant_bytes))
         return BUFFERS_UNREAD_TEXT;
     uint8_t *larger = realloc(kept->reply, bytes);
     if (!larger)
         return REPLY_NO_MEMORY_TEXT;
-    buffers_count(&buffers->in, kept->room, bytes);
-    buffers_count(own, kept->room, bytes);
+    buffers_account(&buffers->in, kept->room, bytes);
+    buffers_account(tenant_bytes, kept->room, bytes);
     kept->bytes += bytes - kept->room;
     kept->room = bytes;
     kept->reply = reply->at = larger;
@@ -36,7 +36,7 @@ static bool may_write(const struct rights *rights, const struct wire_request *me
 }
 
 /** Sets kept->refusal if the client has lost rights or the deadline has passed. */
-static void look_at_time_and_rights(struct kept *kept)
+static void check_deadline_and_rights(struct kept *kept)
 {
     if (kept->refusal == MCOMP_OK && atomic_load_explicit(&kept->conn->revocations, memory_order_relaxed) != kept->revocations) {
         kept->refusal = MCOMP_UNAVAILABLE;
@@ -48,16 +48,16 @@ static void look_at_time_and_rights(struct kept *kept)
 }
 
 /** Executes a retained request on a worker. */
-static void run(struct task *task, const struct executor *with)
+static void run_request(struct task *task, const struct executor *with)
 {
     struct kept *kept = (struct kept *)task;
     struct wire_request message;
-    struct reply reply = {.caller = &kept->caller, .grow = grow, .kept = kept, .wait = kept->waiter.wait, .position = UINT64_MAX};
+    struct reply reply = {.caller = &kept->caller, .grow = grow_reply, .kept = kept, .wait = kept->waiter.wait, .position = UINT64_MAX};
     enum executed executed = EXECUTED_DONE;
     kept->reply = reply.at = malloc(kept->room);
     if (kept->reply) {
         reply.limit = reply.at + kept->room;
-        look_at_time_and_rights(kept);
+        check_deadline_and_rights(kept);
         /* It was decoded successfully before, so a failure means out of memory. */
         if (!wire_request_decode(&message, kept->request.body, (size_t)(kept->request.end - kept->request.body), with->arena))
             executed = execute_refusal(with, &message, &reply, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
@@ -85,21 +85,21 @@ static void run(struct task *task, const struct executor *with)
     request_return(kept);
 }
 
-static void count(struct kept *kept, uint32_t change)
+static void adjust_in_flight(struct kept *kept, uint32_t change)
 {
     kept->conn->in_flight += change;
     kept->conn->io->in_flight += change;
     kept->caller.tenant->part[kept->conn->io->index].in_flight += change;
 }
 
-struct kept *request_keep(struct conn *conn, const struct request *request, uint8_t **frame, bool in_flight)
+struct kept *request_retain(struct conn *conn, const struct request *request, uint8_t **frame, bool in_flight)
 {
     const struct wire_request *message = &request->message;
     uint64_t bytes = (uint64_t)(request->end - request->body), reply_bytes = server_operations[message->op].reply(message);
     struct kept *kept = malloc(sizeof *kept + (frame ? 0 : bytes));
     if (!kept)
         return NULL;
-    *kept = (struct kept){.task = {.run = run, .line = &conn->caller.tenant->jobs},
+    *kept = (struct kept){.task = {.run = run_request, .line = &conn->caller.tenant->jobs},
                           .request = *request,
                           .conn = conn,
                           .caller = conn->caller,
@@ -127,15 +127,15 @@ struct kept *request_keep(struct conn *conn, const struct request *request, uint
     kept->caller.traffic = &kept->traffic;
     conn->kept++;
     conn->io->kept++;
-    count(kept, in_flight);
-    buffers_count(&conn->io->server->buffers.in, 0, kept->bytes);
-    buffers_count(&conn->caller.tenant->buffered, 0, kept->bytes);
+    adjust_in_flight(kept, in_flight);
+    buffers_account(&conn->io->server->buffers.in, 0, kept->bytes);
+    buffers_account(&conn->caller.tenant->buffered, 0, kept->bytes);
     return kept;
 }
 
-void request_set_aside(struct kept *kept)
+void request_end_in_flight(struct kept *kept)
 {
-    count(kept, 0u - kept->in_flight);
+    adjust_in_flight(kept, 0u - kept->in_flight);
     kept->in_flight = false;
 }
 
@@ -154,11 +154,11 @@ void request_free(struct kept *kept)
 {
     struct conn *conn = kept->conn;
     MC_ASSERT(conn->kept > 0 && conn->io->kept > 0);
-    request_set_aside(kept);
+    request_end_in_flight(kept);
     conn->kept--;
     conn->io->kept--;
-    buffers_count(&conn->io->server->buffers.in, kept->bytes, 0);
-    buffers_count(&conn->caller.tenant->buffered, kept->bytes, 0);
+    buffers_account(&conn->io->server->buffers.in, kept->bytes, 0);
+    buffers_account(&conn->caller.tenant->buffered, kept->bytes, 0);
     free(kept->frame);
     free(kept->reply);
     free(kept);

@@ -72,10 +72,10 @@ struct kept {
 
 /** Retains a validated request and accounts for it. If `frame` is not NULL, takes over the malloc()ed buffer that holds the request and
  *  clears *frame; otherwise copies the request. Returns NULL if out of memory. I/O thread only. */
-struct kept *request_keep(struct conn *conn, const struct request *request, uint8_t **frame, bool in_flight);
+struct kept *request_retain(struct conn *conn, const struct request *request, uint8_t **frame, bool in_flight);
 
 /** Stops counting the request as in flight. I/O thread only. */
-void request_set_aside(struct kept *kept);
+void request_end_in_flight(struct kept *kept);
 
 /** Hands the request back to its I/O thread, which sends the reply. Thread-safe. */
 void request_return(struct kept *kept);

@@ -47,7 +47,7 @@ struct wait_for {
     uint64_t due_ns;    /* JOB: monotonic time when the next known job becomes available, or 0. */
 };
 
-struct row;
+struct job_fifo;
 
 static inline bool waiting_is_watching(enum wait_kind kind)
 {
@@ -65,9 +65,9 @@ struct waiter {
     struct wait_for wait;
     struct share *share;
     struct kept *older, *newer;            /* Links in the tenant's list. */
-    struct kept *next_there, **link_there; /* LINE: links in the hash bucket. */
-    struct kept *before, *behind;          /* JOB: links in the FIFO. */
-    struct row *row;                       /* JOB: the FIFO that it waits in or was woken from. */
+    struct kept *bucket_next, **bucket_link; /* LINE: links in the hash bucket. */
+    struct kept *fifo_prev, *fifo_next;          /* JOB: links in the FIFO. */
+    struct job_fifo *row;                       /* JOB: the FIFO that it waits in or was woken from. */
     uint32_t index;                        /* Index in the array of all waiters. */
     struct timer timer;
 };
@@ -83,7 +83,7 @@ struct waiting {
     _Atomic uint32_t count[WAIT_KINDS];
     _Atomic uint32_t watching; /* Number of PAGE and JOB waiters. */
     _Atomic uint32_t rows;     /* Number of FIFOs of JOB waiters. */
-    struct waiting_rest *rest; /* owned */
+    struct wait_list *list; /* owned */
 };
 
 /** Starts the thread that handles deadlines and polls pages. Errors: RESOURCE_EXHAUSTED. */
@@ -132,13 +132,13 @@ void waiting_unlocked(void *waiting, const struct layout_lock *locks, uint32_t c
 void waiting_unlocked_all(struct waiting *waiting);
 /** Requests a check of the watched pages. The thread checks at most 10,000 times a second, and at least every 100 ms, since not all writers
  *  call this. */
-void waiting_look(struct waiting *waiting);
+void waiting_request_scan(struct waiting *waiting);
 
 /** Signals that data may have changed. Call it once per batch, and once per request on a worker. */
 static inline void waiting_changed(struct waiting *waiting)
 {
     if (__builtin_expect(atomic_load_explicit(&waiting->watching, memory_order_relaxed) > 0, 0))
-        waiting_look(waiting);
+        waiting_request_scan(waiting);
 }
 
 #endif

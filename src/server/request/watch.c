@@ -10,7 +10,7 @@
 #include "server/conn/time_slices.h"
 #include "server/request/execute.h"
 
-#define ANSWER_BYTES (WATCH_ANSWER_PAGES * (PAGE_BYTES + 32u) + WIRE_HEADER_BYTES)
+#define REPLY_BYTES (WATCH_REPLY_PAGES * (PAGE_BYTES + 32u) + WIRE_HEADER_BYTES)
 
 /** A pending Watch request, owned by its connection. */
 struct watch {
@@ -21,7 +21,7 @@ struct watch {
     uint64_t until_ns;       /* Monotonic time at which it is answered even without changes. */
     uint64_t region_epoch;   /* Region epoch from the request. */
     uint32_t pages;          /* Number of pages that the range touches. */
-    bool gives_way;          /* Its pages are no longer counted, and the next poll answers it. */
+    bool evicted;          /* Its pages are no longer counted, and the next poll answers it. */
     uint64_t seen[];         /* Version of each page that the client has seen. */
 };
 
@@ -50,7 +50,7 @@ enum mcomp_status check_watch(const struct node *node, const struct wire_request
 
 /* ---- replies ---- */
 
-static void put_answer(struct conn *conn, const struct watch *watch, Mcomp__V1__WatchedPage **pages, size_t count, uint64_t bytes)
+static void put_reply(struct conn *conn, const struct watch *watch, Mcomp__V1__WatchedPage **pages, size_t count, uint64_t bytes)
 {
     struct wire_request request = {.op = WIRE_OP_WATCH, .id = watch->id, .address = conn->io->server->node.base + watch->offset, .length = watch->length};
     Mcomp__V1__WatchResult result = MCOMP__V1__WATCH_RESULT__INIT;
@@ -58,7 +58,7 @@ static void put_answer(struct conn *conn, const struct watch *watch, Mcomp__V1__
     result.pages = pages;
     result.segment_id = segment_info(conn->io->server->node.segment).id;
     const Mcomp__V1__Response response = wire_response_ok(watch->id, MCOMP__V1__RESPONSE__RESULT_WATCH, &result);
-    uint8_t *out = conn_reserve(conn, ANSWER_BYTES);
+    uint8_t *out = conn_reserve(conn, REPLY_BYTES);
     if (out)
         conn_commit(conn, wire_put_message(out, &response.base));
     if (count > 0)
@@ -68,7 +68,7 @@ static void put_answer(struct conn *conn, const struct watch *watch, Mcomp__V1__
 }
 
 /** Copies the part of the range that is in one page. Returns false if it is being written or is locked by a transaction. */
-static bool take_page(struct conn *conn, const struct watch *watch, uint32_t index, uint64_t version, Mcomp__V1__WatchedPage *page)
+static bool copy_page(struct conn *conn, const struct watch *watch, uint32_t index, uint64_t version, Mcomp__V1__WatchedPage *page)
 {
     uint64_t first = watch->offset / PAGE_BYTES + index, end = watch->offset + watch->length;
     uint64_t from = index ? first * PAGE_BYTES : watch->offset;
@@ -84,46 +84,46 @@ static bool take_page(struct conn *conn, const struct watch *watch, uint32_t ind
 }
 
 /** Replies with the pages whose versions have changed. Returns false if none can be read now. */
-static bool answer_changes(struct conn *conn, const struct watch *watch)
+static bool reply_with_changes(struct conn *conn, const struct watch *watch)
 {
     struct io_thread *io = conn->io;
-    Mcomp__V1__WatchedPage page[WATCH_ANSWER_PAGES], *pages[WATCH_ANSWER_PAGES];
+    Mcomp__V1__WatchedPage page[WATCH_REPLY_PAGES], *pages[WATCH_REPLY_PAGES];
     uint64_t first = watch->offset / PAGE_BYTES, bytes = 0;
     size_t count = 0;
     /* Rotate the starting page, so that busy pages do not starve others. */
-    uint32_t start = (uint32_t)(io->watch_looks * WATCH_ANSWER_PAGES % watch->pages);
-    for (uint32_t i = 0; i < watch->pages && count < WATCH_ANSWER_PAGES; i++) {
+    uint32_t start = (uint32_t)(io->watch_polls * WATCH_REPLY_PAGES % watch->pages);
+    for (uint32_t i = 0; i < watch->pages && count < WATCH_REPLY_PAGES; i++) {
         uint32_t index = start + i < watch->pages ? start + i : start + i - watch->pages;
         uint64_t version = segment_page_writes(io->server->node.segment, (first + index) * PAGE_BYTES) + 1; /* before the bytes are read */
-        if (version == watch->seen[index] || !take_page(conn, watch, index, version, &page[count]))
+        if (version == watch->seen[index] || !copy_page(conn, watch, index, version, &page[count]))
             continue;
         bytes += page[count].data.len;
         pages[count] = &page[count];
         count++;
     }
     if (count > 0)
-        put_answer(conn, watch, pages, count, bytes);
+        put_reply(conn, watch, pages, count, bytes);
     return count > 0;
 }
 
 /* ---- creating and freeing watches ---- */
 
-static struct watch *make_watch(const struct node *node, const struct wire_request *request)
+static struct watch *create_watch(const struct node *node, const struct wire_request *request)
 {
-    const Mcomp__V1__Watch *wanted = request->full->watch;
-    uint32_t pages = (uint32_t)pages_of(wanted->address, wanted->length);
+    const Mcomp__V1__Watch *params = request->full->watch;
+    uint32_t pages = (uint32_t)pages_of(params->address, params->length);
     struct watch *watch = calloc(1, sizeof *watch + pages * sizeof watch->seen[0]);
     if (!watch)
         return NULL;
     uint64_t now_ns = clock_mono_ns();
-    *watch = (struct watch){.id = request->id, .offset = wanted->address - node->base, .length = wanted->length, .from_ns = now_ns + WATCH_REST_NS,
-                            .until_ns = now_ns + (uint64_t)wanted->wait_ms * 1000000u, .region_epoch = request->region_epoch, .pages = pages};
-    if (wanted->n_seen && (wanted->segment_id == 0 || wanted->segment_id == segment_info(node->segment).id))
-        memcpy(watch->seen, wanted->seen, wanted->n_seen * sizeof watch->seen[0]);
+    *watch = (struct watch){.id = request->id, .offset = params->address - node->base, .length = params->length, .from_ns = now_ns + WATCH_DELAY_NS,
+                            .until_ns = now_ns + (uint64_t)params->wait_ms * 1000000u, .region_epoch = request->region_epoch, .pages = pages};
+    if (params->n_seen && (params->segment_id == 0 || params->segment_id == segment_info(node->segment).id))
+        memcpy(watch->seen, params->seen, params->n_seen * sizeof watch->seen[0]);
     return watch;
 }
 
-static void count(struct conn *conn, uint32_t change)
+static void adjust_watched_pages(struct conn *conn, uint32_t change)
 {
     struct io_thread *io = conn->io;
     conn->watched_pages += change;
@@ -134,8 +134,8 @@ static void count(struct conn *conn, uint32_t change)
 static void free_watch(struct conn *conn, struct watch *watch)
 {
     struct io_thread *io = conn->io;
-    if (!watch->gives_way)
-        count(conn, 0u - watch->pages);
+    if (!watch->evicted)
+        adjust_watched_pages(conn, 0u - watch->pages);
     if (io->watched_pages == 0)
         ev_timer_stop(io->loop, &io->watch_timer);
     conn->watch_count--;
@@ -145,42 +145,42 @@ static void free_watch(struct conn *conn, struct watch *watch)
 /* ---- eviction at the page limit ---- */
 
 /** Returns the tenant that watches the most pages. */
-static struct tenant *find_richest(struct io_thread *io)
+static struct tenant *find_largest_watcher(struct io_thread *io)
 {
-    struct tenant *richest = NULL;
+    struct tenant *largest = NULL;
     for (const struct conn *conn = TAILQ_FIRST(&io->conns); conn; conn = TAILQ_NEXT(conn, link)) {
-        turns_count(io, sizeof *conn);
-        if (conn->watches && (!richest || conn->caller.tenant->part[io->index].watched_pages > richest->part[io->index].watched_pages))
-            richest = conn->caller.tenant;
+        time_slice_charge(io, sizeof *conn);
+        if (conn->watches && (!largest || conn->caller.tenant->part[io->index].watched_pages > largest->part[io->index].watched_pages))
+            largest = conn->caller.tenant;
     }
-    return richest;
+    return largest;
 }
 
 /** Frees `pages` by evicting watches of the tenant that has the most, if the newcomer has fewer. Evicted watches are answered as if they
  *  had timed out. */
-static bool make_room(struct conn *newcomer, uint32_t pages)
+static bool evict_watches(struct conn *newcomer, uint32_t pages)
 {
     struct io_thread *io = newcomer->io;
     uint64_t own = newcomer->caller.tenant->part[io->index].watched_pages + pages;
     if (io->watched_pages < 2 * own) /* no other tenant can have more */
         return false;
-    const struct tenant *richest = find_richest(io);
-    if (!richest || richest->part[io->index].watched_pages < own + pages)
+    const struct tenant *largest = find_largest_watcher(io);
+    if (!largest || largest->part[io->index].watched_pages < own + pages)
         return false;
     for (struct conn *conn = TAILQ_FIRST(&io->conns); conn; conn = TAILQ_NEXT(conn, link)) {
-        for (struct watch *watch = conn->caller.tenant == richest ? conn->watches : NULL; watch; watch = watch->next) {
+        for (struct watch *watch = conn->caller.tenant == largest ? conn->watches : NULL; watch; watch = watch->next) {
             if (io->watched_pages + pages <= WATCH_IO_PAGES_MAX)
                 return true;
-            if (!watch->gives_way)
-                count(conn, 0u - watch->pages);
-            watch->gives_way = true;
+            if (!watch->evicted)
+                adjust_watched_pages(conn, 0u - watch->pages);
+            watch->evicted = true;
             watch->until_ns = 0;
         }
     }
     return io->watched_pages + pages <= WATCH_IO_PAGES_MAX;
 }
 
-static bool knows_all(const struct watch *watch)
+static bool has_all_versions(const struct watch *watch)
 {
     for (uint32_t i = 0; i < watch->pages; i++)
         if (watch->seen[i] == 0)
@@ -194,18 +194,18 @@ enum executed run_watch(const struct executor *with, const struct wire_request *
     struct io_thread *io = conn->io;
     uint64_t pages = pages_of(request->address, request->length);
     if (conn->watched_pages + pages > WATCH_CONN_PAGES_MAX ||
-        (io->watched_pages + pages > WATCH_IO_PAGES_MAX && !make_room(conn, (uint32_t)pages)))
+        (io->watched_pages + pages > WATCH_IO_PAGES_MAX && !evict_watches(conn, (uint32_t)pages)))
         return reply_fail(with->node, request, reply, MCOMP_RESOURCE_EXHAUSTED,
                           "the node cannot watch more pages; try again later, or watch a shorter range");
-    struct watch *watch = make_watch(with->node, request);
+    struct watch *watch = create_watch(with->node, request);
     if (!watch)
         return reply_fail_memory(with->node, request, reply);
     if (io->watched_pages == 0)
         ev_timer_again(io->loop, &io->watch_timer);
-    count(conn, watch->pages);
+    adjust_watched_pages(conn, watch->pages);
     conn->watch_count++;
-    io->watch_looks++;
-    if (!knows_all(watch) && answer_changes(conn, watch)) { /* pages that the client has never seen are sent at once */
+    io->watch_polls++;
+    if (!has_all_versions(watch) && reply_with_changes(conn, watch)) { /* pages that the client has never seen are sent at once */
         free_watch(conn, watch);
     } else {
         watch->next = conn->watches;
@@ -214,10 +214,10 @@ enum executed run_watch(const struct executor *with, const struct wire_request *
     return EXECUTED_KEPT;
 }
 
-void watch_end(struct conn *conn)
+void watch_finish_all(struct conn *conn)
 {
     for (struct watch *watch = conn->watches; watch; watch = watch->next)
-        put_answer(conn, watch, NULL, 0, 0);
+        put_reply(conn, watch, NULL, 0, 0);
     if (conn->watches)
         conn_flush(conn);
     watch_drop(conn);
@@ -232,21 +232,21 @@ void watch_drop(struct conn *conn)
     }
 }
 
-void watch_look(struct conn *conn, uint64_t now_ns, const char *closed)
+void watch_poll(struct conn *conn, uint64_t now_ns, const char *closed)
 {
-    for (struct watch **at = &conn->watches, *watch; (watch = *at) != NULL && !turns_are_over(conn->io);) {
+    for (struct watch **at = &conn->watches, *watch; (watch = *at) != NULL && !time_slice_is_over(conn->io);) {
         const struct wire_request request = {.op = WIRE_OP_WATCH, .id = watch->id};
-        bool is_over = now_ns >= watch->until_ns;
+        bool expired = now_ns >= watch->until_ns;
         if (closed) {
             conn_answer_error(conn, &request, MCOMP_UNAVAILABLE, closed);
         } else if (is_old_epoch(&conn->io->server->node, watch->region_epoch)) {
             conn_answer_error(conn, &request, MCOMP_ABORTED, OLD_EPOCH_TEXT);
-        } else if ((!is_over && now_ns < watch->from_ns) || !answer_changes(conn, watch)) {
-            if (!is_over) {
+        } else if ((!expired && now_ns < watch->from_ns) || !reply_with_changes(conn, watch)) {
+            if (!expired) {
                 at = &watch->next;
                 continue;
             }
-            put_answer(conn, watch, NULL, 0, 0);
+            put_reply(conn, watch, NULL, 0, 0);
         }
         *at = watch->next;
         free_watch(conn, watch);

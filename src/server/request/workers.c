@@ -20,7 +20,7 @@ struct workers {
     pthread_mutex_t lock;  /* Guards the fields below. */
     pthread_cond_t changed;
     struct fair_queue queue;
-    struct fair_line own;  /* Tasks that belong to no tenant. */
+    struct fair_line internal;  /* Tasks that belong to no tenant. */
     uint32_t waiting;
     bool stopping;
     struct worker worker[];
@@ -79,7 +79,7 @@ void workers_put(struct workers *workers, struct task *task)
 {
     LOCK_GUARD(&workers->lock);
     MC_ASSERT(!workers->stopping);
-    fair_put(&workers->queue, task->line ? task->line : &workers->own, &task->place);
+    fair_put(&workers->queue, task->line ? task->line : &workers->internal, &task->place);
     workers->waiting++;
     pthread_cond_signal(&workers->changed);
 }

@@ -46,7 +46,7 @@ enum mcomp_status check_outcome(const struct node *node UNUSED, const struct wir
 }
 
 /** Rejects creating a region directory over the end of a disk or array. An existing directory, such as a restored one, may be changed. */
-static enum mcomp_status check_end(const struct node *node, const struct wire_txn *txn, struct err *err)
+static enum mcomp_status check_directory_creation(const struct node *node, const struct wire_txn *txn, struct err *err)
 {
     uint64_t address = region_header_address(config_grid_bytes(node->config));
     uint8_t header[REGION_HEADER_BYTES];
@@ -72,7 +72,7 @@ enum mcomp_status check_txn_items(const struct node *node, const struct wire_txn
         if (code != MCOMP_OK)
             return code;
     }
-    if (__builtin_expect(segment_end_is_used(node->segment), 0) && check_end(node, txn, err) != MCOMP_OK)
+    if (__builtin_expect(segment_end_is_used(node->segment), 0) && check_directory_creation(node, txn, err) != MCOMP_OK)
         return err->code;
     uint64_t total = wire_txn_payload(txn); /* cannot overflow: there are few items, each within the segment */
     if (total > node->max_message)

@@ -9,10 +9,10 @@
 #include "server/conn/tenants.h"
 #include "server/structures/multi_step.h"
 
-#define HEAD_BYTES 192u /* Size of a response without data or failed compares, or with one of the error messages below. */
+#define RESULT_HEADER_BYTES 192u /* Size of a response without data or failed compares, or with one of the error messages below. */
 #define PREFETCHED_RANGES 4u /* Ranges prefetched per transaction. CPUs track only a few misses at once. */
 #define PREFETCH_BYTES 64u   /* Cache line size. */
-#define LOOK_BYTES 512u     /* Bytes of a compare that are checked at a time. */
+#define COMPARE_CHUNK_BYTES 512u     /* Bytes of a compare that are checked at a time. */
 #define FAILED_BYTES 4u /* Overhead of a failed compare in a response: its index and a length prefix. */
 
 /* ---- sizes and items ---- */
@@ -42,14 +42,14 @@ static uint64_t found_bytes(const struct wire_txn *txn)
 
 uint64_t size_list_reply(const struct wire_request *request UNUSED)
 {
-    return TXNS_LIST_MAX * (HEAD_BYTES + 2u * GRID_NODES_MAX) + HEAD_BYTES;
+    return TXNS_LIST_MAX * (RESULT_HEADER_BYTES + 2u * GRID_NODES_MAX) + RESULT_HEADER_BYTES;
 }
 
 uint64_t size_items_reply(const struct wire_request *request)
 {
     const struct wire_txn *txn = request->txn;
     uint64_t failed = txn->of_kind[TXN_ITEM_COMPARE] * FAILED_BYTES + found_bytes(txn), answer = wire_txn_answer_bytes(txn);
-    return HEAD_BYTES + (failed > answer ? failed : answer) + txn->more_count;
+    return RESULT_HEADER_BYTES + (failed > answer ? failed : answer) + txn->more_count;
 }
 
 uint64_t size_multi_reply(const struct wire_request *request)
@@ -58,7 +58,7 @@ uint64_t size_multi_reply(const struct wire_request *request)
 }
 
 /** Fills in `items` for an Execute or Prepare, except for the result buffer. Returns false if out of memory. */
-static bool make_items(const struct node *node, const struct wire_txn *txn, struct arena *arena, struct segment_items *items)
+static bool build_items(const struct node *node, const struct wire_txn *txn, struct arena *arena, struct segment_items *items)
 {
     uint32_t compares = txn->of_kind[TXN_ITEM_COMPARE];
     *items = (struct segment_items){.items = txn->items, .count = txn->item_count, .base = node->base};
@@ -85,7 +85,7 @@ _Static_assert((int)MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED ==
                "so have outcomes");
 
 /** Adds the failed compares and the bytes that they found to the result. Returns false if out of memory. */
-static bool take_failed(const struct txn_said *said, const struct segment_items *items, struct arena *arena, struct wire_txn_result *result)
+static bool add_failed_compares(const struct txn_said *said, const struct segment_items *items, struct arena *arena, struct wire_txn_result *result)
 {
     uint32_t count = said->fresh ? items->difference_count : 1;
     MC_ASSERT(count > 0);
@@ -109,11 +109,11 @@ static enum executed put_result(const struct node *node, const struct wire_reque
     size_t bytes = wire_txn_result_frame_bytes(request->id, result);
     reply->aborted = result->outcome != TXN_COMMITTED && result->outcome != TXN_PREPARED;
     if (bytes > (size_t)(reply->limit - reply->at)) { /* a recorded result may be longer than the request suggests */
-        const char *why = reply->grow ? reply->grow(reply, bytes) : NULL;
+        const char *reason = reply->grow ? reply->grow(reply, bytes) : NULL;
         if (!reply->grow)
             return EXECUTED_WORKER;
-        if (why)
-            return reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, why);
+        if (reason)
+            return reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, reason);
     }
     uint8_t *at = wire_put_txn_result_header(reply->at, request->id, result);
     if (result->answer.bytes)
@@ -122,13 +122,13 @@ static enum executed put_result(const struct node *node, const struct wire_reque
 }
 
 /** Writes the header of a successful reply in advance, so that the segment can put the results directly after it. Returns where they go. */
-static uint8_t *put_hoped(const struct wire_request *request, uint8_t *out)
+static uint8_t *put_success_header(const struct wire_request *request, uint8_t *out)
 {
     enum txn_says outcome = request->op == WIRE_OP_EXECUTE ? TXN_COMMITTED : TXN_PREPARED;
     return wire_put_txn_done_header(out, request->id, outcome, wire_txn_answer_bytes(request->txn));
 }
 
-static bool is_as_hoped(const struct txn_said *said)
+static bool is_fresh_success(const struct txn_said *said)
 {
     return said->fresh && (said->answer.says == TXN_COMMITTED || said->answer.says == TXN_PREPARED);
 }
@@ -160,7 +160,7 @@ static bool has_items(const struct wire_request *request)
 }
 
 /** Adds the recorded result data, if the request wants it. Reports TXN_STALE if that has been discarded. The session must be locked. */
-static void take_answer(const struct node *node, const struct wire_request *request, struct wire_txn_result *result)
+static void add_recorded_answer(const struct node *node, const struct wire_request *request, struct wire_txn_result *result)
 {
     const struct wire_txn *txn = request->txn;
     if (!has_items(request) && !txn->want_answer)
@@ -182,17 +182,17 @@ static enum executed put_refused(const struct wire_request *request, struct repl
 }
 
 /** Replies with the transaction's outcome, whether new or previously recorded. */
-static ALWAYS_INLINE enum executed tell(const struct executor *with, const struct wire_request *request, struct reply *reply,
-                                        const struct segment_items *items, const struct txn_said *said)
+static ALWAYS_INLINE enum executed put_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply,
+                                               const struct segment_items *items, const struct txn_said *said)
 {
-    if (items && is_as_hoped(said))
+    if (items && is_fresh_success(said))
         return reply_end(reply, items->answer + wire_txn_answer_bytes(request->txn));
     if (said->answer.says == TXN_ABORTED && said->answer.reason == LANE_COMPARE && said->answer.failed_compare & STEP_REFUSAL)
         return put_refused(request, reply, said->answer.failed_compare);
     struct wire_txn_result result = {.outcome = (int)said->answer.says, .reason = (int)said->answer.reason};
     if (said->answer.says == TXN_PREPARED || said->answer.says == TXN_COMMITTED)
-        take_answer(with->node, request, &result);
-    if (said->answer.says == TXN_ABORTED && said->answer.reason == LANE_COMPARE && !take_failed(said, items, with->arena, &result))
+        add_recorded_answer(with->node, request, &result);
+    if (said->answer.says == TXN_ABORTED && said->answer.reason == LANE_COMPARE && !add_failed_compares(said, items, with->arena, &result))
         return reply_fail_memory(with->node, request, reply);
     return put_result(with->node, request, reply, &result);
 }
@@ -212,7 +212,7 @@ static enum executed run_locked(const struct executor *with, const struct wire_r
         txn_sessions_touch(node->sessions, work->id.session, reply->caller->connection, has_items(request));
     if (refusal && said.fresh)
         return reply_fail(node, request, reply, refusal->status, refusal->text);
-    return tell(with, request, reply, work->items, &said);
+    return put_outcome(with, request, reply, work->items, &said);
 }
 
 /** Locks the session. Returns false if it is busy and this thread may not block. */
@@ -248,8 +248,8 @@ static enum executed run_message(const struct executor *with, const struct wire_
     return executed;
 }
 
-/** Applies one decision, and stores the transaction's outcome in *result. */
-static enum executed decide(const struct executor *with, struct reply *reply, const struct txn_work *work, uint8_t *says)
+/** Applies one decision, and stores the transaction's outcome in *says. */
+static enum executed apply_decision(const struct executor *with, struct reply *reply, const struct txn_work *work, uint8_t *says)
 {
     const struct node *node = with->node;
     uint32_t session = work->id.session;
@@ -283,7 +283,7 @@ static enum executed run_decisions(const struct executor *with, const struct wir
     enum executed executed = EXECUTED_DONE;
     for (uint32_t i = 0; executed == EXECUTED_DONE && i < count; i++) {
         work.id = i ? txn->more[i - 1] : txn->id;
-        executed = decide(with, reply, &work, &says[i]);
+        executed = apply_decision(with, reply, &work, &says[i]);
     }
     struct wire_txn_result result = {.outcome = says[0], .more = {txn->more_count, says + 1}};
     return executed == EXECUTED_DONE ? put_result(node, request, reply, &result) : executed;
@@ -293,7 +293,7 @@ static enum executed run_once(const struct executor *with, const struct wire_req
 {
     struct txn_said said;
     enum segment_outcome outcome = txn_sessions_execute_once(with->node->sessions, with->writer, with->may_sleep, items, &said);
-    return outcome == SEGMENT_DONE ? tell(with, request, reply, items, &said) : reply_not_yet(reply, outcome);
+    return outcome == SEGMENT_DONE ? put_outcome(with, request, reply, items, &said) : reply_not_yet(reply, outcome);
 }
 
 bool txn_is_new(const struct node *node, const struct lane_id *id)
@@ -310,7 +310,7 @@ bool txn_is_new(const struct node *node, const struct lane_id *id)
  *  range cannot be read now. */
 static bool find_difference(const struct node *node, const struct txn_item *compare, struct wait_for *wait)
 {
-    uint8_t found[LOOK_BYTES];
+    uint8_t found[COMPARE_CHUNK_BYTES];
     uint64_t offset = compare->address - node->base;
     for (uint64_t at = 0, bytes; at < compare->length; at += bytes) {
         uint64_t to_page_end = PAGE_BYTES - (offset + at) % PAGE_BYTES;
@@ -355,9 +355,9 @@ enum executed run_items(const struct executor *with, const struct wire_request *
             reply->wait.region_epoch = request->region_epoch;
             return EXECUTED_WAIT;
         }
-        if (!make_items(with->node, request->txn, with->arena, &items))
+        if (!build_items(with->node, request->txn, with->arena, &items))
             return reply_fail_memory(with->node, request, reply);
-        items.answer = put_hoped(request, reply->at);
+        items.answer = put_success_header(request, reply->at);
         items.waits = request->txn->wait_ms && clock_mono_ns() < reply->wait.until_ns;
         executed = request->txn->has_id ? run_message(with, request, reply, &items, NULL) : run_once(with, request, reply, &items);
     } while (items.waits && executed == EXECUTED_WAIT && items.difference_count > 0); /* lost a race with another transaction */

@@ -22,23 +22,23 @@
 
 #define TICK_BUSY_S 0.02
 #define TICK_IDLE_S 1.
-#define END_NS 3000000000u /* Time that a stopping server waits for long transactions to be resolved. */
+#define STOP_TIMEOUT_NS 3000000000u /* Time that a stopping server waits for long transactions to be resolved. */
 
 /** An in-doubt transaction. Once it is resolved, a worker applies the outcome. */
-struct doubt {
+struct in_doubt_txn {
     struct task task; /* must be first */
-    LIST_ENTRY(doubt) link;
+    LIST_ENTRY(in_doubt_txn) link;
     struct lane_id id;
-    uint64_t look; /* Number of the last scan that found it. */
+    uint64_t scan; /* Number of the last scan that found it. */
     struct resolver resolver;
     struct lane_participant participants[];
 };
 
 /** A session that is being collected. */
-struct collecting {
+struct collection {
     uint32_t session;
     uint64_t generation; /* 0 until the session is first read. */
-    uint64_t heard_ns;   /* Time of the client's last activity when collection started. */
+    uint64_t active_ns;   /* Time of the client's last activity when collection started. */
     struct collector collector;
     struct lane_participant participants[GRID_NODES_MAX]; /* Participants of the transaction whose commit is being sent. */
 };
@@ -54,12 +54,12 @@ struct txn_cleanup {
     pthread_t thread;
     struct txn_peers peers;
     _Atomic bool has_lost;          /* A connection with sessions has closed since the last scan. */
-    struct doubt **doubt_of;        /* owned; indexed by session * LANES + lane */
-    LIST_HEAD(, doubt) doubts;      /* owned */
-    uint64_t looks;                 /* Number of scans so far. */
-    struct collecting **collecting; /* owned, as are its elements; indexed by session */
+    struct in_doubt_txn **doubt_of;        /* owned; indexed by session * LANES + lane */
+    LIST_HEAD(, in_doubt_txn) doubts;      /* owned */
+    uint64_t scans;                 /* Number of scans so far. */
+    struct collection **collection; /* owned, as are its elements; indexed by session */
     bool collects;                  /* Some session is being collected. */
-    uint64_t look_ns;               /* When to search for abandoned sessions again. */
+    uint64_t next_search_ns;               /* When to search for abandoned sessions again. */
     uint64_t oldest_found_ns;       /* Oldest prepare time found by the current scan. */
     _Atomic uint64_t end_ns;        /* Deadline for the thread to exit, or UINT64_MAX if it is not stopping. */
     _Atomic uint32_t in_doubt;
@@ -68,7 +68,7 @@ struct txn_cleanup {
 
 /* ---- transactions in doubt ---- */
 
-static struct doubt **doubt_at(const struct txn_cleanup *cleanup, uint32_t session, uint32_t lane)
+static struct in_doubt_txn **doubt_at(const struct txn_cleanup *cleanup, uint32_t session, uint32_t lane)
 {
     return &cleanup->doubt_of[(uint64_t)session * LANES + lane];
 }
@@ -79,9 +79,9 @@ static bool same_id(const struct lane_id *a, const struct lane_id *b)
 }
 
 /** Removes the transaction from the in-doubt list, without freeing it. */
-static void forget_doubt(struct txn_cleanup *cleanup, struct doubt *doubt)
+static void remove_doubt(struct txn_cleanup *cleanup, struct in_doubt_txn *doubt)
 {
-    struct doubt **at = doubt_at(cleanup, doubt->id.session, doubt->id.lane);
+    struct in_doubt_txn **at = doubt_at(cleanup, doubt->id.session, doubt->id.lane);
     LIST_REMOVE(doubt, link);
     if (*at == doubt)
         *at = NULL;
@@ -96,7 +96,7 @@ static void log_txn(const struct lane_id *id, const char *what)
 }
 
 /** Starts resolving a prepared transaction. Its session must be locked. If out of memory, a later scan retries. */
-static void make_doubt(struct txn_cleanup *cleanup, const struct lane_id *id, uint64_t now_ns)
+static void add_doubt(struct txn_cleanup *cleanup, const struct lane_id *id, uint64_t now_ns)
 {
     const struct node *node = cleanup->node;
     struct err err;
@@ -106,11 +106,11 @@ static void make_doubt(struct txn_cleanup *cleanup, const struct lane_id *id, ui
         log_txn(id, "the record of its participants is damaged: it cannot be resolved");
         return;
     }
-    struct doubt *doubt = calloc(1, sizeof *doubt + count * sizeof *participants);
+    struct in_doubt_txn *doubt = calloc(1, sizeof *doubt + count * sizeof *participants);
     if (!doubt)
         return;
     doubt->id = *id;
-    doubt->look = cleanup->looks;
+    doubt->scan = cleanup->scans;
     memcpy(doubt->participants, participants, count * sizeof *participants);
     resolver_start(&doubt->resolver, doubt->participants, count, self, now_ns);
     LIST_INSERT_HEAD(&cleanup->doubts, doubt, link);
@@ -119,7 +119,7 @@ static void make_doubt(struct txn_cleanup *cleanup, const struct lane_id *id, ui
 }
 
 /** Checks whether a prepared lane is in doubt. Its session must be locked. */
-static void look_at_lane(struct txn_cleanup *cleanup, uint32_t session, uint32_t lane, bool frozen, uint64_t now_ns)
+static void scan_lane(struct txn_cleanup *cleanup, uint32_t session, uint32_t lane, bool frozen, uint64_t now_ns)
 {
     struct segment *segment = cleanup->node->segment;
     struct lane_view view;
@@ -130,48 +130,48 @@ static void look_at_lane(struct txn_cleanup *cleanup, uint32_t session, uint32_t
     uint64_t prepared_ns = segment_lane_prepared_ns(segment, session, lane);
     if (prepared_ns < cleanup->oldest_found_ns)
         cleanup->oldest_found_ns = prepared_ns;
-    struct doubt *doubt = *doubt_at(cleanup, session, lane);
+    struct in_doubt_txn *doubt = *doubt_at(cleanup, session, lane);
     if (doubt && same_id(&doubt->id, &id)) {
-        doubt->look = cleanup->looks;
+        doubt->scan = cleanup->scans;
         if (frozen)
             resolver_hurry(&doubt->resolver, now_ns);
         return;
     }
     if (now_ns >= prepared_ns + (frozen ? RESOLVER_FROZEN_NS : RESOLVER_DOUBT_NS) || txn_sessions_is_lost(cleanup->node->sessions, session))
-        make_doubt(cleanup, &id, now_ns);
+        add_doubt(cleanup, &id, now_ns);
 }
 
 /** Scans all prepared transactions and updates the in-doubt list. */
-static void look_at_prepared(struct txn_cleanup *cleanup, uint64_t now_ns)
+static void scan_prepared(struct txn_cleanup *cleanup, uint64_t now_ns)
 {
     struct segment *segment = cleanup->node->segment;
     bool frozen = segment_is_frozen(segment);
     uint32_t session = 0, lane = 0;
     cleanup->oldest_found_ns = UINT64_MAX;
-    cleanup->looks++;
+    cleanup->scans++;
     for (; segment_next_prepared(segment, &session, &lane); lane++) {
-        struct doubt *doubt = *doubt_at(cleanup, session, lane);
+        struct in_doubt_txn *doubt = *doubt_at(cleanup, session, lane);
         if (segment_session_lock_try(segment, session)) {
-            look_at_lane(cleanup, session, lane, frozen, now_ns);
+            scan_lane(cleanup, session, lane, frozen, now_ns);
             segment_session_unlock(segment, session);
         } else if (doubt) {
-            doubt->look = cleanup->looks; /* another thread holds the session; keep it until the next scan */
+            doubt->scan = cleanup->scans; /* another thread holds the session; keep it until the next scan */
         }
     }
     atomic_store_explicit(&cleanup->oldest_ns, cleanup->oldest_found_ns, memory_order_relaxed);
-    for (struct doubt *doubt = LIST_FIRST(&cleanup->doubts), *next; doubt; doubt = next) {
+    for (struct in_doubt_txn *doubt = LIST_FIRST(&cleanup->doubts), *next; doubt; doubt = next) {
         next = LIST_NEXT(doubt, link);
-        if (doubt->look == cleanup->looks)
+        if (doubt->scan == cleanup->scans)
             continue;
-        forget_doubt(cleanup, doubt);
+        remove_doubt(cleanup, doubt);
         free(doubt);
     }
 }
 
 /** Applies a resolved outcome on a worker. Does nothing during a restore, which closes all sessions. */
-static void carry_out(struct task *task, const struct executor *with)
+static void apply_outcome(struct task *task, const struct executor *with)
 {
-    struct doubt *doubt = (struct doubt *)task;
+    struct in_doubt_txn *doubt = (struct in_doubt_txn *)task;
     const struct node *node = with->node;
     uint32_t writer = with->writer;
     struct txn_work work = {.message = doubt->resolver.conclusion == RESOLVER_COMMIT ? TXN_COMMIT : TXN_ABORT, .id = doubt->id};
@@ -192,12 +192,12 @@ static void carry_out(struct task *task, const struct executor *with)
 }
 
 /** Passes the transaction to a worker if its outcome is known. */
-static void conclude(struct txn_cleanup *cleanup, struct doubt *doubt)
+static void submit_if_resolved(struct txn_cleanup *cleanup, struct in_doubt_txn *doubt)
 {
     if (doubt->resolver.conclusion == RESOLVER_IN_DOUBT)
         return;
-    forget_doubt(cleanup, doubt);
-    doubt->task.run = carry_out;
+    remove_doubt(cleanup, doubt);
+    doubt->task.run = apply_outcome;
     workers_put(cleanup->workers, &doubt->task);
 }
 
@@ -207,101 +207,101 @@ static uint64_t owner_of(const struct txn_cleanup *cleanup, uint32_t session)
     return context_own() ? txn_sessions_owner(cleanup->node->sessions, session) : 0;
 }
 
-static void ask(struct txn_cleanup *cleanup, uint64_t now_ns)
+static void send_queries(struct txn_cleanup *cleanup, uint64_t now_ns)
 {
-    for (struct doubt *doubt = LIST_FIRST(&cleanup->doubts), *next; doubt; doubt = next) {
+    for (struct in_doubt_txn *doubt = LIST_FIRST(&cleanup->doubts), *next; doubt; doubt = next) {
         uint32_t index;
         next = LIST_NEXT(doubt, link);
         while (resolver_next(&doubt->resolver, now_ns, &index)) {
             const struct peer_call call = {.message = TXN_RESOLVE, .own = doubt->id, .owner = owner_of(cleanup, doubt->id.session), .index = index};
             txn_peers_send(&cleanup->peers, doubt->participants[index].node, &call, &doubt->participants[index].id, now_ns);
         }
-        conclude(cleanup, doubt);
+        submit_if_resolved(cleanup, doubt);
     }
 }
 
 /* ---- abandoned sessions ---- */
 
 /** Passes the lane that the collector asked for to it. The session must be locked. */
-static void show_lane(struct txn_cleanup *cleanup, struct collecting *collecting, const struct lane_view *view, uint64_t now_ns)
+static void feed_lane(struct txn_cleanup *cleanup, struct collection *collection, const struct lane_view *view, uint64_t now_ns)
 {
     const struct node *node = cleanup->node;
-    uint32_t lane = collecting->collector.lane, count = 0, self = 0;
+    uint32_t lane = collection->collector.lane, count = 0, self = 0;
     struct err err;
     if (view->state == LANE_COMMITTED) {
-        const struct lane_id id = {collecting->session, lane, view->generation, view->sequence};
-        const struct lane_participant *participants = segment_lane_participants(node->segment, collecting->session, lane, &count);
+        const struct lane_id id = {collection->session, lane, view->generation, view->sequence};
+        const struct lane_participant *participants = segment_lane_participants(node->segment, collection->session, lane, &count);
         if (count > 1 && participant_check(participants, count, node->number, node->config->nodes, &id, &self, &err) != MCOMP_OK) {
             log_txn(&id, "the record of its participants is damaged: they are not told about it");
             count = 0;
         }
         if (count) /* memcpy() must not get a null pointer */
-            memcpy(collecting->participants, participants, count * sizeof *participants);
+            memcpy(collection->participants, participants, count * sizeof *participants);
     }
-    collector_on_lane(&collecting->collector, view, collecting->participants, count, self, now_ns);
+    collector_on_lane(&collection->collector, view, collection->participants, count, self, now_ns);
 }
 
 /** Advances the collection as far as possible without waiting for other nodes. Returns false once it has finished or was cancelled. */
-static bool collect(struct txn_cleanup *cleanup, struct collecting *collecting, uint64_t now_ns)
+static bool advance_collection(struct txn_cleanup *cleanup, struct collection *collection, uint64_t now_ns)
 {
     const struct node *node = cleanup->node;
-    struct collector *collector = &collecting->collector;
+    struct collector *collector = &collection->collector;
     bool over = false;
     collector_on_time(collector, now_ns);
     while (collector->look && !over) {
         struct lane_view view;
         struct err err;
-        segment_session_lock(node->segment, collecting->session);
-        segment_lane_view(node->segment, collecting->session, collector->lane, &view);
-        if (!collecting->generation)
-            collecting->generation = view.generation;
-        over = view.generation == 0 || view.generation != collecting->generation ||
-               txn_sessions_contact_ns(node->sessions, collecting->session) != collecting->heard_ns;
+        segment_session_lock(node->segment, collection->session);
+        segment_lane_view(node->segment, collection->session, collector->lane, &view);
+        if (!collection->generation)
+            collection->generation = view.generation;
+        over = view.generation == 0 || view.generation != collection->generation ||
+               txn_sessions_contact_ns(node->sessions, collection->session) != collection->active_ns;
         if (!over) {
-            show_lane(cleanup, collecting, &view, now_ns);
+            feed_lane(cleanup, collection, &view, now_ns);
             over = collector->done;
-            if (over && txn_sessions_close_session(node->sessions, collecting->session, view.generation, 0, &err) == MCOMP_OK)
+            if (over && txn_sessions_close_session(node->sessions, collection->session, view.generation, 0, &err) == MCOMP_OK)
                 txn_sessions_count(node->sessions, cleanup->actor, true);
         }
-        segment_session_unlock(node->segment, collecting->session);
+        segment_session_unlock(node->segment, collection->session);
     }
     uint32_t index;
     while (!over && collector_next(collector, now_ns, &index)) {
         const struct peer_call call = {.message = TXN_COMMIT,
-                                       .own = {collecting->session, collector->lane, collecting->generation, collector->sequence},
-                                       .owner = owner_of(cleanup, collecting->session),
+                                       .own = {collection->session, collector->lane, collection->generation, collector->sequence},
+                                       .owner = owner_of(cleanup, collection->session),
                                        .index = index};
-        const struct lane_participant *to = &collecting->participants[index];
+        const struct lane_participant *to = &collection->participants[index];
         txn_peers_send(&cleanup->peers, to->node, &call, &to->id, now_ns);
     }
     return !over;
 }
 
 /** Starts collecting a session. Returns NULL if out of memory; the next scan retries. */
-static struct collecting *begin_to_collect(const struct txn_cleanup *cleanup, uint32_t session)
+static struct collection *start_collection(const struct txn_cleanup *cleanup, uint32_t session)
 {
-    struct collecting *collecting = calloc(1, sizeof *collecting);
-    if (!collecting)
+    struct collection *collection = calloc(1, sizeof *collection);
+    if (!collection)
         return NULL;
-    collecting->session = session;
-    collecting->heard_ns = txn_sessions_contact_ns(cleanup->node->sessions, session);
-    collector_start(&collecting->collector);
-    return collecting;
+    collection->session = session;
+    collection->active_ns = txn_sessions_contact_ns(cleanup->node->sessions, session);
+    collector_start(&collection->collector);
+    return collection;
 }
 
 static void collect_all(struct txn_cleanup *cleanup, uint64_t now_ns)
 {
-    bool looks = now_ns >= cleanup->look_ns;
-    if (looks)
-        cleanup->look_ns = now_ns + (uint64_t)(TICK_IDLE_S * 1e9);
-    if (!looks && !cleanup->collects)
+    bool searches = now_ns >= cleanup->next_search_ns;
+    if (searches)
+        cleanup->next_search_ns = now_ns + (uint64_t)(TICK_IDLE_S * 1e9);
+    if (!searches && !cleanup->collects)
         return;
     cleanup->collects = false;
     for (uint32_t i = 0; i < cleanup->sessions; i++) {
-        struct collecting **at = &cleanup->collecting[i];
-        if (looks && !*at && txn_sessions_is_forsaken(cleanup->node->sessions, i, now_ns))
-            *at = begin_to_collect(cleanup, i);
-        if (*at && !collect(cleanup, *at, now_ns)) {
+        struct collection **at = &cleanup->collection[i];
+        if (searches && !*at && txn_sessions_is_forsaken(cleanup->node->sessions, i, now_ns))
+            *at = start_collection(cleanup, i);
+        if (*at && !advance_collection(cleanup, *at, now_ns)) {
             free(*at);
             *at = NULL;
         }
@@ -315,19 +315,19 @@ static void answer_cb(void *arg, const struct peer_call *call, enum txn_says say
 {
     struct txn_cleanup *cleanup = arg;
     if (call->message == TXN_COMMIT) {
-        struct collecting *collecting = cleanup->collecting[call->own.session];
-        if (collecting && collecting->generation == call->own.generation)
-            collector_on_answer(&collecting->collector, call->own.lane, call->own.sequence, call->index, says);
+        struct collection *collection = cleanup->collection[call->own.session];
+        if (collection && collection->generation == call->own.generation)
+            collector_on_answer(&collection->collector, call->own.lane, call->own.sequence, call->index, says);
         return;
     }
-    struct doubt *doubt = *doubt_at(cleanup, call->own.session, call->own.lane);
+    struct in_doubt_txn *doubt = *doubt_at(cleanup, call->own.session, call->own.lane);
     if (!doubt || !same_id(&doubt->id, &call->own))
         return;
     resolver_on_answer(&doubt->resolver, call->index, says);
-    conclude(cleanup, doubt);
+    submit_if_resolved(cleanup, doubt);
 }
 
-static void set_pace(struct txn_cleanup *cleanup, bool busy)
+static void set_tick_rate(struct txn_cleanup *cleanup, bool busy)
 {
     double pause_s = busy ? TICK_BUSY_S : TICK_IDLE_S;
     if (cleanup->tick.repeat == pause_s)
@@ -336,15 +336,15 @@ static void set_pace(struct txn_cleanup *cleanup, bool busy)
     ev_timer_again(cleanup->loop, &cleanup->tick);
 }
 
-static void look(struct txn_cleanup *cleanup)
+static void run_scan(struct txn_cleanup *cleanup)
 {
     uint64_t now_ns = clock_mono_ns();
     uint32_t ticket = restore_gate_enter(cleanup->node->gate, cleanup->actor);
     if (ticket) { /* otherwise a restore is running, which closes all sessions */
-        look_at_prepared(cleanup, now_ns);
-        ask(cleanup, now_ns);
+        scan_prepared(cleanup, now_ns);
+        send_queries(cleanup, now_ns);
         collect_all(cleanup, now_ns);
-        set_pace(cleanup, !LIST_EMPTY(&cleanup->doubts) || cleanup->collects || !txn_sessions_unwatch(cleanup->node->sessions));
+        set_tick_rate(cleanup, !LIST_EMPTY(&cleanup->doubts) || cleanup->collects || !txn_sessions_unwatch(cleanup->node->sessions));
         restore_gate_leave(cleanup->node->gate, cleanup->actor, ticket);
     }
     txn_peers_tick(&cleanup->peers, now_ns);
@@ -352,7 +352,7 @@ static void look(struct txn_cleanup *cleanup)
 
 /** Exits the loop when stopping, but first tries to resolve long transactions: an older server would take a segment with one in doubt for
  *  damaged. */
-static void end_if_done(struct txn_cleanup *cleanup)
+static void exit_if_done(struct txn_cleanup *cleanup)
 {
     uint64_t end_ns = atomic_load(&cleanup->end_ns);
     if (clock_mono_ns() >= end_ns || (end_ns != UINT64_MAX && !segment_has_long_prepared(cleanup->node->segment)))
@@ -361,25 +361,25 @@ static void end_if_done(struct txn_cleanup *cleanup)
 
 static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
-    look(watcher->data);
-    end_if_done(watcher->data);
+    run_scan(watcher->data);
+    exit_if_done(watcher->data);
 }
 
 static void wake_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
     struct txn_cleanup *cleanup = watcher->data;
     if (atomic_exchange(&cleanup->has_lost, false))
-        look(cleanup); /* their transactions are in doubt immediately */
+        run_scan(cleanup); /* their transactions are in doubt immediately */
     else
-        set_pace(cleanup, true);
-    end_if_done(cleanup);
+        set_tick_rate(cleanup, true);
+    exit_if_done(cleanup);
 }
 
 static void *txn_cleanup_main(void *arg)
 {
     struct txn_cleanup *cleanup = arg;
     (void)pthread_setname_np(pthread_self(), "resolving");
-    look(cleanup); /* handle what an earlier server left prepared */
+    run_scan(cleanup); /* handle what an earlier server left prepared */
     ev_run(cleanup->loop, 0);
     return NULL;
 }
@@ -392,7 +392,7 @@ static void prepared_cb(void *arg)
     ev_async_send(cleanup->loop, &cleanup->wake);
 }
 
-void txn_cleanup_lost(struct txn_cleanup *cleanup, uint64_t conn)
+void txn_cleanup_disconnect(struct txn_cleanup *cleanup, uint64_t conn)
 {
     txn_sessions_lose(cleanup->node->sessions, conn, clock_mono_ns());
     atomic_store(&cleanup->has_lost, true);
@@ -412,7 +412,7 @@ void txn_cleanup_stop(struct txn_cleanup *cleanup)
 {
     if (!cleanup)
         return;
-    atomic_store(&cleanup->end_ns, clock_mono_ns() + END_NS);
+    atomic_store(&cleanup->end_ns, clock_mono_ns() + STOP_TIMEOUT_NS);
     ev_async_send(cleanup->loop, &cleanup->wake);
     pthread_join(cleanup->thread, NULL);
 }
@@ -421,25 +421,25 @@ void txn_cleanup_free(struct txn_cleanup *cleanup)
 {
     if (!cleanup)
         return;
-    for (struct doubt *doubt; (doubt = LIST_FIRST(&cleanup->doubts)); free(doubt))
+    for (struct in_doubt_txn *doubt; (doubt = LIST_FIRST(&cleanup->doubts)); free(doubt))
         LIST_REMOVE(doubt, link);
-    for (uint32_t i = 0; cleanup->collecting && i < cleanup->sessions; i++)
-        free(cleanup->collecting[i]);
+    for (uint32_t i = 0; cleanup->collection && i < cleanup->sessions; i++)
+        free(cleanup->collection[i]);
     txn_peers_close(&cleanup->peers);
     if (cleanup->loop)
         ev_loop_destroy(cleanup->loop);
     free(cleanup->doubt_of);
-    free(cleanup->collecting);
+    free(cleanup->collection);
     free(cleanup);
 }
 
-static enum mcomp_status start(struct txn_cleanup *cleanup, struct err *err)
+static enum mcomp_status start_thread(struct txn_cleanup *cleanup, struct err *err)
 {
     const struct node *node = cleanup->node;
-    cleanup->doubt_of = calloc((size_t)cleanup->sessions * LANES, sizeof(struct doubt *));
-    cleanup->collecting = calloc(cleanup->sessions, sizeof(struct collecting *));
+    cleanup->doubt_of = calloc((size_t)cleanup->sessions * LANES, sizeof(struct in_doubt_txn *));
+    cleanup->collection = calloc(cleanup->sessions, sizeof(struct collection *));
     cleanup->loop = ev_loop_new(EVFLAG_AUTO);
-    if (!cleanup->doubt_of || !cleanup->collecting || !cleanup->loop)
+    if (!cleanup->doubt_of || !cleanup->collection || !cleanup->loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the loop of the thread that resolves transactions");
     enum mcomp_status code = txn_peers_open(&cleanup->peers, node->config, node->number, cleanup->loop, answer_cb, cleanup, node->feed, err);
     if (code != MCOMP_OK)
@@ -461,7 +461,7 @@ enum mcomp_status txn_cleanup_start(struct txn_cleanup **out, const struct node 
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the thread that resolves transactions");
     *cleanup = (struct txn_cleanup){.node = node, .workers = workers, .actor = actor, .sessions = segment_session_limit(node->segment), .end_ns = UINT64_MAX,
                                     .oldest_ns = UINT64_MAX};
-    enum mcomp_status code = start(cleanup, err);
+    enum mcomp_status code = start_thread(cleanup, err);
     if (code == MCOMP_OK)
         *out = cleanup;
     else

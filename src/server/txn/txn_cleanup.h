@@ -20,7 +20,7 @@ struct txn_cleanup;
 MUST_CHECK enum mcomp_status txn_cleanup_start(struct txn_cleanup **cleanup, const struct node *node, struct workers *workers, uint32_t actor, struct err *err);
 
 /** Reports that a connection with sessions has closed. Thread-safe. */
-void txn_cleanup_lost(struct txn_cleanup *cleanup, uint64_t conn);
+void txn_cleanup_disconnect(struct txn_cleanup *cleanup, uint64_t conn);
 
 /** Fills in `in_doubt` and `prepared_oldest_ms` from the last scan. Call it after txn_sessions_fill_status(). Thread-safe. */
 void txn_cleanup_fill_status(const struct txn_cleanup *cleanup, Mcomp__V1__StatusResult *result);

@@ -13,8 +13,8 @@
 #include "server/request/node.h"
 
 #define HELLO_ID UINT64_MAX
-#define SILENCE_NS 5000000000ull /* Time without a response after which the connection is dropped. */
-#define PROCESS_SILENCE_NS 1000000000ull /* Shorter timeout for nodes that may have failed over. */
+#define RESPONSE_TIMEOUT_NS 5000000000ull /* Time without a response after which the connection is dropped. */
+#define FAILOVER_TIMEOUT_NS 1000000000ull /* Shorter timeout for nodes that may have failed over. */
 
 static void lost_cb(void *arg, uint32_t node, const struct err *err)
 {
@@ -22,11 +22,11 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
     struct peer *peer = &peers->peer[node];
     if (dialler_is_news(&peers->dialler, node, err)) {
         const struct config_node *at = &peers->config->node[node];
-        bool twofold = at->second_address.port != 0;
+        bool replicated = at->second_address.port != 0;
         char keys[32];
         snprintf(keys, sizeof keys, "node=%u", node);
-        log_line(LOG_WARN, "txn", "peer", keys, "transactions wait for the server at %s%s%s: %s", at->address.text, twofold ? " or " : "",
-                 twofold ? at->second_address.text : "", err->text);
+        log_line(LOG_WARN, "txn", "peer", keys, "transactions wait for the server at %s%s%s: %s", at->address.text, replicated ? " or " : "",
+                 replicated ? at->second_address.text : "", err->text);
     }
     if (peer->call)
         memset(peer->call, 0, PEER_CALLS_MAX * sizeof *peer->call);
@@ -35,7 +35,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
 
 /* ---- responses ---- */
 
-static enum mcomp_status greeted(struct txn_peers *peers, uint32_t node, const struct wire_response *response, struct err *err)
+static enum mcomp_status handle_hello(struct txn_peers *peers, uint32_t node, const struct wire_response *response, struct err *err)
 {
     if (response->status != MCOMP_OK || response->result != WIRE_OP_HELLO)
         return err_set(err, response->status == MCOMP_UNAVAILABLE ? MCOMP_UNAVAILABLE : MCOMP_FAILED_PRECONDITION,
@@ -44,14 +44,14 @@ static enum mcomp_status greeted(struct txn_peers *peers, uint32_t node, const s
     return MCOMP_OK;
 }
 
-static enum mcomp_status answered(struct txn_peers *peers, uint32_t node, const struct wire_response *response, struct err *err)
+static enum mcomp_status handle_response(struct txn_peers *peers, uint32_t node, const struct wire_response *response, struct err *err)
 {
     struct peer *peer = &peers->peer[node];
-    struct peer_call *place = peer->call ? &peer->call[response->id % PEER_CALLS_MAX] : NULL;
-    if (!place || place->id == 0 || place->id != response->id)
+    struct peer_call *slot = peer->call ? &peer->call[response->id % PEER_CALLS_MAX] : NULL;
+    if (!slot || slot->id == 0 || slot->id != response->id)
         return err_set(err, MCOMP_INTERNAL, "unexpected response");
-    struct peer_call call = *place;
-    *place = (struct peer_call){0};
+    struct peer_call call = *slot;
+    *slot = (struct peer_call){0};
     peer->calls--;
     if (response->status == MCOMP_OK && response->txn && txn_says_is_known(response->txn->outcome))
         peers->answer(peers->arg, &call, (enum txn_says)response->txn->outcome);
@@ -64,14 +64,14 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     struct wire_response response;
     struct err err;
     enum mcomp_status code;
-    peers->peer[node].heard_ns = clock_mono_ns();
+    peers->peer[node].active_ns = clock_mono_ns();
     if (!wire_response_decode(&response, body, bytes, &peers->arena))
         code = err_set(&err, MCOMP_INTERNAL, "invalid response");
     else if (response.id == 0) /* the reason why the peer is about to close */
         code = err_set(&err, response.status == MCOMP_OK ? MCOMP_UNKNOWN : response.status, "%.*s", (int)response.message_bytes,
                        response.message ? response.message : "");
     else
-        code = (dialler_is_greeting(&peers->dialler, node) ? greeted : answered)(peers, node, &response, &err);
+        code = (dialler_is_greeting(&peers->dialler, node) ? handle_hello : handle_response)(peers, node, &response, &err);
     if (code != MCOMP_OK)
         dialler_refuse(&peers->dialler, node, &err);
     arena_reset(&peers->arena);
@@ -95,17 +95,17 @@ struct outgoing *txn_peers_hello(const struct config *config, uint32_t node)
     return outgoing_message(&request.base);
 }
 
-static struct outgoing *make_hello(void *arg, uint32_t node)
+static struct outgoing *build_hello(void *arg, uint32_t node)
 {
     return txn_peers_hello(((const struct txn_peers *)arg)->config, node);
 }
 
 /* ---- requests ---- */
 
-static struct outgoing *make_request(const struct peer_call *call, const struct lane_id *there)
+static struct outgoing *build_request(const struct peer_call *call, const struct lane_id *remote_id)
 {
     enum wire_op op = call->message == TXN_RESOLVE ? WIRE_OP_RESOLVE : WIRE_OP_DECIDE;
-    struct wire_txn txn = {.has_id = true, .id = *there, .commit = op == WIRE_OP_DECIDE, .owner = call->owner};
+    struct wire_txn txn = {.has_id = true, .id = *remote_id, .commit = op == WIRE_OP_DECIDE, .owner = call->owner};
     struct outgoing *out = outgoing_make(wire_txn_bytes_most(&txn));
     if (!out)
         return NULL;
@@ -113,24 +113,24 @@ static struct outgoing *make_request(const struct peer_call *call, const struct 
     return out;
 }
 
-void txn_peers_send(struct txn_peers *peers, uint32_t node, const struct peer_call *call, const struct lane_id *there, uint64_t now_ns)
+void txn_peers_send(struct txn_peers *peers, uint32_t node, const struct peer_call *call, const struct lane_id *remote_id, uint64_t now_ns)
 {
     MC_ASSERT(node < peers->config->nodes && node != peers->self && (call->message == TXN_RESOLVE || call->message == TXN_COMMIT));
     struct peer *peer = &peers->peer[node];
-    struct peer_call asked = *call;
+    struct peer_call numbered = *call;
     if (dialler_rests(&peers->dialler, node, now_ns) || (!peer->call && !(peer->call = calloc(PEER_CALLS_MAX, sizeof *peer->call))))
         return;
-    asked.id = peer->last_id + 1;
-    struct peer_call *place = &peer->call[asked.id % PEER_CALLS_MAX];
-    if (place->id != 0 || !feed_wait(peers->feed)) /* a decision that others apply must survive this server */
+    numbered.id = peer->last_id + 1;
+    struct peer_call *slot = &peer->call[numbered.id % PEER_CALLS_MAX];
+    if (slot->id != 0 || !feed_wait(peers->feed)) /* a decision that others apply must survive this server */
         return;
-    struct outgoing *out = make_request(&asked, there);
+    struct outgoing *out = build_request(&numbered, remote_id);
     if (!out)
         return;
-    *place = asked;
-    peer->last_id = asked.id;
+    *slot = numbered;
+    peer->last_id = numbered.id;
     if (peer->calls++ == 0)
-        peer->heard_ns = now_ns;
+        peer->active_ns = now_ns;
     dialler_send(&peers->dialler, node, out);
 }
 
@@ -139,8 +139,8 @@ void txn_peers_tick(struct txn_peers *peers, uint64_t now_ns)
     for (uint32_t i = 0; i < peers->config->nodes; i++) {
         struct peer *peer = &peers->peer[i];
         struct err err;
-        uint64_t silence_ns = peers->config->node[i].second_address.port ? PROCESS_SILENCE_NS : SILENCE_NS;
-        if (dialler_state(&peers->dialler, i) != DIAL_OPEN || peer->calls == 0 || now_ns < peer->heard_ns + silence_ns)
+        uint64_t timeout_ns = peers->config->node[i].second_address.port ? FAILOVER_TIMEOUT_NS : RESPONSE_TIMEOUT_NS;
+        if (dialler_state(&peers->dialler, i) != DIAL_OPEN || peer->calls == 0 || now_ns < peer->active_ns + timeout_ns)
             continue;
         err_set(&err, MCOMP_UNAVAILABLE, "it does not answer");
         dialler_drop(&peers->dialler, i, &err);
@@ -152,7 +152,7 @@ void txn_peers_tick(struct txn_peers *peers, uint64_t now_ns)
 enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *config, uint32_t self, struct ev_loop *loop, peer_answer *answer, void *arg,
                                  struct feed *feed, struct err *err)
 {
-    const struct dialler_calls calls = {.greet = make_hello, .frame = frame_cb, .lost = lost_cb, .arg = peers};
+    const struct dialler_calls calls = {.greet = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = peers};
     *peers = (struct txn_peers){.config = config, .self = self, .answer = answer, .arg = arg, .feed = feed, .peer = calloc(config->nodes, sizeof *peers->peer)};
     if (!peers->peer)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for connections to %u nodes", config->nodes);

@@ -32,7 +32,7 @@ struct peer {
     struct peer_call *call; /* owned; PEER_CALLS_MAX slots, allocated on first use */
     uint32_t calls;         /* Number in flight. */
     uint64_t last_id;
-    uint64_t heard_ns;      /* Time of the last response, or of the first call after being idle. */
+    uint64_t active_ns;      /* Time of the last response, or of the first call after being idle. */
 };
 
 /** Used only by the cleanup thread. */
@@ -57,7 +57,7 @@ void txn_peers_close(struct txn_peers *peers);
 
 /** Sends a call for the transaction whose ID at `node` is `remote_id`. Connects if needed, and blocks until the feed has confirmed our
  *  records. Does nothing if too many calls are unanswered or the connection is backing off; the caller must retry. */
-void txn_peers_send(struct txn_peers *peers, uint32_t node, const struct peer_call *call, const struct lane_id *there, uint64_t now_ns);
+void txn_peers_send(struct txn_peers *peers, uint32_t node, const struct peer_call *call, const struct lane_id *remote_id, uint64_t now_ns);
 
 /** Drops connections whose calls have timed out. Call it periodically. */
 void txn_peers_tick(struct txn_peers *peers, uint64_t now_ns);

@@ -12,13 +12,13 @@
 #include "server/conn/tenants.h"
 #include "server/monitor/stats.h"
 
-#define TAKE_TRIES 8u /* Sessions tried for immediate eviction, and the most that may be revoked at once. */
+#define EVICT_TRIES 8u /* Sessions tried for immediate eviction, and the most that may be revoked at once. */
 #define REVOKED_NS UINT64_C(500000000) /* A connected client that is idle this long has received all its replies. */
-#define WANTED_NS (2 * COLLECTOR_LOST_NS) /* How long sessions count as scarce after a client found none free. */
+#define SCARCE_NS (2 * COLLECTOR_LOST_NS) /* How long sessions count as scarce after a client found none free. */
 
 /** Volatile state of a session's client. */
-struct contact {
-    _Atomic uint64_t heard_ns; /* Time of the last activity, or 0 if the session is unused. */
+struct session_client {
+    _Atomic uint64_t active_ns; /* Time of the last activity, or 0 if the session is unused. */
     _Atomic uint64_t lost_ns;  /* When its connection closed, or 0. */
     _Atomic uint64_t conn;     /* Number of the connection that used it last, or 0 if that has closed. */
     _Atomic uint64_t owner;    /* Cached value of txn_sessions_owner(). */
@@ -27,14 +27,14 @@ struct contact {
 };
 
 /** Prepares announced for the next transaction of a lane. */
-struct expected {
+struct expected_prepare {
     _Atomic uint64_t sequence; /* Sequence number of the announced Prepares. */
     _Atomic uint32_t count;    /* Number of announced Prepares. */
     struct participant_wait wait;
 };
 
 /** Per-thread counters, on their own cache lines. */
-struct counts {
+struct txn_counters {
     _Alignas(64) stat_counter committed;
     stat_counter busy, compare, frozen, other; /* Aborts, by reason. */
     stat_counter resolved, collected;
@@ -45,10 +45,10 @@ struct txn_sessions {
     void (*prepared)(void *arg);
     void *prepared_arg;
     uint32_t sessions;       /* Maximum number of sessions. */
-    struct contact *contact; /* owned; one per session */
-    struct expected *expected; /* owned; one per lane */
+    struct session_client *contact; /* owned; one per session */
+    struct expected_prepare *expected; /* owned; one per lane */
     uint32_t actors;
-    struct counts *counts;   /* owned; one per thread */
+    struct txn_counters *counts;   /* owned; one per thread */
     _Atomic uint64_t refused_ns; /* When a client last found no free session, or 0. */
     _Alignas(64) _Atomic bool watched;
 };
@@ -62,7 +62,7 @@ enum mcomp_status txn_sessions_open(struct txn_sessions **out, struct segment *s
     if (sessions)
         *sessions = (struct txn_sessions){.segment = segment, .sessions = limit, .contact = calloc(limit, sizeof *sessions->contact),
                                           .expected = calloc((size_t)limit * LANES, sizeof *sessions->expected), .actors = actors,
-                                          .counts = aligned_alloc(_Alignof(struct counts), actors * sizeof *sessions->counts)};
+                                          .counts = aligned_alloc(_Alignof(struct txn_counters), actors * sizeof *sessions->counts)};
     if (!sessions || !sessions->contact || !sessions->expected || !sessions->counts) {
         txn_sessions_close(sessions);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for what is known of %" PRIu32 " sessions", limit);
@@ -71,10 +71,10 @@ enum mcomp_status txn_sessions_open(struct txn_sessions **out, struct segment *s
     uint64_t now_ns = clock_coarse_ns();
     uint8_t client[SEGMENT_CLIENT_BYTES];
     for (uint32_t i = 0; i < limit; i++) {
-        struct contact *contact = &sessions->contact[i];
+        struct session_client *contact = &sessions->contact[i];
         segment_session_lock(segment, i);
         if (segment_session_client(segment, i, client)) { /* its connection closed with the previous server */
-            atomic_init(&contact->heard_ns, now_ns);
+            atomic_init(&contact->active_ns, now_ns);
             atomic_init(&contact->lost_ns, now_ns);
             atomic_init(&contact->owner, le64_get(client));
         }
@@ -109,11 +109,11 @@ bool txn_sessions_has_session(const struct txn_sessions *sessions, uint32_t sess
 
 void txn_sessions_touch(struct txn_sessions *sessions, uint32_t session, uint64_t conn, bool client)
 {
-    struct contact *contact = &sessions->contact[session];
+    struct session_client *contact = &sessions->contact[session];
     bool known = atomic_load_explicit(&contact->conn, memory_order_relaxed) == conn;
     if (!known && !client)
         return;
-    atomic_store_explicit(&contact->heard_ns, clock_coarse_ns(), memory_order_relaxed);
+    atomic_store_explicit(&contact->active_ns, clock_coarse_ns(), memory_order_relaxed);
     if (known)
         return;
     atomic_store_explicit(&contact->conn, conn, memory_order_relaxed);
@@ -121,7 +121,7 @@ void txn_sessions_touch(struct txn_sessions *sessions, uint32_t session, uint64_
 }
 
 /** Builds the stored client ID. An owner replaces its first half, so that the owner survives restarts and is the same at all nodes. */
-static void mark_client(uint8_t marked[SEGMENT_CLIENT_BYTES], const uint8_t client[SEGMENT_CLIENT_BYTES], uint64_t owner)
+static void encode_client_id(uint8_t marked[SEGMENT_CLIENT_BYTES], const uint8_t client[SEGMENT_CLIENT_BYTES], uint64_t owner)
 {
     memcpy(marked, client, SEGMENT_CLIENT_BYTES);
     if (!owner)
@@ -155,8 +155,8 @@ enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint
                            " is prepared and not decided: decide it first", view.sequence, lane, session);
     }
     segment_session_close(sessions->segment, session);
-    struct contact *contact = &sessions->contact[session];
-    atomic_store_explicit(&contact->heard_ns, 0, memory_order_relaxed);
+    struct session_client *contact = &sessions->contact[session];
+    atomic_store_explicit(&contact->active_ns, 0, memory_order_relaxed);
     atomic_store_explicit(&contact->conn, 0, memory_order_relaxed);
     atomic_store_explicit(&contact->lost_ns, 0, memory_order_relaxed);
     return MCOMP_OK;
@@ -166,30 +166,30 @@ enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint
 
 static uint64_t tenant_of(const struct txn_sessions *sessions, uint32_t session)
 {
-    const struct contact *contact = &sessions->contact[session];
-    return atomic_load_explicit(&contact->heard_ns, memory_order_relaxed) ? atomic_load_explicit(&contact->tenant, memory_order_relaxed) : 0;
+    const struct session_client *contact = &sessions->contact[session];
+    return atomic_load_explicit(&contact->active_ns, memory_order_relaxed) ? atomic_load_explicit(&contact->tenant, memory_order_relaxed) : 0;
 }
 
 /** Returns the tenant with the most sessions, in one pass. Tenants whose numbers collide modulo the table size are counted together, which
  *  in rare cases picks the wrong one. */
-static uint64_t find_richest(const struct txn_sessions *sessions)
+static uint64_t find_largest_tenant(const struct txn_sessions *sessions)
 {
     enum { SHARES = 1021 };
     uint16_t count[SHARES] = {0}, most = 0;
-    uint64_t richest = 0;
+    uint64_t largest = 0;
     for (uint32_t i = 0; i < sessions->sessions; i++) {
         uint64_t tenant = tenant_of(sessions, i);
         if (tenant && ++count[tenant % SHARES] > most) {
             most = count[tenant % SHARES];
-            richest = tenant;
+            largest = tenant;
         }
     }
-    return richest;
+    return largest;
 }
 
 /** Returns true if a locked session without prepared transactions can be closed at once: its client is connected and has all replies, and
  *  no other node needs its records. */
-static bool is_dispensable(const struct txn_sessions *sessions, uint32_t session, uint64_t *generation)
+static bool can_evict(const struct txn_sessions *sessions, uint32_t session, uint64_t *generation)
 {
     struct lane_view view;
     uint32_t participants;
@@ -205,13 +205,13 @@ static bool is_dispensable(const struct txn_sessions *sessions, uint32_t session
 }
 
 /** Closes the session if that is harmless. Its client opens a new one when it finds out. */
-static bool take_session(struct txn_sessions *sessions, uint32_t session)
+static bool evict_session(struct txn_sessions *sessions, uint32_t session)
 {
     uint64_t generation;
     struct err err;
     if (!segment_session_lock_try(sessions->segment, session))
         return false;
-    bool done = is_dispensable(sessions, session, &generation) && txn_sessions_close_session(sessions, session, generation, 0, &err) == MCOMP_OK;
+    bool done = can_evict(sessions, session, &generation) && txn_sessions_close_session(sessions, session, generation, 0, &err) == MCOMP_OK;
     segment_session_unlock(sessions->segment, session);
     return done;
 }
@@ -223,31 +223,31 @@ static bool is_revoked(const struct txn_sessions *sessions, uint32_t session)
 
 /** Closes a session of the tenant with the most, if `newcomer` has fewer. Returns false if none could be closed; some may then have been
  *  revoked, to be freed shortly. */
-static bool take_away(struct txn_sessions *sessions, uint64_t newcomer)
+static bool evict_for(struct txn_sessions *sessions, uint64_t newcomer)
 {
-    uint64_t richest = find_richest(sessions), before_ns = 0;
+    uint64_t largest = find_largest_tenant(sessions), before_ns = 0;
     uint32_t most = 0, own = 0, revoked = 0;
     for (uint32_t i = 0; i < sessions->sessions; i++) {
         uint64_t tenant = tenant_of(sessions, i);
-        most += tenant == richest;
+        most += tenant == largest;
         own += tenant == newcomer;
         revoked += tenant && is_revoked(sessions, i);
     }
-    if (!richest || !tenant_gives_way(most, own))
+    if (!largest || !tenant_must_yield(most, own))
         return false;
-    for (uint32_t tries = 0; tries < TAKE_TRIES; tries++) { /* least active first */
+    for (uint32_t tries = 0; tries < EVICT_TRIES; tries++) { /* least active first */
         uint32_t idlest = UINT32_MAX;
         uint64_t idlest_ns = UINT64_MAX;
         for (uint32_t i = 0; i < sessions->sessions; i++) {
-            uint64_t heard_ns = txn_sessions_contact_ns(sessions, i);
-            if (tenant_of(sessions, i) == richest && heard_ns > before_ns && heard_ns < idlest_ns && !is_revoked(sessions, i)) {
-                idlest_ns = heard_ns;
+            uint64_t active_ns = txn_sessions_contact_ns(sessions, i);
+            if (tenant_of(sessions, i) == largest && active_ns > before_ns && active_ns < idlest_ns && !is_revoked(sessions, i)) {
+                idlest_ns = active_ns;
                 idlest = i;
             }
         }
-        if (idlest == UINT32_MAX || take_session(sessions, idlest))
+        if (idlest == UINT32_MAX || evict_session(sessions, idlest))
             return idlest != UINT32_MAX;
-        if (revoked < TAKE_TRIES) {
+        if (revoked < EVICT_TRIES) {
             atomic_store_explicit(&sessions->contact[idlest].revoked, true, memory_order_relaxed);
             revoked++;
         }
@@ -276,9 +276,9 @@ enum mcomp_status txn_sessions_open_session(struct txn_sessions *sessions, const
                                             struct err *err)
 {
     uint8_t name[SEGMENT_CLIENT_BYTES];
-    mark_client(name, client->name, client->owner);
+    encode_client_id(name, client->name, client->owner);
     enum mcomp_status code = open_session(sessions, client, name, session, generation, err);
-    if (code == MCOMP_RESOURCE_EXHAUSTED && take_away(sessions, client->tenant))
+    if (code == MCOMP_RESOURCE_EXHAUSTED && evict_for(sessions, client->tenant))
         code = open_session(sessions, client, name, session, generation, err);
     if (code != MCOMP_OK)
         atomic_store_explicit(&sessions->refused_ns, clock_coarse_ns(), memory_order_relaxed);
@@ -288,7 +288,7 @@ enum mcomp_status txn_sessions_open_session(struct txn_sessions *sessions, const
 void txn_sessions_lose(struct txn_sessions *sessions, uint64_t conn, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < sessions->sessions; i++) {
-        struct contact *contact = &sessions->contact[i];
+        struct session_client *contact = &sessions->contact[i];
         uint64_t found = atomic_load_explicit(&contact->conn, memory_order_relaxed);
         if (found != conn)
             continue;
@@ -306,26 +306,26 @@ bool txn_sessions_is_lost(const struct txn_sessions *sessions, uint32_t session)
 
 uint64_t txn_sessions_contact_ns(const struct txn_sessions *sessions, uint32_t session)
 {
-    return atomic_load_explicit(&sessions->contact[session].heard_ns, memory_order_relaxed);
+    return atomic_load_explicit(&sessions->contact[session].active_ns, memory_order_relaxed);
 }
 
 bool txn_sessions_is_forsaken(const struct txn_sessions *sessions, uint32_t session, uint64_t now_ns)
 {
-    uint64_t heard_ns = txn_sessions_contact_ns(sessions, session);
+    uint64_t active_ns = txn_sessions_contact_ns(sessions, session);
     uint64_t lost_ns = atomic_load_explicit(&sessions->contact[session].lost_ns, memory_order_relaxed);
     uint64_t refused_ns = atomic_load_explicit(&sessions->refused_ns, memory_order_relaxed);
-    if (heard_ns && !lost_ns && is_revoked(sessions, session) && now_ns > heard_ns + REVOKED_NS)
+    if (active_ns && !lost_ns && is_revoked(sessions, session) && now_ns > active_ns + REVOKED_NS)
         return true;
-    if (heard_ns == 0 || now_ns <= heard_ns + COLLECTOR_LOST_NS)
+    if (active_ns == 0 || now_ns <= active_ns + COLLECTOR_LOST_NS)
         return false;
     bool lost = lost_ns && now_ns > lost_ns + COLLECTOR_LOST_NS;
-    bool wanted = refused_ns && now_ns <= refused_ns + WANTED_NS;
-    return lost || wanted || now_ns > heard_ns + COLLECTOR_IDLE_NS;
+    bool scarce = refused_ns && now_ns <= refused_ns + SCARCE_NS;
+    return lost || scarce || now_ns > active_ns + COLLECTOR_IDLE_NS;
 }
 
 /* ---- announced Prepares ---- */
 
-static struct expected *expected_of(const struct txn_sessions *sessions, const struct lane_id *id)
+static struct expected_prepare *expected_of(const struct txn_sessions *sessions, const struct lane_id *id)
 {
     return &sessions->expected[(uint64_t)id->session * LANES + id->lane];
 }
@@ -334,7 +334,7 @@ void txn_sessions_expect(struct txn_sessions *sessions, const struct lane_id *id
 {
     if (!txn_sessions_has_session(sessions, id->session) || id->lane >= LANES)
         return;
-    struct expected *lane = expected_of(sessions, id);
+    struct expected_prepare *lane = expected_of(sessions, id);
     if (expected) {
         atomic_store(&lane->sequence, id->sequence);
         atomic_fetch_add(&lane->count, 1);
@@ -345,9 +345,9 @@ void txn_sessions_expect(struct txn_sessions *sessions, const struct lane_id *id
 
 /** Returns true if a Resolve should not abort the transaction yet, because its Prepare may be in transit. The client's own Resolve always
  *  arrives after its Prepare. */
-static bool is_on_its_way(struct txn_sessions *sessions, const struct txn_work *work)
+static bool is_prepare_expected(struct txn_sessions *sessions, const struct txn_work *work)
 {
-    struct expected *lane = expected_of(sessions, &work->id);
+    struct expected_prepare *lane = expected_of(sessions, &work->id);
     if (work->conn == 0 || segment_is_frozen(sessions->segment))
         return false;
     if (atomic_load(&lane->count) > 0 && atomic_load(&lane->sequence) == work->id.sequence)
@@ -359,9 +359,9 @@ static bool is_on_its_way(struct txn_sessions *sessions, const struct txn_work *
 /* ---- messages ---- */
 
 /** Reports and counts an outcome that was just recorded. */
-static ALWAYS_INLINE void say_end(struct txn_sessions *sessions, uint32_t writer, const struct lane_view *view, struct txn_said *said)
+static ALWAYS_INLINE void report_outcome(struct txn_sessions *sessions, uint32_t writer, const struct lane_view *view, struct txn_said *said)
 {
-    struct counts *counts = &sessions->counts[writer];
+    struct txn_counters *counts = &sessions->counts[writer];
     MC_ASSERT(writer < sessions->actors);
     *said = (struct txn_said){.answer = participant_answer(view), .fresh = true};
     if (view->state == LANE_COMMITTED)
@@ -377,8 +377,8 @@ static ALWAYS_INLINE void say_end(struct txn_sessions *sessions, uint32_t writer
              1);
 }
 
-static enum segment_outcome carry_out(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_work *work,
-                                      const struct participant_decision *decision, struct lane_view *view)
+static enum segment_outcome apply_decision(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_work *work,
+                                           const struct participant_decision *decision, struct lane_view *view)
 {
     struct segment *segment = sessions->segment;
     enum segment_outcome outcome;
@@ -403,7 +403,7 @@ static enum segment_outcome carry_out(struct txn_sessions *sessions, uint32_t wr
 }
 
 /** Returns true if the message would start a new transaction, of which there is no record yet. */
-static bool begins(const struct lane_view *view, const struct txn_work *work)
+static bool starts_new_txn(const struct lane_view *view, const struct txn_work *work)
 {
     return (work->message == TXN_PREPARE || work->message == TXN_EXECUTE) && (view->state == LANE_NONE || work->id.sequence > view->sequence);
 }
@@ -428,7 +428,7 @@ enum segment_outcome txn_sessions_act(struct txn_sessions *sessions, uint32_t wr
     struct lane_view view;
     segment_lane_view(sessions->segment, work->id.session, work->id.lane, &view);
     bool is_own = !work->owner || txn_sessions_owner(sessions, work->id.session) == work->owner;
-    if (!is_own || (is_revoked(sessions, work->id.session) && begins(&view, work))) {
+    if (!is_own || (is_revoked(sessions, work->id.session) && starts_new_txn(&view, work))) {
         *said = (struct txn_said){.answer.says = TXN_NO_SESSION};
         return SEGMENT_DONE;
     }
@@ -439,14 +439,14 @@ enum segment_outcome txn_sessions_act(struct txn_sessions *sessions, uint32_t wr
             said->answer.reason = LANE_TOLD;
         return SEGMENT_DONE;
     }
-    if (decision.action == PARTICIPANT_FORCE && work->message == TXN_RESOLVE && is_on_its_way(sessions, work)) {
+    if (decision.action == PARTICIPANT_FORCE && work->message == TXN_RESOLVE && is_prepare_expected(sessions, work)) {
         *said = (struct txn_said){.later = true};
         return SEGMENT_DONE;
     }
     MC_ASSERT(decision.action != PARTICIPANT_WAIT); /* a commit holds the session's lock throughout */
-    enum segment_outcome outcome = carry_out(sessions, writer, may_wait, work, &decision, &view);
+    enum segment_outcome outcome = apply_decision(sessions, writer, may_wait, work, &decision, &view);
     if (outcome == SEGMENT_DONE)
-        say_end(sessions, writer, &view, said);
+        report_outcome(sessions, writer, &view, said);
     return outcome;
 }
 
@@ -456,7 +456,7 @@ enum segment_outcome txn_sessions_execute_once(struct txn_sessions *sessions, ui
     struct lane_view view = {0};
     enum segment_outcome outcome = segment_execute(sessions->segment, writer, NULL, items, &view, may_wait);
     if (outcome == SEGMENT_DONE)
-        say_end(sessions, writer, &view, said);
+        report_outcome(sessions, writer, &view, said);
     return outcome;
 }
 
@@ -475,20 +475,20 @@ bool txn_sessions_unwatch(struct txn_sessions *sessions)
 
 void txn_sessions_count(struct txn_sessions *sessions, uint32_t writer, bool collected)
 {
-    struct counts *counts = &sessions->counts[writer];
+    struct txn_counters *counts = &sessions->counts[writer];
     stat_add(collected ? &counts->collected : &counts->resolved, 1);
 }
 
 /* ---- monitoring ---- */
 
-struct listed {
+struct listed_txn {
     Mcomp__V1__PreparedTransaction one; /* must be first */
     Mcomp__V1__TransactionId id;
     uint32_t node[GRID_NODES_MAX];
     uint64_t prepared_ns;
 };
 
-static bool list_one(struct txn_sessions *sessions, uint32_t session, uint32_t lane, uint64_t owner, struct listed *listed)
+static bool list_one(struct txn_sessions *sessions, uint32_t session, uint32_t lane, uint64_t owner, struct listed_txn *listed)
 {
     struct lane_view view;
     uint32_t count = 0;
@@ -518,7 +518,7 @@ static bool list_one(struct txn_sessions *sessions, uint32_t session, uint32_t l
 
 void *txn_sessions_list(struct txn_sessions *sessions, uint64_t owner, Mcomp__V1__ListTransactionsResult *result)
 {
-    struct listed *row = malloc((TXNS_LIST_MAX + 1) * (sizeof *row + sizeof(Mcomp__V1__PreparedTransaction *))), *spare = row;
+    struct listed_txn *row = malloc((TXNS_LIST_MAX + 1) * (sizeof *row + sizeof(Mcomp__V1__PreparedTransaction *))), *spare = row;
     if (!row)
         return NULL;
     Mcomp__V1__PreparedTransaction **list = result->transactions = (Mcomp__V1__PreparedTransaction **)(row + TXNS_LIST_MAX + 1);
@@ -527,13 +527,13 @@ void *txn_sessions_list(struct txn_sessions *sessions, uint64_t owner, Mcomp__V1
         if (!list_one(sessions, session, lane, owner, spare))
             continue;
         result->total++;
-        for (; at > 0 && ((struct listed *)list[at - 1])->prepared_ns > spare->prepared_ns; at--)
+        for (; at > 0 && ((struct listed_txn *)list[at - 1])->prepared_ns > spare->prepared_ns; at--)
             list[at] = list[at - 1];
         list[at] = &spare->one;
         if (result->n_transactions < TXNS_LIST_MAX)
             spare = &row[++result->n_transactions];
         else
-            spare = (struct listed *)list[TXNS_LIST_MAX]; /* reuse the newest */
+            spare = (struct listed_txn *)list[TXNS_LIST_MAX]; /* reuse the newest */
     }
     return row;
 }
@@ -546,7 +546,7 @@ void txn_sessions_fill_status(struct txn_sessions *sessions, Mcomp__V1__StatusRe
     result->sessions_max = sessions->sessions;
     result->prepared = now.prepared;
     for (uint32_t i = 0; i < sessions->actors; i++) {
-        const struct counts *counts = &sessions->counts[i];
+        const struct txn_counters *counts = &sessions->counts[i];
         result->transactions_committed += stat_get(&counts->committed);
         result->transactions_aborted_busy += stat_get(&counts->busy);
         result->transactions_aborted_compare += stat_get(&counts->compare);

@@ -16,13 +16,13 @@
 #include "server/council/raft/transport.h"
 
 #define RETRY_NS UINT64_C(1000000000)      /* Delay before reopening the store after a disk error. */
-#define COMPLAINT_NS UINT64_C(60000000000) /* Minimum interval between log lines about disk errors. */
-#define FAREWELL_S 0.3                     /* Time allowed for transferring leadership at shutdown. */
-#define DISK_S 5                           /* Time to wait for a hung disk at shutdown. */
+#define ERROR_LOG_INTERVAL_NS UINT64_C(60000000000) /* Minimum interval between log lines about disk errors. */
+#define TRANSFER_TIMEOUT_S 0.3                     /* Time allowed for transferring leadership at shutdown. */
+#define DISK_TIMEOUT_S 5                           /* Time to wait for a hung disk at shutdown. */
 
 /** A connection or proposal queued by another thread. */
-struct parcel {
-    struct parcel *next;
+struct work_item {
+    struct work_item *next;
     struct channel channel; /* fd is -1 for a proposal. */
     size_t count;
     uint8_t bytes[];
@@ -32,20 +32,20 @@ struct consensus {
     struct consensus_options options;
     char folder[CONFIG_PATH_BYTES]; /* Copy of options.folder, needed to reopen the store after disk errors. */
     struct engine engine;
-    struct talk talk;
+    struct transport transport;
     struct ev_loop *loop; /* owned */
     ev_async wake;
-    ev_timer tick, engine_tick, farewell;
+    ev_timer tick, engine_tick, transfer_timer;
     uint64_t retry_ns;    /* When to retry the disk, or 0 if it works. */
-    uint64_t complaint_ns;
-    bool complained;      /* A disk error has been logged. */
+    uint64_t error_logged_ns;
+    bool logged_error;      /* A disk error has been logged. */
     uint32_t leader;      /* Last value passed to the `leader` callback. */
     pthread_t thread;
     _Atomic bool stopping, leads;
     pthread_mutex_t lock; /* Guards the fields below. */
-    struct parcel *first, *last;
+    struct work_item *first, *last;
     bool formed;
-    char waits[ERR_TEXT_BYTES];
+    char reason[ERR_TEXT_BYTES];
 };
 
 bool consensus_is_built(void)
@@ -55,94 +55,94 @@ bool consensus_is_built(void)
 
 /* ---- status messages ---- */
 
-static void add_text(char text[ERR_TEXT_BYTES], const char *more)
+static void append_text(char text[ERR_TEXT_BYTES], const char *more)
 {
     size_t used = strlen(text);
     snprintf(text + used, ERR_TEXT_BYTES - used, "%s", more);
 }
 
-enum which { MISSING, FORGETFUL }; /* Not connected; or connected with an empty directory and an unknown ID. */
+enum voter_condition { MISSING, WIPED }; /* Not connected; or connected with an empty directory and an unknown ID. */
 
-static bool is_so(const struct consensus *consensus, uint32_t node, enum which which)
+static bool voter_is(const struct consensus *consensus, uint32_t node, enum voter_condition condition)
 {
-    const struct talk_peer *peer = &consensus->talk.peer[node];
-    if (which == MISSING || !peer->inbound)
-        return which == MISSING && !peer->inbound;
-    return peer->is_new && engine_voter(&consensus->engine, node) != peer->id;
+    const struct transport_peer *peer = &consensus->transport.peer[node];
+    if (condition == MISSING || !peer->inbound)
+        return condition == MISSING && !peer->inbound;
+    return peer->is_new && engine_voter_id(&consensus->engine, node) != peer->id;
 }
 
 /** Appends the node numbers of the voters in this condition to `text`. Returns their count. */
-static uint32_t name_voters(const struct consensus *consensus, enum which which, char text[ERR_TEXT_BYTES])
+static uint32_t list_voters(const struct consensus *consensus, enum voter_condition condition, char text[ERR_TEXT_BYTES])
 {
     uint32_t count = 0;
-    for (uint32_t node = 0; node < consensus->talk.voters; node++) {
+    for (uint32_t node = 0; node < consensus->transport.voters; node++) {
         char one[32];
-        if (node == consensus->options.self || !is_so(consensus, node, which))
+        if (node == consensus->options.self || !voter_is(consensus, node, condition))
             continue;
         snprintf(one, sizeof one, "%s%" PRIu32, count++ ? ", " : "", node);
-        add_text(text, one);
+        append_text(text, one);
     }
     return count;
 }
 
 static bool is_formed(const struct consensus *consensus)
 {
-    return engine_voters(&consensus->engine) > consensus->talk.voters / 2;
+    return engine_voter_count(&consensus->engine) > consensus->transport.voters / 2;
 }
 
 /** Formats "the server of node 2" or "the servers of the nodes 0, 1" from the output of list_voters(). */
-static const char *servers_of(uint32_t count, const char *nodes, char text[ERR_TEXT_BYTES])
+static const char *format_servers(uint32_t count, const char *nodes, char text[ERR_TEXT_BYTES])
 {
     snprintf(text, ERR_TEXT_BYTES, "%s %.100s", count == 1 ? "the server of node" : "the servers of the nodes", nodes);
     return text;
 }
 
 /** Explains why a voter with an empty log has no leader. */
-static void explain_new(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
+static void explain_empty_log(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
 {
-    char nodes[ERR_TEXT_BYTES] = "", who[ERR_TEXT_BYTES];
-    uint32_t missing = name_voters(consensus, MISSING, nodes);
+    char nodes[ERR_TEXT_BYTES] = "", servers[ERR_TEXT_BYTES];
+    uint32_t missing = list_voters(consensus, MISSING, nodes);
     if (missing > 0)
-        snprintf(text, ERR_TEXT_BYTES, "a new council starts when all its members are running; missing: %.150s", servers_of(missing, nodes, who));
-    else if (name_voters(consensus, FORGETFUL, nodes) + 1 == consensus->talk.voters)
+        snprintf(text, ERR_TEXT_BYTES, "a new council starts when all its members are running; missing: %.150s", format_servers(missing, nodes, servers));
+    else if (list_voters(consensus, WIPED, nodes) + 1 == consensus->transport.voters)
         snprintf(text, ERR_TEXT_BYTES, "a council is about to begin");
     else
         snprintf(text, ERR_TEXT_BYTES, "%.300s was empty, and a majority of the others must let this voter in", consensus->options.folder);
 }
 
-static void explain(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
+static void explain_no_leader(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
 {
     const struct engine *engine = &consensus->engine;
-    char missing[ERR_TEXT_BYTES] = "", forgetful[ERR_TEXT_BYTES] = "", who[ERR_TEXT_BYTES];
-    if (!engine->runs) {
+    char missing[ERR_TEXT_BYTES] = "", wiped[ERR_TEXT_BYTES] = "", servers[ERR_TEXT_BYTES];
+    if (!engine->running) {
         memcpy(text, engine->err.text, ERR_TEXT_BYTES);
         return;
     }
     if (engine_is_new(engine)) {
-        explain_new(consensus, text);
+        explain_empty_log(consensus, text);
         return;
     }
-    uint32_t gone = name_voters(consensus, MISSING, missing), lost = name_voters(consensus, FORGETFUL, forgetful);
-    if (gone + lost <= (consensus->talk.voters - 1) / 2)
+    uint32_t absent = list_voters(consensus, MISSING, missing), lost = list_voters(consensus, WIPED, wiped);
+    if (absent + lost <= (consensus->transport.voters - 1) / 2)
         snprintf(text, ERR_TEXT_BYTES, "the council is about to elect its leader");
     else if (lost == 0)
-        snprintf(text, ERR_TEXT_BYTES, "the council has no majority; missing: %.150s", servers_of(gone, missing, who));
+        snprintf(text, ERR_TEXT_BYTES, "the council has no majority; missing: %.150s", format_servers(absent, missing, servers));
     else
-        snprintf(text, ERR_TEXT_BYTES, "the council has no majority: %.150s %s%s%.100s", servers_of(lost, forgetful, who),
-                 lost == 1 ? "has lost its folder" : "have lost their folders", gone ? ", and these are missing: " : "", missing);
+        snprintf(text, ERR_TEXT_BYTES, "the council has no majority: %.150s %s%s%.100s", format_servers(lost, wiped, servers),
+                 lost == 1 ? "has lost its folder" : "have lost their folders", absent ? ", and these are missing: " : "", missing);
 }
 
 /** Publishes the current leader, or the reason why there is none, to other threads. */
-static void publish(struct consensus *consensus)
+static void publish_leader(struct consensus *consensus)
 {
     uint32_t leader = is_formed(consensus) ? engine_leader(&consensus->engine) : UINT32_MAX;
     char text[ERR_TEXT_BYTES] = "";
     if (leader == UINT32_MAX)
-        explain(consensus, text);
+        explain_no_leader(consensus, text);
     pthread_mutex_lock(&consensus->lock);
     consensus->formed = leader != UINT32_MAX;
     if (!consensus->formed)
-        memcpy(consensus->waits, text, sizeof text);
+        memcpy(consensus->reason, text, sizeof text);
     pthread_mutex_unlock(&consensus->lock);
     atomic_store_explicit(&consensus->leads, leader == consensus->options.self, memory_order_relaxed);
     if (leader == consensus->leader)
@@ -155,34 +155,34 @@ static void publish(struct consensus *consensus)
 
 /** Bootstraps a council on node 0 once all other voters are blank. This ensures that no voter has, or will receive, a first entry from an
  *  earlier node 0 that lost its directory. */
-static void found(struct consensus *consensus)
+static void bootstrap(struct consensus *consensus)
 {
     if (consensus->options.self != 0 || !engine_is_new(&consensus->engine))
         return;
     uint64_t ids[CONSENSUS_VOTERS_MAX] = {0};
-    for (uint32_t node = 1; node < consensus->talk.voters; node++) {
-        const struct talk_peer *peer = &consensus->talk.peer[node];
+    for (uint32_t node = 1; node < consensus->transport.voters; node++) {
+        const struct transport_peer *peer = &consensus->transport.peer[node];
         if (!peer->inbound || !peer->is_blank)
             return;
         ids[node] = peer->id;
     }
     log_line(LOG_INFO, "council", "begin", "", "a new council begins");
-    engine_found(&consensus->engine, ids, consensus->talk.voters);
+    engine_bootstrap(&consensus->engine, ids, consensus->transport.voters);
 }
 
 /** Replaces a voter whose ID has changed, which means that it lost its directory and its votes. Each call makes one configuration change:
  *  first the old ID is removed, then the new one added. */
-static void replace(struct consensus *consensus)
+static void replace_voter(struct consensus *consensus)
 {
     struct engine *engine = &consensus->engine;
-    for (uint32_t node = 0; engine_leads(engine) && node < consensus->talk.voters; node++) {
-        const struct talk_peer *peer = &consensus->talk.peer[node];
-        uint64_t known = engine_voter(engine, node);
+    for (uint32_t node = 0; engine_is_ready_leader(engine) && node < consensus->transport.voters; node++) {
+        const struct transport_peer *peer = &consensus->transport.peer[node];
+        uint64_t known = engine_voter_id(engine, node);
         if (node == consensus->options.self || !peer->inbound || peer->id == known)
             continue;
         char keys[32];
         snprintf(keys, sizeof keys, "node=%" PRIu32, node);
-        if (engine_replace(engine, node, known ? 0 : peer->id))
+        if (engine_replace_voter(engine, node, known ? 0 : peer->id))
             log_line(LOG_INFO, "council", "voters", keys, known ? "a voter has lost its folder: its old votes no longer count" : "a voter joins");
         return;
     }
@@ -190,13 +190,13 @@ static void replace(struct consensus *consensus)
 
 /* ---- the thread ---- */
 
-static void rest(struct consensus *consensus)
+static void finish_event(struct consensus *consensus)
 {
     ev_now_update(consensus->loop);
-    consensus->engine_tick.repeat = (double)engine_rest_ms(&consensus->engine) / 1000.;
+    consensus->engine_tick.repeat = (double)engine_timeout_ms(&consensus->engine) / 1000.;
     ev_timer_again(consensus->loop, &consensus->engine_tick);
-    publish(consensus);
-    if (consensus->stopping && !engine_rules(&consensus->engine))
+    publish_leader(consensus);
+    if (consensus->stopping && !engine_is_leader(&consensus->engine))
         ev_break(consensus->loop, EVBREAK_ALL);
 }
 
@@ -204,62 +204,62 @@ static void engine_tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int e
 {
     struct consensus *consensus = watcher->data;
     engine_tick(&consensus->engine);
-    rest(consensus);
+    finish_event(consensus);
 }
 
-static void complain(struct consensus *consensus, uint64_t now_ns)
+static void log_disk_error(struct consensus *consensus, uint64_t now_ns)
 {
-    if (consensus->complaint_ns && now_ns < consensus->complaint_ns + COMPLAINT_NS)
+    if (consensus->error_logged_ns && now_ns < consensus->error_logged_ns + ERROR_LOG_INTERVAL_NS)
         return;
     log_err(LOG_ERROR, "council", "write", "", &consensus->engine.err);
-    consensus->complaint_ns = now_ns;
-    consensus->complained = true;
+    consensus->error_logged_ns = now_ns;
+    consensus->logged_error = true;
 }
 
 /** Restarts the engine from its store after a disk error or an allocation failure. */
-static void recover(struct consensus *consensus)
+static void restart_engine(struct consensus *consensus)
 {
     struct engine *engine = &consensus->engine;
     uint64_t now_ns = clock_mono_ns();
     struct err err;
-    if (engine->runs || now_ns < consensus->retry_ns)
+    if (engine->running || now_ns < consensus->retry_ns)
         return;
-    complain(consensus, now_ns);
+    log_disk_error(consensus, now_ns);
     bool again = consensus->retry_ns != 0;
     consensus->retry_ns = now_ns + RETRY_NS;
     if (!again || engine_open(engine, &err) != MCOMP_OK)
         return;
     engine_start(engine);
-    if (!engine->runs)
+    if (!engine->running)
         return;
     consensus->retry_ns = 0;
-    if (consensus->complained)
+    if (consensus->logged_error)
         log_line(LOG_INFO, "council", "write", "", "the council's folder %s can be used again", consensus->options.folder);
-    consensus->complained = false;
-    talk_again(&consensus->talk);
+    consensus->logged_error = false;
+    transport_reconnect(&consensus->transport);
 }
 
 static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct consensus *consensus = watcher->data;
-    recover(consensus);
-    talk_tick(&consensus->talk);
-    found(consensus);
-    replace(consensus);
-    rest(consensus);
+    restart_engine(consensus);
+    transport_tick(&consensus->transport);
+    bootstrap(consensus);
+    replace_voter(consensus);
+    finish_event(consensus);
 }
 
-static void farewell_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int events UNUSED)
+static void transfer_timeout_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int events UNUSED)
 {
     ev_break(loop, EVBREAK_ALL);
 }
 
 /** Transfers leadership before shutdown. Otherwise the other voters would need a second to notice and elect a leader. */
-static void say_farewell(struct consensus *consensus)
+static void transfer_leadership(struct consensus *consensus)
 {
-    for (uint32_t node = 0; node < consensus->talk.voters; node++)
-        if (consensus->talk.peer[node].inbound && engine_hand_over(&consensus->engine, node)) {
-            ev_timer_start(consensus->loop, &consensus->farewell);
+    for (uint32_t node = 0; node < consensus->transport.voters; node++)
+        if (consensus->transport.peer[node].inbound && engine_transfer_leadership(&consensus->engine, node)) {
+            ev_timer_start(consensus->loop, &consensus->transfer_timer);
             return;
         }
     ev_break(consensus->loop, EVBREAK_ALL);
@@ -269,22 +269,22 @@ static void wake_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events U
 {
     struct consensus *consensus = watcher->data;
     if (consensus->stopping) {
-        say_farewell(consensus);
+        transfer_leadership(consensus);
         return;
     }
     pthread_mutex_lock(&consensus->lock);
-    struct parcel *parcel = consensus->first;
+    struct work_item *item = consensus->first;
     consensus->first = consensus->last = NULL;
     pthread_mutex_unlock(&consensus->lock);
-    for (struct parcel *next; parcel; parcel = next) {
-        next = parcel->next;
-        if (parcel->channel.fd >= 0)
-            talk_take(&consensus->talk, &parcel->channel, parcel->bytes, parcel->count);
+    for (struct work_item *next; item; item = next) {
+        next = item->next;
+        if (item->channel.fd >= 0)
+            transport_accept(&consensus->transport, &item->channel, item->bytes, item->count);
         else
-            engine_request(&consensus->engine, parcel->bytes, parcel->count);
-        free(parcel);
+            engine_propose(&consensus->engine, item->bytes, item->count);
+        free(item);
     }
-    rest(consensus);
+    finish_event(consensus);
 }
 
 static void *consensus_main(void *arg)
@@ -298,49 +298,49 @@ static void *consensus_main(void *arg)
 
 /* ---- callbacks from the transport and the engine ---- */
 
-static void introduce(void *arg, uint64_t *id, bool *is_new)
+static void get_identity(void *arg, uint64_t *id, bool *is_new)
 {
     struct consensus *consensus = arg;
     *id = consensus->engine.store.id;
     *is_new = engine_is_new(&consensus->engine);
 }
 
-static bool hear(void *arg, uint32_t node, uint64_t id, const uint8_t *body, size_t bytes)
+static bool receive(void *arg, uint32_t node, uint64_t id, const uint8_t *body, size_t bytes)
 {
     struct consensus *consensus = arg;
     struct message_in in;
     if (!message_take(&in, consensus->engine.store.id, body, bytes))
         return false;
     if (in.is_blank)
-        consensus->talk.peer[node].is_blank = true;
-    if (in.is_empty || !consensus->engine.runs) {
+        consensus->transport.peer[node].is_blank = true;
+    if (in.is_empty || !consensus->engine.running) {
         message_free(&in);
         return true;
     }
     engine_hear(&consensus->engine, node, id, &in);
-    rest(consensus);
+    finish_event(consensus);
     return true;
 }
 
-static void send_out(void *arg, uint32_t node, struct outgoing *out)
+static void send_frame(void *arg, uint32_t node, struct outgoing *out)
 {
     struct consensus *consensus = arg;
-    talk_send(&consensus->talk, node, out);
+    transport_send(&consensus->transport, node, out);
 }
 
 /* ---- other threads ---- */
 
-static bool hand_over(struct consensus *consensus, const struct channel *channel, const void *bytes, size_t count)
+static bool queue_item(struct consensus *consensus, const struct channel *channel, const void *bytes, size_t count)
 {
-    struct parcel *parcel = malloc(sizeof *parcel + count);
-    if (!parcel)
+    struct work_item *item = malloc(sizeof *item + count);
+    if (!item)
         return false;
-    *parcel = (struct parcel){.channel = *channel, .count = count};
+    *item = (struct work_item){.channel = *channel, .count = count};
     if (count)
-        memcpy(parcel->bytes, bytes, count);
+        memcpy(item->bytes, bytes, count);
     pthread_mutex_lock(&consensus->lock);
-    *(consensus->last ? &consensus->last->next : &consensus->first) = parcel;
-    consensus->last = parcel;
+    *(consensus->last ? &consensus->last->next : &consensus->first) = item;
+    consensus->last = item;
     pthread_mutex_unlock(&consensus->lock);
     ev_async_send(consensus->loop, &consensus->wake);
     return true;
@@ -349,12 +349,12 @@ static bool hand_over(struct consensus *consensus, const struct channel *channel
 bool consensus_request(struct consensus *consensus, const void *bytes, size_t count)
 {
     const struct channel none = channel_plain(-1);
-    return count <= CONSENSUS_ENTRY_BYTES_MAX && atomic_load_explicit(&consensus->leads, memory_order_relaxed) && hand_over(consensus, &none, bytes, count);
+    return count <= CONSENSUS_ENTRY_BYTES_MAX && atomic_load_explicit(&consensus->leads, memory_order_relaxed) && queue_item(consensus, &none, bytes, count);
 }
 
 void consensus_take(struct consensus *consensus, struct channel *channel, const uint8_t *join, size_t count)
 {
-    if (!hand_over(consensus, channel, join, count))
+    if (!queue_item(consensus, channel, join, count))
         channel_close(channel);
 }
 
@@ -362,7 +362,7 @@ bool consensus_is_formed(struct consensus *consensus, char text[ERR_TEXT_BYTES])
 {
     pthread_mutex_lock(&consensus->lock);
     bool formed = consensus->formed;
-    memcpy(text, consensus->waits, ERR_TEXT_BYTES);
+    memcpy(text, consensus->reason, ERR_TEXT_BYTES);
     pthread_mutex_unlock(&consensus->lock);
     return formed;
 }
@@ -370,20 +370,20 @@ bool consensus_is_formed(struct consensus *consensus, char text[ERR_TEXT_BYTES])
 /* ---- startup and shutdown ---- */
 
 /** Returns true for disk errors that may be temporary. These do not prevent the server from starting. */
-static bool may_pass(const struct err *err)
+static bool is_transient(const struct err *err)
 {
     return err->sys_errno == ENOSPC || err->sys_errno == EDQUOT || err->sys_errno == EIO;
 }
 
-static void release(struct consensus *consensus)
+static void free_consensus(struct consensus *consensus)
 {
-    talk_close(&consensus->talk);
+    transport_close(&consensus->transport);
     engine_stop(&consensus->engine);
     while (consensus->first) {
-        struct parcel *parcel = consensus->first;
-        consensus->first = parcel->next;
-        channel_close(&parcel->channel);
-        free(parcel);
+        struct work_item *item = consensus->first;
+        consensus->first = item->next;
+        channel_close(&item->channel);
+        free(item);
     }
     if (consensus->loop)
         ev_loop_destroy(consensus->loop);
@@ -391,24 +391,25 @@ static void release(struct consensus *consensus)
     free(consensus);
 }
 
-static enum mcomp_status begin(struct consensus *consensus, struct err *err)
+static enum mcomp_status start_consensus(struct consensus *consensus, struct err *err)
 {
-    struct talk *talk = &consensus->talk;
+    struct transport *transport = &consensus->transport;
     struct engine *engine = &consensus->engine;
-    *engine = (struct engine){.options = &consensus->options, .send = send_out, .arg = consensus, .store = {.folder_fd = -1, .fd = -1}};
-    *talk = (struct talk){.config = consensus->options.config, .self = consensus->options.self, .introduce = introduce, .hear = hear, .arg = consensus};
-    talk->loop = consensus->loop = ev_loop_new(EVFLAG_AUTO);
+    *engine = (struct engine){.options = &consensus->options, .send = send_frame, .arg = consensus, .store = {.folder_fd = -1, .fd = -1}};
+    *transport = (struct transport){.config = consensus->options.config, .self = consensus->options.self,
+                                    .get_identity = get_identity, .receive = receive, .arg = consensus};
+    transport->loop = consensus->loop = ev_loop_new(EVFLAG_AUTO);
     if (!consensus->loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the council's thread");
-    enum mcomp_status code = talk_open(talk, err);
+    enum mcomp_status code = transport_open(transport, err);
     if (code == MCOMP_OK)
         code = engine_open(engine, err);
-    if (code != MCOMP_OK && !may_pass(err))
+    if (code != MCOMP_OK && !is_transient(err))
         return code;
     ev_async_init(&consensus->wake, wake_cb);
-    ev_timer_init(&consensus->tick, tick_cb, 0., TALK_TICK_MS / 1000.);
+    ev_timer_init(&consensus->tick, tick_cb, 0., TRANSPORT_TICK_MS / 1000.);
     ev_timer_init(&consensus->engine_tick, engine_tick_cb, 0., 1.);
-    ev_timer_init(&consensus->farewell, farewell_cb, FAREWELL_S, 0.);
+    ev_timer_init(&consensus->transfer_timer, transfer_timeout_cb, TRANSFER_TIMEOUT_S, 0.);
     consensus->wake.data = consensus->tick.data = consensus->engine_tick.data = consensus;
     ev_async_start(consensus->loop, &consensus->wake);
     ev_timer_start(consensus->loop, &consensus->tick);
@@ -428,9 +429,9 @@ enum mcomp_status consensus_open(struct consensus **out, const struct consensus_
     consensus->options.folder = consensus->folder;
     consensus->leader = UINT32_MAX;
     pthread_mutex_init(&consensus->lock, NULL);
-    enum mcomp_status code = begin(consensus, err);
+    enum mcomp_status code = start_consensus(consensus, err);
     if (code != MCOMP_OK)
-        release(consensus);
+        free_consensus(consensus);
     else
         *out = consensus;
     return code;
@@ -444,9 +445,9 @@ void consensus_close(struct consensus *consensus)
     ev_async_send(consensus->loop, &consensus->wake);
     struct timespec until;
     clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_sec += DISK_S;
+    until.tv_sec += DISK_TIMEOUT_S;
     if (pthread_timedjoin_np(consensus->thread, NULL, &until) == 0) {
-        release(consensus);
+        free_consensus(consensus);
         return;
     }
     log_line(LOG_ERROR, "council", "close", "", "the disk with %s does not answer: closing without it", consensus->options.folder);

@@ -15,25 +15,25 @@
 #define ELECTION_MS 500u     /* Randomized up to twice this value. */
 #define INSTALL_MS 2000u     /* Timeout for installing a snapshot, which is small. */
 #define SNAPSHOT_ENTRIES 512u /* Entries between log compactions. */
-#define REST_MIN_MS 10u
-#define REST_MAX_MS 1000u
+#define TICK_MIN_MS 10u
+#define TICK_MAX_MS 1000u
 #define FIRST_TERM 1u
 #define NAME_BYTES 16u       /* A voter's address in libraft is its node number as text. */
 
-static void handle(struct engine *engine, struct raft_event *event);
+static void handle_event(struct engine *engine, struct raft_event *event);
 
 /* ---- stopping ---- */
 
 void engine_stop(struct engine *engine)
 {
-    if (engine->runs)
+    if (engine->running)
         raft_close(&engine->raft, NULL);
-    engine->runs = false;
+    engine->running = false;
     store_close(&engine->store);
 }
 
 /** Stops the engine after a fatal error. Changes that were not persisted are dropped; no peer has seen them. */
-static void fail(struct engine *engine, const struct err *err)
+static void fail_engine(struct engine *engine, const struct err *err)
 {
     engine->err = *err;
     engine_stop(engine);
@@ -43,12 +43,12 @@ static void fail_library(struct engine *engine, int error)
 {
     struct err err;
     err_set(&err, error == RAFT_NOMEM ? MCOMP_RESOURCE_EXHAUSTED : MCOMP_INTERNAL, "the council's library: %s", raft_strerror(error));
-    fail(engine, &err);
+    fail_engine(engine, &err);
 }
 
 /* ---- disk ---- */
 
-static void leave_if_abandoned(const struct engine *engine)
+static void exit_if_abandoned(const struct engine *engine)
 {
     if (atomic_load(&engine->abandoned))
         pthread_exit(NULL);
@@ -57,7 +57,7 @@ static void leave_if_abandoned(const struct engine *engine)
 static enum mcomp_status sync_store(struct engine *engine, struct err *err)
 {
     enum mcomp_status code = store_sync(&engine->store, err);
-    leave_if_abandoned(engine);
+    exit_if_abandoned(engine);
     return code;
 }
 
@@ -65,7 +65,7 @@ enum mcomp_status engine_open(struct engine *engine, struct err *err)
 {
     const struct consensus_options *options = engine->options;
     enum mcomp_status code = store_open(&engine->store, options->folder, options->config->grid, options->self, err);
-    leave_if_abandoned(engine);
+    exit_if_abandoned(engine);
     if (code != MCOMP_OK)
         engine->err = *err;
     return code;
@@ -74,7 +74,7 @@ enum mcomp_status engine_open(struct engine *engine, struct err *err)
 /* ---- processing updates ---- */
 
 /** Persists an update, which must happen before its messages are sent. Stops the engine and returns false on failure. */
-static bool keep(struct engine *engine, const struct raft_update *update)
+static bool persist_update(struct engine *engine, const struct raft_update *update)
 {
     struct store *store = &engine->store;
     struct err err;
@@ -106,22 +106,22 @@ static bool keep(struct engine *engine, const struct raft_update *update)
         return true;
     if (update->flags & RAFT_UPDATE_SNAPSHOT)
         raft_configuration_close((struct raft_configuration *)&update->snapshot.metadata.configuration);
-    fail(engine, &err);
+    fail_engine(engine, &err);
     return false;
 }
 
-static void speak(struct engine *engine, const struct raft_update *update)
+static void send_messages(struct engine *engine, const struct raft_update *update)
 {
     for (unsigned i = 0; i < update->messages.n; i++) {
         const struct raft_message *message = &update->messages.batch[i];
-        struct outgoing *out = message_make(message, &engine->store);
+        struct outgoing *out = raft_message_encode(message, &engine->store);
         if (out)
             engine->send(engine->arg, (uint32_t)strtoul(message->server_address, NULL, 10), out);
     }
 }
 
 /** Applies a committed configuration change. */
-static void adopt_voters(struct engine *engine, uint64_t index, const struct store_bytes *voters)
+static void apply_configuration(struct engine *engine, uint64_t index, const struct store_bytes *voters)
 {
     const struct raft_buffer encoded = {.base = voters->at, .len = voters->count};
     struct raft_event event = {.type = RAFT_CONFIGURATION, .configuration.index = index};
@@ -129,10 +129,10 @@ static void adopt_voters(struct engine *engine, uint64_t index, const struct sto
     if (rc != 0)
         fail_library(engine, rc);
     else
-        handle(engine, &event);
+        handle_event(engine, &event);
 }
 
-static void load(struct engine *engine)
+static void load_snapshot(struct engine *engine)
 {
     const struct consensus_options *options = engine->options;
     const struct store_snapshot *snapshot = &engine->store.snapshot;
@@ -141,16 +141,16 @@ static void load(struct engine *engine)
     if (options->load(options->arg, snapshot->bytes.at, snapshot->bytes.count))
         return;
     err_set(&err, MCOMP_FAILED_PRECONDITION, "the council's table makes no sense to this version of mcomp: use the same one on all nodes");
-    fail(engine, &err);
+    fail_engine(engine, &err);
 }
 
 /** Applies newly committed entries and snapshots to the state machine. */
-static void apply(struct engine *engine)
+static void apply_committed(struct engine *engine)
 {
     const struct consensus_options *options = engine->options;
-    if (engine->runs && engine->store.snapshot.index > engine->applied)
-        load(engine);
-    while (engine->runs && engine->applied < raft_commit_index(&engine->raft)) {
+    if (engine->running && engine->store.snapshot.index > engine->applied)
+        load_snapshot(engine);
+    while (engine->running && engine->applied < raft_commit_index(&engine->raft)) {
         const struct store_entry *entry = store_get(&engine->store, engine->applied + 1);
         if (!entry)
             break;
@@ -158,45 +158,45 @@ static void apply(struct engine *engine)
         if (entry->type == RAFT_COMMAND)
             options->entry(options->arg, entry->bytes.at, entry->bytes.count);
         else if (entry->type == RAFT_CHANGE)
-            adopt_voters(engine, engine->applied, &entry->bytes);
+            apply_configuration(engine, engine->applied, &entry->bytes);
     }
 }
 
 /** Runs one step of libraft and processes the resulting update. Returns libraft's error code, or 0. */
-static int step(struct engine *engine, struct raft_event *event)
+static int run_step(struct engine *engine, struct raft_event *event)
 {
     struct raft_update update;
     event->time = clock_mono_ns() / 1000000;
     int rc = raft_step(&engine->raft, event, &update);
     if (rc != 0)
         return rc;
-    if (!keep(engine, &update))
+    if (!persist_update(engine, &update))
         return 0;
     if (update.flags & RAFT_UPDATE_MESSAGES)
-        speak(engine, &update);
+        send_messages(engine, &update);
     if (update.flags & RAFT_UPDATE_ENTRIES) {
-        struct raft_event kept = {.type = RAFT_PERSISTED_ENTRIES, .persisted_entries.index = update.entries.index + update.entries.n - 1};
-        handle(engine, &kept);
+        struct raft_event persisted = {.type = RAFT_PERSISTED_ENTRIES, .persisted_entries.index = update.entries.index + update.entries.n - 1};
+        handle_event(engine, &persisted);
     } else if (update.flags & RAFT_UPDATE_SNAPSHOT) {
-        struct raft_event kept = {.type = RAFT_PERSISTED_SNAPSHOT, .persisted_snapshot = {.metadata = update.snapshot.metadata, .last = true}};
-        handle(engine, &kept);
+        struct raft_event persisted = {.type = RAFT_PERSISTED_SNAPSHOT, .persisted_snapshot = {.metadata = update.snapshot.metadata, .last = true}};
+        handle_event(engine, &persisted);
     }
-    apply(engine);
+    apply_committed(engine);
     return 0;
 }
 
-static void handle(struct engine *engine, struct raft_event *event)
+static void handle_event(struct engine *engine, struct raft_event *event)
 {
-    if (!engine->runs)
+    if (!engine->running)
         return;
-    int rc = step(engine, event);
+    int rc = run_step(engine, event);
     if (rc != 0)
         fail_library(engine, rc);
 }
 
 /* ---- leadership ---- */
 
-static bool submit(struct engine *engine, enum raft_entry_type type, const void *bytes, size_t count)
+static bool submit_entry(struct engine *engine, enum raft_entry_type type, const void *bytes, size_t count)
 {
     struct raft_entry entry = {.term = raft_current_term(&engine->raft), .type = type};
     entry.buf = (struct raft_buffer){.base = raft_malloc(count + 1), .len = count};
@@ -206,72 +206,72 @@ static bool submit(struct engine *engine, enum raft_entry_type type, const void 
     if (count)
         memcpy(entry.batch, bytes, count);
     struct raft_event event = {.type = RAFT_SUBMIT, .submit = {.entries = &entry, .n = 1}};
-    if (step(engine, &event) == 0)
+    if (run_step(engine, &event) == 0)
         return true;
     raft_free(entry.batch);
     return false;
 }
 
 /** Appends a barrier entry in a new leader's term. Committing it also commits the entries of earlier leaders. */
-static void begin_to_lead(struct engine *engine)
+static void submit_barrier(struct engine *engine)
 {
-    if (engine_rules(engine) &&
+    if (engine_is_leader(engine) &&
         store_term_of(&engine->store, store_last(&engine->store)) != raft_current_term(&engine->raft))
-        (void)submit(engine, RAFT_BARRIER, NULL, 0); /* if out of memory, the next tick retries */
+        (void)submit_entry(engine, RAFT_BARRIER, NULL, 0); /* if out of memory, the next tick retries */
 }
 
-bool engine_rules(const struct engine *engine)
+bool engine_is_leader(const struct engine *engine)
 {
-    return engine->runs && engine->raft.state == RAFT_LEADER;
+    return engine->running && engine->raft.state == RAFT_LEADER;
 }
 
-bool engine_leads(const struct engine *engine)
+bool engine_is_ready_leader(const struct engine *engine)
 {
-    return engine_rules(engine) && store_term_of(&engine->store, engine->applied) == raft_current_term(&engine->raft);
+    return engine_is_leader(engine) && store_term_of(&engine->store, engine->applied) == raft_current_term(&engine->raft);
 }
 
 uint32_t engine_leader(const struct engine *engine)
 {
     raft_id id = 0;
     const char *name = NULL;
-    if (!engine->runs)
+    if (!engine->running)
         return UINT32_MAX;
-    if (engine_rules(engine))
-        return engine_leads(engine) ? engine->options->self : UINT32_MAX;
+    if (engine_is_leader(engine))
+        return engine_is_ready_leader(engine) ? engine->options->self : UINT32_MAX;
     raft_leader((struct raft *)&engine->raft, &id, &name);
     return id && name ? (uint32_t)strtoul(name, NULL, 10) : UINT32_MAX;
 }
 
-void engine_request(struct engine *engine, const void *bytes, size_t count)
+void engine_propose(struct engine *engine, const void *bytes, size_t count)
 {
-    if (engine_leads(engine))
-        (void)submit(engine, RAFT_COMMAND, bytes, count);
+    if (engine_is_ready_leader(engine))
+        (void)submit_entry(engine, RAFT_COMMAND, bytes, count);
 }
 
 /* ---- membership ---- */
 
-uint64_t engine_voter(const struct engine *engine, uint32_t node)
+uint64_t engine_voter_id(const struct engine *engine, uint32_t node)
 {
     const struct raft_configuration *voters = &engine->raft.configuration;
-    for (unsigned i = 0; engine->runs && i < voters->n; i++)
+    for (unsigned i = 0; engine->running && i < voters->n; i++)
         if (strtoul(voters->servers[i].address, NULL, 10) == node)
             return voters->servers[i].id;
     return 0;
 }
 
-uint32_t engine_voters(const struct engine *engine)
+uint32_t engine_voter_count(const struct engine *engine)
 {
-    return engine->runs ? engine->raft.configuration.n : 0;
+    return engine->running ? engine->raft.configuration.n : 0;
 }
 
-bool engine_hand_over(struct engine *engine, uint32_t node)
+bool engine_transfer_leadership(struct engine *engine, uint32_t node)
 {
-    uint64_t id = engine_voter(engine, node);
-    raft_index has = 0;
-    if (!engine_leads(engine) || id == 0 || raft_match_index(&engine->raft, id, &has) != 0 || has != store_last(&engine->store))
+    uint64_t id = engine_voter_id(engine, node);
+    raft_index match_index = 0;
+    if (!engine_is_ready_leader(engine) || id == 0 || raft_match_index(&engine->raft, id, &match_index) != 0 || match_index != store_last(&engine->store))
         return false;
     struct raft_event event = {.type = RAFT_TRANSFER, .transfer.server_id = id};
-    return step(engine, &event) == 0;
+    return run_step(engine, &event) == 0;
 }
 
 static int add_voter(struct raft_configuration *voters, uint32_t node, uint64_t id)
@@ -282,7 +282,7 @@ static int add_voter(struct raft_configuration *voters, uint32_t node, uint64_t 
 }
 
 /** Encodes the configuration `from` with the voter of `node` replaced by `id`, or removed if `id` is 0. */
-static int make_voters(const struct raft_configuration *from, uint32_t node, uint64_t id, struct raft_buffer *encoded)
+static int encode_configuration(const struct raft_configuration *from, uint32_t node, uint64_t id, struct raft_buffer *encoded)
 {
     struct raft_configuration to;
     int rc = 0;
@@ -298,14 +298,14 @@ static int make_voters(const struct raft_configuration *from, uint32_t node, uin
     return rc;
 }
 
-bool engine_replace(struct engine *engine, uint32_t node, uint64_t id)
+bool engine_replace_voter(struct engine *engine, uint32_t node, uint64_t id)
 {
     struct raft_buffer voters;
-    if (!engine_leads(engine) || engine->raft.configuration_uncommitted_index != 0 || node == engine->options->self)
+    if (!engine_is_ready_leader(engine) || engine->raft.configuration_uncommitted_index != 0 || node == engine->options->self)
         return false;
-    if (make_voters(&engine->raft.configuration, node, id, &voters) != 0)
+    if (encode_configuration(&engine->raft.configuration, node, id, &voters) != 0)
         return false;
-    bool submitted = submit(engine, RAFT_CHANGE, voters.base, voters.len);
+    bool submitted = submit_entry(engine, RAFT_CHANGE, voters.base, voters.len);
     raft_free(voters.base);
     return submitted;
 }
@@ -313,14 +313,14 @@ bool engine_replace(struct engine *engine, uint32_t node, uint64_t id)
 /* ---- snapshots ---- */
 
 /** Replaces the applied entries with a snapshot once there are enough. If out of memory, a later call retries. */
-static void shorten(struct engine *engine)
+static void compact_log(struct engine *engine)
 {
     const struct consensus_options *options = engine->options;
     struct raft *raft = &engine->raft;
     struct store_snapshot snapshot = {.index = engine->applied, .term = store_term_of(&engine->store, engine->applied)};
     void *bytes = NULL;
     struct raft_buffer voters;
-    if (!engine->runs || engine->applied < engine->store.snapshot.index + SNAPSHOT_ENTRIES || !options->save(options->arg, &bytes, &snapshot.bytes.count))
+    if (!engine->running || engine->applied < engine->store.snapshot.index + SNAPSHOT_ENTRIES || !options->save(options->arg, &bytes, &snapshot.bytes.count))
         return;
     snapshot.bytes.at = bytes;
     snapshot.voters_index = raft->configuration_committed_index;
@@ -336,9 +336,9 @@ static void shorten(struct engine *engine)
         else if (!store_put_snapshot(&engine->store, &snapshot))
             fail_library(engine, RAFT_NOMEM);
         else if (sync_store(engine, &err) != MCOMP_OK)
-            fail(engine, &err);
+            fail_engine(engine, &err);
         else
-            handle(engine, &event);
+            handle_event(engine, &event);
         raft_free(voters.base);
     }
     free(bytes);
@@ -346,15 +346,15 @@ static void shorten(struct engine *engine)
 
 /* ---- external events ---- */
 
-static void settle(struct engine *engine)
+static void run_maintenance(struct engine *engine)
 {
-    begin_to_lead(engine);
-    shorten(engine);
+    submit_barrier(engine);
+    compact_log(engine);
 }
 
 /** Returns how many entries libraft can accept at once. Version 0.22.1 mistakes the first entry of a batch for a configuration change that
  *  comes later in it. */
-static unsigned count_together(const struct raft_append_entries *append)
+static unsigned count_batch(const struct raft_append_entries *append)
 {
     unsigned count = append->n_entries ? 1 : 0;
     while (count < append->n_entries && append->entries[count].type != RAFT_CHANGE)
@@ -363,15 +363,15 @@ static unsigned count_together(const struct raft_append_entries *append)
 }
 
 /** Passes an AppendEntries message to libraft in batches, as if each had arrived separately. */
-static void hear_entries(struct engine *engine, const struct raft_message *message)
+static void receive_entries(struct engine *engine, const struct raft_message *message)
 {
     const struct raft_append_entries *all = &message->append_entries;
     struct raft_message part = *message;
     struct raft_append_entries *append = &part.append_entries;
-    for (unsigned left = all->n_entries; engine->runs; left -= append->n_entries) {
+    for (unsigned left = all->n_entries; engine->running; left -= append->n_entries) {
         append->entries = all->entries ? all->entries + (all->n_entries - left) : NULL;
         append->n_entries = left;
-        append->n_entries = count_together(append);
+        append->n_entries = count_batch(append);
         void *batch = raft_malloc(1); /* a dummy that libraft frees or has us free; the entries are not stored in it */
         if (!batch) {
             fail_library(engine, RAFT_NOMEM);
@@ -383,7 +383,7 @@ static void hear_entries(struct engine *engine, const struct raft_message *messa
             raft_free(batch);
         const uint64_t last_term = append->n_entries ? append->entries[append->n_entries - 1].term : 0;
         struct raft_event event = {.type = RAFT_RECEIVE, .receive.message = &part};
-        handle(engine, &event);
+        handle_event(engine, &event);
         if (append->n_entries == left)
             return;
         append->prev_log_index += append->n_entries;
@@ -393,22 +393,22 @@ static void hear_entries(struct engine *engine, const struct raft_message *messa
 
 /** Handles a vote request. libraft refuses to vote unless its own log lists it as a voter, but the candidate may have a newer log that
  *  does. Refusing could deadlock, since only a leader can send us that log. So pretend to be a voter for this request. */
-static void hear_candidate(struct engine *engine, struct raft_event *event)
+static void receive_vote_request(struct engine *engine, struct raft_event *event)
 {
-    struct raft_configuration *voters = &engine->raft.configuration, own = *voters;
-    if (!engine->runs || engine_voter(engine, engine->options->self) == engine->store.id) {
-        handle(engine, event);
+    struct raft_configuration *voters = &engine->raft.configuration, saved = *voters;
+    if (!engine->running || engine_voter_id(engine, engine->options->self) == engine->store.id) {
+        handle_event(engine, event);
         return;
     }
     raft_configuration_init(voters);
     int rc = add_voter(voters, engine->options->self, engine->store.id);
     if (rc == 0)
-        handle(engine, event);
-    if (engine->runs) {
+        handle_event(engine, event);
+    if (engine->running) {
         raft_configuration_close(voters);
-        *voters = own;
+        *voters = saved;
     } else {
-        raft_configuration_close(&own);
+        raft_configuration_close(&saved);
     }
 }
 
@@ -422,32 +422,32 @@ void engine_hear(struct engine *engine, uint32_t node, uint64_t id, struct messa
         in->message.request_vote.candidate_id = id;
     struct raft_event event = {.type = RAFT_RECEIVE, .receive.message = &in->message};
     if (in->message.type == RAFT_APPEND_ENTRIES)
-        hear_entries(engine, &in->message);
+        receive_entries(engine, &in->message);
     else if (in->message.type == RAFT_REQUEST_VOTE)
-        hear_candidate(engine, &event);
+        receive_vote_request(engine, &event);
     else
-        handle(engine, &event);
+        handle_event(engine, &event);
     message_free(in);
-    settle(engine);
+    run_maintenance(engine);
 }
 
 void engine_tick(struct engine *engine)
 {
     struct raft_event event = {.type = RAFT_TIMEOUT};
-    handle(engine, &event);
-    settle(engine);
+    handle_event(engine, &event);
+    run_maintenance(engine);
 }
 
-uint64_t engine_rest_ms(const struct engine *engine)
+uint64_t engine_timeout_ms(const struct engine *engine)
 {
-    uint64_t now = clock_mono_ns() / 1000000, at = engine->runs ? raft_timeout(&engine->raft) : now + REST_MAX_MS;
-    return at < now + REST_MIN_MS ? REST_MIN_MS : at > now + REST_MAX_MS ? REST_MAX_MS : at - now;
+    uint64_t now = clock_mono_ns() / 1000000, at = engine->running ? raft_timeout(&engine->raft) : now + TICK_MAX_MS;
+    return at < now + TICK_MIN_MS ? TICK_MIN_MS : at > now + TICK_MAX_MS ? TICK_MAX_MS : at - now;
 }
 
 /* ---- startup ---- */
 
 /** Sends libraft its start event, with the contents of the store. */
-static int begin(struct engine *engine)
+static int send_start_event(struct engine *engine)
 {
     const struct store *store = &engine->store;
     struct raft_snapshot_metadata meta = {
@@ -474,14 +474,14 @@ static int begin(struct engine *engine)
         }
         event.start.entries = entries;
         event.start.n_entries = (unsigned)store->count;
-        rc = step(engine, &event); /* frees both if it fails */
+        rc = run_step(engine, &event); /* frees both if it fails */
         if (rc == 0) {
             raft_free(batch);
             raft_free(entries);
         }
         return rc;
     }
-    return step(engine, &event);
+    return run_step(engine, &event);
 }
 
 void engine_start(struct engine *engine)
@@ -490,7 +490,7 @@ void engine_start(struct engine *engine)
     unsigned seed = 0;
     snprintf(name, sizeof name, "%u", engine->options->self);
     int rc = raft_init(&engine->raft, NULL, NULL, engine->store.id, name);
-    engine->runs = rc == 0;
+    engine->running = rc == 0;
     if (rc == 0) {
         if (getrandom(&seed, sizeof seed, GRND_NONBLOCK) != (ssize_t)sizeof seed)
             seed = (unsigned)(engine->store.id ^ clock_mono_ns());
@@ -499,22 +499,22 @@ void engine_start(struct engine *engine)
         raft_set_election_timeout(&engine->raft, ELECTION_MS);
         raft_set_install_snapshot_timeout(&engine->raft, INSTALL_MS);
         raft_set_pre_vote(&engine->raft, true);
-        rc = begin(engine);
+        rc = send_start_event(engine);
     }
     if (rc != 0)
         fail_library(engine, rc);
     else
-        settle(engine);
+        run_maintenance(engine);
 }
 
 bool engine_is_new(const struct engine *engine)
 {
-    return engine->runs && store_last(&engine->store) == 0;
+    return engine->running && store_last(&engine->store) == 0;
 }
 
 /** Writes the initial configuration. It gets the lowest term, whatever our current one, so that a voter with only this entry never wins
  *  against one with more. */
-static bool write_first(struct engine *engine, const uint64_t *ids, uint32_t voters)
+static bool write_first_entry(struct engine *engine, const uint64_t *ids, uint32_t voters)
 {
     struct store *store = &engine->store;
     struct raft_configuration all;
@@ -532,14 +532,14 @@ static bool write_first(struct engine *engine, const uint64_t *ids, uint32_t vot
     return ok;
 }
 
-void engine_found(struct engine *engine, const uint64_t *ids, uint32_t voters)
+void engine_bootstrap(struct engine *engine, const uint64_t *ids, uint32_t voters)
 {
     struct err err;
     MC_ASSERT(engine_is_new(engine));
-    if (!write_first(engine, ids, voters)) {
+    if (!write_first_entry(engine, ids, voters)) {
         fail_library(engine, RAFT_NOMEM);
     } else if (sync_store(engine, &err) != MCOMP_OK) {
-        fail(engine, &err);
+        fail_engine(engine, &err);
     } else {
         raft_close(&engine->raft, NULL);
         engine_start(engine);

@@ -22,7 +22,7 @@ struct engine {
     void *arg;
     struct store store;
     struct raft raft; /* Valid while the engine is running. */
-    bool runs;
+    bool running;
     uint64_t applied; /* Index of the last entry passed to the `entry` or `load` callback. */
     struct err err;   /* Why the engine stopped. */
     /** Set by a thread that has given up waiting for a hung disk. If the disk call ever returns, the engine's thread exits immediately,
@@ -41,31 +41,31 @@ void engine_stop(struct engine *engine);
 bool engine_is_new(const struct engine *engine);
 /** Bootstraps a council from the voter IDs in `ids`, indexed by node. Our own element is ignored. The first leader needs a majority of
  *  these voters. */
-void engine_found(struct engine *engine, const uint64_t *ids, uint32_t voters);
+void engine_bootstrap(struct engine *engine, const uint64_t *ids, uint32_t voters);
 
 /** Processes a message from another voter, and frees it. */
 void engine_hear(struct engine *engine, uint32_t node, uint64_t id, struct message_in *in);
 /** Processes Raft's timeouts. */
 void engine_tick(struct engine *engine);
 /** Returns the milliseconds until engine_tick() is due. */
-uint64_t engine_rest_ms(const struct engine *engine);
+uint64_t engine_timeout_ms(const struct engine *engine);
 
 /** Returns true if this voter is the leader and has applied all entries of earlier leaders. */
-bool engine_leads(const struct engine *engine);
+bool engine_is_ready_leader(const struct engine *engine);
 /** Returns the leader's node, or UINT32_MAX if unknown. */
 uint32_t engine_leader(const struct engine *engine);
 /** Returns true if this voter is the Raft leader, even if it has not applied all earlier entries yet. */
-bool engine_rules(const struct engine *engine);
+bool engine_is_leader(const struct engine *engine);
 /** Transfers leadership to a node's voter. Returns false if that voter lacks entries, or if we are not the leader. */
-bool engine_hand_over(struct engine *engine, uint32_t node);
+bool engine_transfer_leadership(struct engine *engine, uint32_t node);
 /** Proposes an entry. Does nothing unless this voter is the leader. */
-void engine_request(struct engine *engine, const void *bytes, size_t count);
+void engine_propose(struct engine *engine, const void *bytes, size_t count);
 
 /** Return the ID of a node's voter (0 if it has none), and the number of voters. */
-uint64_t engine_voter(const struct engine *engine, uint32_t node);
-uint32_t engine_voters(const struct engine *engine);
+uint64_t engine_voter_id(const struct engine *engine, uint32_t node);
+uint32_t engine_voter_count(const struct engine *engine);
 /** Proposes replacing a node's voter with `id`, or removing it if `id` is 0. Returns false if we are not the leader or another change is in
  *  progress. */
-bool engine_replace(struct engine *engine, uint32_t node, uint64_t id);
+bool engine_replace_voter(struct engine *engine, uint32_t node, uint64_t id);
 
 #endif

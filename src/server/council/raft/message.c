@@ -14,7 +14,7 @@ typedef Mcomp__Council__V1__Message Message;
 
 /* ---- encoding ---- */
 
-static struct outgoing *make_append(Message *message, const struct raft_append_entries *from, const struct store *store)
+static struct outgoing *encode_append(Message *message, const struct raft_append_entries *from, const struct store *store)
 {
     Mcomp__Council__V1__Append append = MCOMP__COUNCIL__V1__APPEND__INIT;
     Mcomp__Council__V1__Entry *entries = calloc(from->n_entries + 1, sizeof *entries);
@@ -48,7 +48,7 @@ static struct outgoing *make_append(Message *message, const struct raft_append_e
     return out;
 }
 
-static struct outgoing *make_install(Message *message, const struct raft_install_snapshot *from, const struct store *store)
+static struct outgoing *encode_install(Message *message, const struct raft_install_snapshot *from, const struct store *store)
 {
     const struct store_snapshot *snapshot = &store->snapshot;
     Mcomp__Council__V1__Install install = MCOMP__COUNCIL__V1__INSTALL__INIT;
@@ -65,7 +65,7 @@ static struct outgoing *make_install(Message *message, const struct raft_install
     return outgoing_message(&message->base);
 }
 
-static struct outgoing *make_ask_vote(Message *message, const struct raft_request_vote *from)
+static struct outgoing *encode_vote_request(Message *message, const struct raft_request_vote *from)
 {
     Mcomp__Council__V1__AskVote ask = MCOMP__COUNCIL__V1__ASK_VOTE__INIT;
     ask.last_index = from->last_log_index;
@@ -78,7 +78,7 @@ static struct outgoing *make_ask_vote(Message *message, const struct raft_reques
     return outgoing_message(&message->base);
 }
 
-static struct outgoing *make_vote(Message *message, const struct raft_request_vote_result *from)
+static struct outgoing *encode_vote(Message *message, const struct raft_request_vote_result *from)
 {
     Mcomp__Council__V1__Vote vote = MCOMP__COUNCIL__V1__VOTE__INIT;
     vote.granted = from->vote_granted;
@@ -89,7 +89,7 @@ static struct outgoing *make_vote(Message *message, const struct raft_request_vo
     return outgoing_message(&message->base);
 }
 
-static struct outgoing *make_appended(Message *message, const struct raft_append_entries_result *from)
+static struct outgoing *encode_append_result(Message *message, const struct raft_append_entries_result *from)
 {
     Mcomp__Council__V1__Appended appended = MCOMP__COUNCIL__V1__APPENDED__INIT;
     appended.refused = from->rejected;
@@ -100,7 +100,7 @@ static struct outgoing *make_appended(Message *message, const struct raft_append
     return outgoing_message(&message->base);
 }
 
-static struct outgoing *make_take_over(Message *message, const struct raft_timeout_now *from)
+static struct outgoing *encode_timeout_now(Message *message, const struct raft_timeout_now *from)
 {
     Mcomp__Council__V1__TakeOver take = MCOMP__COUNCIL__V1__TAKE_OVER__INIT;
     take.last_index = from->last_log_index;
@@ -111,22 +111,22 @@ static struct outgoing *make_take_over(Message *message, const struct raft_timeo
     return outgoing_message(&message->base);
 }
 
-struct outgoing *message_make(const struct raft_message *message, const struct store *store)
+struct outgoing *raft_message_encode(const struct raft_message *message, const struct store *store)
 {
     Message to = MCOMP__COUNCIL__V1__MESSAGE__INIT;
     to.to = message->server_id;
     switch (message->type) {
-    case RAFT_APPEND_ENTRIES: return make_append(&to, &message->append_entries, store);
-    case RAFT_APPEND_ENTRIES_RESULT: return make_appended(&to, &message->append_entries_result);
-    case RAFT_REQUEST_VOTE: return make_ask_vote(&to, &message->request_vote);
-    case RAFT_REQUEST_VOTE_RESULT: return make_vote(&to, &message->request_vote_result);
-    case RAFT_INSTALL_SNAPSHOT: return make_install(&to, &message->install_snapshot, store);
-    case RAFT_TIMEOUT_NOW: return make_take_over(&to, &message->timeout_now);
+    case RAFT_APPEND_ENTRIES: return encode_append(&to, &message->append_entries, store);
+    case RAFT_APPEND_ENTRIES_RESULT: return encode_append_result(&to, &message->append_entries_result);
+    case RAFT_REQUEST_VOTE: return encode_vote_request(&to, &message->request_vote);
+    case RAFT_REQUEST_VOTE_RESULT: return encode_vote(&to, &message->request_vote_result);
+    case RAFT_INSTALL_SNAPSHOT: return encode_install(&to, &message->install_snapshot, store);
+    case RAFT_TIMEOUT_NOW: return encode_timeout_now(&to, &message->timeout_now);
     }
     return NULL;
 }
 
-struct outgoing *message_make_empty(uint64_t to)
+struct outgoing *raft_message_encode_heartbeat(uint64_t to)
 {
     Message message = MCOMP__COUNCIL__V1__MESSAGE__INIT;
     message.to = to;
@@ -135,7 +135,7 @@ struct outgoing *message_make_empty(uint64_t to)
 
 /* ---- decoding ---- */
 
-bool message_are_voters(const void *bytes, size_t count)
+bool message_is_configuration(const void *bytes, size_t count)
 {
     const uint8_t *at = bytes;
     if (count < 9 || at[0] != 1)
@@ -153,7 +153,7 @@ bool message_are_voters(const void *bytes, size_t count)
     return voters > 0;
 }
 
-static bool take_entries(struct raft_append_entries *to, const Mcomp__Council__V1__Append *from)
+static bool decode_entries(struct raft_append_entries *to, const Mcomp__Council__V1__Append *from)
 {
     if (from->n_entries == 0)
         return true;
@@ -162,23 +162,23 @@ static bool take_entries(struct raft_append_entries *to, const Mcomp__Council__V
     for (size_t i = 0; ok && i < from->n_entries; i++) {
         const Mcomp__Council__V1__Entry *entry = from->entries[i];
         ok = entry->term > 0 && entry->type >= RAFT_COMMAND && entry->type <= RAFT_CHANGE &&
-             (entry->type != RAFT_CHANGE || message_are_voters(entry->bytes.data, entry->bytes.len));
+             (entry->type != RAFT_CHANGE || message_is_configuration(entry->bytes.data, entry->bytes.len));
         to->entries[i] = (struct raft_entry){.term = entry->term, .type = entry->type, .buf = {.base = entry->bytes.data, .len = entry->bytes.len}};
     }
     to->n_entries = (unsigned)from->n_entries;
     return ok;
 }
 
-static bool take_append(struct raft_message *to, const Message *from)
+static bool decode_append(struct raft_message *to, const Message *from)
 {
     const Mcomp__Council__V1__Append *append = from->append;
     to->type = RAFT_APPEND_ENTRIES;
     to->append_entries = (struct raft_append_entries){
         .term = from->term, .prev_log_index = append->previous_index, .prev_log_term = append->previous_term, .leader_commit = append->adopted};
-    return (append->previous_index == 0) == (append->previous_term == 0) && take_entries(&to->append_entries, append);
+    return (append->previous_index == 0) == (append->previous_term == 0) && decode_entries(&to->append_entries, append);
 }
 
-static bool take_install(struct raft_message *to, const Message *from)
+static bool decode_install(struct raft_message *to, const Message *from)
 {
     const Mcomp__Council__V1__Install *install = from->install;
     const struct raft_buffer voters = {.base = install->voters.data, .len = install->voters.len};
@@ -186,7 +186,7 @@ static bool take_install(struct raft_message *to, const Message *from)
     to->type = RAFT_INSTALL_SNAPSHOT;
     *snapshot = (struct raft_install_snapshot){
         .term = from->term, .last_index = install->index, .last_term = install->term, .conf_index = install->voters_index};
-    if (install->index == 0 || install->term == 0 || !message_are_voters(voters.base, voters.len))
+    if (install->index == 0 || install->term == 0 || !message_is_configuration(voters.base, voters.len))
         return false;
     snapshot->data = (struct raft_buffer){.base = raft_malloc(install->bytes.len + 1), .len = install->bytes.len};
     if (!snapshot->data.base || raft_configuration_decode(&voters, &snapshot->conf) != 0) {
@@ -198,7 +198,7 @@ static bool take_install(struct raft_message *to, const Message *from)
     return true;
 }
 
-static bool take(struct raft_message *to, const Message *from)
+static bool decode_message(struct raft_message *to, const Message *from)
 {
     switch (from->kind_case) {
     case MCOMP__COUNCIL__V1__MESSAGE__KIND_ASK_VOTE:
@@ -225,8 +225,8 @@ static bool take(struct raft_message *to, const Message *from)
         to->timeout_now = (struct raft_timeout_now){
             .term = from->term, .last_log_index = from->take_over->last_index, .last_log_term = from->take_over->last_term};
         return true;
-    case MCOMP__COUNCIL__V1__MESSAGE__KIND_APPEND: return take_append(to, from);
-    case MCOMP__COUNCIL__V1__MESSAGE__KIND_INSTALL: return take_install(to, from);
+    case MCOMP__COUNCIL__V1__MESSAGE__KIND_APPEND: return decode_append(to, from);
+    case MCOMP__COUNCIL__V1__MESSAGE__KIND_INSTALL: return decode_install(to, from);
     default: return false;
     }
 }
@@ -240,7 +240,7 @@ bool message_take(struct message_in *in, uint64_t self, const uint8_t *body, siz
     in->unpacked = message;
     in->is_empty = message->to != self || message->kind_case == MCOMP__COUNCIL__V1__MESSAGE__KIND__NOT_SET;
     in->is_blank = message->to == self && message->kind_case == MCOMP__COUNCIL__V1__MESSAGE__KIND__NOT_SET;
-    if (in->is_empty || (message->term > 0 && take(&in->message, message)))
+    if (in->is_empty || (message->term > 0 && decode_message(&in->message, message)))
         return true;
     message_free(in);
     return false;

@@ -11,10 +11,10 @@
 #define COUNCIL_MESSAGE_BYTES (16u << 20)
 
 /** Encodes a message as a frame, including its entries or snapshot. Returns NULL if out of memory or if there is nothing to send. */
-struct outgoing *message_make(const struct raft_message *message, const struct store *store);
+struct outgoing *raft_message_encode(const struct raft_message *message, const struct store *store);
 
 /** Encodes a heartbeat. A nonzero `to` also tells that voter that the sender is blank (see struct message_in). */
-struct outgoing *message_make_empty(uint64_t to);
+struct outgoing *raft_message_encode_heartbeat(uint64_t to);
 
 struct message_in {
     bool is_empty;               /* A heartbeat, or addressed to another voter. There is nothing to process. */
@@ -30,6 +30,6 @@ MUST_CHECK bool message_take(struct message_in *in, uint64_t self, const uint8_t
 void message_free(struct message_in *in);
 
 /** Returns true if the bytes are a well-formed libraft configuration. libraft does not validate them itself. */
-MUST_CHECK bool message_are_voters(const void *bytes, size_t count);
+MUST_CHECK bool message_is_configuration(const void *bytes, size_t count);
 
 #endif

@@ -17,7 +17,7 @@
 
 #define SLACK_BYTES (256u << 10) /* Extra growth allowed before the file is rewritten. */
 
-static const struct store_bytes nothing;
+static const struct store_bytes no_bytes;
 
 /* ---- queries ---- */
 
@@ -39,7 +39,7 @@ uint64_t store_term_of(const struct store *store, uint64_t index)
 
 /* ---- updates ---- */
 
-static bool copy(struct store_bytes *to, const void *bytes, size_t count)
+static bool copy_bytes(struct store_bytes *to, const void *bytes, size_t count)
 {
     *to = (struct store_bytes){.at = malloc(count + 1), .count = count};
     if (to->at && count)
@@ -51,11 +51,11 @@ bool store_set_vote(struct store *store, uint64_t term, uint64_t vote)
 {
     store->term = term;
     store->vote = vote;
-    return store_file_put(store, STORE_VOTE, (uint64_t[3]){term, vote}, nothing, nothing);
+    return store_file_put(store, STORE_VOTE, (uint64_t[3]){term, vote}, no_bytes, no_bytes);
 }
 
 /** Discards the entries from this array position on. */
-static void cut(struct store *store, size_t position)
+static void truncate_entries(struct store *store, size_t position)
 {
     while (store->count > position)
         free(store->entry[--store->count].bytes.at);
@@ -67,21 +67,21 @@ bool store_put(struct store *store, uint64_t index, uint64_t term, uint32_t type
         store->first = index;
     if (index < store->first || index > store->first + store->count)
         return false; /* a valid log has no gaps */
-    cut(store, (size_t)(index - store->first));
-    if (store->count == store->room) {
-        size_t room = store->room ? 2 * store->room : 64;
-        struct store_entry *larger = realloc(store->entry, room * sizeof *larger);
+    truncate_entries(store, (size_t)(index - store->first));
+    if (store->count == store->capacity) {
+        size_t capacity = store->capacity ? 2 * store->capacity : 64;
+        struct store_entry *larger = realloc(store->entry, capacity * sizeof *larger);
         if (!larger)
             return false;
         store->entry = larger;
-        store->room = room;
+        store->capacity = capacity;
     }
     struct store_entry *entry = &store->entry[store->count];
     *entry = (struct store_entry){.term = term, .type = type};
-    if (!copy(&entry->bytes, bytes, count))
+    if (!copy_bytes(&entry->bytes, bytes, count))
         return false;
     store->count++;
-    return store_file_put(store, STORE_ENTRY, (uint64_t[3]){index, term, type}, entry->bytes, nothing);
+    return store_file_put(store, STORE_ENTRY, (uint64_t[3]){index, term, type}, entry->bytes, no_bytes);
 }
 
 static void drop_snapshot(struct store *store)
@@ -93,53 +93,53 @@ static void drop_snapshot(struct store *store)
 
 bool store_put_snapshot(struct store *store, const struct store_snapshot *snapshot)
 {
-    struct store_snapshot mine = *snapshot;
-    if (!copy(&mine.voters, snapshot->voters.at, snapshot->voters.count))
+    struct store_snapshot copied = *snapshot;
+    if (!copy_bytes(&copied.voters, snapshot->voters.at, snapshot->voters.count))
         return false;
-    if (!copy(&mine.bytes, snapshot->bytes.at, snapshot->bytes.count)) {
-        free(mine.voters.at);
+    if (!copy_bytes(&copied.bytes, snapshot->bytes.at, snapshot->bytes.count)) {
+        free(copied.voters.at);
         return false;
     }
-    if (store_term_of(store, mine.index) != mine.term)
-        cut(store, 0);
+    if (store_term_of(store, copied.index) != copied.term)
+        truncate_entries(store, 0);
     drop_snapshot(store);
-    store->snapshot = mine;
+    store->snapshot = copied;
     size_t old = 0;
-    while (old < store->count && store->first + old + STORE_TRAILING <= mine.index)
+    while (old < store->count && store->first + old + STORE_TRAILING <= copied.index)
         free(store->entry[old++].bytes.at);
     store->count -= old;
-    store->first = store->count ? store->first + old : mine.index + 1;
+    store->first = store->count ? store->first + old : copied.index + 1;
     if (store->count)
         memmove(store->entry, store->entry + old, store->count * sizeof *store->entry);
-    return store_file_put(store, STORE_SNAPSHOT, (uint64_t[3]){mine.index, mine.term, mine.voters_index}, mine.voters, mine.bytes);
+    return store_file_put(store, STORE_SNAPSHOT, (uint64_t[3]){copied.index, copied.term, copied.voters_index}, copied.voters, copied.bytes);
 }
 
 /* ---- disk ---- */
 
-static enum mcomp_status write_anew(struct store *store, struct err *err)
+static enum mcomp_status rewrite_file(struct store *store, struct err *err)
 {
     const struct store_snapshot *snapshot = &store->snapshot;
     const struct store_bytes grid = {(uint8_t *)store->grid, strlen(store->grid)};
     store->out.count = 0;
-    bool ok = store_file_put(store, STORE_BEGIN, (uint64_t[3]){1, store->id, store->node}, grid, nothing) &&
-              store_file_put(store, STORE_VOTE, (uint64_t[3]){store->term, store->vote}, nothing, nothing);
+    bool ok = store_file_put(store, STORE_BEGIN, (uint64_t[3]){1, store->id, store->node}, grid, no_bytes) &&
+              store_file_put(store, STORE_VOTE, (uint64_t[3]){store->term, store->vote}, no_bytes, no_bytes);
     if (ok && snapshot->index)
         ok = store_file_put(store, STORE_SNAPSHOT, (uint64_t[3]){snapshot->index, snapshot->term, snapshot->voters_index}, snapshot->voters, snapshot->bytes);
     for (size_t i = 0; ok && i < store->count; i++) {
         const struct store_entry *entry = &store->entry[i];
-        ok = store_file_put(store, STORE_ENTRY, (uint64_t[3]){store->first + i, entry->term, entry->type}, entry->bytes, nothing);
+        ok = store_file_put(store, STORE_ENTRY, (uint64_t[3]){store->first + i, entry->term, entry->type}, entry->bytes, no_bytes);
     }
     return ok ? store_file_replace(store, err) : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", store->folder);
 }
 
 enum mcomp_status store_sync(struct store *store, struct err *err)
 {
-    if (store->file_bytes > 2 * store->anew_bytes + SLACK_BYTES)
-        return write_anew(store, err);
+    if (store->file_bytes > 2 * store->rewritten_bytes + SLACK_BYTES)
+        return rewrite_file(store, err);
     return store->out.count ? store_file_append(store, err) : MCOMP_OK;
 }
 
-static enum mcomp_status open_folder(struct store *store, struct err *err)
+static enum mcomp_status open_directory(struct store *store, struct err *err)
 {
     if (!durable_file_make_folder(store->folder))
         return err_path(err, errno, store->folder, "cannot make the folder %s", store->folder);
@@ -157,7 +157,7 @@ enum mcomp_status store_open(struct store *store, const char *folder, const char
     *store = (struct store){.node = node, .folder_fd = -1, .fd = -1, .watermark_fd = -1, .first = 1};
     snprintf(store->folder, sizeof store->folder, "%s", folder);
     snprintf(store->grid, sizeof store->grid, "%s", grid);
-    enum mcomp_status code = open_folder(store, err);
+    enum mcomp_status code = open_directory(store, err);
     if (code == MCOMP_OK)
         code = store_file_read(store, err);
     if (code == MCOMP_NOT_FOUND) {
@@ -167,7 +167,7 @@ enum mcomp_status store_open(struct store *store, const char *folder, const char
                 code = err_sys(err, errno, "cannot get random numbers");
     }
     if (code == MCOMP_OK)
-        code = write_anew(store, err);
+        code = rewrite_file(store, err);
     if (code != MCOMP_OK)
         store_close(store);
     return code;
@@ -175,7 +175,7 @@ enum mcomp_status store_open(struct store *store, const char *folder, const char
 
 void store_close(struct store *store)
 {
-    cut(store, 0);
+    truncate_entries(store, 0);
     free(store->entry);
     drop_snapshot(store);
     free(store->out.at);

@@ -47,10 +47,10 @@ struct store {
     struct store_snapshot snapshot;
     uint64_t first;            /* index of entry[0] */
     struct store_entry *entry; /* owned */
-    size_t count, room;
+    size_t count, capacity;
     struct store_bytes out;    /* owned: the frame that store_sync() writes */
-    size_t out_room;
-    size_t file_bytes, anew_bytes; /* Size of the file now, and when it was last rewritten. */
+    size_t out_capacity;
+    size_t file_bytes, rewritten_bytes; /* Size of the file now, and when it was last rewritten. */
 };
 
 /** Opens and reads the store, creating the directory if needed. Rewrites the file, so that anything left in doubt by a crash or failed

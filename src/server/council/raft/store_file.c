@@ -19,9 +19,9 @@
 #define FILE_NAME "log"
 #define FILE_NAME_NEW "log.new"
 #define FORMAT 1u
-#define FRAME_HEADER 8u                  /* length and checksum of what follows */
+#define FRAME_HEADER 8u                  /* Length and checksum of the frame. */
 #define ITEM_HEADER (1u + 3 * 8u + 2 * 4u) /* kind, numbers, lengths */
-#define FILE_BYTES_MAX (1u << 30)        /* what is larger is something else */
+#define FILE_BYTES_MAX (1u << 30)        /* A larger file cannot be a valid log. */
 
 /* ---- writing ---- */
 
@@ -29,13 +29,13 @@ bool store_file_put(struct store *store, enum store_item item, const uint64_t nu
 {
     struct store_bytes *out = &store->out;
     size_t at = out->count ? out->count : FRAME_HEADER, need = at + ITEM_HEADER + first.count + second.count;
-    if (need > store->out_room) {
-        size_t room = 2 * need;
-        uint8_t *larger = need > FILE_BYTES_MAX ? NULL : realloc(out->at, room);
+    if (need > store->out_capacity) {
+        size_t capacity = 2 * need;
+        uint8_t *larger = need > FILE_BYTES_MAX ? NULL : realloc(out->at, capacity);
         if (!larger)
             return false;
         out->at = larger;
-        store->out_room = room;
+        store->out_capacity = capacity;
     }
     uint8_t *to = out->at + at;
     const uint32_t bytes[2] = {(uint32_t)first.count, (uint32_t)second.count};
@@ -51,7 +51,7 @@ bool store_file_put(struct store *store, enum store_item item, const uint64_t nu
     return true;
 }
 
-/** Errno, or 0: all of it is on the disk. */
+/** Writes the pending frame to `fd` and syncs it. Returns 0 or an errno. */
 static int write_frame(struct store *store, int fd)
 {
     struct store_bytes out = store->out;
@@ -105,16 +105,16 @@ enum mcomp_status store_file_replace(struct store *store, struct err *err)
     if (store->fd >= 0)
         close(store->fd);
     store->fd = fd;
-    store->file_bytes = store->anew_bytes = bytes;
+    store->file_bytes = store->rewritten_bytes = bytes;
     return MCOMP_OK;
 }
 
 /* ---- reading ---- */
 
-static enum mcomp_status refuse(const struct store *store, struct err *err, const char *why)
+static enum mcomp_status report_bad_file(const struct store *store, struct err *err, const char *reason)
 {
     return err_set(err, MCOMP_FAILED_PRECONDITION, "%s/" FILE_NAME " %s. If the other voters work, delete this folder: then this one joins them anew",
-                   store->folder, why);
+                   store->folder, reason);
 }
 
 static enum mcomp_status check_begin(struct store *store, const uint64_t numbers[3], struct store_bytes grid, struct err *err)
@@ -129,8 +129,8 @@ static enum mcomp_status check_begin(struct store *store, const uint64_t numbers
     return MCOMP_OK;
 }
 
-/** Take an item. What it is made of must make sense; that its bytes are as they were written is known. */
-static enum mcomp_status take_item(struct store *store, enum store_item item, const uint64_t numbers[3], struct store_bytes first, struct store_bytes second,
+/** Validates an item and applies it to the store. Its checksum has already been verified. */
+static enum mcomp_status load_item(struct store *store, enum store_item item, const uint64_t numbers[3], struct store_bytes first, struct store_bytes second,
                                    struct err *err)
 {
     const struct store_snapshot snapshot = {.index = numbers[0], .term = numbers[1], .voters_index = numbers[2], .voters = first, .bytes = second};
@@ -144,23 +144,23 @@ static enum mcomp_status take_item(struct store *store, enum store_item item, co
     else if (item == STORE_SNAPSHOT)
         ok = store_put_snapshot(store, &snapshot);
     else
-        return refuse(store, err, "has something that this version of mcomp does not know");
+        return report_bad_file(store, err, "has something that this version of mcomp does not know");
     store->out.count = 0;
     return ok ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s/" FILE_NAME, store->folder);
 }
 
-static enum mcomp_status take_frame(struct store *store, uint8_t *at, size_t left, struct err *err)
+static enum mcomp_status load_frame(struct store *store, uint8_t *at, size_t left, struct err *err)
 {
     while (left > 0) {
         uint64_t numbers[3];
         if (left < ITEM_HEADER)
-            return refuse(store, err, "makes no sense");
+            return report_bad_file(store, err, "makes no sense");
         memcpy(numbers, at + 1, sizeof numbers);
         struct store_bytes first = {at + ITEM_HEADER, le32_get(at + 25)}, second = {first.at + first.count, le32_get(at + 29)};
         size_t bytes = ITEM_HEADER + first.count + second.count;
         if (bytes > left)
-            return refuse(store, err, "makes no sense");
-        enum mcomp_status code = take_item(store, at[0], numbers, first, second, err);
+            return report_bad_file(store, err, "makes no sense");
+        enum mcomp_status code = load_item(store, at[0], numbers, first, second, err);
         if (code != MCOMP_OK)
             return code;
         at += bytes;
@@ -189,20 +189,20 @@ static bool is_torn(const uint8_t *at, size_t left)
     return is_zero || left < FRAME_HEADER || le32_get(at) >= left - FRAME_HEADER;
 }
 
-static enum mcomp_status take_file(struct store *store, uint8_t *file, size_t size, struct err *err)
+static enum mcomp_status load_file(struct store *store, uint8_t *file, size_t size, struct err *err)
 {
     size_t valid = 0;
     for (uint32_t bytes; (bytes = valid_frame_bytes(file + valid, size - valid)) != 0; valid += FRAME_HEADER + bytes) {
-        enum mcomp_status code = take_frame(store, file + valid + FRAME_HEADER, bytes, err);
+        enum mcomp_status code = load_frame(store, file + valid + FRAME_HEADER, bytes, err);
         if (code != MCOMP_OK)
             return code;
     }
     if (valid < size && (valid == 0 || !is_torn(file + valid, size - valid)))
-        return refuse(store, err, "is damaged");
+        return report_bad_file(store, err, "is damaged");
     if (!store->id)
-        return refuse(store, err, "is empty");
+        return report_bad_file(store, err, "is empty");
     memcpy(&store->first_frame, file, FRAME_HEADER);
-    return store_watermark_shows_loss(store, valid) ? refuse(store, err, "is damaged, truncated or an old copy") : MCOMP_OK;
+    return store_watermark_shows_loss(store, valid) ? report_bad_file(store, err, "is damaged, truncated or an old copy") : MCOMP_OK;
 }
 
 enum mcomp_status store_file_read(struct store *store, struct err *err)
@@ -226,7 +226,7 @@ enum mcomp_status store_file_read(struct store *store, struct err *err)
     snprintf(path, sizeof path, "%s/" FILE_NAME, store->folder);
     enum mcomp_status code = error    ? err_path(err, error, path, "cannot read %s", path)
                              : !bytes ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "%s is too long: %zu bytes", path, size)
-                                      : take_file(store, bytes, size, err);
+                                      : load_file(store, bytes, size, err);
     free(bytes);
     return code;
 }

@@ -13,38 +13,38 @@
 #include "server/council/raft/message.h"
 
 #define UNSENT_MAX (4u << 20)             /* Frames are dropped while this many bytes are queued for a voter. */
-#define SILENCE_NS UINT64_C(2000000000)   /* A live voter sends a heartbeat every TALK_TICK_MS. */
+#define PEER_TIMEOUT_NS UINT64_C(2000000000)   /* A live voter sends a heartbeat every TRANSPORT_TICK_MS. */
 #define STATE_NEW 0u                      /* Values of the one-byte Join.state. */
 #define STATE_MEMBER 1u
 
 struct inbound {
     struct inbound *next;
-    struct talk *talk; /* borrowed */
+    struct transport *transport; /* borrowed */
     struct stream stream;
     uint32_t node;
     uint64_t id;
-    uint64_t heard_ns;
+    uint64_t received_ns;
     bool refused;      /* Rejected; stays open only to deliver the error. */
 };
 
 /* ---- inbound connections ---- */
 
 /** Detaches the connection from its peer and ignores its further messages. */
-static void leave(struct inbound *inbound)
+static void detach_inbound(struct inbound *inbound)
 {
-    if (!inbound->refused && inbound->talk->peer[inbound->node].inbound == inbound)
-        inbound->talk->peer[inbound->node].inbound = NULL;
+    if (!inbound->refused && inbound->transport->peer[inbound->node].inbound == inbound)
+        inbound->transport->peer[inbound->node].inbound = NULL;
     inbound->refused = true;
 }
 
 static void drop_inbound(struct inbound *inbound)
 {
-    struct talk *talk = inbound->talk;
-    struct inbound **at = &talk->inbounds;
+    struct transport *transport = inbound->transport;
+    struct inbound **at = &transport->inbounds;
     while (*at != inbound)
         at = &(*at)->next;
     *at = inbound->next;
-    leave(inbound);
+    detach_inbound(inbound);
     stream_close(&inbound->stream);
     free(inbound);
 }
@@ -52,13 +52,13 @@ static void drop_inbound(struct inbound *inbound)
 static void inbound_frame(void *arg, const uint8_t *body, size_t bytes)
 {
     struct inbound *inbound = arg;
-    struct talk *talk = inbound->talk;
-    inbound->heard_ns = clock_mono_ns();
-    if (inbound->refused || talk->hear(talk->arg, inbound->node, inbound->id, body, bytes))
+    struct transport *transport = inbound->transport;
+    inbound->received_ns = clock_mono_ns();
+    if (inbound->refused || transport->receive(transport->arg, inbound->node, inbound->id, body, bytes))
         return;
     log_line(LOG_WARN, "council", "receive", "", "a message of the voter of node %" PRIu32 " makes no sense: use the same version of mcomp on all machines",
              inbound->node);
-    leave(inbound);
+    detach_inbound(inbound);
     stream_finish(&inbound->stream);
 }
 
@@ -70,27 +70,27 @@ static void inbound_ended(void *arg, const struct err *err UNUSED)
 static const struct stream_calls inbound_calls = {.frame = inbound_frame, .ended = inbound_ended};
 
 /** Checks that a Join comes from an authenticated voter of our grid. */
-static enum mcomp_status check_join(const struct talk *talk, const struct channel *channel, const Mcomp__Copies__V1__Join *join, struct err *err)
+static enum mcomp_status check_join(const struct transport *transport, const struct channel *channel, const Mcomp__Copies__V1__Join *join, struct err *err)
 {
     const Mcomp__Copies__V1__Sender *sender = join->sender;
-    const struct identity *who = channel_peer(channel);
+    const struct identity *identity = channel_peer(channel);
     if (!sender || join->id == 0 || join->state.len == 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "this is no voter of the council");
-    if (strcmp(sender->grid, talk->config->grid) != 0 || sender->nodes != talk->config->nodes)
+    if (strcmp(sender->grid, transport->config->grid) != 0 || sender->nodes != transport->config->nodes)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the grid here is \"%s\" with %" PRIu32 " nodes: use the same mcomp.cfg on all machines",
-                       talk->config->grid, talk->config->nodes);
-    if (sender->second || sender->node >= talk->voters || sender->node == talk->self)
+                       transport->config->grid, transport->config->nodes);
+    if (sender->second || sender->node >= transport->voters || sender->node == transport->self)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the voters are the home processes of the nodes 0 to %" PRIu32 ", and this is the one of node %" PRIu32,
-                       talk->voters - 1, talk->self);
-    const struct talk_peer *peer = &talk->peer[sender->node];
+                       transport->voters - 1, transport->self);
+    const struct transport_peer *peer = &transport->peer[sender->node];
     if (peer->inbound && peer->id != join->id) /* if the old one is dead, it times out shortly */
         return err_set(err, MCOMP_UNAVAILABLE, "another server speaks for node %" PRIu32 ": if it runs twice, stop one of them", sender->node);
-    if (context_own() && (!who || who->role != IDENTITY_NODE || who->node != sender->node))
+    if (context_own() && (!identity || identity->role != IDENTITY_NODE || identity->node != sender->node))
         return err_set(err, MCOMP_PERMISSION_DENIED, "only the server of node %" PRIu32 " may speak for it, with a certificate of that node", sender->node);
     return MCOMP_OK;
 }
 
-static struct outgoing *make_answer(enum mcomp_status code, const struct err *err)
+static struct outgoing *build_join_response(enum mcomp_status code, const struct err *err)
 {
     Mcomp__Copies__V1__Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
     response.status = wire_status_put(code);
@@ -101,7 +101,7 @@ static struct outgoing *make_answer(enum mcomp_status code, const struct err *er
 
 static void accept_inbound(struct inbound *inbound, const Mcomp__Copies__V1__Join *join)
 {
-    struct talk_peer *peer = &inbound->talk->peer[join->sender->node];
+    struct transport_peer *peer = &inbound->transport->peer[join->sender->node];
     inbound->node = join->sender->node;
     inbound->id = join->id;
     if (peer->inbound)
@@ -112,24 +112,24 @@ static void accept_inbound(struct inbound *inbound, const Mcomp__Copies__V1__Joi
     peer->is_blank = false;
 }
 
-void talk_take(struct talk *talk, struct channel *channel, const uint8_t *join_bytes, size_t count)
+void transport_accept(struct transport *transport, struct channel *channel, const uint8_t *join_bytes, size_t count)
 {
     struct err err;
     Mcomp__Copies__V1__Join *join = mcomp__copies__v1__join__unpack(NULL, count, join_bytes);
     struct inbound *inbound = calloc(1, sizeof *inbound);
-    enum mcomp_status code = join ? check_join(talk, channel, join, &err) : err_set(&err, MCOMP_INVALID_ARGUMENT, "this is no message");
-    struct outgoing *answer = make_answer(code, &err);
-    if (!inbound || !answer || !stream_open(&inbound->stream, &inbound_calls, inbound, talk->loop, channel, COUNCIL_MESSAGE_BYTES)) {
+    enum mcomp_status code = join ? check_join(transport, channel, join, &err) : err_set(&err, MCOMP_INVALID_ARGUMENT, "this is no message");
+    struct outgoing *response = build_join_response(code, &err);
+    if (!inbound || !response || !stream_open(&inbound->stream, &inbound_calls, inbound, transport->loop, channel, COUNCIL_MESSAGE_BYTES)) {
         channel_close(channel);
         free(inbound);
-        free(answer);
+        free(response);
     } else {
-        inbound->talk = talk;
+        inbound->transport = transport;
         inbound->refused = code != MCOMP_OK;
-        inbound->heard_ns = clock_mono_ns();
-        inbound->next = talk->inbounds;
-        talk->inbounds = inbound;
-        stream_send(&inbound->stream, answer);
+        inbound->received_ns = clock_mono_ns();
+        inbound->next = transport->inbounds;
+        transport->inbounds = inbound;
+        stream_send(&inbound->stream, response);
         if (code == MCOMP_OK)
             accept_inbound(inbound, join);
         else
@@ -142,21 +142,21 @@ void talk_take(struct talk *talk, struct channel *channel, const uint8_t *join_b
 /* ---- outbound connections ---- */
 
 /** Dialler callback: builds the Join request. */
-static struct outgoing *greet(void *arg, uint32_t node UNUSED)
+static struct outgoing *build_join(void *arg, uint32_t node UNUSED)
 {
-    const struct talk *talk = arg;
+    const struct transport *transport = arg;
     Mcomp__Copies__V1__Request request = MCOMP__COPIES__V1__REQUEST__INIT;
     Mcomp__Copies__V1__Join join = MCOMP__COPIES__V1__JOIN__INIT;
     Mcomp__Copies__V1__Sender sender = MCOMP__COPIES__V1__SENDER__INIT;
     uint8_t state = STATE_NEW;
     bool is_new = false;
-    talk->introduce(talk->arg, &join.id, &is_new);
+    transport->get_identity(transport->arg, &join.id, &is_new);
     if (!is_new)
         state = STATE_MEMBER;
-    sender.grid = (char *)talk->config->grid;
-    sender.node = talk->self;
-    sender.nodes = talk->config->nodes;
-    sender.segment_size = talk->config->segment_size;
+    sender.grid = (char *)transport->config->grid;
+    sender.node = transport->self;
+    sender.nodes = transport->config->nodes;
+    sender.segment_size = transport->config->segment_size;
     join.sender = &sender;
     join.state = (ProtobufCBinaryData){1, &state};
     request.op_case = MCOMP__COPIES__V1__REQUEST__OP_JOIN;
@@ -165,110 +165,110 @@ static struct outgoing *greet(void *arg, uint32_t node UNUSED)
 }
 
 /** Dialler callback: handles the response to Join, the only frame expected on an outbound connection. */
-static void frame(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
+static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
 {
-    struct talk *talk = arg;
+    struct transport *transport = arg;
     struct err err;
     Mcomp__Copies__V1__Response *response = mcomp__copies__v1__response__unpack(NULL, bytes, body);
     enum mcomp_status code = response ? wire_status_get(response->status) : MCOMP_INTERNAL;
-    if (code == MCOMP_OK && dialler_is_greeting(&talk->dialler, node)) {
-        dialler_accept(&talk->dialler, node);
+    if (code == MCOMP_OK && dialler_is_greeting(&transport->dialler, node)) {
+        dialler_accept(&transport->dialler, node);
     } else {
         err_set(&err, code == MCOMP_OK ? MCOMP_INTERNAL : code, "%s", response && code != MCOMP_OK ? response->message : "unexpected answer");
-        dialler_refuse(&talk->dialler, node, &err);
+        dialler_refuse(&transport->dialler, node, &err);
     }
     if (response)
         mcomp__copies__v1__response__free_unpacked(response, NULL);
 }
 
 /** Dialler callback: logs a failed connection. */
-static void lost(void *arg, uint32_t node, const struct err *err)
+static void lost_cb(void *arg, uint32_t node, const struct err *err)
 {
-    struct talk *talk = arg;
+    struct transport *transport = arg;
     char keys[32];
     snprintf(keys, sizeof keys, "node=%" PRIu32, node);
-    if (dialler_is_news(&talk->dialler, node, err))
-        log_line(LOG_WARN, "council", "connect", keys, "cannot reach the voter at %s: %s", talk->config->node[node].address.text, err->text);
+    if (dialler_is_news(&transport->dialler, node, err))
+        log_line(LOG_WARN, "council", "connect", keys, "cannot reach the voter at %s: %s", transport->config->node[node].address.text, err->text);
 }
 
-void talk_send(struct talk *talk, uint32_t node, struct outgoing *out)
+void transport_send(struct transport *transport, uint32_t node, struct outgoing *out)
 {
-    const struct dial *dial = node < talk->voters && node != talk->self ? &talk->dialler.dial[node] : NULL;
+    const struct dial *dial = node < transport->voters && node != transport->self ? &transport->dialler.dial[node] : NULL;
     if (!out || !dial || dial->state != DIAL_OPEN || dial->stream.unsent > UNSENT_MAX)
         free(out);
     else
-        dialler_send(&talk->dialler, node, out);
+        dialler_send(&transport->dialler, node, out);
 }
 
 /* ---- timers ---- */
 
 /** Connects to a voter if needed. Honors the dialler's backoff unless that voter has connected to us. */
-static void call(struct talk *talk, uint32_t node, uint64_t now_ns)
+static void connect_voter(struct transport *transport, uint32_t node, uint64_t now_ns)
 {
-    if (dialler_state(&talk->dialler, node) != DIAL_CLOSED || (dialler_rests(&talk->dialler, node, now_ns) && !talk->peer[node].inbound))
+    if (dialler_state(&transport->dialler, node) != DIAL_CLOSED || (dialler_rests(&transport->dialler, node, now_ns) && !transport->peer[node].inbound))
         return;
-    struct outgoing *out = message_make_empty(0);
+    struct outgoing *out = raft_message_encode_heartbeat(0);
     if (out)
-        dialler_send(&talk->dialler, node, out);
+        dialler_send(&transport->dialler, node, out);
 }
 
 /** Drops both connections to voters whose heartbeats have stopped. A dead or partitioned host does not close them itself. */
-static void drop_silent(struct talk *talk, uint64_t now_ns)
+static void drop_unresponsive(struct transport *transport, uint64_t now_ns)
 {
-    bool slept = now_ns > talk->tick_ns + SILENCE_NS / 2; /* we may have been stalled ourselves */
+    bool stalled = now_ns > transport->tick_ns + PEER_TIMEOUT_NS / 2; /* we may have been stalled ourselves */
     struct err err;
     err_set(&err, MCOMP_UNAVAILABLE, "it is silent");
-    for (struct inbound *inbound = talk->inbounds, *next; inbound; inbound = next) {
+    for (struct inbound *inbound = transport->inbounds, *next; inbound; inbound = next) {
         next = inbound->next;
-        if (slept)
-            inbound->heard_ns = now_ns;
-        if (now_ns <= inbound->heard_ns + SILENCE_NS)
+        if (stalled)
+            inbound->received_ns = now_ns;
+        if (now_ns <= inbound->received_ns + PEER_TIMEOUT_NS)
             continue;
         if (!inbound->refused)
-            dialler_drop(&talk->dialler, inbound->node, &err);
+            dialler_drop(&transport->dialler, inbound->node, &err);
         drop_inbound(inbound);
     }
-    talk->tick_ns = now_ns;
+    transport->tick_ns = now_ns;
 }
 
-void talk_tick(struct talk *talk)
+void transport_tick(struct transport *transport)
 {
     uint64_t now_ns = clock_mono_ns(), id = 0;
     bool is_new = false;
-    drop_silent(talk, now_ns);
-    talk->introduce(talk->arg, &id, &is_new);
-    for (uint32_t node = 0; node < talk->voters; node++) {
-        if (node == talk->self)
+    drop_unresponsive(transport, now_ns);
+    transport->get_identity(transport->arg, &id, &is_new);
+    for (uint32_t node = 0; node < transport->voters; node++) {
+        if (node == transport->self)
             continue;
-        call(talk, node, now_ns);
-        talk_send(talk, node, message_make_empty(is_new && talk->peer[node].inbound ? talk->peer[node].id : 0));
+        connect_voter(transport, node, now_ns);
+        transport_send(transport, node, raft_message_encode_heartbeat(is_new && transport->peer[node].inbound ? transport->peer[node].id : 0));
     }
 }
 
-void talk_again(struct talk *talk)
+void transport_reconnect(struct transport *transport)
 {
     struct err err;
     err_set(&err, MCOMP_UNAVAILABLE, "we call again");
-    for (uint32_t node = 0; node < talk->voters; node++) {
-        if (node == talk->self)
+    for (uint32_t node = 0; node < transport->voters; node++) {
+        if (node == transport->self)
             continue;
-        (void)dialler_is_news(&talk->dialler, node, &err);
-        dialler_drop(&talk->dialler, node, &err);
+        (void)dialler_is_news(&transport->dialler, node, &err);
+        dialler_drop(&transport->dialler, node, &err);
     }
 }
 
 /* ---- startup and shutdown ---- */
 
-enum mcomp_status talk_open(struct talk *talk, struct err *err)
+enum mcomp_status transport_open(struct transport *transport, struct err *err)
 {
-    const struct dialler_calls calls = {.greet = greet, .frame = frame, .lost = lost, .arg = talk};
-    talk->voters = consensus_voters(talk->config);
-    return dialler_open(&talk->dialler, talk->config, LOOKUP_HOME_PROCESSES, talk->loop, FRAME_OVERHEAD_BYTES, &calls, err);
+    const struct dialler_calls calls = {.greet = build_join, .frame = frame_cb, .lost = lost_cb, .arg = transport};
+    transport->voters = consensus_voters(transport->config);
+    return dialler_open(&transport->dialler, transport->config, LOOKUP_HOME_PROCESSES, transport->loop, FRAME_OVERHEAD_BYTES, &calls, err);
 }
 
-void talk_close(struct talk *talk)
+void transport_close(struct transport *transport)
 {
-    while (talk->inbounds)
-        drop_inbound(talk->inbounds);
-    dialler_close(&talk->dialler);
+    while (transport->inbounds)
+        drop_inbound(transport->inbounds);
+    dialler_close(&transport->dialler);
 }

@@ -13,7 +13,7 @@
 struct inbound;
 
 /** State of another node's voter. */
-struct talk_peer {
+struct transport_peer {
     struct inbound *inbound; /* NULL if it is not connected. */
     uint64_t id;         /* Voter ID from its Join. */
     bool is_new;         /* Its log was empty when it connected. */
@@ -21,37 +21,37 @@ struct talk_peer {
 };
 
 /** A voter's connections. Use only on the loop's thread. A zeroed struct counts as closed. */
-struct talk {
+struct transport {
     const struct config *config; /* borrowed */
     uint32_t self, voters;
     struct ev_loop *loop;        /* borrowed */
     struct dialler dialler;
-    struct talk_peer peer[CONSENSUS_VOTERS_MAX];
+    struct transport_peer peer[CONSENSUS_VOTERS_MAX];
     struct inbound *inbounds;        /* owned; includes rejected connections */
-    uint64_t tick_ns;            /* last talk_tick() */
+    uint64_t tick_ns;            /* last transport_tick() */
     /** Returns our voter ID and whether our log is empty, for a Join. */
-    void (*introduce)(void *arg, uint64_t *id, bool *is_new);
+    void (*get_identity)(void *arg, uint64_t *id, bool *is_new);
     /** Delivers a message. Returns false if it is malformed. */
-    bool (*hear)(void *arg, uint32_t node, uint64_t id, const uint8_t *body, size_t bytes);
+    bool (*receive)(void *arg, uint32_t node, uint64_t id, const uint8_t *body, size_t bytes);
     void *arg;
 };
 
 /** Opens the transport. Set config, self, loop and the callbacks first. Errors: those of dialler_open(). */
-MUST_CHECK enum mcomp_status talk_open(struct talk *talk, struct err *err);
+MUST_CHECK enum mcomp_status transport_open(struct transport *transport, struct err *err);
 /** Closes all connections. Safe if the transport is already closed. */
-void talk_close(struct talk *talk);
+void transport_close(struct transport *transport);
 
 /** Takes ownership of a connection whose first message was this Join. */
-void talk_take(struct talk *talk, struct channel *channel, const uint8_t *join, size_t count);
+void transport_accept(struct transport *transport, struct channel *channel, const uint8_t *join, size_t count);
 
 /** Sends a frame and takes ownership of it. May drop the frame, since Raft retransmits. */
-void talk_send(struct talk *talk, uint32_t node, struct outgoing *out);
+void transport_send(struct transport *transport, uint32_t node, struct outgoing *out);
 
-/** Reconnects, sends heartbeats and drops unresponsive peers. Call it every TALK_TICK_MS. */
-void talk_tick(struct talk *talk);
-#define TALK_TICK_MS 100u
+/** Reconnects, sends heartbeats and drops unresponsive peers. Call it every TRANSPORT_TICK_MS. */
+void transport_tick(struct transport *transport);
+#define TRANSPORT_TICK_MS 100u
 
 /** Reconnects to all voters, so that they learn of a change in our Join. */
-void talk_again(struct talk *talk);
+void transport_reconnect(struct transport *transport);
 
 #endif
