@@ -35,7 +35,7 @@ static void watchdog_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int even
         notify_send("WATCHDOG=1");
 }
 
-void process_begin(struct process *running)
+void process_start(struct process *running)
 {
     double half_s = notify_watchdog_s() / 2, period_s = half_s < PING_INTERVAL_S ? half_s : PING_INTERVAL_S;
     running->signals = (struct daemon_signals){.stop = stop_cb, .reopen = reopen_cb, .arg = running};
@@ -46,7 +46,7 @@ void process_begin(struct process *running)
         ev_timer_start(running->loop, &running->watchdog);
 }
 
-void process_end(struct process *running)
+void process_stop(struct process *running)
 {
     ev_timer_stop(running->loop, &running->watchdog);
     notify_send("STOPPING=1");

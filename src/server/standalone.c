@@ -124,13 +124,13 @@ static void stop_cb(void *arg)
 static void run_loop(struct standalone *self)
 {
     const struct standalone_options *options = &self->options;
-    process_begin(&self->running);
+    process_start(&self->running);
     log_line(LOG_INFO, "main", "ready", "", "serving node %u of grid \"%s\" on %s", options->node, options->config->grid, options->listen_at->text);
     self->exposed = listeners_are_exposed(&self->ports, options->config);
     atomic_store(&self->server->exposed, self->exposed);
     notify_ready();
     ev_run(self->loop, 0);
-    process_end(&self->running);
+    process_stop(&self->running);
     if (self->server)
         segment_close_soon(self->server->node.segment);
     listener_close(&self->ports.listener);

@@ -113,7 +113,7 @@ void conn_displace_surplus(struct io_thread *io);
 void conn_run_slice(struct conn *conn);
 
 /** A kept request is back: take its reply, or let it wait. */
-void conn_take_back(struct conn *conn, struct kept *kept);
+void conn_complete_request(struct conn *conn, struct kept *kept);
 
 /** mcomp.cfg was read again: the client has to repeat what it has waiting, and is cut off if it has no rights any more. May free conn. */
 void conn_renew_rights(struct conn *conn);
@@ -140,7 +140,7 @@ void conn_cut(struct conn *conn);
 void conn_flush_confirmed(struct conn *conn);
 
 /** The same on a thread that has io->awake. Returns whether the connection's own thread has nothing left to do. */
-bool conn_answer_at_once(struct conn *conn);
+bool conn_send_confirmed(struct conn *conn);
 
 /* ---- conn_read.c ---- */
 
@@ -185,7 +185,7 @@ static inline void conn_note_reply(struct conn *conn, enum wire_op op)
 }
 
 /** The last `bytes` of output tell only of records before this position; UINT64_MAX: of any. What is not said so tells of all up to when it is to leave. */
-void conn_note_position(struct conn *conn, size_t bytes, uint64_t position);
+void conn_set_reply_position(struct conn *conn, size_t bytes, uint64_t position);
 
 /** Send what has gathered, as far as the socket takes it. */
 void conn_flush(struct conn *conn);
@@ -197,7 +197,7 @@ void conn_send_direct(struct conn *conn, const void *data, size_t bytes);
 void conn_append(struct conn *conn, uint8_t *bytes, size_t count);
 
 /** Its output waits to be confirmed: conn_flush_confirmed() will be called. */
-void conn_begin_awaiting(struct conn *conn);
+void conn_start_awaiting(struct conn *conn);
 
 /** Free the output buffer. */
 void conn_drop_out(struct conn *conn);

@@ -198,7 +198,7 @@ static __attribute__((noinline)) unsigned run_journaled(struct conn *conn, const
         uint64_t seen = i < reads ? segment_journal_seen(node->segment, message->address - node->base, message->length) : UINT64_MAX;
         position = seen > position ? seen : position;
     }
-    conn_note_position(conn, conn->io->out_used - before, position);
+    conn_set_reply_position(conn, conn->io->out_used - before, position);
     return done;
 }
 

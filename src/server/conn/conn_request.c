@@ -100,7 +100,7 @@ static inline bool begin_reply(struct conn *conn, struct reply *reply)
 static void take_reply(struct conn *conn, const struct wire_request *message, const struct reply *reply, const uint8_t *begin)
 {
     if (__builtin_expect(reply->position != UINT64_MAX, 0))
-        conn_note_position(conn, (size_t)(reply->at - begin) + reply->data_bytes * (reply->data != NULL), reply->position);
+        conn_set_reply_position(conn, (size_t)(reply->at - begin) + reply->data_bytes * (reply->data != NULL), reply->position);
     conn_note_reply(conn, message->op);
     conn_commit(conn, reply->at);
     if (reply->data) {

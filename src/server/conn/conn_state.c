@@ -171,7 +171,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
 
 /* ---- completed requests ---- */
 
-void conn_take_back(struct conn *conn, struct kept *kept)
+void conn_complete_request(struct conn *conn, struct kept *kept)
 {
     if (kept->waits) {
         conn_wait(conn, kept);
@@ -185,7 +185,7 @@ void conn_take_back(struct conn *conn, struct kept *kept)
     if (!kept->reply) {
         conn->broken = true; /* the client must not wait forever for the missing reply */
     } else if (conn->state != CONN_DEAD && !conn->broken) {
-        conn_note_position(conn, kept->reply_bytes, kept->position);
+        conn_set_reply_position(conn, kept->reply_bytes, kept->position);
         conn_note_reply(conn, kept->request.message.op);
         conn_append(conn, kept->reply, kept->reply_bytes);
         kept->reply = NULL;
@@ -208,7 +208,7 @@ void conn_flush_confirmed(struct conn *conn)
     conn_settle(conn);
 }
 
-bool conn_answer_at_once(struct conn *conn)
+bool conn_send_confirmed(struct conn *conn)
 {
     bool usual = conn->state == CONN_OPEN && !conn->broken && !conn->stopping && !conn->pending && conn->kept == 0 && !conn->channel.tls &&
                  conn->out_end - conn->out_at == conn->awaiting.asked; /* only the I/O thread may request a new confirmation */
@@ -216,7 +216,7 @@ bool conn_answer_at_once(struct conn *conn)
         return false;
     conn_flush(conn);
     if (conn->broken) { /* closing may be slow, so leave it to conn_flush_confirmed() */
-        conn_begin_awaiting(conn);
+        conn_start_awaiting(conn);
         return false;
     }
     bool done = !conn_has_unsent(conn) && ev_is_active(&conn->reader);

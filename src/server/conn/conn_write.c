@@ -34,17 +34,17 @@ static void stop_awaiting(struct conn *conn)
         return;
     conn->awaiting.waits = false;
     LIST_REMOVE(conn, awaiting.link);
-    spin_for_backup_end(conn->io);
+    spin_for_backup_stop(conn->io);
 }
 
-void conn_begin_awaiting(struct conn *conn)
+void conn_start_awaiting(struct conn *conn)
 {
     if (!conn->awaiting.waits)
         LIST_INSERT_HEAD(&conn->io->awaiting, conn, awaiting.link);
     conn->awaiting.waits = true;
 }
 
-void conn_note_position(struct conn *conn, size_t bytes, uint64_t position)
+void conn_set_reply_position(struct conn *conn, size_t bytes, uint64_t position)
 {
     struct awaiting *awaiting = &conn->awaiting;
     if (position == UINT64_MAX)
@@ -62,10 +62,10 @@ static bool is_output_confirmed(struct conn *conn, size_t bytes)
         return true;
     if (!awaiting->waits || bytes != awaiting->asked) { /* more output was added since the last request */
         uint64_t position = bytes - awaiting->confirmed == awaiting->known ? awaiting->position : feed_position(feed);
-        awaiting->ticket = (awaiting->binds ? feed_ask_all : feed_ask)(feed, position, spin_for_backup_begin(conn->io));
+        awaiting->ticket = (awaiting->binds ? feed_ask_all : feed_ask)(feed, position, spin_for_backup_start(conn->io));
         awaiting->asked = bytes;
     }
-    conn_begin_awaiting(conn);
+    conn_start_awaiting(conn);
     if (!feed_has_confirmed(feed, &awaiting->ticket))
         return false;
     awaiting->confirmed = bytes;

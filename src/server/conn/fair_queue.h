@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** An intrusive round-robin queue. Each tenant has its own FIFO line, and the lines are served one item at a time. It does no locking and
+/** An intrusive round-robin queue. Each tenant has its own FIFO, or line, and the lines are served one item at a time. It does no locking and
  *  no allocation. */
 #ifndef SERVER_CONN_FAIR_QUEUE_H
 #define SERVER_CONN_FAIR_QUEUE_H

@@ -34,7 +34,7 @@ static bool reply_for_sleeping_thread(struct io_thread *io)
     if (pthread_mutex_trylock(&io->awake) != 0)
         return false;
     struct conn *first = LIST_FIRST(&io->awaiting);
-    bool done = !first || (!LIST_NEXT(first, awaiting.link) && !io->draining && conn_answer_at_once(first));
+    bool done = !first || (!LIST_NEXT(first, awaiting.link) && !io->draining && conn_send_confirmed(first));
     pthread_mutex_unlock(&io->awake);
     return done;
 }
@@ -69,7 +69,7 @@ static void deliver_completed(struct task *task)
         struct task *next = task->next;
         struct conn *conn = ((struct kept *)task)->conn;
         bool more = next && ((struct kept *)next)->conn == conn;
-        conn_take_back(conn, (struct kept *)task);
+        conn_complete_request(conn, (struct kept *)task);
         if (!more) {
             if (conn->state != CONN_DEAD && !time_slice_defer(conn->io, conn)) {
                 conn_flush(conn);
@@ -123,8 +123,8 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
     pthread_mutex_lock(&io->inbox_lock);
     struct conn *arrival = TAILQ_FIRST(&io->arrivals);
     TAILQ_INIT(&io->arrivals);
-    struct task *back = io->back_first;
-    io->back_first = NULL;
+    struct task *back = io->completed_first;
+    io->completed_first = NULL;
     pthread_mutex_unlock(&io->inbox_lock);
 
     for (struct conn *next; arrival; arrival = next) {

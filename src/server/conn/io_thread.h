@@ -32,9 +32,9 @@ struct io_thread {
     uint64_t tick_due_ns, beat_due_ns;
     uint64_t seen_bytes;   /* stats.bytes_in at the last tick */
 
-    pthread_mutex_t inbox_lock; /* guards: arrivals, back_first, back_last */
+    pthread_mutex_t inbox_lock; /* guards: arrivals, completed_first, completed_last */
     TAILQ_HEAD(conn_list, conn) arrivals; /* Accepted connections that have not been opened yet. */
-    struct task *back_first, *back_last; /* Retained requests handed back by request_return(). */
+    struct task *completed_first, *completed_last; /* Retained requests handed back by request_return(). */
     _Atomic bool stop;          /* Set by io_thread_drain(). */
     pthread_mutex_t awake;      /* With two copies, held except while the thread sleeps. Another thread that acquires it may send its replies. */
 

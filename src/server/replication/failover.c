@@ -392,13 +392,13 @@ static enum mcomp_status start_components(struct failover *role, struct err *err
 static void run_loop(struct failover *role)
 {
     const struct failover_options *options = &role->options;
-    process_begin(&role->running);
+    process_start(&role->running);
     log_line(LOG_INFO, "main", "ready", "", "%s process of node %" PRIu32 " of grid \"%s\" on %s", options->side == COUNCIL_SECOND ? "second" : "home",
              options->node, options->config->grid, options->listen_at->text);
     notify_ready();
     ev_async_send(role->loop, &role->row_changed);
     ev_run(role->loop, 0);
-    process_end(&role->running);
+    process_stop(&role->running);
 }
 
 enum mcomp_status failover_run(const struct failover_options *options, struct err *err)

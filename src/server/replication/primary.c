@@ -363,7 +363,7 @@ static enum mcomp_status resume_stream(struct primary *primary, bool follows, ui
 {
     if (!follows || next < applied_position(primary) || !is_record_boundary(primary, next))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "it is the backup, but does not have the records that it has confirmed");
-    record_sender_begin(&primary->sender, next, false);
+    record_sender_seek(&primary->sender, next, false);
     return MCOMP_OK;
 }
 
@@ -379,7 +379,7 @@ static enum mcomp_status start_resync(struct primary *primary, struct err *err)
         return err_set(err, MCOMP_UNAVAILABLE, "this process is not ready yet to fill its copy");
     primary->records = true;
     primary->quiet = primary->slow = 0;
-    record_sender_begin(&primary->sender, feed_begin(primary->options.feed, &primary->receiver, false), true);
+    record_sender_seek(&primary->sender, feed_begin(primary->options.feed, &primary->receiver, false), true);
     resync_begin(primary->resync);
     return MCOMP_OK;
 }

@@ -136,7 +136,7 @@ bool record_sender_poll(struct record_sender *sender)
     return !stream_give_back(stream) || ev_pending_count(sender->dialler.loop) > 0;
 }
 
-void record_sender_begin(struct record_sender *sender, uint64_t first, bool anew)
+void record_sender_seek(struct record_sender *sender, uint64_t first, bool anew)
 {
     sender->next = first;
     sender->anew = anew;

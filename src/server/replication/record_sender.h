@@ -26,7 +26,7 @@ struct record_sender {
     enum council_side side;      /* Side of the sending process. */
     struct segment *segment;     /* borrowed */
     /** Handles the partner's handshake reply. If `follows` is set, it has this epoch's records before `applied`. Must call
-     *  record_sender_begin() or return an error that explains the rejection. `answered` follows shortly; records can be sent after that. */
+     *  record_sender_seek() or return an error that explains the rejection. `answered` follows shortly; records can be sent after that. */
     enum mcomp_status (*greeted)(void *arg, bool follows, uint64_t applied, struct err *err);
     /** `answered` reports that the partner has all records before `applied` and has answered the confirmation request `question`. Before
      *  it, `differ` reports any newly found differing stripes. */
@@ -62,7 +62,7 @@ const char *record_sender_partner(const struct record_sender *sender);
 MUST_CHECK bool record_sender_connect(struct record_sender *sender, const struct council_row *row);
 
 /** Sets the position of the first record to send. Set `anew` to start a resync there. Call it from `greeted`. */
-void record_sender_begin(struct record_sender *sender, uint64_t first, bool anew);
+void record_sender_seek(struct record_sender *sender, uint64_t first, bool anew);
 
 /** Sends the available records, and the confirmation request `question` if it is new. Returns true if it should be called again shortly,
  *  because a record is still being written and its writer will not notify us. */

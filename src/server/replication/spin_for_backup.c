@@ -38,7 +38,7 @@ void spin_for_backup_open(struct io_thread *io, void (*flush)(struct io_thread *
     io->spin_for_backup.idle.data = io;
 }
 
-bool spin_for_backup_begin(struct io_thread *io)
+bool spin_for_backup_start(struct io_thread *io)
 {
     struct spin_for_backup *spin_for_backup = &io->spin_for_backup;
     if (ev_is_active(&spin_for_backup->idle))
@@ -52,7 +52,7 @@ bool spin_for_backup_begin(struct io_thread *io)
     return true;
 }
 
-void spin_for_backup_end(struct io_thread *io)
+void spin_for_backup_stop(struct io_thread *io)
 {
     if (io->spin_for_backup.spin.began_ns)
         spin_end(&io->spin_for_backup.spin, clock_mono_ns());

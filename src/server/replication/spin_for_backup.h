@@ -24,9 +24,9 @@ struct spin_for_backup {
 void spin_for_backup_open(struct io_thread *io, void (*flush)(struct io_thread *io));
 
 /** Call it when a reply is about to wait. Returns true if this thread will poll, which is the `spins` argument of feed_ask(). */
-bool spin_for_backup_begin(struct io_thread *io);
+bool spin_for_backup_start(struct io_thread *io);
 
 /** Call it when a reply has stopped waiting. */
-void spin_for_backup_end(struct io_thread *io);
+void spin_for_backup_stop(struct io_thread *io);
 
 #endif

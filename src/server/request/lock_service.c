@@ -115,7 +115,7 @@ static enum executed reply_error(const struct executor *with, const struct wire_
     return reply_fail(with->node, request, reply, refusals[outcome].status, refusals[outcome].text);
 }
 
-static Mcomp__V1__TakeResult take_result(const struct owners_taken *taken)
+static Mcomp__V1__TakeResult build_take_result(const struct owners_taken *taken)
 {
     Mcomp__V1__TakeResult result = MCOMP__V1__TAKE_RESULT__INIT;
     result.taken = taken->taken;
@@ -145,7 +145,7 @@ static void reply_to_waiter(struct lock_service *locks, struct kept *kept, enum 
 
 static void taken_cb(void *arg, void *request, enum owners_says outcome, const struct owners_taken *taken)
 {
-    Mcomp__V1__TakeResult result = take_result(taken);
+    Mcomp__V1__TakeResult result = build_take_result(taken);
     reply_to_waiter(arg, request, outcome, MCOMP__V1__RESPONSE__RESULT_TAKE, &result);
 }
 
@@ -285,7 +285,7 @@ enum executed run_take(const struct executor *with, const struct wire_request *r
     release_service(locks);
     if (outcome == OWNERS_WAITS)
         return EXECUTED_KEPT;
-    Mcomp__V1__TakeResult result = take_result(&taken);
+    Mcomp__V1__TakeResult result = build_take_result(&taken);
     return outcome == OWNERS_DONE ? reply_end(reply, wire_put_take_result(reply->at, request->id, &result)) : reply_error(with, request, reply, outcome);
 }
 

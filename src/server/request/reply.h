@@ -36,7 +36,7 @@ struct reply {
     const void *data;            /* Data of a direct read, to be sent after the buffer, or NULL. Points into the segment until execute_sent(). */
     uint64_t data_bytes;
     uint32_t ticket;             /* Restore gate ticket, released by execute_sent(). */
-    uint64_t position;           /* The reply depends only on records before this position. See conn_note_position(). */
+    uint64_t position;           /* The reply depends only on records before this position. See conn_set_reply_position(). */
     enum mcomp_status status;
     bool aborted;                /* The request was a transaction that aborted. The operation log shows it as ABORTED. */
 };

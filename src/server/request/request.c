@@ -144,8 +144,8 @@ void request_return(struct kept *kept)
     struct io_thread *io = kept->conn->io;
     kept->task.next = NULL;
     pthread_mutex_lock(&io->inbox_lock);
-    *(io->back_first ? &io->back_last->next : &io->back_first) = &kept->task;
-    io->back_last = &kept->task;
+    *(io->completed_first ? &io->completed_last->next : &io->completed_first) = &kept->task;
+    io->completed_last = &kept->task;
     pthread_mutex_unlock(&io->inbox_lock);
     ev_async_send(io->loop, &io->wake);
 }

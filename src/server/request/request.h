@@ -67,7 +67,7 @@ struct kept {
     enum mcomp_status status;  /* Status of the reply. */
     uint8_t *reply;            /* owned; NULL on return means out of memory, and the connection is closed */
     size_t reply_bytes;
-    uint64_t position;     /* See conn_note_position(). */
+    uint64_t position;     /* See conn_set_reply_position(). */
 };
 
 /** Retains a validated request and accounts for it. If `frame` is not NULL, takes over the malloc()ed buffer that holds the request and

@@ -149,7 +149,7 @@ void txn_peers_tick(struct txn_peers *peers, uint64_t now_ns)
 
 /* ---- startup and shutdown ---- */
 
-enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *config, uint32_t self, struct ev_loop *loop, peer_answer *answer, void *arg,
+enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *config, uint32_t self, struct ev_loop *loop, peer_response_cb *answer, void *arg,
                                  struct feed *feed, struct err *err)
 {
     const struct dialler_calls calls = {.greet = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = peers};

@@ -26,7 +26,7 @@ struct peer_call {
 };
 
 /** Delivers another node's response to a call. Never called from within txn_peers_send(). */
-typedef void peer_answer(void *arg, const struct peer_call *call, enum txn_says says);
+typedef void peer_response_cb(void *arg, const struct peer_call *call, enum txn_says says);
 
 struct peer {
     struct peer_call *call; /* owned; PEER_CALLS_MAX slots, allocated on first use */
@@ -39,7 +39,7 @@ struct peer {
 struct txn_peers {
     const struct config *config; /* borrowed */
     uint32_t self;
-    peer_answer *answer;
+    peer_response_cb *answer;
     void *arg;                   /* Argument for `answer`. */
     struct feed *feed;           /* borrowed, or NULL; must confirm our records before a call is sent */
     struct dialler dialler;
@@ -50,7 +50,7 @@ struct txn_peers {
 /** Builds the Hello for another node. Returns NULL if out of memory. */
 struct outgoing *txn_peers_hello(const struct config *config, uint32_t node);
 
-MUST_CHECK enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *config, uint32_t self, struct ev_loop *loop, peer_answer *answer,
+MUST_CHECK enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *config, uint32_t self, struct ev_loop *loop, peer_response_cb *answer,
                                             void *arg, struct feed *feed, struct err *err);
 /** Closes all connections. Safe on a zeroed struct. */
 void txn_peers_close(struct txn_peers *peers);
