@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Fill one numpy array with several processes, and print its sum. Start it four times: each process takes rows that no other has. If one is killed, another
-does its rows.
+"""Fills one NumPy array from several processes, and prints its sum. Start it four times: each process claims different rows. If one is killed, another takes
+over its rows.
 
     python3 share_array.py
 """
@@ -13,7 +13,7 @@ ROWS, COLUMNS, PARTS = 1000, 1000, 50
 
 with mcomp.Grid() as grid:
     table = grid.create_region("table", shape=(ROWS, COLUMNS), dtype="f8", exist_ok=True).array()
-    done = grid.create_region("table.done", shape=(PARTS,), dtype="u8", exist_ok=True)  # 1 for each part whose rows are filled
+    done = grid.create_region("table.done", shape=(PARTS,), dtype="u8", exist_ok=True)  # 1 for each finished part
     grid.create_region("table.locks", 8 * PARTS, exist_ok=True)
     while (missing := numpy.flatnonzero(done.array()[...] == 0)).size:
         for part in missing.tolist():
@@ -23,5 +23,5 @@ with mcomp.Grid() as grid:
                     table[rows[0]:rows[-1] + 1] = numpy.outer(rows, numpy.arange(COLUMNS))
                     done.transaction().fence(lock).write(8 * part, 1).commit()
             except (mcomp.TimedOut, mcomp.CompareFailed):
-                pass  # another process has it
+                pass  # another process is working on this part
     print(table[...].sum())  # 249500250000.0

@@ -20,18 +20,18 @@ from collections.abc import AsyncIterator, Coroutine, Generator, Iterable, Seque
 from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
 from ._base.diagnostics import Diagnosis, OperationStats, WriteMap
-from ._base.hooks import Hook, Telling
-from ._base.portable import roomy_folder
+from ._base.hooks import Hook, HookScope
+from ._base.portable import large_temp_directory
 from ._base.status import NodeStatus, PreparedTransaction
 from ._base.url import File, Url, is_url, parse
-from ._client.discover import Unknown, discover
+from ._client.discover import SeedConfig, discover
 from ._client.grid import Grid as BlockingGrid
 from ._client.locker import Locker
-from ._client.options import Options, Where, _grids
+from ._client.options import Options, ConfigSource, _grids
 from ._conn.connection import Connection
-from ._conn.endpoints import LookUp
+from ._conn.endpoints import DnsLookup
 from ._conn.engine import Engine, Watcher
-from ._conn.line_locks import Turns
+from ._conn.line_locks import LineLocks
 from ._conn.ops import Op, Why
 from ._data import calls
 from ._data import epochs
@@ -40,15 +40,15 @@ from ._data import regions as named
 from ._data.calls import Call, Committed, Data, Swap
 from ._data.locks import Lock, LockState
 from ._data.regions import RegionInfo
-from ._data.watch_state import PASSES, Change, Watched
+from ._data.watch_state import TRANSIENT_ERRORS, Change, WatchState
 from ._snapshots import files as snapshots
 from ._snapshots import restore as restoring
-from ._snapshots.files import SnapshotFile, SnapshotList, Wanted
+from ._snapshots.files import SnapshotFile, SnapshotList, SnapshotRef
 from ._snapshots.restore import Restored
-from ._structures.aio_jobs import AsyncQueues
-from ._structures.dicts import AsyncDictionaries
+from ._structures.aio_jobs import AsyncQueueMixin
+from ._structures.dicts import AsyncDictMixin
 from ._structures.leases import has_jobs, is_failing, return_jobs
-from ._structures.logs import AsyncLogs
+from ._structures.logs import AsyncLogMixin
 from ._structures.transaction import TransactionItems
 from ._txn.transact import inherit
 from .config import Config
@@ -71,7 +71,7 @@ class _Driver(Watcher):
             raise FailedPrecondition("this event loop cannot wait for sockets. Use another one: asyncio.run(main(), loop_factory=asyncio.SelectorEventLoop), "
                                      "or before Python 3.12 asyncio.set_event_loop_policy(asyncio.WindowsSelectorEventLoopPolicy())")
         self.options = options
-        self.engine: Engine = options.engine(self, Turns())
+        self.engine: Engine = options.create_engine(self, LineLocks())
         self.due = math.inf
         self.waiting: set[asyncio.Future[None]] = set()  # each for the end of an operation
         self.timers: list[asyncio.TimerHandle] = []
@@ -89,7 +89,7 @@ class _Driver(Watcher):
         self.loop.remove_reader(sock)
         self.loop.remove_writer(sock)
 
-    def resolve(self, waiting: LookUp, host: str, port: int) -> bool:
+    def resolve(self, waiting: DnsLookup, host: str, port: int) -> bool:
         try:
             found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
         except OSError:
@@ -129,7 +129,7 @@ class _Driver(Watcher):
         """Go on with another engine, and tell those who wait."""
         old = self.engine
         old.drop()
-        self.engine = self.options.engine(self, old.turns)
+        self.engine = self.options.create_engine(self, old.turns)
         inherit(self.engine, old)
         self.wake()
         self.soon()
@@ -294,7 +294,7 @@ class Transaction(TransactionItems):
         return await self._grid._run(self._commit(attempts, wait), timeout)
 
 
-class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
+class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
     """As :class:`mcomp.Grid`, with coroutines, which may be under way in any number; they share one connection to each node.
 
     It belongs to the event loop in which it is first used, and to its thread, until that loop is closed. When a task is cancelled, its operation is: a read
@@ -304,7 +304,7 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
     :meth:`connect` does not.
     """
 
-    def __init__(self, config: Where = None, *, timeout: float | None = None, connect_timeout: float | None = None,
+    def __init__(self, config: ConfigSource = None, *, timeout: float | None = None, connect_timeout: float | None = None,
                  client_name: str | None = None, ca: File = None, cert: File = None, key: File = None, same_memory: bool = False,
                  retry_writes: bool = False, hooks: Iterable[Hook] = ()) -> None:
         self._options = Options(config, timeout, connect_timeout, client_name, (ca, cert, key), same_memory, retry_writes, hooks)
@@ -317,7 +317,7 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
         ca, cert, key = url.files((ca, cert, key))
         files = (ca or os.environ.get("MCOMP_CA"), cert, key)
         options = {**url.options(options), "ca": files[0], "cert": cert, "key": key}
-        async with cls(Unknown(url.addresses, files, url.grid), **options) as asking:
+        async with cls(SeedConfig(url.addresses, files, url.grid), **options) as asking:
             config = await asking._run(discover(), None)
         url.check_name(config.grid)
         return cls(config, **options)
@@ -365,9 +365,9 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
 
     async def _run(self, call: Call[T], timeout: float | None) -> T:
         if self._options.hooks and not call.is_told:
-            with Telling.of(self._options.hooks, self.config, call):
+            with HookScope.for_call(self._options.hooks, self.config, call):
                 return await self._run(call, timeout)
-        seconds = self._options.seconds(timeout)
+        seconds = self._options.resolve_timeout(timeout)
         if self._closed:
             raise Closed("the grid is closed", spans=call.not_done())
         driver = self._driver = _driver_here(self._options, self._driver)
@@ -449,25 +449,25 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
 
     async def take_snapshot(self, *, timeout: float | None = None) -> SnapshotFile:
         """As :meth:`mcomp.Grid.take_snapshot`. If the task is cancelled, the snapshot may be taken all the same."""
-        with self._options.telling("take_snapshot"):
-            return await snapshots.take(self._options, self._options.seconds(timeout))
+        with self._options.hook_scope("take_snapshot"):
+            return await snapshots.take_snapshot(self._options, self._options.resolve_timeout(timeout))
 
     async def snapshots(self, *, timeout: float | None = None) -> SnapshotList:
         """As :meth:`mcomp.Grid.snapshots`."""
-        with self._options.telling("snapshots"):
-            return await snapshots.listing(self._options, self._options.seconds(timeout))
+        with self._options.hook_scope("snapshots"):
+            return await snapshots.list_snapshots(self._options, self._options.resolve_timeout(timeout))
 
-    async def fetch_snapshot(self, file: Wanted, path: str | os.PathLike[str] = ".", *, timeout: float | None = None) -> str:
+    async def fetch_snapshot(self, file: SnapshotRef, path: str | os.PathLike[str] = ".", *, timeout: float | None = None) -> str:
         """As :meth:`mcomp.Grid.fetch_snapshot`."""
-        name, path = snapshots.place(file, path, self.config.grid)
-        with self._options.telling("fetch_snapshot"):
-            await snapshots.fetch(self._options, name, path, self._options.seconds(timeout))
+        name, path = snapshots.resolve_paths(file, path, self.config.grid)
+        with self._options.hook_scope("fetch_snapshot"):
+            await snapshots.fetch_snapshot(self._options, name, path, self._options.resolve_timeout(timeout))
         return path
 
-    async def restore_snapshot(self, snapshot: Snapshot | Wanted | os.PathLike[str], *, timeout: float | None = None) -> Restored:
+    async def restore_snapshot(self, snapshot: Snapshot | SnapshotRef | os.PathLike[str], *, timeout: float | None = None) -> Restored:
         """As :meth:`mcomp.Grid.restore_snapshot`."""
         if not isinstance(snapshot, (Snapshot, str, os.PathLike)):
-            with tempfile.TemporaryDirectory(prefix="mcomp-", dir=roomy_folder()) as folder:
+            with tempfile.TemporaryDirectory(prefix="mcomp-", dir=large_temp_directory()) as folder:
                 return await self.restore_snapshot(await self.fetch_snapshot(snapshot, folder, timeout=timeout), timeout=timeout)
         if not isinstance(snapshot, Snapshot):
             with Snapshot(snapshot) as opened:
@@ -475,7 +475,7 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
         restoring.check_fits(snapshot, self.config)
         async with copy.copy(self) as own:
             nodes = await asyncio.gather(*(own.status(node, timeout=timeout) for node in range(self.config.nodes)))
-            if not restoring.unfinished(snapshot, nodes):
+            if not restoring.find_interrupted_restore(snapshot, nodes):
                 await asyncio.get_running_loop().run_in_executor(None, snapshot.verify)
             return await own._run(restoring.restore(snapshot, nodes), timeout)
 
@@ -493,7 +493,7 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
         async def take(end: float | None = None) -> Lock:
             address = await self.find_lock(place)
             locks.check_options(name, lease)
-            end = time.monotonic() + self._options.seconds(timeout) if end is None else end
+            end = time.monotonic() + self._options.resolve_timeout(timeout) if end is None else end
             if self._closed:
                 raise Closed("the grid is closed")
             if self._locker is None:
@@ -509,9 +509,9 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
             def done(found: locks.Ticket | Error) -> None:
                 if not loop.is_closed():
                     loop.call_soon_threadsafe(set_result, found)
-            with self._options.telling("lock", [(address, 8)]):
+            with self._options.hook_scope("lock", [(address, 8)]):
                 try:
-                    self._locker.take_later(ticket, end - time.monotonic(), done)
+                    self._locker.acquire_async(ticket, end - time.monotonic(), done)
                     found = await future
                     if isinstance(found, Error):
                         raise found
@@ -533,11 +533,11 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
 
     async def watch_lock(self, place: str | int, *, seen: LockState | None = None, wait: float = 60.0, timeout: float | None = None) -> LockState:
         """As :meth:`mcomp.Grid.watch_lock`."""
-        return await self._run(locks.watch(self.config, await self.find_lock(place), seen.version if seen else 0, wait if seen else 0), timeout)
+        return await self._run(locks.query_holders(self.config, await self.find_lock(place), seen.version if seen else 0, wait if seen else 0), timeout)
 
     async def find_lock(self, place: str | int, *, timeout: float | None = None) -> int:
         """As :meth:`mcomp.Grid.find_lock`."""
-        return await self._steps(locks.find(self.config, place), timeout)
+        return await self._steps(locks.resolve_address(self.config, place), timeout)
 
     def array(self, address: int, shape: int | Sequence[int], dtype: Any = "u1") -> AsyncGridArray:
         """The bytes from the address on as an array in C order, whose parts are views. Needs numpy::
@@ -564,13 +564,13 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
 
     async def regions(self, *, timeout: float | None = None) -> list[RegionInfo]:
         """As :meth:`mcomp.Grid.regions`."""
-        return await self._steps(named.names(self.config), timeout)
+        return await self._steps(named.list_regions(self.config), timeout)
 
     async def create_region(self, name: str, length: int | None = None, *, dtype: Any = None, shape: int | Sequence[int] | None = None,
                             alignment: int | None = None, node: int | None = None, at: int | None = None, exist_ok: bool = False,
                             timeout: float | None = None) -> Region:
         """As :meth:`mcomp.Grid.create_region`."""
-        wanted = named.wish(self.config, name, length, dtype, shape, alignment, node, at)
+        wanted = named.region_spec(self.config, name, length, dtype, shape, alignment, node, at)
         return Region(self, await self._steps(named.create(self.config, wanted, node, exist_ok), timeout))
 
     async def grow_region(self, name: str, length: int, *, timeout: float | None = None) -> Region:
@@ -586,11 +586,11 @@ class Grid(AsyncDictionaries, AsyncQueues, AsyncLogs):
         return BlockingGrid._from_options(self._options)
 
     async def _steps(self, steps: named.Steps[T], timeout: float | None) -> T:
-        return await named.run_async(steps, self._run, self._options.seconds(timeout), for_all=False)
+        return await named.run_async(steps, self._run, self._options.resolve_timeout(timeout), for_all=False)
 
     async def _steps_within(self, steps: named.Steps[T], timeout: float | None) -> T:
         """All of them within the time-out."""
-        return await named.run_async(steps, self._run, self._options.seconds(timeout), for_all=True)
+        return await named.run_async(steps, self._run, self._options.resolve_timeout(timeout), for_all=True)
 
 
 class Watch:
@@ -598,7 +598,7 @@ class Watch:
 
     def __init__(self, grid: Grid, address: int, length: int, region: Region | None = None) -> None:
         self._grid = grid
-        self._watched = Watched(grid.config, address, length, region)
+        self._watched = WatchState(grid.config, address, length, region)
         self._driver: _Driver | None = None
         self._closed = False
 
@@ -631,7 +631,7 @@ class Watch:
 
     async def next(self, *, timeout: float = math.inf) -> Change:
         """As :meth:`mcomp.Watch.next`."""
-        until, looked = time.monotonic() + self._grid._options.seconds(timeout), False
+        until, looked = time.monotonic() + self._grid._options.resolve_timeout(timeout), False
         while True:
             if self._closed or self._grid._closed:
                 raise Closed("the watch was closed" if self._closed else "the grid was closed")
@@ -640,10 +640,10 @@ class Watch:
             self._watched.wake = driver.wake
             try:
                 await self._grid._steps(self._watched.confirm(), None)
-            except PASSES as error:
-                self._watched.lose(error)
+            except TRANSIENT_ERRORS as error:
+                self._watched.mark_lost(error)
             found = driver.enter(self._watched.next, driver.engine)
-            if isinstance(found, Error) and self._watched.is_old(found):
+            if isinstance(found, Error) and self._watched.needs_confirm(found):
                 continue
             if isinstance(found, Error):
                 raise found
@@ -663,7 +663,7 @@ class Watch:
             self._driver.close()
 
 
-class Region(named.Named):
+class Region(named.RegionBase):
     """As :class:`mcomp.Region`, with coroutines."""
 
     def __init__(self, grid: Grid, info: RegionInfo) -> None:
@@ -672,7 +672,7 @@ class Region(named.Named):
 
     async def read(self, offset: int = 0, length: int | None = None, *, timeout: float | None = None) -> bytes:
         """As :meth:`mcomp.Region.read`."""
-        length = self._rest(offset, length)
+        length = self._length_or_remainder(offset, length)
         found: bytes = await self.grid._steps_within(epochs.fetch(self, self.address(offset, length), length), timeout)
         return found
 
@@ -701,7 +701,7 @@ class Region(named.Named):
 
     def watch(self, offset: int = 0, length: int | None = None) -> Watch:
         """As :meth:`mcomp.Region.watch`."""
-        length = self._rest(offset, length)
+        length = self._length_or_remainder(offset, length)
         return Watch(self.grid, self.address(offset, length), length, self)
 
     def array(self) -> AsyncGridArray:
@@ -712,4 +712,4 @@ class Region(named.Named):
 
     async def refresh(self, *, timeout: float | None = None) -> None:
         """As :meth:`mcomp.Region.refresh`."""
-        self._renew((await self.grid.region(self.info.name, timeout=timeout)).info)
+        self._update_info((await self.grid.region(self.info.name, timeout=timeout)).info)

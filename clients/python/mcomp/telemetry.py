@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Traces and metrics of OpenTelemetry. Needs the package opentelemetry-api: pip install 'mcomp[otel]'.
+"""OpenTelemetry traces and metrics. Requires the package opentelemetry-api: pip install 'mcomp[otel]'.
 
-    mcomp.hooks.append(mcomp.telemetry.OpenTelemetry())  # for all grids that are made from now on
+    mcomp.hooks.append(mcomp.telemetry.OpenTelemetry())  # applies to all grids created afterwards
 """
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from ._base.hooks import CallInfo, Hook
 from ._version import VERSION
 from .errors import Error
 
-_BUCKETS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0)  # seconds, as the conventions advise; the default ones are meant for milliseconds
+_BUCKETS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0)  # in seconds, as the semantic conventions recommend; the defaults assume milliseconds
 
 
 class OpenTelemetry(Hook):
-    """Makes a span of each call, and a histogram of their durations, with the names of the semantic conventions for databases. The providers are by default
-    those of the program."""
+    """A hook that records a span for each call and a histogram of call durations, named after the semantic conventions for databases. Uses the global
+    providers by default."""
 
     def __init__(self, tracer_provider: Any = None, meter_provider: Any = None) -> None:
         try:
@@ -29,14 +29,14 @@ class OpenTelemetry(Hook):
         histogram = ("db.client.operation.duration", "s", "Duration of database client operations.")
         try:
             self._durations = meter.create_histogram(*histogram, explicit_bucket_boundaries_advisory=_BUCKETS)
-        except TypeError:  # before OpenTelemetry 1.30, only a View can set them
+        except TypeError:  # before OpenTelemetry 1.30, only a View can set the bucket boundaries
             self._durations = meter.create_histogram(*histogram)
 
     def _attributes(self, call: CallInfo) -> dict[str, Any]:
-        found: dict[str, Any] = {"db.system.name": "mcomp", "db.namespace": call.grid, "db.operation.name": call.operation}
+        attributes: dict[str, Any] = {"db.system.name": "mcomp", "db.namespace": call.grid, "db.operation.name": call.operation}
         if call.address is not None:
-            found.update({"server.address": call.address.host, "server.port": call.address.port})
-        return found
+            attributes.update({"server.address": call.address.host, "server.port": call.address.port})
+        return attributes
 
     def call_started(self, call: CallInfo) -> None:
         call.kept[self] = self._tracer.start_span(f"{call.operation} {call.grid}", kind=self._trace.SpanKind.CLIENT,
@@ -45,11 +45,11 @@ class OpenTelemetry(Hook):
     def call_ended(self, call: CallInfo) -> None:
         attributes, span = self._attributes(call), call.kept[self]
         if call.error is not None:
-            more = {"error.type": type(call.error).__qualname__}
+            error_attributes = {"error.type": type(call.error).__qualname__}
             if isinstance(call.error, Error):
-                more["db.response.status_code"] = call.error.status.name
-            attributes.update(more)
-            span.set_attributes(more)
+                error_attributes["db.response.status_code"] = call.error.status.name
+            attributes.update(error_attributes)
+            span.set_attributes(error_attributes)
             span.set_status(self._trace.Status(self._trace.StatusCode.ERROR, str(call.error)))
         span.end()
         self._durations.record(call.duration, attributes)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Dictionaries, caches and limiters on a real grid, by several programs at once, while servers are killed, and the examples of their page."""
+"""Dictionaries, caches and limiters on a real grid: concurrent clients, killed servers, and the examples in the manual."""
 from __future__ import annotations
 
 import asyncio
@@ -18,7 +18,7 @@ from lib.waiting import PATIENCE_S
 import mcomp
 from mcomp._base import wire
 from mcomp import aio
-from mcomp._structures.dicts import Entries
+from mcomp._structures.dicts import DictOps
 from mcomp._structures.values import encode
 
 PAGE = support.ROOT / "docs" / "dictionaries.md"
@@ -26,10 +26,10 @@ MIB = 1 << 20
 
 
 class Messages(unittest.TestCase):
-    """What is packed and taken apart by hand is what the protobuf library makes of it."""
+    """The hand-written encoders and decoders agree with the protobuf library."""
 
     def test_requests(self) -> None:
-        entries, packed = Entries(None, "one", False, None, None, str), []
+        entries, packed = DictOps(None, "one", False, None, None, str), []
 
         def step(_kind: str, message: bytes, key: bytes) -> Any:  # pylint: disable=unused-argument
             packed.append(message)
@@ -44,7 +44,7 @@ class Messages(unittest.TestCase):
         request = wire.Request(id=wire.ID_FIRST, timeout_ms=300, dict_get={"key": b"x"})
         self.assertEqual(wire.ask_request(wire.ID_FIRST, 300, wire.DICT_GET, b"\x12\1x"), wire.frame(request))
 
-    def test_answers(self) -> None:
+    def test_responses(self) -> None:
         def take(more: bytes = b"", cut: int = 0, **fields: Any) -> Any:
             data = wire.frame(wire.Response(**{"id": wire.ID_FIRST, "status": 1, "dict_get": result, **fields})) + more
             return wire.take_result(bytearray(data + b"what earlier answers left"), len(data) - cut, wire.ID_FIRST, wire.DICT_GET)
@@ -59,14 +59,14 @@ class Dictionaries(unittest.TestCase):
         self.real = self.enterContext(real.Grid(**{"nodes": 2, "segment_size": 8 * MIB, **options}))
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
 
-    def test_a_server_of_an_earlier_release(self) -> None:
+    def test_old_server_gives_upgrade_hint(self) -> None:
         with real.Grid(segment_size=8 * MIB, tls=False) as grid, OldReleaseRelay(grid, "open_part"), mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
             with self.assertRaisesRegex(mcomp.Error, "the server of node 0 is of an earlier release.*: upgrade it") as caught:
                 client.dict("x")["key"] = 1
             self.assertIs(caught.exception.status, mcomp.Status.UNIMPLEMENTED)
             self.assertEqual(client.regions(), [])
 
-    def test_it_is_a_mapping(self) -> None:
+    def test_mapping_interface(self) -> None:
         self.open()
         one = self.grid.dict("one")
         values = {"bytes": b"\0\xff", "text": "grün", "": None, "int": -(1 << 63), "real": 0.1, "no": False, "list": [1, {"a": None}], "empty": b"",
@@ -92,7 +92,7 @@ class Dictionaries(unittest.TestCase):
         one["nothing"] = None
         self.assertEqual(one.popitem(), ("nothing", None))
 
-    def test_operators_and_copies_are_those_of_a_dict(self) -> None:
+    def test_operators_and_copy_match_dict(self) -> None:
         self.open()
         one = same = self.grid.dict("one", nodes="all")
         one |= {"a": 1, "b": [2]}
@@ -105,7 +105,7 @@ class Dictionaries(unittest.TestCase):
         self.assertEqual({name for name in dir(dict) if not hasattr(one, name)}, set())
         self.assertIn(one, {one})
 
-    def test_what_json_would_change_is_refused(self) -> None:
+    def test_values_that_json_would_alter_are_rejected(self) -> None:
         self.open()
         one = self.grid.dict("one")
         for value in ({1: "a"}, [{"a": ({None: 1},)}], {True: 1}, {1.5: 1}, {1, 2}, [b"x"]):
@@ -116,7 +116,7 @@ class Dictionaries(unittest.TestCase):
         self.assertRaisesRegex(mcomp.InvalidArgument, "levels of nesting", one.put, "x", deep)
         self.assertFalse(one)
 
-    def test_what_does_not_fit_is_refused(self) -> None:
+    def test_invalid_arguments_are_rejected(self) -> None:
         self.open()
         one = self.grid.dict("one")
         one["text"] = "x"
@@ -137,7 +137,7 @@ class Dictionaries(unittest.TestCase):
         self.assertEqual(list(one), [b"\xff"])
         self.assertRaises(TypeError, one.get, "x")
 
-    def test_a_dictionary_grows_and_a_cache_drops(self) -> None:
+    def test_dictionary_grows_and_cache_evicts(self) -> None:
         self.open(nodes=1)
         one, cache = self.grid.dict("one", MIB), self.grid.cache("cache", MIB)
         cache["first"] = "x" * 1000
@@ -145,18 +145,18 @@ class Dictionaries(unittest.TestCase):
             cache[str(number)] = "x" * 1000
         self.assertNotIn("first", cache)
         self.assertIn("1499", cache)
-        self.grid.drop_region("dict/cache")  # it lies where the other one wants to grow, or elsewhere
+        self.grid.drop_region("dict/cache")  # it may be blocking the dictionary's growth
         for number in range(2500):
             one[str(number)] = "x" * 1000
         self.assertEqual(set(one), set(map(str, range(2500))))
-        self.assertEqual(self.grid.region("dict/one").info.length, 54 * 65536)  # by half each time: 16, 24, 36, 54 blocks
+        self.assertEqual(self.grid.region("dict/one").info.length, 54 * 65536)  # grows by half each time: 16, 24, 36, 54 blocks
         with self.assertRaisesRegex(mcomp.ResourceExhausted, "one is full"):
             for number in range(5000):
                 one[f"more {number}"] = "x" * 1000
         self.assertIn("2499", one)
 
-    def test_it_stays_on_its_node(self) -> None:
-        """Also if its region was created without one, and the next node has room."""
+    def test_does_not_grow_onto_the_next_node(self) -> None:
+        """This holds even if the region was created without a node, and the next node has free space."""
         self.open()
         self.real.mcomp("region", "create", "dict/one", 3 * MIB)
         one = self.grid.dict("one")
@@ -170,18 +170,18 @@ class Dictionaries(unittest.TestCase):
             self.assertIn(b"on another node", self.real.mcomp("region", "grow", name, 9 * MIB, check=False).stderr)
             self.assertRaisesRegex(mcomp.ResourceExhausted, "on another node", self.grid.grow_region, name, 9 * MIB)
 
-    def test_it_is_moved_after_the_grid_got_another_shape(self) -> None:
-        """As docs/dictionaries.md says."""
+    def test_is_relocated_when_loaded_into_a_different_grid_shape(self) -> None:
+        """Follows the procedure in the manual."""
         self.open(segment_size=4 * MIB)
         old, values = self.real, {str(number): number for number in range(100)}
         self.grid.dict("one", 2 * MIB).update(values)
-        self.assertEqual(self.grid.region("dict/one").info.address, 4 * MIB)  # would be on two nodes of the other grid
+        self.assertEqual(self.grid.region("dict/one").info.address, 4 * MIB)  # at this address it would span two nodes of the new grid
         old.mcomp("save", 0, "all", old.path("whole"))
         self.open(nodes=3, segment_size=5 * MIB)
         self.real.mcomp("load", old.path("whole"), 0)
         self.assertEqual(dict(self.grid.dict("one").items()), values)
 
-    def test_a_dropped_dictionary_begins_anew(self) -> None:
+    def test_dropped_dictionary_is_recreated_empty(self) -> None:
         self.open()
         one = self.grid.dict("one")
         one["ana"] = 1
@@ -190,8 +190,8 @@ class Dictionaries(unittest.TestCase):
         one["bo"] = 2
         self.assertEqual(dict(one.items()), {"bo": 2})
 
-    def test_changes_go_on_where_the_dictionary_is_now(self) -> None:
-        """After another program has dropped, replaced or enlarged its region. A client that does not notice this tries again until its time-out."""
+    def test_writes_follow_a_moved_dictionary(self) -> None:
+        """Another client drops, replaces or grows the region. A client that missed this would retry until its timeout."""
         self.open()
         one, other = self.grid.dict("one"), self.grid.dict("one", "1MiB")
         for change in (lambda: self.grid.drop_region("dict/one"), lambda: (self.grid.drop_region("dict/one"), other.get("ana")),
@@ -202,7 +202,7 @@ class Dictionaries(unittest.TestCase):
             self.assertEqual(one.add("bo"), 3)
             self.assertEqual(other["bo"], 3)
 
-    def test_programs_open_it_at_the_same_time(self) -> None:
+    def test_concurrent_open(self) -> None:
         self.open()
 
         def count(_: int) -> int:
@@ -214,7 +214,7 @@ class Dictionaries(unittest.TestCase):
             self.assertEqual(max(pool.map(count, range(8))), 800)
         self.assertEqual(len(self.grid.regions()), 1)
 
-    def test_nothing_is_lost_while_it_is_rearranged(self) -> None:
+    def test_scan_misses_nothing_during_growth(self) -> None:
         self.open(nodes=1)
         one = self.grid.dict("one", 6 * MIB)
         always = {f"always {number}": number for number in range(300)}
@@ -233,7 +233,7 @@ class Dictionaries(unittest.TestCase):
                 part.result()
         self.assertEqual(set(one), set(always) | {f"{part} {number}" for part in range(4) for number in range(1000)})
 
-    def test_no_count_is_wrong_though_servers_are_killed(self) -> None:
+    def test_counter_is_exact_when_servers_are_killed(self) -> None:
         self.open(nodes=1)
         visits = self.grid.dict("visits")
         visits["n"] = 0
@@ -252,7 +252,7 @@ class Dictionaries(unittest.TestCase):
                 one.result()
         self.assertEqual(visits["n"], 1200)
 
-    def test_the_second_copy_has_it(self) -> None:
+    def test_survives_failover(self) -> None:
         with Pairs(nodes=3, segment_size=4 * MIB) as pairs, mcomp.Grid(pairs.config, timeout=PATIENCE_S) as grid:
             one = grid.dict("one")
             one["first"] = 1
@@ -268,7 +268,7 @@ class Dictionaries(unittest.TestCase):
             pairs.wait_for_copies()
             pairs.assert_copies_are_equal()
 
-    def test_a_snapshot_has_it(self) -> None:
+    def test_snapshot_and_restore(self) -> None:
         self.open(snapd=True)
         one = self.grid.dict("one")
         then = {str(number): number for number in range(3000)}
@@ -297,7 +297,7 @@ class Dictionaries(unittest.TestCase):
                 self.assertEqual(await one.count(), 0)
         asyncio.run(run())
 
-    def test_a_strict_limiter_allows_nothing_more_until_the_period_is_over(self) -> None:
+    def test_strict_limiter_blocks_until_the_period_ends(self) -> None:
         self.open(nodes=1)
         logins = self.grid.limiter("logins", 3, per=1e6, strict=True)
         self.assertEqual([logins.allow("ana", count)[:2] for count in (2, 2, 1)], [(True, 1), (False, 1), (True, 0)])
@@ -311,22 +311,22 @@ class Dictionaries(unittest.TestCase):
         self.assertGreater(asyncio.run(retry_after(strict=True)), 0.9e6)
         self.assertLess(asyncio.run(retry_after(strict=False)), 0.4e6)
 
-    def test_there_is_room_to_grow(self) -> None:
+    def test_default_placement_leaves_space_to_grow(self) -> None:
         self.open(nodes=1, segment_size=64 * MIB)
         for name in ("one", "two"):
             self.grid.dict(name)["x"] = 1
         one, two = (self.grid.region(f"dict/{name}").info for name in ("one", "two"))
         self.assertGreaterEqual(two.address, one.address + 4 * one.length)
 
-    def test_the_examples_of_the_page(self) -> None:
+    def test_manual_examples(self) -> None:
         self.open()
-        known: dict[str, Any] = {}
+        namespace: dict[str, Any] = {}
         for block in re.findall(r"```python\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.S):
             block = block.replace("mcomp.Grid()", f"mcomp.Grid({str(self.real.config)!r})")
             for line in block.splitlines() if "  # " in block else [block]:
-                code, _, shown = line.partition("  # ")
-                if shown:
-                    self.assertEqual(repr(eval(code, known)), shown, code)  # pylint: disable=eval-used
+                code, _, expected_repr = line.partition("  # ")
+                if expected_repr:
+                    self.assertEqual(repr(eval(code, namespace)), expected_repr, code)  # pylint: disable=eval-used
                 else:
-                    exec(code, known)  # pylint: disable=exec-used
-        known["grid"].close()
+                    exec(code, namespace)  # pylint: disable=exec-used
+        namespace["grid"].close()

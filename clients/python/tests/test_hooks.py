@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Hooks and the log are told what a grid does, and cannot disturb it."""
+"""Hooks and the logger observe a grid's calls and connections, and cannot disturb them."""
 from __future__ import annotations
 
 import asyncio
@@ -18,23 +18,23 @@ K = 1 << 16
 
 class Recorder(mcomp.Hook):
     def __init__(self) -> None:
-        self.told: list[Any] = []
+        self.events: list[Any] = []
 
     def call_started(self, call: mcomp.CallInfo) -> None:
-        call.kept[self] = len(self.told)
+        call.kept[self] = len(self.events)
 
     def call_ended(self, call: mcomp.CallInfo) -> None:
-        self.told.append((call.operation, call.ranges, call.node, type(call.error).__name__ if call.error else None))
-        assert call.duration > 0 and call.kept[self] <= len(self.told)
+        self.events.append((call.operation, call.ranges, call.node, type(call.error).__name__ if call.error else None))
+        assert call.duration > 0 and call.kept[self] <= len(self.events)
 
     def connection_made(self, grid: str, node: int, address: str) -> None:
-        self.told.append(("made", node))
+        self.events.append(("made", node))
 
     def connection_lost(self, grid: str, node: int, address: str, reason: str) -> None:
-        self.told.append(("lost", node))
+        self.events.append(("lost", node))
 
 
-class Broken(mcomp.Hook):
+class FailingHook(mcomp.Hook):
     def call_started(self, call: mcomp.CallInfo) -> None:
         raise ValueError("broken")
 
@@ -65,13 +65,13 @@ class Hooks(unittest.TestCase):
                 self.assertIn("node 1 (127.0.0.1:", logs.output[0])
             support.patiently(fail)
             self.real.start(1)
-        self.assertEqual([one for one in hook.told if one[0] not in ("made", "lost")][:8], [
+        self.assertEqual([one for one in hook.events if one[0] not in ("made", "lost")][:8], [
             ("write", [(K - 1, 2)], None, None), ("read", [(K, 2)], 1, None), ("fetch_add", [(8, 8)], 0, None), ("multi", [(K, 1)], 1, None),
             ("transaction", [(8, 8)], 0, None), ("transaction", [(8, 8)], 0, "CompareFailed"), ("status", [], None, None),
             ("read", [(K, 1)], 1, "Unavailable")])
-        self.assertEqual({one for one in hook.told if one[0] in ("made", "lost")}, {("made", 0), ("made", 1), ("lost", 1)})
+        self.assertEqual({one for one in hook.events if one[0] in ("made", "lost")}, {("made", 0), ("made", 1), ("lost", 1)})
 
-    def test_with_asyncio_and_for_all_grids(self) -> None:
+    def test_global_hook_with_asyncio(self) -> None:
         async def use() -> None:
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
                 await asyncio.gather(grid.write(0, b"x"), grid.read(K, 1))
@@ -79,21 +79,21 @@ class Hooks(unittest.TestCase):
         mcomp.hooks.append(hook)
         self.addCleanup(mcomp.hooks.clear)
         asyncio.run(use())
-        self.assertEqual(sorted(one[0] for one in hook.told), ["made", "made", "read", "write"])
+        self.assertEqual(sorted(one[0] for one in hook.events), ["made", "made", "read", "write"])
 
-    def test_a_broken_hook_is_logged(self) -> None:
-        with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[Broken()]) as grid, self.assertLogs("mcomp", "ERROR") as logs:
+    def test_hook_exception_is_logged(self) -> None:
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[FailingHook()]) as grid, self.assertLogs("mcomp", "ERROR") as logs:
             grid.write(0, b"hello")
             self.assertEqual(grid.read(0, 5), b"hello")
             self.assertEqual(len(logs.output), 4)
             self.assertIn("ValueError: broken", logs.output[0])
 
-    def test_a_grid_travels_without_its_hooks(self) -> None:
+    def test_pickled_grid_omits_hooks(self) -> None:
         hook = Recorder()
-        hook.told.append(lambda: None)  # which cannot be pickled
+        hook.events.append(lambda: None)  # makes the hook unpicklable
         with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid, pickle.loads(pickle.dumps(grid)) as other:
             self.assertEqual(other.read(0, 0), b"")
-        self.assertEqual(len(hook.told), 1)
+        self.assertEqual(len(hook.events), 1)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An exception from a signal handler, as Ctrl-C or the time-out of a job brings it, may come at each point of each call. It costs nothing that the grid
-needs: no session, no connection, no lane, no turn, no task. Signals are handled where a function begins, and where one of C has returned; so the tests
-raise there, at one point after the other."""
+"""An exception from a signal handler, such as Ctrl-C or an alarm, may arrive at any point of a call. It must not leak a session, connection, lane, line lock
+or task. Python handles signals on function entry and after a C function returns, so the tests raise at each such point in turn."""
 import asyncio
 import itertools
 import logging
@@ -18,7 +17,7 @@ from lib.waiting import PATIENCE_S, wait_until
 import mcomp
 
 K = 1 << 20
-HERE = str(PACKAGE / "mcomp") + os.sep
+PACKAGE_PREFIX = str(PACKAGE / "mcomp") + os.sep
 CALLS = {
     "read": lambda grid: grid.read(0, 64),
     "readinto": lambda grid: grid.readinto(K - 5000, bytearray(10000)),
@@ -32,7 +31,7 @@ CALLS = {
 
 
 def take_lock(grid):
-    """And give it back, whatever happens: else nobody can take it again."""
+    """Acquires and releases a lock. If an interrupt leaked it, the next call would block."""
     with grid.lock(K - 64):
         pass
 
@@ -42,7 +41,7 @@ class Interrupted(BaseException):
 
 
 class Interrupt:
-    """In the block, raise at the point with this number, counted from 0. `over`: there are not so many."""
+    """Context manager that raises Interrupted at the given interrupt point, counted from 0. `over` is true if the block had fewer points."""
 
     def __init__(self, point):
         self.left = point
@@ -53,7 +52,7 @@ class Interrupt:
 
     def __call__(self, frame, event, _):
         code = frame.f_code
-        if event in ("call", "c_return") and code.co_filename.startswith(HERE) and code.co_name not in ("__del__", "<genexpr>"):
+        if event in ("call", "c_return") and code.co_filename.startswith(PACKAGE_PREFIX) and code.co_name not in ("__del__", "<genexpr>"):
             self.left -= 1
             if self.left < 0:
                 sys.setprofile(None)
@@ -73,14 +72,14 @@ class Interrupts(unittest.TestCase):
         self.real = self.enterContext(real.Grid(nodes=2, segment_size="1MiB"))
 
     def check_servers(self, grid):
-        """Nothing is left of interrupted calls."""
+        """Checks that interrupted calls left no connections, sessions or partial transactions."""
         wait_until(lambda: grid.status(0).connections <= 3, what="the end of old connections")
-        wait_until(lambda: grid.status(0).sessions <= 2, what="the release of their sessions")  # 5 s after a connection broke
+        wait_until(lambda: grid.status(0).sessions <= 2, what="the release of their sessions")  # a session is released 5 s after its connection broke
         self.assertEqual(int.from_bytes(grid.read(64, 8), "little") + int.from_bytes(grid.read(K + 64, 8), "little"), 1 << 64)
 
     def interrupt(self, call, first):
-        """At each of its points; or where tests are to be short at every third, from this one on: calls that are alike have the others. The next call must
-        work each time."""
+        """Interrupts the call at each point, and checks that the next call works. Scaled-down runs use every third point, starting at `first`, so that
+        similar calls cover the others."""
         call()
         step = 1 if case.scale(100) == 100 else 3
         for point in itertools.count(first % step, step):
@@ -91,15 +90,15 @@ class Interrupts(unittest.TestCase):
                 self.assertGreater(point, 5)
                 return
 
-    def test_a_thread(self):
+    def test_blocking_calls(self):
         grid = self.enterContext(mcomp.Grid(self.real.config, max_sessions=1, timeout=PATIENCE_S))
         for number, (name, call) in enumerate([*CALLS.items(), ("lock", take_lock)]):
             with self.subTest(name):
                 self.interrupt(lambda call=call: call(grid), number)
         self.check_servers(grid)
 
-    def test_the_next_transaction_is_done(self):
-        """Under a name of its own: a node does not do one again whose name it knows."""
+    def test_next_transaction_is_executed(self):
+        """It must get a new id, because a node does not execute the same id twice."""
         grid = self.enterContext(mcomp.Grid(self.real.config, max_sessions=1, timeout=PATIENCE_S))
         for point in itertools.count():
             with Interrupt(point) as interrupt:
@@ -110,45 +109,45 @@ class Interrupts(unittest.TestCase):
                 return
 
     def event_loop(self):
-        """A loop, a grid for it, and a coroutine that makes a call there."""
+        """Returns an event loop, a grid, and a coroutine function that runs a call on that grid."""
         logger = logging.getLogger("asyncio")
         self.addCleanup(logger.setLevel, logger.level)
-        logger.setLevel(logging.CRITICAL + 1)  # the loop tells of such exceptions
+        logger.setLevel(logging.CRITICAL + 1)  # the loop would log these exceptions
         loop = asyncio.new_event_loop()
         self.addCleanup(loop.close)
         grid = mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S)
 
-        async def make(call):
+        async def run_call(call):
             try:
                 await call(grid)
             except mcomp.Unavailable as error:
                 self.assertIn("signal handler", str(error))
-        return loop, grid, make
+        return loop, grid, run_call
 
-    def test_an_event_loop(self):
-        """Where the exception hits the loop's own work for the client, the call tells that it was in vain, or that nobody knows."""
-        loop, grid, make = self.event_loop()
+    def test_asyncio_calls(self):
+        """If the exception hits one of the client's callbacks in the loop, the call fails as not done or of unknown outcome."""
+        loop, grid, run_call = self.event_loop()
         for number, (name, call) in enumerate(CALLS.items()):
             with self.subTest(name):
-                self.interrupt(lambda call=call: loop.run_until_complete(make(call)), number)
+                self.interrupt(lambda call=call: loop.run_until_complete(run_call(call)), number)
         loop.run_until_complete(grid.close())
         self.check_servers(self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)))
 
-    def test_an_event_loop_twice(self):
-        """The second exception comes soon, and may take away what the call still had after the first."""
-        self.enterContext(mock.patch.object(mcomp.aio, "AGAIN_S", 0.1))  # what such an exception costs
-        loop, grid, make = self.event_loop()
-        loop.run_until_complete(make(CALLS["read"]))
+    def test_asyncio_call_interrupted_twice(self):
+        """The second exception follows closely, and may hit the recovery from the first."""
+        self.enterContext(mock.patch.object(mcomp.aio, "AGAIN_S", 0.1))  # shortens the recovery after each exception
+        loop, grid, run_call = self.event_loop()
+        loop.run_until_complete(run_call(CALLS["read"]))
         for point in itertools.count():
             for next_point in range(max(0, point - 6), point - 2):
                 with Interrupt(point) as interrupt:
-                    loop.run_until_complete(make(CALLS["read"]))
+                    loop.run_until_complete(run_call(CALLS["read"]))
                 if interrupt.over:
                     loop.run_until_complete(grid.close())
                     return
                 with Interrupt(next_point):
-                    loop.run_until_complete(make(CALLS["read"]))
-                loop.run_until_complete(asyncio.wait_for(make(CALLS["read"]), PATIENCE_S))
+                    loop.run_until_complete(run_call(CALLS["read"]))
+                loop.run_until_complete(asyncio.wait_for(run_call(CALLS["read"]), PATIENCE_S))
 
 
 if __name__ == "__main__":

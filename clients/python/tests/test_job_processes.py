@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Jobs through the life of their worker: exit, fork, cancellation, interrupts, a blocked event loop, and outages."""
+"""Jobs across events in a worker's life: exit, fork, cancellation, interrupts, a blocked event loop, and outages."""
 from __future__ import annotations
 
 import asyncio
@@ -79,7 +79,7 @@ class Workers(unittest.TestCase):
         return job
 
     def finish_next(self) -> int:
-        """Does the next job, and returns how often it was taken."""
+        """Takes and completes the next job, and returns its number of attempts."""
         job = self.take()
         self.assertTrue(job.done())
         return job.attempts
@@ -88,7 +88,7 @@ class Workers(unittest.TestCase):
         return subprocess.run([sys.executable, "-c", PRELUDE + textwrap.dedent(text), str(self.real.config)], capture_output=True, text=True, check=False,
                               env={**os.environ, "PYTHONPATH": str(support.PACKAGE)})
 
-    def test_a_program_that_exits_returns_its_job_unused(self) -> None:
+    def test_exit_returns_the_job_unused(self) -> None:
         for how, text in EXITS.items():
             with self.subTest(how):
                 self.work.put(how)
@@ -138,14 +138,14 @@ class Workers(unittest.TestCase):
                 os.wait()""")
         self.assertEqual(done.stdout, "renewed\n", done.stderr)
 
-    def test_a_copy_of_a_job_can_end_it(self) -> None:
+    def test_pickled_job_can_be_completed(self) -> None:
         self.work.put("x")
         job = self.take()
         with pickle.loads(pickle.dumps(job)):
             pass
         self.assertEqual(self.work.counts(), (0, 0, 0, 0))
 
-    def test_closing_the_grid_ends_the_take_of_another_thread(self) -> None:
+    def test_closing_the_grid_cancels_another_threads_take(self) -> None:
         with ThreadPoolExecutor(1) as pool:
             with mcomp.Grid(**self.options) as grid:
                 waiting = pool.submit(lambda: next(iter(grid.jobs("work"))))
@@ -154,13 +154,13 @@ class Workers(unittest.TestCase):
             self.assertRaises(mcomp.Closed, waiting.result)
         self.assertEqual(self.finish_next(), 1)
 
-    def test_a_take_that_is_cancelled_at_any_moment_spends_no_attempt(self) -> None:
+    def test_cancelled_take_uses_no_attempt(self) -> None:
         async def cancel(turns: int, close: bool) -> None:
             grid = aio.Grid(**self.options)
             queue = grid.jobs("work", lease=DAY_S)
             await queue.take()
             waiting = asyncio.create_task(queue.take(PATIENCE_S))
-            for _ in range(3):  # until it is sent
+            for _ in range(3):  # let the request be sent
                 await asyncio.sleep(0)
             self.work.put(turns)
             wait_until(lambda: self.work.counts().taken)
@@ -175,7 +175,7 @@ class Workers(unittest.TestCase):
         for turns, close in itertools.product(range(5), (False, True)):
             asyncio.run(cancel(turns, close))
 
-    def test_a_job_is_done_though_its_task_is_cancelled_at_the_end_of_the_block(self) -> None:
+    def test_job_is_done_despite_cancellation_at_end_of_block(self) -> None:
         async def work(queue: aio.AsyncQueue) -> None:
             async for job in queue:
                 async with job:
@@ -188,7 +188,7 @@ class Workers(unittest.TestCase):
         asyncio.run(main())
         wait_until(lambda: self.work.counts() == (0, 0, 0, 0))
 
-    def test_a_take_that_is_interrupted_at_any_point_spends_no_attempt(self) -> None:
+    def test_interrupted_take_uses_no_attempt(self) -> None:
         def interrupt_at(point: int) -> Any:
             points = itertools.count()
 
@@ -197,7 +197,7 @@ class Workers(unittest.TestCase):
                 if event in ("call", "c_return") and is_ours and next(points) == point:
                     raise KeyboardInterrupt
             return trace
-        gc.disable()  # or a destructor would be interrupted
+        gc.disable()  # otherwise a destructor could be interrupted
         self.addCleanup(gc.enable)
         for wait in (0, PATIENCE_S):
             for point in itertools.count(step=3):
@@ -224,7 +224,7 @@ class Workers(unittest.TestCase):
                 queue = grid.jobs(name, MIB, lease=lease)
                 await queue.take()
                 waiting = asyncio.create_task(queue.take(PATIENCE_S))
-                for _ in range(3):  # until it is sent
+                for _ in range(3):  # let the request be sent
                     await asyncio.sleep(0)
                 other.put("x")
                 if not is_in_flight:
@@ -237,7 +237,7 @@ class Workers(unittest.TestCase):
         support.patiently(lambda seconds: asyncio.run(block(next(names), max(1.0, seconds), False)))
         support.patiently(lambda seconds: asyncio.run(block(next(names), max(1.0, seconds), True)))
 
-    def test_workers_and_readers_outlast_an_outage(self) -> None:
+    def test_workers_and_readers_survive_an_outage(self) -> None:
         options = {**self.options, "timeout": 0.5}
         has_job, is_down = threading.Barrier(3), threading.Event()
 
@@ -287,7 +287,7 @@ class Workers(unittest.TestCase):
             self.assertEqual([one.result() for one in workers] + [one.result().data for one in readers], [None] * 4 + ["x"] * 2)
         self.assertEqual([self.grid.jobs(prefix + name).counts() for prefix in ("", "async-") for name in ("idle", "busy")], [(0, 0, 0, 0)] * 4)
 
-    def test_a_worker_does_not_end_another_job_of_the_same_number(self) -> None:
+    def test_stale_job_does_not_end_a_new_job_with_the_same_number(self) -> None:
         self.work.put("old")
         old = self.take()
         self.grid.drop_region("jobs/work")

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Queues of jobs on a real grid, with workers and servers that are killed, and the examples of their page."""
+"""Job queues on a real grid: killed workers and servers, and the examples in the manual."""
 from __future__ import annotations
 
 import contextlib
@@ -49,7 +49,7 @@ class Queues(unittest.TestCase):
         assert job is not None
         return job
 
-    def test_a_job_is_put_taken_and_done(self) -> None:
+    def test_put_take_and_done(self) -> None:
         self.open()
         mails = self.grid.jobs("mails")
         self.assertIsNone(mails.take())
@@ -66,7 +66,7 @@ class Queues(unittest.TestCase):
         self.assertEqual((seen, mails.counts()), (values, (0, 1, 0, 0)))
         self.assertIsNone(mails.take())
 
-    def test_a_worker_that_waits_is_woken(self) -> None:
+    def test_put_wakes_a_waiting_worker(self) -> None:
         self.open()
         mails = self.grid.jobs("mails")
         with ThreadPoolExecutor(4) as pool:
@@ -75,7 +75,7 @@ class Queues(unittest.TestCase):
                 mails.put(number)
             self.assertEqual({worker.result() for worker in workers}, set(range(4)))
 
-    def test_a_worker_waits_on_when_the_queue_is_dropped(self) -> None:
+    def test_worker_keeps_waiting_when_the_queue_is_dropped(self) -> None:
         self.open()
         mails = self.grid.jobs("mails")
         mails.put("old")
@@ -97,7 +97,7 @@ class Queues(unittest.TestCase):
             self.grid.jobs("work").put("new")
             self.assertEqual(waiting.result(PATIENCE_S), "new")
 
-    def test_after_an_exception_a_job_is_tried_again_and_then_has_failed(self) -> None:
+    def test_exception_retries_the_job_until_it_fails(self) -> None:
         self.open()
         mails = self.grid.jobs("mails", attempts=2, pause=0)
         mails.put("x")
@@ -113,12 +113,12 @@ class Queues(unittest.TestCase):
         with self.assertRaises(SystemExit), self.take(mails):
             sys.exit()
         job = self.take(mails)
-        self.assertEqual(job.attempts, 1)  # the one before did not count
+        self.assertEqual(job.attempts, 1)  # the attempt that ended in sys.exit() did not count
         self.assertTrue(job.retry(delay=1e6))
         self.assertFalse(job.done())
         self.assertEqual(mails.counts(), (0, 1, 0, 0))
 
-    def test_without_logging_an_exception_is_printed(self) -> None:
+    def test_exception_is_printed_if_logging_is_not_configured(self) -> None:
         self.open()
         mails = self.grid.jobs("mails")
         mails.put("x")
@@ -126,7 +126,7 @@ class Queues(unittest.TestCase):
             raise ValueError("no such mailbox")
         self.assertRegex(printed.getvalue(), r"mcomp: <mcomp job 1 of mails> failed at attempt 1\n(?s:.*)ValueError: no such mailbox")
 
-    def test_a_lease_holds_while_the_program_has_the_job(self) -> None:
+    def test_lease_is_renewed_while_the_job_is_held(self) -> None:
         def check(seconds: float) -> None:
             name, lease = f"mails-{seconds}", max(1.0, seconds)
             mails = self.grid.jobs(name, lease=lease)
@@ -137,7 +137,7 @@ class Queues(unittest.TestCase):
         self.open()
         support.patiently(check)
 
-    def test_a_program_that_ends_gives_its_job_back(self) -> None:
+    def test_exiting_program_returns_its_job(self) -> None:
         self.open()
         mails = self.grid.jobs("mails")
         mails.put("x")
@@ -147,7 +147,7 @@ class Queues(unittest.TestCase):
         self.assertEqual((done.stdout, done.stderr), ("x\n", ""))
         self.assertEqual(self.take(mails).attempts, 1)
 
-    def test_a_forgotten_job_is_given_to_the_next(self) -> None:
+    def test_garbage_collected_job_goes_to_the_next_worker(self) -> None:
         self.open()
         mails = self.grid.jobs("mails", lease=1)
         mails.put("x")
@@ -161,11 +161,11 @@ class Queues(unittest.TestCase):
         for number in range(2000):
             mails.put("x" * 1000)
         self.assertEqual(mails.counts().waiting, 2000)
-        self.assertGreater(self.grid.region("jobs/mails").info.length, 2000 * 1000)  # how much more depends on the hashes, which are random
+        self.assertGreater(self.grid.region("jobs/mails").info.length, 2000 * 1000)  # the exact size depends on randomly seeded hashes
         for number in range(2000):
             self.assertTrue(self.take(mails).done(), number)
 
-    def test_what_does_not_fit_is_refused(self) -> None:
+    def test_invalid_arguments_are_rejected(self) -> None:
         self.open()
         self.grid.dict("one")["x"] = 1
         mails = self.grid.jobs("mails")
@@ -195,8 +195,8 @@ class Queues(unittest.TestCase):
         with self.assertLogs("mcomp", logging.ERROR):
             asyncio.run(run())
 
-    def work(self, config: str, grid: mcomp.Grid, lose: Callable[[int], None], rounds: int) -> None:
-        """Three workers, of which one is killed in each round, and a server."""
+    def run_workers(self, config: str, grid: mcomp.Grid, lose: Callable[[int], None], rounds: int) -> None:
+        """Runs three workers. Each round kills one of them and calls lose() to kill a server."""
         def start() -> subprocess.Popen[str]:
             return subprocess.Popen([sys.executable, "-c", WORKER, config, str(PATIENCE_S)], stdout=subprocess.PIPE, text=True,
                                     env={**os.environ, "PYTHONPATH": str(support.PACKAGE)})
@@ -204,40 +204,40 @@ class Queues(unittest.TestCase):
         workers = [start() for _ in range(3)]
         done: Counter[int] = Counter()
 
-        def end(worker: subprocess.Popen[str]) -> None:
+        def kill_worker(worker: subprocess.Popen[str]) -> None:
             worker.kill()
             done.update(map(int, worker.communicate()[0].split()))
         for number in range(count):
             work.put(number)
             if number % 100 == 50:
-                end(workers.pop(0))
+                kill_worker(workers.pop(0))
                 workers.append(start())
                 lose(number // 100)
         wait_until(lambda: work.counts() == (0, 0, 0, 0))
         for worker in workers:
-            end(worker)
+            kill_worker(worker)
         self.assertEqual(set(grid.dict("seen")), {str(number) for number in range(count)})
         self.assertEqual([number for number, times in done.items() if times > 1], [])
-        self.assertGreater(len(done), count - 10 * rounds)  # but for what a worker could not say any more
+        self.assertGreater(len(done), count - 10 * rounds)  # a killed worker may not have printed its last job
 
-    def test_each_job_is_done_though_workers_and_servers_are_killed(self) -> None:
+    def test_all_jobs_complete_when_workers_and_servers_are_killed(self) -> None:
         self.open(nodes=1)
 
         def lose(_: int) -> None:
             self.real.kill(0)
             self.real.start(0)
-        self.work(self.real.config, self.grid, lose, 3)
+        self.run_workers(self.real.config, self.grid, lose, 3)
 
-    def test_each_job_is_done_though_a_machine_is_lost(self) -> None:
+    def test_all_jobs_complete_across_failover(self) -> None:
         with Pairs(nodes=3, segment_size=4 * MIB) as pairs, mcomp.Grid(pairs.config, timeout=PATIENCE_S) as grid:
             grid.jobs("work").counts()
             node = grid.region("jobs/work").info.address // (4 * MIB)
-            self.work(pairs.config, grid, lambda number: pairs.lose(node) if number == 1 else None, 3)
+            self.run_workers(pairs.config, grid, lambda number: pairs.lose(node) if number == 1 else None, 3)
             pairs.start(node)
             pairs.wait_for_copies()
             pairs.assert_copies_are_equal()
 
-    def test_a_snapshot_has_it(self) -> None:
+    def test_snapshot_and_restore(self) -> None:
         self.open(snapd=True)
         mails = self.grid.jobs("mails")
         mails.put("x")
@@ -246,16 +246,16 @@ class Queues(unittest.TestCase):
         self.grid.restore_snapshot(file, timeout=PATIENCE_S)
         self.assertEqual(self.take(mails).data, "x")
 
-    def test_the_examples_of_the_page(self) -> None:
+    def test_manual_examples(self) -> None:
         self.open()
-        known: dict[str, Any] = {"send": lambda mail: self.assertEqual(mail, {"to": "ana"})}
+        namespace: dict[str, Any] = {"send": lambda mail: self.assertEqual(mail, {"to": "ana"})}
         blocks = re.findall(r"```python\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.S)
         self.assertGreaterEqual(len(blocks), 2)
         for block in blocks:
             code = block.replace("mcomp.Grid()", f"mcomp.Grid({str(self.real.config)!r})")
-            exec(re.sub(r"^(for job in mails:\n(?:    .*\n)+)", r"\1    break\n", code, flags=re.M), known)  # pylint: disable=exec-used
-        self.assertEqual(known["mails"].counts()[0], 0)
-        known["grid"].close()
+            exec(re.sub(r"^(for job in mails:\n(?:    .*\n)+)", r"\1    break\n", code, flags=re.M), namespace)  # pylint: disable=exec-used
+        self.assertEqual(namespace["mails"].counts()[0], 0)
+        namespace["grid"].close()
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Locks on a real grid, whose holders are killed, and whose servers are."""
+"""Locks on a real grid, with killed holders and killed servers."""
 from __future__ import annotations
 
 import asyncio
@@ -33,7 +33,7 @@ class Locks(unittest.TestCase):
     def setUp(self) -> None:
         self.grid, self.other = (self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)) for _ in range(2))
 
-    def test_one_at_a_time(self) -> None:
+    def test_mutual_exclusion(self) -> None:
         place, count = self.grid.find_lock("counter.lock"), self.grid.create_region("counter", 8).address()
 
         def add(grid: mcomp.Grid) -> None:
@@ -48,7 +48,7 @@ class Locks(unittest.TestCase):
             thread.join()
         self.assertEqual(self.grid.fetch_add(count, 0), 40)
 
-    def test_a_killed_holder_makes_room(self) -> None:
+    def test_killed_holder_releases_the_lock(self) -> None:
         environment = {**os.environ, "PYTHONPATH": str(support.PACKAGE)}
         with subprocess.Popen([sys.executable, "-c", HOLD, self.real.config], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment) as holder:
             assert holder.stdout is not None
@@ -63,7 +63,7 @@ class Locks(unittest.TestCase):
             while [one.name for one in state.holders] != ["second"]:
                 state = self.other.watch_lock("leader", seen=state)
 
-    def test_a_lock_outlives_the_server(self) -> None:
+    def test_lock_survives_server_restart(self) -> None:
         with self.grid.lock(K, lease=30) as lock:
             waiting: list[mcomp.Lock] = []
             thread = threading.Thread(target=lambda: waiting.append(self.other.lock(K)), daemon=True)
@@ -74,12 +74,12 @@ class Locks(unittest.TestCase):
             wait_until(lambda: self.grid.watch_lock(K).waiting and not self.grid.watch_lock(K).unclaimed)
             self.assertTrue(lock.is_held and not waiting)
             with self.grid.lock(K + 128) as another:
-                self.assertEqual(another._ticket.post.lease, 30, "the next server knows the lease")
+                self.assertEqual(another._ticket.node_state.lease, 30, "the next server knows the lease")
             self.grid.transaction().fence(lock).write(K + 64, b"x").commit()
         thread.join()
         self.assertTrue(waiting[0].is_held)
 
-    def test_order_outlives_the_server(self) -> None:
+    def test_waiter_order_survives_server_restart(self) -> None:
         order, threads = [], []
 
         def take(number: int, grid: mcomp.Grid) -> None:
@@ -98,7 +98,7 @@ class Locks(unittest.TestCase):
             thread.join()
         self.assertEqual(order, list(range(8)))
 
-    def test_a_lost_lock_is_told_and_its_fence_has_fallen(self) -> None:
+    def test_lost_lock_calls_back_and_fails_its_fence(self) -> None:
         lost: list[mcomp.Lock] = []
         lock = self.grid.lock(128, lease=1, lost=lost.append)
         with support.stopped(self.real.servers[0]):
@@ -108,7 +108,7 @@ class Locks(unittest.TestCase):
             self.grid.transaction().fence(lock).write(K + 64, b"x").commit()
         lock.release()
 
-    def test_it_outlives_the_loss_of_an_idle_connection(self) -> None:
+    def test_lock_survives_loss_of_idle_connection(self) -> None:
         cable = Cable(self.real.port())
         self.addCleanup(cable.close)
         config = self.grid.config
@@ -119,22 +119,22 @@ class Locks(unittest.TestCase):
                 self.assertTrue(lock.is_held)
                 holder.transaction().fence(lock).write(K + 64, b"x").commit()
 
-    def test_a_shorter_lease_is_kept_for_all_locks(self) -> None:
+    def test_shorter_lease_renews_all_locks(self) -> None:
         with self.grid.lock(1024, lease=30) as lock:
             waiting: list[mcomp.Lock] = []
             thread = threading.Thread(target=lambda: waiting.append(self.other.lock(1024)), daemon=True)
             thread.start()
             wait_until(lambda: self.grid.watch_lock(1024).waiting)
             with self.grid.lock(1032, lease=5):
-                post = lock._ticket.post
-                end = post.end
-                wait_until(lambda: post.end > end)  # it was renewed
+                node_state = lock._ticket.node_state
+                end = node_state.end
+                wait_until(lambda: node_state.end > end)  # wait for a renewal
                 self.assertTrue(lock.is_held and not waiting)
         thread.join()
         waiting[0].release()
 
-    def test_who_waits_by_name_follows_the_name(self) -> None:
-        """The region is dropped, and another one is in its place: that stays as it is."""
+    def test_waiter_follows_a_recreated_name(self) -> None:
+        """The lock's region is dropped and another region gets its bytes, which must stay untouched."""
         holder, taken = self.grid.lock("moved", lease=30), []
 
         async def wait() -> None:
@@ -157,7 +157,7 @@ class Locks(unittest.TestCase):
         self.assertEqual(instead.read(0, 64), bytes(64))
         self.assertEqual(taken, [self.grid.find_lock("moved")] * 2)
 
-    def test_members(self) -> None:
+    def test_membership(self) -> None:
         with self.grid.membership("workers", name="a", lease=30) as lock:
             state = self.other.watch_lock("workers")
             self.assertEqual(([one.name for one in state.holders], state.shared), (["a"], True))
@@ -166,7 +166,7 @@ class Locks(unittest.TestCase):
                 state = self.other.watch_lock("workers", seen=state)
             self.assertEqual({one.id for one in state.holders}, {lock.holder_id, joined.holder_id})
             self.grid.transaction().fence(lock=lock).fence(held=joined).write(K + 64, b"x").commit()
-            self.other.close()  # which releases all at once
+            self.other.close()  # releases all its locks at once
             while state.total > 1:
                 state = self.grid.watch_lock("workers", seen=state)
             self.assertFalse(joined.is_held)
@@ -189,7 +189,7 @@ class Locks(unittest.TestCase):
                 again.release()
         asyncio.run(use())
 
-    def test_a_forked_child_has_none(self) -> None:
+    def test_forked_child_holds_no_locks(self) -> None:
         with self.grid.lock(512, lease=30) as lock:
             child = os.fork()
             if child == 0:
@@ -201,7 +201,7 @@ class Locks(unittest.TestCase):
             self.assertEqual(os.waitpid(child, 0)[1], 0)
             self.assertTrue(lock.is_held)
 
-    def test_where_none_can_be(self) -> None:
+    def test_invalid_arguments_are_rejected(self) -> None:
         self.assertRaises(mcomp.InvalidArgument, self.grid.lock, 4)
         self.assertRaises(mcomp.InvalidArgument, self.grid.lock, 0, lease=31)
         self.assertRaises(mcomp.InvalidArgument, self.grid.lock, 0, name="x" * 257)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Logs of events on a real grid, with readers that wait and servers that are killed, and the examples of their page."""
+"""Event logs on a real grid: waiting readers, killed servers, and the examples in the manual."""
 from __future__ import annotations
 
 import asyncio
@@ -50,17 +50,17 @@ class Logs(unittest.TestCase):
             self.assertEqual([reader.result() for reader in readers], [list(range(count))] * 3)
         self.assertEqual(list(orders.read(count, wait=0.01)), [])
 
-    def test_a_reader_of_a_log_that_was_dropped_is_told(self) -> None:
+    def test_reader_of_a_dropped_log_gets_an_error(self) -> None:
         self.open()
         orders = self.grid.log("orders")
         orders.append("old")
         with ThreadPoolExecutor(1) as pool:
             waiting = pool.submit(lambda: list(orders.read(1, wait=PATIENCE_S)))
             self.grid.drop_region("log/orders")
-            self.grid.log("orders").state()  # another one, which has no entry 1 yet
+            self.grid.log("orders").state()  # creates a new log, which has no entry 1 yet
             self.assertRaises(mcomp.OutOfRange, waiting.result)
 
-    def test_a_reader_is_told_though_the_new_log_has_grown_past_it(self) -> None:
+    def test_reader_detects_a_replaced_log_that_has_grown_past_it(self) -> None:
         self.open()
         orders = self.grid.log("orders")
         self.assertEqual(list(orders.read(orders.append("old"), wait=0)), [])
@@ -71,10 +71,10 @@ class Logs(unittest.TestCase):
         for _ in range(5):
             self.grid.log("orders").append("new")
         self.assertRaisesRegex(mcomp.OutOfRange, "dropped or restored", next, running)
-        self.assertRaises(mcomp.OutOfRange, list, orders.read(1, wait=0))  # one that polls
-        self.assertEqual(len(list(orders.read(1, wait=0))), 4)  # it is told once
+        self.assertRaises(mcomp.OutOfRange, list, orders.read(1, wait=0))  # a polling reader detects it too
+        self.assertEqual(len(list(orders.read(1, wait=0))), 4)  # the error is raised only once
 
-    def test_the_oldest_entries_make_room(self) -> None:
+    def test_full_log_discards_oldest_entries(self) -> None:
         self.open()
         orders = self.grid.log("orders", MIB)
         for number in range(40):
@@ -84,10 +84,10 @@ class Logs(unittest.TestCase):
         self.grid.grow_region("log/orders", 2 * MIB)
         for number in range(40, 60):
             orders.append(bytes([number]) * 50000)
-        self.assertEqual([entry.data[0] for entry in orders.read(wait=0)], list(range(30, 60)))  # those that were there when it came to the old end
+        self.assertEqual([entry.data[0] for entry in orders.read(wait=0)], list(range(30, 60)))  # all retained since writing reached the old end
 
-    def test_a_full_log_in_a_transaction_that_makes_a_dictionary(self) -> None:
-        """The new region makes the node ask whether that of the log is longer by now."""
+    def test_full_log_in_a_transaction_that_creates_a_dictionary(self) -> None:
+        """Creating the new region makes the node ask whether the log's region has grown."""
         self.open()
         orders, totals = self.grid.log("orders", MIB), self.grid.dict("orders", MIB)
         for number in range(40):
@@ -105,7 +105,7 @@ class Logs(unittest.TestCase):
             self.grid.transaction().append(orders, "x").put(stock, "apples", 1, if_absent=True).commit()
         self.assertEqual(orders.state().last, 2)
 
-    def test_what_cannot_be(self) -> None:
+    def test_invalid_use_is_rejected(self) -> None:
         self.open()
         orders = self.grid.log("orders")
         for call in (lambda: orders.append("x" * 60001), lambda: list(orders.read(-1)), lambda: list(orders.read(wait=-1)), lambda: self.grid.log("no names"),
@@ -117,7 +117,7 @@ class Logs(unittest.TestCase):
         self.grid.write(info.address, b"something else" + bytes(100))
         self.assertRaises(mcomp.FailedPrecondition, self.grid.log("other").state)
 
-    def test_servers_that_are_killed(self) -> None:
+    def test_survives_killed_servers(self) -> None:
         self.open()
         orders, count = self.grid.log("orders"), 40
         orders.state()
@@ -132,8 +132,8 @@ class Logs(unittest.TestCase):
                 self.assertEqual(appending.result(), number + 1)
             self.assertEqual(reader.result(), list(range(count)))
 
-    def test_a_machine_that_is_lost(self) -> None:
-        """Its copy goes on, with the same numbers."""
+    def test_survives_failover(self) -> None:
+        """The backup continues the numbering."""
         count = 300
         with Pairs(nodes=3, segment_size=4 * MIB) as pairs, mcomp.Grid(pairs.config, timeout=PATIENCE_S) as grid, ThreadPoolExecutor(1) as pool:
             orders = grid.log("orders")
@@ -149,14 +149,14 @@ class Logs(unittest.TestCase):
             pairs.wait_for_copies()
             pairs.assert_copies_are_equal()
 
-    def test_a_snapshot_has_it(self) -> None:
+    def test_snapshot_and_restore(self) -> None:
         self.open(snapd=True)
         orders = self.grid.log("orders")
         orders.append("a")
         file = self.grid.take_snapshot(timeout=PATIENCE_S)
         orders.append("b")
         self.grid.restore_snapshot(file, timeout=PATIENCE_S)
-        self.assertRaises(mcomp.OutOfRange, lambda: list(orders.read(2, wait=0)))  # a reader that has seen b
+        self.assertRaises(mcomp.OutOfRange, lambda: list(orders.read(2, wait=0)))  # a reader that had seen "b"
         self.assertEqual((orders.append("c"), [entry.data for entry in orders.read(wait=0)]), (2, ["a", "c"]))
 
     def test_asyncio(self) -> None:
@@ -179,17 +179,17 @@ class Logs(unittest.TestCase):
                 self.assertEqual([entry.number async for entry in orders.read(18, wait=0)], [19, 20])
         asyncio.run(main())
 
-    def test_the_examples_of_the_page(self) -> None:
+    def test_manual_examples(self) -> None:
         self.open()
-        known: dict[str, Any] = {}
+        namespace: dict[str, Any] = {}
         blocks = re.findall(r"```python\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.S)
         self.assertGreaterEqual(len(blocks), 4)
         for block in blocks:
             code = block.replace("mcomp.Grid()", f"mcomp.Grid({str(self.real.config)!r})").replace("orders.read(", "orders.read(wait=0, ")
-            exec(code, known)  # pylint: disable=exec-used
-            known["orders"].append({"who": "bo", "apples": 2})
-        self.assertEqual((known["seen"]["stock"], known["stock"]["apples"]), (4, -2))
-        known["grid"].close()
+            exec(code, namespace)  # pylint: disable=exec-used
+            namespace["orders"].append({"who": "bo", "apples": 2})
+        self.assertEqual((namespace["seen"]["stock"], namespace["stock"]["apples"]), (4, -2))
+        namespace["grid"].close()
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Nodes with two server processes, of which one serves: the cases of test/clients/pair_host.py."""
+"""Failover between the two server processes of a replicated node: runs the cases in test/clients/pair_host.py."""
 import asyncio
 import concurrent.futures
 import json
@@ -17,15 +17,15 @@ ADDRESS, BYTES_AT = 0, 64
 
 
 class Helper:
-    """A program of test/clients, which obeys commands."""
+    """A helper program from test/clients, controlled by JSON commands on its stdin."""
 
     def __init__(self, name, *arguments):
         command = [sys.executable, ROOT / "test" / "clients" / name, *arguments]
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        self.told = json.loads(self.process.stdout.readline())
+        self.info = json.loads(self.process.stdout.readline())
 
-    def do(self, command):
-        """Returns the result."""
+    def send_command(self, command):
+        """Sends a command and returns its result."""
         print(json.dumps(command), file=self.process.stdin, flush=True)
         answer = json.loads(self.process.stdout.readline())
         if "error" in answer:
@@ -33,30 +33,30 @@ class Helper:
         return answer["ok"]
 
     def close(self):
-        """End it."""
+        """Stops the program."""
         with self.process:
             self.process.stdin.close()
 
 
-class Blocking:
-    """A mcomp.Grid, whose calls are made by a thread. address: all that is known of it; None: there is a configuration."""
+class BlockingClient:
+    """Runs the calls of a mcomp.Grid in a thread. Connects to `address` if it is given, or else uses `config`."""
 
     def __init__(self, config, address):
         self.grid = mcomp.Grid.connect(address, timeout=PATIENCE_S) if address else mcomp.Grid(config, timeout=PATIENCE_S)
         self.thread = concurrent.futures.ThreadPoolExecutor(1)
 
-    def begin(self, name, *arguments):
-        """A call."""
+    def start_call(self, name, *arguments):
+        """Starts a call and returns its future. The last argument is the timeout."""
         return self.thread.submit(getattr(self.grid, name), *arguments[:-1], timeout=arguments[-1])
 
     def close(self):
-        """It and its thread."""
+        """Closes the grid and stops the thread."""
         self.grid.close()
         self.thread.shutdown()
 
 
-class Asynchronous(Blocking):
-    """A mcomp.aio.Grid, whose loop runs in a thread."""
+class AsyncClient(BlockingClient):
+    """Runs the calls of a mcomp.aio.Grid on an event loop in a thread."""
 
     def __init__(self, config, address):  # pylint: disable=super-init-not-called
         self.loop = asyncio.new_event_loop()
@@ -66,7 +66,7 @@ class Asynchronous(Blocking):
         if address:
             self.grid = asyncio.run_coroutine_threadsafe(mcomp.aio.Grid.connect(address, timeout=PATIENCE_S), self.loop).result()
 
-    def begin(self, name, *arguments):
+    def start_call(self, name, *arguments):
         return asyncio.run_coroutine_threadsafe(getattr(self.grid, name)(*arguments[:-1], timeout=arguments[-1]), self.loop)
 
     def close(self):
@@ -83,33 +83,33 @@ class Pairs(unittest.TestCase):
         cls.addClassCleanup(cls.host.close)
 
     def call(self, client, step):
-        """Make it, and compare what comes of it."""
+        """Makes the step's call and checks its outcome."""
         name, given = {"add": ("fetch_add", [ADDRESS, 1]), "write": ("write", [BYTES_AT, b"x"]), "read": ("read", [BYTES_AT, 1])}[step["call"]]
-        under_way = client.begin(name, *given, step.get("timeout_ms", PATIENCE_S * 1000) / 1000)
+        future = client.start_call(name, *given, step.get("timeout_ms", PATIENCE_S * 1000) / 1000)
         for command in step.get("meanwhile", []):
-            self.host.do(command)
+            self.host.send_command(command)
         if "error" not in step:
-            found = under_way.result()
+            found = future.result()
             if "before" in step:
                 self.assertEqual(str(found), step["before"])
             return
         with self.assertRaises(mcomp.Error) as caught:
-            under_way.result()
+            future.result()
         self.assertIn(caught.exception.status.name, step["error"])
         self.assertEqual(bool(caught.exception.unknown), step.get("unknown", False), caught.exception)
         for word in step.get("contains", []):
             self.assertIn(word, str(caught.exception))
 
-    def play(self, case, kind):
-        """One case."""
+    def run_case(self, case, kind):
+        """Runs one case with a client of the given class."""
         client = None
-        self.host.do(["reset"])
+        self.host.send_command(["reset"])
         try:
             for step in case["steps"]:
                 if "open" in step or "connect" in step:
-                    client = kind(self.host.told["config"], self.host.told["addresses"][step["connect"]] if "connect" in step else None)
+                    client = kind(self.host.info["config"], self.host.info["addresses"][step["connect"]] if "connect" in step else None)
                 elif "host" in step:
-                    found = self.host.do(step["host"])
+                    found = self.host.send_command(step["host"])
                     self.assertEqual(found, step.get("ok", found), step)
                 else:
                     self.call(client, step)
@@ -118,11 +118,11 @@ class Pairs(unittest.TestCase):
                 client.close()
 
     def test_blocking(self):
-        for case in self.host.told["cases"]:
+        for case in self.host.info["cases"]:
             with self.subTest(case["name"]):
-                self.play(case, Blocking)
+                self.run_case(case, BlockingClient)
 
     def test_asynchronous(self):
-        for case in self.host.told["cases"]:
+        for case in self.host.info["cases"]:
             with self.subTest(case["name"]):
-                self.play(case, Asynchronous)
+                self.run_case(case, AsyncClient)

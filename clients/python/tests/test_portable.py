@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The client on systems that lack what only Linux has. A program plays such a system: it takes modules and functions away before it loads the client."""
+"""The client on systems without Linux-only features. A subprocess simulates one by removing modules and functions before it imports the client."""
 import os
 import subprocess
 import sys
@@ -8,8 +8,8 @@ import unittest
 from support import PACKAGE, VECTORS
 from lib import grid as real
 
-# What CPython lacks on Windows. macOS lacks a part of it.
-WITHOUT = """
+# Removes what CPython lacks on Windows. macOS lacks a subset of that.
+SIMULATE_WINDOWS = """
 import asyncio, errno, multiprocessing, os, select, socket, ssl, subprocess, sys, threading, time
 
 class Hides(type):
@@ -32,7 +32,7 @@ sys.modules["fcntl"] = sys.modules["resource"] = None
 sys.platform = "win32"
 import mcomp
 """
-USE = WITHOUT + """
+USE_CLIENT = SIMULATE_WINDOWS + """
 path, snapshot = sys.argv[1:]
 with mcomp.Grid(path, timeout=240) as grid:
     half = grid.config.segment_size
@@ -62,12 +62,12 @@ assert asyncio.run(main()) == {"age": 41}
 mcomp.Snapshot(snapshot).verify()
 print("done")
 """
-REFUSED = """
+UNSUPPORTED_LOOP = """
 import asyncio, sys
 import mcomp
 
 class Loop(asyncio.SelectorEventLoop):
-    add_reader = asyncio.AbstractEventLoop.add_reader                # as the usual one of Windows
+    add_reader = asyncio.AbstractEventLoop.add_reader                # like the default loop on Windows
 
 async def main():
     async with mcomp.aio.Grid(sys.argv[1]) as grid:
@@ -87,18 +87,18 @@ class Portable(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout
 
-    def test_without_what_windows_lacks(self):
+    def test_simulated_windows(self):
         with real.Grid(nodes=2, segment_size="8MiB") as servers:
-            self.assertEqual(self.run_program(USE, servers.config, VECTORS / "snapshot" / "one_page.mcsnap"), "done\n")
+            self.assertEqual(self.run_program(USE_CLIENT, servers.config, VECTORS / "snapshot" / "one_page.mcsnap"), "done\n")
 
-    def test_keep_alive_as_macos_names_it(self):
+    def test_macos_keepalive_option(self):
         program = "import socket; del socket.TCP_KEEPIDLE; socket.TCP_KEEPALIVE = 16\n"
         program += "import mcomp._conn.connection as c; print((6, 16, 30) in c.SOCKET_OPTIONS)"
         self.assertEqual(self.run_program(program), "True\n")
 
-    def test_event_loop_that_cannot_wait_for_sockets(self):
+    def test_event_loop_without_add_reader_is_rejected(self):
         with real.Grid(nodes=1, segment_size="64KiB") as servers:
-            self.assertIn("SelectorEventLoop", self.run_program(REFUSED, servers.config))
+            self.assertIn("SelectorEventLoop", self.run_program(UNSUPPORTED_LOOP, servers.config))
 
 
 if __name__ == "__main__":

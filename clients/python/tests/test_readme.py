@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Each example in Python of the README runs as it stands there, and prints what the comments behind print() say."""
+"""Every Python example in the README runs unchanged, and prints what the comments after print() show."""
 import ast
 import json
 import os
@@ -14,8 +14,8 @@ from lib import grid as real
 from lib.waiting import PATIENCE_S
 
 
-def literal(text):
-    """Whether a comment shows a value."""
+def is_literal(text):
+    """Returns true if a comment is a Python literal."""
     try:
         ast.literal_eval(text)
     except (SyntaxError, ValueError):
@@ -48,7 +48,7 @@ class Readme(unittest.TestCase):
                 shutil.copy(VECTORS / "snapshot" / "three_nodes.mcsnap", servers.path(name))
             environment = {**os.environ, "PYTHONPATH": str(PACKAGE)}
             environment.pop("MCOMP_CONFIG", None)
-            # One process for all: to start one takes longer than most examples.
+            # Run all examples in one process, since starting one takes longer than most examples.
             done = subprocess.run([sys.executable, "-c", RUN], input=json.dumps(examples), cwd=servers.directory, env=environment, capture_output=True,
                                   text=True, timeout=PATIENCE_S, check=False)
             self.assertEqual((done.returncode, done.stderr), (0, ""))
@@ -56,8 +56,8 @@ class Readme(unittest.TestCase):
                 with self.subTest(example):
                     failed, shown = json.loads(line)
                     self.assertFalse(failed, shown)
-                    wanted = [comment for comment in re.findall(r"print\(.*?\) +# (.*)$", example, re.M) if literal(comment)]
-                    self.assertEqual([one for one in wanted if one not in shown.splitlines()], [])
+                    expected = [comment for comment in re.findall(r"print\(.*?\) +# (.*)$", example, re.M) if is_literal(comment)]
+                    self.assertEqual([one for one in expected if one not in shown.splitlines()], [])
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Named regions and arrays on a real grid, together with those of the command line."""
+"""Named regions and arrays on a real grid, and their compatibility with the command line."""
 from __future__ import annotations
 
 import asyncio
@@ -20,8 +20,8 @@ K = 1 << 20
 
 
 class Names(unittest.TestCase):
-    def test_a_name_alone_does_not_keep_a_region_on_its_node(self) -> None:
-        """Programs may have data of their own under such a name."""
+    def test_structure_prefix_alone_does_not_pin_a_region_to_its_node(self) -> None:
+        """Applications may store their own data under such a name."""
         with real.Grid(nodes=2, segment_size="16MiB") as servers, mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid:
             grid.create_region("dict/own", 10 * K).write(0, b"own")
             self.assertEqual(grid.grow_region("dict/own", 20 * K).info.length, 20 * K)
@@ -36,7 +36,7 @@ class Regions(unittest.TestCase):
         self.real = self.enterContext(real.Grid(nodes=2))
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
 
-    def test_regions_are_those_of_the_command_line(self) -> None:
+    def test_regions_are_shared_with_the_command_line(self) -> None:
         self.assertEqual(self.grid.regions(), [])
         jobs = self.grid.create_region("jobs", 1000, node=1)
         jobs.write(10, b"hello")
@@ -62,7 +62,7 @@ class Regions(unittest.TestCase):
         self.assertRaises(mcomp.InvalidArgument, self.grid.grow_region, "prices", 201 * 24 + 1)
         self.assertRaises(mcomp.InvalidArgument, self.grid.create_region, "mixed", shape=3, dtype=[("a", "u1"), ("b", "f8")])
 
-    def test_what_lies_beyond_is_refused(self) -> None:
+    def test_out_of_range_access_is_rejected(self) -> None:
         jobs = self.grid.create_region("jobs", 100)
         self.grid.create_region("next", 100)
         change = jobs.transaction()
@@ -78,7 +78,7 @@ class Regions(unittest.TestCase):
 
     def test_offsets(self) -> None:
         first = self.grid.create_region("first", 4096)
-        jobs = self.grid.create_region("jobs", K + 8192)  # on both nodes
+        jobs = self.grid.create_region("jobs", K + 8192)  # spans both nodes
         self.assertEqual((jobs.fetch_add(8, 5), jobs.fetch_add(8, -1), jobs.compare_and_swap(8, 4, 7), jobs.compare_and_swap(8, 4, 9)),
                          (0, 5, mcomp.Swap(True, 4), mcomp.Swap(False, 7)))
         with self.grid.lock("jobs.lock") as lock:
@@ -106,7 +106,7 @@ class Regions(unittest.TestCase):
             self.grid.drop_region("jobs")
             self.assertRaises(mcomp.NotFound, waiting.result, PATIENCE_S)
 
-    def test_wrong_names(self) -> None:
+    def test_name_errors(self) -> None:
         self.grid.create_region("sessions", 100)
         with self.assertRaisesRegex(mcomp.NotFound, "did you mean sessions"):
             self.grid.region("session")
@@ -115,7 +115,7 @@ class Regions(unittest.TestCase):
         self.assertRaises(mcomp.AlreadyExists, self.grid.create_region, "sessions", 101, exist_ok=True)
         self.assertEqual(self.grid.create_region("sessions", 100, exist_ok=True).info, self.grid.region("sessions").info)
 
-    def test_bytes_in_use_are_never_taken(self) -> None:
+    def test_nonzero_bytes_are_never_allocated(self) -> None:
         self.grid.write(5000, b"mine")
         for name, length in (("large", 900 << 10), ("small", 4096)):
             region = self.grid.create_region(name, length)
@@ -126,7 +126,7 @@ class Regions(unittest.TestCase):
         self.assertEqual(self.grid.read(5000, 4), b"mine")
         self.assertRaises(mcomp.ResourceExhausted, self.grid.create_region, "whole", 2 * K - (64 << 10))
 
-    def test_many_small_things_are_passed_at_once(self) -> None:
+    def test_allocation_skips_scattered_data_in_few_reads(self) -> None:
         self.grid.create_region("first", 64)
         self.grid.multi((), [(at, b"x") for at in range(8192, K, 8192)])
         before = sum(self.grid.status(node).read.count for node in range(2))
@@ -136,26 +136,26 @@ class Regions(unittest.TestCase):
     def test_with_asyncio(self) -> None:
         async def use() -> None:
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
-                made = await asyncio.gather(*(grid.create_region(f"r{i}", 100) for i in range(5)))
-                await made[3].write(10, b"hello")
-                waiting = asyncio.ensure_future(made[3].wait(16, 7))
-                self.assertEqual((await made[3].fetch_add(16, 1), await made[3].compare_and_swap(16, 1, 6)), (0, mcomp.Swap(True, 1)))
-                self.assertEqual((await made[3].transaction().compare(16, 6).add(16, 1).commit()).adds, [6])
+                regions = await asyncio.gather(*(grid.create_region(f"r{i}", 100) for i in range(5)))
+                await regions[3].write(10, b"hello")
+                waiting = asyncio.ensure_future(regions[3].wait(16, 7))
+                self.assertEqual((await regions[3].fetch_add(16, 1), await regions[3].compare_and_swap(16, 1, 6)), (0, mcomp.Swap(True, 1)))
+                self.assertEqual((await regions[3].transaction().compare(16, 6).add(16, 1).commit()).adds, [6])
                 await waiting
-                last = max(made, key=lambda region: region.info.address)  # behind it is room
+                last = max(regions, key=lambda region: region.info.address)  # the only one with space to grow
                 await grid.grow_region(last.info.name, 5000)
                 await last.refresh()
                 self.assertEqual((await (await grid.region("r3")).read(10, 5), len(last), len(await grid.regions())), (b"hello", 5000, 5))
                 await grid.drop_region("r3")
                 with self.assertRaises(mcomp.NotFound):
-                    await made[3].refresh()
+                    await regions[3].refresh()
         asyncio.run(use())
 
     def test_racing_creators(self) -> None:
         with ThreadPoolExecutor(8) as pool:
-            made = list(pool.map(lambda i: self.grid.create_region(f"r{i // 2}", 5000, exist_ok=True).info, range(16)))
-        self.assertEqual(len(set(made)), 8)
-        self.assertEqual(len({info.address for info in made}), 8)
+            regions = list(pool.map(lambda i: self.grid.create_region(f"r{i // 2}", 5000, exist_ok=True).info, range(16)))
+        self.assertEqual(len(set(regions)), 8)
+        self.assertEqual(len({info.address for info in regions}), 8)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Regions, their arrays and watches in use, while the grid changes under them: while a region is there its calls go on; then they say so and change nothing."""
+"""Open regions, arrays and watches while the grid changes. Calls keep working while the region exists. After that they raise NotFound and change nothing."""
 from __future__ import annotations
 
 import asyncio
@@ -19,12 +19,12 @@ K = 1 << 20
 GONE = "was dropped, or an older snapshot was restored"
 
 
-class Meanwhile(mcomp.Hook):
-    """Does something once, just before or after the call that has this number among those of its name."""
+class InterleaveHook(mcomp.Hook):
+    """A hook that runs an action once, just before or after the `number`th call of an operation."""
 
     def __init__(self, operation: str, number: int, action: Callable[[], object], after: bool = False) -> None:
         self.operation, self.left, self.action, self.after = operation, number, action, after
-        self.found: object = None  # what the action has returned
+        self.found: object = None  # the action's return value
 
     def call_started(self, call: mcomp.CallInfo) -> None:
         if not self.after:
@@ -41,19 +41,19 @@ class Meanwhile(mcomp.Hook):
                 self.found = self.action()
 
 
-class RegionsGone(unittest.TestCase):
+class DroppedRegions(unittest.TestCase):
     def setUp(self) -> None:
         self.real = self.enterContext(real.Grid(nodes=2, snapd=True))
-        self.grid, self.other = (self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)) for _ in range(2))  # other: that of somebody else
+        self.grid, self.other = (self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)) for _ in range(2))  # `other` plays a second client
 
-    def make(self, grid: mcomp.Grid, name: str) -> mcomp.Region:
-        """On both nodes."""
+    def create_region(self, grid: mcomp.Grid, name: str) -> mcomp.Region:
+        """Creates a region that spans both nodes."""
         region = grid.create_region(name, K + 8192)
         region.write(0, name.encode())
         return region
 
-    def check_gone(self, region: mcomp.Region, array: mcomp.GridArray, heir: bytes) -> None:
-        """Nothing uses the bytes, which have another owner."""
+    def check_dropped(self, region: mcomp.Region, array: mcomp.GridArray, successor: bytes) -> None:
+        """Checks that every use of the region fails, and that its bytes still hold the new owner's data."""
         address, fenced = region.info.address, self.grid.transaction().fence(region).write(region.info.address, b"lost")
         uses: list[Callable[[], object]] = [
             lambda: region.write(K - 4, b"on both nodes"), lambda: region.read(0, 8), lambda: next(region.watch(K, 8)), array[3:90].read,
@@ -63,37 +63,37 @@ class RegionsGone(unittest.TestCase):
         for use in uses:
             self.assertRaisesRegex(mcomp.NotFound, GONE, use)
         self.assertRaises(mcomp.CompareFailed, fenced.commit)
-        self.assertEqual(self.grid.read(address, K + 8192).rstrip(b"\0"), heir)
+        self.assertEqual(self.grid.read(address, K + 8192).rstrip(b"\0"), successor)
 
     def test_dropped_restarted_and_restored(self) -> None:
-        self.make(self.other, "prices")
+        self.create_region(self.other, "prices")
         self.real.mcomp("snapshot", "now")
         self.other.drop_region("prices")
-        jobs = self.make(self.grid, "jobs")
+        jobs = self.create_region(self.grid, "jobs")
         array = jobs.array()
         array[100:200] = 5
         watch = jobs.watch(0, 8)
         self.assertEqual(next(watch).kind.value, "begin")
         self.other.drop_region("jobs")
         with self.assertRaisesRegex(mcomp.NotFound, GONE):
-            for _ in watch:  # it may still see the zeros
+            for _ in watch:  # the watch may first report the zeroing
                 pass
-        self.make(self.other, "users")
-        self.check_gone(jobs, array, b"users")
+        self.create_region(self.other, "users")
+        self.check_dropped(jobs, array, b"users")
         users = self.grid.region("users")
         array = users.array()
         for node in range(2):
             self.real.kill(node)
             self.real.restart(node)
-        users.write(0, b"Users")  # it is still there
+        users.write(0, b"Users")  # the region survived the restart
         array[0] = ord("u")
         self.assertEqual(users.read(0, 5), b"users")
         self.grid.transaction().fence(users).write(users.address(), b"users").commit()
         self.real.mcomp("snapshot", "restore", "newest", "--yes")
-        self.check_gone(users, array, b"prices")
+        self.check_dropped(users, array, b"prices")
 
     def test_restored_with_the_region(self) -> None:
-        jobs = self.make(self.grid, "jobs")
+        jobs = self.create_region(self.grid, "jobs")
         array, watch = jobs.array(), jobs.watch(0, 8)
         self.assertEqual(next(watch).kind.value, "begin")
         self.real.mcomp("snapshot", "now")
@@ -119,9 +119,9 @@ class RegionsGone(unittest.TestCase):
             self.assertRaisesRegex(mcomp.OutOfRange, "region jobs, which has 4096 bytes", use)
         self.assertEqual((users.info.address, users.read(), jobs.fetch_add(4088, 1)), (jobs.info.address + 4096, bytes(4096), 0))
 
-    def test_confirmed_by_another_call(self) -> None:
-        """A transaction that was refused for its old epoch is repeated, also if another thread has seen the new one first."""
-        hook = Meanwhile("fetch_add", 2, lambda: jobs.read(0, 1), after=True)
+    def test_retries_when_another_call_has_revalidated(self) -> None:
+        """A transaction rejected for a stale epoch is retried, even if another thread saw the new epoch first."""
+        hook = InterleaveHook("fetch_add", 2, lambda: jobs.read(0, 1), after=True)
         with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid:
             jobs = grid.create_region("jobs", 8, node=0)
             jobs.fetch_add(0, 7)
@@ -134,7 +134,7 @@ class RegionsGone(unittest.TestCase):
                 jobs = await grid.create_region("jobs", 100)
                 await jobs.write(0, b"mine")
                 await asyncio.to_thread(self.other.drop_region, "jobs")
-                await asyncio.to_thread(self.make, self.other, "users")
+                await asyncio.to_thread(self.create_region, self.other, "users")
                 for call in jobs.write(0, b"lost"), jobs.read(0, 4), jobs.watch().__anext__():
                     with self.assertRaisesRegex(mcomp.NotFound, GONE):
                         await call
@@ -143,7 +143,7 @@ class RegionsGone(unittest.TestCase):
 
 
 class ReplacedWhileOpened(unittest.TestCase):
-    """The region of a dictionary, queue or log is dropped after the client has found it, and another one gets its bytes."""
+    """The region of a dictionary, queue or log is dropped after the client has looked it up, and another region gets its bytes."""
 
     USES: dict[str, Callable[[Any], Any]] = {
         "dict/one": lambda grid: grid.dict("one", K).put("key", 1), "jobs/one": lambda grid: grid.jobs("one", K).put(1),
@@ -153,34 +153,34 @@ class ReplacedWhileOpened(unittest.TestCase):
         self.real = self.enterContext(real.Grid(segment_size=8 * K))
         self.other = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
 
-    def blocking(self, use: Callable[[Any], Any], hook: Meanwhile) -> None:
+    def blocking(self, use: Callable[[Any], Any], hook: InterleaveHook) -> None:
         with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid:
             use(grid)
 
-    def with_asyncio(self, use: Callable[[Any], Any], hook: Meanwhile) -> None:
+    def with_asyncio(self, use: Callable[[Any], Any], hook: InterleaveHook) -> None:
         async def main() -> None:
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid:
                 await use(grid)
         asyncio.run(main())
 
-    def replace(self, name: str, heir: str) -> int:
+    def replace(self, name: str, successor: str) -> int:
         self.other.drop_region(name)
-        return self.other.create_region(heir, K, node=0).address()
+        return self.other.create_region(successor, K, node=0).address()
 
-    def test_it_is_not_made_in_the_other_region(self) -> None:
-        """The first question is whether it is there, the second makes it."""
-        for (name, use), run, question in itertools.product(self.USES.items(), (self.blocking, self.with_asyncio), (1, 2)):
-            with self.subTest(name, run=run.__name__, question=question):
+    def test_structure_is_not_created_in_the_other_region(self) -> None:
+        """The first OpenPart request checks for the structure, and the second creates it."""
+        for (name, use), run, request_number in itertools.product(self.USES.items(), (self.blocking, self.with_asyncio), (1, 2)):
+            with self.subTest(name, run=run.__name__, request_number=request_number):
                 for info in self.other.regions():
                     self.other.drop_region(info.name)
                 address = self.other.create_region(name, K, node=0).address()
-                hook = Meanwhile("open_part", question, lambda name=name: self.replace(name, "data"))
+                hook = InterleaveHook("open_part", request_number, lambda name=name: self.replace(name, "data"))
                 run(use, hook)
                 self.assertEqual(hook.found, address)
                 self.assertEqual(self.other.region("data").read().count(0), K)
                 self.assertEqual(self.other.region(name).read(0, 5), b"mcomp")
 
-    def test_another_dictionary_is_not_taken_for_it(self) -> None:
+    def test_another_dictionary_is_not_mistaken_for_it(self) -> None:
         def replace() -> int:
             address = self.replace("dict/one", "dict/two")
             self.other.dict("two")["other"] = 2
@@ -189,7 +189,7 @@ class ReplacedWhileOpened(unittest.TestCase):
             with self.subTest(run.__name__):
                 for info in self.other.regions():
                     self.other.drop_region(info.name)
-                address, hook = self.other.create_region("dict/one", K, node=0).address(), Meanwhile("open_part", 1, replace)
+                address, hook = self.other.create_region("dict/one", K, node=0).address(), InterleaveHook("open_part", 1, replace)
                 run(self.USES["dict/one"], hook)
                 self.assertEqual((hook.found, dict(self.other.dict("one")), dict(self.other.dict("two"))), (address, {"key": 1}, {"other": 2}))
 

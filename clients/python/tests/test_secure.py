@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Secured grids: the exchanges of the conformance vectors over TLS, and what is said when somebody cannot be trusted."""
+"""Secured grids: the conformance vectors over TLS, and the errors when a peer cannot be trusted."""
 from __future__ import annotations
 
 import asyncio
@@ -29,7 +29,7 @@ from lib.waiting import PATIENCE_S
 
 
 class SecureExchanges(test_vectors.Exchanges):
-    """A selection that needs no waiting: single calls with the blocking interface, transactions with the other. They are played side by side."""
+    """Runs the cases that need no timeouts, concurrently: single calls on the blocking interface, and transactions on asyncio."""
 
     test_blocking = None
 
@@ -85,8 +85,8 @@ class Untrusted(unittest.TestCase):
 
 
 class Users(unittest.TestCase):
-    def test_rights_that_are_missing_and_lost(self) -> None:
-        with mock.patch.dict(os.environ), real.Grid(nodes=2, start=False, tls=True) as server:  # which names its administrator there
+    def test_missing_and_revoked_rights(self) -> None:
+        with mock.patch.dict(os.environ), real.Grid(nodes=2, start=False, tls=True) as server:  # the fixture puts its admin certificate into the environment
             server.write_config(**{'user "ana"': 'read = "0..8KiB"  write = "0..4KiB"'})
             server.start()
             files = server.authorities[server.name].user("ana")
@@ -105,12 +105,12 @@ class Users(unittest.TestCase):
                 server.servers[0].kill(signal.SIGHUP)
                 with self.assertRaises(mcomp.Unauthenticated):
                     while grid.read(0, 1) == b"x":
-                        pass  # until the server has read its file
+                        pass  # until the server has reloaded its configuration
                 self.assertRaises(mcomp.Unauthenticated, grid.write, 0, b"y")
 
 
-class Editors(unittest.TestCase):
-    def test_files_as_editors_of_windows_write_them(self) -> None:
+class FileFormats(unittest.TestCase):
+    def test_pem_files_with_bom_and_crlf(self) -> None:
         with mock.patch.dict(os.environ), real.Grid(nodes=1, tls=True) as server:
             for name in ("MCOMP_CA", "MCOMP_CERT", "MCOMP_KEY"):
                 with open(os.environ[name], "rb") as file:
@@ -123,7 +123,7 @@ class Editors(unittest.TestCase):
 
 
 class Renewal(unittest.TestCase):
-    def test_new_files_are_taken_once_they_can_be_used(self) -> None:
+    def test_renewed_files_are_loaded_once_valid(self) -> None:
         authority = Authority(os.path.join(self.enterContext(tempfile.TemporaryDirectory()), "tls"), "vectors")
         files = authority.user("ana")
         identity = Identity(mcomp.Config("vectors", 4096, ["node.example:1"], ca=files.ca), None, files.cert, files.key)
@@ -138,9 +138,9 @@ class Renewal(unittest.TestCase):
         self.assertIs(identity.context(), second)
 
 
-class Lost(unittest.TestCase):
-    def test_what_has_left_was_taken(self) -> None:
-        """The connection breaks while a batch is being sent. What was not taken is repeated, so that may be nothing that the node has seen."""
+class BrokenConnection(unittest.TestCase):
+    def test_sent_bytes_are_reported_as_accepted(self) -> None:
+        """The connection breaks during a batch. Bytes not reported as accepted are resent, so the node must not have seen any of them."""
         for buffers in ([b"x" * 1000] * 100, [b"x" * 600000]):
             with self.subTest(len(buffers)), SecureSocket() as sock:
                 sock._outgoing = ssl.MemoryBIO()

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Snapshots are taken, found and restored, side by side with the command line."""
+"""Taking, listing, fetching and restoring snapshots, compared with the command line."""
 from __future__ import annotations
 
 import asyncio
@@ -31,8 +31,8 @@ K = 1 << 20
 T = TypeVar("T")
 
 
-def patiently(take: Callable[[], T]) -> T:
-    """A round that fails because the machine is slow is no defect: another is taken."""
+def retry_if_late(take: Callable[[], T]) -> T:
+    """Calls take() until it succeeds, ignoring rounds that fail only because the machine is slow."""
     while True:
         try:
             return take()
@@ -56,11 +56,11 @@ class Snapshots(unittest.TestCase):
         self.grid.write(K - 3, b"before")
         self.grid.write(5 * 4096, b"a" * 4096 + bytes(4096) + b"b" * 4096)
         self.grid.create_region("prices", shape=(4, 3), dtype="f8").array()[2] = 1.5
-        taken = patiently(self.grid.take_snapshot)
+        taken = retry_if_late(self.grid.take_snapshot)
         assert taken.header is not None
         self.assertEqual((taken.bytes, taken.header.grid), (os.path.getsize(self.path(taken)), self.real.name))
         found = self.grid.snapshots()
-        while found.silent:  # where the machine stands still
+        while found.silent:  # on a stalled machine, a node may respond too late
             found = self.grid.snapshots()
         self.assertEqual([(one.name, list(one.nodes)) for one in found],
                          [(one["file"], one["nodes"]) for one in json.loads(self.real.mcomp("--json", "snapshot", "list").stdout)])
@@ -81,18 +81,18 @@ class Snapshots(unittest.TestCase):
         self.assertEqual(done, (taken.header.pages_stored * 4096, 2 * K - taken.header.pages_stored * 4096, False))
         self.assertEqual(self.grid.read(0, 2 * K), before)
 
-    def test_of_another_grid(self) -> None:
+    def test_restore_from_another_grid(self) -> None:
         self.grid.write(0, os.urandom(2 * K))
         with mcomp.Snapshot(support.ROOT / "test" / "compat" / "golden" / "snapshot-v1.mcsnap") as snapshot:
-            wanted = snapshot.read(0, snapshot.size)
+            expected = snapshot.read(0, snapshot.size)
             self.assertLess(snapshot.size, 2 * K)
             self.grid.restore_snapshot(snapshot)
-            self.assertEqual(self.grid.read(0, 2 * K), wanted + bytes(2 * K - len(wanted)))
+            self.assertEqual(self.grid.read(0, 2 * K), expected + bytes(2 * K - len(expected)))
             with mcomp.Grid(mcomp.Config("small", 4096, ["127.0.0.1:1"])) as small:
                 self.assertRaises(mcomp.OutOfRange, small.restore_snapshot, snapshot)
 
-    def test_regions_of_another_grid(self) -> None:
-        """They keep their names, and their directory is where the command line puts it."""
+    def test_restore_regions_from_another_grid(self) -> None:
+        """The regions keep their names, and the directory ends up where the command line puts it."""
         path = support.ROOT / "test" / "compat" / "golden" / "snapshot-regions.mcsnap"
         self.addCleanup(self.grid.write, 0, bytes(2 * K))
         self.grid.write(0, os.urandom(2 * K))
@@ -104,22 +104,22 @@ class Snapshots(unittest.TestCase):
         self.real.mcomp("snapshot", "restore", "--yes", path)
         self.assertEqual(found, self.grid.read(0, 2 * K))
         with mcomp.Snapshot(path) as snapshot:
-            for nodes, pages in (3, 17), (4, 17), (5, 13), (25, 2):  # also where the old directory overlaps the new one
+            for nodes, pages in (3, 17), (4, 17), (5, 13), (25, 2):  # includes shapes in which the old directory overlaps the new one
                 config = mcomp.Config("other", pages * 4096, ["127.0.0.1:1"] * nodes)
                 moved = bytearray(snapshot.read(0, snapshot.size) + bytes(config.size - snapshot.size))
-                for address, data in _restore.moved_regions(snapshot, config):
+                for address, data in _restore.directory_patches(snapshot, config):
                     moved[address:address + len(data)] = data
                 directory = _regions.read_directory(config.size, config.segment_size, lambda at, length, of=moved: bytes(of[at:at + length]))
                 self.assertEqual([info.name for info in directory.regions()], ["jobs", "prices", "last"])
                 self.assertEqual(moved[:directory.begin].count(b"mcompdir"), 0)
-            self.assertWarnsRegex(RuntimeWarning, "room for only 0", _restore.moved_regions, snapshot, mcomp.Config("other", 4096, ["127.0.0.1:1"] * 64))
+            self.assertWarnsRegex(RuntimeWarning, "room for only 0", _restore.directory_patches, snapshot, mcomp.Config("other", 4096, ["127.0.0.1:1"] * 64))
 
-    def test_with_asyncio_and_in_two_runs(self) -> None:
-        """The first run fails when all nodes have their bytes, and before one serves them."""
+    def test_interrupted_restore_is_finished_with_asyncio(self) -> None:
+        """The first run fails after all nodes have their data, but before any serves it."""
         async def use() -> None:
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
                 await grid.write(K - 2, b"abcd")
-                taken = await asyncio.to_thread(patiently, self.grid.take_snapshot)  # which has a loop of its own
+                taken = await asyncio.to_thread(retry_if_late, self.grid.take_snapshot)  # the blocking call runs its own event loop
                 self.assertIn(taken.name, [one.name for one in await grid.snapshots()])
                 await grid.write(K - 2, b"lost")
                 with mock.patch.object(_restore, "SERVE", 9), self.assertRaisesRegex(mcomp.InvalidArgument, "refuse requests until"):
@@ -131,21 +131,21 @@ class Snapshots(unittest.TestCase):
                 while True:
                     try:
                         self.assertEqual((await grid.take_snapshot()).header.nodes, 2)
-                        self.assertGreater(self.grid.snapshots()[0].name, taken.name)  # blocks, in a thread whose loop runs
+                        self.assertGreater(self.grid.snapshots()[0].name, taken.name)  # a blocking call from a thread with a running loop
                         return
                     except mcomp.Error as error:
                         if not LATE.search(str(error)):
                             raise
         asyncio.run(use())
 
-    def test_goes_on_when_a_server_is_restarted(self) -> None:
+    def test_restore_continues_after_a_server_restart(self) -> None:
         self.grid.write(0, os.urandom(2 * K))
-        taken, before = patiently(self.grid.take_snapshot), self.grid.read(0, 2 * K)
+        taken, before = retry_if_late(self.grid.take_snapshot), self.grid.read(0, 2 * K)
         self.grid.write(0, os.urandom(2 * K))
         starts = iter((0, 1))
 
-        class Disturbed(mcomp.Snapshot):
-            """While it is read the first times, nodes have got a part of their bytes."""
+        class RestartingSnapshot(mcomp.Snapshot):
+            """Restarts each server once, when the restore is partway through a node's data."""
 
             def read(self, address: int, length: int) -> bytes:
                 node = next(starts, None) if address % K > K // 2 else None
@@ -154,7 +154,7 @@ class Snapshots(unittest.TestCase):
                     Snapshots.real.start(node)
                 return super().read(address, length)
 
-        with Disturbed(self.path(taken)) as snapshot:
+        with RestartingSnapshot(self.path(taken)) as snapshot:
             self.grid.restore_snapshot(snapshot)
         self.assertIsNone(next(starts, None))
         self.assertEqual(self.grid.read(0, 2 * K), before)
@@ -166,41 +166,41 @@ class Snapshots(unittest.TestCase):
 
 
 
-class Past(unittest.TestCase):
-    """A grid with journals."""
+class PointInTime(unittest.TestCase):
+    """Point-in-time snapshots of a grid with journals."""
 
     def setUp(self) -> None:
         self.real = self.enterContext(Journaled(nodes=2, snapd=True))
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
-        self.folder = self.real.path("copies")
-        os.mkdir(self.folder)
-        self.since = wait_until(self.begun)
+        self.copies = self.real.path("copies")
+        os.mkdir(self.copies)
+        self.since = wait_until(self.earliest_time)
 
-    def begun(self) -> datetime.datetime | None:
-        """Since when there are moments: the journals begin with a copy of the memory, and have the first moment in common after that."""
+    def earliest_time(self) -> datetime.datetime | None:
+        """Returns the earliest fetchable time, or None until the journals have their base copies and a first common mark."""
         try:
-            self.grid.fetch_snapshot(datetime.datetime.now(), self.folder)
+            self.grid.fetch_snapshot(datetime.datetime.now(), self.copies)
         except mcomp.InvalidArgument:
             return None
         return self.grid.snapshots().past_since
 
-    def known(self) -> datetime.datetime:
-        """A moment from now on that the journals of both nodes have: the snapshot processes mark one about each second."""
+    def wait_for_mark(self) -> datetime.datetime:
+        """Waits until both journals have a mark later than now, and returns the current time. Marks are made about once a second."""
         begun = time.time_ns()
         while True:
-            with mcomp.Snapshot(self.grid.fetch_snapshot(datetime.datetime.now(), self.folder)) as snapshot:
+            with mcomp.Snapshot(self.grid.fetch_snapshot(datetime.datetime.now(), self.copies)) as snapshot:
                 if snapshot.header.cut_utc_ns > begun:
                     return datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=3)))
 
-    def test_a_moment_is_fetched_and_restored(self) -> None:
+    def test_point_in_time_is_fetched_and_restored(self) -> None:
         for address in (100, K + 100):
             self.grid.write(address, b"first")
-        first = self.known()
+        first = self.wait_for_mark()
         self.assertLess(self.since, first)
         for address in (100, K + 100):
             self.grid.write(address, b"other")
-        self.known()
-        path = self.grid.fetch_snapshot(first, self.folder)
+        self.wait_for_mark()
+        path = self.grid.fetch_snapshot(first, self.copies)
         self.assertRegex(os.path.basename(path), rf"{self.real.name}-00000000-{first.astimezone(datetime.timezone.utc):%Y%m%dT%H%M%SZ}\.mcsnap")
         with mcomp.Snapshot(path) as snapshot:
             snapshot.verify()
@@ -208,34 +208,34 @@ class Past(unittest.TestCase):
         self.grid.restore_snapshot(first)
         self.assertEqual([self.grid.read(address, 5) for address in (100, K + 100)], [b"first"] * 2)
 
-    def test_moments_that_no_journal_has(self) -> None:
+    def test_times_outside_the_journals_are_rejected(self) -> None:
         with self.assertRaisesRegex(mcomp.InvalidArgument, "since 20"):
-            self.grid.fetch_snapshot(datetime.datetime.now() - datetime.timedelta(hours=1), self.folder)
+            self.grid.fetch_snapshot(datetime.datetime.now() - datetime.timedelta(hours=1), self.copies)
         with self.assertRaisesRegex(mcomp.InvalidArgument, "use a datetime"):
-            self.grid.fetch_snapshot("@-5min", self.folder)
-        self.assertEqual([name for name in os.listdir(self.folder) if not name.endswith(".mcsnap")], [])
+            self.grid.fetch_snapshot("@-5min", self.copies)
+        self.assertEqual([name for name in os.listdir(self.copies) if not name.endswith(".mcsnap")], [])
 
 
 class TwoCopies(unittest.TestCase):
     def test_node_served_by_its_second_process(self) -> None:
         host = Helper("grid_host.py", '{"nodes": 3, "segment_size": "1MiB", "copies": 2, "snapd": true}')
         self.addCleanup(host.close)
-        self.enterContext(mock.patch.dict(os.environ, host.told["environment"]))
-        with mcomp.Grid(host.told["config"], timeout=PATIENCE_S) as grid:
+        self.enterContext(mock.patch.dict(os.environ, host.info["environment"]))
+        with mcomp.Grid(host.info["config"], timeout=PATIENCE_S) as grid:
             grid.write(K - 3, b"before")
-            host.do(["lose", 0, "SIGKILL"])
-            taken = patiently(grid.take_snapshot)
+            host.send_command(["lose", 0, "SIGKILL"])
+            taken = retry_if_late(grid.take_snapshot)
             self.assertIn(taken.name, [one.name for one in grid.snapshots()])
             grid.write(K - 3, b"behind")
-            copy = grid.fetch_snapshot(taken, host.told["directory"])
+            copy = grid.fetch_snapshot(taken, host.info["directory"])
             grid.restore_snapshot(copy)
             self.assertEqual(grid.read(K - 3, 6), b"before")
 
-    def test_files_of_either_process(self) -> None:
-        """They are found with the one that acts for the node, with one that denies to tell, and, where neither acts, with any that is there."""
+    def test_files_are_listed_from_either_daemon(self) -> None:
+        """Prefers the active daemon or one that denies the status query. If neither is active, uses any that is reachable."""
         servers: list[asyncio.Server] = []
 
-        async def play(status: Status | None, name: str) -> str:
+        async def start_daemon(status: Status | None, name: str) -> str:
             async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
                 data = b""
                 while status is not None and (more := await reader.read(4096)):
@@ -255,9 +255,10 @@ class TwoCopies(unittest.TestCase):
             return f"127.0.0.1:{servers[-1].sockets[0].getsockname()[1]}"
 
         async def run() -> None:
-            gone, away = await play(None, ""), await play(Status.UNAVAILABLE, "away")
-            acts, denies = await play(Status.OK, "acts"), await play(Status.PERMISSION_DENIED, "denies")
-            for first, second, name in ((acts, away, "acts"), (away, acts, "acts"), (gone, acts, "acts"), (away, denies, "denies"), (away, gone, "away")):
+            gone, away = await start_daemon(None, ""), await start_daemon(Status.UNAVAILABLE, "away")
+            active, denying = await start_daemon(Status.OK, "acts"), await start_daemon(Status.PERMISSION_DENIED, "denies")
+            cases = (active, away, "acts"), (away, active, "acts"), (gone, active, "acts"), (away, denying, "denies"), (away, gone, "away")
+            for first, second, name in cases:
                 config = mcomp.Config("g", 4096, ["127.0.0.1:1"], snapshot_addresses=[first], second_snapshot_addresses=[second])
                 async with mcomp.aio.Grid(config, timeout=PATIENCE_S) as grid:
                     self.assertEqual([file.name for file in await grid.snapshots()], [name])

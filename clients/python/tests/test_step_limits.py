@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Dictionaries and queues when answers are lost and limits are reached, with threads and with asyncio."""
+"""Dictionaries and queues with lost responses and at their limits, on both interfaces."""
 from __future__ import annotations
 
 import asyncio
@@ -30,7 +30,7 @@ class Threads(unittest.TestCase):
         return self.enterContext(mcomp.Grid(config or self.real.config, timeout=PATIENCE_S))
 
     def result(self, found: Any) -> Any:
-        """Of a call of either interface."""
+        """Returns the result of a call. The asyncio subclass awaits it."""
         return found
 
     def test_numbers_that_the_protocol_cannot_hold_are_refused(self) -> None:
@@ -42,8 +42,8 @@ class Threads(unittest.TestCase):
             with self.assertRaises(mcomp.InvalidArgument):
                 self.result(call())
 
-    def lose_answer(self, change: Any) -> None:
-        """Before the client sends the step again, the node has forgotten the session, and the dictionary is gone."""
+    def lose_response(self, change: Any) -> None:
+        """Drops a step's response. Before the client resends the step, the node closes the session and the dictionary is dropped."""
         other, lost = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)), []
         other.dict("visits").add("n")
 
@@ -64,17 +64,17 @@ class Threads(unittest.TestCase):
         self.assertNotIn("n", other.dict("visits"))
 
     def test_a_step_of_unknown_outcome_is_not_repeated(self) -> None:
-        self.lose_answer(lambda _, visits: visits.add("n"))
+        self.lose_response(lambda _, visits: visits.add("n"))
 
     def test_a_transaction_of_unknown_outcome_is_not_repeated(self) -> None:
-        self.lose_answer(lambda grid, visits: grid.transaction().add(visits, "n").add(visits, "all").commit())
+        self.lose_response(lambda grid, visits: grid.transaction().add(visits, "n").add(visits, "all").commit())
 
-    def test_the_time_out_of_clear_counts_for_each_key(self) -> None:
+    def test_clear_applies_the_timeout_to_each_key(self) -> None:
         grid = self.connect()
         one = grid.dict("one")
         for number in range(30):
             self.result(one.put(str(number), number))
-        clock = mock.Mock(monotonic=itertools.count(0, PATIENCE_S / 10).__next__)  # each request seems to take a tenth of the time-out
+        clock = mock.Mock(monotonic=itertools.count(0, PATIENCE_S / 10).__next__)  # each request appears to take a tenth of the timeout
         with mock.patch("mcomp._data.regions.time", clock), mock.patch.object(grid, "_run", wraps=grid._run) as run:
             self.result(one.clear())
         self.assertGreater(min(call.args[1] for call in run.call_args_list), PATIENCE_S / 2)
@@ -83,8 +83,8 @@ class Threads(unittest.TestCase):
     def with_max_message(self, size: str) -> mcomp.Config:
         return mcomp.Config(self.real.name, 16 * MIB, [f"127.0.0.1:{self.real.port(0)}"], max_message=size)
 
-    def test_what_is_too_long_for_the_node_is_refused(self) -> None:
-        for size in ("1MiB", "4MiB"):  # the node has the first
+    def test_oversized_requests_are_rejected(self) -> None:
+        for size in ("1MiB", "4MiB"):  # the node's limit is 1 MiB
             grid = self.connect(self.with_max_message(size))
             one = grid.dict("one", 8 * MIB)
             self.result(one.put("k" * 1024, 1))
@@ -102,16 +102,16 @@ class Threads(unittest.TestCase):
                     self.result(call("k" * 2 * MIB))
             self.assertIsNone(self.result(one.get("0")))
 
-    def test_a_value_may_be_longer_than_the_max_message_of_its_reader(self) -> None:
+    def test_value_may_exceed_the_readers_max_message(self) -> None:
         self.result(self.connect().dict("one", 8 * MIB).put("x", bytes(MIB // 2)))
         self.assertEqual(self.result(self.connect(self.with_max_message("256KiB")).dict("one").get("x")), bytes(MIB // 2))
 
-    def test_items_of_another_grid_are_refused(self) -> None:
+    def test_structure_of_another_grid_is_rejected(self) -> None:
         elsewhere = self.enterContext(real.Grid(nodes=1, segment_size=16 * MIB, tls=False))
         with self.assertRaisesRegex(mcomp.InvalidArgument, "dict/one was opened with another Grid"):
             self.connect().transaction().add(self.connect(elsewhere.config).dict("one"), "n")
 
-    def test_items_of_another_object_for_the_same_grid(self) -> None:
+    def test_structure_of_another_object_for_the_same_grid_is_accepted(self) -> None:
         grid, one = self.connect(), self.connect().dict("one")
         self.assertEqual(self.result(grid.transaction().add(one, "n").commit()).steps, [1])
         self.assertEqual(self.result(one.get("n")), 1)
@@ -133,15 +133,15 @@ class Asyncio(Threads):
 
 
 class Workers(unittest.TestCase):
-    def test_one_that_is_idle_holds_up_no_other_call(self) -> None:
+    def test_idle_worker_does_not_occupy_a_session(self) -> None:
         waits = threading.Event()
 
-        def see(body: bytes) -> bytes:
+        def observe(body: bytes) -> bytes:
             if wire.decode("Request", body).get("execute_steps", {}).get("wait_ms"):
                 waits.set()
             return body
         with real.Grid(nodes=1, segment_size=16 * MIB, tls=False) as nodes:
-            with Relay(nodes, see), mcomp.Grid(nodes.config, timeout=PATIENCE_S, max_sessions=1) as grid, ThreadPoolExecutor(1) as pool:
+            with Relay(nodes, observe), mcomp.Grid(nodes.config, timeout=PATIENCE_S, max_sessions=1) as grid, ThreadPoolExecutor(1) as pool:
                 mails = grid.jobs("mails")
                 worker = pool.submit(mails.take, PATIENCE_S)
                 self.assertTrue(waits.wait(PATIENCE_S))

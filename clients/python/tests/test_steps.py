@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Transactions that change dictionaries, queues of jobs and addresses at one instant, also while workers and servers are killed."""
+"""Transactions that change dictionaries, job queues and bytes atomically, including when workers and servers are killed."""
 from __future__ import annotations
 
 import asyncio
@@ -19,7 +19,7 @@ import mcomp
 from mcomp import aio
 
 MIB = 1 << 20
-WORD = 8 * MIB - 8 * 4096  # behind the regions
+WORD = 8 * MIB - 8 * 4096  # an address after the regions
 
 WORKER = """
 import sys
@@ -39,7 +39,7 @@ class Steps(unittest.TestCase):
         self.real = self.enterContext(real.Grid(**{"nodes": 1, "segment_size": 8 * MIB, **options}))
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
 
-    def test_a_job_is_done_together_with_what_it_changes(self) -> None:
+    def test_job_completes_atomically_with_its_changes(self) -> None:
         self.open()
         mails, sessions, counters = self.grid.jobs("mails"), self.grid.dict("sessions"), self.grid.dict("counters")
         mails.put({"to": "ana"})
@@ -49,7 +49,7 @@ class Steps(unittest.TestCase):
                        .put(mails, "next").remove(sessions, "bo").compare(WORD, 0).add(WORD, 7).read(WORD, 8))
         done = transaction.commit()
         self.assertEqual((done, done.steps), (([bytes(8)], [0]), [True, True, 1, 0.5, 2, False]))
-        reads, adds = done  # as programs do that know no steps
+        reads, adds = done  # programs that predate steps still unpack two values
         self.assertEqual((reads, adds, pickle.loads(pickle.dumps(done)).steps), ([bytes(8)], [0], done.steps))
         self.assertEqual((sessions["ana"], counters["mails"], self.grid.read(WORD, 1), mails.counts()), ({"sent": True}, 1, b"\7", (1, 0, 0, 0)))
         with self.assertRaises(mcomp.StepRefused) as caught:
@@ -92,7 +92,7 @@ class Steps(unittest.TestCase):
         with self.assertRaisesRegex(mcomp.InvalidArgument, "cannot wait"):
             self.grid.transaction().add(one, "n").commit(wait=1)
 
-    def test_full_regions_grow_and_dropped_ones_are_made_again(self) -> None:
+    def test_full_regions_grow_and_dropped_ones_are_recreated(self) -> None:
         self.open()
         one, other = self.grid.dict("one", MIB), self.grid.dict("other", MIB)
         for turn in range(60):
@@ -105,7 +105,7 @@ class Steps(unittest.TestCase):
         self.assertEqual(self.grid.transaction().add(one, "n").add(other, "turns").commit().steps, [1, 1])
 
     def open_two(self) -> tuple[Any, Any]:
-        """Dictionaries on different nodes."""
+        """Opens two dictionaries on different nodes."""
         self.open(nodes=2)
         for node, name in enumerate(("north", "south")):
             self.grid.create_region(f"dict/{name}", MIB, node=node)
@@ -167,7 +167,7 @@ class Steps(unittest.TestCase):
                 self.assertEqual((await counters.get("n"), await mails.counts()), (2, (0, 0, 0, 0)))
         asyncio.run(run())
 
-    def test_each_job_counts_exactly_once_though_workers_and_servers_are_killed(self) -> None:
+    def test_each_job_counts_once_when_workers_and_servers_are_killed(self) -> None:
         self.open()
 
         def start() -> subprocess.Popen[bytes]:

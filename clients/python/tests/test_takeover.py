@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Additions without end while the processes that serve are killed, and stand still. Each takes effect once."""
+"""Continuous adds while primaries are killed or stopped. Each add must take effect exactly once."""
 import asyncio
 import operator
 import os
@@ -21,35 +21,35 @@ NODES, K = 3, 1 << 20
 
 
 class Load:
-    """Calls to all nodes, two at a time to each."""
+    """A workload with two concurrent callers for each node."""
 
     def __init__(self):
-        self.made = [0] * 2 * NODES  # by each thread or task
-        self.longest = 0.0  # seconds for an addition and a read
-        self.over = threading.Event()
+        self.rounds = [0] * 2 * NODES  # completed rounds of each thread or task
+        self.longest = 0.0  # longest round of one add and one read, in seconds
+        self.stop = threading.Event()
 
-    def note(self, number, begin):
-        """A round of calls is done."""
-        self.made[number] += 1
+    def record_round(self, number, begin):
+        """Records a completed round."""
+        self.rounds[number] += 1
         self.longest = max(self.longest, time.monotonic() - begin)
 
     def work(self, grid, number):
-        """Of a thread."""
+        """The loop of one thread."""
         node = number % NODES
-        while not self.over.is_set():
+        while not self.stop.is_set():
             begin = time.monotonic()
             grid.fetch_add(node * K, 1)
             grid.read(node * K, 8)
-            self.note(number, begin)
+            self.record_round(number, begin)
 
     async def work_async(self, grid, number):
-        """Of a task."""
+        """The loop of one task."""
         node = number % NODES
-        while not self.over.is_set():
+        while not self.stop.is_set():
             begin = time.monotonic()
             await grid.fetch_add(node * K, 1)
             await grid.read(node * K, 8)
-            self.note(number, begin)
+            self.record_round(number, begin)
 
 
 @unittest.skipIf(os.environ.get("MCOMP_TEST_TAKEOVER") == "0", "$MCOMP_TEST_TAKEOVER is 0")
@@ -57,44 +57,44 @@ class Takeover(unittest.TestCase):
     def setUp(self):
         self.host = Helper("grid_host.py", '{"nodes": 3, "segment_size": "1MiB", "copies": 2}')
         self.addCleanup(self.host.close)
-        self.enterContext(mock.patch.dict(os.environ, self.host.told["environment"]))
+        self.enterContext(mock.patch.dict(os.environ, self.host.info["environment"]))
         self.load = Load()
 
-    def disturb(self):
-        """Each way to lose a process, twice."""
+    def inject_failures(self):
+        """Kills a primary twice, and stops one twice."""
         try:
             for number, name in enumerate(("SIGKILL", "SIGSTOP") * 2):
                 self.load.longest = 0.0
-                self.host.do(["lose", number % NODES, name])
-                self.host.do(["return", number % NODES])
-                before = list(self.load.made)
-                wait_until(lambda before=before: all(map(operator.ne, before, self.load.made)), what="all to go on")
+                self.host.send_command(["lose", number % NODES, name])
+                self.host.send_command(["return", number % NODES])
+                before = list(self.load.rounds)
+                wait_until(lambda before=before: all(map(operator.ne, before, self.load.rounds)), what="all to go on")
                 print(f"{name}: {self.load.longest:.1f} s", end="  ", file=sys.stderr, flush=True)
         finally:
-            self.load.over.set()
+            self.load.stop.set()
 
-    def check(self):
-        """The numbers in the grid."""
-        with mcomp.Grid(self.host.told["config"], timeout=PATIENCE_S) as grid:
+    def check_counters(self):
+        """Checks that the counters in the grid equal the number of completed adds."""
+        with mcomp.Grid(self.host.info["config"], timeout=PATIENCE_S) as grid:
             for node in range(NODES):
-                self.assertEqual(int.from_bytes(grid.read(node * K, 8), "little"), sum(self.load.made[node::NODES]))
+                self.assertEqual(int.from_bytes(grid.read(node * K, 8), "little"), sum(self.load.rounds[node::NODES]))
 
     def test_blocking(self):
-        with mcomp.Grid(self.host.told["config"], timeout=PATIENCE_S) as grid:
+        with mcomp.Grid(self.host.info["config"], timeout=PATIENCE_S) as grid:
             self.assertRaisesRegex(mcomp.FailedPrecondition, "two copies", _memory.map_node, grid, 0)
             threads = [threading.Thread(target=self.load.work, args=(grid, number)) for number in range(2 * NODES)]
             for thread in threads:
                 thread.start()
             try:
-                self.disturb()
+                self.inject_failures()
             finally:
                 for thread in threads:
                     thread.join()
-        self.check()
+        self.check_counters()
 
     def test_asynchronous(self):
         async def run():
-            async with mcomp.aio.Grid(self.host.told["config"], timeout=PATIENCE_S) as grid:
-                await asyncio.gather(asyncio.to_thread(self.disturb), *(self.load.work_async(grid, number) for number in range(2 * NODES)))
+            async with mcomp.aio.Grid(self.host.info["config"], timeout=PATIENCE_S) as grid:
+                await asyncio.gather(asyncio.to_thread(self.inject_failures), *(self.load.work_async(grid, number) for number in range(2 * NODES)))
         asyncio.run(run())
-        self.check()
+        self.check_counters()

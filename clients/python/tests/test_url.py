@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Grids that are opened with a connection string."""
+"""Opening grids with a connection string."""
 import asyncio
 import os
 import unittest
@@ -17,12 +17,12 @@ K = 1 << 20
 
 class Opening(unittest.TestCase):
     def setUp(self) -> None:
-        self.enterContext(mock.patch.dict(os.environ))  # a secured grid names its administrator there
+        self.enterContext(mock.patch.dict(os.environ))  # a secured test grid puts its admin certificate into the environment
 
     def start(self, tls: bool) -> real.Grid:
         return self.enterContext(real.Grid(nodes=2, segment_size="1MiB", tls=tls))
 
-    def test_everywhere(self) -> None:
+    def test_accepted_by_every_constructor_and_the_environment(self) -> None:
         server = self.start(False)
         url = f"mcomp://127.0.0.1:{server.port(1)}/{server.name}?timeout={PATIENCE_S}s&connect_timeout={PATIENCE_S}s&client_name=ana%20was%20here"
         with mcomp.Grid(url) as grid, mcomp.Grid.connect(url, timeout=1234) as other:
@@ -39,10 +39,10 @@ class Opening(unittest.TestCase):
                 self.assertEqual(other._options.timeout, PATIENCE_S)
                 return [await grid.read(K - 2, 4), await other.read(K - 2, 4)]
         self.assertEqual(asyncio.run(read()), [b"abcd"] * 2)
-        with mcomp.Grid(server.config, timeout=PATIENCE_S) as grid:  # a file that is given comes first
+        with mcomp.Grid(server.config, timeout=PATIENCE_S) as grid:  # an explicit file takes precedence over MCOMP_URL
             self.assertEqual(grid.read(K - 2, 4), b"abcd")
 
-    def test_another_grid(self) -> None:
+    def test_wrong_grid_name_is_rejected(self) -> None:
         server = self.start(False)
         url = f"mcomp://127.0.0.1:{server.port()}/other?timeout={PATIENCE_S}s"
         text = f'names grid "other", and the nodes belong to grid "{server.name}"'
@@ -66,12 +66,12 @@ class Opening(unittest.TestCase):
         os.makedirs(f"{home}/mcomp")
         os.symlink(cert, f"{home}/mcomp/{server.name}.crt")
         os.symlink(key, f"{home}/mcomp/{server.name}.key")
-        with mcomp.Grid(f"{where}/{server.name}?{more}") as grid:  # with the name, the certificate is found in its usual place
+        with mcomp.Grid(f"{where}/{server.name}?{more}") as grid:  # the grid name locates the certificate in its default directory
             self.assertEqual(grid.read(0, 1), b"x")
-        with self.assertRaisesRegex(mcomp.Unauthenticated, f"^127.0.0.1:{server.port(1)}: .* only connections with TLS"):  # and not "node 0"
+        with self.assertRaisesRegex(mcomp.Unauthenticated, f"^127.0.0.1:{server.port(1)}: .* only connections with TLS"):  # the message must not say "node 0"
             mcomp.Grid(f"mcomp://127.0.0.1:{server.port(1)}?timeout={PATIENCE_S}s&connect_timeout={PATIENCE_S}s")
 
-    def test_errors_tell_where_it_comes_from(self) -> None:
+    def test_errors_name_their_source(self) -> None:
         os.environ["MCOMP_URL"] = "mcomp://ana:secret@127.0.0.1:1"
         with self.assertRaisesRegex(mcomp.InvalidArgument, "^MCOMP_URL: it has a user or a password") as caught:
             mcomp.Grid()

@@ -130,14 +130,14 @@ class Regions(unittest.TestCase):
                 for one in case.get("names", ()):
                     self.assertEqual(bool(_regions.NAME.fullmatch(one["name"])), one["valid"], one)
                 for one in case.get("types", ()):
-                    self.assertEqual(_regions.type_bytes(one["type"]), int(one["bytes"]), one)
+                    self.assertEqual(_regions.element_size(one["type"]), int(one["bytes"]), one)
                 for one in case.get("type_names", ()):
                     self.check_type_name(**one)
 
     def check_type_name(self, name, type):
         """Python has the names from numpy; the other clients have a table."""
         try:
-            found = _regions._type_of(name)
+            found = _regions._type_string(name)
         except ImportError:
             return
         except (TypeError, mcomp.InvalidArgument):
@@ -167,7 +167,7 @@ class Regions(unittest.TestCase):
         k = int(case["segment_size"])
         directory = _regions.Directory(k * case["nodes"], k, _regions.HEADER.pack(_regions.MAGIC, 1, case["places"], 1, 1, 0))
         directory.entries = [_regions.Entry(i, 1, mcomp.RegionInfo("r", int(one["address"]), int(one["length"]))) for i, one in enumerate(case["taken"])]
-        found = directory.choose(int(case["length"]), int(case["alignment"]), case["node"])
+        found = directory.find_space(int(case["length"]), int(case["alignment"]), case["node"])
         self.assertEqual(None if found is None else str(found), case["address"])
 
 

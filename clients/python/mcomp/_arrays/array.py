@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 from .._data.calls import move, multi
 from .._data.epochs import transfer
 from ..errors import FailedPrecondition
-from .chained_assignment import is_forgotten
-from .strided import Moves, Strided, as_tuple
+from .chained_assignment import is_chained_assignment
+from .strided import Transfers, Strided, as_tuple
 
 import numpy as np  # behind _strided, which says what to do without it
 
@@ -110,7 +110,7 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         any more, but call this again: the old memory is gone, and where /dev/shm is full, reading it ends the program (SIGBUS).
         Raises :class:`FailedPrecondition`, with the reason, if this program cannot read that memory.
         """
-        plain = self._plain()
+        plain = self._in_address_order()
         extent = sum((length - 1) * stride for length, stride in zip(plain.shape, plain.strides)) + self.dtype.itemsize if self.size else 0
         node, offset = divmod(plain.address, self.grid.config.segment_size)
         if offset + extent > self.grid.config.segment_size:
@@ -134,7 +134,7 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         self._do(self.reading(found), False)
         return found
 
-    def _do(self, moves: Moves, write: bool) -> None:
+    def _do(self, moves: Transfers, write: bool) -> None:
         config = self.grid.config
         for places in moves:
             if write and self.takes_end:
@@ -232,7 +232,7 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         return result
 
     def __getitem__(self, key: Any) -> Any:
-        if not self.views and is_forgotten(sys._getframe(1)):
+        if not self.views and is_chained_assignment(sys._getframe(1)):
             raise TypeError("this would change a copy of what a[...] reads, and not the grid: write a[i, j] = value in place of a[i][j] = value, or make the "
                             "array with views=True")
         part = self._part(self.select(key))

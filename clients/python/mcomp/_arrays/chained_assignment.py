@@ -1,34 +1,34 @@
 # SPDX-License-Identifier: Apache-2.0
-"""``a[3][5] = 1`` on an array of numpy changes a, since ``a[3]`` is a view. On an array in the grid it would change what was read, and forget it at once.
-The instructions behind ``a[3]`` tell the two apart from ``row = a[3]``, whose owner may do with it what he likes."""
+"""Detects chained assignment. In NumPy, ``a[3][5] = 1`` changes ``a``, because ``a[3]`` is a view. On a grid array it would only change a temporary copy.
+The caller's bytecode after ``a[3]`` distinguishes this from ``row = a[3]``, which is legitimate."""
 from __future__ import annotations
 
 import dis
 import functools
 from types import CodeType, FrameType
 
-READS = ("BINARY_SUBSCR", "BINARY_SLICE")
-VIEWS = ("T", "flat", "real", "imag")  # to write to them writes to the array
-CHANGES = ("fill", "partition", "put", "sort")  # methods that change the array
-ATTRIBUTES = ("LOAD_ATTR", "LOAD_METHOD")
+SUBSCRIPT_OPS = ("BINARY_SUBSCR", "BINARY_SLICE")
+VIEW_ATTRIBUTES = ("T", "flat", "real", "imag")  # attributes that are writable views
+MUTATING_METHODS = ("fill", "partition", "put", "sort")  # methods that modify an array in place
+ATTRIBUTE_OPS = ("LOAD_ATTR", "LOAD_METHOD")
 
 
-def is_forgotten(caller: FrameType) -> bool:
-    """Whether the caller changes what it reads at this moment, without keeping it."""
-    return _is_forgotten(caller.f_code, caller.f_lasti)
+def is_chained_assignment(caller: FrameType) -> bool:
+    """Returns true if the caller is about to modify the value that it is reading, without storing it."""
+    return _is_chained_at(caller.f_code, caller.f_lasti)
 
 
-def _is_read(one: dis.Instruction) -> bool:
-    return one.opname in READS or (one.opname == "BINARY_OP" and one.argrepr == "[]")
+def _is_subscript(one: dis.Instruction) -> bool:
+    return one.opname in SUBSCRIPT_OPS or (one.opname == "BINARY_OP" and one.argrepr == "[]")
 
 
 @functools.lru_cache(maxsize=1024)
-def _is_forgotten(code: CodeType, at: int) -> bool:
+def _is_chained_at(code: CodeType, at: int) -> bool:
     instructions = list(dis.get_instructions(code))
     here = max(number for number, one in enumerate(instructions) if one.offset <= at)
-    if not _is_read(instructions[here]):
+    if not _is_subscript(instructions[here]):
         return False
-    above = 0  # values on the stack that lie on the one that was read
+    above = 0  # number of stack values above the one that was read
     for one in instructions[here + 1:]:
         name = one.opname
         if name in ("STORE_SUBSCR", "DELETE_SUBSCR"):
@@ -36,16 +36,16 @@ def _is_forgotten(code: CodeType, at: int) -> bool:
         if name == "STORE_SLICE":
             return above == 2
         if name == "DUP_TOP_TWO" or (name == "COPY" and one.arg == above + 1 > 1):
-            return True  # a[3][5] += 1 reads and writes there
-        if above == 0 and name in ATTRIBUTES:
-            if one.argval in CHANGES:
+            return True  # augmented assignment, such as a[3][5] += 1
+        if above == 0 and name in ATTRIBUTE_OPS:
+            if one.argval in MUTATING_METHODS:
                 return True
-            if one.argval not in VIEWS:
+            if one.argval not in VIEW_ATTRIBUTES:
                 return False
             continue
         if one.opcode in dis.hasjrel or one.opcode in dis.hasjabs or (above == 0 and not name.startswith(("LOAD_", "PUSH_"))):
             return False
         above += dis.stack_effect(one.opcode, one.arg, jump=False)
-        if above < 1 and not (above == 0 and _is_read(one)):  # a part of it is still a view
+        if above < 1 and not (above == 0 and _is_subscript(one)):  # indexing it again still gives a view
             return False
     return False

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Where the elements of an array lie among bytes, and which ranges a part of it takes. Knows no grid."""
+"""Strided array layout: maps slices of an array to byte ranges. Does no I/O."""
 from __future__ import annotations
 
 import math
@@ -15,21 +15,21 @@ try:
 except ImportError as _error:
     raise ImportError("arrays need numpy, which is not installed: pip install numpy, or apt-get install python3-numpy") from _error
 
-GAP_BYTES = 512  # what lies between two short runs is read along if it is no longer: that is cheaper than a range for each
-RUN_BYTES = 4096  # from here on a run is not short
-RUNS_MAX = 32768  # at a time
+GAP_BYTES = 512  # a gap up to this size between short runs is read too, which is cheaper than separate ranges
+RUN_BYTES = 4096  # runs below this size are short
+RUNS_MAX = 32768  # maximum number of runs in one batch
 
-Places = Sequence[tuple[int, memoryview]]  # addresses, and where their bytes go to or come from
-Moves = Generator[Places, None, None]  # one after the other; what is read is used when the next is asked for
-Me = TypeVar("Me", bound="Strided")
+Buffers = Sequence[tuple[int, memoryview]]  # (address, buffer) pairs to read into or write from
+Transfers = Generator[Buffers, None, None]  # yields batches; the caller must complete each before requesting the next
+SelfT = TypeVar("SelfT", bound="Strided")
 
 
 def as_tuple(key: Any) -> tuple[Any, ...]:
-    """Of keys, one for each axis."""
+    """Normalizes an index to a tuple."""
     return key if isinstance(key, tuple) else (key,)
 
 
-def _index(key: Any) -> int:
+def _check_index(key: Any) -> int:
     if isinstance(key, (bool, np.bool_)) or not hasattr(key, "__index__") or isinstance(key, np.ndarray):
         raise TypeError(f"an array in the grid takes integers, slices, ..., None and names of fields as indices, not {type(key).__name__}: "
                         "read a slice, and index what you get")
@@ -37,15 +37,15 @@ def _index(key: Any) -> int:
 
 
 class Strided:
-    """An array as numpy has it: an address, and for each axis a length and the distance of its elements in bytes."""
+    """The layout of an array, as in NumPy: an address, and a length and a stride in bytes for each axis."""
 
-    address: int  #: of the element whose indices are all 0
+    address: int  #: address of the element whose indices are all 0
     shape: tuple[int, ...]
     strides: tuple[int, ...]
     dtype: np.dtype[Any]
 
     def lay_out(self, whole: Sized, address: int, shape: int | Sequence[int], dtype: Any) -> None:
-        """In C order from an address on. Raises OutOfRange, TypeError, ValueError."""
+        """Sets up a C-order layout at the address. Raises OutOfRange, TypeError or ValueError."""
         self.dtype = np.dtype(dtype)
         self.shape = (shape,) if isinstance(shape, int) else tuple(map(operator.index, shape))
         if self.dtype.hasobject or not self.dtype.itemsize:
@@ -70,7 +70,7 @@ class Strided:
 
     @property
     def nbytes(self) -> int:
-        """Bytes of all elements."""
+        """Total size of the elements in bytes."""
         return self.size * self.dtype.itemsize
 
     def __len__(self) -> int:
@@ -78,15 +78,15 @@ class Strided:
             raise TypeError("an array without dimensions has no length")
         return self.shape[0]
 
-    # ---- parts ----
+    # ---- indexing ----
 
     def select(self, key: Any) -> Strided:
-        """What a key selects. Names among the indices are those of a record's field, and of fields within it. Raises TypeError, IndexError, ValueError."""
+        """Returns the layout of ``self[key]``. Strings in the key select record fields, nested in order. Raises TypeError, IndexError or ValueError."""
         keys, found = as_tuple(key), Strided()
         address, axis = self.address, 0
         shape: list[int] = []
         strides: list[int] = []
-        for one in self._complete(tuple(one for one in keys if not isinstance(one, str))):
+        for one in self._expand_keys(tuple(one for one in keys if not isinstance(one, str))):
             if one is None:
                 shape.append(1)
                 strides.append(0)
@@ -106,11 +106,11 @@ class Strided:
         found.address, found.shape, found.strides, found.dtype = address, tuple(shape), tuple(strides), self.dtype
         for one in keys:
             if isinstance(one, str):
-                found._enter(one)
+                found._select_field(one)
         return found
 
-    def _enter(self, name: str) -> None:
-        """Become the same with this field of each record."""
+    def _select_field(self, name: str) -> None:
+        """Narrows the layout in place to one field of each record."""
         fields = self.dtype.fields
         if fields is None:
             raise TypeError(f"no field of name {name!r}: an array of {self.dtype} takes integers, slices, ... and None as indices")
@@ -123,9 +123,9 @@ class Strided:
             self.strides += tuple(math.prod(shape[axis + 1:]) * self.dtype.itemsize for axis in range(len(shape)))
             self.shape += shape
 
-    def _complete(self, keys: tuple[Any, ...]) -> tuple[Any, ...]:
-        """With one key for each axis, and None for the new ones."""
-        keys = tuple(one if one is None or one is ... or isinstance(one, slice) else _index(one) for one in keys)
+    def _expand_keys(self, keys: tuple[Any, ...]) -> tuple[Any, ...]:
+        """Expands the keys to one per axis, plus None for each new axis."""
+        keys = tuple(one if one is None or one is ... or isinstance(one, slice) else _check_index(one) for one in keys)
         axes = sum(one is not None and one is not ... for one in keys)
         dots = [at for at, one in enumerate(keys) if one is ...]
         if axes > self.ndim or len(dots) > 1:
@@ -134,48 +134,48 @@ class Strided:
         return keys[:at] + (slice(None),) * (self.ndim - axes) + keys[at + 1:]
 
     def is_same(self, other: Strided) -> bool:
-        """Both are the same elements in the same order."""
+        """Returns true if both layouts cover the same elements in the same order."""
         return (self.address, self.shape, self.strides, self.dtype) == (other.address, other.shape, other.strides, other.dtype)
 
-    # ---- bytes ----
+    # ---- transfers ----
 
-    def reading(self, into: np.ndarray[Any, Any]) -> Moves:
-        """Read all into an array of the same shape, and of any strides and type."""
+    def reading(self, into: np.ndarray[Any, Any]) -> Transfers:
+        """Yields the transfers that read all elements into an array of the same shape, with any strides and type."""
         if not self.size:
             return
-        plain, turned = self._plain(), self._turn(into)
-        direct = into.flags.c_contiguous and into.dtype == self.dtype and plain.is_same(self)
-        block = into if direct else np.empty(plain.shape, self.dtype)
-        yield from plain._move(block, False)
+        ordered, reordered = self._in_address_order(), self._reorder(into)
+        direct = into.flags.c_contiguous and into.dtype == self.dtype and ordered.is_same(self)
+        block = into if direct else np.empty(ordered.shape, self.dtype)
+        yield from ordered._transfer(block, False)
         if not direct:
-            turned[...] = block
+            reordered[...] = block
 
-    def writing(self, value: Any) -> Moves:
-        """Write what numpy would."""
-        given = np.zeros(self.shape, self.dtype) if self.dtype.fields else np.empty(self.shape, self.dtype)  # records may have gaps between their fields
+    def writing(self, value: Any) -> Transfers:
+        """Yields the transfers that write `value`, broadcast as NumPy would."""
+        given = np.zeros(self.shape, self.dtype) if self.dtype.fields else np.empty(self.shape, self.dtype)  # zero the padding between record fields
         given[...] = value
         if self.size:
-            yield from self._plain()._move(np.ascontiguousarray(self._turn(given)), True)
+            yield from self._in_address_order()._transfer(np.ascontiguousarray(self._reorder(given)), True)
 
-    def _axes(self) -> list[int]:
-        """Those whose elements lie farthest apart first."""
+    def _axes_by_stride(self) -> list[int]:
+        """Returns the axes, sorted by decreasing absolute stride."""
         return sorted(range(self.ndim), key=lambda axis: -abs(self.strides[axis]))
 
-    def _plain(self) -> Strided:
-        """The same elements in the order of their addresses."""
-        found, axes = Strided(), self._axes()
+    def _in_address_order(self) -> Strided:
+        """Returns a layout of the same elements in address order."""
+        found, axes = Strided(), self._axes_by_stride()
         found.dtype, found.shape, found.strides = self.dtype, tuple(self.shape[axis] for axis in axes), tuple(abs(self.strides[axis]) for axis in axes)
         found.address = self.address + sum((length - 1) * stride for length, stride in zip(self.shape, self.strides) if stride < 0 < length)
         return found
 
-    def _turn(self, array: np.ndarray[Any, Any]) -> np.ndarray[Any, Any]:
-        """An array of our shape in the order of _plain()."""
+    def _reorder(self, array: np.ndarray[Any, Any]) -> np.ndarray[Any, Any]:
+        """Returns a view of `array`, which has this shape, in the order of _in_address_order()."""
         backward: Any = (*(slice(None, None, -1 if stride < 0 else 1) for stride in self.strides), ...)
-        turned: np.ndarray[Any, Any] = array[backward].transpose(self._axes())
-        return turned
+        reordered: np.ndarray[Any, Any] = array[backward].transpose(self._axes_by_stride())
+        return reordered
 
-    def _move(self, data: np.ndarray[Any, Any], write: bool) -> Moves:
-        """Between elements in the order of their addresses and an array in C order. Both are runs that lie one behind the other among the bytes, too."""
+    def _transfer(self, data: np.ndarray[Any, Any], write: bool) -> Transfers:
+        """Yields the transfers between this layout, which must be in address order, and a C-order array. Contiguous elements form one range."""
         strides = self.strides
         run, outer = self.dtype.itemsize, self.ndim
         while outer and (self.shape[outer - 1] == 1 or strides[outer - 1] == run):
@@ -185,25 +185,25 @@ class Strided:
         if run == len(view):
             yield [(self.address, view)]
             return
-        near = not write and run < RUN_BYTES and strides[outer - 1] - run <= GAP_BYTES
+        merge_gaps = not write and run < RUN_BYTES and strides[outer - 1] - run <= GAP_BYTES
         count = len(view) // run
         for first in range(0, count, RUNS_MAX):
             index = np.unravel_index(np.arange(first, min(first + RUNS_MAX, count)), self.shape[:outer])
             addresses = np.full(len(index[0]), self.address)
             for one, stride in zip(index, strides):
                 addresses += one * stride
-            there = view[first * run:(first + len(addresses)) * run]
-            if near:
-                yield from _read_near(addresses, run, there)
+            batch = view[first * run:(first + len(addresses)) * run]
+            if merge_gaps:
+                yield from _read_with_gaps(addresses, run, batch)
             else:
-                yield [(place, there[at * run:(at + 1) * run]) for at, place in enumerate(addresses.tolist())]
+                yield [(place, batch[at * run:(at + 1) * run]) for at, place in enumerate(addresses.tolist())]
 
 
-def _read_near(addresses: np.ndarray[Any, Any], run: int, to: memoryview) -> Moves:
-    """Read short runs together with the gaps between them."""
-    begins = np.append(0, np.flatnonzero(np.diff(addresses) > run + GAP_BYTES) + 1)  # behind longer gaps
+def _read_with_gaps(addresses: np.ndarray[Any, Any], run: int, to: memoryview) -> Transfers:
+    """Reads short runs together with the small gaps between them, then extracts the runs."""
+    begins = np.append(0, np.flatnonzero(np.diff(addresses) > run + GAP_BYTES) + 1)  # indices of the runs that follow a large gap
     starts, ends = addresses[begins], np.append(addresses[begins[1:] - 1], addresses[-1]) + run
-    offsets = np.cumsum(ends - starts) - (ends - starts)  # in the block, which has no longer gaps
+    offsets = np.cumsum(ends - starts) - (ends - starts)  # positions in the buffer, which omits large gaps
     block = np.empty(int((ends - starts).sum()), "u1")
     yield [(start, block.data[at:at + end - start]) for start, end, at in zip(starts.tolist(), ends.tolist(), offsets.tolist())]
     at = addresses - np.repeat(starts - offsets, np.diff(np.append(begins, len(addresses))))

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Arrays in the grid for asyncio, and arrays in snapshot files."""
+"""The asyncio grid array, and the read-only array in a snapshot file."""
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from .._data.calls import move, multi
 from .._data.epochs import transfer
 from .array import GridArray, check_out, takes_end
-from .strided import Moves, Strided
+from .strided import Transfers, Strided
 
 import numpy as np
 
@@ -18,19 +18,19 @@ if TYPE_CHECKING:
 
 
 class AsyncGridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
-    """Bytes of the grid as an array in C order, for asyncio. Made by :meth:`mcomp.aio.Grid.array`.
+    """A C-order array in the grid, for asyncio. Created by :meth:`mcomp.aio.Grid.array`.
 
-    ``a[key]`` is a view, as in numpy, and reads nothing. ``await a[key].read()`` gives an array of numpy, or a scalar, and ``await a[key].write(value)``
-    writes. What would have to read without ``await``, such as ``a + 1``, is refused.
+    ``a[key]`` is a view, as in NumPy, and reads nothing. ``await a[key].read()`` returns a NumPy array or a scalar, and ``await a[key].write(value)``
+    writes. Operations that would have to read without ``await``, such as ``a + 1``, raise TypeError.
     """
 
     def __init__(self, grid: Grid, address: int, shape: int | Sequence[int], dtype: Any, region: Region | None = None) -> None:
         self.grid = grid
-        self.region = region  # that it lies in; None: it was made for an address
+        self.region = region  # the containing region, or None if the array was opened by address
         self.lay_out(grid.config, address, shape, dtype)
-        self.takes_end = region is None and takes_end(grid, self)  # parts have it from the whole
+        self.takes_end = region is None and takes_end(grid, self)  # true if it overlaps the directory's space; views inherit this
 
-    async def _do(self, moves: Moves, write: bool) -> None:
+    async def _do(self, moves: Transfers, write: bool) -> None:
         config = self.grid.config
         for places in moves:
             if write and self.takes_end:
@@ -43,13 +43,13 @@ class AsyncGridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
                 await self.grid._run(multi(config, () if write else places, places if write else ()), None)
 
     async def read(self, *, out: np.ndarray[Any, Any] | None = None) -> Any:
-        """As :meth:`mcomp.GridArray.read`."""
+        """Like :meth:`mcomp.GridArray.read`."""
         found = check_out(self, out)
         await self._do(self.reading(found), False)
         return found if found.ndim or out is not None else found[()]
 
     async def write(self, value: Any) -> None:
-        """Write what ``a[...] = value`` would in numpy."""
+        """Write ``value``, as ``a[...] = value`` would in NumPy."""
         await self._do(self.writing(value), True)
 
     def __getitem__(self, key: Any) -> AsyncGridArray:
@@ -73,15 +73,15 @@ class AsyncGridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
 
 
 class SnapshotArray(GridArray):
-    """Bytes of a snapshot as an array in C order. Made by :meth:`mcomp.Snapshot.array`. Its parts are views, as those of a :class:`GridArray` with
-    ``views=True``. It cannot be written to."""
+    """A read-only C-order array in a snapshot. Created by :meth:`mcomp.Snapshot.array`. Slices are views, like those of a :class:`GridArray` with
+    ``views=True``."""
 
     def __init__(self, snapshot: Snapshot, address: int, shape: int | Sequence[int], dtype: Any) -> None:  # pylint: disable=super-init-not-called
         self.snapshot = snapshot
         self.views = True
         self.lay_out(snapshot, address, shape, dtype)
 
-    def _do(self, moves: Moves, write: bool) -> None:
+    def _do(self, moves: Transfers, write: bool) -> None:
         if write:
             raise ValueError("assignment destination is read-only: it lies in a snapshot")
         for places in moves:
@@ -89,5 +89,5 @@ class SnapshotArray(GridArray):
                 self.snapshot.readinto(address, view)
 
     def memory(self) -> np.ndarray[Any, Any]:
-        """Only the bytes of a grid lie in memory."""
+        """Always raises TypeError: a snapshot cannot be mapped like a node's memory."""
         raise TypeError("a snapshot has no memory: use read()")

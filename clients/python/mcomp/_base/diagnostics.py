@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What nodes tell of their memory and their work, as values of Python."""
+"""Python types for what nodes report about their memory and their requests: write maps, latency statistics and diagnoses."""
 from __future__ import annotations
 
 import dataclasses
@@ -12,32 +12,32 @@ PAGE_BYTES, CELLS_MAX = 4096, 65536
 
 
 class MapCell(NamedTuple):
-    """A part of the grid. The numbers outlive the servers, as the bytes do."""
+    """Write statistics for one range of the grid. Like the data, they survive a restart of the server."""
 
-    writes: int  #: that touched a page (4096 bytes) of it; one that touched several counts for each
-    last_write_s: int  #: the last of them, in seconds since 1970 by the node's clock; 0: never
-    pages_written: int  #: that were ever written to
-    pages_changed: int  #: that were written to since the snapshot of ``since_round``
+    writes: int  #: number of writes, counted once for each 4096-byte page that they touched
+    last_write_s: int  #: Unix time of the last write by the node's clock, or 0 if there was none
+    pages_written: int  #: number of pages that were ever written
+    pages_changed: int  #: number of pages written since the snapshot of ``since_round``
 
 
 class WriteMap(NamedTuple):
-    """Which memory was written to."""
+    """A map of where the grid's memory was written."""
 
-    cells: list[MapCell]  #: in the order of addresses
-    now_s: int  #: the node's clock
+    cells: list[MapCell]  #: sorted by address
+    now_s: int  #: current Unix time by the node's clock
 
 
-def take_map(message: Any) -> WriteMap:
-    """From the message MapResult."""
+def parse_write_map(message: Any) -> WriteMap:
+    """Converts a MapResult message."""
     return WriteMap(list(map(MapCell, message.writes, message.last_write_s, message.pages_written, message.pages_changed)), message.now_s)
 
 
 @dataclasses.dataclass(frozen=True)
 class Latency:
-    """How long requests took: a histogram. Those of several nodes or operations can be added."""
+    """A histogram of request latencies. Histograms of several nodes or operations can be combined with ``+``."""
 
-    sum_ns: int = 0  #: of all of them
-    buckets: tuple[tuple[int, int], ...] = ()  #: (below_ns, count): so many took less than this, and not less than the bound before it
+    sum_ns: int = 0  #: sum of all latencies
+    buckets: tuple[tuple[int, int], ...] = ()  #: (below_ns, count) pairs: each counts the latencies from the previous bound up to below_ns
 
     @property
     def count(self) -> int:
@@ -51,7 +51,7 @@ class Latency:
         return Latency(self.sum_ns + other.sum_ns, tuple(sorted(counts.items())))
 
     def since(self, before: Latency) -> Latency:
-        """Without those of the same histogram as it was earlier. If the server was started anew meanwhile, all came since."""
+        """Returns this histogram minus an earlier sample of it. If the server restarted in between, returns it unchanged."""
         counts = dict(self.buckets)
         for below_ns, count in before.buckets:
             counts[below_ns] = counts.get(below_ns, 0) - count
@@ -60,56 +60,56 @@ class Latency:
         return Latency(self.sum_ns - before.sum_ns, tuple((below_ns, count) for below_ns, count in sorted(counts.items()) if count))
 
     def percentile(self, percent: float) -> int:
-        """Nanoseconds within which so many percent of the requests were done, at most an eighth more than the truth; 0 if there were none."""
-        wanted = self.count * (percent / 100) * (1 - 1e-12)
+        """Returns the latency in nanoseconds at this percentile, or 0 if there were no requests. It overestimates by at most one eighth."""
+        rank = self.count * (percent / 100) * (1 - 1e-12)
         sums = itertools.accumulate(count for _, count in self.buckets)
-        return next((below_ns for (below_ns, _), seen in zip(self.buckets, sums) if seen >= wanted), 0)
+        return next((below_ns for (below_ns, _), seen in zip(self.buckets, sums) if seen >= rank), 0)
 
 
 @dataclasses.dataclass(frozen=True)
 class OperationStats:
-    """What a node's server has done since it started."""
+    """Statistics for one type of operation, since the node's server started."""
 
-    operation: str  #: "read", "write", "add", "cas", "execute" … as in the operation log
+    operation: str  #: name as in the operation log: "read", "write", "add", "cas", "execute" …
     count: OperationCount
-    latency: Latency  #: from the receipt of a request until its answer was given to the socket, or, where a worker made it, was ready
+    latency: Latency  #: from receiving a request until the response is written to the socket, or until a worker has prepared it
 
 
-def check_stats(message: Any) -> bool:
-    """The message StatsResult makes sense."""
+def are_stats_valid(message: Any) -> bool:
+    """Returns true if the histograms of a StatsResult message are well-formed."""
     return all(len(one.latency_below_ns) == len(one.latency_count) and list(one.latency_below_ns) == sorted(set(one.latency_below_ns))
                for one in message.operations)
 
 
-def take_stats(message: Any) -> list[OperationStats]:
-    """From the message StatsResult."""
+def parse_stats(message: Any) -> list[OperationStats]:
+    """Converts a StatsResult message."""
     return [OperationStats(one.operation, OperationCount(one.count.count, one.count.errors, one.count.bytes),
                            Latency(one.latency_sum_ns, tuple(zip(one.latency_below_ns, one.latency_count)))) for one in message.operations]
 
 
 @dataclasses.dataclass(frozen=True)
 class PeerState:
-    """How a node reaches another one."""
+    """The result of one node's attempt to connect to another."""
 
     node: int
-    round_trip_ns: int  #: of connecting; 0: it was not reached
-    problem: str  #: why not
+    round_trip_ns: int  #: time to connect, or 0 if the peer was unreachable
+    problem: str  #: why the peer was unreachable
 
 
 @dataclasses.dataclass(frozen=True)
 class Diagnosis:
-    """What usually goes wrong, as a node sees it."""
+    """A node's report on its environment, which covers the common causes of trouble."""
 
-    config_hash: int  #: differs where settings do
-    time_ns: int  #: the node's clock, nanoseconds since 1970
+    config_hash: int  #: hash of the settings; differs between nodes whose settings differ
+    time_ns: int  #: the node's clock, in nanoseconds since the Unix epoch
     shared_memory_bytes: int  #: size of /dev/shm
     shared_memory_free_bytes: int
-    huge_pages: str  #: what the kernel gives to shared memory: "never", "advise", "always" …; empty: it does not say
-    files_max: int  #: descriptors that the server may have open
-    peers: tuple[PeerState, ...]  #: every other node
+    huge_pages: str  #: the kernel's huge page policy for shared memory: "never", "advise", "always" …; empty if unknown
+    files_max: int  #: the server's limit on open file descriptors
+    peers: tuple[PeerState, ...]  #: one entry for each other node
 
 
-def take_diagnosis(message: Any) -> Diagnosis:
-    """From the message DiagnoseResult."""
+def parse_diagnosis(message: Any) -> Diagnosis:
+    """Converts a DiagnoseResult message."""
     values = {field.name: getattr(message, field.name) for field in dataclasses.fields(Diagnosis)[:-1]}
     return Diagnosis(**values, peers=tuple(PeerState(one.node, one.round_trip_ns, one.problem) for one in message.peers))

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Telling others what a grid does: hooks of the program, and the logger ``mcomp``."""
+"""Instrumentation: the application's hooks, and the ``mcomp`` logger."""
 from __future__ import annotations
 
 import sys
@@ -16,104 +16,104 @@ if TYPE_CHECKING:
 
 
 class CallInfo:
-    """A call of a grid, as hooks see it."""
+    """Describes one call of a grid to hooks."""
 
     def __init__(self, config: Config, operation: str, ranges: list[tuple[int, int]]) -> None:
         self.grid = config.grid  #: name of the grid
         self.operation = operation  #: name of the method: "read", "write", "fetch_add" …; "transaction" for commit()
-        self.ranges = ranges  #: (address, length) of what it reads or writes; of calls with several ranges only what they write
+        self.ranges = ranges  #: (address, length) pairs that the call accesses; for a call with several ranges, only those it writes
         nodes = {node for one in ranges for node, _, _ in config.by_node(*one)}
-        self.node = nodes.pop() if len(nodes) == 1 else None  #: on which all ranges lie; None: there are several, or it is not known
-        self.address = config.addresses[self.node] if self.node is not None else None  #: of that node's server
-        self.duration = 0.0  #: seconds, once it has ended
-        self.error: BaseException | None = None  #: that it has raised
-        self.kept: dict[Any, Any] = {}  #: what hooks want to find again when it ends, such as a span
+        self.node = nodes.pop() if len(nodes) == 1 else None  #: the node that stores all ranges, or None if there are several or it is unknown
+        self.address = config.addresses[self.node] if self.node is not None else None  #: address of that node's server
+        self.duration = 0.0  #: in seconds; set when the call ends
+        self.error: BaseException | None = None  #: the exception that the call raised, if any
+        self.kept: dict[Any, Any] = {}  #: storage for hooks, to keep state such as a span until the call ends
 
     def __repr__(self) -> str:
         return f"<mcomp call {self.operation} {self.ranges}, {self.duration:.6f} s" + (f", {self.error!r}>" if self.error else ">")
 
 
 class Hook:
-    """Is told what grids do, for metrics, traces and logs. Override what you need, and give it to :class:`Grid` as ``hooks=[…]``, or append it to
-    ``mcomp.hooks`` for all grids that are made from then on.
+    """Base class for observers of grids, for metrics, traces and logs. Override the methods you need. Pass the hook to :class:`Grid` as ``hooks=[…]``, or
+    append it to ``mcomp.hooks`` to observe all grids created afterwards.
 
-    The methods are called in the thread or event loop that makes the call, so they must not block. Their exceptions are logged, and change nothing.
+    The methods run in the thread or event loop that makes the call, so they must not block. Exceptions from them are logged and otherwise ignored.
     """
 
     def call_started(self, call: CallInfo) -> None:
-        """A call begins."""
+        """Called before a call starts."""
 
     def call_ended(self, call: CallInfo) -> None:
-        """It has ended: ``duration`` and ``error`` are known."""
+        """Called after a call has ended, with ``duration`` and ``error`` set."""
 
     def connection_made(self, grid: str, node: int, address: str) -> None:
-        """A connection to a node can be used."""
+        """Called when a connection to a node is ready for use."""
 
     def connection_lost(self, grid: str, node: int, address: str, reason: str) -> None:
-        """One that could be used has ended, or another could not be made."""
+        """Called when an established connection is lost, or an attempt to connect fails."""
 
 
-hooks: list[Hook] = []  #: of all grids that are made from now on
+hooks: list[Hook] = []  #: global hooks, added to every grid created afterwards
 
 
 def logger() -> logging.Logger:
-    """Of this package."""
-    import logging  # takes time to load
-    found = logging.getLogger("mcomp")
-    if not found.handlers:
-        found.addHandler(logging.NullHandler())  # what nobody wants to see is not printed either
-    return found
+    """Returns the package's logger."""
+    import logging  # imported lazily, since it is slow to load
+    log = logging.getLogger("mcomp")
+    if not log.handlers:
+        log.addHandler(logging.NullHandler())  # print nothing unless the application configures logging
+    return log
 
 
-def tell_failure(text: str, error: BaseException | None) -> None:
-    """Log an exception of the program's own code, or print it if the program has not set up logging: it must not vanish."""
-    import logging  # both take time to load
+def report_exception(text: str, error: BaseException | None) -> None:
+    """Logs an exception raised by application code. If logging is not configured, prints it to stderr so that it is not lost."""
+    import logging  # imported lazily, since both are slow to load
     import traceback
-    found = logger()
-    if found.propagate and logging.getLogger().handlers or any(not isinstance(one, logging.NullHandler) for one in found.handlers):
-        found.error("%s", text, exc_info=error)
+    log = logger()
+    if log.propagate and logging.getLogger().handlers or any(not isinstance(one, logging.NullHandler) for one in log.handlers):
+        log.error("%s", text, exc_info=error)
         return
     print(f"mcomp: {text}", file=sys.stderr)
     traceback.print_exception(error, file=sys.stderr)
 
 
-def _tell(method: Callable[..., None], *given: Any) -> None:
+def _call_hook(method: Callable[..., None], *args: Any) -> None:
     try:
-        method(*given)
+        method(*args)
     except Exception:  # pylint: disable=broad-except
         logger().exception("a hook failed")
 
 
-class Telling:
-    """Tells hooks of what is done in the block."""
+class HookScope:
+    """Context manager that reports the start and end of a call to hooks."""
 
-    def __init__(self, told: tuple[Hook, ...], config: Config, operation: str, ranges: list[tuple[int, int]]) -> None:
-        self.told, self.begin = told, 0.0
+    def __init__(self, observers: tuple[Hook, ...], config: Config, operation: str, ranges: list[tuple[int, int]]) -> None:
+        self.observers, self.begin = observers, 0.0
         self.info = CallInfo(config, operation, ranges)
 
     @classmethod
-    def of(cls, told: tuple[Hook, ...], config: Config, call: Call[Any]) -> Telling:
-        """A call that is about to be made. It is told only once."""
+    def for_call(cls, observers: tuple[Hook, ...], config: Config, call: Call[Any]) -> HookScope:
+        """Returns the scope for a call that is about to run, and marks the call so that it is reported only once."""
         call.is_told = True
         if call.move is not None:
             write, address, view, _ = call.move
-            return cls(told, config, call.operation or ("write" if write else "read"), [(address, len(view))])
-        return cls(told, config, call.operation or "transaction", list(call.changed))
+            return cls(observers, config, call.operation or ("write" if write else "read"), [(address, len(view))])
+        return cls(observers, config, call.operation or "transaction", list(call.changed))
 
     def __enter__(self) -> CallInfo:
-        for hook in self.told:
-            _tell(hook.call_started, self.info)
+        for hook in self.observers:
+            _call_hook(hook.call_started, self.info)
         self.begin = time.perf_counter()
         return self.info
 
     def __exit__(self, _kind: Any, error: BaseException | None, _trace: Any) -> None:
         self.info.duration, self.info.error = time.perf_counter() - self.begin, error
-        for hook in reversed(self.told):
-            _tell(hook.call_ended, self.info)
+        for hook in reversed(self.observers):
+            _call_hook(hook.call_ended, self.info)
 
 
-class Silence:
-    """Does nothing, where there are no hooks."""
+class NullScope:
+    """No-op replacement for HookScope, used when there are no hooks."""
 
     def __enter__(self) -> None:
         pass
@@ -122,21 +122,21 @@ class Silence:
         pass
 
 
-SILENCE = Silence()
+NULL_SCOPE = NullScope()
 
 
 def connection_made(conn: Connection) -> None:
-    """Tell all."""
+    """Notifies the hooks of a new connection."""
     engine, node, address = conn.engine, conn.node, str(conn.place.endpoint)
     grid = engine.config.grid
     for hook in engine.hooks:
-        _tell(hook.connection_made, grid, node, address)
+        _call_hook(hook.connection_made, grid, node, address)
 
 
-def connection_lost(conn: Connection, reason: str, matters: bool) -> None:
-    """Tell all. matters: somebody waits for an answer."""
+def connection_lost(conn: Connection, reason: str, has_requests: bool) -> None:
+    """Logs a lost connection and notifies the hooks. The message is a warning if `has_requests` is set, because a caller is then affected."""
     engine, node, address = conn.engine, conn.node, str(conn.place.endpoint)
     grid = engine.config.grid
-    (logger().warning if matters else logger().info)("grid %s: node %d (%s): %s", grid, node, address, reason)
+    (logger().warning if has_requests else logger().info)("grid %s: node %d (%s): %s", grid, node, address, reason)
     for hook in engine.hooks:
-        _tell(hook.connection_lost, grid, node, address, reason)
+        _call_hook(hook.connection_lost, grid, node, address, reason)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Connection strings: ``mcomp://HOST:PORT,HOST:PORT/GRID?timeout=10s``."""
+"""Parser for connection strings, such as ``mcomp://HOST:PORT,HOST:PORT/GRID?timeout=10s``."""
 from __future__ import annotations
 
 import os
@@ -11,16 +11,16 @@ from ..errors import FailedPrecondition, InvalidArgument
 
 SCHEME = "mcomp://"
 File = Union[str, "os.PathLike[str]", None]
-Files = tuple[File, File, File]  # the CA's certificate, our own, our key
-_TIMES = ("timeout", "connect_timeout")
+Files = tuple[File, File, File]  # paths of the CA certificate, the client certificate and its key
+_DURATION_OPTIONS = ("timeout", "connect_timeout")
 _BYTES_MAX = {"client_name": 64, "ca": PATH_BYTES_MAX, "cert": PATH_BYTES_MAX, "key": PATH_BYTES_MAX}
-_OPTIONS = (*_TIMES, *_BYTES_MAX)
+_OPTIONS = (*_DURATION_OPTIONS, *_BYTES_MAX)
 _UNITS_MS = {"ms": 1, "s": 1000, "min": 60000, "h": 3600000}
 _TIME_MS_MAX = 86400000  # 24h
 
 
 class Url(NamedTuple):
-    """What a connection string says."""
+    """A parsed connection string."""
 
     addresses: tuple[str, ...]
     grid: str = ""
@@ -32,35 +32,35 @@ class Url(NamedTuple):
     key: str | None = None
 
     def files(self, given: Files) -> Files:
-        """Those, and where there are none, its own."""
+        """Returns the given TLS files, with those of the connection string as defaults."""
         ca, cert, key = given
         return (ca or self.ca, *((cert, key) if cert or key else (self.cert, self.key)))
 
     def options(self, given: dict[str, Any]) -> dict[str, Any]:
-        """Those, and what this says besides."""
-        own = {"timeout": self.timeout, "connect_timeout": self.connect_timeout, "client_name": self.client_name}
-        return {**given, **{name: value for name, value in own.items() if given.get(name) is None}}
+        """Returns the given options, with those of the connection string as defaults."""
+        defaults = {"timeout": self.timeout, "connect_timeout": self.connect_timeout, "client_name": self.client_name}
+        return {**given, **{name: value for name, value in defaults.items() if given.get(name) is None}}
 
     def check_name(self, grid: str) -> None:
-        """Of the grid that the nodes belong to. Raises FailedPrecondition."""
+        """Raises FailedPrecondition if the connection string names a grid other than `grid`, the name that the nodes report."""
         if self.grid and self.grid != grid:
             raise FailedPrecondition(f'the connection string names grid "{self.grid}", and the nodes belong to grid "{grid}"')
 
 
 def is_url(config: Any) -> bool:
-    """Whether this is meant as a connection string, valid or not, rather than a path."""
+    """Returns true if `config` looks like a connection string, valid or not, rather than a path."""
     return isinstance(config, str) and re.match("[^/]*://", config) is not None
 
 
-def find(config: Any) -> Url | None:
-    """That of a grid's configuration: None stands for ``$MCOMP_URL`` if that is set. Raises InvalidArgument."""
+def find_url(config: Any) -> Url | None:
+    """Parses `config` if it is a connection string, or ``$MCOMP_URL`` if `config` is None. Otherwise returns None. Raises InvalidArgument."""
     if config is None and os.environ.get("MCOMP_URL"):
         return parse(os.environ["MCOMP_URL"], "MCOMP_URL")
     return parse(config) if is_url(config) else None
 
 
 def parse(text: str, name: str = "connection string") -> Url:
-    """Errors never quote it, since it may have a password by mistake. name: where it comes from, for them. Raises InvalidArgument."""
+    """Parses a connection string, or raises InvalidArgument with `name` as the prefix. Errors never quote the string, which might contain a password."""
     try:
         return _parse(text)
     except InvalidArgument as error:
@@ -90,7 +90,7 @@ def _check_text(text: str) -> None:
         _fail("its percent-encoded bytes are not text: write UTF-8 without control characters")
 
 
-def _addresses(text: str) -> tuple[str, ...]:
+def _parse_addresses(text: str) -> tuple[str, ...]:
     found: dict[str, int] = {}
     for number, one in enumerate(text.split(","), 1):
         if number > NODES_MAX:
@@ -105,7 +105,7 @@ def _addresses(text: str) -> tuple[str, ...]:
 
 
 def _strip_scheme(text: str) -> str:
-    """Returns what follows the scheme. Ignores white space around the text, and one pair of quotes, which ``docker run --env-file`` keeps."""
+    """Returns the text after the scheme. Ignores surrounding white space and one pair of quotes, which ``docker run --env-file`` keeps."""
     text = text.strip(" \t\r\n")
     if len(text) >= 2 and text[0] in "\"'" and text[-1] == text[0]:
         text = text[1:-1]
@@ -121,8 +121,8 @@ def _parse(text: str) -> Url:
     text = _strip_scheme(text)
     _check_text(text)
     front, _, rest = text.partition("?")
-    where, _, grid = front.partition("/")
-    addresses, grid = _addresses(_decode(where)), _decode(grid.removesuffix("/") or grid)
+    hosts, _, grid = front.partition("/")
+    addresses, grid = _parse_addresses(_decode(hosts)), _decode(grid.removesuffix("/") or grid)
     if grid and not _NAME.fullmatch(grid):
         _fail("the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, without a dot in front")
     options: dict[str, Any] = {}
@@ -132,10 +132,10 @@ def _parse(text: str) -> Url:
             _fail(f"option {number} is not NAME=VALUE")
         name = match[1]
         if name not in _OPTIONS:
-            _fail(f'unknown option "{name}": {_remedy(name)}')
+            _fail(f'unknown option "{name}": {_suggest_option(name)}')
         if name in options:
             _fail(f"{name} is given twice")
-        options[name] = _value(name, _decode(match[2]))
+        options[name] = _parse_value(name, _decode(match[2]))
     if ("cert" in options) != ("key" in options):
         _fail("cert and key belong together: give both")
     if "cert" in options and "ca" not in options:
@@ -143,8 +143,8 @@ def _parse(text: str) -> Url:
     return Url(addresses, grid, **options)
 
 
-def _value(name: str, text: str) -> str | float:
-    if name in _TIMES:
+def _parse_value(name: str, text: str) -> str | float:
+    if name in _DURATION_OPTIONS:
         match = re.fullmatch("([0-9]+)(ms|s|min|h)", text)
         time_ms = int(match[1][-20:]) * _UNITS_MS[match[2]] if match and len(match[1].lstrip("0")) <= 8 else 0
         if not 0 < time_ms <= _TIME_MS_MAX:
@@ -155,8 +155,8 @@ def _value(name: str, text: str) -> str | float:
     return text
 
 
-def _distance(a: str, b: str) -> int:
-    """Insertions, deletions, replacements and swaps of neighbours that make b out of a."""
+def _edit_distance(a: str, b: str) -> int:
+    """Returns the edit distance between a and b, counting insertions, deletions, substitutions and transpositions."""
     rows = [list(range(len(b) + 1))]
     for i, letter in enumerate(a, 1):
         row = [i]
@@ -168,9 +168,9 @@ def _distance(a: str, b: str) -> int:
     return rows[-1][-1]
 
 
-def _remedy(name: str) -> str:
-    """For an unknown option: the nearest one, if that is near enough."""
-    nearest = min(_OPTIONS, key=lambda known: _distance(name, known))
-    if _distance(name, nearest) <= max(1, (len(name) + 2) // 3):
+def _suggest_option(name: str) -> str:
+    """Returns a hint for an unknown option: the closest known name if it is similar enough, or else the list of options."""
+    nearest = min(_OPTIONS, key=lambda known: _edit_distance(name, known))
+    if _edit_distance(name, nearest) <= max(1, (len(name) + 2) // 3):
         return f"did you mean {nearest}?"
     return f"write {', '.join(_OPTIONS[:-1])} or {_OPTIONS[-1]}"

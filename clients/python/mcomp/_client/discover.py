@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Learning the configuration of a grid from its nodes: one tells all but the addresses of the others, and those come with the refusals of reads that belong to
-them."""
+"""Discovers a grid's configuration from its nodes. One node's status has everything except the other nodes' addresses. Those come from the WRONG_NODE errors
+that it returns for reads of their segments."""
 from __future__ import annotations
 
 import os
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from .._conn.engine import Engine
 
 
-class Unknown(Config):
-    """A grid of which only addresses are known, of one node or more. Connections claim nothing, and believe what they are told."""
+class SeedConfig(Config):
+    """A placeholder configuration that has only the addresses of one or more nodes. Its connections accept any node number and grid size."""
 
     def __init__(self, addresses: Sequence[str], files: Files, grid: str = "") -> None:  # pylint: disable=super-init-not-called
         ca, cert, key = files
@@ -30,22 +30,22 @@ class Unknown(Config):
         self.snapshot_addresses, self.second_addresses = (), (None,) * len(addresses)
         self.ca = os.path.abspath(ca) if ca else None
         if any(files) and not grid:
-            from .._conn.tls import grid_of  # takes time to load
+            from .._conn.tls import read_grid_name  # imported lazily, since it is slow to load
             cert = cert or os.environ.get("MCOMP_CERT")
             if not cert:
                 raise Unauthenticated("which certificate is yours? Give its files as cert and key, or name them in MCOMP_CERT and MCOMP_KEY")
-            self.grid = grid_of(cert)
+            self.grid = read_grid_name(cert)
 
 
 class _Discovery(PlainOp):
-    """Ask all nodes that are known for their state. The first that answers is asked where the others are."""
+    """Requests the status of all known nodes, then gets the other nodes' addresses from the first that responds."""
 
     nodes = 0
 
     def __init__(self, engine: Engine, timeout: float) -> None:
         super().__init__(engine, timeout)
-        self.found: dict[int, Endpoint] = {}
-        self.seconds: dict[int, Endpoint] = {}
+        self.addresses_by_node: dict[int, Endpoint] = {}
+        self.second_by_node: dict[int, Endpoint] = {}
         for number in range(len(engine.config.addresses)):
             self.add_piece(number, wire.STATUS)
 
@@ -59,35 +59,35 @@ class _Discovery(PlainOp):
     def take(self, piece: Piece, answer: wire.Answer) -> bool:
         if answer.kind != piece.kind or piece.kind != wire.STATUS:
             return False
-        told, given, number = answer.full.node_status, self.engine.config.addresses, piece.conn.node
-        if not told.node < told.nodes or not told.segment_size:
+        status, given, number = answer.full.node_status, self.engine.config.addresses, piece.conn.node
+        if not status.node < status.nodes or not status.segment_size:
             return False
         for other in list(self.pieces):
             if other is not piece:
                 self.withdraw(other)
-        if len(given) == told.nodes and told.node != number:
-            self.why = Why(Status.INVALID_ARGUMENT, f"it is node {told.node}: give the addresses of all nodes in their order, or that of one node", number)
+        if len(given) == status.nodes and status.node != number:
+            self.why = Why(Status.INVALID_ARGUMENT, f"it is node {status.node}: give the addresses of all nodes in their order, or that of one node", number)
             return True
-        self.nodes, self.value = told.nodes, (told.grid, told.segment_size)
-        self.found = dict(enumerate(given)) if len(given) == told.nodes else {}
+        self.nodes, self.value = status.nodes, (status.grid, status.segment_size)
+        self.addresses_by_node = dict(enumerate(given)) if len(given) == status.nodes else {}
         hello, is_pair = piece.conn.told, bool(piece.conn.told.second_address)
-        if is_pair and not self.note_place(told.node, hello):
+        if is_pair and not self.record_address(status.node, hello):
             return False
-        self.found.setdefault(told.node, given[number])
-        for node in range(told.nodes):
-            if node not in self.found or (is_pair and node != told.node):
-                self.add_piece(number, wire.READ, node * told.segment_size, 1).index = node
+        self.addresses_by_node.setdefault(status.node, given[number])
+        for node in range(status.nodes):
+            if node not in self.addresses_by_node or (is_pair and node != status.node):
+                self.add_piece(number, wire.READ, node * status.segment_size, 1).index = node
         return True
 
-    def note_place(self, node: int, told: Any) -> bool:
-        """Where a node is, says a grid that may know it by another address than we do; then we do not know where its second server is. False: that makes no
-        sense."""
+    def record_address(self, node: int, response: Any) -> bool:
+        """Records a node's addresses from a response. If the grid knows the node by a different address than the caller gave, its second address stays
+        unknown. Returns false if an address is malformed."""
         try:
-            address, second = parse_endpoint(told.address), parse_endpoint(told.second_address) if told.second_address else None
-            if self.found.setdefault(node, address) in (address, second):
-                self.found[node] = address
+            address, second = parse_endpoint(response.address), parse_endpoint(response.second_address) if response.second_address else None
+            if self.addresses_by_node.setdefault(node, address) in (address, second):
+                self.addresses_by_node[node] = address
                 if second is not None:
-                    self.seconds[node] = second
+                    self.second_by_node[node] = second
         except ValueError:
             return False
         return True
@@ -95,18 +95,19 @@ class _Discovery(PlainOp):
     def take_refusal(self, piece: Piece, answer: wire.Answer) -> bool:
         if piece.kind != wire.READ or answer.status != Status.WRONG_NODE:
             return False
-        if not self.note_place(piece.index, answer.full.wrong_node):
+        if not self.record_address(piece.index, answer.full.wrong_node):
             return False
         self.piece_done(piece)
         return True
 
     def finish(self) -> None:
-        if self.nodes and len(self.found) == self.nodes:
-            self.why = None  # of those in whose place another has answered
+        if self.nodes and len(self.addresses_by_node) == self.nodes:
+            self.why = None  # ignore errors from other nodes, since one has responded
             config = self.engine.config
-            longest = min(conn.max_message for conn in self.engine.connections.values() if conn.max_message)
+            max_bytes = min(conn.max_message for conn in self.engine.connections.values() if conn.max_message)
             nodes = range(self.nodes)
-            self.value = *self.value, [self.found[node] for node in nodes], longest, config.ca, (), [self.seconds.get(node) for node in nodes]
+            addresses, second_addresses = [self.addresses_by_node[node] for node in nodes], [self.second_by_node.get(node) for node in nodes]
+            self.value = *self.value, addresses, max_bytes, config.ca, (), second_addresses
         super().finish()
 
     def note(self, piece: Piece, outcome: Outcome) -> None:
@@ -114,15 +115,15 @@ class _Discovery(PlainOp):
 
 
 def discover() -> Call[Config]:
-    """To be run on a grid that is Unknown."""
+    """Returns the call that discovers the configuration. Run it on a grid with a SeedConfig."""
     return Call((), lambda engine, timeout: _Discovery(engine, timeout).begin(), lambda op: Config(*result(op))).named("connect")
 
 
-def learn(url: Url, files: Files, options: dict[str, Any]) -> Config:
-    """Ask the nodes at its addresses. Blocks. options: those of a grid that is made to ask."""
+def fetch_config(url: Url, files: Files, options: dict[str, Any]) -> Config:
+    """Fetches the configuration from the nodes in `url`. Blocks. `options` are passed to the temporary Grid that does this."""
     from .grid import Grid
     ca, cert, key = files = (files[0] or os.environ.get("MCOMP_CA"), *files[1:])
-    with Grid(Unknown(url.addresses, files, url.grid), ca=ca, cert=cert, key=key, **options) as asking:
-        config = asking._run(discover(), None)
+    with Grid(SeedConfig(url.addresses, files, url.grid), ca=ca, cert=cert, key=key, **options) as grid:
+        config = grid._run(discover(), None)
     url.check_name(config.grid)
     return config

@@ -14,29 +14,29 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
 from .._base.diagnostics import Diagnosis, OperationStats, WriteMap
-from .._base.hooks import Hook, Telling
-from .._base.portable import roomy_folder
+from .._base.hooks import Hook, HookScope
+from .._base.portable import large_temp_directory
 from .._base.status import NodeStatus, PreparedTransaction
 from .._base.url import File, Url, is_url
-from .._conn.line_locks import HELD_S, Turn, Turns
+from .._conn.line_locks import HOLD_MAX_S, LineLockRequest, LineLocks
 from .._data import calls
 from .._data import locks
 from .._data import regions as named
 from .._data.calls import Call, Data, Swap
 from .._data.locks import Lock, LockState, check_options
 from .._data.regions import RegionInfo
-from .._structures.dicts import Dictionaries
-from .._structures.jobs import Queues
+from .._structures.dicts import DictMixin
+from .._structures.jobs import QueueMixin
 from .._structures.leases import has_jobs, is_failing, return_jobs
-from .._structures.logs import Logs
+from .._structures.logs import LogMixin
 from ..errors import Closed, InvalidArgument, NotFound, TimedOut
 from .handles import Region, Transaction
-from .options import Options, Where, _grids
+from .options import Options, ConfigSource, _grids
 from .session import _Session, _move
 
 if TYPE_CHECKING:
     from .._arrays.array import GridArray
-    from .._snapshots.files import SnapshotFile, SnapshotList, Wanted
+    from .._snapshots.files import SnapshotFile, SnapshotList, SnapshotRef
     from .._snapshots.restore import Restored
     from ..snapshot import Snapshot
     from .locker import Locker
@@ -49,7 +49,7 @@ OF_ITS_OWN = ("_closed", "_locker", "_watches", "_sessions", "_idle", "_unmade",
 LOOK_AGAIN_S = 0.5  # who was to tell a waiting thread may have been interrupted just then
 
 
-class Grid(Dictionaries, Queues, Logs):
+class Grid(DictMixin, QueueMixin, LogMixin):
     """The memory of N machines as one array of bytes.
 
     ``config`` is the path of an mcomp.cfg, a :class:`Config`, a connection string such as ``mcomp://10.0.0.1:7100/GRID?timeout=5s``, or None for
@@ -83,7 +83,7 @@ class Grid(Dictionaries, Queues, Logs):
     _watches: set[weakref.ref[Watch]]
     _locker: Locker | None
 
-    def __init__(self, config: Where = None, *, timeout: float | None = None, connect_timeout: float | None = None,
+    def __init__(self, config: ConfigSource = None, *, timeout: float | None = None, connect_timeout: float | None = None,
                  max_sessions: int = SESSIONS_MAX, client_name: str | None = None, ca: File = None, cert: File = None, key: File = None,
                  same_memory: bool = False, retry_writes: bool = False, hooks: Iterable[Hook] = ()) -> None:
         if max_sessions < 1:
@@ -103,11 +103,11 @@ class Grid(Dictionaries, Queues, Logs):
         their order. Addresses of some nodes are asked together, and the first answer counts. The options are those of the class. A secured grid needs
         ``ca``, ``cert`` and ``key``, or ``$MCOMP_CA``, ``$MCOMP_CERT`` and ``$MCOMP_KEY``. A connection string may stand in place of the addresses.
         """
-        from .discover import learn
+        from .discover import fetch_config
         if len(addresses) == 1 and is_url(addresses[0]):
             return cls(addresses[0], ca=ca, cert=cert, key=key, **options)
         files = (ca or os.environ.get("MCOMP_CA"), cert, key)
-        return cls(learn(Url(addresses), files, options), ca=files[0], cert=cert, key=key, **options)
+        return cls(fetch_config(Url(addresses), files, options), ca=files[0], cert=cert, key=key, **options)
 
     @classmethod
     def _from_options(cls, options: Options) -> Grid:
@@ -246,11 +246,11 @@ class Grid(Dictionaries, Queues, Logs):
         while True:
             address = self.find_lock(place)
             check_options(name, lease)
-            end = time.monotonic() + self._options.seconds(timeout) if end is None else end
+            end = time.monotonic() + self._options.resolve_timeout(timeout) if end is None else end
             locker, ticket = self._get_locker(), locks.Ticket(address, shared, wait, name, lease, lost)
-            with self._options.telling("lock", [(address, 8)]):
+            with self._options.hook_scope("lock", [(address, 8)]):
                 try:
-                    locker.take(ticket, end - time.monotonic())
+                    locker.acquire(ticket, end - time.monotonic())
                     return Lock(self, ticket)
                 except BaseException as error:  # perhaps from a signal handler
                     locker.leave(ticket)
@@ -267,11 +267,11 @@ class Grid(Dictionaries, Queues, Logs):
 
     def watch_lock(self, place: str | int, *, seen: LockState | None = None, wait: float = 60.0, timeout: float | None = None) -> LockState:
         """Who has a lock: the leader, or the members. ``seen``: wait until it is another state than this, at most 60 s."""
-        return self._run(locks.watch(self.config, self.find_lock(place), seen.version if seen else 0, wait if seen else 0), timeout)
+        return self._run(locks.query_holders(self.config, self.find_lock(place), seen.version if seen else 0, wait if seen else 0), timeout)
 
     def find_lock(self, place: str | int, *, timeout: float | None = None) -> int:
         """The address of a lock. If there is no region of that name, one of 64 bytes is created."""
-        return self._steps(locks.find(self.config, place), timeout)
+        return self._steps(locks.resolve_address(self.config, place), timeout)
 
     def _get_locker(self) -> Locker:
         if self._locker is None:
@@ -288,25 +288,25 @@ class Grid(Dictionaries, Queues, Logs):
         """Have a snapshot of the current state taken, and wait until the file is on disk, in the folder of the node that is told. The time-out is how long the
         snapshot processes may be silent, not how long they take."""
         from .._snapshots import exchange, files  # they need asyncio
-        with self._options.telling("take_snapshot"):
-            return exchange.run_blocking(files.take(self._options, self._options.seconds(timeout)))
+        with self._options.hook_scope("take_snapshot"):
+            return exchange.run_blocking(files.take_snapshot(self._options, self._options.resolve_timeout(timeout)))
 
     def snapshots(self, *, timeout: float | None = None) -> SnapshotList:
         """The snapshot files that the nodes have, the newest first."""
         from .._snapshots import exchange, files
-        with self._options.telling("snapshots"):
-            return exchange.run_blocking(files.listing(self._options, self._options.seconds(timeout)))
+        with self._options.hook_scope("snapshots"):
+            return exchange.run_blocking(files.list_snapshots(self._options, self._options.resolve_timeout(timeout)))
 
-    def fetch_snapshot(self, file: Wanted, path: str | os.PathLike[str] = ".", *, timeout: float | None = None) -> str:
+    def fetch_snapshot(self, file: SnapshotRef, path: str | os.PathLike[str] = ".", *, timeout: float | None = None) -> str:
         """Copy a file that :meth:`snapshots` lists, by itself or by its name, from a node to this path, or into this folder. Returns the path. If the grid
         has a journal, a ``datetime`` names the data of that moment."""
         from .._snapshots import exchange, files
-        name, path = files.place(file, path, self.config.grid)
-        with self._options.telling("fetch_snapshot"):
-            exchange.run_blocking(files.fetch(self._options, name, path, self._options.seconds(timeout)))
+        name, path = files.resolve_paths(file, path, self.config.grid)
+        with self._options.hook_scope("fetch_snapshot"):
+            exchange.run_blocking(files.fetch_snapshot(self._options, name, path, self._options.resolve_timeout(timeout)))
         return path
 
-    def restore_snapshot(self, snapshot: Snapshot | Wanted | os.PathLike[str], *, timeout: float | None = None) -> Restored:
+    def restore_snapshot(self, snapshot: Snapshot | SnapshotRef | os.PathLike[str], *, timeout: float | None = None) -> Restored:
         """Replace all bytes of the grid by those of a snapshot, which is verified first; the rest of a larger grid becomes zero. The snapshot is the path of a
         file, or what :meth:`fetch_snapshot` takes, which is fetched first. In a grid of another shape, regions keep their names; if there is no room for
         the names, a RuntimeWarning says so.
@@ -318,7 +318,7 @@ class Grid(Dictionaries, Queues, Logs):
         from ..snapshot import Snapshot
         if not isinstance(snapshot, (Snapshot, str, os.PathLike)):
             import tempfile  # takes time to load
-            with tempfile.TemporaryDirectory(prefix="mcomp-", dir=roomy_folder()) as folder:
+            with tempfile.TemporaryDirectory(prefix="mcomp-", dir=large_temp_directory()) as folder:
                 return self.restore_snapshot(self.fetch_snapshot(snapshot, folder, timeout=timeout), timeout=timeout)
         if not isinstance(snapshot, Snapshot):
             with Snapshot(snapshot) as opened:
@@ -326,7 +326,7 @@ class Grid(Dictionaries, Queues, Logs):
         restoring.check_fits(snapshot, self.config)
         with copy.copy(self) as own:  # whose connections end with it: that opens nodes that were only closed
             nodes = [own.status(node, timeout=timeout) for node in range(self.config.nodes)]
-            if not restoring.unfinished(snapshot, nodes):
+            if not restoring.find_interrupted_restore(snapshot, nodes):
                 snapshot.verify()
             return own._run(restoring.restore(snapshot, nodes), timeout)
 
@@ -353,7 +353,7 @@ class Grid(Dictionaries, Queues, Logs):
 
     def regions(self, *, timeout: float | None = None) -> list[RegionInfo]:
         """All regions in the order of their addresses."""
-        return self._steps(named.names(self.config), timeout)
+        return self._steps(named.list_regions(self.config), timeout)
 
     def create_region(self, name: str, length: int | None = None, *, dtype: Any = None, shape: int | Sequence[int] | None = None,
                       alignment: int | None = None, node: int | None = None, at: int | None = None, exist_ok: bool = False,
@@ -364,7 +364,7 @@ class Grid(Dictionaries, Queues, Logs):
         ``exist_ok``: if there is such a region, with the same length, type and shape, that is the one. Raises :class:`AlreadyExists`,
         :class:`ResourceExhausted` if there is no room, :class:`InvalidArgument`.
         """
-        wanted = named.wish(self.config, name, length, dtype, shape, alignment, node, at)
+        wanted = named.region_spec(self.config, name, length, dtype, shape, alignment, node, at)
         return Region(self, self._steps(named.create(self.config, wanted, node, exist_ok), timeout))
 
     def grow_region(self, name: str, length: int, *, timeout: float | None = None) -> Region:
@@ -376,11 +376,11 @@ class Grid(Dictionaries, Queues, Logs):
         self._steps(named.drop(self.config, name), timeout)
 
     def _steps(self, steps: named.Steps[T], timeout: float | None) -> T:
-        return named.run(steps, self._run, self._options.seconds(timeout), for_all=False)
+        return named.run(steps, self._run, self._options.resolve_timeout(timeout), for_all=False)
 
     def _steps_within(self, steps: named.Steps[T], timeout: float | None) -> T:
         """All of them within the time-out."""
-        return named.run(steps, self._run, self._options.seconds(timeout), for_all=True)
+        return named.run(steps, self._run, self._options.resolve_timeout(timeout), for_all=True)
 
     # ---- sessions ----
 
@@ -446,7 +446,7 @@ class Grid(Dictionaries, Queues, Logs):
         self._lost: list[_Held] = []  # those of calls that ended, and were interrupted again while they gave back what they held
         self._waiting: deque[_Waiting] = deque()  # calls, in the order in which they came
         self._lock = threading.RLock()  # for those who serve the waiting
-        self._turns = Turns()
+        self._turns = LineLocks()
         _grids.add(self)
 
     def _serve(self) -> None:
@@ -493,16 +493,16 @@ class Grid(Dictionaries, Queues, Logs):
                     self._waiting.remove(waiting)
         return max(0.0, until - time.monotonic())
 
-    def _wait_for_turn(self, turn: Turn, bell: queue.SimpleQueue[None], call: Call[Any], timeout: float) -> float:
+    def _wait_for_turn(self, turn: LineLockRequest, bell: queue.SimpleQueue[None], call: Call[Any], timeout: float) -> float:
         """Before a transaction takes a session, of which those that wait need none. Returns how many of its seconds are left."""
         if self._turns.enter(turn):
             return timeout
         until = time.monotonic() + timeout
-        while not self._closed and not self._turns.has_come(turn):
+        while not self._closed and not self._turns.is_granted(turn):
             left = until - time.monotonic()
             if left <= 0:
                 raise TimedOut(f"timed out after {timeout:.6g} s waiting for earlier transactions of this grid object on the same bytes", spans=call.not_done())
-            _wait(bell, min(left, HELD_S))
+            _wait(bell, min(left, HOLD_MAX_S))
         return max(0.0, until - time.monotonic())
 
     def _give(self, held: _Held) -> None:
@@ -542,15 +542,15 @@ class Grid(Dictionaries, Queues, Logs):
 
     def _run(self, call: Call[T], timeout: float | None) -> T:
         if self._options.hooks and not call.is_told:
-            with Telling.of(self._options.hooks, self.config, call):
+            with HookScope.for_call(self._options.hooks, self.config, call):
                 return self._run(call, timeout)
         held = _HeldLong() if call.waits else _Held()
         turn = None
         try:
-            left = self._options.seconds(timeout)
+            left = self._options.resolve_timeout(timeout)
             if call.plan is not None and call.plan.takes_turns:
                 bell: queue.SimpleQueue[None] = queue.SimpleQueue()
-                turn = call.plan.turn = Turn(call.plan, lambda: bell.put(None))
+                turn = call.plan.turn = LineLockRequest(call.plan, lambda: bell.put(None))
                 left = self._wait_for_turn(turn, bell, call, left)
             left = self._take(held, call, left)
             session = held[0]

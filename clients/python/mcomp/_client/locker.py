@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Keeps the locks of a grid: an owner in the sense of docs/protocol.md, on connections of its own. Threads share its engine: whoever waits for a lock runs it,
-for himself and for all others. When nobody does, a thread of ours looks in now and then, so that the nodes hear of us whatever the program does, be it that its
-event loop stands still or that it computes."""
+"""Acquires and renews the locks of a grid object. It is one lock owner as defined in docs/protocol.md, and has its own connections.
+
+Threads share one engine: a thread that waits for a lock drives it on behalf of all. When none does, a background thread polls it, so that leases are renewed
+even if the application is busy or its event loop is blocked.
+"""
 from __future__ import annotations
 
 import atexit
@@ -18,28 +20,28 @@ from typing import TYPE_CHECKING, Any, Callable
 
 from .._base import wire
 from .._base.hooks import logger
-from .._base.portable import now_asleep as now
-from .._conn.line_locks import Turns
+from .._base.portable import boot_time as now
+from .._conn.line_locks import LineLocks
 from .._conn.ops import Piece, PlainOp
-from .._data.locks import ASKS, HELD, LEFT, Ticket
+from .._data.locks import PENDING, HELD, RELEASED, Ticket
 from ..errors import Closed, Error, Outcome, TimedOut
-from .session import BellSession, _move
+from .session import WakeableSession, _move
 
 if TYPE_CHECKING:
     from .._conn.connection import Connection
     from .._conn.engine import Engine
     from .options import Options
 
-LEASE_S = 10.0  # until the first answer
-RENEWALS = 3  # in a lease
-AGAIN_S = 0.1  # pause before what could not be done is tried again
-NAMES = {wire.TAKE: "take", wire.RELEASE: "release", wire.KEEP_OWNER: "keep_owner"}  # of fields
-LOOK_S = 0.25  # a lost connection must be there again within a second
-FOR_EVER = (1 << 32) - 1
+LEASE_S = 10.0  # assumed until the node reports the actual lease
+RENEWALS = 3  # renewals per lease period
+RETRY_S = 0.1  # pause before a retry
+REQUEST_FIELDS = {wire.TAKE: "take", wire.RELEASE: "release", wire.KEEP_OWNER: "keep_owner"}  # field in the Request message for each kind of request
+POLL_S = 0.25  # a lost connection must be restored within a second
+WAIT_FOREVER_MS = (1 << 32) - 1
 
 
 class _Request(PlainOp):
-    """To one node, and again whenever the connection is lost."""
+    """A lock request to one node. It is resent whenever the connection is lost."""
 
     sent_at = -math.inf
 
@@ -54,7 +56,7 @@ class _Request(PlainOp):
         self.sent_at = now()
         if self.begun is not None:
             self.fields["waited_us"] = int((self.sent_at - self.begun) * 1e6)
-        return [wire.frame(wire.Request(id=piece.id, timeout_ms=timeout_ms, **{NAMES[piece.kind]: self.fields}))]
+        return [wire.frame(wire.Request(id=piece.id, timeout_ms=timeout_ms, **{REQUEST_FIELDS[piece.kind]: self.fields}))]
 
     def take(self, piece: Piece, answer: wire.Answer) -> bool:
         if answer.kind != piece.kind:
@@ -66,122 +68,123 @@ class _Request(PlainOp):
         pass
 
 
-class Post:
-    """What we have at one node. Times are those of now()."""
+class NodeLockState:
+    """The owner's locks and lease at one node. Times are from now()."""
 
     def __init__(self, conn: Connection) -> None:
         self.conn = conn
-        self.held: dict[int, Ticket] = {}  # by number
-        self.asks = 0  # callers that wait for locks
-        self.epoch = conn.epoch  # of the connection on which the node knows them
+        self.held: dict[int, Ticket] = {}  # by ticket number
+        self.pending_count = 0  # number of acquire requests in flight
+        self.epoch = conn.epoch  # epoch of the connection on which the node knows these locks
         self.lease = LEASE_S
-        self.wanted = 0.0  # the lease that was asked for last, by this ticket; 0: none was. A new server learns it from each Take
+        self.requested_lease = 0.0  # the lease last requested, by ticket lease_number, or 0. Sent in every Take, in case the server is new
         self.lease_number = 0
-        self.end, self.renew = -math.inf, math.inf  # of the lease, as far as we know
-        self.keeping: _Request | None = None
+        self.end, self.renew = -math.inf, math.inf  # when the lease expires and when to renew it, by our estimate
+        self.renewal: _Request | None = None
 
     def set_lease(self, lease: float) -> None:
-        """The node may count with this one from now on."""
+        """Changes the lease duration. A shorter one takes effect at once, since the node may already apply it."""
         at = now()
         self.lease, self.end, self.renew = lease, min(self.end, at + lease), min(self.renew, at + lease / RENEWALS)
 
-    def heard(self, request: _Request) -> None:
-        """It was answered. One that has waited for a lock meanwhile renews nothing."""
+    def extend_lease(self, request: _Request) -> None:
+        """Extends the lease after a response. It counts from when the request was sent, so a request that waited long extends nothing."""
         if request.sent_at + self.lease > self.end:
             self.end, self.renew = request.sent_at + self.lease, request.sent_at + self.lease / RENEWALS
 
 
 class Locker:
-    """See above. The right to use the engine is in `free`, and moves at one stroke, as a grid's sessions do: an exception may come from a signal handler at
-    any time."""
+    """The lock manager of one grid object. A thread must hold the token from the list `free` to use the engine. The token is moved atomically, because a
+    signal handler may raise an exception at any point."""
 
     def __init__(self, options: Options) -> None:
         self.owner, self.numbers = os.urandom(16), itertools.count(1)
         self.name = f"{socket.gethostname()} {os.getpid()}"
-        self.posts: dict[int, Post] = {}
-        self.known: dict[int, Ticket] = {}  # by number: all that nodes may know
-        self.asked: deque[Callable[[], None]] = deque()  # what is to be done with the engine. Each may be done twice, if the first time was interrupted
-        self.session = BellSession(options, Turns())
+        self.nodes: dict[int, NodeLockState] = {}
+        self.tickets: dict[int, Ticket] = {}  # all tickets that a node may know, by number
+        self.actions: deque[Callable[[], None]] = deque()  # actions that need the engine. They must be idempotent: an interrupted one runs again
+        self.session = WakeableSession(options, LineLocks())
         self.free: list[Any] = [None]
-        self.lost: list[list[Any]] = []  # what those could not give back who were interrupted again
-        self.leader: int | None = None  # the thread that has it
-        self.waiting: dict[queue.SimpleQueue[Any], None] = {}  # of threads that would lead
-        self.guests: set[Ticket] = set()  # for which no thread waits
+        self.lost: list[list[Any]] = []  # token lists of threads that were interrupted while releasing the token
+        self.leader: int | None = None  # the thread that holds the token
+        self.waiting: dict[queue.SimpleQueue[Any], None] = {}  # wakeup queues of the threads that wait for the token
+        self.async_tickets: set[Ticket] = set()  # pending tickets for which no thread blocks
         self.broken = self.stopping = self.ended = False
         self.alarm: queue.SimpleQueue[None] = queue.SimpleQueue()
         self.thread = threading.Thread(target=self._run, name="mcomp-locks", daemon=True)
         self.thread.start()
-        atexit.register(self.close)  # so that others need not wait until the nodes miss us
+        atexit.register(self.close)  # release locks at exit, so that others need not wait for the lease to expire
 
-    # ---- from any thread ----
+    # ---- callable from any thread ----
 
-    def take(self, ticket: Ticket, timeout: float) -> None:
-        """Take a lock, and wait for it. leave() gives it up, at any time. Raises Error."""
-        bell: queue.SimpleQueue[Ticket | Error | None] = queue.SimpleQueue()
-        ticket.done = bell.put
-        self._ask(ticket, timeout)
-        found = None
-        while found is None:
-            led = self._use(lambda: self.stopping or not bell.empty(), math.inf)
-            if not led:
-                self.waiting[bell] = None
-                self.session.ring()
+    def acquire(self, ticket: Ticket, timeout: float) -> None:
+        """Blocks until the lock is acquired, or raises Error. leave() cancels or releases it at any time."""
+        wakeup: queue.SimpleQueue[Ticket | Error | None] = queue.SimpleQueue()
+        ticket.done = wakeup.put
+        self._submit(ticket, timeout)
+        outcome = None
+        while outcome is None:
+            has_driven = self._try_drive(lambda: self.stopping or not wakeup.empty(), math.inf)
+            if not has_driven:
+                self.waiting[wakeup] = None
+                self.session.wake_up()
             try:
-                found = bell.get(timeout=0 if led and not self.stopping else LOOK_S)
+                outcome = wakeup.get(timeout=0 if has_driven and not self.stopping else POLL_S)
             except queue.Empty:
                 if self.ended:
                     raise Closed("the grid is closed") from None
-        self.waiting.pop(bell, None)
-        if isinstance(found, Error):
-            raise found
+        self.waiting.pop(wakeup, None)
+        if isinstance(outcome, Error):
+            raise outcome
 
-    def take_later(self, ticket: Ticket, timeout: float, done: Callable[[Ticket | Error], None]) -> None:
-        """The same for those who do not wait: done() is called in some thread."""
-        def end(found: Ticket | Error) -> None:
-            self.guests.discard(ticket)
-            done(found)
-        ticket.done = end
-        self.guests.add(ticket)
-        self._ask(ticket, timeout)
-        self.session.ring()
+    def acquire_async(self, ticket: Ticket, timeout: float, done: Callable[[Ticket | Error], None]) -> None:
+        """Starts to acquire a lock without blocking. done() is called in an arbitrary thread."""
+        def finish(outcome: Ticket | Error) -> None:
+            self.async_tickets.discard(ticket)
+            done(outcome)
+        ticket.done = finish
+        self.async_tickets.add(ticket)
+        self._submit(ticket, timeout)
+        self.session.wake_up()
 
-    def _ask(self, ticket: Ticket, timeout: float) -> None:
+    def _submit(self, ticket: Ticket, timeout: float) -> None:
         if self.ended:
             raise Closed("the grid is closed")
         ticket.locker, ticket.deadline = self, time.monotonic() + timeout
-        self.asked.append(lambda: self._begin(ticket))
-        if not self.known or self.guests:
+        self.actions.append(lambda: self._start_acquire(ticket))
+        if not self.tickets or self.async_tickets:
             self.alarm.put(None)
 
     def leave(self, ticket: Ticket) -> None:
-        """Release it, or wait for it no more. Does nothing if that was done before."""
-        if ticket.state != LEFT and not self.ended:
-            self.guests.discard(ticket)
-            self.asked.append(lambda: self._leave(ticket))
-            if not self._use(lambda: False, None):
-                self.session.ring()
+        """Releases the lock, or cancels the wait for it. Idempotent."""
+        if ticket.state != RELEASED and not self.ended:
+            self.async_tickets.discard(ticket)
+            self.actions.append(lambda: self._leave(ticket))
+            if not self._try_drive(lambda: False, None):
+                self.session.wake_up()
 
     def close(self) -> None:
-        """Release all, and end the thread."""
+        """Releases all locks and stops the background thread."""
         self.stopping = True
         self.alarm.put(None)
-        self.session.ring()
-        if threading.get_ident() not in (self.leader, self.thread.ident):  # else this is called from a handler, and the end comes behind it
+        self.session.wake_up()
+        if threading.get_ident() not in (self.leader, self.thread.ident):  # otherwise we are in a handler, and the thread stops after it returns
             self.thread.join()
         atexit.unregister(self.close)
 
     def forget(self) -> None:
-        """In the child of a fork: the locks are the parent's."""
+        """Drops all state in the child of a fork. The locks remain the parent's."""
         self.ended = True
         atexit.unregister(self.close)
-        for post in self.posts.values():
-            post.end = -math.inf
+        for node_state in self.nodes.values():
+            node_state.end = -math.inf
         self.session.abandon()
 
-    # ---- using the engine ----
+    # ---- driving the engine ----
 
-    def _use(self, is_done: Callable[[], bool], seconds: float | None) -> bool:
-        """Work with the engine until that is so; with 0 once, with None only to send. False: another thread does, and is to be rung for."""
+    def _try_drive(self, is_done: Callable[[], bool], seconds: float | None) -> bool:
+        """Drives the engine until is_done(). With `seconds` 0 it polls once, and with None it only sends. Returns false if another thread holds the token;
+        the caller must then wake that thread."""
         held: list[Any] = []
         try:
             for one in list(self.lost):
@@ -190,7 +193,7 @@ class Locker:
             if not _move(self.free, held):
                 return False
             self.leader = threading.get_ident()
-            self._lead(is_done, seconds)
+            self._drive(is_done, seconds)
             return True
         finally:
             if held:
@@ -198,7 +201,7 @@ class Locker:
                     self.leader = None
                     _move(held, self.free)
                     self._wake_next()
-                except BaseException:  # again, in here
+                except BaseException:  # interrupted again, during this cleanup
                     self.lost.append(held)
                     raise
 
@@ -206,25 +209,25 @@ class Locker:
         try:
             self.waiting.popitem()[0].put(None)
         except KeyError:
-            if self.guests or self.stopping:
+            if self.async_tickets or self.stopping:
                 self.alarm.put(None)
 
-    def _lead(self, is_done: Callable[[], bool], seconds: float | None) -> None:
+    def _drive(self, is_done: Callable[[], bool], seconds: float | None) -> None:
         session = self.session
         try:
             while not is_done():
                 if self.broken or not session.engine.steady:
-                    self._repair()
+                    self._recover()
                 engine = session.engine
                 engine.steady = False
                 engine.tick()
-                while self.asked:
-                    self.asked[0]()
-                    self.asked.popleft()
-                due = min((self._look_after(post) for post in self.posts.values()), default=math.inf)
+                while self.actions:
+                    self.actions[0]()
+                    self.actions.popleft()
+                due = min((self._maintain_lease(node_state) for node_state in self.nodes.values()), default=math.inf)
                 engine.flush()
                 if seconds is not None:
-                    session.turn(min(seconds, max(0.0, due - now())))
+                    session.poll_once(min(seconds, max(0.0, due - now())))
                 engine.steady = True
                 if not seconds:
                     return
@@ -233,124 +236,126 @@ class Locker:
                 self.broken = True
                 session.settle()
 
-    def _repair(self) -> None:
-        """An exception came in the middle of something. Go on with another engine and what the tickets say."""
+    def _recover(self) -> None:
+        """Recovers from an exception that interrupted the engine: starts a new engine and rebuilds the requests from the tickets."""
         self.broken = True
         self.session.settle()
         engine = self.session.engine
         engine.steady = False
         engine.tick()
-        for node, post in self.posts.items():
-            post.conn, post.epoch, post.asks, post.keeping = engine.connection(node), -1, 0, None  # which has all claimed
-        for ticket in list(self.known.values()):
+        for node, node_state in self.nodes.items():
+            node_state.conn, node_state.pending_count, node_state.renewal = engine.connection(node), 0, None
+            node_state.epoch = -1  # reclaim all locks
+        for ticket in list(self.tickets.values()):
             ticket.claim = None
-            if ticket.state == ASKS:
-                self._ask_node(ticket)
-            elif ticket.state == LEFT:
+            if ticket.state == PENDING:
+                self._send_acquire(ticket)
+            elif ticket.state == RELEASED:
                 self._release(ticket)
-            elif not ticket.is_told:
+            elif not ticket.is_notified:
                 ticket.done(ticket)
         engine.steady = True
         self.broken = False
 
     def _run(self) -> None:
-        """When nobody else does, look in now and then, so that the nodes hear of us and lost connections are made again."""
+        """The background thread. While no other thread drives the engine, it polls it to renew leases and restore lost connections."""
         while not self.stopping:
-            if self.guests or self.known or self.asked:
-                self._use(lambda: False, 0)
-                self._use(lambda: self.stopping or not (self.guests or self.session.engine.pending), math.inf)
+            if self.async_tickets or self.tickets or self.actions:
+                self._try_drive(lambda: False, 0)
+                self._try_drive(lambda: self.stopping or not (self.async_tickets or self.session.engine.pending), math.inf)
             try:
-                self.alarm.get(timeout=LOOK_S if self.guests or self.known or self.asked else None)
+                self.alarm.get(timeout=POLL_S if self.async_tickets or self.tickets or self.actions else None)
             except queue.Empty:
                 pass
         held: list[Any] = []
-        while not _move(self.free, held):  # who leads ends now
+        while not _move(self.free, held):  # wait for the current leader to stop
             for one in list(self.lost):
                 _move(one, self.free)
-            self.session.ring()
+            self.session.wake_up()
             try:
-                self.alarm.get(timeout=AGAIN_S)
+                self.alarm.get(timeout=RETRY_S)
             except queue.Empty:
                 pass
         try:
-            self._lead(lambda: False, None)
+            self._drive(lambda: False, None)
         finally:
             self.ended = True
-            for post in self.posts.values():
-                self._say_end(post)
-            for ticket in self.known.values():
-                ticket.state = LEFT if ticket.state == HELD else ticket.state
-            self.session.close()  # and with it all that waits
+            for node_state in self.nodes.values():
+                self._release_all(node_state)
+            for ticket in self.tickets.values():
+                ticket.state = RELEASED if ticket.state == HELD else ticket.state
+            self.session.close()  # also cancels all pending requests
 
-    def _about(self, ticket: Ticket) -> dict[str, Any]:
-        """Fields of each message about a lock."""
+    def _lock_fields(self, ticket: Ticket) -> dict[str, Any]:
+        """Returns the fields that identify a lock in every request."""
         return {"address": ticket.address, "owner": self.owner, "ticket": ticket.number, "value": ticket.value, "memory": ticket.memory}
 
-    def _begin(self, ticket: Ticket) -> None:
-        if ticket.number or ticket.state == LEFT:  # begun already, or given up before
+    def _start_acquire(self, ticket: Ticket) -> None:
+        if ticket.number or ticket.state == RELEASED:  # already started, or cancelled
             return
         node = ticket.address // self.session.engine.config.segment_size
-        if node not in self.posts:
-            self.posts[node] = Post(self.session.engine.connection(node))
-        ticket.post, ticket.name = self.posts[node], self.name if ticket.name is None else ticket.name
+        if node not in self.nodes:
+            self.nodes[node] = NodeLockState(self.session.engine.connection(node))
+        ticket.node_state, ticket.name = self.nodes[node], self.name if ticket.name is None else ticket.name
         ticket.number = next(self.numbers)
-        self.known[ticket.number] = ticket
+        self.tickets[ticket.number] = ticket
         if ticket.lease:
-            ticket.post.wanted, ticket.post.lease_number = ticket.lease, ticket.number
-        self._ask_node(ticket)
+            ticket.node_state.requested_lease, ticket.node_state.lease_number = ticket.lease, ticket.number
+        self._send_acquire(ticket)
 
-    def _ask_node(self, ticket: Ticket) -> None:
-        post = ticket.post
-        post.asks += 1
-        post.set_lease(min(post.lease, post.wanted or math.inf))  # a longer one when the node has answered
-        fields = {**self._about(ticket), "shared": ticket.shared, "wait_ms": FOR_EVER if ticket.wait else 0, "name": ticket.name,
-                  "lease_ms": int(post.wanted * 1000)}
-        _Request(self.session.engine, ticket.deadline - self.session.engine.now, post.conn.node, wire.TAKE, fields, functools.partial(self._answered, ticket),
-                 ticket.begun)
+    def _send_acquire(self, ticket: Ticket) -> None:
+        node_state = ticket.node_state
+        node_state.pending_count += 1
+        node_state.set_lease(min(node_state.lease, node_state.requested_lease or math.inf))  # a longer lease applies only once the node has confirmed it
+        fields = {**self._lock_fields(ticket), "shared": ticket.shared, "wait_ms": WAIT_FOREVER_MS if ticket.wait else 0, "name": ticket.name,
+                  "lease_ms": int(node_state.requested_lease * 1000)}
+        _Request(self.session.engine, ticket.deadline - self.session.engine.now, node_state.conn.node, wire.TAKE, fields,
+                 functools.partial(self._on_acquire_reply, ticket), ticket.begun)
 
-    def _answered(self, ticket: Ticket, op: _Request) -> None:
-        post, error = ticket.post, op.error
-        post.asks -= 1
+    def _on_acquire_reply(self, ticket: Ticket, op: _Request) -> None:
+        node_state, error = ticket.node_state, op.error
+        node_state.pending_count -= 1
         if error is None:
-            if op.value.lease_ms and ticket.number >= post.lease_number:
-                post.set_lease(op.value.lease_ms / 1000)
-            post.heard(op)
-        if error is None and op.value.taken and ticket.state == ASKS:
-            if not post.held:
-                post.epoch = post.conn.epoch
+            if op.value.lease_ms and ticket.number >= node_state.lease_number:
+                node_state.set_lease(op.value.lease_ms / 1000)
+            node_state.extend_lease(op)
+        if error is None and op.value.taken and ticket.state == PENDING:
+            if not node_state.held:
+                node_state.epoch = node_state.conn.epoch
             ticket.value, ticket.memory, ticket.holder_id = op.value.value, op.value.memory, op.value.holder
-            post.held[ticket.number] = ticket
+            node_state.held[ticket.number] = ticket
             ticket.state = HELD
             ticket.done(ticket)
-            ticket.is_told = True
+            ticket.is_notified = True
             return
-        if error is None or (isinstance(error, TimedOut) and post.conn.ready):
-            error = TimedOut(f"the lock at {ticket.address:#x} is held by others", node=post.conn.node)
+        if error is None or (isinstance(error, TimedOut) and node_state.conn.ready):
+            error = TimedOut(f"the lock at {ticket.address:#x} is held by others", node=node_state.conn.node)
         ticket.done(error)
-        if op.error is not None and op.sent_at > 0:  # the node may know of us
+        if op.error is not None and op.sent_at > 0:  # the request may have reached the node
             self._leave(ticket)
-        elif ticket.state == ASKS:
-            ticket.state = LEFT
-            self.known.pop(ticket.number, None)
+        elif ticket.state == PENDING:
+            ticket.state = RELEASED
+            self.tickets.pop(ticket.number, None)
 
     def _leave(self, ticket: Ticket) -> None:
-        if ticket.state == LEFT:
+        if ticket.state == RELEASED:
             return
-        ticket.state = LEFT
+        ticket.state = RELEASED
         if ticket.number:
-            ticket.post.held.pop(ticket.number, None)
+            ticket.node_state.held.pop(ticket.number, None)
             self._release(ticket)
 
     def _release(self, ticket: Ticket) -> None:
-        _Request(self.session.engine, math.inf, ticket.post.conn.node, wire.RELEASE, self._about(ticket), functools.partial(self._left, ticket))
+        _Request(self.session.engine, math.inf, ticket.node_state.conn.node, wire.RELEASE, self._lock_fields(ticket),
+                 functools.partial(self._on_release_reply, ticket))
 
-    def _left(self, ticket: Ticket, op: _Request) -> None:
-        self.known.pop(ticket.number, None)
+    def _on_release_reply(self, ticket: Ticket, op: _Request) -> None:
+        self.tickets.pop(ticket.number, None)
         if op.error is None:
-            ticket.post.heard(op)
+            ticket.node_state.extend_lease(op)
 
-    def _lose(self, ticket: Ticket) -> None:
-        """It is ours no more, as far as we can know. Where the node thinks otherwise, others are to have it."""
+    def _mark_lost(self, ticket: Ticket) -> None:
+        """Treats the lock as lost and calls its callback. Also releases it, in case the node still considers it held."""
         if ticket.state != HELD:
             return
         self._leave(ticket)
@@ -361,51 +366,53 @@ class Locker:
             except Exception:  # pylint: disable=broad-except
                 logger().exception("a function that is told of lost locks failed")
 
-    def _look_after(self, post: Post) -> float:
-        """Do what is due at one node, and say when to come again."""
-        if not post.held and not post.asks:
+    def _maintain_lease(self, node_state: NodeLockState) -> float:
+        """Expires, reclaims and renews the locks at one node as needed. Returns when to call again."""
+        if not node_state.held and not node_state.pending_count:
             return math.inf
         at = now()
-        if at >= post.end:
-            for ticket in list(post.held.values()):
-                self._lose(ticket)
-        if post.epoch != post.conn.epoch:  # the node knows our locks on another connection, or not at all
-            post.epoch = post.conn.epoch
-            for ticket in list(post.held.values()):
-                if ticket.claim is None:  # else it is being claimed on each connection that there is
-                    fields = {**self._about(ticket), "shared": ticket.shared, "name": ticket.name, "lease_ms": int(post.wanted * 1000)}
-                    ticket.claim = _Request(self.session.engine, math.inf, post.conn.node, wire.TAKE, fields, functools.partial(self._claimed, ticket))
-        if at >= post.renew:
-            if post.keeping is None:
-                post.keeping = _Request(self.session.engine, math.inf, post.conn.node, wire.KEEP_OWNER, {"owner": self.owner}, lambda op: self._kept(post, op))
-            post.renew = at + AGAIN_S
-        return min(post.renew, post.end if at < post.end else math.inf)
+        if at >= node_state.end:
+            for ticket in list(node_state.held.values()):
+                self._mark_lost(ticket)
+        if node_state.epoch != node_state.conn.epoch:  # the node knows our locks from an earlier connection, or not at all
+            node_state.epoch = node_state.conn.epoch
+            for ticket in list(node_state.held.values()):
+                if ticket.claim is None:  # a pending claim is resent on each new connection
+                    fields = {**self._lock_fields(ticket), "shared": ticket.shared, "name": ticket.name, "lease_ms": int(node_state.requested_lease * 1000)}
+                    ticket.claim = _Request(self.session.engine, math.inf, node_state.conn.node, wire.TAKE, fields,
+                                            functools.partial(self._on_reclaim_reply, ticket))
+        if at >= node_state.renew:
+            if node_state.renewal is None:
+                node_state.renewal = _Request(self.session.engine, math.inf, node_state.conn.node, wire.KEEP_OWNER, {"owner": self.owner},
+                                              lambda op: self._on_renew_reply(node_state, op))
+            node_state.renew = at + RETRY_S
+        return min(node_state.renew, node_state.end if at < node_state.end else math.inf)
 
-    def _claimed(self, ticket: Ticket, op: _Request) -> None:
+    def _on_reclaim_reply(self, ticket: Ticket, op: _Request) -> None:
         ticket.claim = None
         if op.error is None:
-            ticket.post.heard(op)
+            ticket.node_state.extend_lease(op)
         if op.error is not None or not op.value.taken:
-            self._lose(ticket)
+            self._mark_lost(ticket)
 
-    def _kept(self, post: Post, op: _Request) -> None:
-        post.keeping = None
+    def _on_renew_reply(self, node_state: NodeLockState, op: _Request) -> None:
+        node_state.renewal = None
         if op.error is not None:
             return
-        post.heard(op)
+        node_state.extend_lease(op)
         if not op.value.known:
-            post.epoch -= 1  # claim all
+            node_state.epoch -= 1  # reclaim all locks
         for number in op.value.lost:
-            if number in post.held:
-                self._lose(post.held[number])
+            if number in node_state.held:
+                self._mark_lost(node_state.held[number])
 
-    def _say_end(self, post: Post) -> None:
-        """Release all at once, if that needs no waiting."""
+    def _release_all(self, node_state: NodeLockState) -> None:
+        """Releases all locks at the node with one request, if it can be sent without blocking."""
         request = wire.Request(id=wire.ID_HELLO)
         request.keep_owner.owner, request.keep_owner.end = self.owner, True
-        conn = post.conn
+        conn = node_state.conn
         if conn.ready and not conn.blocked and not conn.rest and conn.sock is not None:
             try:
                 conn.sock.send(wire.frame(request))
             except OSError:
-                pass  # it finds out
+                pass  # the node will notice the closed connection

@@ -14,27 +14,27 @@ from .._txn.transact import inherit
 
 if TYPE_CHECKING:
     from .._conn.connection import Connection
-    from .._conn.line_locks import Turns
+    from .._conn.line_locks import LineLocks
     from .._conn.ops import Op
     from .._data.calls import Call
     from .options import Options
 
 T = TypeVar("T")
-POLL_S_MAX = 3600  # of one wait; the caller then waits again
+POLL_S_MAX = 3600  # limit for one poll(); the caller then polls again
 
 
 class _Session(Watcher):
     """An engine that the calling thread drives."""
 
-    def __init__(self, options: Options, turns: Turns) -> None:
+    def __init__(self, options: Options, turns: LineLocks) -> None:
         self.options = options
-        self.engine = options.engine(self, turns)
+        self.engine = options.create_engine(self, turns)
         self._begin()
 
     def _begin(self) -> None:
         self.poll = new_poll()
         self.connections: dict[int, Connection] = {}
-        self.op: Op | None = None  # that is waited for
+        self.op: Op | None = None  # the operation being waited for
 
     def watch(self, conn: Connection, sock: socket.socket, write: bool) -> None:
         self.connections[sock.fileno()] = conn
@@ -45,7 +45,7 @@ class _Session(Watcher):
             self.poll.unregister(sock)
 
     def wait(self, seconds: float) -> list[tuple[int, int]]:
-        """For something to happen, at most so long."""
+        """Polls the sockets for at most `seconds`, and returns the events."""
         if seconds > POLL_S_MAX:
             seconds = POLL_S_MAX
         events: list[tuple[int, int]] = self.poll.poll(math.ceil(seconds * 1000) if seconds > 0 else 0)
@@ -53,7 +53,7 @@ class _Session(Watcher):
         return events
 
     def run(self, call: Call[T], timeout: float) -> Op:
-        """Begin it, and return when it is done."""
+        """Starts the call, and blocks until it is done."""
         engine = self.engine
         engine.steady = False
         engine.tick()
@@ -67,17 +67,17 @@ class _Session(Watcher):
         while not op.done:
             check_fork(engine)
             self.op = op
-            self.turn(math.inf)
+            self.poll_once(math.inf)
         self.op, engine.steady = None, True
         return op
 
-    def turn(self, seconds: float) -> list[tuple[int, int]]:
-        """Wait for something to happen, at most so long, and do what it asks for. Returns what has happened, as select.poll() does."""
+    def poll_once(self, seconds: float) -> list[tuple[int, int]]:
+        """Runs one iteration of the event loop, waiting at most `seconds`. Returns the events like select.poll()."""
         engine = self.engine
         engine.steady = True
         events = self.wait(min(engine.next_time() - engine.now, seconds))
         engine.steady = False
-        for fd, event in events:  # before the time-outs: an answer that has come counts
+        for fd, event in events:  # handle responses before timeouts, so that one that has arrived still counts
             conn = self.connections.get(fd)
             if conn is not None:
                 conn.on_event(bool(event & ~POLLOUT), bool(event & POLLOUT))
@@ -86,16 +86,16 @@ class _Session(Watcher):
         return events
 
     def settle(self) -> None:
-        """A call has ended, perhaps by an exception from anywhere, such as the user's Ctrl-C. Make the session good for others. May be called again, if it
-        was interrupted."""
+        """Makes the session reusable after a call, which may have been interrupted at any point, for example by Ctrl-C. Safe to call again if it is
+        interrupted itself."""
         engine, op = self.engine, self.op
-        if not engine.steady:  # in the middle of something: make new connections, and go on with what the nodes know of us
+        if not engine.steady:  # the engine's state may be inconsistent: replace it, but keep the transaction sessions
             engine.drop()
             self._begin()
-            new = self.options.engine(self, engine.turns)
+            new = self.options.create_engine(self, engine.turns)
             inherit(new, engine)
             self.engine = new
-        elif op is not None:  # it was waited for: that can be given up in order, and the connections live
+        elif op is not None:  # interrupted while polling: cancel the operation and keep the connections
             self.op, engine.steady = None, False
             engine.tick()
             op.cancel(INTERRUPTED)
@@ -103,47 +103,48 @@ class _Session(Watcher):
             engine.steady = True
 
 
-class BellSession(_Session):
-    """A session whose wait others can end."""
+class WakeableSession(_Session):
+    """A session whose poll can be interrupted from another thread."""
 
-    def __init__(self, options: Options, turns: Turns) -> None:
-        self.bell, self.rope = socket.socketpair()
-        self.bell.setblocking(False)
-        self.rope.setblocking(False)
+    def __init__(self, options: Options, turns: LineLocks) -> None:
+        self.wake_reader, self.wake_writer = socket.socketpair()
+        self.wake_reader.setblocking(False)
+        self.wake_writer.setblocking(False)
         super().__init__(options, turns)
 
     def _begin(self) -> None:
         super()._begin()
-        self.poll.register(self.bell, POLLIN)
+        self.poll.register(self.wake_reader, POLLIN)
 
-    def ring(self) -> None:
-        """End the wait, from any thread."""
+    def wake_up(self) -> None:
+        """Interrupts the poll. Callable from any thread."""
         try:
-            self.rope.send(b"!")
-        except OSError:  # it was closed, or rung often enough
+            self.wake_writer.send(b"!")
+        except OSError:  # the socket is closed, or already full of wakeups
             pass
 
-    def turn(self, seconds: float) -> list[tuple[int, int]]:
-        events = super().turn(seconds)
-        if any(fd == self.bell.fileno() for fd, _ in events):
-            self.bell.recv(4096)
+    def poll_once(self, seconds: float) -> list[tuple[int, int]]:
+        events = super().poll_once(seconds)
+        if any(fd == self.wake_reader.fileno() for fd, _ in events):
+            self.wake_reader.recv(4096)
         return events
 
     def close(self) -> None:
-        """All that it has."""
+        """Closes the engine and the wakeup sockets."""
         self.engine.close()
-        self.bell.close()
-        self.rope.close()
+        self.wake_reader.close()
+        self.wake_writer.close()
 
     def abandon(self) -> None:
-        """In the child of a fork."""
+        """Closes the sockets in the child of a fork, without affecting the parent."""
         self.engine.forget()
-        self.bell.close()
-        self.rope.close()
+        self.wake_reader.close()
+        self.wake_writer.close()
 
 
 def _move(source: list[_Session | None], to: list[_Session | None]) -> bool:
-    """Move the last to another list, if there is one. It is never in none, and never in both: this is one call, which nothing can come between."""
+    """Moves the last item of `source` to `to`, and returns false if there is none. It is a single C call, so neither a signal handler nor another thread can
+    see the item in both lists or in neither."""
     try:
         to.extend(map(list.pop, (source,)))
     except IndexError:

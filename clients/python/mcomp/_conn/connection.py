@@ -17,7 +17,7 @@ from .._base.hooks import connection_lost, connection_made
 from .._base.portable import CONNECTING_CODES, Socket, error_text
 from .._version import VERSION
 from ..errors import Outcome, Status, Unauthenticated
-from .endpoints import LookUp
+from .endpoints import DnsLookup
 from .ops import GHOST, SENT, WAITING, Piece, Why, cut, system_error
 from .receive import Receiver
 from .unix_socket import connect
@@ -25,7 +25,7 @@ from .unix_socket import connect
 if TYPE_CHECKING:
     from .._txn.sessions import Session
     from .engine import Engine
-    from .failover_probe import Scout
+    from .failover_probe import FailoverProbe
     from .tls import SecureSocket
 
 DOWN, RESOLVING, CONNECTING, SECURING, HELLO, READY = range(6)
@@ -86,7 +86,7 @@ class Connection(Receiver):
         self.partly: Piece | None = None  # whose frame it is; None: Hello, or there is none
         self.whereabouts = engine.places_of(node)
         self.place = self.whereabouts.serving  # where it is made, or was last
-        self.scout: Scout | None = None  # where the node has another process
+        self.probe: FailoverProbe | None = None  # where the node has another process
         self.patience = math.inf  # seconds without an answer until that matters
         self.addresses: Sequence[tuple[Any, ...]] = ()
         self.address_at = 0
@@ -144,9 +144,9 @@ class Connection(Receiver):
         self.attempts += 1
         self.addresses, self.address_at = (), 0
         self.state = RESOLVING
-        if self.scout is not None:
-            self.scout.give_start()
-        known = self.whereabouts.known(self.place)
+        if self.probe is not None:
+            self.probe.monitor_connect()
+        known = self.whereabouts.cached_lookup(self.place)
         if known:
             self.resolved(known)
         else:
@@ -154,7 +154,7 @@ class Connection(Receiver):
 
     def look_up(self) -> None:
         """Its name."""
-        endpoint, waiting = self.place.endpoint, LookUp(self)
+        endpoint, waiting = self.place.endpoint, DnsLookup(self)
         if not self.engine.watcher.resolve(waiting, endpoint.host, endpoint.port):
             try:
                 waiting.resolved(socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM))
@@ -166,7 +166,7 @@ class Connection(Receiver):
         if self.state == RESOLVING:
             self.last_error = Why(Status.UNAVAILABLE, f"{self.place.endpoint.host}: {error.strerror or error}")
             self.state = DOWN
-            self.place.away = True
+            self.place.is_unreachable = True
             self._try_addresses()
 
     def resolved(self, addresses: Sequence[tuple[Any, ...]]) -> None:
@@ -184,8 +184,8 @@ class Connection(Receiver):
         self._plan_retry()
         if self.head() is not None:
             self.engine.set_due(self, self.retry_at)
-        if self.scout is not None:
-            self.scout.search()
+        if self.probe is not None:
+            self.probe.start_probing()
 
     def _try_address(self, address: tuple[Any, ...]) -> bool:
         try:
@@ -205,7 +205,7 @@ class Connection(Receiver):
         except OSError as error:
             self.last_error = system_error(error, "connect")
             self._disconnect()
-            self.place.away = True
+            self.place.is_unreachable = True
             return False
         self.state = CONNECTING
         self.engine.watcher.watch(self, self.sock, True)
@@ -218,20 +218,20 @@ class Connection(Receiver):
 
     def last_errors(self) -> str:
         """Why the node cannot be reached."""
-        if self.scout is None:
+        if self.probe is None:
             return self.last_error.text if self.last_error else "still waiting for an answer"
-        return "; ".join(f"{one.place.endpoint}: {one.last_error.text if one.last_error else 'still waiting for an answer'}" for one in (self, self.scout))
+        return "; ".join(f"{one.place.endpoint}: {one.last_error.text if one.last_error else 'still waiting for an answer'}" for one in (self, self.probe))
 
     def _plan_retry(self) -> None:
         was_good, self.answered = self.answered, False
         if was_good:
             self.attempts = 0
-        self.retry_at = 0.0 if was_good else self.engine.now + self.engine.backoff(self.attempts, self.scout is not None)
+        self.retry_at = 0.0 if was_good else self.engine.now + self.engine.backoff(self.attempts, self.probe is not None)
 
     def _attempt_failed(self, why: Why) -> None:
         if self.attempts == 1:  # the others follow soon
             connection_lost(self, why.text, True)
-        self.place.away = self.state == CONNECTING
+        self.place.is_unreachable = self.state == CONNECTING
         self.address_at += not self.near  # it was good over TCP
         self._disconnect()
         self.last_error = why
@@ -258,11 +258,11 @@ class Connection(Receiver):
     def _shake_hands(self) -> None:
         assert self.secure is not None
         try:
-            done = self.secure.shake_hands()
+            done = self.secure.continue_handshake()
         except OSError as error:
             self._lost(system_error(error, "connection lost during the TLS handshake"), False)
             return
-        self.engine.watcher.watch(self, self.secure, self.secure.is_behind)
+        self.engine.watcher.watch(self, self.secure, self.secure.has_unsent)
         if done:
             self._greet()
 
@@ -277,7 +277,7 @@ class Connection(Receiver):
             hello.grid, hello.segment_size, hello.nodes, hello.node_plus_one = config.grid, config.segment_size, config.nodes, self.node + 1
         hello.program, hello.library, hello.process_id = self.engine.program, f"python-mcomp/{VERSION}", os.getpid()
         hello.takes_farewell, hello.unix_key = True, unix_key
-        if self.engine.end is not None and self.engine.end.is_own:
+        if self.engine.end is not None and self.engine.end.is_claimed:
             hello.end_use = END_USE_OWN
         self.rest = [memoryview(wire.frame(request))]
         self.mark_dirty()
@@ -305,9 +305,9 @@ class Connection(Receiver):
             self.near_tried = 0
         self.state, self.told = READY, hello
         self.whereabouts.serving = self.place
-        if self.scout is not None:
-            self.scout.relax()
-            self.scout.learn()
+        if self.probe is not None:
+            self.probe.stop_probing()
+            self.probe.resolve_address()
         self.engine.hellos[self.node] = hello.segment_id, hello.local_reads
         self.engine.region_epochs[self.node] = hello.region_epoch
         if self.engine.hooks:
@@ -418,16 +418,16 @@ class Connection(Receiver):
 
     def move(self) -> None:
         """The node's other process serves it now, so this one has nothing to say any more, except what it said before that."""
-        assert self.scout is not None
+        assert self.probe is not None
         if self.state == READY:
             self.receive()
         if self.state == READY:
             self._lost(Why(Status.UNAVAILABLE, "the node's other server has taken over"), False)
         elif self.state != DOWN:
             self._disconnect()
-        self.place, self.scout.place = self.scout.place, self.place
+        self.place, self.probe.place = self.probe.place, self.place
         self.retry_at = 0.0
-        self.scout.relax()
+        self.probe.stop_probing()
         self.mark_dirty()
 
     def receive_last(self) -> None:
@@ -445,9 +445,9 @@ class Connection(Receiver):
                 except OSError:
                     break
         if self.secure is not None and self.state > SECURING:
-            self.secure.say_end()
-        if self.scout is not None:
-            self.scout.relax()
+            self.secure.send_close_notify()
+        if self.probe is not None:
+            self.probe.stop_probing()
         self._disconnect()
 
     # ---- sending ----
@@ -523,8 +523,8 @@ class Connection(Receiver):
         piece.id, piece.state = number, SENT
         self.under_way[number] = piece
         self.under_way_bytes += piece.length
-        if self.scout is not None:
-            self.scout.listen(self.engine.now)
+        if self.probe is not None:
+            self.probe.monitor_request(self.engine.now)
 
     def ask_for_sign(self) -> None:
         """Of life: any answer will do. A socket that takes no more does not matter, either."""
@@ -545,7 +545,7 @@ class Connection(Receiver):
 
     def _send(self) -> None:
         while not self.blocked and not self.broken and self.sock is not None:
-            if self.secure is not None and self.secure.is_behind and not self._flush_secure(self.secure):
+            if self.secure is not None and self.secure.has_unsent and not self._flush_secure(self.secure):
                 return
             buffers: list[wire.Buffer] = list(self.rest)
             batch: list[tuple[Piece, list[wire.Buffer]]] = []
@@ -589,7 +589,7 @@ class Connection(Receiver):
         except OSError as error:
             self._cannot_send(error)
             return False
-        self.blocked = sock.is_behind
+        self.blocked = sock.has_unsent
         if self.blocked:
             self.engine.watcher.watch(self, sock, True)
         return not self.blocked
@@ -725,8 +725,8 @@ class Connection(Receiver):
 
     def _take_failure(self, piece: Piece, answer: wire.Answer) -> None:
         self._leave(piece)
-        is_old = answer.status == Status.ABORTED and answer.full.HasField("new_region_epoch")
-        if is_old:
+        needs_confirm = answer.status == Status.ABORTED and answer.full.HasField("new_region_epoch")
+        if needs_confirm:
             self.engine.region_epochs[self.node] = answer.full.new_region_epoch.region_epoch
         op = piece.op
         if op is None or op.take_refusal(piece, answer):
@@ -737,7 +737,7 @@ class Connection(Receiver):
             self.prepend(piece)
             self._pause(why)
         else:
-            op.piece_failed(piece, Outcome.NOT_DONE if is_old or status in NOTHING_WAS_DONE else Outcome.UNKNOWN, why)
+            op.piece_failed(piece, Outcome.NOT_DONE if needs_confirm or status in NOTHING_WAS_DONE else Outcome.UNKNOWN, why)
 
     def _pause(self, why: Why) -> None:
         self.refusal = why
@@ -745,8 +745,8 @@ class Connection(Receiver):
             self.refusals += 1
             self.resume_at = self.engine.now + self.engine.backoff(self.refusals)
             self.engine.set_due(self, self.resume_at)
-        if self.scout is not None and why.status == Status.UNAVAILABLE:
-            self.scout.search()
+        if self.probe is not None and why.status == Status.UNAVAILABLE:
+            self.probe.start_probing()
 
 
 def _behind(buffers: Any, count: int) -> list[memoryview]:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Where the server processes of nodes listen. All engines of a grid share what is known of that."""
+"""The addresses of each node's server processes. All engines of a grid share this state."""
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -11,44 +11,45 @@ if TYPE_CHECKING:
     from .connection import Connection
 
 
-class Place:
-    """The address of a server process."""
+class ServerAddress:
+    """The address of one server process, and what is known about it."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self.endpoint = endpoint
-        self.found: Sequence[tuple[Any, ...]] = ()  # what its name stood for when it was looked up last
-        self.away = False  # nobody was there at the last attempt
+        self.found: Sequence[tuple[Any, ...]] = ()  # result of the last DNS lookup
+        self.is_unreachable = False  # the last attempt to connect failed
 
 
-class Places:
-    """Of a node: one, or two if its bytes have two copies. Then either process may serve the node, and the other one refuses."""
+class NodeAddresses:
+    """The server processes of one node. A replicated node has two: either may be the primary, and the backup refuses requests."""
 
     def __init__(self, config: Config, node: int) -> None:
-        self.set_all(config.addresses[node], config.second_addresses[node])
+        self.set_addresses(config.addresses[node], config.second_addresses[node])
 
-    def set_all(self, home: Endpoint, second: Endpoint | None) -> None:
-        """They are here."""
-        self.all = tuple(Place(one) for one in (home, second) if one is not None)
-        self.serving = self.all[0]  # as far as we know
+    def set_addresses(self, home: Endpoint, second: Endpoint | None) -> None:
+        """Replaces the addresses, and assumes that the home process is the primary."""
+        self.all = tuple(ServerAddress(one) for one in (home, second) if one is not None)
+        self.serving = self.all[0]  # the presumed primary
 
-    def known(self, place: Place) -> Sequence[tuple[Any, ...]]:
-        """What need not be looked up again: a name server may be away together with one of the processes. Empty: look it up."""
-        return () if len(self.all) == 1 or all(one.away for one in self.all) else place.found
+    def cached_lookup(self, place: ServerAddress) -> Sequence[tuple[Any, ...]]:
+        """Returns the cached DNS result, or an empty sequence if the name must be resolved again. Replicated nodes use the cache unless both processes are
+        unreachable, because the name server may have failed together with one of them."""
+        return () if len(self.all) == 1 or all(one.is_unreachable for one in self.all) else place.found
 
 
-class LookUp:
-    """A name that is being looked up for a connection, which may have lost interest when the answer comes."""
+class DnsLookup:
+    """A DNS lookup in progress. The connection is not notified if it has been reset in the meantime."""
 
     def __init__(self, conn: Connection) -> None:
         self.conn, self.place, self.epoch = conn, conn.place, conn.epoch
 
     def resolved(self, addresses: Sequence[tuple[Any, ...]]) -> None:
-        """These are its addresses."""
+        """Caches the result and passes it to the connection."""
         self.place.found = addresses[:8]
         if self.conn.epoch == self.epoch:
             self.conn.resolved(self.place.found)
 
     def not_resolved(self, error: OSError) -> None:
-        """It leads nowhere."""
+        """Reports the failed lookup to the connection."""
         if self.conn.epoch == self.epoch:
             self.conn.not_resolved(error)

@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, Any
 from ..config import Config, parse_endpoint
 from ..errors import Status
 from .connection import Connection
-from .endpoints import LookUp, Places
-from .failover_probe import Scout
-from .line_locks import Turn, Turns
+from .endpoints import DnsLookup, NodeAddresses
+from .failover_probe import FailoverProbe
+from .line_locks import LineLockRequest, LineLocks
 from .ops import Op, Why
 
 if TYPE_CHECKING:
     from .._base.hooks import Hook
-    from .._data.regions import End
+    from .._data.regions import DirectoryGuard
     from .._txn.transact import Run
     from .tls import Identity
 
@@ -43,7 +43,7 @@ class Watcher:
         """The socket is about to be closed."""
         raise NotImplementedError
 
-    def resolve(self, waiting: LookUp, host: str, port: int) -> bool:
+    def resolve(self, waiting: DnsLookup, host: str, port: int) -> bool:
         """Look a name up elsewhere and call waiting.resolved() then. False: it is looked up here and now."""
         return False
 
@@ -51,7 +51,7 @@ class Watcher:
 class Engine:
     """See above. `now` is the time of the last look at the clock, in seconds; run `tick()` before and `flush()` after whatever happens."""
 
-    def __init__(self, config: Config, watcher: Watcher, connect_timeout: float, client_name: str, turns: Turns | None = None,
+    def __init__(self, config: Config, watcher: Watcher, connect_timeout: float, client_name: str, turns: LineLocks | None = None,
                  identity: Identity | None = None) -> None:
         self.config = config
         self.watcher = watcher
@@ -60,20 +60,20 @@ class Engine:
         self.identity = identity  # None: the grid is not secured
         self.now = time.monotonic()
         self.connections: dict[int, Connection] = {}
-        self.places: dict[int, Places] = {}  # of nodes that were used
+        self.places: dict[int, NodeAddresses] = {}  # of nodes that were used
         self.hellos: dict[int, tuple[int, int]] = {}  # of each node, as last told: id of its memory, and HelloResult.local_reads
         self.region_epochs: dict[int, int] = {}  # of each node, as last told (_epochs.py); 0: it is older, and has none
         self.first_memory: dict[int, int] | None = None  # id of the memory that each node had when it was first reached; None: another will do
         self.retry_writes = False
-        self.end: End | None = None  # of the grid; None: this is not known yet
+        self.end: DirectoryGuard | None = None  # of the grid; None: this is not known yet
         self.hooks: tuple[Hook, ...] = ()
         self.dirty: list[Connection] = []
         self.pending: set[Op] = set()  # with a caller
         self.internal: set[Op] = set()  # without
         self.waiting_runs: dict[Run, None] = {}  # for lanes, in the order in which they came
-        self.turns = turns or Turns()
+        self.turns = turns or LineLocks()
         self.came: deque[Run] = deque()  # it is their turn
-        self.left: list[Turn] = []  # these are over as soon as all is sent
+        self.left: list[LineLockRequest] = []  # these are over as soon as all is sent
         self.timers: list[list[Any]] = []  # a heap of [when, a number that differs, what]; cancelled ones have None there
         self.timer_count = 0
         self.random = random.Random()
@@ -93,13 +93,13 @@ class Engine:
     def _add_scout(self, conn: Connection) -> None:
         for place in conn.whereabouts.all:
             if place is not conn.place:
-                Scout(conn, place)
+                FailoverProbe(conn, place)
 
     def learn_pair(self, conn: Connection, told: Any) -> None:
         """Of a grid that is unknown as yet we have found a process that does not serve its node, and says where the one is that does."""
-        if conn.scout is None:
+        if conn.probe is None:
             try:
-                conn.whereabouts.set_all(parse_endpoint(told.address), parse_endpoint(told.second_address))
+                conn.whereabouts.set_addresses(parse_endpoint(told.address), parse_endpoint(told.second_address))
             except ValueError:
                 return
             conn.place = conn.whereabouts.serving
@@ -107,11 +107,11 @@ class Engine:
 
     def all_connections(self) -> list[Connection]:
         """With those of scouts."""
-        return [one for conn in list(self.connections.values()) for one in (conn, conn.scout) if one is not None]
+        return [one for conn in list(self.connections.values()) for one in (conn, conn.probe) if one is not None]
 
-    def places_of(self, node: int) -> Places:
+    def places_of(self, node: int) -> NodeAddresses:
         """Where a node's server may be found."""
-        return self.places.get(node) or self.places.setdefault(node, Places(self.config, node))
+        return self.places.get(node) or self.places.setdefault(node, NodeAddresses(self.config, node))
 
     def backoff(self, failures: int, is_pair: bool = False) -> float:
         """Seconds to wait after so many failures in a row: 10 ms, doubling to 1 s, of which a random part between half and all. is_pair: another process may be

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""For nodes whose bytes have two copies, and so two server processes, of which one serves: finding out when that is the other one."""
+"""Failover detection. A replicated node has two server processes, and the probe finds out when the other one has become the primary."""
 from __future__ import annotations
 
 import math
@@ -8,101 +8,101 @@ from typing import TYPE_CHECKING, Any
 from .connection import DOWN, READY, Connection
 
 if TYPE_CHECKING:
-    from .endpoints import Place
+    from .endpoints import ServerAddress
 
-SILENT_S = 0.4  # without an answer: then the node is asked for a sign of life; after as long again, the other process whether it serves
-HEAD_START_S = 0.1  # of the process that served last, when a connection is made
-AGAIN_S, AGAIN_LAST_S = 0.1, 1.0  # between two such questions, and when that has been so for long: thousands of clients must not be a load
-LONG_S = 10.0
-ATTEMPT_S = 0.5  # for the first connection; each has so much more. One that is lost on the way must not cost seconds
-CALM, LISTENING, ASKED, SEARCHING = range(4)
+PING_AFTER_S = 0.4  # ping the node after this long without a response; after as long again, try the other process
+HEAD_START_S = 0.1  # when connecting, the last known primary gets this much time before the other process is tried
+RETRY_S, SLOW_RETRY_S = 0.1, 1.0  # pause between probes; the longer one applies after BACK_OFF_AFTER_S, to limit the load from many clients
+BACK_OFF_AFTER_S = 10.0
+CONNECT_STEP_S = 0.5  # connect timeout, multiplied by the attempt number, so that a lost packet does not cost seconds
+IDLE, MONITORING, PINGED, PROBING = range(4)
 
 
-class Scout(Connection):
-    """Watches over the connection to a node as long as an answer is awaited there. When none comes, or none but refusals, it makes connections to the other
-    process until that process, or the first one, serves. Of two processes at most one does, so what the other said before does not matter any more."""
+class FailoverProbe(Connection):
+    """Monitors a node's main connection while requests are pending. If they get no response, or are only refused, the probe keeps connecting to the other
+    process until one of the two serves. At most one process is the primary, so earlier responses from the other no longer matter."""
 
-    def __init__(self, main: Connection, place: Place) -> None:
+    def __init__(self, main: Connection, place: ServerAddress) -> None:
         super().__init__(main.engine, main.node)
         self.main = main
         self.place = place
-        main.scout, main.patience = self, SILENT_S
-        self.step = CALM
-        self.since = 0.0  # of the step
+        main.probe, main.patience = self, PING_AFTER_S
+        self.step = IDLE
+        self.since = 0.0  # when the current step began
         self.tries = 0
 
     def _enter(self, step: int, when: float) -> None:
         self.step, self.since = step, self.engine.now
         self.engine.set_due(self, when)
 
-    def listen(self, since: float) -> None:
-        """An answer is awaited since then."""
-        if self.step == CALM:
-            self._enter(LISTENING, since + SILENT_S)
+    def monitor_request(self, since: float) -> None:
+        """Starts monitoring a request that has been pending since that time."""
+        if self.step == IDLE:
+            self._enter(MONITORING, since + PING_AFTER_S)
             self.since = since
 
-    def give_start(self) -> None:
-        """A connection is being made."""
-        if self.step == CALM:
-            self._enter(LISTENING, self.engine.now + HEAD_START_S)
+    def monitor_connect(self) -> None:
+        """Starts monitoring an attempt to connect."""
+        if self.step == IDLE:
+            self._enter(MONITORING, self.engine.now + HEAD_START_S)
 
-    def search(self) -> None:
-        """The node was not reached, or refuses to work."""
-        if self.step != SEARCHING:
+    def start_probing(self) -> None:
+        """Starts probing, because the node is unreachable or refuses requests."""
+        if self.step != PROBING:
             self.tries = 0
-            self._enter(SEARCHING, self.engine.now)
+            self._enter(PROBING, self.engine.now)
 
     def connect_timeout(self) -> float:
-        return min(super().connect_timeout(), ATTEMPT_S * self.tries)
+        return min(super().connect_timeout(), CONNECT_STEP_S * self.tries)
 
-    def learn(self) -> None:
-        """Where the other process is, as long as there is somebody to ask."""
+    def resolve_address(self) -> None:
+        """Resolves the other process's name in advance, while the name server is still reachable."""
         if not self.place.found:
             self.look_up()
 
-    def relax(self) -> None:
-        """All is well."""
+    def stop_probing(self) -> None:
+        """Closes the probe's connection and stops monitoring."""
         if self.state != DOWN:
             self._disconnect()
-        self._enter(CALM, math.inf)
+        self._enter(IDLE, math.inf)
 
     def on_time(self) -> None:
         if self.state != DOWN:
             super().on_time()
-        elif self.step == SEARCHING:
-            self._search_on()
+        elif self.step == PROBING:
+            self._probe()
         elif self.main.state != READY:
-            self.search()
+            self.start_probing()
         elif not self.main.under_way:
-            self.relax()
+            self.stop_probing()
         else:
-            self._listen_on()
+            self._check_response()
 
-    def _listen_on(self) -> None:
-        now, heard = self.engine.now, max(self.since, self.main.touched)
-        if now < heard + SILENT_S or (self.step == ASKED and heard > self.since):
-            self._enter(LISTENING, heard + SILENT_S)
-            self.since = heard
-        elif self.step == LISTENING:
+    def _check_response(self) -> None:
+        now, last_activity = self.engine.now, max(self.since, self.main.touched)
+        if now < last_activity + PING_AFTER_S or (self.step == PINGED and last_activity > self.since):
+            self._enter(MONITORING, last_activity + PING_AFTER_S)
+            self.since = last_activity
+        elif self.step == MONITORING:
             self.main.ask_for_sign()
-            self._enter(ASKED, now + SILENT_S)
+            self._enter(PINGED, now + PING_AFTER_S)
         else:
-            self.search()
+            self.start_probing()
 
-    def _search_on(self) -> None:
+    def _probe(self) -> None:
         main = self.main
-        works = main.state == READY and main.touched > self.since and not main.refusals
-        if not works and (main.under_way or main.head() is not None):  # else nobody needs the node now
+        is_serving = main.state == READY and main.touched > self.since and not main.refusals
+        if not is_serving and (main.under_way or main.head() is not None):  # stop probing if no request needs the node
             self.tries += 1
-            self.attempts = 1  # hooks are told of the first, and that is not ours
+            self.attempts = 1  # hooks are notified only of a first attempt, which is the main connection's
             self._connect()
             return
-        self.relax()
+        self.stop_probing()
         if main.under_way:
-            self.listen(self.engine.now)
+            self.monitor_request(self.engine.now)
 
     def _plan_retry(self) -> None:
-        pause = AGAIN_S if self.engine.now < self.since + LONG_S else AGAIN_LAST_S
+        pause = RETRY_S if self.engine.now < self.since + BACK_OFF_AFTER_S else SLOW_RETRY_S
         self.engine.set_due(self, self.engine.now + pause * (0.5 + self.engine.random.random() / 2))
 
     def _greeted(self, _hello: Any) -> bool:

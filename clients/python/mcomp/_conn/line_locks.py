@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Transactions of one grid object take turns on the bytes that they share, in the order in which they came. A node does not let a transaction wait for
-the locks of another, it aborts it; so without turns hundreds of them on a few hot words would abort each other for ever. Conflicts remain with other
-processes, and those are tried again.
+"""Client-side FIFO locks that serialize the transactions of one grid object on the same 64-byte lines.
 
-Nothing depends on it that this is complete: a turn that lasts long stands in nobody's way.
+A node aborts a transaction that runs into another's locks instead of making it wait. Without this queue, hundreds of transactions on a few hot words would
+keep aborting each other. Conflicts with other processes remain, and are retried.
+
+The locks are only an optimization, so one that is held for too long is ignored.
 """
 from __future__ import annotations
 
@@ -16,71 +17,72 @@ if TYPE_CHECKING:
 
     from .._txn.plan import Plan
 
-LINE_BITS = 6  # nodes lock lines of 64 bytes
-LINES_MAX = 32  # of a longer range only so many at each end count
-HELD_S = 1.0  # a node that does not answer must not hold up those who need it not
+LINE_BITS = 6  # nodes lock 64-byte lines
+LINES_MAX = 32  # for a long range, lock only this many lines at each end
+HOLD_MAX_S = 1.0  # ignore a holder after this long, so that an unresponsive node does not block transactions on other nodes
 
 
-class Turn:
-    """Of one transaction. It wants some lines for itself, and shares those that it only reads. tell: called when its turn comes, in any thread."""
+class LineLockRequest:
+    """The line locks that one transaction requests: exclusive on lines that it changes, shared on those that it only reads. `on_grant` is called, in any
+    thread, when the request is granted after a wait."""
 
-    __slots__ = ("tell", "lines", "came", "since", "over")
+    __slots__ = ("on_grant", "lines", "granted", "since", "over")
 
-    def __init__(self, plan: Plan, tell: Callable[[], object]) -> None:
-        self.tell = tell
-        self.lines: dict[int, bool] = {}  # whether it changes them
-        self.came, self.since = False, 0.0
+    def __init__(self, plan: Plan, on_grant: Callable[[], object]) -> None:
+        self.on_grant = on_grant
+        self.lines: dict[int, bool] = {}  # maps a line to true if the lock is exclusive
+        self.granted, self.since = False, 0.0
         self.over = False
-        for address, length, changes in plan.ranges():
+        for address, length, exclusive in plan.ranges():
             first, last = address >> LINE_BITS, (address + length - 1) >> LINE_BITS
             lines = range(first, last + 1) if last - first < 2 * LINES_MAX else (*range(first, first + LINES_MAX), *range(last - LINES_MAX + 1, last + 1))
             for line in lines:
-                self.lines[line] = changes or self.lines.get(line, False)
+                self.lines[line] = exclusive or self.lines.get(line, False)
 
 
-class Turns:
-    """Of one grid object, which several threads may use."""
+class LineLocks:
+    """The line locks of one grid object. Thread-safe."""
 
     def __init__(self) -> None:
-        self._lock = threading.RLock()  # a signal handler may begin a transaction of its own
-        self._lines: dict[int, list[Turn]] = {}  # who wants it, in the order in which they came
+        self._lock = threading.RLock()  # reentrant, since a signal handler may start a transaction
+        self._lines: dict[int, list[LineLockRequest]] = {}  # the requests for each line, in order of arrival
 
-    def enter(self, turn: Turn) -> bool:
-        """Returns whether its turn has come at once. If not, it is told later."""
+    def enter(self, request: LineLockRequest) -> bool:
+        """Queues the request. Returns true if it is granted at once; otherwise its callback runs later."""
         with self._lock:
-            for line in turn.lines:
-                self._lines.setdefault(line, []).append(turn)
-            return self._may_go(turn)
+            for line in request.lines:
+                self._lines.setdefault(line, []).append(request)
+            return self._try_grant(request)
 
-    def has_come(self, turn: Turn) -> bool:
-        """Look again."""
+    def is_granted(self, request: LineLockRequest) -> bool:
+        """Returns true if the request is granted, or can be granted now."""
         with self._lock:
-            return turn.came or self._may_go(turn)
+            return request.granted or self._try_grant(request)
 
-    def _may_go(self, turn: Turn) -> bool:
+    def _try_grant(self, request: LineLockRequest) -> bool:
         now = time.monotonic()
-        for line, changes in turn.lines.items():
+        for line, exclusive in request.lines.items():
             for other in self._lines.get(line, ()):
-                if other is turn:
+                if other is request:
                     break
-                if (changes or other.lines[line]) and not other.over and not (other.came and now > other.since + HELD_S):
+                if (exclusive or other.lines[line]) and not other.over and not (other.granted and now > other.since + HOLD_MAX_S):
                     return False
-        turn.came, turn.since = True, now
+        request.granted, request.since = True, now
         return True
 
-    def leave(self, turn: Turn) -> None:
-        """It is over, and others have theirs. May be called again, if it was interrupted."""
-        turn.over = True
+    def leave(self, request: LineLockRequest) -> None:
+        """Releases or cancels the request, and grants those that it blocked. Safe to call again after an interruption."""
+        request.over = True
         with self._lock:
-            for line in turn.lines:
+            for line in request.lines:
                 queue = [one for one in self._lines.get(line, ()) if not one.over]
                 if queue:
                     self._lines[line] = queue
                 else:
                     self._lines.pop(line, None)
-            for line in turn.lines:
+            for line in request.lines:
                 for other in self._lines.get(line, ()):
-                    if not other.came and self._may_go(other):
-                        other.tell()
+                    if not other.granted and self._try_grant(other):
+                        other.on_grant()
                     if other.lines[line]:
                         break

@@ -52,7 +52,7 @@ def system_error(error: OSError, what: str) -> Why:
     return Why(Status.UNAVAILABLE, f"{what}: {error_text(error.errno) if error.errno else error}")
 
 
-class Part(NamedTuple):
+class Structure(NamedTuple):
     """A range of a call with several, or what of it lies on one node."""
 
     write: bool
@@ -67,7 +67,7 @@ class Piece:
     id = 0
     head = b""  # of a Read or Write that was sent: what its answer should begin with
     at = 0  # of a Read or Write: bytes of the call before it
-    parts: Sequence[Part] = ()  # of a Multi
+    parts: Sequence[Structure] = ()  # of a Multi
     index = 0  # of a transaction's message: which participant
     commit = False  # of a Decide
     sent_before = False  # and not answered: it may have been obeyed then
@@ -321,7 +321,7 @@ class MultiOp(PlainOp):
         super().__init__(engine, timeout)
         self.epochs = epochs
         self.ranges = [(address, len(view)) for _, address, view in ranges]
-        chains: dict[int, list[list[Part]]] = {}  # of each node what goes into one request, unless it is too long for that
+        chains: dict[int, list[list[Structure]]] = {}  # of each node what goes into one request, unless it is too long for that
         base = 0
         for write, address, view in ranges:
             for node, begin, here in engine.config.by_node(address, len(view)):
@@ -329,7 +329,7 @@ class MultiOp(PlainOp):
                 chain = chains.setdefault(node, [[]])
                 if len(chain[-1]) == wire.MULTI_RANGES_MAX:
                     chain.append([])
-                chain[-1].append(Part(write, begin, view[at:at + here], base + at))
+                chain[-1].append(Structure(write, begin, view[at:at + here], base + at))
             base += len(view)
         for node, chain in chains.items():
             for parts in chain:
@@ -373,7 +373,7 @@ def cut(piece: Piece, max_message: int) -> Piece | None:
     return front
 
 
-def _cut_parts(parts: Sequence[Part], max_message: int) -> tuple[list[Part], list[Part]]:
+def _cut_parts(parts: Sequence[Structure], max_message: int) -> tuple[list[Structure], list[Structure]]:
     """What fits into one request, and the rest."""
     left = max_message
     for index, part in enumerate(parts):
@@ -383,7 +383,7 @@ def _cut_parts(parts: Sequence[Part], max_message: int) -> tuple[list[Part], lis
     if index > 0:
         return list(parts[:index]), list(parts[index:])
     front = part._replace(view=part.view[:max_message])  # one range is longer than a message
-    rest = Part(part.write, part.address + max_message, part.view[max_message:], part.at + max_message)
+    rest = Structure(part.write, part.address + max_message, part.view[max_message:], part.at + max_message)
     return [front], [rest, *parts[1:]]
 
 

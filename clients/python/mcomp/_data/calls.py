@@ -21,7 +21,7 @@ from ..errors import CompareFailed, InvalidArgument, Outcome, OutOfRange, Span
 if TYPE_CHECKING:
     from .._conn.engine import Engine
     from .locks import Lock
-    from .regions import Named
+    from .regions import RegionBase
 
 Data = Union[bytes, bytearray, memoryview, Any]  # whatever has its bytes one behind the other, such as an array
 T = TypeVar("T")
@@ -230,7 +230,7 @@ Me = TypeVar("Me", bound="Items")
 class Items:
     """The items of a transaction. Each method adds one, checks it, sends nothing, and returns the transaction. Ranges may span nodes."""
 
-    def __init__(self, config: Config, region: Named | None = None) -> None:
+    def __init__(self, config: Config, region: RegionBase | None = None) -> None:
         self._config = config
         self._items: list[Item] = []
         self._region = region  # its items get offsets into this one; None: addresses
@@ -272,7 +272,7 @@ class Items:
         self._items.append(Item(ADD, address, wire.WORD_BYTES, b"", unsigned(delta)))
         return self
 
-    def fence(self: Me, held: Lock | Named | None = None, *, lock: Lock | Named | None = None) -> Me:
+    def fence(self: Me, held: Lock | RegionBase | None = None, *, lock: Lock | RegionBase | None = None) -> Me:
         """Let it fail, with :class:`CompareFailed`, if a lock is lost, or a region gone. Put that into each transaction that changes what the lock protects,
         or what the region has. ``lock`` is another name for ``held``."""
         if held is None:
@@ -356,12 +356,12 @@ def prepared(config: Config, node: int) -> Call[list[PreparedTransaction]]:
 
 def stats(config: Config, node: int) -> Call[list[OperationStats]]:
     """What it has done, and how long that took."""
-    return _ask(config, node, wire.STATS, lambda op: look.take_stats(result(op)), check=look.check_stats)
+    return _ask(config, node, wire.STATS, lambda op: look.parse_stats(result(op)), check=look.are_stats_valid)
 
 
 def diagnose(config: Config, node: int) -> Call[Diagnosis]:
     """What it sees of itself and of others."""
-    return _ask(config, node, wire.DIAGNOSE, lambda op: look.take_diagnosis(result(op)))
+    return _ask(config, node, wire.DIAGNOSE, lambda op: look.parse_diagnosis(result(op)))
 
 
 def write_map(config: Config, address: int, length: int, cell_bytes: int, since_round: int) -> Call[WriteMap]:
@@ -379,5 +379,5 @@ def write_map(config: Config, address: int, length: int, cell_bytes: int, since_
     if not 0 <= since_round < 1 << 32:
         raise InvalidArgument(f"since_round {since_round} is not the number of a snapshot's round")
     wanted = {"address": address, "length": length, "cell_bytes": cell_bytes, "since_round": since_round}
-    return _ask(config, node, wire.MAP, lambda op: look.take_map(result(op)), wanted, lambda message: {
+    return _ask(config, node, wire.MAP, lambda op: look.parse_write_map(result(op)), wanted, lambda message: {
         len(message.writes), len(message.last_write_s), len(message.pages_written), len(message.pages_changed)} == {count})

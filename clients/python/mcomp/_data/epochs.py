@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""No region that was opened uses bytes that belong to another one by now. docs/regions.md, "Epochs", has the rules, and why they are enough."""
+"""Region epochs keep an open region from accessing bytes that now belong to another region. See "Epochs" in docs/regions.md for the rules and why they
+suffice."""
 from __future__ import annotations
 
 import dataclasses
@@ -18,16 +19,16 @@ from .regions import ENTRY_BYTES, HEADER, IN_USE, PAGE_BYTES, Directory, Steps, 
 
 if TYPE_CHECKING:
     from ..config import Config
-    from .regions import Named
+    from .regions import RegionBase
 
 T = TypeVar("T")
-Places = Sequence[tuple[int, memoryview]]  # address, and the bytes that are written or read there
-Ranges = Sequence[tuple[int, int]]  # address and length
-MARGIN_S = 0.4  # so long before the caller's time is over a node says that the bytes are still others, at most
+Buffers = Sequence[tuple[int, memoryview]]  # (address, buffer) pairs to read into or write from
+Ranges = Sequence[tuple[int, int]]  # (address, length) pairs
+MARGIN_S = 0.4  # a node's wait ends up to this long before the caller's timeout, so that its response arrives in time
 
 
-def _current(region: Named, places: Ranges) -> Epochs | None:
-    """The epochs of the nodes that have these ranges. None: something has happened since the region was confirmed there."""
+def _cached_epochs(region: RegionBase, places: Ranges) -> Epochs | None:
+    """Returns the epochs of the nodes that store these ranges, or None if the region must be validated again."""
     options, epochs = region.grid._options, {}
     size = options.config.segment_size
     for address, length in places:
@@ -38,34 +39,34 @@ def _current(region: Named, places: Ranges) -> Epochs | None:
             if epoch != options.region_epochs.get(node):
                 return None
             address = (node + 1) * size
-        info = region.info  # after the epochs: another thread notes a shorter length before it notes those
+        info = region.info  # read after the epochs, because validation stores a reduced length before it stores them
         if end > info.address + info.length:
             return None
     return epochs
 
 
-def are_old(region: Named, epochs: Epochs) -> bool:
-    """A node has told of another epoch than these."""
+def are_stale(region: RegionBase, epochs: Epochs) -> bool:
+    """Returns true if a node has since reported a different epoch."""
     return not epochs.items() <= region.grid._options.region_epochs.items()
 
 
-def confirm(region: Named, places: Ranges) -> Steps[Epochs]:
-    """Know the epochs of the nodes that have these ranges, and then see that the region is still there, unless that is so already. Returns the epochs.
-    Raises NotFound; OutOfRange, if an older snapshot was restored, in which it is shorter."""
-    epochs = _current(region, places)
+def confirm(region: RegionBase, places: Ranges) -> Steps[Epochs]:
+    """Checks that the region still exists, unless its epochs on the nodes of these ranges are current, and returns those epochs. Raises NotFound, or
+    OutOfRange if a restored snapshot made the region shorter."""
+    epochs = _cached_epochs(region, places)
     if epochs is None:
-        epochs = yield from _look(region, {node for place in places for node, _, _ in region.grid.config.by_node(*place)})
+        epochs = yield from _reload_entry(region, {node for place in places for node, _, _ in region.grid.config.by_node(*place)})
         for address, length in places:
             region.address(address - region.info.address, length)
     return epochs
 
 
-def _look(region: Named, nodes: set[int]) -> Steps[Epochs]:
+def _reload_entry(region: RegionBase, nodes: set[int]) -> Steps[Epochs]:
     config, known, info = region.grid.config, region.grid._options.region_epochs, region.info
     for node in nodes:
         if node not in known:
-            yield status(config, node)  # the connection tells it
-    fresh = {node: known[node] for node in nodes}
+            yield status(config, node)  # connecting reports the epoch
+    current = {node: known[node] for node in nodes}
     top = config.size - PAGE_BYTES
     header, data = yield read_and_write(config, [(top, HEADER.size), (top - (info.place + 1) * ENTRY_BYTES, ENTRY_BYTES)], ())
     entry = None
@@ -73,7 +74,7 @@ def _look(region: Named, nodes: set[int]) -> Steps[Epochs]:
         directory = Directory(config.size, config.segment_size, header)
         entry = directory.decode_entry(info.place, data) if info.place < directory.used else None
     except Error:
-        pass  # below, all of it is looked at
+        pass  # the whole directory is loaded below, which reports the error
     if entry is None or entry.state != IN_USE or not entry.info.is_same(info):
         try:
             names = [one.name for one in (yield from load(config)).regions()]
@@ -83,90 +84,90 @@ def _look(region: Named, nodes: set[int]) -> Steps[Epochs]:
                        ("; there is another region of that name: open it" if info.name in names else ""))
     if entry.info.length < info.length:
         region.info = dataclasses.replace(info, length=entry.info.length, shape=entry.info.shape)
-    region.epochs.update(fresh)
-    return fresh
+    region.epochs.update(current)
+    return current
 
 
-def fetch(region: Named, address: int, length: int) -> Steps[bytes]:
-    """Read from a region. Raises NotFound if it is gone."""
+def fetch(region: RegionBase, address: int, length: int) -> Steps[bytes]:
+    """Reads from a region. Raises NotFound if it no longer exists."""
     places = [(address, length)]
     while True:
-        epochs = _current(region, places) or (yield from confirm(region, places))
+        epochs = _cached_epochs(region, places) or (yield from confirm(region, places))
         try:
-            found: bytes = yield read(region.grid.config, address, length, epochs)
-            return found
+            value: bytes = yield read(region.grid.config, address, length, epochs)
+            return value
         except Aborted:
-            pass  # a node has another epoch by now
+            pass  # a node's epoch has changed: validate again
 
 
-def transfer(region: Named, places: Places, write: bool) -> Steps[None]:
-    """Read or write some ranges of a region. Raises NotFound if it is gone."""
+def transfer(region: RegionBase, places: Buffers, write: bool) -> Steps[None]:
+    """Reads or writes ranges of a region. Raises NotFound if it no longer exists."""
     while places:
         ranges = [(address, len(view)) for address, view in places]
-        epochs = _current(region, ranges) or (yield from confirm(region, ranges))
+        epochs = _cached_epochs(region, ranges) or (yield from confirm(region, ranges))
         try:
-            yield _begin(region.grid.config, places, write, epochs)
+            yield _transfer_call(region.grid.config, places, write, epochs)
             return
         except Aborted as error:
-            if error.unknown:  # a write whose connection was lost besides
+            if error.unknown:  # the connection was also lost during a write
                 raise make_error(Status.UNAVAILABLE, str(error), node=error.node, spans=error.spans) from None
             if write:
-                places = _left(places, error.not_done)
+                places = _clip_buffers(places, error.not_done)
 
 
-def _begin(config: Config, places: Places, write: bool, epochs: Epochs) -> Call[None]:
+def _transfer_call(config: Config, places: Buffers, write: bool, epochs: Epochs) -> Call[None]:
     if len(places) == 1:
         return move(config, *places[0], write, epochs)
     return multi(config, () if write else places, places if write else (), epochs)
 
 
-def _left(places: Places, ranges: Ranges) -> Places:
-    """The parts that lie in some ranges."""
-    left = []
+def _clip_buffers(places: Buffers, ranges: Ranges) -> Buffers:
+    """Returns the parts of the buffers that overlap the ranges."""
+    remaining = []
     for address, view in places:
         for begin, length in ranges:
             first, end = max(address, begin), min(address + len(view), begin + length)
             if first < end:
-                left.append((first, view[first - address:end - address]))
-    return left
+                remaining.append((first, view[first - address:end - address]))
+    return remaining
 
 
-def execute(region: Named, places: Ranges, make: Callable[[], Call[T]]) -> Steps[T]:
-    """Do a transaction, of which these ranges lie in the region. Raises NotFound if that is gone."""
+def execute(region: RegionBase, places: Ranges, build_call: Callable[[], Call[T]]) -> Steps[T]:
+    """Runs the transaction from build_call(), whose `places` are in the region. Raises NotFound if the region no longer exists."""
     while True:
-        epochs = _current(region, places) or (yield from confirm(region, places))
-        call = make()
+        epochs = _cached_epochs(region, places) or (yield from confirm(region, places))
+        call = build_call()
         assert call.plan is not None
         call.plan.epochs = epochs
         try:
-            found: T = yield call
-            return found
+            value: T = yield call
+            return value
         except CompareFailed:
             raise
         except Aborted as error:
-            if error.unknown or not are_old(region, epochs):
-                raise  # others were in the way
+            if error.unknown or not are_stale(region, epochs):
+                raise  # aborted by a conflict, not by an epoch change
 
 
-def fetch_add(region: Named, offset: int, delta: int) -> Steps[int]:
-    """Add to a word of the region."""
+def fetch_add(region: RegionBase, offset: int, delta: int) -> Steps[int]:
+    """Adds to a 64-bit word in the region."""
     address = region.address(offset, WORD_BYTES)
     return execute(region, [(address, WORD_BYTES)], lambda: calls.fetch_add(region.grid.config, address, delta))
 
 
-def compare_and_swap(region: Named, offset: int, expected: int, desired: int) -> Steps[Swap]:
-    """Replace a word of the region."""
+def compare_and_swap(region: RegionBase, offset: int, expected: int, desired: int) -> Steps[Swap]:
+    """Compares and swaps a 64-bit word in the region."""
     address = region.address(offset, WORD_BYTES)
     return execute(region, [(address, WORD_BYTES)], lambda: calls.compare_and_swap(region.grid.config, address, expected, desired))
 
 
-def wait(region: Named, offset: int, expected: Any, timeout: float | None) -> Steps[None]:
-    """Until the bytes are the expected ones, or the time is over."""
-    end = time.monotonic() + region.grid._options.seconds(timeout)
+def wait(region: RegionBase, offset: int, expected: Any, timeout: float | None) -> Steps[None]:
+    """Waits until the bytes at the offset equal `expected`. Raises TimedOut."""
+    end = time.monotonic() + region.grid._options.resolve_timeout(timeout)
     items = Items(region.grid.config, region).compare(offset, expected)
     while True:
-        left = max(0.0, end - time.monotonic())
-        seconds = left - min(left / 2, MARGIN_S) if left < float("inf") else left
+        remaining = max(0.0, end - time.monotonic())
+        seconds = remaining - min(remaining / 2, MARGIN_S) if remaining < float("inf") else remaining
         try:
             yield from execute(region, items._places, functools.partial(items._commit, 0, seconds))
             return

@@ -57,7 +57,7 @@ def exchange(engine: Engine, write: bool, address: int, view: memoryview, epochs
         return RangeOp(engine, timeout, write, address, view, epochs).begin()  # which meets the same, and knows what it means
     count = 0
     waited: object = False
-    if sent == sum(map(len, frame)) and (conn.secure is None or not conn.secure.is_behind):
+    if sent == sum(map(len, frame)) and (conn.secure is None or not conn.secure.has_unsent):
         try:
             waited = wait(timeout if timeout < conn.patience else conn.patience)
         except BaseException:  # from a signal handler
@@ -73,8 +73,8 @@ def exchange(engine: Engine, write: bool, address: int, view: memoryview, epochs
         count = conn.into(*places)
         if count == len(head) + length and places[0] == head:
             return _done(conn)
-    elif conn.scout is not None:
-        conn.scout.listen(begin)
+    elif conn.probe is not None:
+        conn.probe.monitor_request(begin)
     op = RangeOp(engine, timeout, write, address, view, epochs)
     op.deadline = begin + timeout
     return _go_on(conn, op.begin(), number, head, frame, sent, count)
@@ -174,7 +174,7 @@ def execute(engine: Engine, plan: Plan, start: Start, timeout: float, wait: Call
         session.state = sessions.OPEN
         return start(engine, timeout)
     count = 0
-    if sent == sum(map(len, frame)) and (conn.secure is None or not conn.secure.is_behind):
+    if sent == sum(map(len, frame)) and (conn.secure is None or not conn.secure.has_unsent):
         try:
             waited = wait(timeout if timeout < REPEAT_S else REPEAT_S)
         except BaseException:  # from a signal handler
@@ -205,7 +205,7 @@ def ask(engine: Engine, question: Question, start: Start, timeout: float, wait: 
     except OSError:
         return start(engine, timeout)
     count = 0
-    if sent == len(frame) and (conn.secure is None or not conn.secure.is_behind):
+    if sent == len(frame) and (conn.secure is None or not conn.secure.has_unsent):
         try:
             waited = wait(timeout if timeout < conn.patience else conn.patience)
         except BaseException:  # from a signal handler
@@ -214,8 +214,8 @@ def ask(engine: Engine, question: Question, start: Start, timeout: float, wait: 
         check_fork(engine)
         if waited:
             count = conn.into(engine.buffer_view)
-        elif conn.scout is not None:
-            conn.scout.listen(begin)
+        elif conn.probe is not None:
+            conn.probe.monitor_request(begin)
     result = wire.take_result(engine.buffer, count, number, kind) if count > 0 else None
     if result is None:
         return _resume(conn, start, begin, timeout, number, [frame], sent, count)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Locks as users have them, and where their words lie."""
+"""The public lock types, and the lookup of a lock's address by name."""
 from __future__ import annotations
 
 import dataclasses
@@ -8,7 +8,7 @@ import weakref
 from typing import TYPE_CHECKING, Any, Callable
 
 from .._base import wire
-from .._base.portable import now_asleep as now
+from .._base.portable import boot_time as now
 from .._conn.ops import NodeOp
 from .._txn.plan import check_word
 from ..config import Config, _size
@@ -17,45 +17,45 @@ from . import regions as named
 from .calls import Call, result
 
 if TYPE_CHECKING:
-    from .._client.locker import Locker, Post
+    from .._client.locker import Locker, NodeLockState
 
-LOCK_BYTES = 64  # of its region: a whole line, so that no transaction meets it by chance
+LOCK_BYTES = 64  # size of a lock's region: a full line, so that unrelated transactions do not conflict with it
 NAME_BYTES_MAX = 256
-ASKS, HELD, LEFT = range(3)
-ALONE = 0xffff
+PENDING, HELD, RELEASED = range(3)
+EXCLUSIVE = 0xffff
 
 
 class Ticket:
-    """A lock as its locker has it, from the moment when it is wanted."""
+    """The Locker's record of one lock request, from the call until the release."""
 
     value = memory = holder_id = 0
-    number = 0  # of the ticket, as the node knows it; 0: none was sent
-    state = ASKS
-    claim: object = None  # a request that tells the node that we have it
-    is_told = False  # done() was called
-    done: Callable[[Any], None]  # with the ticket, or with the reason why there is no lock
+    number = 0  # identifies the ticket to the node; 0 until a request is sent
+    state = PENDING
+    claim: object = None  # the pending request that reclaims the lock after a reconnect
+    is_notified = False  # true once done() has been called with the acquired lock
+    done: Callable[[Any], None]  # called with the ticket on success, or with the error
     deadline = 0.0
     locker: Locker
-    post: Post
-    lock: weakref.ref[Lock] | None = None  # what the user has
+    node_state: NodeLockState
+    lock: weakref.ref[Lock] | None = None  # the application's handle
 
     def __init__(self, address: int, shared: bool, wait: bool, name: str | None, lease: float | None, lost: Callable[[Lock], None] | None) -> None:
         self.address, self.shared, self.wait, self.name, self.lease, self.lost = address, shared, wait, name, lease, lost
-        self.begun = now()  # to ask for it: requests keep their order when the node's server is another
+        self.begun = now()  # when the lock was requested, so that waiters keep their order across a server restart
 
 
 class Lock:
-    """A lock that was taken, by :meth:`Grid.lock`. It is released with the end of its ``with`` block, by :meth:`release`, or when no variable holds it any
-    more. When its program is gone, the node frees it."""
+    """A lock acquired by :meth:`Grid.lock`. It is released at the end of its ``with`` block, by :meth:`release`, or when it is garbage collected. If the
+    process dies, the node frees it."""
 
-    _released = True  # until it is ours
+    _released = True  # true until __init__ completes, for __del__
 
     def __init__(self, grid: object, ticket: Ticket) -> None:
-        self._grid = grid  # it lives as long as the lock
+        self._grid = grid  # keeps the grid alive while the lock exists
         self._ticket = ticket
-        self.address = ticket.address  #: of its 8 bytes
-        self.shared = ticket.shared  #: with others that share it
-        self.name = ticket.name  #: that others are told of us
+        self.address = ticket.address  #: address of the 8-byte lock word
+        self.shared = ticket.shared  #: true for a shared lock, false for an exclusive one
+        self.name = ticket.name  #: the holder name that other clients see
         ticket.lock = weakref.ref(self)
         self._released = False
 
@@ -74,76 +74,77 @@ class Lock:
 
     @property
     def is_held(self) -> bool:
-        """False: it is lost or released, or its lease is over. True: a moment ago the node said otherwise; only :meth:`Transaction.fence` makes sure."""
-        return self._ticket.state == HELD and now() < self._ticket.post.end
+        """False if the lock was lost or released, or its lease has expired. True may already be out of date; use :meth:`Transaction.fence` for a guarantee."""
+        return self._ticket.state == HELD and now() < self._ticket.node_state.end
 
     @property
     def number(self) -> int:
-        """Grows whenever a free lock is taken: with it, systems outside of the grid can tell a late holder from the present one."""
+        """A fencing token that increases whenever the free lock is acquired. External systems can use it to reject a stale holder."""
         return self._ticket.value >> 16
 
     @property
     def holder_id(self) -> int:
-        """As in :class:`LockHolder`."""
+        """This holder's :attr:`LockHolder.id`."""
         return self._ticket.holder_id
 
     @property
     def guarded(self) -> tuple[int, bytes]:
-        """Bytes that change when the lock is lost, as (address, bytes)."""
-        skip = 2 if self.shared else 0  # how many share it may change
+        """An (address, bytes) pair that stops matching the grid when the lock is lost."""
+        skip = 2 if self.shared else 0  # skip the count of shared holders, which may change
         return self.address + skip, self._ticket.value.to_bytes(wire.WORD_BYTES, "little")[skip:]
 
     @property
     def fences(self) -> tuple[tuple[int, bytes], ...]:
-        """The same for :meth:`Transaction.fence`."""
+        """The (address, bytes) pairs that :meth:`Transaction.fence` compares."""
         return (self.guarded,)
 
     def release(self) -> None:
-        """Give it back. The next in line has it at once; nobody waits for that here."""
+        """Release the lock, which passes to the next waiter. Does not wait for the node's response."""
         self._ticket.locker.leave(self._ticket)
         self._released = True
 
 
 @dataclasses.dataclass(frozen=True)
 class LockHolder:
-    """Who has a lock, or a share of it."""
+    """A holder of an exclusive or shared lock."""
 
-    name: str  #: as it gave it
-    id: int  #: tells holders apart, and stays the same as long as it holds the lock
-    held_ms: int  #: since it took the lock, or since the server has started
-    user: str  #: of a secure grid, "user ana"; empty if you may not see what others do
+    name: str  #: the name that the holder gave
+    id: int  #: distinguishes holders, and is constant while the lock is held
+    held_ms: int  #: time since the lock was acquired, or since the server started if that is later
+    user: str  #: on a secured grid, such as "user ana"; empty if you may not see other users' activity
 
 
 @dataclasses.dataclass(frozen=True)
 class LockState:
-    """What a node tells of a lock."""
+    """The state of a lock, as reported by its node."""
 
-    version: int  #: another one whenever somebody has taken or released it
-    number: int  #: :attr:`Lock.number` of the last that took the free lock
-    shared: bool  #: it is held, and shared
-    holders: tuple[LockHolder, ...]  #: the longest first; at most 1000
-    total: int  #: of holders
-    waiting: int  #: that wait for it
-    unclaimed: int  #: holders that have not come back since the node's server started; it waits for them for up to 5 s
+    version: int  #: changes whenever the lock is acquired or released
+    number: int  #: :attr:`Lock.number` of the most recent acquisition of the free lock
+    shared: bool  #: true if the lock is held in shared mode
+    holders: tuple[LockHolder, ...]  #: the oldest first; at most 1000
+    total: int  #: number of holders
+    waiting: int  #: number of waiters
+    unclaimed: int  #: holders that have not reconnected since the server started; it waits up to 5 s for them
 
 
-def _state(message: Any) -> LockState:
+def _parse_lock_state(message: Any) -> LockState:
     holders = tuple(LockHolder(one.name, one.id, one.held_ms, one.user) for one in message.holders)
-    return LockState(message.version, message.value >> 16, 0 < message.value & ALONE < ALONE, holders, message.total, message.waiting, message.unclaimed)
+    is_shared = 0 < message.value & EXCLUSIVE < EXCLUSIVE
+    return LockState(message.version, message.value >> 16, is_shared, holders, message.total, message.waiting, message.unclaimed)
 
 
-def watch(config: Config, address: int, seen: int, wait: float) -> Call[LockState]:
-    """Who holds it."""
+def query_holders(config: Config, address: int, seen: int, wait: float) -> Call[LockState]:
+    """Returns a call that gets the lock's state, after waiting up to `wait` seconds for its version to differ from `seen`."""
     node = check_lock(config, address) // config.segment_size
-    wanted = {"address": address, "seen": seen, "wait_ms": max(0, min(int(wait * 1000), 60000))}
-    call = Call((), lambda engine, timeout: NodeOp(engine, timeout + wanted["wait_ms"] / 1000, node, wire.HOLDERS, wanted, lambda _: True).begin(),
-                lambda op: _state(result(op))).named("watch_lock")
-    call.waits = wanted["wait_ms"] > 0
+    spec = {"address": address, "seen": seen, "wait_ms": max(0, min(int(wait * 1000), 60000))}
+    call = Call((), lambda engine, timeout: NodeOp(engine, timeout + spec["wait_ms"] / 1000, node, wire.HOLDERS, spec, lambda _: True).begin(),
+                lambda op: _parse_lock_state(result(op))).named("watch_lock")
+    call.waits = spec["wait_ms"] > 0
     return call
 
 
 def check_options(name: str | None, lease: float | None) -> None:
-    """Raises InvalidArgument."""
+    """Raises InvalidArgument if the holder name or the lease is out of range."""
     if name is not None and len(name.encode()) > NAME_BYTES_MAX:
         raise InvalidArgument(f"the name of a lock's holder has {len(name.encode())} bytes; the maximum is {NAME_BYTES_MAX}")
     if lease is not None and not 1 <= lease <= 30:
@@ -151,15 +152,15 @@ def check_options(name: str | None, lease: float | None) -> None:
 
 
 def check_lock(config: Config, address: int) -> int:
-    """There can be a lock. Raises InvalidArgument, OutOfRange."""
+    """Returns the address if it is valid for a lock. Raises InvalidArgument or OutOfRange."""
     address = check_word(config, address, "the lock")
     if address % wire.WORD_BYTES:
         raise InvalidArgument(f"a lock cannot be at {address:#x}: its address must be a multiple of {wire.WORD_BYTES}")
     return address
 
 
-def find(config: Config, place: str | int) -> named.Steps[int]:
-    """The address of a lock: the same, or by a name, or NAME+OFFSET of a region. One that does not exist is created."""
+def resolve_address(config: Config, place: str | int) -> named.Steps[int]:
+    """Resolves an address, a name or NAME+OFFSET to the address of a lock. Creates the region if it does not exist."""
     if not isinstance(place, str):
         return check_lock(config, operator.index(place))
     name, plus, text = place.partition("+")
@@ -172,17 +173,17 @@ def find(config: Config, place: str | int) -> named.Steps[int]:
     try:
         info = yield from named.look_up(config, name)
     except NotFound:
-        if offset > LOCK_BYTES - wire.WORD_BYTES:  # in a region that should exist
+        if offset > LOCK_BYTES - wire.WORD_BYTES:  # such an offset refers to a region that should already exist
             raise
-        wanted = named.wish(config, name, LOCK_BYTES, None, None, None, None, None)
+        spec = named.region_spec(config, name, LOCK_BYTES, None, None, None, None, None)
         try:
-            try:  # on the node that has the names: a lock that outlived its name would be held when another client creates one of this name
-                info = yield from named.create(config, wanted, config.nodes - 1, True)
+            try:  # prefer the directory's node, or the lock could outlive its name and be held twice
+                info = yield from named.create(config, spec, config.nodes - 1, True)
             except (ResourceExhausted, PermissionDenied):
-                info = yield from named.create(config, wanted, None, True)
-        except AlreadyExists:  # meanwhile
+                info = yield from named.create(config, spec, None, True)
+        except AlreadyExists:  # another client has just created it
             info = yield from named.look_up(config, name)
     if not plus and (info.length != LOCK_BYTES or info.dtype):
         raise InvalidArgument(f"region {name} does not hold a lock: name the lock {name}.lock, or write {name}+0 if it may take the first "
                               f"{wire.WORD_BYTES} bytes")
-    return check_lock(config, named.Named(info).address(offset, wire.WORD_BYTES))
+    return check_lock(config, named.RegionBase(info).address(offset, wire.WORD_BYTES))

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Names for ranges of the grid, by a directory in its last bytes: docs/regions.md describes it.
+"""Named ranges of the grid. Their directory is stored in the grid's last bytes; see docs/regions.md.
 
-What needs the grid is a generator of calls, so that whoever runs them may block or await."""
+Functions that access the grid are generators of calls, so that both the blocking and the asyncio interface can run them.
+"""
 from __future__ import annotations
 
 import dataclasses
@@ -19,56 +20,56 @@ from ..errors import (AlreadyExists, CompareFailed, DataLoss, Error, FailedPreco
 
 T = TypeVar("T")
 Steps = Generator[Call[Any], Any, T]
-PAGE_BYTES, ENTRY_BYTES, ID_BYTES, PLACES_MAX, DIMENSIONS_MAX = 4096, 256, 12, 1008, 8
+PAGE_BYTES, ENTRY_BYTES, ID_BYTES, SLOTS_MAX, DIMENSIONS_MAX = 4096, 256, 12, 1008, 8
 HEADER = struct.Struct("<8sIIQQI4x")
 ENTRY = struct.Struct("<QIIQQQQ24sI4x64s8Q48x")
 MAGIC, VERSION = b"mcompdir", 1
 IN_USE, DROPPED = 1, 2
 IN_PLACE, ONE_NODE = 1, 2
-DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX = "dict/", "jobs/", "log/"  # of regions that hold dictionaries, queues of jobs and logs; they stay on one node
+DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX = "dict/", "jobs/", "log/"  # name prefixes of the regions of data structures, each on one node
 NAME = re.compile(r"[A-Za-z][A-Za-z0-9._/-]{0,63}")
-PART_ALIGNMENT = 64 << 10  # that all clients give the regions of dictionaries, or more
-LATER_PART = re.compile(r"dict-(?:[1-9]\d?|1\d\d|2[0-4]\d|25[0-5])/(.+)")  # of a dictionary on several nodes, whose first part is "dict/NAME"
+PART_ALIGNMENT = 64 << 10  # minimum alignment that all clients give to dictionary regions
+LATER_PART = re.compile(r"dict-(?:[1-9]\d?|1\d\d|2[0-4]\d|25[0-5])/(.+)")  # a later part of a partitioned dictionary; the first is "dict/NAME"
 TYPE = re.compile(r"[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[A-Za-z0-9]+\])?)")
-LOOK_BYTES = 1 << 20  # read at once to see what is in use
-ZEROS = bytes(LOOK_BYTES)
+SCAN_BYTES = 1 << 20  # chunk size when scanning for non-zero bytes
+ZEROS = bytes(SCAN_BYTES)
 
 
 @dataclasses.dataclass(frozen=True)
 class RegionInfo:
-    """A region as the directory has it."""
+    """A region's entry in the directory."""
 
     name: str
-    address: int  #: of its first byte
-    length: int  #: bytes
-    dtype: str | None = None  #: of the array that it holds, as numpy writes it, "<f8"; None: it holds none
+    address: int  #: grid address of the first byte
+    length: int  #: in bytes
+    dtype: str | None = None  #: element type in NumPy notation, such as "<f8", or None if the region is not an array
     shape: tuple[int, ...] = ()
-    id: int = 0  #: never used twice in a grid
+    id: int = 0  #: unique in the grid, and never reused
     alignment: int = 64
-    created_ns: int = 0  #: since 1970, by its creator's clock
-    in_place: bool = False  #: it was created with ``at``
-    one_node: bool = False  #: it was created with ``node``
-    place: int = dataclasses.field(default=0, compare=False, repr=False)  #: of its entry in the directory
+    created_ns: int = 0  #: creation time in nanoseconds since the Unix epoch, by the creator's clock
+    in_place: bool = False  #: true if created with ``at``
+    one_node: bool = False  #: true if created with ``node``
+    place: int = dataclasses.field(default=0, compare=False, repr=False)  #: slot number in the directory
 
     @property
     def end(self) -> int:
-        """Address behind its last byte."""
+        """The address just past the last byte."""
         return self.address + self.length
 
     def is_same(self, other: RegionInfo) -> bool:
-        """It may have grown meanwhile. After a restore, another region may have got the same id."""
+        """Return true if both describe the same region, even if it has grown. The id is not enough: it may be reused after a restore."""
         return (self.id, self.name, self.address, self.created_ns) == (other.id, other.name, other.address, other.created_ns)
 
 
 class Entry(NamedTuple):
-    """A place of the directory that is not free."""
+    """An occupied slot of the directory."""
 
     place: int
     state: int
     info: RegionInfo
 
     def encode(self) -> bytes:
-        """As it stands in the grid."""
+        """Returns the entry in its stored format."""
         one = self.info
         flags = IN_PLACE * one.in_place | ONE_NODE * one.one_node
         return ENTRY.pack(one.id, self.state, flags, one.address, one.length, one.alignment, one.created_ns, (one.dtype or "").encode(), len(one.shape),
@@ -76,27 +77,27 @@ class Entry(NamedTuple):
 
 
 def check_name(name: str) -> str:
-    """Raises InvalidArgument."""
+    """Returns the name if it is valid for a region. Raises InvalidArgument."""
     if not NAME.fullmatch(name):
         raise InvalidArgument(f"{name!r} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/', beginning with a letter")
     return name
 
 
-def type_bytes(dtype: str) -> int:
-    """Of an element; 0: this is no type."""
+def element_size(dtype: str) -> int:
+    """Returns the element size of a NumPy type string, or 0 if the string is invalid."""
     match = TYPE.fullmatch(dtype) if len(dtype) <= 24 else None
     plain, letters, times = match.groups() if match else (None, None, None)
     found = int(plain or times or 0) or 4 * int(letters or 0)
     return found if found < 1 << 33 else 0
 
 
-def new_pages(segment_size: int) -> int:
-    """Of a new directory."""
-    return min(max(segment_size // 16 // PAGE_BYTES, 2), PLACES_MAX * ENTRY_BYTES // PAGE_BYTES + 1)
+def default_directory_pages(segment_size: int) -> int:
+    """Returns the number of pages in a newly created directory."""
+    return min(max(segment_size // 16 // PAGE_BYTES, 2), SLOTS_MAX * ENTRY_BYTES // PAGE_BYTES + 1)
 
 
 class Directory:
-    """What the header says, and once decode() was called, the entries in the order of their addresses."""
+    """The parsed directory header and, after decode(), the entries sorted by address."""
 
     def __init__(self, size: int, segment_size: int, header: bytes) -> None:
         magic, version, self.places, self.generation, self.next_id, self.used = HEADER.unpack(header)
@@ -113,48 +114,49 @@ class Directory:
         self.entries: list[Entry] = []
 
     def address_of(self, place: int) -> int:
-        """Of its entry."""
+        """Returns the address of a slot."""
         return self.top - (place + 1) * ENTRY_BYTES
 
     def decode(self, data: bytes) -> Directory:
-        """The entries of all places that were ever used, the last place first."""
+        """Parses the entries from `data`, which holds all slots that were ever used, the highest first."""
         found = (self.decode_entry(place, data[len(data) - (place + 1) * ENTRY_BYTES:][:ENTRY_BYTES]) for place in range(self.used))
         self.entries = sorted((entry for entry in found if entry), key=lambda entry: entry.info.address)
         return self
 
     def decode_entry(self, place: int, data: bytes) -> Entry | None:
-        """What stands in a place; None: it is free. Raises DataLoss."""
+        """Parses one slot, and returns None if it is free. Raises DataLoss."""
         one, state, flags, address, length, alignment, created_ns, dtype, dimensions, name, *shape = ENTRY.unpack(data)
         if not one and not state:
             return None
         text, kind = (field.rstrip(b"\0").decode("latin-1") for field in (name, dtype))
         known = tuple(shape[:dimensions])
-        is_whole = one and state in (IN_USE, DROPPED) and length and address + length <= self.begin and NAME.fullmatch(text)
-        if not is_whole or dimensions > DIMENSIONS_MAX or (length != type_bytes(kind) * math.prod(known) if kind else dimensions):
+        is_valid = one and state in (IN_USE, DROPPED) and length and address + length <= self.begin and NAME.fullmatch(text)
+        if not is_valid or dimensions > DIMENSIONS_MAX or (length != element_size(kind) * math.prod(known) if kind else dimensions):
             raise DataLoss(f"entry {place} of the directory of regions is damaged: a program wrote over it")
         return Entry(place, state, RegionInfo(text, address, length, kind or None, known, one, alignment, created_ns, bool(flags & IN_PLACE),
                                               bool(flags & ONE_NODE), place))
 
     def regions(self) -> list[RegionInfo]:
-        """Those that have a name."""
+        """Returns the regions that have not been dropped."""
         return [entry.info for entry in self.entries if entry.state == IN_USE]
 
     def find(self, name: str) -> Entry:
-        """Raises NotFound, with the nearest name there is."""
+        """Returns the entry with this name. Raises NotFound, suggesting the most similar name."""
         for entry in self.entries:
             if entry.state == IN_USE and entry.info.name == name:
                 return entry
-        import difflib  # takes time to load
+        import difflib  # imported lazily, since it is slow to load
         near = difflib.get_close_matches(name, [info.name for info in self.regions()], 1)
         raise NotFound(f"there is no region {name!r}" + (f": did you mean {near[0]}?" if near else ""))
 
-    def free_place(self) -> int | None:
-        """For another entry; None: all are taken."""
+    def free_slot(self) -> int | None:
+        """Returns a free slot, or None if the directory is full."""
         taken = {entry.place for entry in self.entries}
         return next((place for place in range(self.places) if place not in taken), None)
 
-    def choose(self, length: int, alignment: int, node: int | None, used: Sequence[tuple[int, int]] = ()) -> int | None:
-        """Where it goes: on one node, or, if that cannot be, anywhere. used: (from, to) of bytes without a name that are in use."""
+    def find_space(self, length: int, alignment: int, node: int | None, used: Sequence[tuple[int, int]] = ()) -> int | None:
+        """Returns a free address for a new region, or None. Prefers a range on a single node. `used` lists (start, end) ranges that are in use but belong to
+        no region."""
         taken = sorted([(entry.info.address, entry.info.end) for entry in self.entries] + list(used))
         k = self.segment_size
         ranges = [(first, min(first + k, self.begin)) for first in range(0, self.begin, k) if node is None or node == first // k]
@@ -169,15 +171,16 @@ class Directory:
 
 
 def read_directory(size: int, segment_size: int, read_bytes: Callable[[int, int], bytes]) -> Directory:
-    """Of bytes that do not change."""
+    """Reads the directory from immutable data, such as a snapshot."""
     directory = Directory(size, segment_size, read_bytes(size - PAGE_BYTES, HEADER.size))
     return directory.decode(read_bytes(directory.address_of(directory.used - 1), directory.used * ENTRY_BYTES))
 
 
-def moved(old: Directory, size: int, segment_size: int) -> list[tuple[int, bytes]]:
-    """What changes if the bytes of the directory's grid become the first ones of a grid of another shape: the directory has to go to the end of that one."""
-    top, places, usual = size - PAGE_BYTES, old.places, new_pages(segment_size)
-    if size - usual * PAGE_BYTES >= old.begin:  # no region is there
+def relocate_directory(old: Directory, size: int, segment_size: int) -> list[tuple[int, bytes]]:
+    """Returns the (address, bytes) writes that move the directory to the end of a grid of a different shape, after the old grid's data has been copied to
+    its start."""
+    top, places, usual = size - PAGE_BYTES, old.places, default_directory_pages(segment_size)
+    if size - usual * PAGE_BYTES >= old.begin:  # the default size overlaps no region
         places = max(places, (usual - 1) * PAGE_BYTES // ENTRY_BYTES)
     places = min(places, (segment_size - PAGE_BYTES) // ENTRY_BYTES)
     if places < old.used:
@@ -193,10 +196,10 @@ def moved(old: Directory, size: int, segment_size: int) -> list[tuple[int, bytes
     return [(old.begin, bytes(max(0, min(begin, old.top + PAGE_BYTES) - old.begin))), (begin, bytes(data))]
 
 
-# ---- in a running grid ----
+# ---- operations on a running grid ----
 
 def load(config: Config) -> Steps[Directory]:
-    """The directory as it was at one instant. Raises NotFound: there is none."""
+    """Reads a consistent copy of the directory. Raises NotFound if there is none."""
     piece = config.max_message // ENTRY_BYTES * ENTRY_BYTES
     try:
         while True:
@@ -210,31 +213,32 @@ def load(config: Config) -> Steps[Directory]:
         raise PermissionDenied(f"you may not read the directory of regions, which has the names: {error}", node=error.node) from error
 
 
-class End:
-    """What an array that was made for an address, and takes the place of the directory, has found there. A disk that takes the whole grid does the same."""
+class DirectoryGuard:
+    """Keeps an array that was opened by address from overwriting the directory at the end of the grid. A disk that spans the grid does the same."""
 
     def __init__(self, config: Config) -> None:
         self.config = config
-        self.begin = config.size - new_pages(config.segment_size) * PAGE_BYTES
-        self.is_own = False  #: nodes let no directory be made, since an array has bytes there. Only a restore can bring one
-        self.is_known = False  #: it is to be looked at again only if bytes there are written
+        self.begin = config.size - default_directory_pages(config.segment_size) * PAGE_BYTES
+        self.is_claimed = False  #: an array has data there, so nodes refuse to create a directory. Only a restore can add one
+        self.is_checked = False  #: already checked; check again only for writes that overlap the directory
 
     def write(self, places: Sequence[tuple[int, memoryview]]) -> Steps[bool]:
-        """The array is about to be written to. True: it is the first time, and nodes have to be told. Raises FailedPrecondition: names would be overwritten."""
+        """Checks a write to the array. Returns true when the array first claims the directory's space, which the nodes must then be told. Raises
+        FailedPrecondition if the write would overwrite region entries."""
         reaches = any(address + len(data) > self.begin for address, data in places)
-        if (self.is_own or self.is_known) and not reaches:
+        if (self.is_claimed or self.is_checked) and not reaches:
             return False
         try:
             directory = yield from load(self.config)
         except NotFound:
-            if self.is_own:
+            if self.is_claimed:
                 return False
-            self.is_own = any(data[at:at + LOOK_BYTES] != ZEROS[:len(data) - at] for _, data in places for at in range(0, len(data), LOOK_BYTES))
-            return self.is_own  # who writes only zeros may be making room
-        except Error:  # perhaps the last node does not answer: the others can be written to
-            self.is_known = True
+            self.is_claimed = any(data[at:at + SCAN_BYTES] != ZEROS[:len(data) - at] for _, data in places for at in range(0, len(data), SCAN_BYTES))
+            return self.is_claimed  # a write of only zeros may be clearing space for a directory
+        except Error:  # the last node may be down, which must not block writes to the others
+            self.is_checked = True
             return False
-        self.is_known = True
+        self.is_checked = True
         if reaches and directory.regions():
             raise FailedPrecondition(f"the grid has the names of its regions and locks from {self.begin:#x} on, and this would overwrite them: let the array "
                                      "end there, or create it as a region")
@@ -242,7 +246,7 @@ class End:
 
 
 def store(config: Config, directory: Directory, *entries: Entry) -> Steps[bool]:
-    """Put entries into their places, all at the same instant; state 0: free it. False: another client was faster, and nothing was done."""
+    """Writes the entries atomically; state 0 frees a slot. Returns false, and changes nothing, if another client has changed the directory."""
     header = HEADER.pack(MAGIC, VERSION, directory.places, directory.generation + 1, max(directory.next_id, *(entry.info.id + 1 for entry in entries)),
                          max(directory.used, *(entry.place + 1 for entry in entries)))
     items = Items(config).compare(directory.top, directory.header).write(directory.top, header)
@@ -256,9 +260,9 @@ def store(config: Config, directory: Directory, *entries: Entry) -> Steps[bool]:
 
 
 def find_used(config: Config, begin: int, end: int) -> Steps[int]:
-    """The first byte that is not zero, or the end."""
+    """Returns the address of the first non-zero byte, or `end`."""
     while begin < end:
-        data = yield read(config, begin, min(LOOK_BYTES, end - begin))
+        data = yield read(config, begin, min(SCAN_BYTES, end - begin))
         if data != ZEROS[:len(data)]:
             return begin + len(data) - len(data.lstrip(b"\0"))
         begin += len(data)
@@ -266,10 +270,10 @@ def find_used(config: Config, begin: int, end: int) -> Steps[int]:
 
 
 def find_unused(config: Config, begin: int, end: int, length: int) -> Steps[int]:
-    """The first of as many pages of zeros in a row as so many bytes fill, or the end. Shorter gaps are of no use to whoever needs these bytes."""
+    """Returns the start of the first run of zero pages that is as long as the whole pages in `length`, or `end`."""
     found = begin = -(-begin // PAGE_BYTES) * PAGE_BYTES
     while begin < end:
-        data = yield read(config, begin, min(LOOK_BYTES, end - begin))
+        data = yield read(config, begin, min(SCAN_BYTES, end - begin))
         for at in range(0, len(data), PAGE_BYTES):
             if data[at:at + PAGE_BYTES] != ZEROS[:min(PAGE_BYTES, len(data) - at)]:
                 found = begin + at + PAGE_BYTES
@@ -279,20 +283,20 @@ def find_unused(config: Config, begin: int, end: int, length: int) -> Steps[int]
     return end
 
 
-def renew(config: Config, begin: int, end: int) -> Steps[None]:
-    """These bytes change hands: have their nodes begin new epochs (_epochs.py). Before a region gets them, before it is looked whether they are zero, and after
-    one has lost them. When it is done, nobody writes there any more for a region that is gone."""
+def advance_epochs(config: Config, begin: int, end: int) -> Steps[None]:
+    """Starts a new epoch (see epochs.py) on the nodes of a range that changes owner. Call it before checking that a new region's bytes are zero, and after
+    dropping a region. Afterwards, no write through a dropped region can reach the range."""
     for node, _, _ in config.by_node(begin, end - begin):
         try:
             yield new_region_epoch(config, node)
         except Error as error:
-            if error.status is not Status.UNIMPLEMENTED:  # by a node that is older
+            if error.status is not Status.UNIMPLEMENTED:  # older servers have no epochs
                 raise
 
 
-def make(config: Config) -> Steps[None]:
-    """A directory, where there is none. Somebody else may do so at the same time."""
-    pages = new_pages(config.segment_size)
+def create_directory(config: Config) -> Steps[None]:
+    """Creates the directory if there is none. Safe against concurrent creation."""
+    pages = default_directory_pages(config.segment_size)
     begin, top = config.size - pages * PAGE_BYTES, config.size - PAGE_BYTES
     if config.segment_size < pages * PAGE_BYTES:
         raise FailedPrecondition("the grid has no room for a directory of regions: its nodes need a segment_size of 8 KiB or more")
@@ -312,19 +316,19 @@ def make(config: Config) -> Steps[None]:
 
 
 def clear_dropped(config: Config, directory: Directory, only: int | None = None) -> Steps[None]:
-    """Finish what somebody began: overwrite the bytes of dropped regions, or of the one with this id, with zeros, and free their places."""
-    piece = min(LOOK_BYTES, config.max_message // 2)
+    """Completes the drop of all dropped regions, or of the one with id `only`: zeroes the bytes and frees the slots."""
+    piece = min(SCAN_BYTES, config.max_message // 2)
     for entry in directory.entries:
         if entry.state != DROPPED or only not in (None, entry.info.id):
             continue
         at, end = entry.info.address, entry.info.end
-        yield from renew(config, at, end)
+        yield from advance_epochs(config, at, end)
         try:
             while (at := (yield from find_used(config, at, end))) < end:
                 length = min(piece, end - at, config.segment_size - at % config.segment_size)
                 yield Items(config).compare(directory.address_of(entry.place), entry.encode()[:ID_BYTES]).write(at, ZEROS[:length])._commit(0)
                 at += length
-        except CompareFailed:  # somebody else has finished it
+        except CompareFailed:  # another client has completed the drop
             continue
         while True:
             now = yield from load(config)
@@ -333,59 +337,59 @@ def clear_dropped(config: Config, directory: Directory, only: int | None = None)
                 break
 
 
-def create(config: Config, wanted: RegionInfo, node: int | None, exist_ok: bool, beside: RegionInfo | None = None) -> Steps[RegionInfo]:
-    """A new region, or the one that there is. beside: another one that has to be there, else :class:`NotFound`."""
+def create(config: Config, spec: RegionInfo, node: int | None, exist_ok: bool, parent: RegionInfo | None = None) -> Steps[RegionInfo]:
+    """Creates a region or, with `exist_ok`, returns a matching one. Raises NotFound if the region `parent` is given and no longer exists."""
     used: list[tuple[int, int]] = []
     while True:
         try:
             directory = yield from load(config)
         except NotFound:
-            yield from make(config)
+            yield from create_directory(config)
             continue
-        if beside is not None and not any(info.is_same(beside) for info in directory.regions()):
-            raise NotFound(f"region {beside.name} was dropped")
+        if parent is not None and not any(info.is_same(parent) for info in directory.regions()):
+            raise NotFound(f"region {parent.name} was dropped")
         for info in directory.regions():
-            if info.name == wanted.name:
-                if exist_ok and (info.length, info.dtype, info.shape) == (wanted.length, wanted.dtype, wanted.shape):
+            if info.name == spec.name:
+                if exist_ok and (info.length, info.dtype, info.shape) == (spec.length, spec.dtype, spec.shape):
                     return info
                 raise AlreadyExists(f"region {info.name} exists already" + (", with another size, type or shape" if exist_ok else ""))
-        place, address = directory.free_place(), wanted.address if wanted.in_place else None
-        if wanted.in_place:
-            taken = [entry for entry in directory.entries if entry.info.address < wanted.end and entry.info.end > wanted.address]
-            if wanted.end > directory.begin:
+        place, address = directory.free_slot(), spec.address if spec.in_place else None
+        if spec.in_place:
+            taken = [entry for entry in directory.entries if entry.info.address < spec.end and entry.info.end > spec.address]
+            if spec.end > directory.begin:
                 raise OutOfRange(f"a region may take the bytes up to {directory.begin:#x}: behind them is the directory, and the end of the grid")
             if any(entry.state == IN_USE for entry in taken):
                 raise AlreadyExists(f"region {taken[0].info.name} has bytes of this range")
             address = None if taken else address
         elif place is not None:
-            address = directory.choose(wanted.length, wanted.alignment, node, used)
+            address = directory.find_space(spec.length, spec.alignment, node, used)
         if address is None or place is None:
             if not any(entry.state == DROPPED for entry in directory.entries):
                 hint = " (bytes that are not zero count as in use, also where they have no name)" if used else ""
                 raise ResourceExhausted("the directory of regions is full: drop one that is not needed, or keep several things in one region"
                                         if place is None else
-                                        f"there are no {wanted.length} bytes in a row that are free{hint}: drop a region that is not needed")
+                                        f"there are no {spec.length} bytes in a row that are free{hint}: drop a region that is not needed")
             yield from clear_dropped(config, directory)
             continue
-        yield from renew(config, address, address + wanted.length)
-        if not wanted.in_place:
-            at = yield from find_used(config, address, address + wanted.length)
-            if at < address + wanted.length:
-                used.append((at // PAGE_BYTES * PAGE_BYTES, (yield from find_unused(config, at + 1, directory.begin, wanted.length))))
+        yield from advance_epochs(config, address, address + spec.length)
+        if not spec.in_place:
+            at = yield from find_used(config, address, address + spec.length)
+            if at < address + spec.length:
+                used.append((at // PAGE_BYTES * PAGE_BYTES, (yield from find_unused(config, at + 1, directory.begin, spec.length))))
                 continue
-        info = dataclasses.replace(wanted, address=address, id=directory.next_id, created_ns=time.time_ns(), place=place)
+        info = dataclasses.replace(spec, address=address, id=directory.next_id, created_ns=time.time_ns(), place=place)
         if (yield from store(config, directory, Entry(place, IN_USE, info))):
             return info
 
 
 def grow(config: Config, name: str, length: int) -> Steps[RegionInfo]:
-    """To so many bytes."""
+    """Extends a region in place to `length` bytes."""
     while True:
         directory = yield from load(config)
         entry = directory.find(name)
         info = entry.info
         if length == info.length:
-            yield from tell_log(config, info)
+            yield from notify_log_growth(config, info)
             return info
         row = info.length // info.shape[0] if info.shape else 0 if info.dtype else 1
         if length < info.length or not row or length % row:
@@ -399,69 +403,69 @@ def grow(config: Config, name: str, length: int) -> Steps[RegionInfo]:
             yield from clear_dropped(config, directory, others[0].info.id)
             continue
         if info.address + length <= limit:
-            yield from renew(config, info.end, info.address + length)
+            yield from advance_epochs(config, info.end, info.address + length)
             limit = yield from find_used(config, info.end, info.address + length)
         if info.address + length > limit:
             raise ResourceExhausted(f"region {name} cannot have more than {limit - info.address} bytes where it is, since those behind it are in use "
                                     "or on another node")
         info = dataclasses.replace(info, length=length, shape=(length // row, *info.shape[1:]) if info.dtype else ())
         if (yield from store(config, directory, entry._replace(info=info))):
-            yield from tell_log(config, info)
+            yield from notify_log_growth(config, info)
             return info
 
 
 def holds_structure(config: Config, info: RegionInfo) -> Steps[bool]:
-    """Does it hold a dictionary, a queue or a log? Programs may have chosen such a name for data of their own."""
-    if info.dtype or info.length < 5 or not (info.name.startswith((DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX)) or whole_of(info.name)):
+    """Returns true if the region holds a dictionary, job queue or log. Checks the magic, since applications may use such names too."""
+    if info.dtype or info.length < 5 or not (info.name.startswith((DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX)) or first_part_name(info.name)):
         return False
-    head: bytes = yield read(config, info.address, 5)
-    return head == b"mcomp"
+    magic: bytes = yield read(config, info.address, 5)
+    return magic == b"mcomp"
 
 
-def tell_log(config: Config, info: RegionInfo) -> Steps[None]:
-    """The region has its new length. A log is never full, so no program would look how long it is, but its node has this done when it has a new epoch."""
+def notify_log_growth(config: Config, info: RegionInfo) -> Steps[None]:
+    """Starts a new epoch after a log's region has grown, which makes clients reopen it. A log is never full, so they would not otherwise notice."""
     if info.name.startswith(LOG_PREFIX):
-        yield from renew(config, info.address, info.address + 1)
+        yield from advance_epochs(config, info.address, info.address + 1)
 
 
-def whole_of(name: str) -> str | None:
-    """If this is a later part of a dictionary on several nodes: the name of its first part."""
+def first_part_name(name: str) -> str | None:
+    """If this is the name of a later part of a partitioned dictionary, returns the name of the first part."""
     found = LATER_PART.fullmatch(name)
     return DICT_PREFIX + found[1] if found else None
 
 
-def part_of(info: RegionInfo) -> str | None:
-    """The same for a region that exists: programs may have chosen such a name for data of their own, and that is no part."""
-    return whole_of(info.name) if info.one_node and not info.in_place and info.dtype is None and info.alignment >= PART_ALIGNMENT else None
+def parent_dictionary(info: RegionInfo) -> str | None:
+    """Like first_part_name(), but also checks the region's attributes, since applications may use such names too."""
+    return first_part_name(info.name) if info.one_node and not info.in_place and info.dtype is None and info.alignment >= PART_ALIGNMENT else None
 
 
 def drop(config: Config, name: str) -> Steps[None]:
-    """Its name is free at once. A dictionary on several nodes goes with all its parts."""
+    """Drops a region, whose name becomes free at once. A partitioned dictionary is dropped with all its parts."""
     while True:
         directory = yield from load(config)
-        there = {entry.info.name: entry for entry in directory.entries if entry.state == IN_USE}
-        if name in there and part_of(there[name].info) in there:
-            raise FailedPrecondition(f"region {name} is a part of the dictionary in {whole_of(name)}: drop that")
-        dropped = [entry for entry in there.values() if name in (entry.info.name, part_of(entry.info))] or [directory.find(name)]
+        by_name = {entry.info.name: entry for entry in directory.entries if entry.state == IN_USE}
+        if name in by_name and parent_dictionary(by_name[name].info) in by_name:
+            raise FailedPrecondition(f"region {name} is a part of the dictionary in {first_part_name(name)}: drop that")
+        dropped = [entry for entry in by_name.values() if name in (entry.info.name, parent_dictionary(entry.info))] or [directory.find(name)]
         if (yield from store(config, directory, *(entry._replace(state=0 if entry.info.in_place else DROPPED) for entry in dropped))):
             break
     for entry in dropped:
         if entry.info.in_place:
-            yield from renew(config, entry.info.address, entry.info.end)
+            yield from advance_epochs(config, entry.info.address, entry.info.end)
         else:
             yield from clear_dropped(config, (yield from load(config)), entry.info.id)
 
 
-def wish(config: Config, name: str, length: int | None, dtype: Any, shape: int | Sequence[int] | None, alignment: int | None, node: int | None,
+def region_spec(config: Config, name: str, length: int | None, dtype: Any, shape: int | Sequence[int] | None, alignment: int | None, node: int | None,
          at: int | None) -> RegionInfo:
-    """What the user asks for. Raises InvalidArgument."""
+    """Validates the arguments of create_region(), and returns them as a RegionInfo. Raises InvalidArgument."""
     check_name(name)
     kind: str | None = None
     sizes: tuple[int, ...] = ()
     if dtype is not None or shape is not None:
-        kind = dtype if isinstance(dtype, str) and type_bytes(dtype) else _type_of(dtype)
+        kind = dtype if isinstance(dtype, str) and element_size(dtype) else _type_string(dtype)
         sizes = (shape,) if isinstance(shape, int) else tuple(int(one) for one in shape or ())
-        taken = type_bytes(kind) * math.prod(sizes)
+        taken = element_size(kind) * math.prod(sizes)
         if len(sizes) > DIMENSIONS_MAX or any(one < 1 for one in sizes) or length not in (None, taken):
             raise InvalidArgument(f"an array of shape {sizes} takes {taken} bytes; a region has at most {DIMENSIONS_MAX} dimensions, and none of length 0")
         length = taken
@@ -479,25 +483,25 @@ def wish(config: Config, name: str, length: int | None, dtype: Any, shape: int |
     return RegionInfo(name, at or 0, length, kind, sizes, alignment=alignment, in_place=at is not None, one_node=node is not None)
 
 
-def _type_of(dtype: Any) -> str:
-    """As numpy writes it."""
+def _type_string(dtype: Any) -> str:
+    """Returns the NumPy type string for a dtype."""
     import numpy as np
-    if isinstance(dtype, str) and re.search(r"\d{10}", dtype):  # numpy keeps the last 32 bits of a longer number
+    if isinstance(dtype, str) and re.search(r"\d{10}", dtype):  # NumPy would truncate the size to 32 bits
         raise InvalidArgument(f"elements of {dtype!r} are too long for an array")
     found = np.dtype(float if dtype is None else dtype)
-    if found.names or not type_bytes(found.str):
+    if found.names or not element_size(found.str):
         raise InvalidArgument(f"a region cannot name the type {found}: keep its bytes in a region, and read them as grid.array(region.address, ...)")
     return found.str
 
 
-class Named:
-    """What regions of both interfaces have in common."""
+class RegionBase:
+    """Base class of the blocking and the asyncio Region."""
 
     grid: Any
 
     def __init__(self, info: RegionInfo) -> None:
         self.info = info  #: name, address, length, type and shape
-        self.epochs: dict[int, int] = {}  # of each node, when the directory was seen to have the region (_epochs.py)
+        self.epochs: dict[int, int] = {}  # each node's epoch when the region was last validated (see epochs.py)
 
     def __repr__(self) -> str:
         return f"<mcomp.Region {self.info.name}: {self.info.length} bytes at {self.info.address:#x}>"
@@ -506,48 +510,48 @@ class Named:
         return self.info.length
 
     def address(self, offset: int = 0, length: int = 0) -> int:
-        """Of a part of it, for calls that take addresses, such as a transaction on several regions, which should ``fence()`` each of them. Raises
-        :class:`OutOfRange`."""
+        """Return the grid address of a range in the region, for calls that take addresses. A transaction that uses such addresses should ``fence()`` each
+        region. Raises :class:`OutOfRange`."""
         if not 0 <= offset <= offset + length <= self.info.length:
             raise OutOfRange(f"{length} bytes from byte {offset} on do not lie in region {self.info.name}, which has {self.info.length} bytes")
         return self.info.address + offset
 
-    def _rest(self, offset: int, length: int | None) -> int:
+    def _length_or_remainder(self, offset: int, length: int | None) -> int:
         return max(0, self.info.length - offset) if length is None else length
 
     @property
     def fences(self) -> tuple[tuple[int, bytes], ...]:
-        """Bytes that differ when it is gone, as (address, bytes)."""
+        """The (address, bytes) pairs that stop matching the grid when the region is dropped."""
         entry, at = Entry(self.info.place, IN_USE, self.info).encode(), self.grid.config.size - PAGE_BYTES - (self.info.place + 1) * ENTRY_BYTES
-        return (at, entry[:24]), (at + 40, entry[40:48])  # id, state, flags and address; time of creation
+        return (at, entry[:24]), (at + 40, entry[40:48])  # id, state, flags and address; then the creation time
 
-    def _renew(self, now: RegionInfo) -> None:
+    def _update_info(self, now: RegionInfo) -> None:
         if now.id != self.info.id:
             raise NotFound(f"region {now.name} was dropped, and there is another of that name")
         self.info = now
 
 
 def look_up(config: Config, name: str) -> Steps[RegionInfo]:
-    """The region of this name."""
+    """Returns the region with this name. Raises NotFound."""
     return (yield from load(config)).find(check_name(name)).info
 
 
-def names(config: Config) -> Steps[list[RegionInfo]]:
-    """Of all regions; a grid without a directory has none."""
+def list_regions(config: Config) -> Steps[list[RegionInfo]]:
+    """Returns all regions, or an empty list if the grid has no directory."""
     try:
         return (yield from load(config)).regions()
     except NotFound:
         return []
 
 
-async def run_async(steps: Steps[T], do: Callable[[Call[Any], float], Awaitable[Any]], seconds: float, for_all: bool) -> T:
-    """As run()."""
+async def run_async(steps: Steps[T], execute: Callable[[Call[Any], float], Awaitable[Any]], seconds: float, for_all: bool) -> T:
+    """Like run(), for asyncio."""
     end = time.monotonic() + seconds
     try:
         call = next(steps)
         while True:
             try:
-                found = await do(call, seconds)
+                found = await execute(call, seconds)
             except Exception as error:  # pylint: disable=broad-except
                 call = steps.throw(error)
             else:
@@ -558,14 +562,14 @@ async def run_async(steps: Steps[T], do: Callable[[Call[Any], float], Awaitable[
         return stop.value  # type: ignore[no-any-return]
 
 
-def run(steps: Steps[T], do: Callable[[Call[Any], float], Any], seconds: float, for_all: bool) -> T:
-    """Do all calls of a generator, one after the other. The time-out is that of each, or for all of them together."""
+def run(steps: Steps[T], execute: Callable[[Call[Any], float], Any], seconds: float, for_all: bool) -> T:
+    """Runs a generator's calls in sequence with execute(). The timeout applies to each call or, if `for_all`, to all together."""
     end = time.monotonic() + seconds
     try:
         call = next(steps)
         while True:
             try:
-                found = do(call, seconds)
+                found = execute(call, seconds)
             except Exception as error:  # pylint: disable=broad-except
                 call = steps.throw(error)
             else:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Talking to the nodes' snapshot processes: docs/protocol.md has the messages. Always with asyncio; for callers that block in a loop of its own."""
+"""The connection to a node's snapshot daemon; docs/protocol.md describes the messages. It always uses asyncio, so blocking callers get a private event loop."""
 from __future__ import annotations
 
 import asyncio
@@ -19,31 +19,31 @@ if TYPE_CHECKING:
     from .._client.options import Options
 
 T = TypeVar("T")
-ANSWER_BYTES_MAX = 8 << 20
-EACH_S = 1.0  # for each of a node's two processes to say whether it acts for the node
-CHANGING_S = 4.0  # for a node to have one of its two processes serve it again
-PAUSE_S = 0.05  # between two looks at them
-OF_FILES = ("list", "pull_file")  # requests that both answer
+RESPONSE_BYTES_MAX = 8 << 20
+PROBE_TIMEOUT_S = 1.0  # timeout for asking one of a replicated node's two daemons whether it is the active one
+FAILOVER_TIMEOUT_S = 4.0  # how long to wait for a failover to complete
+PAUSE_S = 0.05  # pause between polls during a failover
+FILE_REQUESTS = ("list", "pull_file")  # requests that either daemon can serve
 Request, Response = wire.MESSAGES["mcomp.snapshot.v1.Request"], wire.MESSAGES["mcomp.snapshot.v1.Response"]
 
 
-def run_blocking(work: Coroutine[Any, Any, T]) -> T:
-    """Its result, once it is there. The calling thread may have an event loop that runs, as in a notebook: then this takes another thread."""
+def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine to completion. Uses another thread if the caller already has a running event loop, as in a notebook."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:
-        return asyncio.run(work)
+        return asyncio.run(coroutine)
     running: list[tuple[asyncio.AbstractEventLoop, asyncio.Task[Any]]] = []
 
     async def run() -> T:
         task = asyncio.current_task()
         assert task is not None
         running.append((asyncio.get_running_loop(), task))
-        return await work
+        return await coroutine
     pool = concurrent.futures.ThreadPoolExecutor(1)
     try:
         return pool.submit(asyncio.run, run()).result()
-    except BaseException:  # perhaps the user's Ctrl-C
+    except BaseException:  # such as KeyboardInterrupt
         for loop, task in running:
             if not loop.is_closed():
                 loop.call_soon_threadsafe(task.cancel)
@@ -52,35 +52,35 @@ def run_blocking(work: Coroutine[Any, Any, T]) -> T:
         pool.shutdown(wait=False)
 
 
-class Exchange:
-    """A connection to a node's snapshot process, on which one request is under way at a time. Errors name the node and its address."""
+class DaemonConnection:
+    """A connection to a node's snapshot daemon, with one request in flight at a time. Errors name the node and its address."""
 
     def __init__(self, options: Options, node: int) -> None:
         self.options, self.node = options, node
         self.address: Endpoint | None = options.config.snapshot_addresses[node]
         self.last_id = 0
-        self.data = bytearray()  # that has come
+        self.data = bytearray()  # receive buffer
         self.reader: asyncio.StreamReader | None = None
         self.writer: asyncio.StreamWriter | None = None
 
-    async def __aenter__(self) -> Exchange:
+    async def __aenter__(self) -> DaemonConnection:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         self.close()
 
     def close(self) -> None:
-        """Close it. What was asked for is not wanted any more."""
+        """Closes the connection, abandoning any pending request."""
         if self.writer is not None:
-            self.writer.transport.abort()  # nothing is left to be said, and TLS would wait for the other side
+            self.writer.transport.abort()  # a graceful TLS shutdown would wait for the peer
             self.writer = None
         self.data.clear()
 
     def _error(self, status: Status, text: str) -> Error:
         return make_error(status, f"snapshot process of node {self.node} ({self.address}): {text}", node=self.node)
 
-    def _failure(self, error: Exception) -> Error:
-        """What an exception of the connection means."""
+    def _convert_error(self, error: Exception) -> Error:
+        """Converts a connection exception to an mcomp Error."""
         if isinstance(error, asyncio.TimeoutError):
             return self._error(Status.DEADLINE_EXCEEDED, "no answer within the time-out")
         if isinstance(error, ssl.SSLError) and self.options.identity is not None:
@@ -100,44 +100,45 @@ class Exchange:
             names: Any = (self.writer.get_extra_info("peercert") or {}).get("subjectAltName", ())
             identity.check_node(names, self.node)
 
-    async def _find_acting(self, places: tuple[Endpoint, Endpoint], patience: float, each: float) -> None:
-        """Connect to the one that acts for the node: that is beside the server which serves it. If neither does, for so long, the address is that of one which
-        is there, and nothing is connected."""
-        end = time.monotonic() + patience
+    async def _connect_to_active(self, addresses: tuple[Endpoint, Endpoint], failover_timeout: float, probe_timeout: float) -> None:
+        """Connects to the active daemon, the one next to the node's primary server. If neither is active within `failover_timeout`, stays disconnected and
+        sets the address to a reachable one."""
+        end = time.monotonic() + failover_timeout
         while True:
-            there = []
-            for self.address in places:
+            reachable = []
+            for self.address in addresses:
                 try:
-                    await asyncio.wait_for(self._connect(), each)
-                    there.append(self.address)
-                    await self.ask("round_query", "round_status", each)
+                    await asyncio.wait_for(self._connect(), probe_timeout)
+                    reachable.append(self.address)
+                    await self.call("round_query", "round_status", probe_timeout)
                     return
-                except PermissionDenied:  # who may only fetch files may take them from any
+                except PermissionDenied:  # a user who may only fetch files can use either daemon
                     return
                 except (OSError, asyncio.TimeoutError, Error):
                     self.close()
-            self.address = (there or places)[0]
-            if not there or time.monotonic() >= end:
+            self.address = (reachable or addresses)[0]
+            if not reachable or time.monotonic() >= end:
                 return
-            await asyncio.sleep(PAUSE_S)  # the node's servers may be changing places
+            await asyncio.sleep(PAUSE_S)  # a failover may be in progress
 
     async def _open(self, kind: str, seconds: float | None) -> None:
-        """Connect, for a request of this kind."""
+        """Connects to a daemon that can serve this kind of request."""
         config = self.options.config
         first, second = config.snapshot_addresses[self.node], config.second_snapshot_addresses[self.node]
         if first and second:
-            patience, each = (limit if seconds is None else min(limit, seconds) for limit in (0 if kind in OF_FILES else CHANGING_S, EACH_S))
-            await self._find_acting((first, second), patience, each)
+            limits = 0 if kind in FILE_REQUESTS else FAILOVER_TIMEOUT_S, PROBE_TIMEOUT_S
+            failover_timeout, probe_timeout = (limit if seconds is None else min(limit, seconds) for limit in limits)
+            await self._connect_to_active((first, second), failover_timeout, probe_timeout)
         if self.writer is None:
             await asyncio.wait_for(self._connect(), seconds)
 
     async def send(self, kind: str, seconds: float | None, **fields: Any) -> None:
-        """A request, by the name of its field and with those of its message."""
+        """Sends a request. `kind` is its field name in Request, and `fields` are its contents."""
         try:
             if self.writer is None:
                 await self._open(kind, seconds)
         except (OSError, asyncio.TimeoutError) as error:
-            raise self._failure(error) from None
+            raise self._convert_error(error) from None
         self.last_id += 1
         request = Request(id=self.last_id, grid=self.options.config.grid)
         getattr(request, kind).SetInParent()
@@ -148,38 +149,38 @@ class Exchange:
             self.writer.write(wire.frame(request))
             await asyncio.wait_for(self.writer.drain(), seconds)
         except (OSError, asyncio.TimeoutError) as error:
-            raise self._failure(error) from None
+            raise self._convert_error(error) from None
 
     async def receive(self, seconds: float | None) -> Any:
-        """The response to the last request, whatever its status. Raises TimedOut: it may still come."""
+        """Returns the response to the last request, whatever its status. After TimedOut, it may be called again."""
         assert self.reader is not None
         while True:
             try:
-                begin, end = wire.peek_frame(self.data, 0, len(self.data), ANSWER_BYTES_MAX)  # end -1: not known yet
+                begin, end = wire.peek_frame(self.data, 0, len(self.data), RESPONSE_BYTES_MAX)  # end is -1 until the length prefix is complete
                 if 0 < end <= len(self.data):
                     response = wire.parse(Response, bytes(self.data[begin:end]))
                     del self.data[:end]
-                    if response.id in (0, self.last_id):  # 0: it refuses the connection
+                    if response.id in (0, self.last_id):  # id 0 rejects the connection
                         return response
                     continue
                 data = await asyncio.wait_for(self.reader.read(1 << 18), seconds)
             except wire.Malformed:
                 raise self._error(Status.INTERNAL, "another program is listening there: check snapshot_address") from None
             except (OSError, asyncio.TimeoutError) as error:
-                raise self._failure(error) from None
+                raise self._convert_error(error) from None
             if not data:
                 raise self._error(Status.UNAVAILABLE, "the process closed the connection")
             self.data += data
 
-    def judge(self, response: Any, result: str) -> Any:
-        """The result of this name. Raises what else the response says."""
+    def unwrap_result(self, response: Any, result: str) -> Any:
+        """Returns the response's field named `result`, or raises the error that the response reports."""
         if response.status == Status.OK and response.WhichOneof("result") == result:
             return getattr(response, result)
         if response.status == Status.OK:
             raise self._error(Status.UNIMPLEMENTED, "unexpected response: both sides must run the same version")
         raise self._error(Status.of(response.status), wire.explain(response))
 
-    async def ask(self, kind: str, result: str, seconds: float | None, **fields: Any) -> Any:
-        """Send, receive and judge."""
+    async def call(self, kind: str, result: str, seconds: float | None, **fields: Any) -> Any:
+        """Sends a request and returns its result. Raises Error."""
         await self.send(kind, seconds, **fields)
-        return self.judge(await self.receive(seconds), result)
+        return self.unwrap_result(await self.receive(seconds), result)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Having snapshots taken, and finding and fetching the files that nodes have."""
+"""Taking snapshots, and listing and fetching the snapshot files of the nodes."""
 from __future__ import annotations
 
 import asyncio
@@ -12,65 +12,65 @@ from typing import TYPE_CHECKING, Any, Callable, TypeVar, Union
 
 from ..errors import Error, InvalidArgument, NotFound, ProtocolError, Status, TimedOut, Unavailable
 from ..snapshot import SnapshotHeader
-from .exchange import Exchange
+from .exchange import DaemonConnection
 from .writer import SnapshotWriter
 
 if TYPE_CHECKING:
     from .._client.options import Options
 
 T = TypeVar("T")
-LOOK_S = 1.0  # between two looks whether the leader is still there
-OTHERS_S = 2.0  # for nodes that are silent, when others have answered
-MOVES_MAX = 8  # how often another node is asked because it leads now
-MAKING_S = 0.05  # between two looks whether a node has made its data of an earlier time
+LEADER_CHECK_S = 1.0  # interval between checks that the leader is still alive
+STRAGGLER_TIMEOUT_S = 2.0  # how long to wait for slow nodes once another has responded
+REDIRECTS_MAX = 8  # maximum number of redirects to a new leader
+REBUILD_POLL_S = 0.05  # poll interval while a node rebuilds a past state
 EPOCH = datetime.datetime.fromtimestamp(0, datetime.timezone.utc)
 
 
 @dataclasses.dataclass(frozen=True)
 class SnapshotFile:
-    """A snapshot in the folders of some nodes."""
+    """A snapshot file stored on one or more nodes."""
 
     name: str
-    bytes: int  #: of the file; 0: not known
-    nodes: tuple[int, ...]  #: that have it
-    header: SnapshotHeader | None  #: None: the file is damaged
-    problem: str = ""  #: what is wrong with it
+    bytes: int  #: file size, or 0 if unknown
+    nodes: tuple[int, ...]  #: the nodes that have the file
+    header: SnapshotHeader | None  #: None if the file is damaged
+    problem: str = ""  #: describes the damage
 
 
-#: What can be fetched: such a file, its name, or a moment that the journals have
-Wanted = Union[SnapshotFile, datetime.datetime, str]
+#: Identifies a snapshot to fetch: a listed file, its name, or a point in time that the journals cover
+SnapshotRef = Union[SnapshotFile, datetime.datetime, str]
 
 
 class SnapshotList(list[SnapshotFile]):
-    """Files, the newest first."""
+    """A list of snapshot files, the newest first."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.silent: dict[int, Error] = {}  #: nodes that did not answer, and why. Files that only they have are missing
-        #: fetch_snapshot() and restore_snapshot() take any time from then on, which the journals of all nodes have. None: there is none
+        self.silent: dict[int, Error] = {}  #: the error of each node that did not respond. Files that only those nodes have are missing
+        #: the earliest time that the journals of all nodes cover, for fetch_snapshot() and restore_snapshot(); None if there is none
         self.past_since: datetime.datetime | None = None
 
 
-def _header(message: Any) -> SnapshotHeader:
+def _parse_header(message: Any) -> SnapshotHeader:
     return SnapshotHeader(**{field.name: getattr(message, field.name) for field in dataclasses.fields(SnapshotHeader)})
 
 
-def _limit(seconds: float) -> float | None:
+def _asyncio_timeout(seconds: float) -> float | None:
     return None if seconds == math.inf else seconds
 
 
 async def _find_leader(options: Options, seconds: float | None) -> int:
-    """Node 0 is asked who leads, and the next one if it cannot be reached."""
+    """Returns the leader's node number. Queries the nodes in order until one leads or names a reachable leader."""
     silent: dict[int, Error] = {}
     answered = False
     for asked in range(options.config.nodes):
         node = asked
-        for _ in range(2):  # the node that was asked, and then the one that it names
+        for _ in range(2):  # first the queried node, then the leader that it names
             if node in silent or node >= options.config.nodes:
                 break
-            async with Exchange(options, node) as exchange:
+            async with DaemonConnection(options, node) as conn:
                 try:
-                    leader = (await exchange.ask("round_query", "round_status", seconds)).leader
+                    leader = (await conn.call("round_query", "round_status", seconds)).leader
                 except Error as error:
                     silent[node] = error
                     break
@@ -86,81 +86,80 @@ async def _find_leader(options: Options, seconds: float | None) -> int:
     raise first
 
 
-async def take(options: Options, timeout: float) -> SnapshotFile:
-    """Ask the leader, and whoever leads after it. A second connection tells whether a leader that takes its time is still there."""
-    seconds, node = _limit(timeout), None
-    for moves in range(MOVES_MAX + 1):
+async def take_snapshot(options: Options, timeout: float) -> SnapshotFile:
+    """Has the leader take a snapshot, following redirects. While waiting, checks on a second connection that the leader is alive."""
+    seconds, node = _asyncio_timeout(timeout), None
+    for redirects in range(REDIRECTS_MAX + 1):
         if node is None:
             node = await _find_leader(options, seconds)
-        async with Exchange(options, node) as order, Exchange(options, node) as watch:
-            await order.send("take_snapshot", seconds)
+        async with DaemonConnection(options, node) as leader_conn, DaemonConnection(options, node) as check_conn:
+            await leader_conn.send("take_snapshot", seconds)
             while True:
                 try:
-                    response = await order.receive(LOOK_S)
+                    response = await leader_conn.receive(LEADER_CHECK_S)
                     break
                 except TimedOut:
-                    await watch.ask("round_query", "round_status", seconds)
-            told = response.take_snapshot if response.WhichOneof("result") == "take_snapshot" else None
-            if response.status == Status.ABORTED and told is not None and told.leader != node and moves < MOVES_MAX:
-                node = told.leader
+                    await check_conn.call("round_query", "round_status", seconds)
+            taken = response.take_snapshot if response.WhichOneof("result") == "take_snapshot" else None
+            if response.status == Status.ABORTED and taken is not None and taken.leader != node and redirects < REDIRECTS_MAX:
+                node = taken.leader
                 continue
-            told = order.judge(response, "take_snapshot")
-            files = await order.ask("list", "list", seconds)
-            size = next((file.bytes for file in files.file if file.name == told.file), 0)
-            return SnapshotFile(told.file, size, (node,), _header(told.header))
+            taken = leader_conn.unwrap_result(response, "take_snapshot")
+            files = await leader_conn.call("list", "list", seconds)
+            size = next((file.bytes for file in files.file if file.name == taken.file), 0)
+            return SnapshotFile(taken.file, size, (node,), _parse_header(taken.header))
     raise Unavailable("the snapshot processes do not agree about who leads: try again")
 
 
-def place(file: Wanted, path: str | os.PathLike[str], grid: str) -> tuple[str, str]:
-    """The name of a file, and the path that a copy gets."""
+def resolve_paths(file: SnapshotRef, path: str | os.PathLike[str], grid: str) -> tuple[str, str]:
+    """Returns the name to request from the nodes, and the local path for the copy."""
     path = os.fspath(path)
     if isinstance(file, datetime.datetime):
-        utc = file.astimezone(datetime.timezone.utc)  # without a zone, it is a local time
-        name, own = f"@{(utc - EPOCH) // datetime.timedelta(microseconds=1) * 1000}", f"{grid}-00000000-{utc:%Y%m%dT%H%M%SZ}.mcsnap"
+        utc = file.astimezone(datetime.timezone.utc)  # a naive datetime is local time
+        name, local_name = f"@{(utc - EPOCH) // datetime.timedelta(microseconds=1) * 1000}", f"{grid}-00000000-{utc:%Y%m%dT%H%M%SZ}.mcsnap"
     else:
-        name = own = file.name if isinstance(file, SnapshotFile) else file
+        name = local_name = file.name if isinstance(file, SnapshotFile) else file
         if not name or name.startswith("@") or os.path.basename(name) != name:
             raise InvalidArgument(f"{name!r} is not the name of a snapshot: snapshots() lists them. For an earlier moment, use a datetime")
-    return name, os.path.join(path, own) if os.path.isdir(path) else path
+    return name, os.path.join(path, local_name) if os.path.isdir(path) else path
 
 
-async def _holders(options: Options, name: str, seconds: float | None) -> tuple[list[int], Any]:
-    """The nodes that give the file, and its header."""
-    async def ask(node: int) -> Any:
-        async with Exchange(options, node) as exchange:
-            return (await exchange.ask("pull_file", "pull", seconds, name=name, header=True)).header
-    answers = await _ask_all(options, ask)
+async def _find_copies(options: Options, name: str, seconds: float | None) -> tuple[list[int], Any]:
+    """Returns the nodes that can serve the file, and its header."""
+    async def query(node: int) -> Any:
+        async with DaemonConnection(options, node) as conn:
+            return (await conn.call("pull_file", "pull", seconds, name=name, header=True)).header
+    answers = await _query_all(options, query)
     found = [(node, answer) for node, answer in answers.items() if not isinstance(answer, Error)]
     if found:
         return [node for node, _ in found], found[0][1]
     errors = [answer for answer in answers.values() if isinstance(answer, Error)]
-    why = next((error for error in errors if not isinstance(error, NotFound)), None)
-    if why is None:
+    cause = next((error for error in errors if not isinstance(error, NotFound)), None)
+    if cause is None:
         raise NotFound(f"no node has a snapshot {name!r}: snapshots() lists all")
-    raise why
+    raise cause
 
 
-async def _pull(exchange: Exchange, writer: SnapshotWriter, name: str, address: int, seconds: float | None) -> tuple[int, bool]:
-    """The next part of a file: where it ends, and whether there are no more."""
-    part = await exchange.ask("pull_file", "pull", seconds, name=name, address=address)
+async def _pull(conn: DaemonConnection, writer: SnapshotWriter, name: str, address: int, seconds: float | None) -> tuple[int, bool]:
+    """Copies the next part of a file to the writer. Returns the next address, and whether the file is complete."""
+    part = await conn.call("pull_file", "pull", seconds, name=name, address=address)
     if part.next_offset <= address and not part.complete:
-        raise ProtocolError(f"node {exchange.node} answered with something else than was asked for", node=exchange.node)
+        raise ProtocolError(f"node {conn.node} answered with something else than was asked for", node=conn.node)
     await asyncio.get_running_loop().run_in_executor(None, writer.put, part.chunk)
     return part.next_offset, part.complete
 
 
 async def _fetch_file(options: Options, name: str, path: str, seconds: float | None) -> None:
-    """Write the file that the nodes have. A node that fails is followed by the next that has the file: it may be damaged, or gone, in one place and whole in
-    another."""
-    nodes, header = await _holders(options, name, seconds)
+    """Fetches a snapshot file. If a node fails, continues with the next one that has it, since one copy may be damaged or deleted."""
+    nodes, header = await _find_copies(options, name, seconds)
     writer = SnapshotWriter(path, header)
     try:
         address, complete = 0, False
         while not complete:
-            async with Exchange(options, nodes[0]) as exchange:
+            async with DaemonConnection(options, nodes[0]) as conn:
                 try:
                     while not complete:
-                        address, complete = await _pull(exchange, writer, name, address, seconds)
+                        address, complete = await _pull(conn, writer, name, address, seconds)
                 except Error:
                     nodes.pop(0)
                     if not nodes:
@@ -170,21 +169,21 @@ async def _fetch_file(options: Options, name: str, path: str, seconds: float | N
         writer.discard()
 
 
-async def _make_past(options: Options, node: int, name: str, seconds: float | None) -> Any:
-    """Have a node make its data of that time from its journal. Returns the header, which tells the moment that it really is."""
-    async with Exchange(options, node) as exchange:
+async def _rebuild_past(options: Options, node: int, name: str, seconds: float | None) -> Any:
+    """Has a node rebuild its data at the given time from its journal. Returns the header, which has the exact point in time."""
+    async with DaemonConnection(options, node) as conn:
         while True:
-            answer = await exchange.ask("pull_file", "pull", seconds, name=name, header=True)
+            answer = await conn.call("pull_file", "pull", seconds, name=name, header=True)
             if answer.HasField("header"):
                 return answer.header
-            await asyncio.sleep(MAKING_S)
+            await asyncio.sleep(REBUILD_POLL_S)
 
 
 async def _fetch_past(options: Options, name: str, path: str, seconds: float | None) -> None:
-    """Write the last moment until this time that the journals of all nodes have. Each node has its own part of it."""
+    """Fetches the latest state, up to the given time, that the journals of all nodes have. Each node supplies its own segment."""
     nodes = range(options.config.nodes)
     while True:
-        headers = await asyncio.gather(*(_make_past(options, node, name, seconds) for node in nodes))
+        headers = await asyncio.gather(*(_rebuild_past(options, node, name, seconds) for node in nodes))
         moment = min(header.cut_utc_ns for header in headers)
         if all(header.cut_utc_ns == moment for header in headers):
             break
@@ -194,29 +193,29 @@ async def _fetch_past(options: Options, name: str, path: str, seconds: float | N
     try:
         for node in nodes:
             address, complete = node * options.config.segment_size, False
-            async with Exchange(options, node) as exchange:
+            async with DaemonConnection(options, node) as conn:
                 while not complete:
-                    address, complete = await _pull(exchange, writer, name, address, seconds)
+                    address, complete = await _pull(conn, writer, name, address, seconds)
         await asyncio.get_running_loop().run_in_executor(None, writer.commit)
     finally:
         writer.discard()
 
 
-async def fetch(options: Options, name: str, path: str, timeout: float) -> None:
-    """Write a file that nodes have, or what they make of an earlier time."""
-    await (_fetch_past if name.startswith("@") else _fetch_file)(options, name, path, _limit(timeout))
+async def fetch_snapshot(options: Options, name: str, path: str, timeout: float) -> None:
+    """Fetches a snapshot file, or the state at a past time if `name` starts with "@"."""
+    await (_fetch_past if name.startswith("@") else _fetch_file)(options, name, path, _asyncio_timeout(timeout))
 
 
-async def _ask_all(options: Options, ask: Callable[[int], Coroutine[Any, Any, T]]) -> dict[int, T | Error]:
-    """All nodes at once. Those that are silent while others answer are not waited for."""
-    tasks = [asyncio.ensure_future(ask(node)) for node in range(options.config.nodes)]
+async def _query_all(options: Options, query: Callable[[int], Coroutine[Any, Any, T]]) -> dict[int, T | Error]:
+    """Runs query() for all nodes concurrently. Gives up on slow nodes after STRAGGLER_TIMEOUT_S if another has succeeded."""
+    tasks = [asyncio.ensure_future(query(node)) for node in range(options.config.nodes)]
     try:
-        await asyncio.wait(tasks, timeout=OTHERS_S)
+        await asyncio.wait(tasks, timeout=STRAGGLER_TIMEOUT_S)
         if not any(task.done() and task.exception() is None for task in tasks):
             await asyncio.wait(tasks)
         found: dict[int, T | Error] = {}
         for node, task in enumerate(tasks):
-            error = task.exception() if task.done() else TimedOut(f"snapshot process of node {node}: no answer within {OTHERS_S:g} s", node=node)
+            error = task.exception() if task.done() else TimedOut(f"snapshot process of node {node}: no answer within {STRAGGLER_TIMEOUT_S:g} s", node=node)
             if error is not None and not isinstance(error, Error):
                 raise error
             found[node] = task.result() if error is None else error
@@ -226,24 +225,24 @@ async def _ask_all(options: Options, ask: Callable[[int], Coroutine[Any, Any, T]
             task.cancel()
 
 
-async def listing(options: Options, timeout: float) -> SnapshotList:
-    """Of all nodes that answer, at least one."""
-    async def ask(node: int) -> Any:
-        async with Exchange(options, node) as exchange:
-            return await exchange.ask("list", "list", _limit(timeout))
+async def list_snapshots(options: Options, timeout: float) -> SnapshotList:
+    """Lists the files of all nodes that respond. Raises an error if none does."""
+    async def query(node: int) -> Any:
+        async with DaemonConnection(options, node) as conn:
+            return await conn.call("list", "list", _asyncio_timeout(timeout))
     found = SnapshotList()
     files: dict[tuple[str, bool], SnapshotFile] = {}
     since_ns: list[int] = []
-    for node, answer in (await _ask_all(options, ask)).items():
+    for node, answer in (await _query_all(options, query)).items():
         if isinstance(answer, Error):
             found.silent[node] = answer
             continue
         since_ns.append(answer.past_since_ns)
         for file in answer.file:
-            sound = file.HasField("header")
-            known = files.get((file.name, sound))
-            header, nodes = _header(file.header) if sound else None, known.nodes + (node,) if known else (node,)
-            files[file.name, sound] = SnapshotFile(file.name, file.bytes, nodes, header, "" if sound else file.problem or "damaged")
+            is_valid = file.HasField("header")
+            known = files.get((file.name, is_valid))
+            header, nodes = _parse_header(file.header) if is_valid else None, known.nodes + (node,) if known else (node,)
+            files[file.name, is_valid] = SnapshotFile(file.name, file.bytes, nodes, header, "" if is_valid else file.problem or "damaged")
     if len(found.silent) == options.config.nodes:
         raise found.silent[0]
     if all(since_ns):

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A snapshot file into a grid that runs: docs/protocol.md tells what holds between the steps. Windows of the file are read as nodes take them, so memory is
-bounded."""
+"""Restores a snapshot file into a running grid; docs/protocol.md gives the invariants between the steps. The file is read only as fast as the nodes accept
+it, so memory use is bounded."""
 from __future__ import annotations
 
 import random
@@ -22,24 +22,24 @@ from ..snapshot import Snapshot
 if TYPE_CHECKING:
     from .._conn.engine import Engine
 
-PARTS_OF_NODE, PARTS_MAX = 6, 96  # under way
-STARTS_MAX = 32  # of one node's part
-ZEROS_MAX = 16 << 20  # of one message
+NODE_CHUNKS_MAX, CHUNKS_MAX = 6, 96  # maximum number of data requests in flight, per node and in total
+ATTEMPTS_MAX = 32  # maximum number of attempts to restore one node
+ZEROS_MAX = 16 << 20  # maximum run of zeros in one message
 COMPLETE, SERVE = 1, 2
-CHECKED = struct.Struct("<2Q")
+CHECKSUM_PREFIX = struct.Struct("<2Q")
 ZERO_PAGE = bytes(PAGE_BYTES)
 
 
 class Restored(NamedTuple):
-    """What :meth:`Grid.restore_snapshot` has done."""
+    """The result of :meth:`Grid.restore_snapshot`."""
 
-    stored_bytes: int  #: that were sent
-    zeroed_bytes: int  #: that were made zero without being sent
-    finished_earlier_run: bool  #: an earlier call had brought each node its bytes, and this one told them to serve
+    stored_bytes: int  #: bytes sent to the nodes
+    zeroed_bytes: int  #: bytes that the nodes zeroed without receiving them
+    finished_earlier_run: bool  #: true if an earlier call had transferred all data, and this one only resumed service
 
 
-class Part(NamedTuple):
-    """Bytes for a node, and zeros behind them."""
+class Chunk(NamedTuple):
+    """One RestoreData request: data for an address, followed by a run of zeros."""
 
     address: int
     data: memoryview
@@ -47,24 +47,24 @@ class Part(NamedTuple):
 
 
 def check_fits(snapshot: Snapshot, config: Config) -> None:
-    """Raises OutOfRange."""
+    """Raises OutOfRange if the snapshot is larger than the grid."""
     if snapshot.size > config.size:
         raise OutOfRange(f"restore from {snapshot.path}: its array of {snapshot.size} bytes does not fit into this grid of {config.size}: raise segment_size "
                          "or nodes in mcomp.cfg")
 
 
-def unfinished(snapshot: Snapshot, nodes: Sequence[NodeStatus]) -> int:
-    """The restore of this file that only waits for nodes to be told to serve; 0: there is none."""
+def find_interrupted_restore(snapshot: Snapshot, nodes: Sequence[NodeStatus]) -> int:
+    """Returns the id of an interrupted restore of this file that lacks only the final SERVE step, or 0."""
     known = {(one.restore_id, one.restore_file) for one in nodes}
-    through = all(one.restore_state in (RestoreState.COMPLETE, RestoreState.NONE) for one in nodes)
-    # A node is told to serve only after all are complete: so where each is complete or serves, all were.
-    if through and any(one.restore_state is RestoreState.COMPLETE for one in nodes) and len(known) == 1 and nodes[0].restore_file == snapshot.identity:
+    all_have_data = all(one.restore_state in (RestoreState.COMPLETE, RestoreState.NONE) for one in nodes)
+    # SERVE is sent only after all nodes are complete. So if each node is complete or serving, all have the data.
+    if all_have_data and any(one.restore_state is RestoreState.COMPLETE for one in nodes) and len(known) == 1 and nodes[0].restore_file == snapshot.identity:
         return nodes[0].restore_id
     return 0
 
 
-def moved_regions(snapshot: Snapshot, config: Config) -> list[tuple[int, bytes]]:
-    """What other bytes than those of the snapshot a grid of another shape gets, so that its regions keep their names."""
+def directory_patches(snapshot: Snapshot, config: Config) -> list[tuple[int, bytes]]:
+    """Returns the (address, bytes) patches that move the region directory when the grid's shape differs from the snapshot's."""
     old = snapshot.header
     if (old.segment_size, old.nodes) == (config.segment_size, config.nodes):
         return []
@@ -72,7 +72,7 @@ def moved_regions(snapshot: Snapshot, config: Config) -> list[tuple[int, bytes]]
     try:
         directory = regions.Directory(snapshot.size, old.segment_size, header)
         entries = snapshot.read(directory.address_of(directory.used - 1), directory.used * regions.ENTRY_BYTES)
-        return regions.moved(directory.decode(entries), config.size, config.segment_size)
+        return regions.relocate_directory(directory.decode(entries), config.size, config.segment_size)
     except NotFound:
         return []
     except (DataLoss, FailedPrecondition) as error:
@@ -80,89 +80,90 @@ def moved_regions(snapshot: Snapshot, config: Config) -> list[tuple[int, bytes]]
         return []
 
 
-def _parts(snapshot: Snapshot, changed: Sequence[tuple[int, bytes]], address: int, end: int) -> Iterator[Part]:
-    """All that a node gets. changed: bytes that are not those of the snapshot."""
+def _node_chunks(snapshot: Snapshot, changed: Sequence[tuple[int, bytes]], address: int, end: int) -> Iterator[Chunk]:
+    """Yields the chunks for [address, end): the snapshot's data, overlaid with the patches in `changed`."""
     for begin, data in changed:
         until = min(end, begin + len(data))
         if address < until and begin < end:
-            yield from _stored_parts(snapshot, address, begin)
+            yield from _stored_chunks(snapshot, address, begin)
             address = max(address, begin)
-            yield from _runs(address, memoryview(data)[address - begin:until - begin])
+            yield from _page_runs(address, memoryview(data)[address - begin:until - begin])
             address = until
-    yield from _stored_parts(snapshot, address, end)
+    yield from _stored_chunks(snapshot, address, end)
 
 
-def _runs(address: int, data: memoryview) -> Iterator[Part]:
-    """Runs of pages that are not zero, each with the zeros behind it."""
+def _page_runs(address: int, data: memoryview) -> Iterator[Chunk]:
+    """Yields each run of non-zero pages, with the zero pages after it."""
     stored = [data[at:at + PAGE_BYTES] != ZERO_PAGE for at in range(0, len(data), PAGE_BYTES)]
     page = 0
     while page < len(stored):
         first = page
         while page < len(stored) and stored[page]:
             page += 1
-        behind = page
+        data_end = page
         while page < len(stored) and not stored[page]:
             page += 1
-        yield Part(address + first * PAGE_BYTES, data[first * PAGE_BYTES:behind * PAGE_BYTES], (page - behind) * PAGE_BYTES)
+        yield Chunk(address + first * PAGE_BYTES, data[first * PAGE_BYTES:data_end * PAGE_BYTES], (page - data_end) * PAGE_BYTES)
 
 
-def _stored_parts(snapshot: Snapshot, address: int, end: int) -> Iterator[Part]:
-    """As the snapshot has them."""
+def _stored_chunks(snapshot: Snapshot, address: int, end: int) -> Iterator[Chunk]:
+    """Yields the snapshot's own chunks for [address, end)."""
     while address < end:
         window = snapshot.next_window(address)
         if window is None or window[0] > address:
             until = min(end, address + ZEROS_MAX, end if window is None else window[0])
-            yield Part(address, memoryview(b""), until - address)
+            yield Chunk(address, memoryview(b""), until - address)
             address = until
             continue
         until = min(end, window[1])
-        yield from _runs(address, memoryview(snapshot.read(address, until - address)))
+        yield from _page_runs(address, memoryview(snapshot.read(address, until - address)))
         address = until
 
 
-def _cut(parts: Iterator[Part], longest: int) -> Iterator[Part]:
-    """In messages of so many bytes."""
+def _split_chunks(chunks: Iterator[Chunk], longest: int) -> Iterator[Chunk]:
+    """Splits chunks so that none has more than `longest` bytes of data."""
     longest -= longest % PAGE_BYTES
-    for address, data, zeros in parts:
+    for address, data, zeros in chunks:
         while len(data) > longest:
-            yield Part(address, data[:longest], 0)
+            yield Chunk(address, data[:longest], 0)
             address, data = address + longest, data[longest:]
-        yield Part(address, data, zeros)
+        yield Chunk(address, data, zeros)
 
 
-class _Restore(PlainOp):
-    """Step by step. Its time-out is that of each step: how long the nodes may be silent.
+class _RestoreOp(PlainOp):
+    """Runs the steps of a restore. The timeout restarts with every response.
 
-    A node is complete only if one server process has stored all of its bytes. If another process serves the node before that, because the server was restarted
-    or the node's second process has taken over, its part starts over."""
+    A node is complete only if a single server process has stored all of its data. If the server restarts or fails over before that, the node's restore
+    starts over.
+    """
 
-    def __init__(self, engine: Engine, timeout: float, snapshot: Snapshot, restore_id: int, former: Sequence[int]) -> None:
+    def __init__(self, engine: Engine, timeout: float, snapshot: Snapshot, restore_id: int, previous_ids: Sequence[int]) -> None:
         super().__init__(engine, timeout)
-        self.snapshot, self.finishes, self.former = snapshot, bool(restore_id), former
-        self.moved = [] if restore_id else moved_regions(snapshot, engine.config)
-        self.left: set[int] = set()  # nodes whose part starts over
-        self.starts = [1] * engine.config.nodes
+        self.snapshot, self.finishes, self.previous_ids = snapshot, bool(restore_id), previous_ids
+        self.patches = [] if restore_id else directory_patches(snapshot, engine.config)
+        self.restarting: set[int] = set()  # nodes whose restore must start over
+        self.attempts = [1] * engine.config.nodes
         self.id = restore_id or random.SystemRandom().randrange(1, 1 << 64)
         self.changed, self.serving = self.finishes, 0
         self.stored_bytes = self.zeroed_bytes = self.phase = 0
-        self.replaced: int | None = None  # a node that has bytes of another restore by now
-        self.parts: dict[int, Iterator[Part]] = {}  # for each node
-        self.turns: deque[int] = deque()  # nodes that have not got all
-        self.sent: dict[Piece, Part] = {}
+        self.replaced: int | None = None  # a node that another restore has overwritten meanwhile
+        self.chunks: dict[int, Iterator[Chunk]] = {}  # remaining chunks of each node
+        self.sending: deque[int] = deque()  # round-robin queue of the nodes that have chunks left
+        self.sent: dict[Piece, Chunk] = {}
         nodes = range(engine.config.nodes)
-        # The first is asked alone: of two restores that begin at once one is refused there, and has closed no other.
+        # Node 0 goes first and alone, so that one of two concurrent restores is refused there before it has closed any other node.
         self.steps: list[tuple[int, int, Sequence[int]]] = [(wire.RESTORE_END, SERVE, nodes)] if restore_id else [
             (wire.RESTORE_BEGIN, 0, nodes[:1]), (wire.RESTORE_BEGIN, 0, nodes[1:]), (wire.RESTORE_DATA, 0, nodes), (wire.RESTORE_END, COMPLETE, nodes),
             (wire.RESTORE_END, SERVE, nodes)]
-        self._go_on()
+        self._advance()
 
-    def _go_on(self) -> None:
-        """Send what can be sent, and begin the next step when the last is over."""
-        self._fill()
-        while not self.pieces and (self.left or self.steps):
-            if self.left:
-                again = sorted(self.left)
-                self.left.clear()
+    def _advance(self) -> None:
+        """Sends as much as possible, and starts the next step when the current one is complete."""
+        self._send_chunks()
+        while not self.pieces and (self.restarting or self.steps):
+            if self.restarting:
+                again = sorted(self.restarting)
+                self.restarting.clear()
                 self.steps[:0] = [(wire.STATUS, 0, again), (wire.RESTORE_BEGIN, 0, again), (wire.RESTORE_DATA, 0, again), (wire.RESTORE_END, COMPLETE, again)]
             kind, self.phase, nodes = self.steps.pop(0)
             if kind != wire.RESTORE_DATA:
@@ -172,27 +173,28 @@ class _Restore(PlainOp):
             self.changed = True
             size = self.engine.config.segment_size
             for node in nodes:
-                self.parts[node] = _cut(_parts(self.snapshot, self.moved, node * size, (node + 1) * size), self.engine.connection(node).max_message)
-                self.turns.append(node)
-            self._fill()
+                chunks = _node_chunks(self.snapshot, self.patches, node * size, (node + 1) * size)
+                self.chunks[node] = _split_chunks(chunks, self.engine.connection(node).max_message)
+                self.sending.append(node)
+            self._send_chunks()
 
-    def _fill(self) -> None:
-        """Give each node in turn its next part, as long as there is room."""
+    def _send_chunks(self) -> None:
+        """Sends chunks to the nodes in round-robin order, up to the in-flight limits."""
         busy = 0
-        while busy < len(self.turns) and len(self.pieces) < PARTS_MAX:
-            node = self.turns[0]
-            self.turns.rotate(-1)
-            if sum(piece.conn.node == node for piece in self.pieces) >= PARTS_OF_NODE:
+        while busy < len(self.sending) and len(self.pieces) < CHUNKS_MAX:
+            node = self.sending[0]
+            self.sending.rotate(-1)
+            if sum(piece.conn.node == node for piece in self.pieces) >= NODE_CHUNKS_MAX:
                 busy += 1
                 continue
             busy = 0
-            part = next(self.parts[node], None)
-            if part is None:
-                self.turns.remove(node)
+            chunk = next(self.chunks[node], None)
+            if chunk is None:
+                self.sending.remove(node)
                 continue
-            self.sent[self.add_piece(node, wire.RESTORE_DATA, part.address, len(part.data))] = part
-            self.stored_bytes += len(part.data)
-            self.zeroed_bytes += part.zeros
+            self.sent[self.add_piece(node, wire.RESTORE_DATA, chunk.address, len(chunk.data))] = chunk
+            self.stored_bytes += len(chunk.data)
+            self.zeroed_bytes += chunk.zeros
 
     def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
         request = wire.Request(id=piece.id, timeout_ms=timeout_ms)
@@ -204,35 +206,35 @@ class _Restore(PlainOp):
         elif piece.kind == wire.RESTORE_END:
             request.restore_end.restore_id, request.restore_end.phase = self.id, self.phase
         else:
-            part, wanted = self.sent[piece], request.restore_data
-            wanted.restore_id, wanted.address, wanted.zeros, wanted.data = self.id, part.address, part.zeros, bytes(part.data)
-            wanted.crc32c = self.snapshot.checksum(wanted.data, self.snapshot.checksum(CHECKED.pack(part.address, part.zeros)))
+            chunk, message = self.sent[piece], request.restore_data
+            message.restore_id, message.address, message.zeros, message.data = self.id, chunk.address, chunk.zeros, bytes(chunk.data)
+            message.crc32c = self.snapshot.checksum(message.data, self.snapshot.checksum(CHECKSUM_PREFIX.pack(chunk.address, chunk.zeros)))
         return [wire.frame(request)]
 
     def take(self, piece: Piece, answer: wire.Answer) -> bool:
         if piece.kind == wire.STATUS and answer.kind == piece.kind:
             node, status = piece.conn.node, answer.full.node_status
             state = RestoreState(status.restore_state)
-            own = status.restore_id == self.id and state is not RestoreState.NONE
+            is_ours = status.restore_id == self.id and state is not RestoreState.NONE
             lost = status.restore_id == 0 and state is RestoreState.LOST
-            if not own and not lost and status.restore_id != self.former[node]:
+            if not is_ours and not lost and status.restore_id != self.previous_ids[node]:
                 self.replaced = node
         return answer.kind == piece.kind
 
     def piece_done(self, piece: Piece) -> None:
         self.serving += self.phase == SERVE
         if self.replaced is None:
-            self._over(piece)
+            self._retire_piece(piece)
         else:
             self._stop(Why(Status.FAILED_PRECONDITION, "the node has been restored from another snapshot meanwhile", self.replaced))
 
-    def _over(self, piece: Piece) -> None:
+    def _retire_piece(self, piece: Piece) -> None:
         del self.pieces[piece]
         self.sent.pop(piece, None)
         self.deadline = self.engine.now + self.timeout
         self.engine.set_due(self, self.deadline)
         try:
-            self._go_on()
+            self._advance()
         except (Error, OSError) as error:
             self._stop(Why(error.status if isinstance(error, Error) else Status.UNKNOWN, str(error)))
         else:
@@ -241,15 +243,15 @@ class _Restore(PlainOp):
 
     def piece_failed(self, piece: Piece, outcome: Outcome, why: Why) -> None:
         node = piece.conn.node
-        is_other = why.status is Status.FAILED_PRECONDITION and (piece.kind == wire.RESTORE_DATA or self.phase == COMPLETE)
-        if not is_other or self.starts[node] == STARTS_MAX:
+        has_new_server = why.status is Status.FAILED_PRECONDITION and (piece.kind == wire.RESTORE_DATA or self.phase == COMPLETE)
+        if not has_new_server or self.attempts[node] == ATTEMPTS_MAX:
             self._stop(why._replace(node=node))
             return
-        self.starts[node] += node not in self.left
-        self.left.add(node)
-        if node in self.turns:
-            self.turns.remove(node)
-        self._over(piece)
+        self.attempts[node] += node not in self.restarting
+        self.restarting.add(node)
+        if node in self.sending:
+            self.sending.remove(node)
+        self._retire_piece(piece)
 
     def _stop(self, why: Why) -> None:
         self.why = why
@@ -272,6 +274,6 @@ class _Restore(PlainOp):
 
 
 def restore(snapshot: Snapshot, nodes: Sequence[NodeStatus]) -> Call[Restored]:
-    """All steps, or the last if that is what an earlier run has left."""
-    restore_id, former = unfinished(snapshot, nodes), [one.restore_id for one in nodes]
-    return Call((), lambda engine, timeout: _Restore(engine, timeout, snapshot, restore_id, former).begin(), result).named("restore_snapshot")
+    """Returns the call that restores the snapshot, or finishes an interrupted restore of it."""
+    restore_id, previous_ids = find_interrupted_restore(snapshot, nodes), [one.restore_id for one in nodes]
+    return Call((), lambda engine, timeout: _RestoreOp(engine, timeout, snapshot, restore_id, previous_ids).begin(), result).named("restore_snapshot")

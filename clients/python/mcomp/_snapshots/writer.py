@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Writes a snapshot file from chunks that a node has, as docs/snapshot-format.md describes it."""
+"""Writes a snapshot file from the chunks that nodes send. See docs/snapshot-format.md."""
 from __future__ import annotations
 
 import errno
@@ -14,42 +14,42 @@ from ..snapshot import BLOCK_CHUNKS_MAX, HEADER_BYTES, TRAILER, TRAILER_BYTES, R
 BEGIN, END = b"MCSNAP1\n", b"MCSEND1\n"
 
 
-def _private(path: str, flags: int) -> int:
-    """Other local users cannot read the file."""
+def _open_private(path: str, flags: int) -> int:
+    """An opener for open() that creates the file readable only by its owner."""
     return os.open(path, flags, 0o600)
 
 
-def sync_folder(path: str) -> None:
-    """Without this, a file that was just given its name may be gone after a power cut."""
+def sync_directory(path: str) -> None:
+    """Syncs a directory, so that a file renamed in it survives a power failure."""
     try:
-        folder = os.open(path, os.O_RDONLY)
-    except PermissionError:  # files may be put there, but the folder cannot be read
+        directory = os.open(path, os.O_RDONLY)
+    except PermissionError:  # the directory is writable but not readable
         return
     try:
-        os.fsync(folder)
+        os.fsync(directory)
     except OSError as error:
-        if error.errno != errno.EINVAL:  # the file system cannot
+        if error.errno != errno.EINVAL:  # EINVAL: the file system cannot sync directories
             raise
     finally:
-        os.close(folder)
+        os.close(directory)
 
 
 class SnapshotWriter:
-    """The file gets its name with the last byte. Chunks come in the order of their addresses."""
+    """Writes to a temporary file, which commit() renames. Chunks must arrive in address order."""
 
     def __init__(self, path: str, header: Any) -> None:
-        self.path, self.header = path, header  # message Header, without padding
-        self.unfinished = f"{path}.{os.getpid()}.tmp"
+        self.path, self.header = path, header  # a Header message without padding
+        self.temp_path = f"{path}.{os.getpid()}.tmp"
         self.crc32c = checksums()
-        self.blocks: list[tuple[int, int, int, int]] = []  # what the index has of each
-        self.open: dict[int, Any] = {}  # of each node the block that is not full
+        self.blocks: list[tuple[int, int, int, int]] = []  # index entry of each finished block
+        self.open: dict[int, Any] = {}  # each node's unfinished index block
         self.chunks = self.pages = 0
         self.committed = False
-        self.file = open(self.unfinished, "wb", opener=_private)  # pylint: disable=consider-using-with
+        self.file = open(self.temp_path, "wb", opener=_open_private)  # pylint: disable=consider-using-with
         self.file.write(bytes(HEADER_BYTES))
 
     def put(self, chunks: Any) -> None:
-        """As they stand in the file that the node has."""
+        """Appends chunks, in the form in which the node's file stores them."""
         for chunk in chunks:
             node = chunk.address // self.header.segment_size
             record = self.open.setdefault(node, Record())
@@ -62,20 +62,20 @@ class SnapshotWriter:
             self.chunks += 1
             self.pages += bin(chunk.pages).count("1")
             if len(block.address) == BLOCK_CHUNKS_MAX:
-                self._end_block(node)
+                self._finish_block(node)
 
-    def _end_block(self, node: int) -> None:
+    def _finish_block(self, node: int) -> None:
         record = self.open.pop(node)
         block, data = record.index_block, wire.frame(record)
         self.blocks.append((block.address[0], block.address[-1], self.file.tell(), self.crc32c(data)))
         self.file.write(data)
 
     def commit(self) -> None:
-        """All chunks have come."""
+        """Writes the index, trailer and header, then syncs and renames the file. Call it after the last chunk."""
         if self.pages != self.header.pages_stored:
             raise DataLoss(f"{self.pages} pages came, and the file has {self.header.pages_stored}")
         for node in sorted(self.open):
-            self._end_block(node)
+            self._finish_block(node)
         first, last, offsets, sums = zip(*sorted(self.blocks)) if self.blocks else ((), (), (), ())
         record = Record()
         record.index.first_address.extend(first)
@@ -83,7 +83,7 @@ class SnapshotWriter:
         record.index.offset.extend(offsets)
         record.index.crc32c.extend(sums)
         record.index.chunks = self.chunks
-        index, index_at, begin = wire.frame(record), self.file.tell(), self._begin()
+        index, index_at, begin = wire.frame(record), self.file.tell(), self._encode_header()
         trailer = TRAILER.pack(END, 1, self.crc32c(begin), index_at, len(index), self.crc32c(index), self.header.nodes, index_at + len(index) + TRAILER_BYTES,
                                self.header.segment_size, 0, 0)
         self.file.write(index + trailer[:-4] + struct.pack("<I", self.crc32c(trailer[:-4])))
@@ -92,22 +92,22 @@ class SnapshotWriter:
         self.file.flush()
         os.fsync(self.file.fileno())
         self.file.close()
-        os.replace(self.unfinished, self.path)
+        os.replace(self.temp_path, self.path)
         self.committed = True
-        sync_folder(os.path.dirname(self.path) or ".")
+        sync_directory(os.path.dirname(self.path) or ".")
 
-    def _begin(self) -> bytes:
-        """The first 4096 bytes: padding makes the header fill them."""
+    def _encode_header(self) -> bytes:
+        """Returns the first 4096 bytes of the file: the magic and the padded header."""
         record = Record(header=self.header)
         record.header.format_version = 1
-        room = HEADER_BYTES - len(BEGIN)
-        record.header.padding = bytes(room - len(wire.frame(record)) - 16)
-        while len(wire.frame(record)) < room:
+        space = HEADER_BYTES - len(BEGIN)
+        record.header.padding = bytes(space - len(wire.frame(record)) - 16)
+        while len(wire.frame(record)) < space:
             record.header.padding += b"\0"
         return BEGIN + wire.frame(record)
 
     def discard(self) -> None:
-        """Leave nothing behind, unless it was committed."""
+        """Deletes the temporary file, unless it was committed."""
         if not self.committed:
             self.file.close()
-            os.unlink(self.unfinished)
+            os.unlink(self.temp_path)

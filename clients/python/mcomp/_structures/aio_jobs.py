@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Queues of jobs for asyncio: see jobs.py."""
+"""Job queues for asyncio. See jobs.py."""
 from __future__ import annotations
 
 import asyncio
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from .._data import regions
 from ..errors import Error
-from .jobs import ATTEMPTS, LEASE_S, PAUSE_S, BaseJob, JobCounts, Jobs, is_exit, recover_take, retry_ending
+from .jobs import ATTEMPTS, LEASE_S, PAUSE_S, BaseJob, JobCounts, QueueOps, is_exit, recover_take, retry_ending
 from .leases import DONE, Ending, Lease
 from .waits import Wait
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class AsyncJob(BaseJob):
-    """As :class:`mcomp.Job`, for ``async with``. A thread extends its lease until it is done or given back, also while the event loop is blocked."""
+    """Like :class:`mcomp.Job`, for ``async with``. A thread renews the lease until the job is done or returned, even if the event loop is blocked."""
 
     async def _finish(self, ending: Ending, waiting: Wait, timeout: float | None = None) -> bool:
         try:
@@ -33,11 +33,11 @@ class AsyncJob(BaseJob):
             self._hand_over(ending)
 
     async def done(self) -> bool:
-        """As :meth:`mcomp.Job.done`. It also takes effect if the task is cancelled meanwhile."""
+        """Like :meth:`mcomp.Job.done`. It takes effect even if the task is cancelled meanwhile."""
         return await self._finish(DONE, Wait(0, self._steps.region))
 
     async def retry(self, delay: float = 0) -> bool:
-        """As :meth:`mcomp.Job.retry`."""
+        """Like :meth:`mcomp.Job.retry`."""
         return await self._finish(retry_ending(delay), Wait(0, self._steps.region))
 
     async def __aenter__(self) -> AsyncJob:
@@ -51,25 +51,25 @@ class AsyncJob(BaseJob):
             try:
                 self._warn_if_lost(await self._finish(ending, waiting, timeout), ending, waiting)
             except Error:
-                if not is_exit(error):  # otherwise it would replace the cancellation
+                if not is_exit(error):  # an error here must not replace the cancellation
                     raise
         return self._suppresses(error)
 
 
 class AsyncQueue:
-    """As :class:`mcomp.Queue`, with coroutines, and for ``async for``."""
+    """Like :class:`mcomp.Queue`, with coroutines and ``async for``."""
 
-    def __init__(self, grid: Any, steps: Jobs) -> None:
+    def __init__(self, grid: Any, steps: QueueOps) -> None:
         self._grid: Grid = grid
         self._steps = steps
 
     async def put(self, value: Any, *, delay: float = 0) -> int:
-        """As :meth:`mcomp.Queue.put`."""
+        """Like :meth:`mcomp.Queue.put`."""
         number: int = await self._grid._steps_within(self._steps.put(value, delay), None)
         return number
 
     async def take(self, wait: float = 0) -> AsyncJob | None:
-        """As :meth:`mcomp.Queue.take`. A job that arrives for a cancelled call is given back, and the attempt does not count."""
+        """Like :meth:`mcomp.Queue.take`. If the call is cancelled, a job that arrives for it is returned, and the attempt does not count."""
         waiting = Wait(max(wait, 0), self._steps.region)
         while True:
             lease = Lease(self._steps, asyncio.get_running_loop())
@@ -97,12 +97,12 @@ class AsyncQueue:
             del job
 
     async def counts(self) -> JobCounts:
-        """As :meth:`mcomp.Queue.counts`."""
+        """Like :meth:`mcomp.Queue.counts`."""
         found: JobCounts = await self._grid._steps_within(self._steps.counts(), None)
         return found
 
     async def failed(self) -> list[AsyncJob]:
-        """As :meth:`mcomp.Queue.failed`."""
+        """Like :meth:`mcomp.Queue.failed`."""
         jobs, position = await self._grid._steps_within(self._steps.failed_page(0), None)
         while position:
             page, position = await self._grid._steps_within(self._steps.failed_page(position), None)
@@ -110,9 +110,9 @@ class AsyncQueue:
         return sorted((AsyncJob(self._grid, self._steps, job) for job in jobs), key=lambda job: job.number)
 
 
-class AsyncQueues:
-    """The part of :class:`mcomp.aio.Grid` that makes them."""
+class AsyncQueueMixin:
+    """Mixin that adds jobs() to :class:`mcomp.aio.Grid`."""
 
     def jobs(self, name: str, size: int | str | None = None, *, attempts: int = ATTEMPTS, lease: float = LEASE_S, pause: float = PAUSE_S) -> AsyncQueue:
-        """As :meth:`mcomp.Grid.jobs`."""
-        return AsyncQueue(self, Jobs(self, name, size, attempts, lease, pause))
+        """Like :meth:`mcomp.Grid.jobs`."""
+        return AsyncQueue(self, QueueOps(self, name, size, attempts, lease, pause))

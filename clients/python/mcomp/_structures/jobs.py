@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Queues of jobs (docs/jobs.md). A node executes each step; what needs the grid is a generator of calls, so that both interfaces share it."""
+"""Job queues; see docs/jobs.md. A node executes each step. Operations are generators of calls, so that the blocking and the asyncio interface share them."""
 from __future__ import annotations
 
 import math
@@ -8,58 +8,58 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from .._base import wire
-from .._base.hooks import logger, tell_failure
+from .._base.hooks import logger, report_exception
 from .._data import regions
 from .._data.regions import JOBS_PREFIX, Steps
 from ..errors import Error, FailedPrecondition, InvalidArgument
 from .leases import DONE, UNUSED, Ending, Lease, is_failure
-from .parts import JOB_LOST, NO_JOB, SECONDS_MAX, Part, Refused, check_integer
+from .parts import JOB_LOST, NO_JOB, SECONDS_MAX, Refused, Structure, check_integer
 from .values import decode, encode
 from .waits import OUTAGE, Wait, back_off
 
-ATTEMPTS, LEASE_S, PAUSE_S = 5, 30.0, 10.0  # unless the program says otherwise
+ATTEMPTS, LEASE_S, PAUSE_S = 5, 30.0, 10.0  # defaults of Grid.jobs()
 ATTEMPTS_MAX, LEASE_MAX_S = 10000, 86400
 FAILED = 3  # enum JobPhase
 
 
 class JobCounts(NamedTuple):
-    """How many jobs a queue has."""
+    """The number of jobs in a queue, by state."""
 
-    waiting: int  #: can be taken now
-    delayed: int  #: later
-    taken: int  #: a worker has them
-    failed: int  #: were taken as often as allowed
+    waiting: int  #: ready to be taken
+    delayed: int  #: not due yet
+    taken: int  #: held by a worker
+    failed: int  #: have used up their attempts
 
 
 def milliseconds(seconds: float, what: str) -> int:
-    """A delay or a lease."""
+    """Converts a delay or lease from seconds to milliseconds. `what` names it in the error."""
     if not 0 <= seconds <= SECONDS_MAX:
         raise InvalidArgument(f"{what} {seconds} is not a valid duration: use seconds from 0 to {SECONDS_MAX}")
     return math.ceil(seconds * 1000)
 
 
-class Jobs(Part):
-    """What both interfaces do."""
+class QueueOps(Structure):
+    """The operations on a job queue, shared by both interfaces."""
 
     def __init__(self, grid: Any, name: str, size: int | str | None, attempts: int, lease: float, pause: float) -> None:
         super().__init__(grid, JOBS_PREFIX, name, size, {"jobs": {"attempts": check_integer(attempts, "attempts", ATTEMPTS_MAX)}})
-        self.lease = lease or LEASE_S  # as for the node
+        self.lease = lease or LEASE_S  # 0 means the default, as it does for the node
         self.lease_ms, self.pause_ms = milliseconds(lease, "lease"), milliseconds(pause, "pause")
         if lease > LEASE_MAX_S:
             raise InvalidArgument(f"lease {lease} is too long: use seconds from 1 to {LEASE_MAX_S}")
 
-    def check(self, found: Any) -> Any:
+    def check_state(self, found: Any) -> Any:
         if not found.HasField("jobs"):
             raise FailedPrecondition(f"{self.region} holds no queue of jobs")
         return found.jobs
 
     def put(self, value: Any, delay: float) -> Steps[int]:
-        """The number of the new job."""
+        """Adds a job and returns its number."""
         number: int = (yield from self.step("job_put", {"value": encode(value), "delay_ms": milliseconds(delay, "delay")})).number
         return number
 
     def take(self, wait: float) -> Steps[Any]:
-        """A message Job; None: there is none."""
+        """Takes a job. Returns its Job message, or None if there is none."""
         try:
             return (yield from self.step("job_take", {"lease_ms": self.lease_ms}, wait)).jobs[0]
         except Refused as error:
@@ -78,13 +78,13 @@ class Jobs(Part):
         return True
 
     def counts(self) -> Steps[JobCounts]:
-        """Of all jobs."""
+        """Returns the number of jobs in each state."""
         state = yield from self.open(True)
         return JobCounts(state.waiting, state.delayed, state.taken, state.failed)
 
     def failed_page(self, position: int) -> Steps[tuple[list[Any], int]]:
         """Returns the failed jobs of one page, as Job messages, and the position of the next page, which is 0 after the last."""
-        page = yield from self.look(wire.JOB_SCAN, {"from": position})
+        page = yield from self.query(wire.JOB_SCAN, {"from": position})
         return [job for job in page.jobs if job.phase == FAILED], page.next
 
 
@@ -106,16 +106,16 @@ def is_exit(error: BaseException | None) -> bool:
 
 
 class BaseJob:
-    """What a worker knows of a job. A failed job has no lease."""
+    """Base class of Job and AsyncJob. A failed job has no lease."""
 
-    def __init__(self, grid: Any, steps: Jobs, job: Any, lease: Lease | None = None) -> None:
+    def __init__(self, grid: Any, steps: QueueOps, job: Any, lease: Lease | None = None) -> None:
         self._grid, self._steps, self._lease = grid, steps, lease
-        self.number: int = job.number  #: from 1 on, in the order in which jobs were put
-        self.attempts: int = job.attempts  #: so often was it taken, this time included
+        self.number: int = job.number  #: jobs are numbered from 1, in the order in which they were put
+        self.attempts: int = job.attempts  #: how often the job has been taken, including this time
         self.token: int = job.token
-        self.data: Any = decode(job.value)  #: what was put
-        self._ended = False  # it was done, or given back
-        self._block_pid = os.getpid()  # of the process that entered its `with` block
+        self.data: Any = decode(job.value)  #: the value passed to put()
+        self._ended = False  # true once the job is done or returned
+        self._block_pid = os.getpid()  # the process that entered the job's `with` block
         if lease is not None:
             lease.hold(self)
 
@@ -150,7 +150,7 @@ class BaseJob:
         if self._block_pid != os.getpid():
             return None
         if isinstance(error, Exception):
-            tell_failure(f"{self!r} failed at attempt {self.attempts}", error)
+            report_exception(f"{self!r} failed at attempt {self.attempts}", error)
         if self._ended:
             return None
         if error is None:
@@ -160,7 +160,7 @@ class BaseJob:
         return UNUSED
 
     def _suppresses(self, error: BaseException | None) -> bool:
-        """Returns whether the exception of a `with` block ends there. A child that was forked in the block must not go on as a worker."""
+        """Returns true if a `with` block swallows this exception. A child forked inside the block must not continue as a worker."""
         return isinstance(error, Exception) and self._block_pid == os.getpid()
 
     def _block_wait(self, error: BaseException | None) -> tuple[Wait, float | None]:
@@ -176,15 +176,15 @@ class BaseJob:
 
 
 def retry_ending(delay: float) -> Ending:
-    """Returns the step of Job.retry()."""
+    """Returns the ending for Job.retry()."""
     return Ending("job_retry", {"delay_ms": milliseconds(delay, "delay")})
 
 
-# ---- for threads ----
+# ---- blocking interface ----
 
 class Job(BaseJob):
-    """A job that this program has taken. At the end of a ``with`` block it is done. After an exception, which is logged and ends there, it is tried again
-    later."""
+    """A job that this process has taken. Leaving its ``with`` block marks it done. If the block raises an exception, that is logged and suppressed, and the
+    job is retried later."""
 
     def _finish(self, ending: Ending, waiting: Wait, timeout: float | None = None) -> bool:
         try:
@@ -198,12 +198,12 @@ class Job(BaseJob):
             self._hand_over(ending)
 
     def done(self) -> bool:
-        """Remove it. False: the lease had ended, and the job was given to another worker. After a timeout or an interrupt, the library keeps trying in the
-        background."""
+        """Remove the job. Returns false if the lease had expired and another worker got the job. After a timeout or an interrupt, the library keeps trying
+        in the background."""
         return self._finish(DONE, Wait(0, self._steps.region))
 
     def retry(self, delay: float = 0) -> bool:
-        """Give it back, to be taken again after so many seconds. A failed job begins anew. Otherwise as done()."""
+        """Return the job to the queue, to be taken again after ``delay`` seconds. A failed job starts over. Otherwise like done()."""
         return self._finish(retry_ending(delay), Wait(0, self._steps.region))
 
     def __enter__(self) -> Job:
@@ -217,27 +217,27 @@ class Job(BaseJob):
             try:
                 self._warn_if_lost(self._finish(ending, waiting, timeout), ending, waiting)
             except Error:
-                if not is_exit(error):  # otherwise it would replace the exit or the interrupt
+                if not is_exit(error):  # an error here must not replace the exit or the interrupt
                     raise
         return self._suppresses(error)
 
 
 class Queue:
-    """Jobs in the grid, made by :meth:`mcomp.Grid.jobs`. Any number of programs may put and take them."""
+    """A job queue in the grid. Created by :meth:`mcomp.Grid.jobs`. Any number of programs may put and take jobs."""
 
-    def __init__(self, grid: Any, steps: Jobs) -> None:
+    def __init__(self, grid: Any, steps: QueueOps) -> None:
         self._grid, self._steps = grid, steps
 
     def __repr__(self) -> str:
         return f"<mcomp.Queue {self._steps.name}>"
 
     def put(self, value: Any, *, delay: float = 0) -> int:
-        """Add a job, which can be taken after so many seconds. Values are as in dictionaries. Returns its number."""
+        """Add a job that becomes available after ``delay`` seconds, and return its number. Accepts the same values as dictionaries."""
         number: int = self._grid._steps_within(self._steps.put(value, delay), None)
         return number
 
     def take(self, wait: float = 0) -> Job | None:
-        """The next job. None: there was none for so many seconds. If the node is down, it is waited for during that time, too."""
+        """Take the next job, or return None if there is none within ``wait`` seconds. Also waits that long for a node that is down."""
         waiting = Wait(max(wait, 0), self._steps.region)
         while True:
             lease = Lease(self._steps)
@@ -257,7 +257,7 @@ class Queue:
         return None
 
     def __iter__(self) -> Iterator[Job]:
-        """Jobs for ever: waits for the next one, also while the node is down."""
+        """Yield jobs forever. Waits for each one, even while the node is down."""
         while True:
             job = self.take(math.inf)
             assert job is not None
@@ -265,12 +265,12 @@ class Queue:
             del job  # otherwise its lease would be renewed while we wait for the next
 
     def counts(self) -> JobCounts:
-        """How many there are."""
+        """Return the number of jobs in each state."""
         found: JobCounts = self._grid._steps_within(self._steps.counts(), None)
         return found
 
     def failed(self) -> list[Job]:
-        """Those that have failed: call retry() or done() of each."""
+        """Return the failed jobs. Call retry() or done() on each."""
         jobs, position = self._grid._steps_within(self._steps.failed_page(0), None)
         while position:
             page, position = self._grid._steps_within(self._steps.failed_page(position), None)
@@ -278,11 +278,11 @@ class Queue:
         return sorted((Job(self._grid, self._steps, job) for job in jobs), key=lambda job: job.number)
 
 
-class Queues:
-    """The part of :class:`mcomp.Grid` that makes them."""
+class QueueMixin:
+    """Mixin that adds jobs() to :class:`mcomp.Grid`."""
 
     def jobs(self, name: str, size: int | str | None = None, *, attempts: int = ATTEMPTS, lease: float = LEASE_S, pause: float = PAUSE_S) -> Queue:
-        """The queue of this name, which is made when it is first used::
+        """Return the job queue with this name, which is created on first use::
 
             mails = grid.jobs("mails")
             mails.put({"to": "ana"})
@@ -290,6 +290,7 @@ class Queues:
                 with job:
                     send(job.data)
 
-        ``size``: as for :meth:`dict`. ``attempts``: after so many, a job has failed; only for a new queue. ``lease``: seconds after which a job is free when
-        its worker has died. ``pause``: seconds before a job is tried again whose worker raised an exception."""
-        return Queue(self, Jobs(self, name, size, attempts, lease, pause))
+        ``size``: as for :meth:`dict`. ``attempts``: a job fails after this many attempts; applies only to a new queue. ``lease``: seconds until the job of a
+        dead worker becomes available again. ``pause``: seconds until a job is retried after its worker raised an exception.
+        """
+        return Queue(self, QueueOps(self, name, size, attempts, lease, pause))

@@ -30,15 +30,15 @@ if TYPE_CHECKING:
 
     from .._client.grid import Grid
     from .._conn.engine import Engine
-    from .jobs import BaseJob, Jobs
+    from .jobs import BaseJob, QueueOps
 
-RENEWALS = 3  # in a lease, at least
+RENEWALS = 3  # minimum number of renewals per lease period
 RENEWAL_MAX_S = 10.0  # after a restart, a node keeps the earlier leases for 15 s
-RETRY_S = 1.0  # until a failed request is repeated
+RETRY_S = 1.0  # pause before a failed request is retried
 
 
 class Ending(NamedTuple):
-    """The step that ends a lease, without number and token."""
+    """The step that ends a lease, without the job's number and token."""
 
     kind: str
     fields: dict[str, Any]
@@ -49,7 +49,7 @@ UNUSED = Ending("job_retry", {"unused": True})  # the attempt does not count
 
 
 class _CancelOp(PlainOp):
-    """Sends a Decide that aborts a transaction, or a Resolve that asks for its answer. The value is the TransactionResult."""
+    """Sends a Decide to abort a transaction, or a Resolve to get its result. The value is the TransactionResult."""
 
     def __init__(self, engine: Engine, timeout: float, node: int, kind: int, name: bytes) -> None:
         super().__init__(engine, timeout)
@@ -72,18 +72,18 @@ class _CancelOp(PlainOp):
 
 
 class Lease:
-    """One take, and the job that it brings. `loop`: the event loop that awaits the take, if any."""
+    """Tracks one take and the job that it returns. `loop` is the event loop that awaits the take, if any."""
 
-    number = token = 0  # of the job; 0 while none is known
+    number = token = 0  # identify the job; 0 until one is known
     plan: StepPlan | None = None  # the take, while its outcome is unknown
-    job: weakref.ref[BaseJob] | None = None  # set when the program gets the job. The lease of a job that it has dropped is not renewed
-    ending: Ending | None = None  # how the program wants the job to end
-    is_handed_over = False  # the thread has to send the ending
-    is_cancelled = False  # the take was cancelled at the node
+    job: weakref.ref[BaseJob] | None = None  # set when the application gets the job. Renewal stops if the job is garbage collected
+    ending: Ending | None = None  # how the application wants the job to end
+    is_handed_over = False  # true if the renewer thread must send the ending
+    is_cancelled = False  # true if the take was cancelled at the node
     pinged_at = math.inf  # monotonic time of a ping that the event loop has not answered yet
     renewer: _Renewer | None = None
 
-    def __init__(self, steps: Jobs, loop: AbstractEventLoop | None = None) -> None:
+    def __init__(self, steps: QueueOps, loop: AbstractEventLoop | None = None) -> None:
         self.steps, self.loop = steps, loop
         self.pid = os.getpid()
         self.renewed_at = time.monotonic()
@@ -96,7 +96,7 @@ class Lease:
             raise Closed("the grid is closed")
 
     def track(self, call: Call[Any]) -> Call[Any]:
-        """Must see each call of the take before it is run. Returns the call."""
+        """Call this with each call of the take before running it. Returns the call."""
         if isinstance(call.plan, StepPlan):
             call.plan.takes_late_answer = True
             self.plan = call.plan
@@ -105,19 +105,19 @@ class Lease:
         return call
 
     def hold(self, job: BaseJob) -> None:
-        """Records that the take has brought this job. Raises Closed."""
+        """Records that the take has returned this job. Raises Closed."""
         self.number, self.token, self.renewed_at = job.number, job.token, time.monotonic()
         self.plan = None
         self.check_open()
         self.job = weakref.ref(job)
 
     def forget(self) -> None:
-        """Stops tracking: there is no job, or it has ended."""
+        """Stops tracking the lease, because there is no job or it has ended."""
         if self.renewer is not None:
             self.renewer.leases.discard(self)
 
     def hand_over(self, ending: Ending) -> None:
-        """Lets the thread end the job, if there is one. Does not block. Does nothing in a forked child."""
+        """Has the renewer thread end the job, if there is one. Does not block. Does nothing in a forked child."""
         plan = self.plan
         if self.pid != os.getpid():
             return
@@ -129,12 +129,12 @@ class Lease:
             _register(self).alarm.put(None)
 
     def pong(self) -> None:
-        """Called by the event loop, to show that it runs."""
+        """Called by the event loop to show that it is not blocked."""
         self.pinged_at = math.inf
 
-    # ---- blocking requests, on the thread's own grid ----
+    # ---- blocking requests, on the renewer's own grid ----
 
-    def resolve(self, own: Grid, timeout: float) -> None:
+    def resolve(self, grid: Grid, timeout: float) -> None:
         """Cancels the take at its node. If it was executed already, sets number and token."""
         plan = self.plan
         if plan is None or self.number:
@@ -143,56 +143,56 @@ class Lease:
         share, name = plan.share, plan.name
 
         def send(kind: int) -> Any:
-            return own._run(Call((), lambda engine, seconds: _CancelOp(engine, seconds, share.node, kind, name).begin(), result), timeout)
+            return grid._run(Call((), lambda engine, seconds: _CancelOp(engine, seconds, share.node, kind, name).begin(), result), timeout)
         if share.found is None and name and send(wire.DECIDE).outcome != Says.ABORTED:  # a Resolve alone would wait for the take's own connection
             outcome = send(wire.RESOLVE)
             if outcome.outcome == Says.COMMITTED:
                 share.take(Says.COMMITTED, Reason.NONE, outcome)
-        if share.found is not None:  # the caller's connection may have brought it meanwhile
+        if share.found is not None:  # the result may have arrived on the caller's connection meanwhile
             self.token = share.found.jobs[0].token
             self.number = share.found.jobs[0].number
 
-    def end(self, own: Grid, ending: Ending, timeout: float) -> None:
+    def end(self, grid: Grid, ending: Ending, timeout: float) -> None:
         """Ends the job, if there is one."""
-        self.resolve(own, timeout)
+        self.resolve(grid, timeout)
         if self.number:
-            own._steps_within(self.steps.change(ending.kind, self.number, self.token, ending.fields), timeout)
+            grid._steps_within(self.steps.change(ending.kind, self.number, self.token, ending.fields), timeout)
         self.forget()
 
-    def renew(self, own: Grid) -> None:
+    def renew(self, grid: Grid) -> None:
         """Extends the lease, or forgets it if the job is lost."""
         now = time.monotonic()
-        if not own._steps_within(self.steps.change("job_keep", self.number, self.token, {"lease_ms": self.steps.lease_ms}), None):
+        if not grid._steps_within(self.steps.change("job_keep", self.number, self.token, {"lease_ms": self.steps.lease_ms}), None):
             self.forget()
         self.renewed_at = now
 
 
 class _Renewer:
-    """The thread for the leases of one queue, grid object and lease time. It exits when it has none."""
+    """The thread that renews the leases of one queue, grid object and lease time. It exits when no lease is left."""
 
-    def __init__(self, key: tuple[int, str, int], steps: Jobs) -> None:
+    def __init__(self, key: tuple[int, str, int], steps: QueueOps) -> None:
         self.key, self.steps = key, steps
-        self.interval = min(steps.lease / RENEWALS, RENEWAL_MAX_S) / 2  # of checks; a lease is renewed at the first that finds it this old
+        self.interval = min(steps.lease / RENEWALS, RENEWAL_MAX_S) / 2  # between checks; a lease is renewed once it is this old
         self.leases: set[Lease] = set()
         self.alarm: queue.SimpleQueue[None] = queue.SimpleQueue()
         threading.Thread(target=self._run, name="mcomp-jobs", daemon=True).start()
 
     def _run(self) -> None:
         pause = self.interval
-        with self.steps.grid._open_blocking_copy() as own:
+        with self.steps.grid._open_blocking_copy() as grid:
             while self._sleep(pause):
                 pause = self.interval
                 for lease in list(self.leases):
                     try:
                         if lease in self.leases:
-                            self._check(lease, own)
+                            self._check(lease, grid)
                     except Error as error:
                         pause = min(pause, RETRY_S)
                         if lease.is_handed_over and (not isinstance(error, OUTAGE) or self.steps.grid._closed):
-                            lease.forget()  # the job is free when its lease ends
+                            lease.forget()  # the job becomes available when its lease expires
 
     def _sleep(self, seconds: float) -> bool:
-        """Returns false if the thread is to exit."""
+        """Sleeps until woken, for at most `seconds`. Returns false if the thread must exit."""
         try:
             self.alarm.get(timeout=seconds)
         except queue.Empty:
@@ -202,18 +202,18 @@ class _Renewer:
                 del _state.renewers[self.key]
             return bool(self.leases)
 
-    def _check(self, lease: Lease, own: Grid) -> None:
-        now, timeout = time.monotonic(), own._options.timeout
+    def _check(self, lease: Lease, grid: Grid) -> None:
+        now, timeout = time.monotonic(), grid._options.timeout
         if lease.is_handed_over and lease.ending is not None:
-            lease.end(own, lease.ending, timeout)
+            lease.end(grid, lease.ending, timeout)
             return
-        if not lease.number and self._is_loop_blocked(lease, now):  # a job would wait in the socket until its lease has ended
-            lease.resolve(own, timeout)
+        if not lease.number and self._is_loop_blocked(lease, now):  # otherwise a job could sit unread in the socket until its lease expires
+            lease.resolve(grid, timeout)
         if lease.job is not None and lease.job() is None:
             if now > lease.renewed_at + self.steps.lease:  # until then, close() can still return the job
                 lease.forget()
         elif lease.number and now >= lease.renewed_at + self.interval:
-            lease.renew(own)
+            lease.renew(grid)
 
     def _is_loop_blocked(self, lease: Lease, now: float) -> bool:
         if lease.loop is not None and lease.pinged_at == math.inf:
@@ -225,27 +225,27 @@ class _Renewer:
         return now >= lease.pinged_at + self.interval
 
     def return_jobs(self, has_failed: bool) -> None:
-        """Ends all leases in the calling thread. Gives up at the first error: those jobs are free when their leases end."""
-        leases = sorted(list(self.leases), key=lambda lease: lease.number)  # takes first, or they would get the jobs that are returned
+        """Ends all leases from the calling thread. Stops at the first error; the remaining jobs become available when their leases expire."""
+        leases = sorted(list(self.leases), key=lambda lease: lease.number)  # cancel takes first, or they would get the returned jobs
         self.leases.difference_update(leases)
         self.alarm.put(None)
         held = Ending("job_retry", {"delay_ms": self.steps.pause_ms}) if has_failed else UNUSED
-        with self.steps.grid._open_blocking_copy() as own:
+        with self.steps.grid._open_blocking_copy() as grid:
             try:
                 for lease in leases:
-                    lease.end(own, lease.ending or (UNUSED if lease.job is None else held), own._options.connect_timeout)
+                    lease.end(grid, lease.ending or (UNUSED if lease.job is None else held), grid._options.connect_timeout)
             except Error:
                 pass
 
 
 class _ProcessState:
-    """What belongs to one process. A forked child starts without leases."""
+    """Per-process lease state. A forked child starts without leases."""
 
     def __init__(self) -> None:
         self.reset()
 
     def reset(self) -> None:
-        """Starts without leases."""
+        """Forgets all leases."""
         self.lock = threading.RLock()  # held to add a lease, and to add or remove a renewer
         self.renewers: dict[tuple[int, str, int], _Renewer] = {}
         self.is_exiting = False
@@ -273,7 +273,7 @@ def is_failure(error: BaseException | None) -> bool:
 
 
 def is_failing() -> bool:
-    """Returns whether the caller runs because of an exception that counts as a failed attempt."""
+    """Returns true if the exception being handled counts as a failed attempt."""
     return is_failure(sys.exc_info()[1])
 
 
@@ -302,12 +302,12 @@ def _on_exit() -> None:
 
 
 def _on_child_exit() -> None:
-    if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):  # others may still work on their jobs
+    if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):  # other threads may still be working on jobs
         _return_all_jobs(is_failing())
 
 
 def _add_finalizer() -> None:
-    """Forked children of multiprocessing exit without running the handlers of atexit, so they get one of its own."""
+    """Registers a multiprocessing finalizer, because its forked children exit without running atexit handlers."""
     util = sys.modules.get("multiprocessing.util")
     if util is not None and not _state.has_finalizer and sys.modules["multiprocessing"].parent_process() is not None:
         _state.has_finalizer = True

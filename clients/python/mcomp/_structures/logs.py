@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Logs of events (docs/logs.md), for threads and for asyncio. What needs the grid is a generator of calls, so that both interfaces share it."""
+"""Event logs; see docs/logs.md. Operations are generators of calls, so that the blocking and the asyncio interface share them."""
 from __future__ import annotations
 
 import math
@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from .._base import wire
 from .._data.regions import LOG_PREFIX, Steps
 from ..errors import Error, FailedPrecondition, InvalidArgument, OutOfRange
-from .parts import Part
+from .parts import Structure
 from .values import decode, encode
 from .waits import Wait, back_off
 
@@ -17,40 +17,40 @@ from .waits import Wait, back_off
 class LogEntry(NamedTuple):
     """An entry of a log."""
 
-    number: int  #: from 1 on, without gaps. The next read goes on after it
-    time: float  #: when it was appended, as time.time()
-    data: Any  #: what was appended
+    number: int  #: counts from 1 without gaps. Pass it as ``after`` to resume reading
+    time: float  #: when the entry was appended, like time.time()
+    data: Any  #: the value passed to append()
 
 
 class LogState(NamedTuple):
-    """What a log has."""
+    """The extent and space usage of a log."""
 
-    first: int  #: number of the oldest entry that is there
-    last: int  #: number of the newest; first - 1: there is none
-    first_time: float  #: when the oldest was appended, as time.time(); 0: there is none
-    used: int  #: bytes that the entries take
-    room: int  #: bytes that there are for them
+    first: int  #: number of the oldest retained entry
+    last: int  #: number of the newest entry, or first - 1 if the log is empty
+    first_time: float  #: when the oldest entry was appended, like time.time(), or 0 if the log is empty
+    used: int  #: bytes used by entries
+    room: int  #: capacity in bytes
 
 
-class Events(Part):
-    """What both interfaces do."""
+class LogOps(Structure):
+    """The operations on a log, shared by both interfaces."""
 
     def __init__(self, grid: Any, name: str, size: int | str | None) -> None:
         super().__init__(grid, LOG_PREFIX, name, size, {"log": {}})
-        self.position = 0, 0  # number and time_ms of the entry that was read last, so that a later read from there is checked, too
+        self.position = 0, 0  # (number, time_ms) of the last entry read, so that a later read that resumes there is verified too
 
-    def check(self, found: Any) -> Any:
+    def check_state(self, found: Any) -> Any:
         if not found.HasField("log"):
             raise FailedPrecondition(f"{self.region} holds no log")
         return found.log
 
     def append(self, value: Any) -> Steps[int]:
-        """The number of the new entry."""
+        """Appends an entry and returns its number."""
         number: int = (yield from self.step("log_append", {"value": encode(value)})).number
         return number
 
     def state(self) -> Steps[LogState]:
-        """What there is now."""
+        """Returns the log's current state."""
         found = yield from self.open(True)
         return LogState(found.first, found.next - 1, found.first_ms / 1000, found.used_bytes, found.room_bytes)
 
@@ -58,14 +58,14 @@ class Events(Part):
 class _Reader:
     """The position of one read(). The node compares the time of the entry there, to detect a log that was replaced or restored."""
 
-    def __init__(self, events: Events, after: int, wait: float | None) -> None:
+    def __init__(self, events: LogOps, after: int, wait: float | None) -> None:
         if not 0 <= after < 1 << 64:
             raise InvalidArgument(f"after {after}: use the number of an entry, or 0 for the oldest")
         self.events, self.seconds = events, math.inf if wait is None else wait
         self.wait = Wait(self.seconds, events.region)
         number, time_ms = events.position
         self.after, self.time_ms = after, time_ms if number == after else 0
-        self.needs_time = after > 0 and not self.time_ms  # only a request that does not wait returns it
+        self.needs_time = after > 0 and not self.time_ms  # only a non-waiting request returns the entry's time
         self.is_over = False
 
     def timeout(self) -> float:
@@ -77,9 +77,9 @@ class _Reader:
         """Returns the next LogEntry messages, if any."""
         wait_ms = 0 if self.needs_time else math.ceil(self.wait.request_seconds() * 1000)
         try:
-            found = yield from self.events.look(wire.LOG_READ, {"after": self.after, "after_time_ms": self.time_ms, "wait_ms": wait_ms}, wait_ms > 0)
+            found = yield from self.events.query(wire.LOG_READ, {"after": self.after, "after_time_ms": self.time_ms, "wait_ms": wait_ms}, wait_ms > 0)
         except OutOfRange:
-            self.events.position = 0, 0  # the program has been told, and may now read the new log from anywhere
+            self.events.position = 0, 0  # the error is raised once; after that, the new log may be read from anywhere
             raise
         if self.needs_time and not found.entries:
             self.events.position = _, self.time_ms = self.after, found.after_time_ms
@@ -88,7 +88,7 @@ class _Reader:
         return list(found.entries)
 
     def advance(self, entry: Any) -> LogEntry:
-        """Moves past an entry, and returns it for the program."""
+        """Moves past an entry, and converts it to a LogEntry."""
         self.events.position = self.after, self.time_ms = entry.number, entry.time_ms
         return LogEntry(entry.number, entry.time_ms / 1000, decode(entry.value))
 
@@ -98,23 +98,26 @@ class _Reader:
 
 
 class Log:
-    """Events in the grid, made by :meth:`mcomp.Grid.log`. Any number of programs may append, and each reader gets all entries."""
+    """An event log in the grid. Created by :meth:`mcomp.Grid.log`. Any number of programs may append, and every reader sees all entries."""
 
-    def __init__(self, grid: Any, events: Events) -> None:
+    def __init__(self, grid: Any, events: LogOps) -> None:
         self._grid, self._events = grid, events
 
     def __repr__(self) -> str:
         return f"<mcomp.Log {self._events.name}>"
 
     def append(self, value: Any) -> int:
-        """Add an entry of up to 60,000 bytes; values are as in dictionaries. Returns its number. If the log is full, its oldest entries make room."""
+        """Append an entry of up to 60,000 bytes and return its number. Accepts the same values as dictionaries. A full log discards its oldest entries."""
         number: int = self._grid._steps_within(self._events.append(value), None)
         return number
 
     def read(self, after: int = 0, *, wait: float | None = None) -> Iterator[LogEntry]:
-        """The entries after this number, the oldest first. Then it waits for new ones: for ever, or until there is none for so many seconds; 0: it does not
-        wait. If the node is down, it is waited for during that time, too. If the first number is not ``after + 1``, the entries between were overwritten.
-        OutOfRange: the log was dropped or restored, and does not have the entry that was read last."""
+        """Yield the entries after number ``after``, the oldest first, then wait for new ones. Stops when none arrives for ``wait`` seconds: 0 does not wait,
+        and None waits forever. Also waits that long for a node that is down.
+
+        If the first number is not ``after + 1``, the entries in between were overwritten. Raises :class:`OutOfRange` if the log was dropped or restored and
+        no longer has the last entry read.
+        """
         reader = _Reader(self._events, after, wait)
         while not reader.is_over:
             try:
@@ -127,25 +130,25 @@ class Log:
                 reader.restart_wait()
 
     def state(self) -> LogState:
-        """Which entries there are, and how much room they take."""
+        """Return the range of retained entries and the space that they use."""
         found: LogState = self._grid._steps_within(self._events.state(), None)
         return found
 
 
 class AsyncLog:
-    """As :class:`mcomp.Log`, with coroutines, and for ``async for``."""
+    """Like :class:`mcomp.Log`, with coroutines, and for ``async for``."""
 
-    def __init__(self, grid: Any, events: Events) -> None:
+    def __init__(self, grid: Any, events: LogOps) -> None:
         self._grid, self._events = grid, events
 
     async def append(self, value: Any) -> int:
-        """As :meth:`mcomp.Log.append`."""
+        """Like :meth:`mcomp.Log.append`."""
         number: int = await self._grid._steps_within(self._events.append(value), None)
         return number
 
     async def read(self, after: int = 0, *, wait: float | None = None) -> AsyncIterator[LogEntry]:
-        """As :meth:`mcomp.Log.read`."""
-        import asyncio  # takes time to load
+        """Like :meth:`mcomp.Log.read`."""
+        import asyncio  # imported lazily, since it is slow to load
         reader = _Reader(self._events, after, wait)
         while not reader.is_over:
             try:
@@ -159,29 +162,30 @@ class AsyncLog:
                 reader.restart_wait()
 
     async def state(self) -> LogState:
-        """As :meth:`mcomp.Log.state`."""
+        """Like :meth:`mcomp.Log.state`."""
         found: LogState = await self._grid._steps_within(self._events.state(), None)
         return found
 
 
-class Logs:
-    """The part of :class:`mcomp.Grid` that makes them."""
+class LogMixin:
+    """Mixin that adds log() to :class:`mcomp.Grid`."""
 
     def log(self, name: str, size: int | str | None = None) -> Log:
-        """The log of this name, which is made when it is first used::
+        """Return the log with this name, which is created on first use::
 
             orders = grid.log("orders")
             orders.append({"who": "ana", "apples": 3})
             for entry in orders.read(after=seen):
                 print(entry.number, entry.data)
 
-        ``size``: bytes of a new one, as a number or "1GiB". It keeps its newest entries, as many as there is room for."""
-        return Log(self, Events(self, name, size))
+        ``size``: size of a new log, in bytes or as "1GiB". It retains as many of the newest entries as fit.
+        """
+        return Log(self, LogOps(self, name, size))
 
 
-class AsyncLogs:
-    """The part of :class:`mcomp.aio.Grid` that makes them."""
+class AsyncLogMixin:
+    """Mixin that adds log() to :class:`mcomp.aio.Grid`."""
 
     def log(self, name: str, size: int | str | None = None) -> AsyncLog:
-        """As :meth:`mcomp.Grid.log`."""
-        return AsyncLog(self, Events(self, name, size))
+        """Like :meth:`mcomp.Grid.log`."""
+        return AsyncLog(self, LogOps(self, name, size))

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Transactions that also change dictionaries, queues of jobs and logs."""
+"""Transactions that also change dictionaries, job queues and logs."""
 from __future__ import annotations
 
 import copy
@@ -17,13 +17,13 @@ from .._txn.plan import Item, Plan, Share, compare_failed
 from ..errors import Error, InvalidArgument, NotFound, Outcome, StepRefused
 from .dicts import AsyncDictionary, Dictionary
 from .jobs import milliseconds as delay_ms
-from .parts import FULL, JOB_LOST, RANGE, TYPE, Part, Place, Step, StepResult, milliseconds
+from .parts import FULL, JOB_LOST, RANGE, TYPE, Structure, PartLocation, Step, StepResult, milliseconds
 from .values import decode, encode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from .._data.regions import Named
+    from .._data.regions import RegionBase
     from ..config import Config
     from .aio_jobs import AsyncJob, AsyncQueue
     from .jobs import BaseJob, Job, Queue
@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     AnyJob = Union[Job, AsyncJob]
     AnyLog = Union[Log, AsyncLog]
 
-Me = TypeVar("Me", bound="TransactionItems")
-STEPS_MOST = 100  # of a transaction on one node
+SelfT = TypeVar("SelfT", bound="TransactionItems")
+STEPS_MAX = 100  # maximum number of steps on one node
 PRESENT, ABSENT = 1, 2  # enum Refusal
 REASONS = {PRESENT: ("present", "there is such a key"), ABSENT: ("absent", "there is no such key"), FULL: ("full", "there is no room"),
            JOB_LOST: ("job_lost", "it is done, or was given to another worker after its lease had ended"),
@@ -43,24 +43,24 @@ REASONS = {PRESENT: ("present", "there is such a key"), ABSENT: ("absent", "ther
 
 
 class StepItem(NamedTuple):
-    """A step of a transaction."""
+    """One change of a data structure in a transaction."""
 
-    part: Part  # what it changes
-    step: bytes  # the message, without its part
-    text: str  # for the user
-    value: Callable[[Any], Any]  # of its result: what the same method of a dictionary or queue returns
-    job: BaseJob | None = None  # that ends with it
-    key: bytes = b""  # which entry or job it is about; empty: a new one of a queue or log
+    part: Structure  # the structure that the step changes
+    step: bytes  # the serialized Step, without its Part field
+    text: str  # description for error messages
+    value: Callable[[Any], Any]  # converts the StepResult to what the structure's own method would return
+    job: BaseJob | None = None  # the job that the step ends, if any
+    key: bytes = b""  # identifies the entry or job; empty when adding to a queue or log
 
 
 class StepsShare(Share):
-    """With steps, too."""
+    """A node's share of a transaction that has steps as well as byte ranges."""
 
     def __init__(self, node: int, mismatches: dict[int, bytes | None]) -> None:
         super().__init__(node, mismatches)
-        self.steps: list[tuple[int, StepItem, Place]] = []  # number in the transaction, and where it is to happen
-        self.found: list[Any] = []  # StepResults
-        self.refused: tuple[StepItem, int, int] | None = None  # its number, and the refusal
+        self.steps: list[tuple[int, StepItem, PartLocation]] = []  # (index in the transaction, step, location)
+        self.found: list[Any] = []  # the StepResult messages
+        self.refused: tuple[StepItem, int, int] | None = None  # (step, index in the transaction, Refusal)
 
     @property
     def has_answer(self) -> bool:
@@ -85,7 +85,7 @@ class StepsShare(Share):
         if result.steps:
             self.found = list(result.steps)
             return len(self.found) == len(self.steps) and self.take_data(result.answer)
-        at = self.answer_length  # the answer to a Resolve: what was read, and the results behind it
+        at = self.answer_length  # in the response to a Resolve, the step results follow the data that was read
         found = []
         for _ in self.steps:
             length, at = wire.take_varint(result.answer, at, len(result.answer))
@@ -98,12 +98,12 @@ class StepsShare(Share):
 
 
 class StepsPlan(Plan):
-    """A transaction with steps."""
+    """The plan of a transaction that has steps."""
 
     request = wire.EXECUTE_STEPS
     share_type = StepsShare
 
-    def __init__(self, config: Config, items: list[Item], steps: list[StepItem], places: list[Place]) -> None:
+    def __init__(self, config: Config, items: list[Item], steps: list[StepItem], places: list[PartLocation]) -> None:
         super().__init__(config, items)
         shares = {share.node: cast(StepsShare, share) for share in self.shares}
         for number, (step, place) in enumerate(zip(steps, places)):
@@ -114,12 +114,12 @@ class StepsPlan(Plan):
             self.changed.append((place.address, place.length))
         self.set_shares(shares)
         for share in shares.values():
-            if len(share.steps) > STEPS_MOST:  # very many make the node close the connection
+            if len(share.steps) > STEPS_MAX:  # far too many would make the node close the connection
                 raise self._refused(f"the transaction has {len(share.steps)} changes of dictionaries, queues and logs on node {share.node}; the maximum is "
-                                    f"{STEPS_MOST}")
+                                    f"{STEPS_MAX}")
 
     def ranges(self) -> Iterator[tuple[int, int, bool]]:
-        """A step has a byte of its region that depends on its key. So transactions on the same key take turns."""
+        """Yields the ranges to lock. A step stands for one byte of its region, chosen by its key, so transactions on the same key are serialized."""
         yield from super().ranges()
         for share in cast("list[StepsShare]", self.shares):
             for _, step, place in share.steps:
@@ -136,25 +136,25 @@ class StepsPlan(Plan):
         return compare_failed(self)
 
     def values(self) -> list[Any]:
-        """Of the steps, in their order."""
+        """Returns the results of the steps, in order."""
         found = [(number, step.value(result)) for share in cast("list[StepsShare]", self.shares) for (number, step, _), result in zip(share.steps, share.found)]
         return [value for _, value in sorted(found, key=lambda one: one[0])]
 
 
 class TransactionItems(calls.Items):
-    """What a transaction can do with dictionaries and queues. The methods are named as theirs, and have the dictionary or queue as first argument."""
+    """The transaction methods for data structures. They are named like the structure's own methods, and take the structure as first argument."""
 
-    _grid: Any  # that commits it
+    _grid: Any  # the grid that commits the transaction
 
-    def __init__(self, config: Config, region: Named | None = None) -> None:
+    def __init__(self, config: Config, region: RegionBase | None = None) -> None:
         super().__init__(config, region)
         self._steps: list[StepItem] = []
 
     def __getstate__(self) -> dict[str, Any]:
         return {**super().__getstate__(), "_steps": list(self._steps)}
 
-    def _adopt(self, part: Part) -> Part:
-        """One of another grid object, which has to stand for the same grid. The copy is opened with the connections and epochs of ours."""
+    def _adopt(self, part: Structure) -> Structure:
+        """Returns a copy of a structure from another Grid object, bound to this transaction's grid. Both must refer to the same grid."""
         theirs, ours = part.grid.config, self._config
         if (theirs.grid, theirs.addresses) != (ours.grid, ours.addresses):
             raise InvalidArgument(f"{part.region} was opened with another Grid, whose name or node addresses differ: open it with that of the transaction")
@@ -162,8 +162,8 @@ class TransactionItems(calls.Items):
         part.grid = self._grid
         return part
 
-    def _step(self: Me, part: Part, kind: str, fields: dict[str, Any], text: str, value: Callable[[Any], Any] = lambda _: True,
-              job: BaseJob | None = None) -> Me:
+    def _step(self: SelfT, part: Structure, kind: str, fields: dict[str, Any], text: str, value: Callable[[Any], Any] = lambda _: True,
+              job: BaseJob | None = None) -> SelfT:
         if part.grid is not self._grid:
             part = self._adopt(part)
         key = fields.get("key", b"") if job is None else wire.varint(job.number)
@@ -171,98 +171,99 @@ class TransactionItems(calls.Items):
         return self
 
     @overload
-    def put(self: Me, where: AnyDictionary, key: Any, value: Any, *, expire: float | None = None, if_absent: bool = False, if_present: bool = False) -> Me:
+    def put(self: SelfT, where: AnyDictionary, key: Any, value: Any, *, expire: float | None = None, if_absent: bool = False,
+            if_present: bool = False) -> SelfT:
         ...
 
     @overload
-    def put(self: Me, where: AnyQueue, value: Any, *, delay: float = 0) -> Me:
+    def put(self: SelfT, where: AnyQueue, value: Any, *, delay: float = 0) -> SelfT:
         ...
 
-    def put(self: Me, where: Any, *given: Any, **options: Any) -> Me:
-        """Store a value in a dictionary, as :meth:`Dictionary.put`; if its condition does not hold, nothing of the transaction happens. Or add a job to a
-        queue, as :meth:`Queue.put`."""
+    def put(self: SelfT, where: Any, *given: Any, **options: Any) -> SelfT:
+        """Store a value in a dictionary, like :meth:`Dictionary.put`, or add a job to a queue, like :meth:`Queue.put`. If the dictionary condition does not
+        hold, the whole transaction has no effect."""
         if isinstance(where, (Dictionary, AsyncDictionary)):
             return self._put_entry(where, *given, **options)
         return self._put_job(where, *given, **options)
 
-    def _put_entry(self: Me, where: AnyDictionary, key: Any, value: Any, *, expire: float | None = None, if_absent: bool = False,
-                   if_present: bool = False) -> Me:
+    def _put_entry(self: SelfT, where: AnyDictionary, key: Any, value: Any, *, expire: float | None = None, if_absent: bool = False,
+                   if_present: bool = False) -> SelfT:
         entries = where._entries
         fields = {"key": entries.key(key), "value": encode(value), "expire_ms": entries.expire_ms if expire is None else milliseconds(expire)}
         condition = {"if_present": True} if if_present else {"if_absent": True} if if_absent else {}
         return self._step(entries, "dict_put", {**fields, **condition}, f"put {key!r} into {entries.name}")
 
-    def _put_job(self: Me, where: AnyQueue, value: Any, *, delay: float = 0) -> Me:
+    def _put_job(self: SelfT, where: AnyQueue, value: Any, *, delay: float = 0) -> SelfT:
         return self._step(where._steps, "job_put", {"value": encode(value), "delay_ms": delay_ms(delay, "delay")}, f"put a job into {where._steps.name}",
                           lambda found: found.number)
 
     @overload
-    def add(self: Me, address: int, delta: int) -> Me:
+    def add(self: SelfT, address: int, delta: int) -> SelfT:
         ...
 
     @overload
-    def add(self: Me, address: AnyDictionary, key: Any, delta: float = 1, *, expire: float | None = None) -> Me:
+    def add(self: SelfT, address: AnyDictionary, key: Any, delta: float = 1, *, expire: float | None = None) -> SelfT:
         ...
 
-    def add(self: Me, address: Any, *given: Any, **options: Any) -> Me:
-        """Add to the 64-bit little-endian integer at the address, modulo 2^64. It lies on one node, and need not be aligned. Or add to a number in a
-        dictionary, as :meth:`Dictionary.add`."""
-        if not isinstance(address, int) and isinstance(address, (Dictionary, AsyncDictionary)):  # the test for an abstract class is slow
+    def add(self: SelfT, address: Any, *given: Any, **options: Any) -> SelfT:
+        """Add to the 64-bit little-endian integer at an address, modulo 2^64. It must be on one node, but need not be aligned. Or add to a number in a
+        dictionary, like :meth:`Dictionary.add`."""
+        if not isinstance(address, int) and isinstance(address, (Dictionary, AsyncDictionary)):  # test for int first: isinstance() is slow on an ABC
             return self._add_to_entry(address, *given, **options)
         return super().add(address, *given, **options)
 
-    def _add_to_entry(self: Me, where: AnyDictionary, key: Any, delta: float = 1, *, expire: float | None = None) -> Me:
+    def _add_to_entry(self: SelfT, where: AnyDictionary, key: Any, delta: float = 1, *, expire: float | None = None) -> SelfT:
         entries, value = where._entries, encode(delta)
         if not value.keys() & {"integer", "real"}:
             raise TypeError(f"{delta!r} is no number")
         fields = {"key": entries.key(key), "expire_ms": entries.expire_ms if expire is None else milliseconds(expire), **value}
         return self._step(entries, "dict_add", fields, f"add to {key!r} of {entries.name}", lambda found: decode(found.sum))
 
-    def remove(self: Me, where: AnyDictionary, key: Any) -> Me:
-        """Remove a key from a dictionary, if it is there."""
+    def remove(self: SelfT, where: AnyDictionary, key: Any) -> SelfT:
+        """Remove a key from a dictionary, if it exists."""
         entries = where._entries
         return self._step(entries, "dict_remove", {"key": entries.key(key)}, f"remove {key!r} from {entries.name}", lambda found: found.found)
 
-    def append(self: Me, log: AnyLog, value: Any) -> Me:
-        """Add an entry to a log, as :meth:`Log.append`."""
+    def append(self: SelfT, log: AnyLog, value: Any) -> SelfT:
+        """Append an entry to a log, like :meth:`Log.append`."""
         return self._step(log._events, "log_append", {"value": encode(value)}, f"append to {log._events.name}", lambda found: found.number)
 
-    def done(self: Me, job: AnyJob) -> Me:
-        """Remove a job that this program has taken. If another worker has it by now, nothing of the transaction happens."""
+    def done(self: SelfT, job: AnyJob) -> SelfT:
+        """Remove a job that this process has taken. If another worker has it by now, the whole transaction has no effect."""
         return self._end_job(job, "job_done", {})
 
-    def retry(self: Me, job: AnyJob, delay: float = 0) -> Me:
-        """Give a job back, as :meth:`Job.retry`, under the same condition."""
+    def retry(self: SelfT, job: AnyJob, delay: float = 0) -> SelfT:
+        """Return a job to its queue, like :meth:`Job.retry`, under the same condition as :meth:`done`."""
         return self._end_job(job, "job_retry", {"delay_ms": delay_ms(delay, "delay")})
 
-    def _end_job(self: Me, job: AnyJob, kind: str, fields: dict[str, Any]) -> Me:
+    def _end_job(self: SelfT, job: AnyJob, kind: str, fields: dict[str, Any]) -> SelfT:
         return self._step(job._steps, kind, {"number": job.number, "token": job.token, **fields}, f"job {job.number} of {job._steps.name}", job=job)
 
     def _commit_steps(self, attempts: int, wait: float) -> Steps[Committed]:
-        """A full region grows, if it can."""
+        """Commits a transaction that has steps. Grows full regions and reopens moved structures as needed."""
         if wait:
             raise InvalidArgument("a transaction that changes dictionaries or queues cannot wait: leave out wait, or those")
         while True:
-            wholes: list[Place] = []
+            roots: list[PartLocation] = []
             for one in self._steps:
-                wholes.append((yield from one.part.opened()))
-            places = [whole.of(one.key) for whole, one in zip(wholes, self._steps)]
+                roots.append((yield from one.part.get_location()))
+            places = [root.part_for(one.key) for root, one in zip(roots, self._steps)]
             plan = StepsPlan(self._config, self._items, self._steps, places)
-            make = functools.partial(calls.run_plan, plan, calls.result, attempts)
+            build_call = functools.partial(calls.run_plan, plan, calls.result, attempts)
             try:
                 if self._region is None:
-                    yield make()
+                    yield build_call()
                 else:
-                    yield from execute(self._region, self._places, make)
+                    yield from execute(self._region, self._places, build_call)
             except StepRefused as error:
                 if error.reason != "full":
                     raise
-                yield from self._steps[error.step].part.make_longer(wholes[error.step], places[error.step])
-            except NotFound as error:  # a region is longer, or another one, since it was opened
-                if error.node is None:  # that of the transaction is gone
+                yield from self._steps[error.step].part.grow_part(roots[error.step], places[error.step])
+            except NotFound as error:  # a structure's region has grown or been replaced since it was opened
+                if error.node is None:  # the transaction's own region no longer exists
                     raise
-                for one, whole in zip(self._steps, wholes):
-                    one.part.forget(whole)
+                for one, root in zip(self._steps, roots):
+                    one.part.forget(root)
             else:
                 break
         for one in self._steps:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Long waits of workers and log readers, which consist of many requests and outlast outages."""
+"""Long waits of workers and log readers. They span many requests, and continue through outages."""
 from __future__ import annotations
 
 import threading
@@ -10,7 +10,7 @@ from ..errors import Conflict, Error, InvalidArgument, TimedOut, Unavailable
 
 REQUEST_WAIT_S = 20.0  # longest time that a node waits in one request
 RETRY_PAUSE_S = 0.2  # before a request is repeated during an outage
-OUTAGE = (TimedOut, Unavailable, Conflict)  # errors that end when a node is back. Conflict: a transaction that waits for another node locks the data
+OUTAGE = (TimedOut, Unavailable, Conflict)  # transient errors. Conflict means that a transaction waiting for another node has the data locked
 
 
 def back_off(seconds: float) -> None:

@@ -78,7 +78,7 @@ class Result(enum.Enum):
     UNKNOWN = 3  # it was done or will be, or never: nobody could be asked in time, or nobody is left to ask
 
 
-class Part:
+class Structure:
     """A participant."""
 
     __slots__ = ("state", "answered", "sends", "due", "pause")
@@ -94,7 +94,7 @@ class Coordinator:
     """See above. Times are seconds of any clock that goes forward."""
 
     def __init__(self, count: int, vote_end: float, deadline: float) -> None:
-        self.parts: list[Part] = [Part() for _ in range(count)]
+        self.parts: list[Structure] = [Structure() for _ in range(count)]
         self.phase = Phase.VOTING
         self.outcome = Result.RUNS  # set once, never changed
         self.finished = False  # every participant is through with it: their lanes may be used for their next sequences
@@ -151,7 +151,7 @@ class Coordinator:
             elif self.finished:  # one says that it is committed and one that it never will be, which breaks the rules
                 self._tell(Result.UNKNOWN)
 
-    def _wanted(self, part: Part) -> Message | None:
+    def _wanted(self, part: Structure) -> Message | None:
         """What the part is to be told in this phase, however often it was."""
         asked = part.state is State.ASKED
         if self.finished or not (asked or part.state is State.VOTED):

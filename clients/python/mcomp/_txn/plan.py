@@ -16,7 +16,7 @@ from ..errors import CompareFailed, Error, InvalidArgument, Mismatch, Outcome, O
 from .coordinator import Reason, Says
 
 if TYPE_CHECKING:
-    from .._conn.line_locks import Turn
+    from .._conn.line_locks import LineLockRequest
 
 COMPARE, READ, WRITE, ADD = range(4)
 TAGS = b"\x0a\x12\x1a\x22"  # of these in the message Items
@@ -48,7 +48,7 @@ class Plan:
     share_type: type[Share]
     items: Sequence[Item] = ()  # in the order of the calls
     takes_turns = False  # one node lets transactions wait for each other; several do not
-    turn: Turn | None = None  # that a thread has waited for before it began; then the transaction takes no other
+    turn: LineLockRequest | None = None  # that a thread has waited for before it began; then the transaction takes no other
     wait_ms = 0  # that the node may wait for the compares
     epochs: Epochs = NO_EPOCHS  # of the region that it is for
     name = b""  # on one node: the TransactionId under which it was sent last

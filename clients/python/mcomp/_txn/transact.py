@@ -16,7 +16,7 @@ import math
 from typing import TYPE_CHECKING
 
 from .._base import wire
-from .._conn.line_locks import HELD_S, Turn
+from .._conn.line_locks import HOLD_MAX_S, LineLockRequest
 from .._conn.ops import WAITING, Op, Piece, Why, explain, failure
 from ..errors import Error, Outcome, Status
 from . import sessions
@@ -170,13 +170,13 @@ class Run(Op):
         if self.plan.turn is not None or not self.plan.takes_turns:
             return True
         if self.turn is None:
-            self.turn = Turn(self.plan, lambda: self.engine.came.append(self))
+            self.turn = LineLockRequest(self.plan, lambda: self.engine.came.append(self))
             if self.engine.turns.enter(self.turn):
                 return True
-        elif self.engine.turns.has_come(self.turn):
+        elif self.engine.turns.is_granted(self.turn):
             return True
         self.state = QUEUES
-        self.engine.set_due(self, min(self.deadline, self.engine.now + HELD_S))
+        self.engine.set_due(self, min(self.deadline, self.engine.now + HOLD_MAX_S))
         return False
 
     def turn_came(self) -> None:

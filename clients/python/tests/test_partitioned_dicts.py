@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Dictionaries on several nodes: one for all programs, whichever creates it, whatever becomes of its parts."""
+"""Partitioned dictionaries: all clients see the same one, whichever creates it, even if parts are lost."""
 from __future__ import annotations
 
 import asyncio
@@ -15,34 +15,34 @@ from lib.wire import Connection
 
 import mcomp
 from mcomp import aio
-from mcomp._structures.parts import Place
+from mcomp._structures.parts import PartLocation
 from mcomp._data.regions import RegionInfo
 
 MIB = 1 << 20
 
 
 class Vectors(unittest.TestCase):
-    def test_the_part_of_a_key(self) -> None:
+    def test_key_to_part_mapping(self) -> None:
         for case in json.loads((support.ROOT / "test" / "compat" / "vectors" / "dictionaries.json").read_text(encoding="utf-8"))["cases"]:
             names = [f"dict-{number}/{case['dictionary']}" if number else f"dict/{case['dictionary']}" for number in range(case["parts"])]
-            first, *later = [Place(RegionInfo(name, 0, MIB), 1) for name in names]
+            first, *later = [PartLocation(RegionInfo(name, 0, MIB), 1) for name in names]
             first.later = later
-            self.assertEqual(first.of(bytes.fromhex(case["key"])).region, case["region"], case["name"])
+            self.assertEqual(first.part_for(bytes.fromhex(case["key"])).region, case["region"], case["name"])
 
 
-class Spread(unittest.TestCase):
+class PartitionedDictionaries(unittest.TestCase):
     def open(self, **options: Any) -> None:
         self.real = self.enterContext(real.Grid(**{"nodes": 3, "segment_size": 8 * MIB, **options}))
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
 
     def nodes(self, name: str) -> list[int]:
-        """On which its regions are."""
+        """Returns the nodes that store the dictionary's regions."""
         return sorted(info.address // (8 * MIB) for info in self.grid.regions() if info.name.endswith(f"/{name}"))
 
-    def test_other_programs_find_out_by_themselves(self) -> None:
+    def test_other_clients_discover_the_partitioning(self) -> None:
         self.open()
         one = self.grid.dict("one", 3 * MIB, nodes="all")
-        values = {str(number): "x" * 1000 for number in range(5000)}  # each part grows
+        values = {str(number): "x" * 1000 for number in range(5000)}  # enough to make each part grow
         one.update(values)
         self.assertEqual(self.nodes("one"), [0, 1, 2])
         with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
@@ -55,7 +55,7 @@ class Spread(unittest.TestCase):
             one.clear()
             self.assertEqual(list(other), [])
 
-    def test_a_dropped_one_begins_anew_with_other_parts(self) -> None:
+    def test_dropped_dictionary_is_recreated_with_other_parts(self) -> None:
         self.open()
         one, other = self.grid.dict("one", nodes=3), self.grid.dict("one", nodes=2)
         for _ in range(2):
@@ -70,7 +70,7 @@ class Spread(unittest.TestCase):
             self.real.mcomp("region", "drop", "dict/one")
             self.assertEqual(self.grid.regions(), [])
 
-    def test_programs_create_it_at_the_same_time(self) -> None:
+    def test_concurrent_creation(self) -> None:
         self.open()
 
         def count(number: int) -> int:
@@ -82,7 +82,7 @@ class Spread(unittest.TestCase):
         visits = self.grid.dict("visits")
         self.assertEqual(dict(visits.items()), {str(key): 120 for key in range(20)})
 
-    def test_the_next_program_finishes_what_a_creator_began(self) -> None:
+    def test_incomplete_creation_is_finished_by_the_next_client(self) -> None:
         self.open()
         self.real.mcomp("region", "create", "dict/one", MIB, "--node", 1)
         region = self.grid.region("dict/one").info
@@ -93,9 +93,9 @@ class Spread(unittest.TestCase):
         one.update({str(number): number for number in range(50)})
         self.assertEqual((len(self.nodes("one")), len(one)), (3, 50))
 
-    def test_remains_of_an_earlier_one_are_named(self) -> None:
+    def test_leftover_part_is_reported(self) -> None:
         self.open()
-        self.real.mcomp("region", "create", "dict-1/one", MIB, "--node", 0, "--align", "64KiB")  # as if a client that knows no parts had dropped dict/one
+        self.real.mcomp("region", "create", "dict-1/one", MIB, "--node", 0, "--align", "64KiB")  # as if an older client had dropped only dict/one
         region = self.grid.region("dict-1/one").info
         with Connection(self.real.port(0)) as connection:
             connection.call("open_part", part={"address": region.address, "length": region.length}, dict={})
@@ -106,7 +106,7 @@ class Spread(unittest.TestCase):
         self.real.mcomp("region", "drop", "dict/one")
         self.assertIsNone(self.grid.dict("one", nodes="all").get("x"))
 
-    def test_a_node_that_lost_its_memory_gets_its_part_again(self) -> None:
+    def test_lost_part_is_recreated(self) -> None:
         self.open()
         values = {str(number): number for number in range(300)}
         for part, command in ((0, False), (0, True), (1, False)):
@@ -121,7 +121,7 @@ class Spread(unittest.TestCase):
                 grid.dict("one")["new"] = 1
             self.assertEqual((self.nodes("one"), self.grid.dict("one").pop("new")), ([0, 1, 2], 1))
 
-    def test_other_regions_may_have_such_names(self) -> None:
+    def test_ordinary_regions_may_have_part_names(self) -> None:
         self.open()
         for name in ("dict/words", "dict-1/words"):
             self.grid.create_region(name, 1000, node=0)
@@ -131,7 +131,7 @@ class Spread(unittest.TestCase):
         self.grid.drop_region("dict-1/words")
         self.assertEqual([info.name for info in self.grid.regions()], ["dict/words"])
 
-    def test_what_is_wrong(self) -> None:
+    def test_invalid_arguments_are_rejected(self) -> None:
         self.open()
         for nodes in (0, 4, "some", 1.5):
             self.assertRaisesRegex(mcomp.InvalidArgument, "use 1 to 3", self.grid.dict, "one", nodes=nodes)
@@ -162,7 +162,7 @@ class Spread(unittest.TestCase):
         self.assertRaises(mcomp.StepRefused, self.grid.transaction().add(one, "to 3", 1).put(one, "to 4", 5, if_absent=True).commit)
         self.assertEqual((one["to 3"], one["to 4"]), (1, 1))
 
-    def test_no_count_is_wrong_though_servers_are_killed(self) -> None:
+    def test_counters_are_exact_when_servers_are_killed(self) -> None:
         self.open()
         visits = self.grid.dict("visits", nodes="all")
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Servers on this machine are asked through their Unix sockets, but not past a proxy, nor where the environment says no."""
+"""Local servers are reached through their Unix sockets, unless there is a proxy or the environment disables it."""
 import os
 import socket
 import threading
@@ -13,8 +13,8 @@ import mcomp
 from lib.waiting import PATIENCE_S
 
 
-def pass_on(source, to):
-    """All that comes, to its end."""
+def forward(source, to):
+    """Copies from one socket to the other until end of file."""
     while True:
         data = source.recv(1 << 16)
         if not data:
@@ -24,7 +24,7 @@ def pass_on(source, to):
 
 
 class Proxy:
-    """Of TCP, to a port of this machine."""
+    """A TCP proxy to a local port."""
 
     def __init__(self, port):
         self.to = port
@@ -33,46 +33,46 @@ class Proxy:
         threading.Thread(target=self.run, daemon=True).start()
 
     def run(self):
-        """Serve a client."""
+        """Serves one client."""
         client, _ = self.listener.accept()
         with client, socket.create_connection(("127.0.0.1", self.to)) as server:
-            other = threading.Thread(target=pass_on, args=(server, client), daemon=True)
+            other = threading.Thread(target=forward, args=(server, client), daemon=True)
             other.start()
-            pass_on(client, server)
+            forward(client, server)
             other.join()
 
 
-def is_near(grid):
-    """It has written through a Unix socket."""
+def uses_unix_socket(grid):
+    """Writes to the grid, and returns true if that used a Unix socket."""
     grid.write(0, b"x")
     [session] = grid._sessions
     return session.engine.connection(0).sock.family == socket.AF_UNIX
 
 
-class Nearby(unittest.TestCase):
+class UnixSockets(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.real = cls.enterClassContext(real.Grid(environment={"MCOMP_UNIX": ""}))
 
     def setUp(self):
         if self.real.tls:
-            self.skipTest("a client that speaks TLS uses none")
+            self.skipTest("TLS clients do not use Unix sockets")
         self.enterContext(mock.patch.dict(os.environ, {"MCOMP_UNIX": "", "MCOMP_LOCAL": ""}))
 
-    def test_usual(self):
+    def test_used_by_default(self):
         with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
-            self.assertTrue(is_near(grid))
+            self.assertTrue(uses_unix_socket(grid))
             self.real.kill()
             self.real.restart()
-            self.assertTrue(is_near(grid))
+            self.assertTrue(uses_unix_socket(grid))
 
-    def test_switched_off(self):
+    def test_disabled_by_environment(self):
         for name in ("MCOMP_UNIX", "MCOMP_LOCAL"):
             with mock.patch.dict(os.environ, {name: "no"}), mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
-                self.assertFalse(is_near(grid))
+                self.assertFalse(uses_unix_socket(grid))
 
-    def test_behind_a_proxy(self):
-        known = mcomp.Config.load(self.real.config)
-        proxy = Proxy(known.addresses[0].port)
-        with proxy.listener, mcomp.Grid(mcomp.Config(known.grid, known.segment_size, [f"127.0.0.1:{proxy.port}"]), timeout=PATIENCE_S) as grid:
-            self.assertFalse(is_near(grid))
+    def test_not_used_behind_a_proxy(self):
+        config = mcomp.Config.load(self.real.config)
+        proxy = Proxy(config.addresses[0].port)
+        with proxy.listener, mcomp.Grid(mcomp.Config(config.grid, config.segment_size, [f"127.0.0.1:{proxy.port}"]), timeout=PATIENCE_S) as grid:
+            self.assertFalse(uses_unix_socket(grid))

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Looking at memory: what changes, on several nodes, over the death of a server, and over the loss of its memory."""
+"""Watches and node diagnostics: changes on several nodes, a killed server, and lost memory."""
 from __future__ import annotations
 
 import asyncio
@@ -13,17 +13,17 @@ from lib import grid as real
 from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
-from mcomp._data import watch_state as _watched
+from mcomp._data import watch_state
 
 K = 5 << 20  # more than the 1024 pages of one request
 
-class Looking(unittest.TestCase):
+class Watches(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
         cls.real = cls.enterClassContext(real.Grid(nodes=2, segment_size="5MiB"))
 
     def setUp(self) -> None:
-        self.enterContext(mock.patch.object(_watched, "LOST_AFTER_S", PATIENCE_S))  # a machine that stands still loses no node
+        self.enterContext(mock.patch.object(watch_state, "LOST_AFTER_S", PATIENCE_S))  # a stalled test machine must not cause LOST events
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
 
     def test_changes_on_all_nodes(self) -> None:
@@ -40,7 +40,7 @@ class Looking(unittest.TestCase):
             self.grid.write(0, b"outside")
             self.assertRaises(mcomp.TimedOut, watch.next, timeout=0)
 
-    def test_what_nodes_tell(self) -> None:
+    def test_map_stats_and_diagnosis(self) -> None:
         before = self.grid.map(K, 40960, 8192)
         self.grid.write(K + 8191, b"ab")
         after = self.grid.map(K, 40960, 8192)
@@ -66,7 +66,7 @@ class Looking(unittest.TestCase):
         self.assertEqual(both.since(some), mcomp.Latency(7, ((5, 1), (10, 1))))
         self.assertEqual(some.since(both), some)
 
-    def test_by_address(self) -> None:
+    def test_connect_by_address(self) -> None:
         addresses = [str(one) for one in self.grid.config.addresses]
         for given in ([addresses[1]], addresses, ["127.0.0.1:1", addresses[0], addresses[1]]):
             with mcomp.Grid.connect(*given, timeout=PATIENCE_S) as grid:
@@ -87,16 +87,16 @@ class Looking(unittest.TestCase):
                 mcomp.Grid.connect("127.0.0.1:1", timeout=timeout)
         support.patiently(fail)
 
-    def test_a_lost_server_and_lost_memory(self) -> None:
+    def test_watch_survives_lost_server_and_lost_memory(self) -> None:
         same = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S, same_memory=True))
-        with mock.patch.multiple(_watched, NODE_WAITS_MS=10, LOST_AFTER_S=0.2):
+        with mock.patch.multiple(watch_state, NODE_WAIT_MS=10, LOST_AFTER_S=0.2):
             same.write(K + 8, b"x")
             watch = self.enterContext(self.grid.watch(K + 8, 1))
             change = watch.next()
             while watch.bytes != b"x":
                 change = watch.next()
             self.real.kill(1)
-            while change.kind is not mcomp.ChangeKind.LOST:  # a slow machine may have lost it before
+            while change.kind is not mcomp.ChangeKind.LOST:  # on a slow machine, LOST may come before the kill
                 change = watch.next()
             self.assertIsInstance(change.error, mcomp.Error)
             self.real.run("--reset", node=1)
@@ -112,11 +112,11 @@ class Looking(unittest.TestCase):
                 same.read(K + 8, 1)
         self.assertEqual(same.read(0, 0), b"")
 
-    def test_it_can_be_ended_from_elsewhere(self) -> None:
-        watch, told = self.grid.watch(0, 1), []
-        thread = threading.Thread(target=lambda: told.extend(watch), daemon=True)
+    def test_close_from_another_thread(self) -> None:
+        watch, changes = self.grid.watch(0, 1), []
+        thread = threading.Thread(target=lambda: changes.extend(watch), daemon=True)
         thread.start()
-        wait_until(lambda: told)
+        wait_until(lambda: changes)
         watch.close()
         thread.join()
         self.assertRaises(mcomp.Closed, watch.next)
@@ -134,7 +134,7 @@ class Looking(unittest.TestCase):
         thread.join()
         self.assertIsInstance(ends[-1], mcomp.Closed)
 
-    def test_a_forked_child_goes_on_by_itself(self) -> None:
+    def test_forked_child_watches_independently(self) -> None:
         self.grid.write(0, bytes(8))
         watch = self.enterContext(self.grid.watch(0, 8))
         self.assertIs(watch.next().kind, mcomp.ChangeKind.BEGIN)
@@ -151,14 +151,14 @@ class Looking(unittest.TestCase):
     def test_with_asyncio(self) -> None:
         async def use() -> None:
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
-                told = []
+                changes = []
                 async for change in grid.watch(K - 1, 2):
-                    told.append(change.after)
-                    if len(told) == 2:
+                    changes.append(change.after)
+                    if len(changes) == 2:
                         await grid.write(K - 1, b"pq")
-                    if len(told) == 4:
+                    if len(changes) == 4:
                         break
-                self.assertEqual(sorted(told), [b"\0", b"\0", b"p", b"q"])
+                self.assertEqual(sorted(changes), [b"\0", b"\0", b"p", b"q"])
                 async with grid.watch(K - 1, 1) as watch:
                     await watch.next()
                     waiting = asyncio.create_task(watch.next())
@@ -173,20 +173,20 @@ class Looking(unittest.TestCase):
         self.grid.write(K - 1, bytes(2))
         asyncio.run(use())
 
-    def test_what_cannot_be_watched(self) -> None:
+    def test_invalid_ranges_are_rejected(self) -> None:
         self.assertRaises(mcomp.OutOfRange, self.grid.watch, 2 * K, 1)
         for length in (0, (16 << 20) + 1):
             with mcomp.Grid(mcomp.Config("large", "32MiB", ["localhost:1"])) as grid:
                 self.assertRaises(mcomp.InvalidArgument, grid.watch, 0, length)
 
-    def test_differences(self) -> None:
+    def test_find_differences(self) -> None:
         before = bytes(4096)
         for places, found in (((), []), ((0, 4095), [(0, 1), (4095, 4096)]), ((5, 14), [(5, 15)]), ((5, 15), [(5, 6), (15, 16)]),
                               (range(0, 100, 10), [(0, 1), (10, 11), (20, 21), (30, 91)])):
             after = bytearray(before)
             for at in places:
                 after[at] = 0xff
-            self.assertEqual(_watched.find_differences(before, bytes(after)), found)
+            self.assertEqual(watch_state.find_differences(before, bytes(after)), found)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,165 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Hundreds of concurrent transactions on a few words make progress. Within one grid object, line locks serialize them, so few are aborted. Other processes
+may still conflict."""
+import asyncio
+import random
+import subprocess
+import sys
+import threading
+import types
+import unittest
+
+from support import PACKAGE
+from lib import case
+from lib import grid as real
+from lib.snapshots import take
+from lib.waiting import PATIENCE_S, wait_until
+
+import mcomp
+from mcomp._conn.line_locks import LineLockRequest, LineLocks
+
+K = 1 << 20
+ACCOUNTS = [i % 3 * K + 64 * i for i in range(20)]
+TASKS, ROUNDS = 200, case.scale(5)
+PROGRAM = f"""
+import sys; sys.path.insert(0, {str(PACKAGE / "tests")!r}); import support, test_contention
+test_contention.ROUNDS = {{2}}
+test_contention.{{0}}({{1!r}})
+"""
+
+
+def transfer(grid):
+    """Moves one unit between two random accounts, which are usually on different nodes."""
+    source, to = random.sample(ACCOUNTS, 2)
+    return grid.transaction().add(source, -1).add(to, 1).commit()
+
+
+def run_in_tasks(config):
+    """Runs transfers in 200 asyncio tasks."""
+    async def task(grid):
+        for _ in range(ROUNDS):
+            await transfer(grid)
+
+    async def main():
+        async with mcomp.aio.Grid(config, timeout=PATIENCE_S) as grid:
+            await asyncio.gather(*(task(grid) for _ in range(TASKS)))
+    asyncio.run(main())
+
+
+def run_in_threads(config):
+    """Runs transfers in 200 threads."""
+    errors = []
+
+    def task(grid):
+        try:
+            for _ in range(ROUNDS):
+                transfer(grid)
+        except mcomp.Error as error:
+            errors.append(error)
+    with mcomp.Grid(config, timeout=PATIENCE_S) as grid:
+        threads = [threading.Thread(target=task, args=(grid,)) for _ in range(TASKS)]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+    if errors:
+        raise errors[0]
+
+
+class Contention(unittest.TestCase):
+    def setUp(self):
+        self.real = self.enterContext(real.Grid(nodes=3, segment_size="1MiB"))
+
+    def check(self, transfers, aborts_max):
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+            balances = [int.from_bytes(grid.read(at, 8), "little", signed=True) for at in ACCOUNTS]
+            status = [grid.status(node) for node in range(3)]
+        self.assertEqual(sum(balances), 0)
+        self.assertGreater(sum(one.transactions_committed for one in status), transfers)
+        self.assertLessEqual(sum(one.transactions_aborted_busy for one in status), aborts_max)
+
+    def test_tasks_rarely_abort(self):
+        run_in_tasks(self.real.config)
+        self.check(TASKS * ROUNDS, TASKS * ROUNDS // 10)
+
+    def test_threads_rarely_abort(self):
+        run_in_threads(self.real.config)
+        self.check(TASKS * ROUNDS, TASKS * ROUNDS // 4)
+
+    def test_processes(self):
+        rounds = (ROUNDS + 2) // 3  # enough to cause conflicts
+        programs = [subprocess.Popen([sys.executable, "-c", PROGRAM.format(name, self.real.config, rounds)]) for name in ("run_in_tasks", "run_in_threads")]
+        self.assertEqual([program.wait() for program in programs], [0, 0])
+        self.check(2 * TASKS * rounds, 1 << 30)
+
+
+class GrantOrder(unittest.TestCase):
+    """The order in which line locks are granted."""
+
+    def setUp(self):
+        self.locks, self.granted = LineLocks(), []
+
+    def request(self, *ranges):
+        """Creates a lock request for (address, length, is_write) ranges."""
+        plan = types.SimpleNamespace(ranges=lambda: ranges)
+        request = LineLockRequest(plan, lambda: self.granted.append(request))
+        return request
+
+    def test_first_come_first_served(self):
+        first, other = self.request((0, 8, True), (640, 8, True)), self.request((64, 8, True))
+        second, third = self.request((8, 8, True)), self.request((60, 8, False))
+        self.assertEqual([self.locks.enter(one) for one in (first, other, second, third)], [True, True, False, False])
+        self.locks.leave(first)
+        self.assertEqual(self.granted, [second])
+        self.locks.leave(other)
+        self.assertEqual(self.granted, [second])  # the third also waits for the second
+        self.locks.leave(second)
+        self.assertEqual(self.granted, [second, third])
+        self.locks.leave(third)
+        self.assertEqual(self.locks._lines, {})
+
+    def test_readers_share(self):
+        readers, writer, late = [self.request((0, 8, False)) for _ in range(3)], self.request((0, 8, True)), self.request((0, 8, False))
+        self.assertEqual([self.locks.enter(one) for one in (*readers, writer, late)], [True, True, True, False, False])
+        for reader in readers:
+            self.assertEqual(self.granted, [])
+            self.locks.leave(reader)
+        self.locks.leave(writer)
+        self.assertEqual(self.granted, [writer, late])
+
+    def test_long_holder_is_ignored(self):
+        first, second = self.request((0, 8, True)), self.request((0, 8, True))
+        self.locks.enter(first)
+        self.assertFalse(self.locks.enter(second))
+        self.assertFalse(self.locks.is_granted(second))
+        first.since -= 1000
+        self.assertTrue(self.locks.is_granted(second))
+
+    def test_long_ranges(self):
+        first, second = self.request((0, 1 << 22, True)), self.request((0, 1 << 22, False))
+        self.assertEqual((self.locks.enter(first), self.locks.enter(second)), (True, False))
+        self.assertLess(len(first.lines), 100)
+
+
+class WaitingTransaction(unittest.TestCase):
+    def test_keeps_waiting_through_kill_and_restore(self):
+        with real.Grid(snapd=True) as server, mcomp.Grid(server.config, timeout=PATIENCE_S) as grid, mcomp.Grid(server.config, timeout=PATIENCE_S) as other:
+            other.write(0, bytes(8))
+            take(server)
+            taken = []
+            thread = threading.Thread(target=lambda: taken.append(grid.transaction().compare(0, 1).add(0, 1).commit(wait=60)), daemon=True)
+            thread.start()
+            wait_until(lambda: other.status(0).sessions > 0, what="the session of the transaction")
+            for _ in range(10):
+                grid.read(0, 1)  # gives the transaction time to be sent
+            server.kill(0)
+            server.start(0)
+            server.mcomp("snapshot", "restore", "newest", "--yes")
+            other.write(0, (1).to_bytes(8, "little"))
+            thread.join()
+            self.assertEqual(taken, [([], [1])])
+            self.assertEqual(other.fetch_add(0, 0), 2)
+
+
+if __name__ == "__main__":
+    unittest.main()
