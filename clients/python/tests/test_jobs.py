@@ -12,10 +12,12 @@ import os
 import re
 import subprocess
 import sys
+import traceback
 import unittest
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Callable
+from unittest import mock
 
 import support
 from lib import grid as real
@@ -122,6 +124,8 @@ class Queues(unittest.TestCase):
         self.open()
         mails = self.grid.jobs("mails")
         mails.put("x")
+        print_exception = traceback.print_exception
+        self.enterContext(mock.patch("traceback.print_exception", lambda kind, value, tb, file: print_exception(kind, value, tb, file=file)))  # as in 3.9
         with contextlib.redirect_stderr(io.StringIO()) as printed, self.take(mails):
             raise ValueError("no such mailbox")
         self.assertRegex(printed.getvalue(), r"mcomp: <mcomp job 1 of mails> failed at attempt 1\n(?s:.*)ValueError: no such mailbox")

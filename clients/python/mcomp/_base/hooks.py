@@ -65,7 +65,7 @@ def logger() -> logging.Logger:
     return log
 
 
-def report_exception(text: str, error: BaseException | None) -> None:
+def report_exception(text: str, error: BaseException) -> None:
     """Logs an exception raised by application code. If logging is not configured, prints it to stderr so that it is not lost."""
     import logging  # imported lazily, since both are slow to load
     import traceback
@@ -74,7 +74,7 @@ def report_exception(text: str, error: BaseException | None) -> None:
         log.error("%s", text, exc_info=error)
         return
     print(f"mcomp: {text}", file=sys.stderr)
-    traceback.print_exception(error, file=sys.stderr)
+    traceback.print_exception(type(error), error, error.__traceback__, file=sys.stderr)  # Python 3.9 has only this form
 
 
 def _call_hook(method: Callable[..., None], *args: Any) -> None:
