@@ -3,8 +3,7 @@
 
 #include <string.h>
 
-#include "base/le.h"
-#include "core/structures/dict.h"
+#include "core/structures/reader.h"
 
 #define TRIES 20u /* beside writers; all of them in vain take a tenth of the time of a request */
 
@@ -27,7 +26,20 @@ static enum outcome take(const struct dict_entry *found, struct local_entry *ent
     return LOCAL_DONE;
 }
 
-/** As the server does it (server/structures/dictionary.c), but only where each look is at one stripe. */
+/** State of a structure_source that reads the region in the mapped segment. */
+struct mapped_source {
+    const struct reader *reader;
+    struct reader_glance *seen;
+    uint64_t offset; /* Start of the region in the segment. */
+};
+
+static inline const uint8_t *read_mapped(void *self, uint64_t offset, uint32_t length, uint8_t *buffer UNUSED)
+{
+    const struct mapped_source *source = self;
+    return reader_look(source->reader, source->seen, source->offset + offset, length);
+}
+
+/** Makes one optimistic attempt to read the key. It fails if one of the ranges crosses a stripe boundary. */
 static enum outcome try_once(const struct reader *reader, uint64_t offset, const struct wire_part *part, const void *key, uint32_t key_bytes,
                              struct local_entry *entry)
 {
@@ -47,11 +59,9 @@ static enum outcome try_once(const struct reader *reader, uint64_t offset, const
     if (dict_read_head(head, part->length, &dict, &err) != MCOMP_OK || dict.id != part->id || dict.cache || dict.attempts || dict.is_log)
         return LOCAL_ASK; /* the server notes which entries of a cache are read */
     uint64_t hash = dict_hash(&dict, key, key_bytes);
-    uint32_t slot = dict_slot(&dict, hash);
-    bytes = reader_look(reader, &glance, offset + dict_slot_at(slot), sizeof(uint32_t));
-    uint32_t block = bytes ? dict_block_of(&dict, slot, le32_get(bytes)) : UINT32_MAX;
-    atomic_signal_fence(memory_order_seq_cst); /* the word is loaded once: it may change */
-    bytes = block < dict.used ? reader_look(reader, &glance, offset + dict_block_at(&dict, block), DICT_BLOCK_BYTES) : NULL;
+    struct mapped_source source = {reader, &glance, offset};
+    uint32_t block;
+    bytes = structure_map_block((struct structure_source){read_mapped, &source}, &dict, hash, &block);
     if (!bytes)
         return LOCAL_AGAIN;
     enum dict_says says = dict_get(bytes, hash, key, key_bytes, 0, &found);

@@ -24,6 +24,7 @@
 #define DICT_BLOCK_BYTES 65536u /* a stripe of the segment, so that steps on different blocks do not wait for each other */
 #define DICT_HEAD_BYTES 64u
 #define DICT_TABLE_AT 4096u     /* in the region. Each slot has 4 bytes: 0, or the number of its block + 1 */
+#define DICT_WORD_BYTES 4u      /* Size of a slot's word in the table. */
 #define DICT_EXPIRE_MS_MAX (UINT64_C(1) << 42) /* some 139 years */
 
 /** What the head of the region says. */

@@ -53,7 +53,7 @@ static enum segment_outcome read_head(struct dict_lookup *spot)
 enum segment_outcome dict_lookup_find(struct dict_lookup *spot)
 {
     const struct executor *with = spot->with;
-    uint8_t word[DICT_WORD_BYTES];
+    struct copy_source source = {with, spot->at->offset, SEGMENT_DONE};
     enum segment_outcome outcome = read_head(spot);
     if (outcome != SEGMENT_DONE)
         return outcome;
@@ -61,15 +61,12 @@ enum segment_outcome dict_lookup_find(struct dict_lookup *spot)
                  : spot->is_owner ? spot->piece->owner
                                   : dict_piece_hash(&spot->dict, spot->piece);
     spot->slot = dict_slot(&spot->dict, spot->hash);
-    uint64_t place = spot->at->offset + dict_slot_at(spot->slot);
-    outcome = segment_read(with->node->segment, place, sizeof word, word, with->may_sleep);
-    spot->block = dict_block_of(&spot->dict, spot->slot, le32_get(word));
-    if (outcome != SEGMENT_DONE || spot->block < spot->dict.used)
-        return outcome;
+    if (structure_find_block((struct structure_source){copy_source_read, &source}, &spot->dict, spot->hash, &spot->block) != STRUCTURE_DAMAGED)
+        return source.outcome;
     outcome = read_head(spot); /* the block may have got its first entries since the head was read */
     if (outcome != SEGMENT_DONE || spot->block < spot->dict.used)
         return outcome;
-    dict_lookup_damaged(with, place, spot->err);
+    dict_lookup_damaged(with, spot->at->offset + dict_slot_at(spot->slot), spot->err);
     return SEGMENT_UNDONE;
 }
 

@@ -3,10 +3,36 @@
 #ifndef SERVER_STRUCTURES_DICT_LOOKUP_H
 #define SERVER_STRUCTURES_DICT_LOOKUP_H
 
+#include "core/structures/reader.h"
 #include "server/structures/cache_reads.h"
 #include "server/structures/step.h"
 
-#define DICT_WORD_BYTES 4u /* of the table */
+/** State of a structure_source that copies bytes out of a region of the segment. */
+struct copy_source {
+    const struct executor *with;
+    uint64_t offset;              /* Start of the region in the segment. */
+    enum segment_outcome outcome; /* Out: result of the last read. */
+};
+
+static inline const uint8_t *copy_source_read(void *self, uint64_t offset, uint32_t length, uint8_t *buffer)
+{
+    struct copy_source *source = self;
+    source->outcome = segment_read(source->with->node->segment, source->offset + offset, length, buffer, source->with->may_sleep);
+    return source->outcome == SEGMENT_DONE ? buffer : NULL;
+}
+
+/** State of a structure_source that reads a region in place, without locks. Validate the result with segment_stood_still(). */
+struct optimistic_source {
+    const struct segment *segment;
+    uint64_t offset; /* Start of the region in the segment. */
+    struct segment_glance *seen;
+};
+
+static inline const uint8_t *optimistic_source_read(void *self, uint64_t offset, uint32_t length, uint8_t *buffer UNUSED)
+{
+    const struct optimistic_source *source = self;
+    return segment_look(source->segment, source->seen, source->offset + offset, length);
+}
 
 /** Where a key is, and what a step has found out about it. */
 struct dict_lookup {

@@ -3,6 +3,7 @@
 #ifndef SERVER_STRUCTURES_DICT_MESSAGE_H
 #define SERVER_STRUCTURES_DICT_MESSAGE_H
 
+#include "core/structures/messages.h"
 #include "server/structures/job_queue.h"
 
 MUST_CHECK enum mcomp_status dict_check_part(const struct node *node, const Mcomp__V1__Part *part, struct err *err);
@@ -17,12 +18,6 @@ enum executed dict_not_done(const struct node *node, const struct wire_request *
 /** reply_put() of a scan, whose bytes count as read by the client, and which may have long values. Workers. */
 enum executed dict_put_scanned(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
                                void *result);
-
-/** The data stays borrowed. */
-void dict_put_value(Mcomp__V1__Value *to, const struct dict_value *value);
-
-/** Like dict_put_value(), for the value of a dictionary's entry. The time in a limiter's entry is converted to wall-clock time. */
-void dict_put_entry_value(Mcomp__V1__Value *to, const struct dict_value *value, const struct structure_time *time);
 
 /* In step_message.c. */
 
@@ -57,13 +52,5 @@ bool dict_list_add(struct arena *arena, struct dict_list *list, void *message);
 
 /** Check a step on a queue, and take it from the message; all is borrowed. UNIMPLEMENTED: it is none. */
 MUST_CHECK enum mcomp_status jobs_take_step(const Mcomp__V1__Step *from, struct job_step *step, struct err *err);
-
-/** A job in a message. */
-struct jobs_shown {
-    Mcomp__V1__Job job;
-    Mcomp__V1__Value value;
-};
-/** now_us: by the queue's clock. */
-void jobs_show(struct jobs_shown *shown, const struct job *job, uint64_t now_us);
 
 #endif

@@ -2,7 +2,6 @@
 #include "server/structures/dictionary.h"
 
 #include <inttypes.h>
-#include <stdatomic.h>
 #include <string.h>
 #include <sys/random.h>
 
@@ -192,13 +191,9 @@ static bool get_at_a_glance(struct doing *doing)
     if (!segment_stood_still(segment, &glance) || dict_lookup_take_head(spot->at, head, dict, spot->err) != MCOMP_OK)
         return false;
     uint64_t hash = dict_hash(dict, spot->key, spot->key_bytes);
+    struct optimistic_source source = {segment, spot->at->offset, &glance};
     spot->slot = dict_slot(dict, hash);
-    bytes = segment_look(segment, &glance, spot->at->offset + dict_slot_at(spot->slot), DICT_WORD_BYTES);
-    if (!bytes)
-        return false;
-    spot->block = dict_block_of(dict, spot->slot, le32_get(bytes));
-    atomic_signal_fence(memory_order_seq_cst); /* the word is loaded once */
-    bytes = spot->block < dict->used ? segment_look(segment, &glance, spot->at->offset + dict_block_at(dict, spot->block), DICT_BLOCK_BYTES) : NULL;
+    bytes = structure_map_block((struct structure_source){optimistic_source_read, &source}, dict, hash, &spot->block);
     if (!bytes)
         return false;
     enum dict_says says = dict_get(bytes, hash, spot->key, spot->key_bytes, 0, &value->entry);

@@ -168,25 +168,20 @@ enum segment_outcome event_log_append(const struct executor *with, struct step_t
 
 /* ---- reading ---- */
 
-/* Copy the first bytes of a block. */
-static enum segment_outcome read_block_head(const struct dict_lookup *spot, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
-{
-    return segment_read(spot->with->node->segment, place_of(spot, block), DICT_BLOCK_HEAD_BYTES, head, spot->with->may_sleep);
-}
-
 static bool look_at_block(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
 {
-    return read_block_head(arg, block, head) == SEGMENT_DONE;
+    const struct dict_lookup *spot = arg;
+    return segment_read(spot->with->node->segment, place_of(spot, block), DICT_BLOCK_HEAD_BYTES, head, spot->with->may_sleep) == SEGMENT_DONE;
 }
 
 /* What the block says that is being filled. UNDONE without an error: the log has gone on meanwhile. */
 static enum segment_outcome read_newest(struct dict_lookup *spot, struct events_block *newest)
 {
-    uint8_t head[DICT_BLOCK_HEAD_BYTES];
-    enum segment_outcome outcome = read_block_head(spot, spot->dict.current, head);
-    if (outcome != SEGMENT_DONE)
-        return outcome;
-    if (!events_look(head, newest))
+    struct copy_source source = {spot->with, spot->at->offset, SEGMENT_DONE};
+    enum structure_status status = structure_read_log_block((struct structure_source){copy_source_read, &source}, &spot->dict, spot->dict.current, newest);
+    if (status == STRUCTURE_UNREADABLE)
+        return source.outcome;
+    if (status == STRUCTURE_DAMAGED)
         return say_damaged(spot, spot->dict.current);
     return newest->is_closed ? SEGMENT_UNDONE : SEGMENT_DONE;
 }
@@ -317,30 +312,19 @@ static enum segment_outcome look_for_entries(struct dict_lookup *spot, void *arg
 
 static enum segment_outcome look_at_ends(struct dict_lookup *spot, void *arg)
 {
-    const struct executor *with = spot->with;
-    struct event_log_state *state = arg;
-    struct events_block newest, oldest;
-    uint8_t begin[EVENTS_TIME_BYTES];
-    uint32_t block = events_oldest_block(&spot->dict);
+    struct copy_source source = {spot->with, spot->at->offset, SEGMENT_DONE};
+    struct events_block newest;
     struct dict_lookup now = *spot;
     enum segment_outcome outcome = read_newest(spot, &newest);
-    if (outcome == SEGMENT_DONE)
-        outcome = segment_read(with->node->segment, place_of(spot, block), sizeof begin, begin, with->may_sleep);
-    if (outcome == SEGMENT_DONE)
-        outcome = event_log_find(&now);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    enum structure_status status = structure_count_log((struct structure_source){copy_source_read, &source}, &spot->dict, &newest, arg);
+    outcome = status == STRUCTURE_UNREADABLE ? source.outcome : event_log_find(&now);
     if (outcome != SEGMENT_DONE)
         return outcome;
     if (memcmp(now.head, spot->head, sizeof now.head) != 0)
         return SEGMENT_UNDONE;
-    if (!events_look(begin, &oldest))
-        return say_damaged(spot, block);
-    *state = (struct event_log_state){.first = oldest.first, .next = newest.first + newest.entries,
-                                      .room_bytes = (uint64_t)spot->dict.blocks * DICT_BLOCK_BYTES};
-    if (state->next == state->first)
-        return SEGMENT_DONE;
-    state->first_ms = events_first_ms(begin);
-    state->used_bytes = (uint64_t)(spot->dict.used - 1) * DICT_BLOCK_BYTES + newest.end;
-    return SEGMENT_DONE;
+    return status == STRUCTURE_OK ? SEGMENT_DONE : say_damaged(spot, events_oldest_block(&spot->dict));
 }
 
 /* Look until what was seen makes sense. The function returns UNDONE without an error if the log has gone on meanwhile. */
@@ -359,9 +343,9 @@ static enum segment_outcome look_again_and_again(struct dict_lookup *spot, enum 
     return say_damaged(spot, spot->dict.current);
 }
 
-enum segment_outcome event_log_state(const struct executor *with, const struct dictionary *at, struct event_log_state *state, struct err *err)
+enum segment_outcome event_log_state(const struct executor *with, const struct dictionary *at, struct structure_usage *usage, struct err *err)
 {
-    return look_again_and_again(&(struct dict_lookup){.with = with, .at = at, .err = err}, look_at_ends, state);
+    return look_again_and_again(&(struct dict_lookup){.with = with, .at = at, .err = err}, look_at_ends, usage);
 }
 
 enum segment_outcome event_log_read(const struct executor *with, const struct dictionary *at, struct event_log_reading *reading, struct err *err)

@@ -19,12 +19,8 @@ MUST_CHECK bool event_log_stands(struct dict_lookup *spot, const uint8_t *bytes)
  *  has done it. */
 MUST_CHECK enum segment_outcome event_log_go_on(struct dict_lookup *spot);
 
-struct event_log_state {
-    uint64_t first, next; /* numbers of the oldest entry, and of the next to come; the same: it is empty */
-    uint64_t first_ms;    /* time of the oldest; 0: there is none */
-    uint64_t used_bytes, room_bytes;
-};
-MUST_CHECK enum segment_outcome event_log_state(const struct executor *with, const struct dictionary *at, struct event_log_state *state, struct err *err);
+/** Reads the log's range of entries and its use of space. */
+MUST_CHECK enum segment_outcome event_log_state(const struct executor *with, const struct dictionary *at, struct structure_usage *usage, struct err *err);
 
 struct event_log_reading {
     uint64_t after;       /* in: the number before the first that is wanted */

@@ -87,60 +87,6 @@ enum executed dict_put_scanned(const struct node *node, const struct wire_reques
     return executed;
 }
 
-void dict_put_value(Mcomp__V1__Value *to, const struct dict_value *value)
-{
-    const ProtobufCBinaryData data = {value->bytes, (uint8_t *)value->data};
-    mcomp__v1__value__init(to);
-    to->value_case = (Mcomp__V1__Value__ValueCase)value->type;
-    switch (value->type) {
-    case DICT_DATA:
-        to->data = data;
-        break;
-    case DICT_TEXT:
-        to->text = data;
-        break;
-    case DICT_JSON:
-        to->json = data;
-        break;
-    case DICT_INTEGER:
-        memcpy(&to->integer, value->data, sizeof to->integer);
-        break;
-    case DICT_REAL:
-        memcpy(&to->real, value->data, sizeof to->real);
-        break;
-    case DICT_LIMIT:
-        memcpy(&to->limited_until, value->data, sizeof to->limited_until);
-        break;
-    }
-}
-_Static_assert((int)MCOMP__V1__VALUE__VALUE_DATA == (int)DICT_DATA && (int)MCOMP__V1__VALUE__VALUE_TEXT == (int)DICT_TEXT &&
-                   (int)MCOMP__V1__VALUE__VALUE_INTEGER == (int)DICT_INTEGER && (int)MCOMP__V1__VALUE__VALUE_REAL == (int)DICT_REAL &&
-                   (int)MCOMP__V1__VALUE__VALUE_JSON == (int)DICT_JSON && (int)MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL == (int)DICT_LIMIT,
-               "types have the same numbers in messages and in memory");
-
-void dict_put_entry_value(Mcomp__V1__Value *to, const struct dict_value *value, const struct structure_time *time)
-{
-    dict_put_value(to, value);
-    if (value->type == DICT_LIMIT)
-        to->limited_until += (uint64_t)time->wall_offset_us;
-}
-
-/* An entry in a message. */
-struct shown {
-    Mcomp__V1__DictEntry entry;
-    Mcomp__V1__Value value;
-};
-
-static void show(struct shown *shown, const struct dict_entry *entry, const struct structure_time *time)
-{
-    uint64_t now_ms = time->now_us / 1000;
-    shown->entry = (Mcomp__V1__DictEntry)MCOMP__V1__DICT_ENTRY__INIT;
-    dict_put_entry_value(&shown->value, &entry->value, time);
-    shown->entry.value = &shown->value;
-    shown->entry.version = entry->version;
-    shown->entry.left_ms = entry->end_ms > now_ms ? entry->end_ms - now_ms : entry->end_ms ? 1 : 0;
-}
-
 /* ---- OpenPart ---- */
 
 /** Replaces the NOT_FOUND in *err with PERMISSION_DENIED if the region is empty. Otherwise the region has grown, and the client must look it up again. */
@@ -170,75 +116,6 @@ static enum segment_outcome open_it(const struct executor *with, const struct di
     return outcome == SEGMENT_DONE ? dictionary_read(with, at, dict, err) : outcome;
 }
 
-static enum executed put_jobs_state(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct dictionary *at,
-                                    const struct dict *dict)
-{
-    Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
-    Mcomp__V1__JobState state = MCOMP__V1__JOB_STATE__INIT;
-    Mcomp__V1__JobOptions options = MCOMP__V1__JOB_OPTIONS__INIT;
-    struct structure_counts counts = {0};
-    struct err err;
-    enum segment_outcome outcome = request->full->open_part->count ? structure_count(with, at, dict, &counts, &err) : SEGMENT_DONE;
-    if (outcome != SEGMENT_DONE)
-        return dict_not_done(with->node, request, reply, outcome, &err);
-    state.waiting = counts.jobs.waiting;
-    state.delayed = counts.jobs.delayed;
-    state.taken = counts.jobs.taken;
-    state.failed = counts.jobs.failed;
-    options.attempts = dict->attempts;
-    state.options = &options;
-    result.id = dict->id;
-    result.jobs = &state;
-    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_PART, &result);
-}
-
-static enum executed put_log_state(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct dictionary *at,
-                                   const struct dict *dict)
-{
-    Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
-    Mcomp__V1__LogState state = MCOMP__V1__LOG_STATE__INIT;
-    struct event_log_state found;
-    struct err err;
-    enum segment_outcome outcome = event_log_state(with, at, &found, &err);
-    if (outcome != SEGMENT_DONE)
-        return dict_not_done(with->node, request, reply, outcome, &err);
-    state.first = found.first;
-    state.next = found.next;
-    state.first_ms = found.first_ms;
-    state.used_bytes = found.used_bytes;
-    state.room_bytes = found.room_bytes;
-    result.id = dict->id;
-    result.log = &state;
-    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_PART, &result);
-}
-
-static enum executed put_dict_state(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct dictionary *at,
-                                    const struct dict *dict)
-{
-    const Mcomp__V1__OpenPart *open = request->full->open_part;
-    struct structure_counts counts = {0};
-    struct err err;
-    if (open->dict && dict->cache != (bool)open->dict->cache)
-        return reply_fail(with->node, request, reply, MCOMP_FAILED_PRECONDITION,
-                          dict->cache ? "this is a cache: open it as one" : "this is a dictionary, and no cache: open it as one");
-    enum segment_outcome outcome = open->count ? structure_count(with, at, dict, &counts, &err) : SEGMENT_DONE;
-    if (outcome != SEGMENT_DONE)
-        return dict_not_done(with->node, request, reply, outcome, &err);
-    Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
-    Mcomp__V1__DictState state = MCOMP__V1__DICT_STATE__INIT;
-    Mcomp__V1__DictOptions options = MCOMP__V1__DICT_OPTIONS__INIT;
-    options.cache = dict->cache;
-    options.parts = dict->parts;
-    state.options = &options;
-    state.entries = counts.entries;
-    state.used_bytes = counts.used_bytes;
-    state.room_bytes = counts.room_bytes;
-    state.dropped = counts.dropped;
-    result.id = dict->id;
-    result.dict = &state;
-    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_PART, &result);
-}
-
 enum executed run_open_part(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__OpenPart *open = request->full->open_part;
@@ -249,8 +126,18 @@ enum executed run_open_part(const struct executor *with, const struct wire_reque
     enum segment_outcome outcome = open_it(with, &at, open, reply->caller->may_create, &dict, &err);
     if (outcome != SEGMENT_DONE)
         return dict_not_done(with->node, request, reply, outcome, &err);
-    at.id = 0; /* the region has just been looked up: event_log.c */
-    return (dict.attempts ? put_jobs_state : dict.is_log ? put_log_state : put_dict_state)(with, request, reply, &at, &dict);
+    if (open->dict && dict.cache != (bool)open->dict->cache)
+        return reply_fail(with->node, request, reply, MCOMP_FAILED_PRECONDITION,
+                          dict.cache ? "this is a cache: open it as one" : "this is a dictionary, and no cache: open it as one");
+    struct structure_usage usage = {0};
+    at.id = 0; /* Tells event_log_find() that the client has just looked up the region. */
+    outcome = dict.is_log ? event_log_state(with, &at, &usage, &err) : open->count ? structure_count(with, &at, &dict, &usage, &err) : SEGMENT_DONE;
+    if (outcome != SEGMENT_DONE)
+        return dict_not_done(with->node, request, reply, outcome, &err);
+    Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
+    struct part_message message;
+    part_message_init(&message, &dict, &usage, &result);
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_PART, &result);
 }
 
 /* ---- DictGet ---- */
@@ -285,11 +172,11 @@ enum executed run_dict_get(const struct executor *with, const struct wire_reques
     if (outcome != SEGMENT_DONE)
         return dict_not_done(node, request, reply, outcome, &err);
     reply->position = value.position;
-    struct shown shown;
+    struct entry_message message;
     const uint8_t *begin = reply->at;
     if (found)
-        show(&shown, &value.entry, &value.time);
-    enum executed executed = reply_end(reply, wire_put_dict_get_result(reply->at, request->id, found ? &shown.entry : NULL));
+        entry_message_init(&message, &value.entry, value.time.now_us, value.time.wall_offset_us);
+    enum executed executed = reply_end(reply, wire_put_dict_get_result(reply->at, request->id, found ? &message.entry : NULL));
     stat_add(&reply->caller->traffic->count[TRAFFIC_READ_BYTES], (uint64_t)(reply->at - begin));
     return executed;
 }
@@ -374,13 +261,13 @@ struct scanning {
 static bool scan_one(void *arg, const struct dict_entry *entry)
 {
     struct scanning *scanning = arg;
-    struct shown *shown = arena_alloc(scanning->arena, sizeof *shown);
-    if (!shown)
+    struct entry_message *message = arena_alloc(scanning->arena, sizeof *message);
+    if (!message)
         return false;
-    show(shown, entry, &scanning->time);
-    shown->entry.key = (ProtobufCBinaryData){entry->key_bytes, (uint8_t *)entry->key};
-    shown->entry.value = scanning->only_keys ? NULL : &shown->value;
-    return dict_list_add(scanning->arena, &scanning->list, &shown->entry);
+    entry_message_init(message, entry, scanning->time.now_us, scanning->time.wall_offset_us);
+    message->entry.key = (ProtobufCBinaryData){entry->key_bytes, (uint8_t *)entry->key};
+    message->entry.value = scanning->only_keys ? NULL : &message->value;
+    return dict_list_add(scanning->arena, &scanning->list, &message->entry);
 }
 
 enum executed run_dict_scan(const struct executor *with, const struct wire_request *request, struct reply *reply)

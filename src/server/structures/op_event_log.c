@@ -7,39 +7,17 @@
 #include "server/structures/dict_message.h"
 #include "server/structures/event_log.h"
 
-/* An entry in a message. */
-struct shown {
-    Mcomp__V1__LogEntry entry;
-    Mcomp__V1__Value value;
-};
-
-static void show(struct shown *shown, uint64_t number, const struct event *event)
-{
-    shown->entry = (Mcomp__V1__LogEntry)MCOMP__V1__LOG_ENTRY__INIT;
-    dict_put_value(&shown->value, &event->value);
-    shown->entry.number = number;
-    shown->entry.time_ms = event->time_ms;
-    shown->entry.value = &shown->value;
-}
-
 /* Errors: DATA_LOSS, RESOURCE_EXHAUSTED. */
 static enum mcomp_status take_entries(struct arena *arena, const struct event_log_reading *reading, Mcomp__V1__LogReadResult *result, struct err *err)
 {
-    const uint8_t *at = reading->bytes;
-    struct shown *shown = arena_alloc(arena, (reading->entries + 1) * sizeof *shown);
+    struct event_message *messages = arena_alloc(arena, (reading->entries + 1) * sizeof *messages);
     result->entries = arena_alloc(arena, (reading->entries + 1) * sizeof(void *));
-    if (!shown || !result->entries)
+    if (!messages || !result->entries)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
-    for (; result->n_entries < reading->entries; result->n_entries++, shown++) {
-        struct event event;
-        at = events_take(at, reading->end, &event);
-        if (!at)
-            return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu64 " is damaged: a program wrote over it. Drop the region, or restore a snapshot",
-                           reading->number + result->n_entries);
-        show(shown, reading->number + result->n_entries, &event);
-        result->entries[result->n_entries] = &shown->entry;
-    }
-    return MCOMP_OK;
+    if (event_messages_init(messages, reading->bytes, reading->end, reading->number, reading->entries, result))
+        return MCOMP_OK;
+    return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu64 " is damaged: a program wrote over it. Drop the region, or restore a snapshot",
+                   reading->number + result->n_entries);
 }
 
 /* ---- LogRead ---- */

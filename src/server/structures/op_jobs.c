@@ -7,8 +7,6 @@
 #include "server/structures/dict_message.h"
 #include "server/structures/structure_clock.h"
 
-#define US_PER_MS 1000u
-
 /* ---- steps ---- */
 
 static enum mcomp_status take_lease(uint32_t lease_ms, struct job_step *step, struct err *err)
@@ -69,19 +67,6 @@ _Static_assert((int)MCOMP__V1__JOB_PHASE__JOB_PHASE_WAITING == (int)JOB_WAITING 
 
 /* ---- jobs ---- */
 
-void jobs_show(struct jobs_shown *shown, const struct job *job, uint64_t now_us)
-{
-    shown->job = (Mcomp__V1__Job)MCOMP__V1__JOB__INIT;
-    dict_put_value(&shown->value, &job->value);
-    shown->job.number = job->number;
-    shown->job.token = job->token;
-    shown->job.attempts = job->attempts;
-    shown->job.value = &shown->value;
-    shown->job.phase = (Mcomp__V1__JobPhase)job->phase;
-    if (job->phase != JOB_FAILED && job->due_us > now_us)
-        shown->job.due_ms = (job->due_us - now_us + US_PER_MS - 1) / US_PER_MS;
-}
-
 struct visiting {
     struct arena *arena;
     struct dict dict;
@@ -134,11 +119,11 @@ static bool scan_one(void *arg, const struct dict_entry *entry)
     struct job job;
     if (!take_job(visiting, entry, &job))
         return true;
-    struct jobs_shown *shown = arena_alloc(visiting->arena, sizeof *shown);
-    if (!shown)
+    struct job_message *message = arena_alloc(visiting->arena, sizeof *message);
+    if (!message)
         return false;
-    jobs_show(shown, &job, visiting->now_us);
-    return dict_list_add(visiting->arena, &visiting->list, &shown->job);
+    job_message_init(message, &job, visiting->now_us);
+    return dict_list_add(visiting->arena, &visiting->list, &message->job);
 }
 
 enum executed run_job_scan(const struct executor *with, const struct wire_request *request, struct reply *reply)

@@ -179,11 +179,11 @@ static void put_answer(const struct step *step, const Mcomp__V1__StepResult *res
 static void encode_job(const struct step *step, const struct dict_answer *answer UNUSED, const struct job *job)
 {
     Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
-    struct jobs_shown shown;
-    Mcomp__V1__Job *jobs = &shown.job;
+    struct job_message message;
+    Mcomp__V1__Job *jobs = &message.job;
     result.number = step->job.kind == JOB_PUT ? job->number : 0;
     if (step->job.kind == JOB_TAKE) {
-        jobs_show(&shown, job, job->due_us - step->job.after_ms * 1000);
+        job_message_init(&message, job, job->due_us - step->job.after_ms * 1000);
         result.n_jobs = 1;
         result.jobs = &jobs;
     }
@@ -200,7 +200,7 @@ static void encode(const struct step *step, const struct dict_answer *answer, co
     result.version = answer->version;
     result.number = answer->number;
     if (answer->has_value)
-        dict_put_entry_value(&value, &answer->value, &step->time);
+        entry_value_message_init(&value, &answer->value, step->time.wall_offset_us);
     if (answer->has_value && step->dict.kind == DICT_ADD) {
         result.sum = &value;
     } else if (answer->has_value) {

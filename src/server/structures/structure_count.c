@@ -13,40 +13,17 @@
 
 /** Adds a block to the counts. `copy` is scratch space. Returns UNDONE if the block is damaged. */
 static enum segment_outcome count_block(const struct executor *with, const struct dictionary *at, const struct dict *dict, uint32_t block,
-                                        const struct structure_time *time, uint8_t copy[DICT_BLOCK_BYTES], struct structure_counts *counts, struct err *err)
+                                        const struct structure_time *time, uint8_t copy[DICT_BLOCK_BYTES], struct structure_usage *usage, struct err *err)
 {
-    uint64_t offset = at->offset + dict_block_at(dict, block);
-    struct dict_expired expired = {0};
-    struct dict_counts stored;
-    enum segment_outcome outcome = segment_read(with->node->segment, offset, DICT_BLOCK_HEAD_BYTES, copy, with->may_sleep);
-    bool reads_entries = outcome == SEGMENT_DONE && (dict->attempts || !time->is_unused) && dict_count(copy, &stored) && stored.entries > 0;
-    if (reads_entries)
-        outcome = segment_read(with->node->segment, offset, DICT_BLOCK_BYTES, copy, with->may_sleep);
-    if (outcome != SEGMENT_DONE)
-        return outcome;
-    bool is_valid = dict_count(copy, &stored);
-    if (is_valid && reads_entries)
-        is_valid = dict->attempts ? jobs_count_block(dict, copy, time->now_us, job_queue_started_us(with->node, time), &counts->jobs)
-                                  : dict_count_expired(copy, time->now_us / 1000, &expired);
-    if (!is_valid || expired.entries > stored.entries) {
-        dict_lookup_damaged(with, offset, err);
-        return SEGMENT_UNDONE;
-    }
-    counts->entries += stored.entries - expired.entries;
-    counts->used_bytes += stored.used_bytes;
-    counts->expired_bytes += expired.bytes;
-    counts->dropped += stored.dropped;
-    return SEGMENT_DONE;
+    struct copy_source source = {with, at->offset, SEGMENT_DONE};
+    const struct structure_count_time when = {time->now_us, dict->attempts ? job_queue_started_us(with->node, time) : 0, !time->is_unused};
+    if (structure_count_block((struct structure_source){copy_source_read, &source}, dict, block, &when, copy, usage) != STRUCTURE_DAMAGED)
+        return source.outcome;
+    dict_lookup_damaged(with, at->offset + dict_block_at(dict, block), err);
+    return SEGMENT_UNDONE;
 }
 
-/** Completes the counts after the last block. The blocks were read at different times, so expired_bytes may exceed used_bytes. */
-static void finish_counts(const struct dict *dict, struct structure_counts *counts)
-{
-    counts->room_bytes = (uint64_t)dict->blocks * DICT_BLOCK_BYTES;
-    counts->used_bytes -= counts->expired_bytes < counts->used_bytes ? counts->expired_bytes : counts->used_bytes;
-}
-
-enum segment_outcome structure_count(const struct executor *with, const struct dictionary *at, const struct dict *dict, struct structure_counts *counts,
+enum segment_outcome structure_count(const struct executor *with, const struct dictionary *at, const struct dict *dict, struct structure_usage *usage,
                                      struct err *err)
 {
     struct structure_time time;
@@ -55,11 +32,11 @@ enum segment_outcome structure_count(const struct executor *with, const struct d
         (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         return SEGMENT_UNDONE;
     }
-    *counts = (struct structure_counts){0};
+    *usage = (struct structure_usage){0};
     enum segment_outcome outcome = structure_clock_read(with, at, &time);
     for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict->used; block++)
-        outcome = count_block(with, at, dict, block, &time, copy, counts, err);
-    finish_counts(dict, counts);
+        outcome = count_block(with, at, dict, block, &time, copy, usage, err);
+    structure_finish_count(dict, usage);
     free(copy);
     return outcome;
 }
@@ -102,7 +79,7 @@ void structure_counter_close(struct structure_counter *counter)
 /** Of a log, all is known at once. */
 static void count_log(const struct executor *with, const struct dictionary *at, struct tally *tally)
 {
-    struct event_log_state state;
+    struct structure_usage state;
     struct err err;
     enum segment_outcome outcome = event_log_state(with, at, &state, &err);
     bool is_damaged = outcome == SEGMENT_UNDONE && err.code == MCOMP_DATA_LOSS;
@@ -110,12 +87,8 @@ static void count_log(const struct executor *with, const struct dictionary *at, 
         return;
     tally->is_known = true;
     tally->whole = (struct structure_counts){.address = with->node->base + at->offset, .is_log = true, .is_damaged = is_damaged};
-    if (is_damaged)
-        return;
-    tally->whole.entries = state.next - state.first;
-    tally->whole.used_bytes = state.used_bytes;
-    tally->whole.room_bytes = state.room_bytes;
-    tally->whole.dropped = state.first - 1;
+    if (!is_damaged)
+        tally->whole.usage = state;
 }
 
 /** Count on where the last call ended, until all is counted or the time is over. At least one block is counted. */
@@ -153,11 +126,11 @@ static void count_one(struct structure_counter *counter, const struct executor *
     if (tally->block == 0)
         tally->part = (struct structure_counts){.address = with->node->base + at.offset, .is_queue = dict.attempts != 0, .is_cache = dict.cache};
     do {
-        tally->part.is_damaged |= count_block(with, &at, &dict, tally->block, &time, counter->copy, &tally->part, &err) == SEGMENT_UNDONE;
+        tally->part.is_damaged |= count_block(with, &at, &dict, tally->block, &time, counter->copy, &tally->part.usage, &err) == SEGMENT_UNDONE;
     } while (++tally->block < dict.used && clock_mono_ns() < end_ns);
     if (tally->block < dict.used)
         return;
-    finish_counts(&dict, &tally->part);
+    structure_finish_count(&dict, &tally->part.usage);
     tally->whole = tally->part;
     tally->is_known = true;
     tally->block = 0;

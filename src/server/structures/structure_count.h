@@ -3,22 +3,21 @@
 #ifndef SERVER_STRUCTURES_STRUCTURE_COUNT_H
 #define SERVER_STRUCTURES_STRUCTURE_COUNT_H
 
+#include "core/structures/reader.h"
 #include "server/structures/job_queue.h"
 #include "server/structures/structure_table.h"
 
 struct structure_counts {
     uint64_t address;
     bool is_queue, is_cache, is_log;
-    uint64_t entries, used_bytes, room_bytes, dropped; /* as in the protocol's DictState. Of a log: dropped to make room for others */
-    uint64_t expired_bytes;   /* Still part of used_bytes until all blocks are counted. */
-    uint64_t refused;         /* as in struct structure_place */
-    struct job_counts jobs;
+    struct structure_usage usage;
+    uint64_t refused; /* Changes refused for lack of space since the server started. */
     bool is_damaged;
 };
 
 /** Counts one dictionary or queue, one block after the other. Sets entries, used_bytes, room_bytes, dropped and jobs. */
 MUST_CHECK enum segment_outcome structure_count(const struct executor *with, const struct dictionary *at, const struct dict *dict,
-                                                struct structure_counts *counts, struct err *err);
+                                                struct structure_usage *usage, struct err *err);
 
 /** Counts all structures for the metrics. Each call takes a bounded time, so large ones are counted over several calls. Any thread. Outlives servers. */
 struct structure_counter;

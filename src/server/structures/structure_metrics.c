@@ -50,23 +50,27 @@ static const char *kind_of(const struct structure_counts *counts)
     return counts->is_log ? "log" : counts->is_queue ? "queue" : counts->is_cache ? "cache" : "dictionary";
 }
 
+static uint64_t get_refused(const struct structure_counts *counts)
+{
+    return counts->refused;
+}
+
 static uint64_t get_damaged(const struct structure_counts *counts)
 {
     return counts->is_damaged;
 }
 
-#define GETTER(member) static uint64_t get_##member(const struct structure_counts *counts) { return counts->member; }
+#define GETTER(member) static uint64_t get_##member(const struct structure_counts *counts) { return counts->usage.member; }
 GETTER(entries)
 GETTER(used_bytes)
 GETTER(room_bytes)
 GETTER(dropped)
-GETTER(refused)
 
 static void put_jobs(FILE *out, const struct structure_counts *list, size_t count)
 {
     fputs("# HELP mcomp_queue_jobs Jobs by their state.\n# TYPE mcomp_queue_jobs gauge\n", out);
     for (size_t i = 0; i < count; i++) {
-        const struct job_counts *jobs = &list[i].jobs;
+        const struct job_counts *jobs = &list[i].usage.jobs;
         const struct {
             const char *state;
             uint64_t count;

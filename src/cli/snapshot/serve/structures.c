@@ -6,8 +6,7 @@
 
 #include "core/structures/dict_clock.h"
 #include "core/structures/dict_long.h"
-#include "core/structures/event_log.h"
-#include "core/structures/jobs.h"
+#include "core/structures/messages.h"
 
 #define SCAN_BYTES (256u << 10) /* of values in an answer, but for the last one */
 #define READ_ENTRIES 4096u
@@ -77,24 +76,35 @@ static bool open_place(const struct past *past, const Mcomp__V1__Part *part, enu
     return false;
 }
 
-static uint8_t *read_block(const struct place *place, uint32_t block)
+static const uint8_t *read_region(void *self, uint64_t offset, uint32_t length, uint8_t *buffer)
 {
-    uint8_t *bytes = get_memory(place->past, DICT_BLOCK_BYTES);
-    uint64_t address = place->address + dict_block_at(&place->dict, block);
-    return bytes && read_bytes(place->past, address, DICT_BLOCK_BYTES, bytes) == MCOMP_OK ? bytes : NULL;
+    const struct place *place = self;
+    return read_bytes(place->past, place->address + offset, length, buffer) == MCOMP_OK ? buffer : NULL;
 }
 
-/** The block with the entries of a hash. */
-static uint8_t *read_block_of(const struct place *place, uint64_t hash)
+static struct structure_source source_of(const struct place *place)
 {
-    uint32_t slot = dict_slot(&place->dict, hash), word;
-    if (read_bytes(place->past, place->address + dict_slot_at(slot), sizeof word, &word) != MCOMP_OK)
-        return NULL;
-    uint32_t block = dict_block_of(&place->dict, slot, word);
-    if (block < place->dict.used)
-        return read_block(place, block);
-    (void)say_damaged(place, 0);
-    return NULL;
+    return (struct structure_source){read_region, (void *)(uintptr_t)place};
+}
+
+/** Returns true for STRUCTURE_OK. Otherwise the error is set, and names this block if it is damaged. */
+static bool check_status(const struct place *place, uint32_t block, enum structure_status status)
+{
+    return status == STRUCTURE_DAMAGED ? say_damaged(place, block) : status == STRUCTURE_OK;
+}
+
+/** Copies a block into the arena. Returns NULL on error. */
+static const uint8_t *read_block(const struct place *place, uint32_t block)
+{
+    uint8_t *buffer = get_memory(place->past, DICT_BLOCK_BYTES);
+    return buffer ? read_region((void *)(uintptr_t)place, dict_block_at(&place->dict, block), DICT_BLOCK_BYTES, buffer) : NULL;
+}
+
+/** Copies the block that holds the entries with this hash into the arena. Returns NULL on error. */
+static const uint8_t *read_block_of(const struct place *place, uint64_t hash)
+{
+    uint32_t block = 0;
+    return check_status(place, 0, structure_find_block(source_of(place), &place->dict, hash, &block)) ? read_block(place, block) : NULL;
 }
 
 /* ---- values ---- */
@@ -133,21 +143,6 @@ bool past_value(const struct past *past, uint64_t address, const struct dict *di
     return make_whole(&(struct place){.past = past, .address = address, .dict = *dict}, entry, value);
 }
 
-/** NULL: out of memory. */
-static Mcomp__V1__Value *make_value(const struct past *past, const struct dict_value *from)
-{
-    Mcomp__V1__Value *to = get_memory(past, sizeof *to);
-    if (!to)
-        return NULL;
-    mcomp__v1__value__init(to);
-    to->value_case = (Mcomp__V1__Value__ValueCase)from->type; /* their numbers are the same */
-    if (from->type == DICT_INTEGER || from->type == DICT_REAL || from->type == DICT_LIMIT)
-        memcpy(&to->integer, from->data, DICT_NUMBER_BYTES); /* they have the same place */
-    else
-        to->data = (ProtobufCBinaryData){from->bytes, (uint8_t *)(uintptr_t)from->data};
-    return to;
-}
-
 /* ---- entries ---- */
 
 /** A list in the order of the blocks. It ends with the first entry for which there is no more room, and goes on there. */
@@ -163,19 +158,15 @@ struct scanning {
 
 static void *make_entry(struct scanning *scanning, const struct dict_entry *entry, const struct dict_value *value)
 {
-    const struct past *past = scanning->place->past;
-    Mcomp__V1__DictEntry *made = get_memory(past, sizeof *made);
-    if (!made)
+    const struct place *place = scanning->place;
+    const struct dict_entry loaded = {entry->key, entry->key_bytes, value ? *value : (struct dict_value){.type = DICT_DATA}, entry->version, entry->end_ms};
+    struct entry_message *message = get_memory(place->past, sizeof *message);
+    if (!message)
         return NULL;
-    mcomp__v1__dict_entry__init(made);
-    made->key = (ProtobufCBinaryData){entry->key_bytes, (uint8_t *)(uintptr_t)entry->key};
-    made->version = entry->version;
-    uint64_t now_ms = scanning->place->now_us / US_PER_MS;
-    made->left_ms = entry->end_ms > now_ms ? entry->end_ms - now_ms : 0;
-    made->value = value ? make_value(past, value) : NULL;
-    if (made->value && value->type == DICT_LIMIT)
-        made->value->limited_until += (uint64_t)dict_clock_wall_offset(&scanning->place->clock);
-    return value && !made->value ? NULL : made;
+    entry_message_init(message, &loaded, place->now_us, dict_clock_wall_offset(&place->clock));
+    message->entry.key = (ProtobufCBinaryData){entry->key_bytes, (uint8_t *)(uintptr_t)entry->key};
+    message->entry.value = value ? &message->value : NULL;
+    return &message->entry;
 }
 
 static void *make_job(struct scanning *scanning, const struct dict_entry *entry, const struct dict_value *value)
@@ -183,8 +174,8 @@ static void *make_job(struct scanning *scanning, const struct dict_entry *entry,
     const struct past *past = scanning->place->past;
     const struct dict_entry whole = {entry->key, entry->key_bytes, *value, entry->version, entry->end_ms};
     struct job job;
-    Mcomp__V1__Job *made = get_memory(past, sizeof *made);
-    if (!made)
+    struct job_message *message = get_memory(past, sizeof *message);
+    if (!message)
         return NULL;
     if (!jobs_of_entry(&whole, &job)) {
         (void)say_damaged(scanning->place, 0);
@@ -192,14 +183,8 @@ static void *make_job(struct scanning *scanning, const struct dict_entry *entry,
     }
     uint64_t now_us = scanning->place->now_us;
     jobs_update_phase(&job, &scanning->place->dict, now_us, 0);
-    mcomp__v1__job__init(made);
-    made->number = job.number;
-    made->token = job.token;
-    made->attempts = job.attempts;
-    made->phase = (Mcomp__V1__JobPhase)job.phase;
-    made->due_ms = job.phase != JOB_FAILED && job.due_us > now_us ? (job.due_us - now_us + US_PER_MS - 1) / US_PER_MS : 0;
-    made->value = make_value(past, &job.value);
-    return made->value ? made : NULL;
+    job_message_init(message, &job, now_us);
+    return &message->job;
 }
 
 static bool add(struct scanning *scanning, void *message)
@@ -315,48 +300,35 @@ static bool look_at_block(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEA
     return read_bytes(place->past, address, DICT_BLOCK_HEAD_BYTES, head) == MCOMP_OK;
 }
 
-static bool look_at_ends(struct place *place, struct events_block *oldest, struct events_block *newest)
+/** Reads the header of the log's current block, and the log's usage. */
+static bool count_log(const struct place *place, struct structure_usage *usage)
 {
-    uint8_t head[DICT_BLOCK_HEAD_BYTES];
-    uint32_t first = events_oldest_block(&place->dict);
-    if (!look_at_block(place, first, head))
-        return false;
-    if (!events_look(head, oldest))
-        return say_damaged(place, first);
-    return look_at_block(place, place->dict.current, head) && (events_look(head, newest) || say_damaged(place, place->dict.current));
+    const struct dict *dict = &place->dict;
+    struct events_block newest;
+    return check_status(place, dict->current, structure_read_log_block(source_of(place), dict, dict->current, &newest)) &&
+           check_status(place, events_oldest_block(dict), structure_count_log(source_of(place), dict, &newest, usage));
 }
 
 static bool take_events(const struct past *past, const uint8_t *block, const struct events_run *run, Mcomp__V1__LogReadResult *result)
 {
-    const uint8_t *at = block + run->at, *end = block + run->end;
-    Mcomp__V1__LogEntry *made = get_memory(past, (run->entries + 1) * sizeof *made);
+    struct event_message *messages = get_memory(past, (run->entries + 1) * sizeof *messages);
     result->entries = get_memory(past, (run->entries + 1) * sizeof(void *));
-    for (uint32_t i = 0; made && result->entries && i < run->entries; i++, made++) {
-        struct event event;
-        at = events_take(at, end, &event);
-        if (!at) {
-            (void)err_set(past->err, MCOMP_DATA_LOSS, "entry %" PRIu64 " was damaged when the snapshot was taken", run->number + i);
-            return false;
-        }
-        mcomp__v1__log_entry__init(made);
-        made->number = run->number + i;
-        made->time_ms = event.time_ms;
-        made->value = make_value(past, &event.value);
-        if (!made->value)
-            return false;
-        result->entries[result->n_entries++] = made;
-    }
-    return made && result->entries;
+    if (!messages || !result->entries)
+        return false;
+    if (event_messages_init(messages, block + run->at, block + run->end, run->number, run->entries, result))
+        return true;
+    (void)err_set(past->err, MCOMP_DATA_LOSS, "entry %" PRIu64 " was damaged when the snapshot was taken", run->number + result->n_entries);
+    return false;
 }
 
 bool past_log_read(const struct past *past, const Mcomp__V1__LogRead *read, Mcomp__V1__LogReadResult *result)
 {
     struct place place;
-    struct events_block oldest, newest;
+    struct structure_usage usage;
     struct events_run run;
-    if (!open_place(past, read->part, LOG, &place) || !look_at_ends(&place, &oldest, &newest))
+    if (!open_place(past, read->part, LOG, &place) || !count_log(&place, &usage))
         return false;
-    result->next = newest.first + newest.entries;
+    result->next = usage.next;
     if (read->after + 1 >= result->next) {
         if (read->wait_ms)
             (void)err_set(past->err, MCOMP_FAILED_PRECONDITION, "this is a snapshot, and its log has no entry after %" PRIu64, read->after);
@@ -373,76 +345,15 @@ bool past_log_read(const struct past *past, const Mcomp__V1__LogRead *read, Mcom
 
 /* ---- opening ---- */
 
-static bool put_log_state(struct place *place, Mcomp__V1__OpenPartResult *result)
+/** Counts the entries of a dictionary or the jobs of a queue. */
+static bool count_blocks(const struct place *place, struct structure_usage *usage)
 {
-    struct events_block oldest, newest;
-    uint8_t begin[EVENTS_TIME_BYTES];
-    uint64_t address = place->address + dict_block_at(&place->dict, events_oldest_block(&place->dict));
-    result->log = get_memory(place->past, sizeof *result->log);
-    if (!result->log || !look_at_ends(place, &oldest, &newest) ||
-        read_bytes(place->past, address, sizeof begin, begin) != MCOMP_OK)
-        return false;
-    mcomp__v1__log_state__init(result->log);
-    result->log->first = oldest.first;
-    result->log->next = newest.first + newest.entries;
-    result->log->first_ms = result->log->next > result->log->first ? events_first_ms(begin) : 0;
-    result->log->used_bytes = result->log->next > result->log->first ? (uint64_t)(place->dict.used - 1) * DICT_BLOCK_BYTES + newest.end : 0;
-    result->log->room_bytes = (uint64_t)place->dict.blocks * DICT_BLOCK_BYTES;
-    return true;
-}
-
-static bool put_jobs_state(const struct place *place, bool count, Mcomp__V1__OpenPartResult *result)
-{
-    result->jobs = get_memory(place->past, sizeof *result->jobs + sizeof *result->jobs->options);
-    if (!result->jobs)
-        return false;
-    mcomp__v1__job_state__init(result->jobs);
-    result->jobs->options = (Mcomp__V1__JobOptions *)(result->jobs + 1);
-    mcomp__v1__job_options__init(result->jobs->options);
-    result->jobs->options->attempts = place->dict.attempts;
-    struct job_counts counts = {0};
-    for (uint32_t i = 0; count && i < place->dict.used; i++) {
-        const uint8_t *block = read_block(place, i);
-        if (!block)
+    const struct structure_count_time time = {.now_us = place->now_us, .may_expire = !dict_clock_is_unused(&place->clock)};
+    uint8_t *buffer = get_memory(place->past, DICT_BLOCK_BYTES);
+    for (uint32_t block = 0; block < place->dict.used; block++)
+        if (!buffer || !check_status(place, block, structure_count_block(source_of(place), &place->dict, block, &time, buffer, usage)))
             return false;
-        if (!jobs_count_block(&place->dict, block, place->now_us, 0, &counts))
-            return say_damaged(place, i);
-    }
-    result->jobs->waiting = counts.waiting;
-    result->jobs->delayed = counts.delayed;
-    result->jobs->taken = counts.taken;
-    result->jobs->failed = counts.failed;
-    return true;
-}
-
-static bool put_dict_state(const struct place *place, bool count, Mcomp__V1__OpenPartResult *result)
-{
-    result->dict = get_memory(place->past, sizeof *result->dict + sizeof *result->dict->options);
-    if (!result->dict)
-        return false;
-    mcomp__v1__dict_state__init(result->dict);
-    result->dict->options = (Mcomp__V1__DictOptions *)(result->dict + 1);
-    mcomp__v1__dict_options__init(result->dict->options);
-    result->dict->options->cache = place->dict.cache;
-    result->dict->options->parts = place->dict.parts;
-    result->dict->room_bytes = count ? (uint64_t)place->dict.blocks * DICT_BLOCK_BYTES : 0;
-    struct dict_expired expired = {0};
-    uint8_t *block = count ? get_memory(place->past, DICT_BLOCK_BYTES) : NULL;
-    bool may_expire = !dict_clock_is_unused(&place->clock);
-    for (uint32_t i = 0; count && i < place->dict.used; i++) {
-        uint64_t address = place->address + dict_block_at(&place->dict, i);
-        struct dict_counts counts;
-        if (!block ||
-            read_bytes(place->past, address, may_expire ? DICT_BLOCK_BYTES : DICT_BLOCK_HEAD_BYTES, block) != MCOMP_OK)
-            return false;
-        if (!dict_count(block, &counts) || (may_expire && !dict_count_expired(block, place->now_us / US_PER_MS, &expired)))
-            return say_damaged(place, i);
-        result->dict->entries += counts.entries;
-        result->dict->used_bytes += counts.used_bytes;
-        result->dict->dropped += counts.dropped;
-    }
-    result->dict->entries -= expired.entries;
-    result->dict->used_bytes -= expired.bytes < result->dict->used_bytes ? expired.bytes : result->dict->used_bytes;
+    structure_finish_count(&place->dict, usage);
     return true;
 }
 
@@ -456,7 +367,10 @@ bool past_open_part(const struct past *past, const Mcomp__V1__OpenPart *open, Mc
                       place.dict.cache ? "this is a cache: open it as one" : "this is a dictionary, and no cache: open it as one");
         return false;
     }
-    result->id = place.dict.id;
-    return place.dict.is_log ? put_log_state(&place, result)
-                             : place.dict.attempts ? put_jobs_state(&place, open->count, result) : put_dict_state(&place, open->count, result);
+    struct structure_usage usage = {0};
+    struct part_message *message = get_memory(past, sizeof *message);
+    if (!message || !(place.dict.is_log ? count_log(&place, &usage) : !open->count || count_blocks(&place, &usage)))
+        return false;
+    part_message_init(message, &place.dict, &usage, result);
+    return true;
 }

@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/structures/long_value/long_value_block.h"
 
-#include <stdatomic.h>
-
-#include "base/le.h"
-
 void long_block_begin(struct long_block *block, const struct executor *with, const struct dictionary *at, const struct dict_piece *piece, struct err *err)
 {
     block->spot = (struct dict_lookup){.with = with, .at = at, .err = err, .piece = piece};
@@ -63,11 +59,9 @@ static bool glance(struct long_block *block, const struct dict *dict)
     const struct segment *segment = spot->with->node->segment;
     struct segment_glance glance = {0};
     uint64_t hash = spot->is_owner ? spot->piece->owner : dict_piece_hash(dict, spot->piece);
-    uint32_t slot = dict_slot(dict, hash);
-    const uint8_t *bytes = segment_look(segment, &glance, spot->at->offset + dict_slot_at(slot), DICT_WORD_BYTES);
-    uint32_t number = bytes ? dict_block_of(dict, slot, le32_get(bytes)) : UINT32_MAX;
-    atomic_signal_fence(memory_order_seq_cst); /* the word is loaded once */
-    bytes = number < dict->used ? segment_look(segment, &glance, spot->at->offset + dict_block_at(dict, number), DICT_BLOCK_BYTES) : NULL;
+    struct optimistic_source source = {segment, spot->at->offset, &glance};
+    uint32_t number;
+    const uint8_t *bytes = structure_map_block((struct structure_source){optimistic_source_read, &source}, dict, hash, &number);
     if (!bytes)
         return false;
     block->spot.hash = hash;

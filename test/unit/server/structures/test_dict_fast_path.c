@@ -133,7 +133,7 @@ static void check_all(const struct executor *with)
     struct traffic traffic = {0};
     const struct caller caller = {.connection = 1, .traffic = &traffic};
     struct batch batch;
-    struct structure_counts counts;
+    struct structure_usage counts;
     struct dict dict;
     struct err err;
     uint8_t replies[REPLIES_BYTES];

@@ -69,7 +69,7 @@ static void no_entry_is_lost(void **state)
         }
         for (uint32_t i = 0; i < FIXTURE_WRITERS; i++)
             assert_int_equal(pthread_join(thread[i], NULL), 0);
-        struct structure_counts counts;
+        struct structure_usage counts;
         struct dict dict;
         DONE(dictionary_read(&with, &at, &dict, &err));
         DONE(structure_count(&with, &at, &dict, &counts, &err));

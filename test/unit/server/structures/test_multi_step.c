@@ -105,7 +105,7 @@ static void nothing_is_lost_between_dictionaries(void **state)
         assert_int_equal(sum_of(&with, &at[0]), UINT64_C(0) - moved);
         assert_int_equal(sum_of(&with, &at[1]), moved);
         for (uint32_t i = 0; i < 2; i++) {
-            struct structure_counts counts;
+            struct structure_usage counts;
             struct dict dict;
             DONE(dictionary_read(&with, &at[i], &dict, &err));
             DONE(structure_count(&with, &at[i], &dict, &counts, &err));

@@ -77,10 +77,10 @@ static void all_is_counted_in_steps(void **state)
     const struct structure_counts *jobs = &list[!list[0].is_queue], *other = &list[list[0].is_queue];
     assert_true(jobs->is_queue && other->is_cache && !jobs->is_damaged && !other->is_damaged);
     assert_int_equal(jobs->address, SEGMENT_BYTES);
-    assert_int_equal(jobs->entries, JOBS);
-    assert_int_equal(jobs->jobs.delayed, JOBS / 3);
-    assert_int_equal(jobs->jobs.waiting, JOBS - JOBS / 3);
-    assert_int_equal(other->entries, 0);
+    assert_int_equal(jobs->usage.entries, JOBS);
+    assert_int_equal(jobs->usage.jobs.delayed, JOBS / 3);
+    assert_int_equal(jobs->usage.jobs.waiting, JOBS - JOBS / 3);
+    assert_int_equal(other->usage.entries, 0);
     /* After a restart, programs go on with what they have opened before. */
     structure_table_close(node.structures);
     node.structures = structure_table_open();
@@ -88,7 +88,7 @@ static void all_is_counted_in_steps(void **state)
     put_jobs(&with, &queue);
     put_entry(&with, &cache);
     assert_int_equal(count_all(&node, list, 2), 2);
-    assert_int_equal(list[0].entries + list[1].entries, 2 * JOBS + 1);
+    assert_int_equal(list[0].usage.entries + list[1].usage.entries, 2 * JOBS + 1);
     /* One that is gone is left out, and the other one is still there. */
     DONE(segment_write(node.segment, 0, cache.offset, sizeof zeros, zeros, true));
     assert_int_equal(count_all(&node, list, 1), 1);

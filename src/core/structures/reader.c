@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/structures/reader.h"
+
+enum structure_status structure_count_block(struct structure_source source, const struct dict *dict, uint32_t block, const struct structure_count_time *time,
+                                            uint8_t buffer[DICT_BLOCK_BYTES], struct structure_usage *usage)
+{
+    struct dict_expired expired = {0};
+    struct dict_counts stored;
+    const uint8_t *bytes = source.read(source.self, dict_block_at(dict, block), DICT_BLOCK_HEAD_BYTES, buffer);
+    bool reads_entries = bytes && (dict->attempts || time->may_expire) && dict_count(bytes, &stored) && stored.entries > 0;
+    if (reads_entries)
+        bytes = source.read(source.self, dict_block_at(dict, block), DICT_BLOCK_BYTES, buffer);
+    if (!bytes)
+        return STRUCTURE_UNREADABLE;
+    bool is_valid = dict_count(bytes, &stored);
+    if (is_valid && reads_entries)
+        is_valid = dict->attempts ? jobs_count_block(dict, bytes, time->now_us, time->started_us, &usage->jobs)
+                                  : dict_count_expired(bytes, time->now_us / 1000, &expired);
+    if (!is_valid || expired.entries > stored.entries)
+        return STRUCTURE_DAMAGED;
+    usage->entries += stored.entries - expired.entries;
+    usage->used_bytes += stored.used_bytes;
+    usage->expired_bytes += expired.bytes;
+    usage->dropped += stored.dropped;
+    return STRUCTURE_OK;
+}
+
+void structure_finish_count(const struct dict *dict, struct structure_usage *usage)
+{
+    usage->room_bytes = (uint64_t)dict->blocks * DICT_BLOCK_BYTES;
+    /* The blocks may have been read at different times, so expired_bytes can exceed used_bytes. */
+    usage->used_bytes -= usage->expired_bytes < usage->used_bytes ? usage->expired_bytes : usage->used_bytes;
+}
+
+enum structure_status structure_read_log_block(struct structure_source source, const struct dict *dict, uint32_t block, struct events_block *header)
+{
+    uint8_t buffer[DICT_BLOCK_HEAD_BYTES];
+    const uint8_t *bytes = source.read(source.self, dict_block_at(dict, block), sizeof buffer, buffer);
+    return !bytes ? STRUCTURE_UNREADABLE : events_look(bytes, header) ? STRUCTURE_OK : STRUCTURE_DAMAGED;
+}
+
+enum structure_status structure_count_log(struct structure_source source, const struct dict *dict, const struct events_block *newest,
+                                          struct structure_usage *usage)
+{
+    uint8_t buffer[EVENTS_TIME_BYTES];
+    struct events_block oldest;
+    const uint8_t *bytes = source.read(source.self, dict_block_at(dict, events_oldest_block(dict)), sizeof buffer, buffer);
+    if (!bytes)
+        return STRUCTURE_UNREADABLE;
+    if (!events_look(bytes, &oldest))
+        return STRUCTURE_DAMAGED;
+    *usage = (struct structure_usage){.first = oldest.first, .next = newest->first + newest->entries, .dropped = oldest.first - 1,
+                                      .room_bytes = (uint64_t)dict->blocks * DICT_BLOCK_BYTES};
+    usage->entries = usage->next - usage->first;
+    if (usage->entries > 0) {
+        usage->first_ms = events_first_ms(bytes);
+        usage->used_bytes = (uint64_t)(dict->used - 1) * DICT_BLOCK_BYTES + newest->end;
+    }
+    return STRUCTURE_OK;
+}
