@@ -5,15 +5,15 @@
 
 #include "core/structures/reader.h"
 
-#define TRIES 20u /* beside writers; all of them in vain take a tenth of the time of a request */
+#define TRIES 20u /* Retries when writers interfere. All of them together cost a tenth of a request. */
 
 enum outcome { LOCAL_DONE, LOCAL_AGAIN, LOCAL_ASK };
 
-/** The value may change while it is copied. */
+/** Copies the entry's value, which may change during the copy. */
 static enum outcome take(const struct dict_entry *found, struct local_entry *entry)
 {
     const struct dict_value *value = &found->value;
-    if (found->end_ms || value->type >= DICT_LIMIT || value->bytes > sizeof entry->bytes) /* only the server knows its time, and long values */
+    if (found->end_ms || value->type >= DICT_LIMIT || value->bytes > sizeof entry->bytes) /* Expiry and long values need the server. */
         return LOCAL_ASK;
     memcpy(entry->bytes, value->data, value->bytes);
     entry->value = (struct wire_value){.type = (enum wire_value_type)value->type, .data = entry->bytes, .bytes = value->bytes};
@@ -57,7 +57,7 @@ static enum outcome try_once(const struct reader *reader, uint64_t offset, const
     if (!reader_stood_still(reader, &glance))
         return LOCAL_AGAIN;
     if (dict_read_head(head, part->length, &dict, &err) != MCOMP_OK || dict.id != part->id || dict.cache || dict.attempts || dict.is_log)
-        return LOCAL_ASK; /* the server notes which entries of a cache are read */
+        return LOCAL_ASK; /* The server must see the reads of a cache, for eviction. */
     uint64_t hash = dict_hash(&dict, key, key_bytes);
     struct mapped_source source = {reader, &glance, offset};
     uint32_t block;

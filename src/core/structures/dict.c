@@ -10,8 +10,8 @@
 
 #define US_PER_MS 1000u
 #define CACHE_LINE_BYTES 64u
-#define FETCHED_LINES 3u /* of an entry: most have no more */
-#define GOLDEN_TURN 0x9e3779b9u /* 2^32 divided by the golden ratio: its multiples are spread evenly, however many there are */
+#define FETCHED_LINES 3u /* Cache lines prefetched per entry. Most entries are no longer. */
+#define GOLDEN_TURN 0x9e3779b9u /* 2^32 divided by the golden ratio. Any number of its multiples is spread evenly. */
 
 /* ---- the region ---- */
 
@@ -20,9 +20,9 @@
 #define LOG_MAGIC "mcomplog"
 #define FORMAT 1u
 #define OPTION_CACHE 1u
-#define SLOTS_MIN 8192u           /* their words fill less than a block together with the head */
+#define SLOTS_MIN 8192u           /* The header and the words of this many slots fit into one block. */
 #define SLOTS_FOR_BLOCK 64u
-#define INITIAL_BLOCKS 16u        /* a small dictionary in a large region touches few pages */
+#define INITIAL_BLOCKS 16u        /* Few, so that a small dictionary in a large region touches few pages. */
 #define BLOCKS_MIN 2u
 #define LATER_TEXT "this was written by a later version of mcomp: update this node"
 #define DAMAGED_TEXT "the head is damaged: a program wrote over it"
@@ -31,13 +31,13 @@
 struct region_head {
     char magic[8];
     uint32_t format;
-    uint32_t needs;         /* bits for what a node must know beside the format: DICT_NEEDS_… */
+    uint32_t needs;         /* Required features, as DICT_NEEDS_… bits. */
     uint64_t id;
-    uint32_t unused_part;   /* 0 */
-    uint32_t parts;         /* as in struct dict; of a queue or a log: 1 */
-    uint32_t options;       /* OPTION_…; of a queue: how often a job may be taken */
+    uint32_t unused_part;   /* Always 0. */
+    uint32_t parts;         /* As in struct dict. 1 for a queue or log. */
+    uint32_t options;       /* OPTION_… bits. For a queue, the maximum attempts per job. */
     uint32_t slots;
-    uint32_t initial, used; /* as in struct dict. Of a log: current, used */
+    uint32_t initial, used; /* As in struct dict. A log stores its current block in `initial`. */
     uint64_t first;
     uint64_t unused;
 };
@@ -51,7 +51,7 @@ static uint32_t blocks_in(uint64_t bytes, uint64_t first)
     return blocks < UINT32_MAX ? (uint32_t)blocks : UINT32_MAX;
 }
 
-/* Where the first block begins if something else ends here. */
+/** Returns the first region offset from `end` on that is block-aligned in the segment. The region starts at `offset`. */
 static uint64_t first_block(uint64_t place, uint64_t end)
 {
     return end + (DICT_BLOCK_BYTES - (place + end) % DICT_BLOCK_BYTES) % DICT_BLOCK_BYTES;
@@ -64,7 +64,7 @@ static bool make_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t pl
         slots *= 2;
     const struct dict dict = {.slots = (uint32_t)slots, .attempts = memcmp(made->magic, QUEUE_MAGIC, sizeof made->magic) == 0};
     uint64_t first = first_block(place, dict_table_end(&dict));
-    uint32_t blocks = blocks_in(bytes, first), least = dict.attempts ? 1 : INITIAL_BLOCKS; /* a step on a queue looks at all blocks */
+    uint32_t blocks = blocks_in(bytes, first), least = dict.attempts ? 1 : INITIAL_BLOCKS; /* Taking a job checks every used block. */
     uint32_t initial = slots / DICT_MOVED_SLOTS_MAX > least ? (uint32_t)(slots / DICT_MOVED_SLOTS_MAX) : least;
     bool is_cache = !dict.attempts && made->options & OPTION_CACHE;
     made->format = FORMAT;
@@ -95,7 +95,7 @@ bool dict_make_log_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t 
     return blocks_in(bytes, made.first) >= BLOCKS_MIN;
 }
 
-/* The same errors as of dict_read_head(). */
+/** Parses the header of an event log. Errors: as dict_read_head(). */
 static enum mcomp_status read_log_head(const struct region_head *found, uint64_t bytes, struct dict *dict, struct err *err)
 {
     if (found->format != FORMAT || found->needs || found->unused_part || found->parts != 1 || found->options)
@@ -157,15 +157,15 @@ uint64_t dict_piece_hash(const struct dict *dict, const struct dict_piece *piece
 
 /* ---- entries ---- */
 
-/* Where a key is in its block, or would be. */
+/** Result of searching a block for a key. */
 struct found {
-    uint32_t at;             /* unit; 0: it is not there */
-    uint32_t link;           /* byte of the block that names the entry; without one, its chain */
+    uint32_t at;             /* Position of the entry in units, or 0 if the key is absent. */
+    uint32_t link;           /* Offset of the link that points to the entry, or of the chain head if the key is absent. */
     struct entry_head entry;
-    bool live;               /* it is there, and has not expired */
+    bool live;               /* The entry exists and has not expired. */
 };
 
-/* False: the block is damaged. */
+/** Searches the block for a key. Returns false if the block is damaged. */
 static ALWAYS_INLINE bool find(const uint8_t *block, const struct block_head *head, uint64_t hash, const void *key, uint32_t key_bytes, bool is_piece,
                                uint64_t now_ms, struct found *found)
 {
@@ -225,7 +225,7 @@ void dict_fetch_chain(const uint8_t *block, uint64_t hash)
 void dict_fetch_entry(const uint8_t *block, uint64_t hash)
 {
     const uint8_t *entry = block + unit_get(block, chain_at(hash)) * UNIT;
-    for (uint32_t line = 0; line < FETCHED_LINES; line++) /* the last may lie behind the block, which does no harm */
+    for (uint32_t line = 0; line < FETCHED_LINES; line++) /* The last line may be past the block, which is harmless. */
         __builtin_prefetch(entry + line * CACHE_LINE_BYTES);
 }
 
@@ -288,7 +288,7 @@ bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expir
 
 /* ---- steps ---- */
 
-/* A step that is being worked out. */
+/** State of a step while it is evaluated. */
 struct work {
     const uint8_t *block;
     const struct dict_step *step;
@@ -315,7 +315,7 @@ static uint64_t end_after(const struct work *work, uint64_t ms)
     return ms ? work->now_us / US_PER_MS + ms : 0;
 }
 
-/* The answer has the entry that was found. */
+/** Copies the entry that was found, if any, into the step's result. */
 static void answer_entry(struct work *work, uint64_t end_ms)
 {
     struct dict_answer *answer = work->answer;
@@ -329,7 +329,7 @@ static void answer_entry(struct work *work, uint64_t end_ms)
     answer->value_left_ms = end_ms ? end_ms - work->now_us / US_PER_MS : 0;
 }
 
-/* A version that the key never had. */
+/** Returns a version that the key has never had. */
 static uint64_t next_version(const struct work *work)
 {
     uint64_t last = work->found.at ? work->found.entry.version : 0;
@@ -337,7 +337,7 @@ static uint64_t next_version(const struct work *work)
     return work->now_us > last ? work->now_us : last + 1;
 }
 
-/* The entry gets this value: where it is, if it has room there, else as a new one. */
+/** Stores the value in the existing entry if it fits, and otherwise in a new entry. */
 static enum dict_says set(struct work *work, const struct dict_value *value, uint64_t end_ms)
 {
     const struct dict_step *step = work->step;
@@ -352,7 +352,7 @@ static enum dict_says set(struct work *work, const struct dict_value *value, uin
     if (!at || entry.units < units) {
         if (work->head.end + units > UNITS_END)
             return DICT_NO_ROOM;
-        entry.next = at ? entry.next : unit_get(work->block, found->link); /* a new key becomes the first of its chain */
+        entry.next = at ? entry.next : unit_get(work->block, found->link); /* A new key goes to the front of its chain. */
         entry.units = (uint16_t)units;
         work->head.dead = (uint16_t)(work->head.dead + found->entry.units);
         work->head.entries = (uint16_t)(work->head.entries + !at);
@@ -366,14 +366,14 @@ static enum dict_says set(struct work *work, const struct dict_value *value, uin
     }
     memcpy(change->entry, &entry, sizeof entry);
     memcpy(change->entry + sizeof entry, step->key, step->key_bytes);
-    if (value->bytes > 0) /* else data may be NULL */
+    if (value->bytes > 0) /* An empty value may have NULL data. */
         memcpy(change->entry + sizeof entry + step->key_bytes, value->data, value->bytes);
     store(change, at * UNIT, (uint32_t)sizeof entry + bytes, change->entry);
     work->answer->version = entry.version;
     return DICT_DONE;
 }
 
-/* Conditions of PUT, REMOVE and CHECK. 0: they hold. */
+/** Checks the conditions of PUT, REMOVE and CHECK. Returns the refusal, or 0 if they hold. */
 static enum dict_refusal look_at_conditions(const struct work *work)
 {
     const struct dict_step *step = work->step;
@@ -480,7 +480,7 @@ static enum dict_says do_step(struct work *work)
     case DICT_RENEW:
         return do_renew(work);
     case DICT_CHECK:
-    case DICT_APPEND: /* of other structures */
+    case DICT_APPEND: /* Only logs support this step. */
         break;
     }
     return DICT_DONE;
@@ -499,14 +499,14 @@ enum dict_says dict_do(const uint8_t *block, const struct dict_step *step, uint6
     bool was_long = work.found.at && entry_is_long(&work.found.entry);
     if (__builtin_expect(was_long, 0) && step->kind != DICT_RENEW && step->kind != DICT_CHECK && change->store_count > 0)
         answer->gone = entry_long(block, work.found.at, &work.found.entry);
-    if (says == DICT_DONE && !block_head_is_sane(&work.head)) /* then it was wrong before: entries need more room than there is */
+    if (says == DICT_DONE && !block_head_is_sane(&work.head)) /* The counts overflowed, so the header was already wrong. */
         return DICT_DAMAGED;
     return says;
 }
 
-/* ---- the entry of a long value ---- */
+/* ---- the entry that owns a long value ---- */
 
-/* As find(), by the value that it names. */
+/** Searches the block for the entry that refers to this piece's long value. Returns false if the block is damaged. */
 static bool find_owner(const uint8_t *block, const struct block_head *head, const struct dict_piece *piece, struct found *found)
 {
     *found = (struct found){.link = chain_at(piece->owner)};

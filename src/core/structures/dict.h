@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Dictionaries: keys and values in a region of memory, in blocks of 64 KiB. docs/protocol.md says what nodes do with them.
+/** Dictionaries: keys and values stored in a region, in blocks of 64 KiB. docs/protocol.md describes how nodes use them.
  *
- *  The functions get bytes and return what is to be stored. They have no I/O, no clock and no memory of their own. The bytes may contain anything, for example
- *  because a program wrote over them: then DICT_DAMAGED is returned, and nothing outside them is read. While a function runs, its bytes must not change.
+ *  These functions take bytes and return the changes to store. They do no I/O, read no clock and allocate no memory. The input may be arbitrary, for example
+ *  because a program overwrote it: they then return DICT_DAMAGED, and never read out of bounds. The input must not change during a call.
  *
- *  The hash of a key decides its slot, and a table in the region says which block has the entries of a slot. All that a step reads and changes beside that
- *  lies in one block. If the block is full, dict_make_room() moves entries to another one. Zeros are an empty table and empty blocks.
+ *  A key's hash selects a slot, and a table in the region maps each slot to a block. Apart from the table, a step reads and changes only one block. If that
+ *  block is full, dict_make_room() moves entries to another. All zeros is a valid empty table or block.
  *
  *  All times are readings of the region's own clock (dict_clock.h). */
 #ifndef CORE_STRUCTURES_DICT_H
@@ -19,83 +19,87 @@
 
 #define DICT_KEY_BYTES_MAX 1024u
 #define DICT_VALUE_BYTES_MAX 4000u
-#define DICT_STORED_BYTES_MAX (DICT_VALUE_BYTES_MAX + 16) /* of what an entry may have as its value: a queue adds something (jobs.h) */
+#define DICT_STORED_BYTES_MAX (DICT_VALUE_BYTES_MAX + 16) /* Longest stored value. A queue adds a header to each job (jobs.h). */
 #define DICT_NUMBER_BYTES 8u
-#define DICT_BLOCK_BYTES 65536u /* a stripe of the segment, so that steps on different blocks do not wait for each other */
+#define DICT_BLOCK_BYTES 65536u /* One stripe of the segment, so steps on different blocks do not block each other. */
 #define DICT_HEAD_BYTES 64u
-#define DICT_TABLE_AT 4096u     /* in the region. Each slot has 4 bytes: 0, or the number of its block + 1 */
+#define DICT_TABLE_AT 4096u     /* Offset of the slot table in the region. Each word is 0, or the slot's block number + 1. */
 #define DICT_WORD_BYTES 4u      /* Size of a slot's word in the table. */
-#define DICT_EXPIRE_MS_MAX (UINT64_C(1) << 42) /* some 139 years */
+#define DICT_EXPIRE_MS_MAX (UINT64_C(1) << 42) /* About 139 years. */
 
-/** What the head of the region says. */
+/** The parsed header of a structure's region. */
 struct dict {
-    uint64_t id;      /* random */
-    uint64_t first;   /* where block 0 begins in the region */
-    uint32_t slots;   /* a power of 2 */
-    uint32_t initial; /* blocks over which the slots of a new dictionary are spread */
-    uint32_t used;    /* blocks that have or had entries: those below it */
-    uint32_t blocks;  /* that fit into the region */
-    bool cache;       /* if it is full, entries are dropped */
-    uint32_t parts;   /* regions that the whole dictionary has, if this is the first one; else 1 */
-    bool has_pieces;  /* it has or had long values (dict_long.h) */
-    bool has_windows; /* It has or had entries of strict limiters. */
-    uint32_t attempts; /* not 0: it is a queue of jobs (jobs.h), and each is taken so often at most */
-    bool is_log;       /* it is a log of events (event_log.h), which has no slots, … */
-    uint32_t current;  /* … and fills this block */
+    uint64_t id;      /* Random id, chosen at creation. */
+    uint64_t first;   /* Offset of block 0 in the region. */
+    uint32_t slots;   /* Number of slots, a power of 2. */
+    uint32_t initial; /* Number of blocks over which a new dictionary spreads its slots. */
+    uint32_t used;    /* Number of blocks in use. Higher blocks never had entries. */
+    uint32_t blocks;  /* Number of blocks that fit into the region. */
+    bool cache;       /* Entries are evicted when the dictionary is full. */
+    uint32_t parts;   /* In a dictionary's first region, the number of its regions. Otherwise 1. */
+    bool has_pieces;  /* The region has, or once had, long values (dict_long.h). */
+    bool has_windows; /* The region has, or once had, entries of strict limiters. */
+    uint32_t attempts; /* For a job queue (jobs.h), the maximum attempts per job. Otherwise 0. */
+    bool is_log;       /* The region is an event log (event_log.h), and has no slots. */
+    uint32_t current;  /* For a log, the block that is being filled. */
 };
 
 enum dict_says {
     DICT_DONE,
-    DICT_REFUSED,  /* by a condition: see the refusal. Nothing is to be stored */
-    DICT_NO_ROOM,  /* in this block: make room, and try again */
-    DICT_TIDY,     /* only of queues: jobs_tidy() has to look at the block first */
+    DICT_REFUSED,  /* A condition failed; see the refusal. Nothing must be stored. */
+    DICT_NO_ROOM,  /* The block is full. Free some space and retry. */
+    DICT_TIDY,     /* Queues only: run jobs_tidy() on the block first. */
     DICT_DAMAGED
 };
 
-/** Numbers as in the protocol. */
+/** Reasons for refusing a step. The values match the protocol's Refusal. */
 enum dict_refusal { DICT_PRESENT = 1, DICT_ABSENT, DICT_VERSION, DICT_FULL, DICT_NO_JOB, DICT_JOB_LOST, DICT_TYPE, DICT_RANGE };
 
-/** The key of a piece. */
+/** The key under which one piece of a long value is stored. */
 struct dict_piece {
-    uint64_t id;     /* of its value */
-    uint64_t owner;  /* hash of the key that has the value */
-    uint32_t number; /* 0: the first */
+    uint64_t id;     /* Id of the long value. */
+    uint64_t owner;  /* Hash of the key that holds the long value. */
+    uint32_t number; /* Index of the piece, from 0. */
     uint32_t unused;
 };
 
 /* ---- the region ---- */
 
-/** Of a new dictionary. parts: as in struct dict, 1 to DICT_PARTS_MAX. */
+/** Maximum number of regions (parts) of one dictionary. */
 #define DICT_PARTS_MAX 256u
+/** Options for a new dictionary. The fields are as in struct dict; parts is 1 to DICT_PARTS_MAX. */
 struct dict_options {
     bool cache;
     uint32_t parts;
 };
 
-/** The head of a new dictionary. bytes: length of the region. place: where it begins in the segment. id: random. False: the region is too small. */
+/** Builds the header of a new dictionary whose region has `bytes` bytes and starts at `offset` in the segment. `id` should be random. Returns false if the
+ *  region is too small. */
 MUST_CHECK bool dict_make_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, uint64_t id, const struct dict_options *options);
-/** The same for a queue of jobs. attempts: not 0. */
+/** Like dict_make_head(), for a job queue. `attempts` must not be 0. */
 MUST_CHECK bool dict_make_queue_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, uint64_t id, uint32_t attempts);
 
-/** The same for a log of events. */
+/** Like dict_make_head(), for an event log. */
 MUST_CHECK bool dict_make_log_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, uint64_t id);
 
-/** Errors: NOT_FOUND, all is zero; FAILED_PRECONDITION, it is something else, or of a later version; DATA_LOSS. */
+/** Parses the header of a region of `bytes` bytes. Errors: NOT_FOUND if the header is all zeros or the region has grown; FAILED_PRECONDITION if the region
+ *  holds something else or a newer format; DATA_LOSS. */
 MUST_CHECK enum mcomp_status dict_read_head(const uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, struct dict *dict, struct err *err);
 
-/** A block got its first entries: change what the head says. Where that is stored: DICT_USED_BYTES at DICT_USED_AT. */
+/** Offset and size of the header's count of used blocks. */
 #define DICT_USED_AT 44u
 #define DICT_USED_BYTES 4u
+/** Updates the header's count of used blocks after `block` has received its first entries. */
 void dict_set_used(uint8_t head[DICT_HEAD_BYTES], uint32_t block);
 
-/** Where the head says what a node must know to use the region: 4 bytes. Nodes refuse a region with bits that they do not know. */
+/** Offset of the header's 4-byte mask of required features. A node refuses a region with bits that it does not know. */
 #define DICT_NEEDS_AT 12u
-#define DICT_ID_AT 16u /* struct dict.id, 8 bytes */
-#define DICT_NEEDS_PIECES 1u /* is set before the first piece is stored */
-#define DICT_NEEDS_WINDOWS 2u /* Is set before the first entry of a strict limiter is stored. */
+#define DICT_ID_AT 16u /* Offset of the 8-byte id in the header. */
+#define DICT_NEEDS_PIECES 1u /* Set before the first piece is stored. */
+#define DICT_NEEDS_WINDOWS 2u /* Set before the first entry of a strict limiter is stored. */
 
 uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes);
-/** Of a piece: the pieces of one value are spread evenly over all blocks. */
+/** Returns the hash of a piece's key. The pieces of one value are spread evenly over all blocks. */
 uint64_t dict_piece_hash(const struct dict *dict, const struct dict_piece *piece);
 
 static inline uint32_t dict_slot(const struct dict *dict, uint64_t hash)
@@ -103,32 +107,32 @@ static inline uint32_t dict_slot(const struct dict *dict, uint64_t hash)
     return (uint32_t)(hash >> 32) & (dict->slots - 1);
 }
 
-/** Where the word of a slot stands in the region. */
+/** Returns the offset of a slot's word in the region. */
 static inline uint64_t dict_slot_at(uint32_t slot)
 {
     return DICT_TABLE_AT + UINT64_C(4) * slot;
 }
 
-/** Queues have a word of 8 bytes for each block behind the table: the earliest time at which one of its jobs can be taken, in µs, or an earlier one;
- *  0: none can. There is room for as many blocks as slots. */
+/** Returns the region offset of a queue block's 8-byte due time. The due time, in µs, is a lower bound for when a job in the block can be taken, or 0 if
+ *  none can. The due times follow the slot table, and there are as many as slots. */
 static inline uint64_t dict_due_at(const struct dict *dict, uint32_t block)
 {
     return dict_slot_at(dict->slots) + UINT64_C(8) * block;
 }
 
-/** Where the table and these words end in the region. */
+/** Returns the region offset at which the slot table and a queue's due times end. */
 static inline uint64_t dict_table_end(const struct dict *dict)
 {
     return dict->attempts ? dict_due_at(dict, dict->slots) : dict_slot_at(dict->slots);
 }
 
-/** The block of a slot whose word is this. A number from dict->used on: the table is damaged, or the head was read before. */
+/** Returns the block of a slot, given the slot's word. A result of dict->used or more means that the table is damaged or `dict` is out of date. */
 static inline uint32_t dict_block_of(const struct dict *dict, uint32_t slot, uint32_t word)
 {
     return word ? word - 1 : (uint32_t)((uint64_t)slot * dict->initial / dict->slots);
 }
 
-/** Where a block begins in the region. */
+/** Returns the offset of a block in the region. */
 static inline uint64_t dict_block_at(const struct dict *dict, uint32_t block)
 {
     return dict->first + (uint64_t)block * DICT_BLOCK_BYTES;
@@ -136,14 +140,14 @@ static inline uint64_t dict_block_at(const struct dict *dict, uint32_t block)
 
 /* ---- entries ---- */
 
-/** Numbers as in the protocol's Value, except LIMIT. With the bit DICT_LONG, the data ends with a struct dict_long, which says where the value is. */
+/** Value types. Except for DICT_LIMIT, the numbers match the protocol's Value. If the bit DICT_LONG is set, the data ends with a struct dict_long. */
 enum dict_type { DICT_DATA = 1, DICT_TEXT, DICT_INTEGER, DICT_REAL, DICT_JSON, DICT_LIMIT };
 #define DICT_LONG 0x100u
 
 struct dict_value {
     enum dict_type type;
-    uint32_t bytes;      /* INTEGER, REAL: DICT_NUMBER_BYTES. LIMIT: at least that */
-    const uint8_t *data; /* borrowed; numbers are little-endian. LIMIT: begins with the time when the whole limit is available again, in µs */
+    uint32_t bytes;      /* Length of `data`: DICT_NUMBER_BYTES for INTEGER and REAL, at least that for LIMIT. */
+    const uint8_t *data; /* Borrowed. Numbers are little-endian. LIMIT starts with the time in µs when the full limit is available. */
 };
 
 static inline bool dict_is_long(const struct dict_value *value)
@@ -151,42 +155,42 @@ static inline bool dict_is_long(const struct dict_value *value)
     return value->type & DICT_LONG;
 }
 
-/** Names a value that lies in pieces (dict_long.h). */
+/** Reference to a long value, which is stored in pieces (dict_long.h). */
 struct dict_long {
-    uint64_t id;    /* random; 0: there is none */
-    uint32_t bytes; /* of the value */
+    uint64_t id;    /* Random id, or 0 for no value. */
+    uint32_t bytes; /* Length of the value. */
     uint32_t unused;
 };
 
 struct dict_entry {
-    const uint8_t *key; /* in the block */
+    const uint8_t *key; /* Points into the block. */
     uint32_t key_bytes;
     struct dict_value value;
     uint64_t version;
-    uint64_t end_ms;    /* 0: none */
+    uint64_t end_ms;    /* Expiry time, or 0 for never. */
 };
 
-/** DICT_REFUSED: there is no such key. The bytes of the block may change meanwhile: then the answer makes no sense, but it still lies in the block. */
+/** Looks up a key in its block. Returns DICT_REFUSED if the key is absent. If the block changes during the call, the result is garbage but still points into
+ *  the block. */
 MUST_CHECK enum dict_says dict_get(const uint8_t *block, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms, struct dict_entry *entry);
 
-/** Let the processor fetch what a step on a key looks at first beside the block's beginning, and later, when that has come, the entry. They only read, and the
- *  bytes may change meanwhile. */
+/** Prefetch a key's chain head and, once that has arrived, the chain's first entry. The block may change concurrently. */
 void dict_fetch_chain(const uint8_t *block, uint64_t hash);
 void dict_fetch_entry(const uint8_t *block, uint64_t hash);
 
-/** For each entry of a block that has not expired; hash: of its key. */
+/** Callback for dict_each(), called for each unexpired entry of a block with the hash of its key. */
 typedef void dict_visit(void *arg, uint64_t hash, const struct dict_entry *entry);
 MUST_CHECK enum dict_says dict_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_visit *visit, void *arg);
 
-/** What a block's first bytes say. */
+/** Size of a block's header. */
 #define DICT_BLOCK_HEAD_BYTES 24u
 struct dict_counts {
-    uint32_t entries;    /* without pieces; some may have expired */
-    uint32_t used_bytes; /* by them */
-    uint32_t end;        /* no entry or piece lies behind this byte of the block */
-    uint64_t dropped;    /* by the cache, before their end */
+    uint32_t entries;    /* Number of entries, including expired ones but not pieces. */
+    uint32_t used_bytes; /* Space that entries and pieces occupy. */
+    uint32_t end;        /* Offset in the block after the last entry or piece. */
+    uint64_t dropped;    /* Entries that the cache evicted before they expired. */
 };
-/** False: they are damaged. */
+/** Parses a block's header. Returns false if it is damaged. */
 MUST_CHECK bool dict_count(const uint8_t head[DICT_BLOCK_HEAD_BYTES], struct dict_counts *counts);
 
 /** Entries that have expired, but still take space. */
@@ -199,10 +203,10 @@ MUST_CHECK bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct
 
 /* ---- steps ---- */
 
-/** Numbers as in the protocol's Step. */
+/** Kinds of steps. The values match the field numbers of the protocol's Step. */
 enum dict_step_kind {
     DICT_PUT = 2, DICT_REMOVE, DICT_ADD, DICT_ALLOW, DICT_RENEW, DICT_CHECK,
-    DICT_APPEND = 13, /* to a log: event_log.h */
+    DICT_APPEND = 13, /* Appends to an event log (event_log.h). */
     DICT_ALLOW_STRICT /* Has the same parameters and results as DICT_ALLOW. */
 };
 
@@ -212,31 +216,31 @@ enum dict_step_kind {
 
 struct dict_step {
     enum dict_step_kind kind;
-    const uint8_t *key;      /* 1 to DICT_KEY_BYTES_MAX bytes */
+    const uint8_t *key;      /* 1 to DICT_KEY_BYTES_MAX bytes. */
     uint32_t key_bytes;
     uint64_t hash;
-    struct dict_value value; /* PUT: up to DICT_VALUE_BYTES_MAX bytes; no block has room for more. ADD: how much */
-    bool is_piece;           /* PUT, REMOVE: the key is a struct dict_piece */
-    uint64_t expire_ms;      /* PUT, ADD, RENEW: from now on; 0: no end. At most DICT_EXPIRE_MS_MAX */
-    bool if_absent;          /* PUT, CHECK */
-    bool if_present;         /* PUT */
-    uint64_t if_version;     /* PUT, REMOVE, CHECK; 0: any */
-    bool want_before;        /* PUT, REMOVE */
+    struct dict_value value; /* PUT: the value, at most DICT_VALUE_BYTES_MAX bytes. ADD: the increment. */
+    bool is_piece;           /* PUT, REMOVE: the key is a struct dict_piece. */
+    uint64_t expire_ms;      /* PUT, ADD, RENEW: time to live, at most DICT_EXPIRE_MS_MAX, or 0 for no expiry. */
+    bool if_absent;          /* PUT, CHECK: refuse the step if the key exists. */
+    bool if_present;         /* PUT: refuse the step if the key does not exist. */
+    uint64_t if_version;     /* PUT, REMOVE, CHECK: the required version, or 0 for any. */
+    bool want_before;        /* PUT, REMOVE: return the previous value. */
     uint32_t count, limit;   /* ALLOW: 1 <= count <= limit */
     uint64_t period_ms;      /* ALLOW: 1 to DICT_EXPIRE_MS_MAX */
 };
 
 struct dict_answer {
-    bool found;              /* the key was there */
-    bool has_value;          /* `value` is that of the entry that was asked for, or the sum */
-    struct dict_value value; /* borrowed from the block, or from the change */
-    uint64_t value_version, value_left_ms; /* of that entry; left_ms 0: no end */
-    uint64_t version;        /* of the entry now; 0: it has none */
-    bool allowed;            /* ALLOW, and the next two */
-    uint32_t left;           /* so many more are allowed now */
-    uint64_t retry_ms;       /* if it was not allowed: when it will be */
-    uint64_t number;         /* APPEND: of the new entry */
-    struct dict_long gone;   /* the long value that was there, and that no entry has any more */
+    bool found;              /* The key existed before the step. */
+    bool has_value;          /* `value` holds the requested entry's value, or the sum of an ADD. */
+    struct dict_value value; /* Points into the block or into the struct dict_change. */
+    uint64_t value_version, value_left_ms; /* Version and time to live (0 for no expiry) of the returned entry. */
+    uint64_t version;        /* The entry's new version, or 0 if none was stored. */
+    bool allowed;            /* ALLOW: the call is within the limit. */
+    uint32_t left;           /* ALLOW: how many more calls are allowed now. */
+    uint64_t retry_ms;       /* ALLOW: if not allowed, the time until it will be. */
+    uint64_t number;         /* APPEND: number of the new entry. */
+    struct dict_long gone;   /* The long value that the step has replaced or removed. */
 };
 
 static inline bool dict_step_is_allow(const struct dict_step *step)
@@ -250,7 +254,7 @@ static inline bool dict_step_stores_time(const struct dict_step *step)
     return step->expire_ms != 0 || dict_step_is_allow(step);
 }
 
-/** Most bytes of the key and the value that the step stores: what dict_make_room() has to make room for. */
+/** Returns the maximum size of the key and value that the step stores. dict_make_room() must free this much. */
 static inline uint32_t dict_step_bytes(const struct dict_step *step)
 {
     if (step->kind == DICT_ALLOW_STRICT)
@@ -258,13 +262,14 @@ static inline uint32_t dict_step_bytes(const struct dict_step *step)
     return step->key_bytes + (step->value.bytes > DICT_NUMBER_BYTES ? step->value.bytes : DICT_NUMBER_BYTES);
 }
 
-/** What is to be stored in the block, all of it at the same instant. */
+/** Maximum number of writes to the block that one step produces. */
 #define DICT_STORES_MAX 3u
 struct dict_store {
     uint32_t at, bytes;
-    const void *data; /* in struct dict_change */
+    const void *data; /* Points into the struct dict_change. */
 };
 #define DICT_ENTRY_HEAD_BYTES 24u
+/** The writes to a block that a step produces. They must be applied atomically. */
 struct dict_change {
     enum dict_refusal refusal;
     uint32_t store_count;
@@ -275,18 +280,19 @@ struct dict_change {
     uint8_t entry[DICT_ENTRY_HEAD_BYTES + DICT_KEY_BYTES_MAX + DICT_VALUE_BYTES_MAX];
 };
 
-/** Work a step out. */
+/** Computes the changes and the result of a step, without modifying the block. */
 MUST_CHECK enum dict_says dict_do(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
                                   struct dict_answer *answer);
 
-/* ---- making room ---- */
+/* ---- freeing space ---- */
 
 #define DICT_NO_BLOCK UINT32_MAX
 
-/** Copy the first bytes of a block. False: it cannot be seen now. */
+/** Callback that copies a block's header. Returns false if the header cannot be read now. */
 typedef bool dict_look(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES]);
 
-/** Which block may take entries of a full one: a new one, or the emptiest of some that the seed selects, such as the hash of a key. DICT_NO_BLOCK: none. */
+/** Chooses a block to receive entries from the full block `from`: an unused one, or else the emptiest of a sample. `seed`, such as a key's hash, selects the
+ *  sample. Returns DICT_NO_BLOCK if there is no suitable block. */
 uint32_t dict_other_block(const struct dict *dict, uint32_t from, uint64_t seed, dict_look *look, void *arg);
 
 #define DICT_MOVED_SLOTS_MAX 16384u
@@ -294,59 +300,59 @@ uint32_t dict_other_block(const struct dict *dict, uint32_t from, uint64_t seed,
 #define DICT_BLOCK_PIECES_MAX 991u
 #define DICT_PLANNED_MAX 100u
 
-/** An entry that is to be stored together with others. */
+/** An entry that the same transaction is about to store. */
 struct dict_planned {
     uint64_t hash;
-    uint32_t bytes; /* what it takes in the block */
+    uint32_t bytes; /* Space that the entry needs in the block. */
 };
 
-/** Entries of a block, as dict_make_room() needs them. */
+/** Summary of one entry of a block, used by dict_make_room(). */
 struct dict_listed {
     uint64_t hash, version;
-    uint16_t at, units; /* at 0: it is not there yet, or is dropped */
+    uint16_t at, units; /* Position and size in units. `at` is 0 if the entry is planned or was evicted. */
     bool was_read;
 };
 
-/** Which entries of a cache's block were read: dict_make_room() keeps them longer. It lies in the memory of the program that serves the cache, and not in the
- *  region. So it may be lost, and then no entry counts as read. Zeroed: none was. dict_reads.h has functions for any thread. */
-#define DICT_READS_FOR_BYTES 32u /* no two entries begin in the same 32 bytes */
+/** Granularity of the bitmap in struct dict_reads. */
+#define DICT_READS_FOR_BYTES 32u /* No two entries start within the same 32 bytes. */
+/** Bitmap of the entries in a cache's block that were read recently; dict_make_room() evicts them last. It is kept in the server's memory, not in the
+ *  region, so it may be lost. All zeros means that no entry was read. dict_reads.h has thread-safe accessors. */
 struct dict_reads {
-    _Atomic uint64_t swept;    /* version of the entry at which the last search for entries to drop has ended */
-    _Atomic uint64_t bits[31]; /* one for each 32 bytes; none for the first 2 KiB, which have no entries */
+    _Atomic uint64_t swept;    /* Version of the entry at which the last eviction sweep stopped. */
+    _Atomic uint64_t bits[31]; /* One bit per 32 bytes, except for the first 2 KiB, which hold no entries. */
 };
 _Static_assert(sizeof(struct dict_reads) * 8 == DICT_BLOCK_BYTES / DICT_READS_FOR_BYTES, "they cover a block");
 
-/** Work space of dict_make_room(), and what it wants to have stored: both blocks from their beginning on, and words of the table. Large: not for the stack. */
+/** Scratch space and output of dict_make_room(): the new contents of both blocks, and new words for the table. Too large for the stack. */
 struct dict_room {
     uint8_t from[DICT_BLOCK_BYTES], to[DICT_BLOCK_BYTES];
     uint32_t word[DICT_MOVED_SLOTS_MAX];
-    uint32_t from_bytes, to_bytes; /* 0: this block stays as it is */
-    uint32_t slot, words;          /* the first slot whose word is new, and how many */
+    uint32_t from_bytes, to_bytes; /* Bytes to store from the start of each block, or 0 to leave it unchanged. */
+    uint32_t slot, words;          /* The first slot whose word changes, and the number of words. */
     struct dict_listed listed[2][DICT_BLOCK_ENTRIES_MAX + DICT_PLANNED_MAX];
-    struct dict_reads reads;       /* of the full block, if `from` is stored */
-    uint32_t needed_count;         /* pieces that would have to be dropped, although an entry needs them: drop that first, and store nothing */
+    struct dict_reads reads;       /* New read bitmap of the full block, valid if `from` is stored. */
+    uint32_t needed_count;         /* Pieces to evict that an entry still refers to. If there are any, evict those entries and store nothing. */
     struct dict_piece needed[DICT_BLOCK_PIECES_MAX];
 };
 
-/** What dict_make_room() looks at. */
+/** Input of dict_make_room(). */
 struct dict_full {
-    uint32_t from;             /* number of the full block, and its bytes */
+    uint32_t from;             /* Number of the full block. */
     const uint8_t *from_block;
-    uint32_t to;               /* of another one that may take some of its entries; to_block NULL: there is none */
+    uint32_t to;               /* Number of a block that may receive entries. to_block is NULL if there is none. */
     const uint8_t *to_block;
-    const uint8_t *table;      /* the whole */
-    uint32_t entry_bytes;      /* dict_step_bytes() */
-    const struct dict_planned *planned; /* other entries that need room at the same time; up to DICT_PLANNED_MAX */
+    const uint8_t *table;      /* The complete slot table. */
+    uint32_t entry_bytes;      /* Space needed, from dict_step_bytes(). */
+    const struct dict_planned *planned; /* Other entries that need space at the same time, at most DICT_PLANNED_MAX. */
     uint32_t planned_count;
-    const uint64_t *gone;      /* ids of long values that no entry has any more, ascending: their pieces are left out */
+    const uint64_t *gone;      /* Sorted ids of unreferenced long values, whose pieces are discarded. */
     uint32_t gone_count;
-    const struct dict_reads *reads; /* of a cache: what was read in the full block. NULL: nothing */
-    bool (*is_held)(uint64_t id);   /* of a cache: is the long value with this id being stored, so that no entry names it yet? NULL: none is */
+    const struct dict_reads *reads; /* For a cache, the read bitmap of the full block. May be NULL. */
+    bool (*is_held)(uint64_t id);   /* For a cache: returns true if this long value is still being stored. May be NULL. */
 };
 
-/** Make room in a full block: leave out what has expired and what was removed; move slots to the other block; drop entries of a cache, but no
- *  pieces that are needed. All of it must be stored at the same instant. DICT_REFUSED: none can be made, and nothing is to be
- *  stored. DONE: there is more room, perhaps not yet enough. */
+/** Frees space in a full block. It discards expired and removed entries, moves slots to the other block, and in a cache evicts entries, but never referenced
+ *  pieces. The output must be stored atomically. Returns DICT_DONE if space was freed, though perhaps not yet enough, or DICT_REFUSED if none can be. */
 MUST_CHECK enum dict_says dict_make_room(const struct dict *dict, const struct dict_full *full, uint64_t now_ms, struct dict_room *room);
 
 #endif

@@ -21,29 +21,29 @@
 #define UNITS_END (DICT_BLOCK_BYTES / UNIT)
 
 struct block_head {
-    uint64_t removed;   /* highest version of what was removed here, or moved away */
-    uint16_t end;       /* unit behind the last entry; 0: there never was one */
-    uint16_t dead;      /* units before it that no entry needs any more */
-    uint16_t entries;   /* with pieces */
+    uint64_t removed;   /* Highest version of any entry that was removed or moved out of this block. */
+    uint16_t end;       /* Unit after the last entry, or 0 if the block never had one. */
+    uint16_t dead;      /* Units before `end` that no entry uses. */
+    uint16_t entries;   /* Number of entries, including pieces. */
     uint16_t pieces;
-    uint64_t dropped;   /* entries that the cache dropped before their end */
+    uint64_t dropped;   /* Entries that the cache evicted before they expired. */
 };
 _Static_assert(sizeof(struct block_head) == DICT_BLOCK_HEAD_BYTES && DICT_BLOCK_HEAD_BYTES <= CHAINS_AT, "format");
 
 struct entry_head {
-    uint16_t next;      /* entry of the chain */
-    uint16_t units;     /* its room */
+    uint16_t next;      /* Next entry in the chain, or 0. */
+    uint16_t units;     /* Space reserved for the entry. */
     uint16_t key_bytes, value_bytes;
-    uint64_t end;       /* ms by the region's clock, 0: none; with the type above ENTRY_TYPE_SHIFT, and ENTRY_PIECE */
+    uint64_t end;       /* Expiry time in ms, or 0. The bits from ENTRY_TYPE_SHIFT on hold the type and ENTRY_PIECE. */
     uint64_t version;
 };
 _Static_assert(sizeof(struct entry_head) == DICT_ENTRY_HEAD_BYTES, "format");
 _Static_assert((UNITS_END - UNITS_BEGIN) / 2 == DICT_BLOCK_ENTRIES_MAX, "an entry has two units or more");
 #define ENTRY_TYPE_SHIFT 48
 #define ENTRY_LONG ((uint64_t)DICT_LONG << ENTRY_TYPE_SHIFT)
-#define ENTRY_PIECE (UINT64_C(0x200) << ENTRY_TYPE_SHIFT) /* the key is a struct dict_piece */
+#define ENTRY_PIECE (UINT64_C(0x200) << ENTRY_TYPE_SHIFT) /* The entry's key is a struct dict_piece. */
 
-/** Copy what dict_get() checks before it uses it. The compiler must not load it again from the block, whose bytes may change. */
+/** Copies bytes that will be validated before use. Keeps the compiler from reloading them from the block, which may change. */
 static inline void load_once(void *to, const uint8_t *from, size_t bytes)
 {
     memcpy(to, from, bytes);
@@ -73,7 +73,7 @@ static inline bool block_head_is_sane(const struct block_head *head)
            head->pieces <= head->entries;
 }
 
-/** False: it is damaged. */
+/** Loads a block's header. Returns false if it is damaged. */
 static inline bool block_head_get(const uint8_t *block, struct block_head *head)
 {
     load_once(head, block, sizeof *head);
@@ -96,7 +96,7 @@ static inline bool entry_is_piece(const struct entry_head *entry)
     return entry->end & ENTRY_PIECE;
 }
 
-/** Do type and lengths fit together? */
+/** Returns true if the entry's lengths are valid for its type. */
 static inline bool entry_has_form(const struct entry_head *entry)
 {
     uint64_t type = entry->end >> ENTRY_TYPE_SHIFT;
@@ -111,7 +111,7 @@ static inline bool entry_has_form(const struct entry_head *entry)
     return (type == DICT_DATA || type == DICT_TEXT || type == DICT_JSON) && entry->value_bytes >= sizeof(struct dict_long);
 }
 
-/** The entry at a unit. False: there can be none. */
+/** Loads the header of the entry at unit `at`. Returns false if it is invalid. */
 static inline bool entry_get(const uint8_t *block, const struct block_head *head, uint32_t at, struct entry_head *entry)
 {
     if (at < UNITS_BEGIN || at + 2 > head->end)
@@ -131,7 +131,7 @@ static inline uint64_t entry_end_ms(const struct entry_head *entry)
     return entry->end & ((UINT64_C(1) << ENTRY_TYPE_SHIFT) - 1);
 }
 
-/** Which value an entry that is long names. */
+/** Returns the reference stored in an entry with a long value. */
 static inline struct dict_long entry_long(const uint8_t *block, uint32_t at, const struct entry_head *entry)
 {
     struct dict_long named;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Notes which entries of a cache are read: struct dict_reads. Any thread, at any time: what two threads do at once may be lost. */
+/** Tracks which entries of a cache are read. Any thread may call these functions at any time; concurrent updates may be lost. */
 #ifndef CORE_STRUCTURES_DICT_READS_H
 #define CORE_STRUCTURES_DICT_READS_H
 
@@ -16,17 +16,17 @@ static inline bool dict_reads_has(const struct dict_reads *reads, uint32_t at)
 static inline void dict_reads_set(struct dict_reads *reads, uint32_t at)
 {
     uint32_t bit = at / DICT_READS_FOR_BYTES;
-    if (!dict_reads_has(reads, at)) /* most have it: then all processors keep the line */
+    if (!dict_reads_has(reads, at)) /* Usually the bit is set already, and skipping the write keeps the cache line shared. */
         atomic_fetch_or_explicit(&reads->bits[bit / 64 - 1], UINT64_C(1) << bit % 64, memory_order_relaxed);
 }
 
-/** An entry of the block was read. key: its key there. */
+/** Records that an entry was read. `key` points to the entry's key in the block. */
 static inline void dict_note_read(struct dict_reads *reads, const uint8_t *block, const uint8_t *key)
 {
     dict_reads_set(reads, (uint32_t)(key - block) - DICT_ENTRY_HEAD_BYTES);
 }
 
-/** A block was written anew: take over what dict_make_room() has found. */
+/** Replaces the bitmap of a rewritten block with the one that dict_make_room() computed. */
 static inline void dict_reads_replace(struct dict_reads *reads, const struct dict_reads *by)
 {
     atomic_store_explicit(&reads->swept, by->swept, memory_order_relaxed);

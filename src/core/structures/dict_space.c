@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Making room in a full block of a dictionary. */
+/** Frees space in a full block of a dictionary. */
 #include <stdlib.h>
 
 #include "base/le.h"
@@ -9,13 +9,13 @@
 #include "core/structures/dict_reads.h"
 
 #define UNITS_ALL (UNITS_END - UNITS_BEGIN)
-#define UNITS_FULL (UNITS_ALL / 8 * 7) /* a block that is written anew has an eighth free, or the next would be due soon */
+#define UNITS_FULL (UNITS_ALL / 8 * 7) /* Leave an eighth of a rewritten block free, or it would soon be full again. */
 
-#define UNITS_LONG (DICT_PIECE_BYTES / 2 / UNIT) /* from here on, entries are long */
+#define UNITS_LONG (DICT_PIECE_BYTES / 2 / UNIT) /* Entries larger than this are treated like pieces of long values. */
 
-#define OTHERS 8u /* blocks that are looked at to find one with room */
+#define OTHERS 8u /* Number of blocks sampled to find one with free space. */
 
-/* The entries that a block will have. */
+/** The entries that a block will hold after it is rewritten. */
 struct list {
     const uint8_t *block;
     struct dict_listed *listed;
@@ -23,7 +23,7 @@ struct list {
     uint32_t count, units;
 };
 
-/* The bytes of an entry that was checked. */
+/** Returns the header of an entry that has already been validated. */
 static struct entry_head entry_at(const uint8_t *block, uint32_t at)
 {
     struct entry_head entry;
@@ -31,7 +31,7 @@ static struct entry_head entry_at(const uint8_t *block, uint32_t at)
     return entry;
 }
 
-/* What has this version leaves the block. */
+/** Records that an entry with this version has left the block. */
 static void leave(struct list *list, uint64_t version)
 {
     list->head.removed = version > list->head.removed ? version : list->head.removed;
@@ -52,7 +52,7 @@ static int compare_ids(const void *a, const void *b)
     return one < other ? -1 : one > other;
 }
 
-/* Is it a piece of a value that no entry has any more? */
+/** Returns true if the entry is a piece of an unreferenced long value. */
 static bool is_gone(const struct dict_full *full, const uint8_t *block, uint32_t at, const struct entry_head *entry)
 {
     uint64_t id;
@@ -62,7 +62,7 @@ static bool is_gone(const struct dict_full *full, const uint8_t *block, uint32_t
     return bsearch(&id, full->gone, full->gone_count, sizeof id, compare_ids);
 }
 
-/* All that are needed and have not expired. False: the block is damaged. */
+/** Lists the block's entries, except expired ones and unreferenced pieces. Returns false if the block is damaged. */
 static bool list_make(struct list *list, const struct dict *dict, const struct dict_full *full, const uint8_t *block, struct dict_listed *listed,
                       uint64_t now_ms)
 {
@@ -89,7 +89,7 @@ static bool list_make(struct list *list, const struct dict *dict, const struct d
     return left == 0 && list->units <= UNITS_ALL;
 }
 
-/* Entries that are to come count as if they were there, so that their slots may move. Returns their units. */
+/** Adds the planned entries to the list, so that their slots can move too. Returns their total size in units. */
 static uint32_t list_plan(struct list *list, const struct dict_full *full, bool cache)
 {
     uint32_t units = 0;
@@ -97,14 +97,14 @@ static uint32_t list_plan(struct list *list, const struct dict_full *full, bool 
         const struct dict_planned *planned = &full->planned[i];
         uint32_t more = planned->bytes / UNIT;
         units += more;
-        if (!cache) /* which drops other entries instead */
+        if (!cache) /* A cache evicts other entries instead. */
             list->listed[list->count++] = (struct dict_listed){.hash = planned->hash, .units = (uint16_t)more};
     }
     list->units += cache ? 0 : units;
     return units;
 }
 
-/* Entries of a list that a block gets. reads: NULL, or to be told which of them were read. */
+/** Appends the list's entries [begin, end) to a block. If `reads` is not NULL, their read marks are carried over to it. */
 static void put(uint8_t *block, struct block_head *head, const struct list *from, uint32_t begin, uint32_t end, struct dict_reads *reads)
 {
     for (uint32_t i = begin; i < end; i++) {
@@ -126,7 +126,8 @@ static void put(uint8_t *block, struct block_head *head, const struct list *from
     }
 }
 
-/* Write a block anew, with the entries of one list, and those of another from `begin` on. reads: of the first ones. Returns its bytes. */
+/** Rewrites a block with the first own_count entries of `own`, and those of `more` from `begin` on. `reads` receives the read marks of the former. Returns
+ *  the block's length in bytes. */
 static uint32_t write_block(uint8_t *block, const struct list *own, uint32_t own_count, const struct list *more, uint32_t begin, struct dict_reads *reads)
 {
     struct block_head head = {.removed = own->head.removed, .end = UNITS_BEGIN, .dropped = own->head.dropped};
@@ -155,7 +156,7 @@ static int oldest_first(const void *a, const void *b)
     return by_number(((const struct dict_listed *)a)->version, ((const struct dict_listed *)b)->version);
 }
 
-/* Is it a piece of a value that is being stored? */
+/** Returns true if the entry is a piece of a value that is still being stored. */
 static bool is_held(const struct dict_full *full, const uint8_t *block, uint32_t at)
 {
     struct dict_piece piece;
@@ -178,12 +179,12 @@ static void drop(struct list *list, struct dict_listed *one, struct dict_room *r
     one->at = 0;
 }
 
-/* Of a cache: drop entries until the others have so many units. This is SIEVE: a hand goes from the oldest entry to the newest, again and again, and drops
- * those that were not read since it last came by. The next call goes on where this one ends. Returns the version of the last entry that it has looked at. */
+/** Evicts entries from a cache until the rest fit into `units`. This is the SIEVE algorithm: a hand cycles from the oldest entry to the newest, and evicts
+ *  those not read since its last pass. Returns the version of the last entry visited, where the next call resumes. */
 static uint64_t sweep(struct list *list, const struct dict_full *full, uint64_t swept, uint32_t units, struct dict_room *room)
 {
     qsort(list->listed, list->count, sizeof *list->listed, oldest_first);
-    uint32_t hand = 0, looks = 2 * list->count; /* then only pieces are left that are held */
+    uint32_t hand = 0, looks = 2 * list->count; /* After two passes, only pinned pieces remain. */
     while (hand < list->count && list->listed[hand].version <= swept)
         hand++;
     while (list->units > units && looks-- > 0) {
@@ -198,11 +199,11 @@ static uint64_t sweep(struct list *list, const struct dict_full *full, uint64_t 
     return swept;
 }
 
-/* Which entries, from the returned one on, go to another block, so that both have about as many units: those of the highest slots, and no slot in part. */
+/** Sorts the entries by slot, and returns the index from which they should move to the other block to balance the two. A slot is never split. */
 static uint32_t divide(const struct dict *dict, struct list *from, const struct list *to)
 {
     uint32_t kept = from->count, moved = 0, wanted = from->units > to->units ? (from->units - to->units) / 2 : 0;
-    for (uint32_t i = 0; i < from->count; i++) /* the slot becomes the highest part, so that the order is that of slots */
+    for (uint32_t i = 0; i < from->count; i++) /* Put the slot in the high bits, to sort by slot. */
         from->listed[i].hash = (uint64_t)dict_slot(dict, from->listed[i].hash) << 32 | (uint32_t)from->listed[i].hash;
     qsort(from->listed, from->count, sizeof *from->listed, by_slot);
     while (kept > 0 && moved < wanted) {
@@ -218,7 +219,7 @@ static uint32_t divide(const struct dict *dict, struct list *from, const struct 
     return kept;
 }
 
-/* The table says where the moved slots are, and those between them that have no entries. */
+/** Points the moved slots, and the empty ones between them, to their new block. */
 static void write_table(const struct dict *dict, const struct dict_full *full, uint32_t first, uint32_t last, struct dict_room *room)
 {
     room->slot = first;
@@ -234,7 +235,8 @@ uint32_t dict_other_block(const struct dict *dict, uint32_t from, uint64_t seed,
     uint32_t best = DICT_NO_BLOCK, least = UNITS_ALL * UNIT;
     if (dict->used < dict->blocks)
         return dict->used;
-    uint64_t first = seed >> 32, step = dict->used > 1 ? 1 + (seed & UINT32_MAX) % (dict->used - 1) : 0; /* never 0 of several, or all would be the same */
+    /* A step of 0 would sample the same block every time. */
+    uint64_t first = seed >> 32, step = dict->used > 1 ? 1 + (seed & UINT32_MAX) % (dict->used - 1) : 0;
     for (uint32_t i = 0; i < OTHERS && !dict->cache; i++) {
         uint8_t head[DICT_BLOCK_HEAD_BYTES];
         struct dict_counts counts;
@@ -266,7 +268,7 @@ enum dict_says dict_make_room(const struct dict *dict, const struct dict_full *f
     if (dict->cache && needed > UNITS_FULL)
         return DICT_REFUSED;
     if (is_full && kept == from.count && dict->cache) {
-        uint32_t most = needed > UNITS_LONG ? UNITS_ALL : UNITS_FULL; /* to drop a piece of a value costs the whole value */
+        uint32_t most = needed > UNITS_LONG ? UNITS_ALL : UNITS_FULL; /* Evicting one piece loses the whole value, so evict as little as possible. */
         if (from.units + needed > most)
             swept = sweep(&from, full, swept, most - needed, room);
         kept = from.count;

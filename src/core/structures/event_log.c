@@ -4,15 +4,15 @@
 #include <stdatomic.h>
 #include <string.h>
 
-/* Before the value of an entry stand the time in ms, the type, and the length. */
+/** Each entry starts with a header that packs its time in ms, its type and its length. */
 #define HEAD_BYTES 8u
 #define TYPE_SHIFT 16u
 #define TIME_SHIFT 19u
-#define NUMBER_MAX (UINT64_MAX >> 1) /* no log gets there */
+#define NUMBER_MAX (UINT64_MAX >> 1) /* No real log reaches this number. */
 _Static_assert(EVENTS_VALUE_BYTES_MAX < 1u << TYPE_SHIFT && DICT_JSON < 1u << (TIME_SHIFT - TYPE_SHIFT), "format");
 _Static_assert(sizeof(struct events_block) + HEAD_BYTES + EVENTS_VALUE_BYTES_MAX <= DICT_BLOCK_BYTES, "each entry fits into a block");
 
-/* Copy what is checked before it is used. The compiler must not load it again from the block, whose bytes may change. */
+/** Copies bytes that will be validated before use. Keeps the compiler from reloading them from the block, which may change. */
 static void load_once(void *to, const uint8_t *from, size_t bytes)
 {
     memcpy(to, from, bytes);
@@ -80,7 +80,7 @@ _Static_assert(sizeof(struct events_block) + HEAD_BYTES == EVENTS_TIME_BYTES, "f
 
 uint32_t events_find(const struct dict *dict, uint64_t number, dict_look *look, void *arg)
 {
-    uint32_t low = 0, high = dict->used; /* ages: 0 is the oldest. Those from `high` on begin behind the number */
+    uint32_t low = 0, high = dict->used; /* Binary search by age, where 0 is the oldest block. Blocks from `high` on start after `number`. */
     while (high - low > 1) {
         uint32_t middle = low + (high - low) / 2;
         uint8_t head[DICT_BLOCK_HEAD_BYTES];
@@ -95,7 +95,7 @@ uint32_t events_find(const struct dict *dict, uint64_t number, dict_look *look, 
     return (uint32_t)(((uint64_t)dict->current + 1 + low) % dict->used);
 }
 
-/* The length of the entry at this byte. 0: there is none. */
+/** Returns the length of the entry at this offset, or 0 if there is no valid entry. */
 static uint32_t entry_bytes(const uint8_t *block, uint32_t at, uint32_t end)
 {
     uint64_t entry;

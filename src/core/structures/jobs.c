@@ -6,17 +6,17 @@
 
 #define US_PER_MS 1000u
 
-/* The value of an entry begins with this. */
+/** Metadata at the start of a job's stored value. */
 struct job_head {
     uint64_t due_us;
     uint32_t attempts;
-    uint8_t phase, type; /* type: of the value behind it */
+    uint8_t phase, type; /* `type` is the type of the payload that follows. */
     uint16_t unused;
 };
 _Static_assert(sizeof(struct job_head) == DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX, "format");
 _Static_assert(sizeof(struct jobs_head) == 16 && JOBS_HEAD_AT + sizeof(struct jobs_head) <= DICT_TABLE_AT, "format");
 
-/* What changes when a job is taken, kept or given back. It is in one piece. */
+/** The contiguous bytes that change when a job is taken, extended or returned. */
 struct job_front {
     struct entry_head entry;
     uint8_t key[JOBS_KEY_BYTES];
@@ -96,15 +96,15 @@ static void count_job(void *arg, uint64_t hash UNUSED, const struct dict_entry *
 bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us, struct job_counts *counts)
 {
     struct count_context context = {.dict = dict, .now_us = now_us, .started_us = started_us, .counts = counts};
-    return dict_each(dict, block, 0, count_job, &context) == DICT_DONE && !context.is_damaged; /* 0: jobs never expire */
+    return dict_each(dict, block, 0, count_job, &context) == DICT_DONE && !context.is_damaged; /* The time is 0 because jobs never expire. */
 }
 
 /* ---- the next job of a block ---- */
 
 struct next {
-    struct job job;    /* number 0: there is none */
+    struct job job;    /* Its number is 0 if the block has no job. */
     uint64_t due_us;
-    uint64_t after_us; /* when the job after it can be taken; 0: there is none */
+    uint64_t after_us; /* Due time of the job after this one, or 0 if there is none. */
 };
 
 static uint64_t earlier(uint64_t a, uint64_t b)
@@ -122,7 +122,7 @@ static void compare(struct next *next, const struct job *job, uint64_t due_us)
     next->due_us = due_us;
 }
 
-/* False: the block is damaged. */
+/** Finds the block's job with the earliest due time. Returns false if the block is damaged. */
 static bool find_next(const struct jobs_view *view, struct next *next)
 {
     struct block_head head;
@@ -150,7 +150,7 @@ static bool find_next(const struct jobs_view *view, struct next *next)
     return left == 0;
 }
 
-/* It can be taken, and no block has an earlier job. */
+/** Returns true if the job can be taken now, and no other block has an earlier job. */
 static bool is_due(const struct jobs_view *view, const struct next *next)
 {
     return next->job.number != 0 && next->due_us <= view->due_us && next->due_us <= jobs_now_us(&view->head, view->now_us);
@@ -158,7 +158,7 @@ static bool is_due(const struct jobs_view *view, const struct next *next)
 
 /* ---- changes ---- */
 
-/* Store the front of a job anew. is_new: with another token. */
+/** Rewrites a job's metadata in place. If new_token is set, the job gets a new token. */
 static void update(const struct jobs_view *view, const struct job *job, bool is_new, struct jobs_change *change)
 {
     struct job_front front;
@@ -181,7 +181,7 @@ static enum dict_says refuse(struct jobs_change *change, enum dict_refusal refus
     return DICT_REFUSED;
 }
 
-/* From then on there is a job. All requests that wait for one learn of it. */
+/** Records that a job is due at due_us, and forces a write of the queue's header, which wakes waiting requests. */
 static void announce(const struct jobs_view *view, uint64_t due_us, struct jobs_change *change)
 {
     change->due_us = earlier(view->due_us, due_us);
@@ -196,20 +196,20 @@ static enum dict_says put(const struct jobs_view *view, const struct job_step *s
     struct dict_answer answer;
     if (step->value.bytes > DICT_VALUE_BYTES_MAX)
         return DICT_NO_ROOM;
-    now_us += now_us == view->head.time_us; /* later than the job before, so that they keep their order */
+    now_us += now_us == view->head.time_us; /* Keep the times distinct, so that jobs stay in order. */
     head.due_us = now_us + step->after_ms * US_PER_MS;
     change->job.number = step->number ? step->number : view->head.last + 1;
     change->head = (struct jobs_head){change->job.number > view->head.last ? change->job.number : view->head.last, now_us};
     jobs_key(change->job.number, key);
     memcpy(change->value, &head, sizeof head);
-    if (step->value.bytes > 0) /* else data may be NULL */
+    if (step->value.bytes > 0) /* An empty value may have NULL data. */
         memcpy(change->value + sizeof head, step->value.data, step->value.bytes);
     const struct dict_step entry = {.kind = DICT_PUT, .key = key, .key_bytes = sizeof key, .hash = dict_hash(view->dict, key, sizeof key), .if_absent = true,
                                     .value = {(enum dict_type)(DICT_DATA | (step->value.type & DICT_LONG)), (uint32_t)sizeof head + step->value.bytes,
                                               change->value}};
     enum dict_says says = dict_do(view->block, &entry, view->now_us, &change->block, &answer);
     announce(view, head.due_us, change);
-    return says == DICT_REFUSED ? DICT_DAMAGED : says; /* the number was never used */
+    return says == DICT_REFUSED ? DICT_DAMAGED : says; /* A new job number cannot exist already. */
 }
 
 static enum dict_says take(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
@@ -228,7 +228,7 @@ static enum dict_says take(const struct jobs_view *view, const struct job_step *
     return DICT_DONE;
 }
 
-/* The worker gives the job back, or an operator lets a failed one begin anew. */
+/** Requeues a job that a worker returns, or a failed job that an operator restarts. */
 static void retry(const struct jobs_view *view, const struct job_step *step, struct job *job, struct jobs_change *change)
 {
     if (job->phase == JOB_FAILED)
@@ -245,7 +245,7 @@ static void retry(const struct jobs_view *view, const struct job_step *step, str
         announce(view, job->due_us, change);
 }
 
-/* KEEP, DONE and RETRY. */
+/** Evaluates KEEP, DONE or RETRY, which refer to an existing job. */
 static enum dict_says change_one(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
 {
     uint8_t key[JOBS_KEY_BYTES];

@@ -1,86 +1,86 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Queues of jobs: dictionaries whose keys are the numbers of jobs. All that dict.h says of functions and damaged bytes holds here, too.
+/** Job queues: dictionaries whose keys are job numbers. The rules in dict.h about I/O and damaged input also apply here.
  *
- *  A job has a time from which it can be taken. The job with the earliest time is next, if that has come. When a job is taken, its time becomes the end of the
- *  worker's lease. So one rule covers order, delays, retries and dead workers.
+ *  Each job has a due time, from which it can be taken. The next job is the one with the earliest due time, once that has passed. Taking a job sets its due
+ *  time to the end of the worker's lease. This one rule covers ordering, delays, retries and dead workers.
  *
- *  The version of an entry is the job's token, and its value begins with what is known of the job. Entries never expire. */
+ *  An entry's version is the job's token, and its value starts with the job's metadata. Entries never expire. */
 #ifndef CORE_STRUCTURES_JOBS_H
 #define CORE_STRUCTURES_JOBS_H
 
 #include "core/structures/dict.h"
 
-#define JOBS_ATTEMPTS 5u           /* unless the queue was made with another number */
+#define JOBS_ATTEMPTS 5u           /* Default for the maximum attempts per job. */
 #define JOBS_ATTEMPTS_MAX 10000u
-#define JOBS_LEASE_MS 30000u       /* unless the worker wants another one */
+#define JOBS_LEASE_MS 30000u       /* Default lease. */
 #define JOBS_LEASE_MS_MIN 1000u
 #define JOBS_LEASE_MS_MAX 86400000u
-#define JOBS_GRACE_US UINT64_C(15000000) /* after a start, workers have so long to extend their leases */
-#define JOBS_KEY_BYTES 8u          /* the number, little-endian */
+#define JOBS_GRACE_US UINT64_C(15000000) /* Time that workers have to extend their leases after a server start. */
+#define JOBS_KEY_BYTES 8u          /* The key is the job number, little-endian. */
 
-/** Stands in the region at JOBS_HEAD_AT. Whatever lets a job be taken earlier stores it, so that waiting requests need to look only there. */
+/** Offset of struct jobs_head in the region. Every change that makes a job due earlier writes it, so waiting requests need to watch only this place. */
 #define JOBS_HEAD_AT DICT_HEAD_BYTES
 struct jobs_head {
-    uint64_t last;    /* number of the newest job; 0: there never was one */
-    uint64_t time_us; /* the queue's clock does not go back behind this */
+    uint64_t last;    /* Number of the newest job, or 0 if there never was one. */
+    uint64_t time_us; /* Lower bound for the queue's clock. */
 };
 
-/** Numbers as in the protocol. */
+/** States of a job. The values match the protocol's JobPhase. */
 enum job_phase { JOB_WAITING = 1, JOB_TAKEN, JOB_FAILED };
 
 struct job {
     uint64_t number, token;
     uint32_t attempts;
     enum job_phase phase;
-    uint64_t due_us;         /* when it can be taken. FAILED: 0 */
-    struct dict_value value; /* borrowed from the block */
+    uint64_t due_us;         /* When the job can be taken, or 0 if it has failed. */
+    struct dict_value value; /* Points into the block. */
 };
 
-/** Numbers as in the protocol's Step. */
+/** Kinds of steps on a queue. The values match the field numbers of the protocol's Step. */
 enum job_step_kind { JOB_PUT = 8, JOB_TAKE, JOB_KEEP, JOB_DONE, JOB_RETRY };
 
 struct job_step {
-    enum job_step_kind kind; /* 0: none */
-    uint64_t number, token;  /* KEEP, DONE, RETRY: which job. PUT: `number` is of the new one, and up to `last` of the head; 0: the next */
-    uint64_t after_ms;       /* PUT, RETRY: delay; TAKE, KEEP: lease. At most DICT_EXPIRE_MS_MAX */
-    bool unused;             /* RETRY: this attempt does not count */
-    struct dict_value value; /* PUT */
+    enum job_step_kind kind; /* 0 if this is not a queue step. */
+    uint64_t number, token;  /* KEEP, DONE, RETRY: the job. PUT: a reserved job number, or 0 for the next free one. */
+    uint64_t after_ms;       /* PUT, RETRY: the delay. TAKE, KEEP: the lease. At most DICT_EXPIRE_MS_MAX. */
+    bool unused;             /* RETRY: do not count this attempt. */
+    struct dict_value value; /* PUT: the job's payload. */
 };
 
-/** What a step looks at, all of which stands still. */
+/** The state of the queue that a step reads. None of it may change during the step. */
 struct jobs_view {
     const struct dict *dict;
-    const uint8_t *block;  /* PUT: of the number after head.last; KEEP, DONE, RETRY: of the job; TAKE: the one whose word is the earliest */
+    const uint8_t *block;  /* The job's block. For TAKE, the block with the earliest due time. */
     struct jobs_head head;
-    uint64_t due_us;       /* the block's word (dict_due_at) */
+    uint64_t due_us;       /* The block's due time (see dict_due_at). */
     uint64_t now_us;
-    uint64_t started_us;   /* when the node began to serve the queue */
+    uint64_t started_us;   /* When the node started to serve the queue. */
 };
 
-/** What is to be stored, all of it at the same instant. */
+/** The changes that a queue step produces. They must be applied atomically. */
 struct jobs_change {
     struct dict_change block;
-    bool has_head;         /* store `head` */
+    bool has_head;         /* `head` has changed and must be stored. */
     struct jobs_head head;
-    uint64_t due_us;       /* to be stored as the block's word */
-    struct job job;        /* out: PUT: its number; TAKE: the job */
-    struct dict_long gone; /* out: DONE: the long value that the job had */
+    uint64_t due_us;       /* New due time of the block. */
+    struct job job;        /* Out: the job that TAKE returns. PUT sets only the number. */
+    struct dict_long gone; /* Out: the long value of a job that DONE removed. */
     uint8_t value[DICT_STORED_BYTES_MAX];
 };
 
-/** The queue's time. */
+/** Returns the queue's current time, which is never before head->time_us. */
 static inline uint64_t jobs_now_us(const struct jobs_head *head, uint64_t now_us)
 {
     return now_us > head->time_us ? now_us : head->time_us;
 }
 
-/** The key of a job. */
+/** Encodes a job number as a key. */
 void jobs_key(uint64_t number, uint8_t key[JOBS_KEY_BYTES]);
 
-/** The job of an entry. False: it is damaged. */
+/** Parses a dictionary entry as a job. Returns false if it is damaged. */
 MUST_CHECK bool jobs_of_entry(const struct dict_entry *entry, struct job *job);
 
-/** When it can be taken. Leases from before the start hold until workers had time to extend them. */
+/** Returns when the job can be taken. Leases granted before the server started last until workers have had time to extend them. */
 uint64_t jobs_due_us(const struct job *job, uint64_t started_us);
 
 /** Brings a job that was read from a block up to date. If the lease of its last attempt has ended, it has failed and has a new token, whether or not
@@ -94,10 +94,10 @@ struct job_counts {
 /** Adds the jobs of a block to *counts. Returns false if the block is damaged. */
 MUST_CHECK bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us, struct job_counts *counts);
 
-/** Work a step out. DICT_TIDY: only of TAKE; the block's word says too early a time. */
+/** Computes the changes of a queue step, without modifying the block. TAKE returns DICT_TIDY if the block's due time is too early. */
 MUST_CHECK enum dict_says jobs_do(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change);
 
-/** Correct the block's word. A job that was taken as often as allowed, and whose lease has ended, has failed. */
+/** Corrects the block's due time. Marks the next job as failed if the lease of its last allowed attempt has expired. */
 MUST_CHECK enum dict_says jobs_tidy(const struct jobs_view *view, struct jobs_change *change);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** SipHash-1-3 (Aumasson and Bernstein, 2012): a hash that clients cannot steer as long as they do not know the key. */
+/** SipHash-1-3 (Aumasson and Bernstein, 2012). Clients that do not know the key cannot provoke collisions. */
 #ifndef CORE_STRUCTURES_SIPHASH_H
 #define CORE_STRUCTURES_SIPHASH_H
 

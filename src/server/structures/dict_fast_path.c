@@ -18,39 +18,39 @@ _Static_assert((int)WIRE_VALUE_DATA == (int)DICT_DATA && (int)WIRE_VALUE_TEXT ==
                    (int)WIRE_STEP_ADD == (int)DICT_ADD && (int)WIRE_STEP_APPEND == (int)DICT_APPEND,
                "types and steps have the same numbers in messages and in memory");
 
-/* A dictionary or a log, as it was at the beginning of the batch. */
+/** A dictionary or log, with its header as read at the start of the batch. */
 struct place {
     struct dictionary at;
     struct dict dict;
-    struct segment_glance glance; /* of its head */
-    const uint8_t *region;        /* its bytes */
-    bool may_read, may_write;     /* the client; false also if there is none */
+    struct segment_glance glance; /* Validates the header. */
+    const uint8_t *region;        /* The region's bytes in the segment. */
+    bool may_read, may_write;     /* The client's rights. Both are false if the header could not be read. */
 };
 
-/* What is to be done with a key, and where. */
+/** Location of one request's key. */
 struct spot {
     uint64_t hash;
-    const uint8_t *block;         /* NULL: it is not known */
-    uint64_t offset;              /* of the block in the segment */
+    const uint8_t *block;         /* NULL if the lookup failed. */
+    uint64_t offset;              /* Offset of the block in the segment. */
     const uint8_t *region;
-    struct segment_glance glance; /* of the head, and of the slot's word */
+    struct segment_glance glance; /* Validates the header and the slot's word. */
 };
 
 struct batch {
     const struct executor *with;
     const struct caller *caller;
-    struct structure_time time;   /* The last reading of a clock. Later than all that the client has heard when it sent these requests */
+    struct structure_time time;   /* Latest clock reading. It is later than any reply the client saw before it sent this batch. */
     const uint8_t *time_region;   /* The region whose clock was read, or NULL. */
-    uint32_t session;             /* the last one that was touched; UINT32_MAX: none */
-    uint32_t gets, changes;       /* executed */
+    uint32_t session;             /* Session whose activity was last recorded, or UINT32_MAX. */
+    uint32_t gets, changes;       /* Number of requests executed. */
     uint64_t read_bytes, written_bytes;
-    struct dict_reads *reads;     /* of all blocks, as in struct node; NULL: no request is about a cache */
+    struct dict_reads *reads;     /* The node's read bitmaps, or NULL if no request is for a cache. */
     struct place place;
 };
 
-/* ---- looking ahead ---- */
+/* ---- lookup and prefetch ---- */
 
-/* The dictionary that a request is about. Most go to the same. */
+/** Loads the header and the client's rights for a request's region. Most requests in a batch use the same region. */
 static __attribute__((noinline)) void look_at_place(struct batch *batch, const struct wire_part *part, enum dictionary_kind kind)
 {
     const struct node *node = batch->with->node;
@@ -75,10 +75,10 @@ static __attribute__((noinline)) void look_at_place(struct batch *batch, const s
     place->may_read = !rights || rights_check(rights, false, from, to, &err) == MCOMP_OK;
     place->may_write = place->may_read && (!rights || rights_check(rights, true, from, to, &err) == MCOMP_OK);
     bool is_longest = structure_table_note(node->structures, place->dict.id, place->at.offset, place->at.length);
-    place->may_write &= is_longest || kind != DICTIONARY_LOG; /* the general way says that it is longer */
+    place->may_write &= is_longest || kind != DICTIONARY_LOG; /* The general path reports that the log has grown. */
 }
 
-/* Of a log, the head says which block is being filled. */
+/** Locates a log's current block, as given by its header. */
 static void look_at_newest_block(const struct batch *batch, struct spot *spot)
 {
     const struct place *place = &batch->place;
@@ -88,7 +88,7 @@ static void look_at_newest_block(const struct batch *batch, struct spot *spot)
     spot->block = place->region + block;
 }
 
-/* Find the block of a key, and let the processor fetch the beginning of its chain. */
+/** Finds the block of a key, and prefetches the head of its chain. */
 static void look_at_key(struct batch *batch, const struct wire_key *key, struct spot *spot)
 {
     const struct segment *segment = batch->with->node->segment;
@@ -113,7 +113,7 @@ static void look_at_key(struct batch *batch, const struct wire_key *key, struct 
     if (word / DICT_BLOCK_BYTES != place->at.offset / DICT_BLOCK_BYTES && !segment_look(segment, &spot->glance, word, DICT_WORD_BYTES))
         return;
     uint32_t block = dict_block_of(dict, slot, le32_get(place->region + dict_slot_at(slot)));
-    atomic_signal_fence(memory_order_seq_cst); /* the word is loaded once: it may change */
+    atomic_signal_fence(memory_order_seq_cst); /* The word may change, so the compiler must not load it again. */
     if (block >= dict->used)
         return;
     spot->offset = place->at.offset + dict_block_at(dict, block);
@@ -125,7 +125,7 @@ static void look_at_key(struct batch *batch, const struct wire_key *key, struct 
     dict_fetch_chain(spot->block, spot->hash);
 }
 
-/* Returns how many of the requests have a key. */
+/** Locates and prefetches the keys of the leading requests that have one. Returns the number of these requests. */
 static unsigned look_ahead(struct batch *batch, const struct request *requests, const struct wire_key *keys, unsigned count, struct spot *spots)
 {
     unsigned found = 0;
@@ -137,7 +137,7 @@ static unsigned look_ahead(struct batch *batch, const struct request *requests, 
     return found;
 }
 
-/* ---- executing. False: nothing was done, and that is for execute() ---- */
+/* ---- execution: a function that returns false has done nothing, and leaves the request to execute() ---- */
 
 static __attribute__((noinline)) bool load_clock(struct batch *batch, const struct wire_key *key, const struct spot *spot)
 {
@@ -168,11 +168,11 @@ static bool get(struct batch *batch, const struct request *request, const struct
     if (!segment_look(segment, &spot->glance, spot->offset, DICT_BLOCK_BYTES))
         return false;
     enum dict_says says = dict_get(spot->block, spot->hash, key->key, key->key_bytes, 0, &entry);
-    if (says == DICT_DAMAGED || (says == DICT_DONE && entry.value.type >= DICT_LIMIT)) /* or it is long */
+    if (says == DICT_DAMAGED || (says == DICT_DONE && entry.value.type >= DICT_LIMIT)) /* A limiter or a long value. */
         return false;
     if (says == DICT_DONE)
         found = (struct wire_found){(enum wire_value_type)entry.value.type, entry.value.bytes, entry.value.data, entry.version, 0};
-    if (says == DICT_DONE && entry.end_ms) { /* most need no clock */
+    if (says == DICT_DONE && entry.end_ms) { /* Most entries never expire, and need no clock. */
         if (!read_clock(batch, key, spot))
             return false;
         uint64_t now_ms = batch->time.now_us / 1000;
@@ -182,7 +182,7 @@ static bool get(struct batch *batch, const struct request *request, const struct
     uint8_t *end = wire_put_key_found(*out, request->body, key->id_bytes, says == DICT_DONE ? &found : NULL);
     if (!segment_stood_still(segment, &spot->glance))
         return false;
-    if (__builtin_expect(batch->reads && says == DICT_DONE, 0)) /* it does no harm if this one is in no cache */
+    if (__builtin_expect(batch->reads && says == DICT_DONE, 0)) /* Marking an entry that is not in a cache is harmless. */
         dict_note_read(&batch->reads[spot->offset / DICT_BLOCK_BYTES], spot->block, entry.key);
     batch->gets++;
     batch->read_bytes += (uint64_t)(end - *out);
@@ -190,7 +190,7 @@ static bool get(struct batch *batch, const struct request *request, const struct
     return true;
 }
 
-/* Work the step out, and store and record it. The block stands still. */
+/** Evaluates a put or add, stores the changes and records the result. The block must be locked. */
 static bool change(const struct batch *batch, const struct segment_short *change, const struct wire_key *key, const struct spot *spot, uint8_t *record)
 {
     const struct dict_step step = {.kind = (enum dict_step_kind)key->kind, .key = key->key, .key_bytes = key->key_bytes, .hash = spot->hash,
@@ -198,7 +198,7 @@ static bool change(const struct batch *batch, const struct segment_short *change
     struct step_store stores[SHORT_STORES_MAX];
     struct dict_change made;
     struct dict_answer answer;
-    if (!segment_stood_still(change->segment, &spot->glance) || /* else the key may be in another block by now */
+    if (!segment_stood_still(change->segment, &spot->glance) || /* The key may have moved to another block. */
         dict_do(spot->block, &step, batch->time.now_us, &made, &answer) != DICT_DONE || answer.gone.id)
         return false;
     for (uint32_t i = 0; i < made.store_count; i++)
@@ -214,7 +214,7 @@ static bool append(const struct batch *batch, const struct segment_short *change
     const struct dict_value value = {(enum dict_type)key->value_type, key->value_bytes, key->value};
     struct step_store stores[SHORT_STORES_MAX];
     struct events_change made;
-    if (!segment_stood_still(change->segment, &spot->glance) || /* else the log may have gone on in another block */
+    if (!segment_stood_still(change->segment, &spot->glance) || /* The log may have advanced to another block. */
         events_append(spot->block, &value, batch->time.now_us / 1000, &made) != DICT_DONE)
         return false;
     uint32_t count = 0;
@@ -260,7 +260,7 @@ static bool put_add_or_append(struct batch *batch, const struct request *request
     return true;
 }
 
-/* Counts as execute() does. */
+/** Updates the same statistics as execute(). */
 static void count_all(const struct batch *batch)
 {
     const struct executor *with = batch->with;
@@ -286,7 +286,7 @@ unsigned dict_fast_path_execute(const struct executor *with, const struct reques
         return 0;
     MC_ASSERT(count <= DICT_FAST_PATH_MAX);
     count = look_ahead(&batch, requests, keys, count, spots);
-    if (node->journal || node->oplog) /* they only need the bytes to be fetched */
+    if (node->journal || node->oplog) /* Such nodes use the fast path only for prefetching. */
         count = 0;
     uint8_t *out = reply->at;
     unsigned done = 0;

@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The short way of gets, puts and adds, which are most of the requests about dictionaries, and of appends to logs.
+/** Fast path for dictionary gets, puts and adds, which are the most frequent requests on structures, and for log appends.
  *
- *  It executes what has the usual form, is allowed, and meets nothing in its way. All else is left to execute(), with nothing done. What both do is the same:
- *  src/core/structures works it out.
+ *  It executes only requests that have the usual form, are permitted, and meet no conflict. It leaves all others untouched for execute(). Both paths use the
+ *  logic in src/core/structures, so the results are the same.
  *
- *  The head of the dictionary and the table are looked at once for all requests of a batch. As long as their stripes stand still, that is what they say: so a
- *  get takes no permit, and a change only that of its block. And while the next requests are looked at, the processor fetches what they will touch, which
- *  takes longer at random addresses than all else. */
+ *  The region's header and table are read once per batch and validated by the sequence numbers of their stripes. So a get takes no permit, and a change
+ *  takes only that of its block. The data of later requests is prefetched, because cache misses dominate the cost. */
 #ifndef SERVER_STRUCTURES_DICT_FAST_PATH_H
 #define SERVER_STRUCTURES_DICT_FAST_PATH_H
 
@@ -15,8 +14,8 @@
 
 #define DICT_FAST_PATH_MAX 32u
 
-/** Execute the requests at the front of up to DICT_FAST_PATH_MAX, of which those that are one of `keys` have has_key. The first has, the caller is greeted,
- *  and its rights are new. Returns how many were executed. The replies end at reply->at. */
+/** Executes as many leading requests as the fast path can handle, and returns their number. `count` is at most DICT_FAST_PATH_MAX. keys[i] is valid if
+ *  requests[i].has_key, which must hold for the first. The client must have sent Hello, and its rights must be current. Advances reply->at past the replies. */
 unsigned dict_fast_path_execute(const struct executor *with, const struct request *requests, const struct wire_key *keys, unsigned count, struct reply *reply);
 
 #endif

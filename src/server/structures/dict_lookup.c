@@ -11,7 +11,7 @@
 #include "server/structures/structure_table.h"
 
 #define US_PER_MS 1000u
-#define ROOM_ATTEMPTS 16u   /* each gives about half of what is missing in a full region */
+#define ROOM_ATTEMPTS 16u   /* In a nearly full region, each attempt frees about half of the missing space. */
 
 void dict_lookup_damaged(const struct executor *with, uint64_t offset, struct err *err)
 {
@@ -63,7 +63,7 @@ enum segment_outcome dict_lookup_find(struct dict_lookup *spot)
     spot->slot = dict_slot(&spot->dict, spot->hash);
     if (structure_find_block((struct structure_source){copy_source_read, &source}, &spot->dict, spot->hash, &spot->block) != STRUCTURE_DAMAGED)
         return source.outcome;
-    outcome = read_head(spot); /* the block may have got its first entries since the head was read */
+    outcome = read_head(spot); /* The block may have come into use since the header was read. */
     if (outcome != SEGMENT_DONE || spot->block < spot->dict.used)
         return outcome;
     dict_lookup_damaged(with, spot->at->offset + dict_slot_at(spot->slot), spot->err);
@@ -75,7 +75,7 @@ const uint8_t *dict_lookup_look(struct dict_lookup *spot, const uint8_t *bytes)
     const uint8_t *region = bytes + spot->at->offset;
     struct dict *dict = &spot->dict;
     uint32_t slot = spot->slot, slots = dict->slots;
-    if (memcmp(region, spot->head, sizeof spot->head) != 0) { /* nearly always it says the same */
+    if (memcmp(region, spot->head, sizeof spot->head) != 0) { /* The header rarely changes. */
         memcpy(spot->head, region, sizeof spot->head);
         if (dict_lookup_take_head(spot->at, region, dict, spot->err) != MCOMP_OK)
             return NULL;
@@ -92,20 +92,20 @@ uint32_t dict_lookup_spans(const struct dict_lookup *spot, struct step_span *spa
     return 2;
 }
 
-/* ---- making room ---- */
+/* ---- freeing space ---- */
 
 struct making {
     struct dict_lookup *spot;
-    struct dict dict;      /* when the other block was chosen */
-    uint32_t to;           /* that block */
-    uint32_t used;         /* to be stored in the head */
-    uint64_t due_us;       /* of a queue: the other block's word */
+    struct dict dict;      /* The header at the time the target block was chosen. */
+    uint32_t to;           /* The target block. */
+    uint32_t used;         /* New count of used blocks for the header. */
+    uint64_t due_us;       /* For a queue, the new due time of the target block. */
     const struct dict_planned *others;
     uint32_t other_count;
     enum dict_says says;
-    bool overlooked;       /* a block that may have room could not be seen. Workers see all */
+    bool overlooked;       /* A candidate block could not be read. Never happens on a worker. */
     struct dict_room room;
-    struct long_garbage gone; /* long values whose pieces are left out */
+    struct long_garbage gone; /* Unreferenced long values, whose pieces are discarded. */
 };
 
 static bool look_at_other(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
@@ -126,7 +126,7 @@ static enum step_says run_room(struct segment_step *step, const uint8_t *bytes)
     const struct dict *dict = &spot->dict;
     const uint8_t *region = bytes + spot->at->offset, *from = dict_lookup_look(spot, bytes);
     if (!from || dict->used != making->dict.used)
-        return STEP_NOTHING; /* look again */
+        return STEP_NOTHING; /* The lookup is out of date, so the caller retries. */
     const struct dict_full full = {spot->block, from, making->to, making->to == DICT_NO_BLOCK ? NULL : region + dict_block_at(dict, making->to),
                                    region + DICT_TABLE_AT, spot->entry_bytes, making->others, making->other_count, making->gone.id, making->gone.count,
                                    cache_reads_of(spot->with->node, dict, (uint64_t)(from - bytes)), long_is_claimed};
@@ -140,7 +140,7 @@ static enum step_says run_room(struct segment_step *step, const uint8_t *bytes)
     step->store[step->store_count++] = (struct step_store){(uint64_t)(full.to_block - bytes), room->to_bytes, room->to};
     step->store[step->store_count++] = (struct step_store){spot->at->offset + dict_slot_at(room->slot), room->words * DICT_WORD_BYTES, room->word};
     step->store[step->store_count++] = (struct step_store){spot->at->offset + DICT_USED_AT, DICT_USED_BYTES, &making->used};
-    if (dict->attempts) { /* that of the full block stays: it may say too early a time */
+    if (dict->attempts) { /* The full block keeps its due time, which is allowed to be too early. */
         uint64_t here_us = le64_get(region + dict_due_at(dict, spot->block)), there_us = le64_get(region + dict_due_at(dict, making->to));
         making->due_us = there_us == 0 || (here_us != 0 && here_us < there_us) ? here_us : there_us;
         step->store[step->store_count++] = (struct step_store){spot->at->offset + dict_due_at(dict, making->to), sizeof making->due_us, &making->due_us};
@@ -150,7 +150,7 @@ static enum step_says run_room(struct segment_step *step, const uint8_t *bytes)
 _Static_assert(2 * DICT_BLOCK_BYTES + DICT_MOVED_SLOTS_MAX * DICT_WORD_BYTES + DICT_USED_BYTES + 8 <= DICTIONARY_MESSAGE_BYTES_MIN,
                "all of it fits into one record");
 
-/** Find out which pieces are left out. */
+/** Collects the unreferenced long values that have pieces in either block. */
 static enum segment_outcome look_for_gone(struct making *making)
 {
     const struct dict_lookup *spot = making->spot;

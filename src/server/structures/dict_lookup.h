@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The block of a key in the segment, for dictionary.c and job_queue.c. */
+/** Finds the block of a key in the segment, and frees space in it when it is full. */
 #ifndef SERVER_STRUCTURES_DICT_LOOKUP_H
 #define SERVER_STRUCTURES_DICT_LOOKUP_H
 
@@ -34,26 +34,26 @@ static inline const uint8_t *optimistic_source_read(void *self, uint64_t offset,
     return segment_look(source->segment, source->seen, source->offset + offset, length);
 }
 
-/** Where a key is, and what a step has found out about it. */
+/** State of the lookup of one key or piece. */
 struct dict_lookup {
     const struct executor *with;
     const struct dictionary *at;
     struct err *err;
     uint64_t now_us;
-    const uint8_t *key;    /* NULL: it is about a piece */
+    const uint8_t *key;    /* NULL to look up `piece` instead. */
     uint32_t key_bytes;
     const struct dict_piece *piece;
-    bool is_owner;         /* of the piece: the block of the entry that has its value is wanted */
-    uint32_t entry_bytes;  /* most bytes of key and value that the step stores */
-    /* out */
-    uint8_t head[DICT_HEAD_BYTES]; /* of the region, as it was a moment ago, … */
-    struct dict dict;      /* … and what it says */
-    uint64_t hash;         /* of the key */
-    uint32_t slot, block;  /* where it was a moment ago */
-    bool moved;            /* it is elsewhere by now */
-    bool is_full;          /* set by the step: the block has no room */
-    bool is_hopeless;      /* and none can be made */
-    uint32_t attempts;     /* to make some */
+    bool is_owner;         /* Look up the entry that owns the piece, not the piece itself. */
+    uint32_t entry_bytes;  /* Maximum size of the key and value that the step stores. */
+    /* Results: */
+    uint8_t head[DICT_HEAD_BYTES]; /* The region's header as last read. */
+    struct dict dict;      /* The parsed header. */
+    uint64_t hash;         /* Hash of the key. */
+    uint32_t slot, block;  /* Location of the key when it was last looked up. */
+    bool moved;            /* The key has moved since the lookup. */
+    bool is_full;          /* Set by the step if the block has no space. */
+    bool is_hopeless;      /* No space can be freed. */
+    uint32_t attempts;     /* Number of attempts to free space. */
 };
 
 /** Initializes the lookup for a step, and clears *err. The caller sets now_us, and for a job also the key. */
@@ -70,19 +70,19 @@ static inline void dict_lookup_init(struct dict_lookup *spot, const struct execu
     err->code = MCOMP_OK;
 }
 
-/** Set *err: the bytes from there on are damaged. */
+/** Sets *err to DATA_LOSS for damaged bytes at this segment offset. */
 void dict_lookup_damaged(const struct executor *with, uint64_t offset, struct err *err);
 
-/** The head of the region, from its bytes. */
+/** Parses a region's header, and checks that its id and kind match `at`. */
 MUST_CHECK enum mcomp_status dict_lookup_take_head(const struct dictionary *at, const uint8_t *head, struct dict *dict, struct err *err);
 
-/** Find the block of the key. */
+/** Looks up the key's block. The result may be out of date by the time the block is locked. */
 MUST_CHECK enum segment_outcome dict_lookup_find(struct dict_lookup *spot);
 
-/** The block, whose bytes stand still. NULL: do nothing; it has moved, or *spot->err says why. */
+/** Returns the key's block within the segment's `bytes`. The step's spans must be locked. Returns NULL if the key has moved or the lookup's `err` was set. */
 MUST_CHECK const uint8_t *dict_lookup_look(struct dict_lookup *spot, const uint8_t *bytes);
 
-/** If it is a cache: an entry was read, whose key lies there in the block. */
+/** Records that an entry of a cache was read. `key` points to its key in the block. Does nothing for other dictionaries. */
 static inline void dict_lookup_note_read(const struct dict_lookup *spot, const uint8_t *block, const uint8_t *key)
 {
     struct dict_reads *reads = cache_reads_of(spot->with->node, &spot->dict, spot->at->offset + dict_block_at(&spot->dict, spot->block));
@@ -90,12 +90,12 @@ static inline void dict_lookup_note_read(const struct dict_lookup *spot, const u
         dict_note_read(reads, block, key);
 }
 
-/** The spans of a step there: the word of the slot, and the block. Returns how many. */
+/** Fills in the spans that a step must lock: the slot's word and the block. Returns their number. */
 uint32_t dict_lookup_spans(const struct dict_lookup *spot, struct step_span *span, bool write);
 
-/** Make room in the block that was full. It is a transaction of its own, and changes no entry. The table stands still meanwhile. */
+/** Frees space in the key's block. This is a separate transaction that locks the slot table and changes no value. */
 MUST_CHECK enum segment_outcome dict_lookup_make_room(struct dict_lookup *spot);
-/** The same for several entries at once: that of the spot, and others. */
+/** Like dict_lookup_make_room(), but also frees space for `count` other entries. */
 MUST_CHECK enum segment_outcome dict_lookup_make_room_for(struct dict_lookup *spot, const struct dict_planned *others, uint32_t count);
 
 #endif

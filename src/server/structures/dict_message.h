@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What requests about dictionaries and queues have in common: checks, and values in messages. In op_dict.c, unless said otherwise. */
+/** Validation and message helpers shared by the requests on structures. They are defined in op_dict.c unless noted. */
 #ifndef SERVER_STRUCTURES_DICT_MESSAGE_H
 #define SERVER_STRUCTURES_DICT_MESSAGE_H
 
@@ -9,13 +9,14 @@
 MUST_CHECK enum mcomp_status dict_check_part(const struct node *node, const Mcomp__V1__Part *part, struct err *err);
 MUST_CHECK enum mcomp_status dict_check_key(const ProtobufCBinaryData *key, struct err *err);
 
+/** Converts a validated Part message to a region of this node's segment. */
 struct dictionary dict_place(const struct node *node, const Mcomp__V1__Part *part);
 
-/** The reply when nothing was done. err: why, if outcome is UNDONE. */
+/** Finishes a request that was not executed. Replies with `err` if the outcome is UNDONE, and otherwise defers the request. */
 enum executed dict_not_done(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
                             const struct err *err);
 
-/** reply_put() of a scan, whose bytes count as read by the client, and which may have long values. Workers. */
+/** Like reply_put(), for the result of a scan. Enlarges the reply for long values, and counts its bytes as read by the client. Workers only. */
 enum executed dict_put_scanned(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
                                void *result);
 
@@ -33,24 +34,25 @@ MUST_CHECK enum mcomp_status step_parse(const struct node *node, const Mcomp__V1
 /** Returns true if the step's result may contain an entry or a job. */
 bool step_returns_value(const Mcomp__V1__Step *message);
 
-/** For each entry of some blocks, from the slot *from on, which becomes that of the next call; 0: that was all. False from visit(): out of memory.
- *  only_keys: long values are not read, and `visit` must not look at values. */
+/** Callback for dict_scan(). Returns false if it runs out of memory. */
 typedef bool dict_visit_entry(void *arg, const struct dict_entry *entry);
+/** Visits the entries of some blocks, starting at the cursor *from. Sets *from to the next cursor, or to 0 at the end. With only_keys, long values are not
+ *  loaded and `visit` must not use values. */
 MUST_CHECK enum segment_outcome dict_scan(const struct executor *with, const struct dictionary *at, uint64_t now_ms, uint64_t *from, bool only_keys,
                                           dict_visit_entry *visit, void *arg, struct err *err);
-#define DICT_SCAN_REPLY_BYTES (192u << 10) /* which is enough for what one call visits: in a message, an entry takes at most a quarter more than in the block */
+#define DICT_SCAN_REPLY_BYTES (192u << 10) /* Enough for one dict_scan(): an entry is at most a quarter larger in a message than in its block. */
 
-/** Messages that a scan has found; zeroed: none. */
+/** Growable array of the messages that a scan has collected. All zeros is an empty array. */
 struct dict_list {
-    void **message; /* of the arena */
+    void **message; /* Allocated in the arena. */
     size_t count, room;
 };
-/** message: NULL, out of memory. False: that. */
+/** Appends a message. Returns false if memory runs out or `message` is NULL. */
 bool dict_list_add(struct arena *arena, struct dict_list *list, void *message);
 
 /* In op_jobs.c. */
 
-/** Check a step on a queue, and take it from the message; all is borrowed. UNIMPLEMENTED: it is none. */
+/** Validates a queue step and converts it. Its value points into the message. Returns UNIMPLEMENTED for any other step. */
 MUST_CHECK enum mcomp_status jobs_take_step(const Mcomp__V1__Step *from, struct job_step *step, struct err *err);
 
 #endif

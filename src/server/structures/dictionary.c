@@ -15,7 +15,7 @@
 #define US_PER_MS 1000u
 #define RUN_SLOTS_MAX 1024u
 
-/* ---- the head ---- */
+/* ---- the header ---- */
 
 enum segment_outcome dictionary_read(const struct executor *with, const struct dictionary *at, struct dict *dict, struct err *err)
 {
@@ -29,7 +29,7 @@ enum segment_outcome dictionary_read(const struct executor *with, const struct d
     return SEGMENT_DONE;
 }
 
-/* at->kind says of what. options: of a dictionary; attempts: of a queue. */
+/** Creates a structure of the kind at->kind. `options` applies to a dictionary, and `attempts` to a queue. */
 static enum segment_outcome make(const struct executor *with, const struct dictionary *at, const struct dict_options *options, uint32_t attempts,
                                  struct err *err)
 {
@@ -39,7 +39,7 @@ static enum segment_outcome make(const struct executor *with, const struct dicti
     uint64_t id = at->id, address = node->base + at->offset;
     struct lane_view view;
     while (id == 0)
-        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id); /* so short a request never fails once the machine has started */
+        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id); /* Such a short request cannot fail after boot. */
     bool has_room = at->kind == DICTIONARY_LOG ? dict_make_log_head(head, at->length, at->offset, id) :
                     attempts ? dict_make_queue_head(head, at->length, at->offset, id, attempts) : dict_make_head(head, at->length, at->offset, id, options);
     if (!has_room) {
@@ -109,10 +109,10 @@ enum segment_outcome dictionary_prepare_for(const struct executor *with, const s
 
 /* ---- one block ---- */
 
-/* What is done with the block of a key, while that, the head and the word of its slot stand still. */
+/** State of a get or a change of one key. */
 struct doing {
     struct dict_lookup spot;
-    struct dictionary_value *value; /* of a read */
+    struct dictionary_value *value; /* For a get, like `found`. */
     bool *found;
     struct step *step;              /* For a change, like the next two. */
     struct step_txn *txn;
@@ -173,7 +173,7 @@ static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
 }
 _Static_assert(DICT_STORES_MAX <= STEP_STORES_MAX, "all stores of a dictionary fit");
 
-/* Get without permits, as most gets can. False: a writer stores there, or it is no plain case: look with permits. */
+/** Tries an optimistic read, without permits. Returns false if a writer interfered or anything is unusual; the caller then reads with permits. */
 static bool get_at_a_glance(struct doing *doing)
 {
     struct dict_lookup *spot = &doing->spot;
@@ -205,7 +205,7 @@ static bool get_at_a_glance(struct doing *doing)
         dict_lookup_note_read(spot, bytes, value->entry.key);
     value->entry.value.data = value->bytes;
     *doing->found = says == DICT_DONE;
-    if (says == DICT_DONE && value->entry.end_ms != 0) { /* most need no clock */
+    if (says == DICT_DONE && value->entry.end_ms != 0) { /* Most entries never expire, and need no clock. */
         structure_table_note(spot->with->node->structures, dict->id, spot->at->offset, spot->at->length);
         value->time = structure_time_of(&clock);
         *doing->found = value->entry.end_ms > value->time.now_us / US_PER_MS;
@@ -213,7 +213,7 @@ static bool get_at_a_glance(struct doing *doing)
     return true;
 }
 
-/* head and word are read, and the block is read or written. */
+/** Sets up a segment step that reads the header and the slot's word, and reads or writes the block. */
 static void make_step(struct segment_step *step, struct doing *doing, bool write)
 {
     step->span[0] = (struct step_span){doing->spot.at->offset, DICT_HEAD_BYTES, false};
@@ -224,7 +224,7 @@ static void make_step(struct segment_step *step, struct doing *doing, bool write
     step->arg = doing;
 }
 
-/* Of what a get has read. */
+/** Returns the journal position of the last change to the data that a get has read. */
 static uint64_t last_record(struct doing *doing)
 {
     struct segment_step step;
@@ -319,9 +319,9 @@ enum segment_outcome dictionary_execute(const struct executor *with, struct step
     return step_retry_loop(with, (struct step_callbacks){find_block, attempt_change, free_space}, &doing);
 }
 
-/* ---- all entries ---- */
+/* ---- scanning ---- */
 
-/* Copy words of the table, and the beginning of a block, as they are at one instant. */
+/** Atomically reads the run's words of the table and the first block_bytes of a block. */
 static enum segment_outcome read_both(const struct executor *with, const struct dictionary *at, const struct dictionary_run *run, uint32_t block,
                                       uint32_t block_bytes, uint8_t *answer)
 {
@@ -335,7 +335,7 @@ static enum segment_outcome read_both(const struct executor *with, const struct 
     return segment_execute(node->segment, with->writer, NULL, &both, &view, with->may_sleep);
 }
 
-/* Shorten the run to the slots whose words name the same block as the first. Returns that. */
+/** Shortens the run to the slots that map to the same block as its first slot, and returns that block. */
 static uint32_t take_run(struct dictionary_run *run, const uint8_t *words)
 {
     uint32_t slot = run->slot, block = dict_block_of(&run->dict, slot, le32_get(words));
@@ -359,13 +359,13 @@ enum segment_outcome dictionary_read_run(const struct executor *with, const stru
         return outcome;
     uint32_t block = take_run(run, words), bytes = DICT_BLOCK_HEAD_BYTES;
     uint8_t *answer = words;
-    while (block < run->dict.used) { /* until as many bytes were read as there are */
+    while (block < run->dict.used) { /* Repeat until the copy covers all used bytes of the block. */
         uint32_t words_bytes = (run->until - run->slot) * DICT_WORD_BYTES;
         outcome = read_both(with, at, run, block, bytes, answer);
         if (outcome != SEGMENT_DONE)
             return outcome;
         if (take_run(run, answer) != block)
-            return dictionary_read_run(with, at, run, err); /* the slot has moved meanwhile */
+            return dictionary_read_run(with, at, run, err); /* The slot has moved meanwhile. */
         if (!dict_count(answer + words_bytes, &counts))
             break;
         if (counts.entries == 0)

@@ -10,10 +10,10 @@
 #include "storage/segment/changes/journaled.h"
 
 #define US_PER_MS 1000u
-#define READ_BYTES 65536u /* of entries that are read at once, … */
-#define READ_ENTRIES 4096u /* … so that each answer is short enough for an I/O thread */
-#define ROUNDS_MAX 1000u  /* looks at a log that others append to meanwhile. After so many, it is damaged */
-#define ROUNDS_AT_ONCE 4u /* on an I/O thread */
+#define READ_BYTES 65536u /* Maximum bytes per read. */
+#define READ_ENTRIES 4096u /* Maximum entries per read, so that an I/O thread can build the reply. */
+#define ROUNDS_MAX 1000u  /* Attempts to read a log that keeps changing, before it is considered damaged. */
+#define ROUNDS_AT_ONCE 4u /* Attempts on an I/O thread before a worker takes over. */
 
 static uint64_t place_of(const struct dict_lookup *spot, uint32_t block)
 {
@@ -32,7 +32,7 @@ static enum segment_outcome say_longer(const struct dict_lookup *spot)
     return SEGMENT_UNDONE;
 }
 
-/* A log is never full, so no program would look whether its region was lengthened. Therefore those are refused that know a shorter one than others. */
+/** A log never becomes full, so its clients would never notice that the region has grown. Therefore a request with an outdated length is refused. */
 enum segment_outcome event_log_find(struct dict_lookup *spot)
 {
     const struct executor *with = spot->with;
@@ -75,7 +75,7 @@ static enum step_says run_append(struct segment_step *step, const uint8_t *bytes
         return STEP_NOTHING;
     enum dict_says says = events_append(bytes + place, &appending->txn->steps->dict.value, appending->now_ms, change);
     appending->is_full = says == DICT_NO_ROOM;
-    if (says == DICT_DAMAGED || says == DICT_REFUSED) /* the head names this block, so the log has not gone on */
+    if (says == DICT_DAMAGED || says == DICT_REFUSED) /* The current block must not be closed. */
         (void)say_damaged(&appending->spot, appending->spot.dict.current);
     if (says != DICT_DONE)
         return STEP_NOTHING;
@@ -101,7 +101,7 @@ static enum segment_outcome attempt_append(void *arg, enum step_retry *retry)
     return outcome;
 }
 
-/* The log goes on in the next block. */
+/** State of the transaction that advances a log to its next block. */
 struct turning {
     struct dict_lookup *spot;
     struct events_ring ring;
@@ -126,7 +126,7 @@ static enum step_says run_turn(struct segment_step *step, const uint8_t *bytes)
     return STEP_DONE;
 }
 
-/* Before entries are overwritten, a program has to look up how long the region is, if regions have changed since that was done. */
+/** If any region has changed, a client must look up this region's length again before entries are overwritten. */
 enum segment_outcome event_log_go_on(struct dict_lookup *spot)
 {
     const struct executor *with = spot->with;
@@ -174,7 +174,7 @@ static bool look_at_block(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEA
     return segment_read(spot->with->node->segment, place_of(spot, block), DICT_BLOCK_HEAD_BYTES, head, spot->with->may_sleep) == SEGMENT_DONE;
 }
 
-/* What the block says that is being filled. UNDONE without an error: the log has gone on meanwhile. */
+/** Reads the header of the current block. Returns UNDONE without an error if the log has advanced meanwhile. */
 static enum segment_outcome read_newest(struct dict_lookup *spot, struct events_block *newest)
 {
     struct copy_source source = {spot->with, spot->at->offset, SEGMENT_DONE};
@@ -192,14 +192,14 @@ static enum segment_outcome no_memory(const struct dict_lookup *spot)
     return SEGMENT_UNDONE;
 }
 
-/* The later of this one, and of the last record of what was read in a block. */
+/** Returns the later of `position` and the journal position of the block's last change. */
 static uint64_t last_record(const struct dict_lookup *spot, uint32_t block, uint64_t position)
 {
     uint64_t seen = spot->with->node->journal ? segment_journal_seen(spot->with->node->segment, place_of(spot, block), DICT_BLOCK_BYTES) : 0;
     return seen > position ? seen : position;
 }
 
-/* Copy entries of a block without permits, as nearly always works. False: look with them. */
+/** Copies entries of a block optimistically, which nearly always works. Returns false if the caller must read with permits. */
 static bool select_at_a_glance(const struct dict_lookup *spot, uint32_t block, uint64_t number, uint32_t entries, struct events_run *run, uint8_t **copy)
 {
     const struct segment *segment = spot->with->node->segment;
@@ -230,7 +230,7 @@ static enum segment_outcome select_entries(const struct dict_lookup *spot, uint3
     return SEGMENT_DONE;
 }
 
-/* One look at the log. UNDONE without an error: others have appended so much meanwhile that it makes no sense. */
+/** Makes one attempt to read the entries. Returns UNDONE without an error if concurrent appends invalidated it. */
 static enum segment_outcome try_to_read(struct dict_lookup *spot, struct event_log_reading *reading)
 {
     uint64_t number = reading->after + 1;
@@ -246,7 +246,7 @@ static enum segment_outcome try_to_read(struct dict_lookup *spot, struct event_l
         return outcome;
     if (run.entries == 0)
         return SEGMENT_UNDONE;
-    if (run.number != number) { /* it is gone, but only if the log has not gone on meanwhile, are those after it gone, too */
+    if (run.number != number) { /* The entry was overwritten. The run starts at the oldest entry only if the log has not advanced meanwhile. */
         struct dict_lookup now = *spot;
         outcome = event_log_find(&now);
         if (outcome != SEGMENT_DONE || memcmp(now.head, spot->head, sizeof now.head) != 0)
@@ -289,7 +289,7 @@ static enum segment_outcome verify_position(struct dict_lookup *spot, struct eve
     return SEGMENT_UNDONE;
 }
 
-/* As try_to_read(), but there may be nothing to read. */
+/** Makes one attempt to read and verify the entries after reading->after, of which there may be none. */
 static enum segment_outcome look_for_entries(struct dict_lookup *spot, void *arg)
 {
     struct event_log_reading *reading = arg;
@@ -327,7 +327,7 @@ static enum segment_outcome look_at_ends(struct dict_lookup *spot, void *arg)
     return status == STRUCTURE_OK ? SEGMENT_DONE : say_damaged(spot, events_oldest_block(&spot->dict));
 }
 
-/* Look until what was seen makes sense. The function returns UNDONE without an error if the log has gone on meanwhile. */
+/** Repeats an attempt until it sees a consistent log. The attempt returns UNDONE without an error if the log has advanced meanwhile. */
 static enum segment_outcome look_again_and_again(struct dict_lookup *spot, enum segment_outcome (*look)(struct dict_lookup *spot, void *arg), void *arg)
 {
     spot->err->code = MCOMP_OK;

@@ -8,8 +8,8 @@
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_table.h"
 
-#define DUE_BYTES 8u        /* the word of a block */
-#define DUES_READ_MAX 1024u /* words that are read at once */
+#define DUE_BYTES 8u        /* Size of a block's due time. */
+#define DUES_READ_MAX 1024u /* Number of due times read at once. */
 #define HEAD_BYTES (JOBS_HEAD_AT + sizeof(struct jobs_head))
 
 uint64_t job_queue_started_us(const struct node *node, const struct structure_time *time)
@@ -28,15 +28,15 @@ static enum segment_outcome read_head(const struct executor *with, const struct 
 
 /* ---- one step ---- */
 
-/* What is done while the head, a block and its words stand still. */
+/** State of one step on a queue. */
 struct doing {
     struct dict_lookup spot;
     struct step_txn *txn;
     struct step *step;
     uint8_t key[JOBS_KEY_BYTES];
-    uint64_t number;         /* PUT: of the new job */
-    uint64_t due_us;         /* TAKE: the block's word; 0: there is no block with a job */
-    uint64_t others_due_us;  /* the earliest word of the others; 0: none has a job */
+    uint64_t number;         /* Number of the job, except for TAKE. */
+    uint64_t due_us;         /* TAKE: due time of the chosen block, or 0 if no job is due. */
+    uint64_t others_due_us;  /* TAKE: earliest due time of the other blocks, or 0 if they have no jobs. */
     bool is_untidy;
     struct jobs_change change;
 };
@@ -46,7 +46,7 @@ static bool is_take(const struct doing *doing)
     return doing->step->job.kind == JOB_TAKE;
 }
 
-/* NULL: do nothing. */
+/** Fills in the view from the locked bytes and returns the block. Returns NULL if the lookup is out of date or an error was set. */
 static const uint8_t *look(struct doing *doing, const uint8_t *bytes, struct jobs_view *view)
 {
     struct dict_lookup *spot = &doing->spot;
@@ -67,7 +67,7 @@ static const uint8_t *look(struct doing *doing, const uint8_t *bytes, struct job
     view->due_us = le64_get(region + dict_due_at(&spot->dict, spot->block));
     view->now_us = spot->now_us;
     view->started_us = job_queue_started_us(spot->with->node, &doing->step->time);
-    spot->moved = doing->step->job.kind == JOB_PUT && !doing->step->job.number && view->head.last + 1 != doing->number; /* another one was faster */
+    spot->moved = doing->step->job.kind == JOB_PUT && !doing->step->job.number && view->head.last + 1 != doing->number; /* Another put took this number. */
     return spot->moved ? NULL : view->block;
 }
 
@@ -85,7 +85,7 @@ static void store(const struct doing *doing, const uint8_t *bytes, const uint8_t
 }
 _Static_assert(DICT_STORES_MAX + 2 <= STEP_STORES_MAX, "all stores of a queue fit");
 
-/* False: do nothing. */
+/** Records the long values that the step involves. Returns false if the step cannot proceed yet. */
 static bool meet_long(struct doing *doing)
 {
     struct jobs_change *change = &doing->change;
@@ -158,9 +158,9 @@ static struct segment_step make_step(struct doing *doing)
     return step;
 }
 
-/* ---- which block ---- */
+/* ---- finding the block ---- */
 
-/* The block with the earliest word. */
+/** Finds the block with the earliest due time. */
 static enum segment_outcome find_earliest(struct doing *doing)
 {
     struct dict_lookup *spot = &doing->spot;
@@ -190,10 +190,10 @@ static enum segment_outcome find_earliest(struct doing *doing)
     }
     wakeup->due_us = doing->due_us;
     if (doing->due_us > time->now_us)
-        doing->due_us = 0; /* its time has not come */
+        doing->due_us = 0; /* No job is due yet. */
     if (outcome == SEGMENT_DONE && doing->due_us != 0 && time->is_stale) /* Workers that only wait do not change the queue. */
         outcome = structure_clock_save(with, spot->at, time, spot->err);
-    spot->now_us = wakeup->now_us = time->now_us; /* a job that is due here is due in the step, too: otherwise this would never end */
+    spot->now_us = wakeup->now_us = time->now_us; /* The step must use the same time, or the retries might never end. */
     return outcome;
 }
 
@@ -221,7 +221,7 @@ static enum segment_outcome find_block(void *arg)
 
 /* ---- transactions ---- */
 
-/* It is a transaction of its own, which is not remembered. */
+/** Runs jobs_tidy() on the block, in a separate transaction that no session records. */
 static enum segment_outcome tidy(struct doing *doing)
 {
     const struct executor *with = doing->spot.with;

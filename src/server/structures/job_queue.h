@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Queues of jobs in the segment: carries out what src/core/structures/jobs.h works out. Knows no message. */
+/** Executes steps on job queues in the segment, using the logic in src/core/structures/jobs.h. Does not depend on the protocol's messages. */
 #ifndef SERVER_STRUCTURES_JOB_QUEUE_H
 #define SERVER_STRUCTURES_JOB_QUEUE_H
 
@@ -8,7 +8,7 @@
 /** Executes a transaction that is one step on a job queue, freeing space if necessary. Call long_steps_do() instead if long values may be involved. */
 MUST_CHECK enum segment_outcome job_queue_execute(const struct executor *with, struct step_txn *txn, struct err *err);
 
-/** Where something is stored whenever a job can be taken earlier than before: an offset in the segment. */
+/** Returns the segment offset of the queue's header, which is written whenever a job becomes due earlier than before. */
 static inline uint64_t job_queue_place(const struct dictionary *at)
 {
     return at->offset + JOBS_HEAD_AT;

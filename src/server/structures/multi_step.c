@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The blocks of all steps are looked up first. While they stand still, the steps are worked out one after the other. Where several steps are in one block, the
- * later ones see a copy that has the changes of the earlier ones. What the steps want to have stored is stored together at the end. */
+/** The executor first looks up the blocks of all steps. With these locked, it evaluates the steps in order. If several steps use one block, the later ones
+ *  see a copy with the earlier changes. All changes are stored together at the end. */
 #include "server/structures/multi_step.h"
 
 #include <stdlib.h>
@@ -19,37 +19,37 @@ _Static_assert(EVENTS_STORES <= STORES_OF_STEP, "an append has no more");
 _Static_assert(MULTI_STEP_MAX * STORES_OF_STEP + MULTI_STEP_ITEMS_MAX <= MULTI_RANGES_MAX, "all stores fit into a redo record");
 _Static_assert(MULTI_STEP_MAX <= DICT_PLANNED_MAX, "room can be made for all steps");
 
-/* A region that steps are about. */
+/** A region that the transaction's steps use. */
 struct place {
     const struct dictionary *at;
-    struct jobs_head head; /* of a queue: as the steps so far leave it */
+    struct jobs_head head; /* For a queue: its header after the steps so far. */
     bool is_queue, is_log, has_head;
     bool stores_time;      /* A step may store a time here. */
     struct structure_time time;
-    uint64_t last;         /* number of the newest job, counting those that this transaction puts */
+    uint64_t last;         /* Number of the newest job, including those that this transaction puts. */
 };
 
-/* A block that steps are in. */
+/** A block that the transaction's steps use. */
 struct block {
     const struct place *place;
-    uint64_t offset, due_at; /* in the segment: its bytes, and its word, if it is a queue's */
-    uint32_t steps;          /* that are in it */
-    const uint8_t *now;      /* its bytes as the steps so far leave them */
-    uint8_t *copy;           /* room for them, if there are several steps; else NULL */
-    uint64_t due_us;         /* the same for the word */
-    uint64_t found_due_us;   /* what that was before */
+    uint64_t offset, due_at; /* Segment offsets of the block and, for a queue, of its due time. */
+    uint32_t steps;          /* Number of steps that use the block. */
+    const uint8_t *now;      /* The block's bytes after the steps so far. */
+    uint8_t *copy;           /* Private copy if several steps use the block, else NULL. */
+    uint64_t due_us;         /* The block's due time after the steps so far. */
+    uint64_t found_due_us;   /* The block's due time before the transaction. */
     bool is_changed;
 };
 
-/* A step. */
+/** Execution state of one step. */
 struct one {
     struct dict_lookup spot;
     struct step *step;
     struct place *place;
     struct block *block;
     uint8_t key[JOBS_KEY_BYTES];
-    uint64_t number;   /* of a new job */
-    uint32_t longer;   /* bytes by which this step has made what its block holds longer */
+    uint64_t number;   /* Number of the job. */
+    uint32_t longer;   /* Bytes by which this step has extended the block's used space. */
     union {
         struct dict_change dict;
         struct jobs_change job;
@@ -61,18 +61,18 @@ struct doing {
     const struct executor *with;
     struct step_txn *txn;
     struct err *err;
-    struct one *one;       /* as many as steps, like the next three */
+    struct one *one;       /* This array and the next three have one element per step. */
     struct place *place;
     struct block *block;
     uint8_t **copy;
     uint32_t place_count, block_count, copy_count;
-    uint64_t *sum;         /* of each add */
+    uint64_t *sum;         /* The new value of each add item. */
     struct step_span *span;
-    struct step_span *kept; /* as in struct step_wide */
+    struct step_span *kept; /* Spans that stay locked after a prepare (see struct step_wide). */
     struct step_store *store;
     uint32_t span_count, kept_count, store_count;
-    bool moved;            /* something is elsewhere by now: look it up again */
-    struct one *full;      /* there was no room for this step; NULL: there was */
+    bool moved;            /* A lookup is out of date and must be repeated. */
+    struct one *full;      /* The step that found its block full, or NULL. */
 };
 
 static bool is_job(const struct one *one)
@@ -85,7 +85,7 @@ static bool is_append(const struct one *one)
     return !is_job(one) && one->step->dict.kind == DICT_APPEND;
 }
 
-/* ---- what stands still ---- */
+/* ---- finding the blocks ---- */
 
 static struct place *place_of(struct doing *doing, const struct dictionary *at)
 {
@@ -101,7 +101,7 @@ static struct place *place_of(struct doing *doing, const struct dictionary *at)
     return place;
 }
 
-/* NULL: out of memory. */
+/** Returns the state of the step's block, adding it if it is new. Returns NULL if memory runs out. */
 static struct block *block_of(struct doing *doing, const struct one *one)
 {
     const struct dict_lookup *spot = &one->spot;
@@ -139,7 +139,7 @@ static enum segment_outcome find_one(struct doing *doing, struct one *one)
     return SEGMENT_UNDONE;
 }
 
-/* Look up the blocks of all steps. */
+/** Looks up the blocks of all steps. */
 static enum segment_outcome find_blocks(void *arg)
 {
     struct doing *doing = arg;
@@ -191,7 +191,7 @@ static void note_difference(struct step_txn *txn, uint32_t compare, const struct
     memcpy(difference->found, found, difference->bytes);
 }
 
-/* Make all compares. False: some do not hold; *failed is the first. */
+/** Evaluates all compares. Returns false if any fails, and sets *failed to the first one. */
 static bool compare(struct doing *doing, const uint8_t *bytes, uint32_t *failed)
 {
     struct step_txn *txn = doing->txn;
@@ -213,7 +213,7 @@ static void add_store(struct doing *doing, uint64_t offset, uint64_t length, con
     doing->store[doing->store_count++] = (struct step_store){offset, length, data};
 }
 
-/* Reads and adds put what they find into the answer, whose end is returned. */
+/** Evaluates the reads, writes and adds. Copies what reads and adds find into the answer, and returns the end of these bytes. */
 static uint8_t *read_and_write(struct doing *doing, const uint8_t *bytes)
 {
     const struct step_txn *txn = doing->txn;
@@ -242,17 +242,17 @@ static uint8_t *read_and_write(struct doing *doing, const uint8_t *bytes)
 
 /* ---- steps ---- */
 
-/* Where the block of a step ends. */
+/** Returns the offset after the last entry in the step's block. */
 static uint32_t end_of(const struct one *one, const uint8_t *block)
 {
     struct dict_counts counts;
     struct events_block events;
     if (is_append(one))
         return events_look(block, &events) ? events.end : DICT_BLOCK_BYTES;
-    return dict_count(block, &counts) ? counts.end : DICT_BLOCK_BYTES; /* a damaged one is found later */
+    return dict_count(block, &counts) ? counts.end : DICT_BLOCK_BYTES; /* Damage is reported later. */
 }
 
-/* The step has changed this of its block. */
+/** Queues a step's writes to its block, and applies them to the block's private copy if it has one. */
 static void change_block(struct doing *doing, struct one *one, const struct dict_store *stores, uint32_t count)
 {
     struct block *block = one->block;
@@ -271,14 +271,14 @@ static void change_block(struct doing *doing, struct one *one, const struct dict
     one->longer = block->copy ? end_of(one, block->copy) - end : 0;
 }
 
-/* False: do nothing. */
+/** Records the long values that the step involves. Returns false if the step cannot proceed yet. */
 static bool meet_long(const struct one *one, struct dict_value *value, const struct dict_long *gone)
 {
     const struct dict_lookup *spot = &one->spot;
     return !spot->dict.has_pieces || long_refs_note(&one->step->refs, spot->with->may_sleep, spot->hash, value, gone);
 }
 
-/* DICT_TIDY, also of the next one: do nothing, because of a long value. */
+/** Evaluates a queue step. Like the next function, returns DICT_TIDY if a long value keeps the step from proceeding. */
 static enum dict_says do_job(struct doing *doing, struct one *one, uint32_t *refusal)
 {
     struct block *block = one->block;
@@ -315,13 +315,13 @@ static enum dict_says do_append(struct doing *doing, struct one *one)
     struct events_change *change = &one->change.event;
     enum dict_says says = events_append(one->block->now, &one->step->dict.value, one->spot.now_us / 1000, change);
     if (says != DICT_DONE)
-        return says == DICT_REFUSED ? DICT_DAMAGED : says; /* the head names this block, so the log has not gone on */
+        return says == DICT_REFUSED ? DICT_DAMAGED : says; /* The current block must not be closed. */
     one->step->encode(one->step, &(struct dict_answer){.number = change->number}, NULL);
     change_block(doing, one, change->store, EVENTS_STORES);
     return DICT_DONE;
 }
 
-/* A further kind of structure gets a function of its own here, and in find_one(). */
+/** Evaluates one step. A new kind of structure needs a case here and in find_one(). */
 static enum step_says do_one(struct doing *doing, struct one *one, const uint8_t *bytes, uint32_t *refusal)
 {
     struct dict_lookup *spot = &one->spot;
@@ -342,7 +342,7 @@ static enum step_says do_one(struct doing *doing, struct one *one, const uint8_t
     return says == DICT_DONE ? STEP_DONE : says == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
 }
 
-/* ---- all together ---- */
+/* ---- the whole transaction ---- */
 
 static void look(struct doing *doing, const uint8_t *bytes)
 {
@@ -366,7 +366,7 @@ static int by_offset(const void *a, const void *b)
     return one < other ? -1 : one > other;
 }
 
-/* Steps in the same block may have changed the same bytes: unite their stores, which have their data in the copy. */
+/** Merges overlapping stores of steps in the same block. Their data is in the block's private copy, so it is contiguous. */
 static void unite_stores(struct doing *doing)
 {
     struct step_store *last = doing->store;
@@ -400,8 +400,8 @@ static void keep(struct doing *doing, uint64_t offset, uint64_t length, bool wri
         doing->kept[doing->kept_count++] = (struct step_span){offset, length, write};
 }
 
-/* Of a prepared transaction: what must stay as it is, or stay unseen, until the decision. Blocks are kept as a whole, since all steps and reads look at
- * whole ones. No slot of theirs can go to another block without a store here, so the table need not be kept. */
+/** Lists the ranges that a prepared transaction locks until the decision. Blocks are locked entirely, because steps and reads use entire blocks. The table
+ *  needs no lock: a slot cannot move without a write to its block. */
 static void keep_all(struct doing *doing)
 {
     const struct step_txn *txn = doing->txn;
@@ -450,7 +450,7 @@ static uint64_t store_bytes(const struct step_txn *txn)
 {
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < txn->step_count; i++)
-        if (!txn->steps[i].is_full) /* this one is refused, and its value is longer than what was checked */
+        if (!txn->steps[i].is_full) /* A step with is_full is refused, and its value's length is a placeholder. */
             bytes += step_entry_bytes(&txn->steps[i]) + MULTI_STEP_STORED_BYTES;
     for (uint32_t i = 0; i < txn->item_count; i++)
         bytes += txn_item_changes(&txn->items[i]) ? txn->items[i].length : 0;
@@ -487,7 +487,7 @@ enum segment_outcome multi_step_give_up(const struct executor *with, struct step
     return step_txn_submit(with, txn, &items);
 }
 
-/* For the step that found none, and for those before it in the same block. */
+/** Frees space for the step that found its block full, and for the earlier steps in that block. */
 static enum segment_outcome free_space(void *arg)
 {
     struct doing *doing = arg;
@@ -502,7 +502,7 @@ static enum segment_outcome free_space(void *arg)
     return dict_lookup_make_room_for(&full->spot, planned, count);
 }
 
-/* False: out of memory. */
+/** Allocates and initializes the state of all steps. Returns false if memory runs out. */
 static bool prepare(struct doing *doing)
 {
     struct step_txn *txn = doing->txn;

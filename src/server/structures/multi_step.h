@@ -1,31 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Several steps, and compares, reads, writes and adds of addresses, in one transaction, or in this node's part of one. Knows no message. A
- *  transaction that consists of one step takes a shorter way: dictionary.h, job_queue.h. */
+/** The general executor: runs a transaction with several steps, with steps and address items, or this node's part of a distributed one. See step.h. */
 #ifndef SERVER_STRUCTURES_MULTI_STEP_H
 #define SERVER_STRUCTURES_MULTI_STEP_H
 
 #include "server/structures/job_queue.h"
 
 #define MULTI_STEP_MAX 100u
-#define MULTI_STEP_ITEMS_MAX 400u    /* with them, a redo record has room for everything that the steps store */
-#define MULTI_STEP_STORED_BYTES 96u  /* most that a step stores beside its key and value */
+#define MULTI_STEP_ITEMS_MAX 400u    /* Limited so that one redo record holds these items and all stores of the steps. */
+#define MULTI_STEP_STORED_BYTES 96u  /* Maximum that a step stores in addition to its key and value. */
 
-/** Which step was refused, and why (enum dict_refusal), as one number; of a transaction with one step it is the refusal alone. It is recorded with
- *  STEP_REFUSAL. */
+/** Packs the index of a refused step and its enum dict_refusal into one number, which is recorded with the bit STEP_REFUSAL. For step 0 it equals the
+ *  refusal. */
 static inline uint32_t multi_step_refused_step(uint32_t step, uint32_t refusal)
 {
     return step << 8 | refusal;
 }
+/** Unpacks a recorded refusal: returns the enum dict_refusal, and sets *step to the step's index. */
 static inline uint32_t multi_step_refusal(uint32_t recorded, uint32_t *step)
 {
     *step = (recorded & ~STEP_REFUSAL) >> 8;
     return recorded & 0xff;
 }
 
-/** Makes room if there is none. UNDONE: for the reason in *err. */
+/** Executes or prepares the transaction, freeing space if necessary. With SEGMENT_UNDONE, *err has the reason. */
 MUST_CHECK enum segment_outcome multi_step_execute(const struct executor *with, struct step_txn *txn, struct err *err);
 
-/** A transaction that was to be prepared has met a lock, or a frozen segment, before that. It is recorded as aborted for this reason. */
+/** Records a transaction as aborted because a lock or a frozen segment kept it from being prepared. */
 MUST_CHECK enum segment_outcome multi_step_give_up(const struct executor *with, struct step_txn *txn);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Requests that open and read dictionaries; op_steps.c has those that change them, and op_jobs.c those that read queues. */
+/** The requests OpenPart, DictGet and DictScan. Changes are in op_steps.c, and JobScan is in op_jobs.c. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -13,17 +13,17 @@
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_count.h"
 
-#define SCAN_BYTES (48u << 10)       /* a DictScan ends when it has so many bytes of blocks, */
-#define SCAN_RUNS 4096u              /* or has looked at so many blocks */
+#define SCAN_BYTES (48u << 10)       /* A DictScan stops after this many bytes of blocks, */
+#define SCAN_RUNS 4096u              /* or after this many runs of slots. */
 
-/* ---- checks, also of op_steps.c ---- */
+/* ---- validation ---- */
 
 enum mcomp_status dict_check_part(const struct node *node, const Mcomp__V1__Part *part, struct err *err)
 {
     if (!part || part->length == 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the request has no part: it names the region of the dictionary, queue or log");
     enum mcomp_status code = node_check_range(node, part->address, part->length, err);
-    if (code == MCOMP_OK && part->length < DICT_CLOCK_END) /* The head and the clock are read before the length is compared with anything. */
+    if (code == MCOMP_OK && part->length < DICT_CLOCK_END) /* The header and the clock are read before any other check of the length. */
         return err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more", part->length);
     if (code == MCOMP_OK && node->max_message < DICTIONARY_MESSAGE_BYTES_MIN)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
@@ -61,7 +61,7 @@ enum mcomp_status check_dict_scan(const struct node *node, const struct wire_req
     return dict_check_part(node, request->full->dict_scan->part, err);
 }
 
-/* ---- messages, also for op_steps.c ---- */
+/* ---- replies ---- */
 
 struct dictionary dict_place(const struct node *node, const Mcomp__V1__Part *part)
 {
@@ -100,7 +100,7 @@ static enum segment_outcome refuse_to_create(const struct executor *with, const 
     return outcome == SEGMENT_DONE ? SEGMENT_UNDONE : outcome;
 }
 
-/** Read the head, and make the dictionary or queue before if that is wanted. Only that needs the right to write. */
+/** Reads the header, first creating the structure if the request asks for that. Only creation needs the right to write. */
 static enum segment_outcome open_it(const struct executor *with, const struct dictionary *at, const Mcomp__V1__OpenPart *open, bool may_create,
                                     struct dict *dict, struct err *err)
 {
@@ -148,7 +148,7 @@ uint64_t size_dict_get_reply(const struct wire_request *request)
     return REPLY_SMALL_BYTES + DICT_VALUE_BYTES_MAX;
 }
 
-/** Read the value, and make room for it in the reply. BUSY: only a worker does it. */
+/** Loads a long value and enlarges the reply for it. Returns BUSY if that requires a worker. */
 static __attribute__((noinline)) enum segment_outcome long_get(const struct executor *with, const struct dictionary *at, const Mcomp__V1__DictGet *get,
                                                                struct reply *reply, struct dictionary_value *value, bool *found, struct err *err)
 {
@@ -194,7 +194,7 @@ static void visit_one(void *arg, uint64_t hash, const struct dict_entry *entry)
 {
     struct visiting *visiting = arg;
     uint32_t slot = dict_slot(&visiting->run->dict, hash);
-    if (slot >= visiting->run->slot && slot < visiting->run->until) /* else it is told in its turn */
+    if (slot >= visiting->run->slot && slot < visiting->run->until) /* Entries of other slots are visited with their own run. */
         visiting->no_memory |= !visiting->visit(visiting->arg, entry);
 }
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** LogRead. op_steps.c executes the steps that append. */
+/** The request LogRead. Appends are steps, and are in op_steps.c. */
 #include <inttypes.h>
 
 #include "base/clock.h"
@@ -7,7 +7,7 @@
 #include "server/structures/dict_message.h"
 #include "server/structures/event_log.h"
 
-/* Errors: DATA_LOSS, RESOURCE_EXHAUSTED. */
+/** Converts the entries that were read to messages in the arena. Errors: DATA_LOSS, RESOURCE_EXHAUSTED. */
 static enum mcomp_status take_entries(struct arena *arena, const struct event_log_reading *reading, Mcomp__V1__LogReadResult *result, struct err *err)
 {
     struct event_message *messages = arena_alloc(arena, (reading->entries + 1) * sizeof *messages);
@@ -31,7 +31,7 @@ enum mcomp_status check_log_read(const struct node *node, const struct wire_requ
     return code;
 }
 
-/* The request waits for the next entry, unless its time is over. */
+/** Sets up a wait for the next entry. Returns false if the request's wait time has run out. */
 static bool has_to_wait(const struct wire_request *request, const struct event_log_reading *reading, struct wait_for *wait)
 {
     const Mcomp__V1__LogRead *read = request->full->log_read;
@@ -41,7 +41,7 @@ static bool has_to_wait(const struct wire_request *request, const struct event_l
     return now_ns < until_ns;
 }
 
-/* The answer may be long, but most are not, and those that wait need no room. */
+/** Writes the reply, enlarging the buffer only when needed. Most replies are short, and waiting requests should not hold large buffers. */
 static enum executed put_entries(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__LogReadResult *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(request->id, MCOMP__V1__RESPONSE__RESULT_LOG_READ, result);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Queues of jobs in messages: steps, jobs, JobScan. op_steps.c executes the steps. */
+/** Parses steps on job queues, and handles the request JobScan. op_steps.c executes the steps. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -75,7 +75,7 @@ struct visiting {
     bool is_damaged;
 };
 
-/** False: the entry is no job. */
+/** Parses an entry as a job and updates its phase. Returns false if the entry is damaged. */
 static bool take_job(struct visiting *visiting, const struct dict_entry *entry, struct job *job)
 {
     bool is_job = jobs_of_entry(entry, job);

@@ -27,7 +27,7 @@ static bool meets(uint64_t address, uint64_t length, const Mcomp__V1__Part *part
     return length > 0 && address < part->address + part->length && part->address < address + length;
 }
 
-/** The region of a step lies on this node, and is the same as those of the steps before it, or none of their bytes is in it. */
+/** Checks that a step's region is on this node, and is identical to or disjoint from the region of each earlier step. */
 static enum mcomp_status check_part(const struct node *node, const Mcomp__V1__Items *items, uint32_t step, struct err *err)
 {
     const Mcomp__V1__Part *part = items->steps[step]->part;
@@ -44,7 +44,7 @@ static enum mcomp_status check_part(const struct node *node, const Mcomp__V1__It
     return code;
 }
 
-/** The other items lie on this node, and do not change a structure whose steps would not see that. */
+/** Checks that the address items are on this node, and that none writes to the region of a step. */
 static enum mcomp_status check_others(const struct node *node, const struct wire_request *request, struct err *err)
 {
     const struct wire_txn *txn = request->txn;
@@ -64,7 +64,7 @@ static enum mcomp_status check_others(const struct node *node, const struct wire
     return code;
 }
 
-/** What is stored and what is answered fits into one message. */
+/** Checks that the changes and the reply each fit into one message. */
 static enum mcomp_status check_sizes(const struct node *node, const struct wire_request *request, uint64_t stored, uint64_t answer, struct err *err)
 {
     const struct wire_txn *txn = request->txn;
@@ -104,7 +104,7 @@ static enum mcomp_status check_all(const struct node *node, const struct wire_re
         stored += step_entry_bytes(&step) + MULTI_STEP_STORED_BYTES;
         answer += step.answer_bytes;
     }
-    if (appended > EVENTS_VALUE_BYTES_MAX) /* all of it has to fit into one block */
+    if (appended > EVENTS_VALUE_BYTES_MAX) /* The appended entries must fit into one block. */
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " bytes are appended to logs: a transaction takes up to %u", appended, EVENTS_VALUE_BYTES_MAX);
     if (code == MCOMP_OK)
         code = check_others(node, request, err);
@@ -146,7 +146,7 @@ uint64_t size_steps_reply(const struct wire_request *request)
     return REPLY_SMALL_BYTES + (failed > answer ? failed : answer);
 }
 
-/** The results of the steps, from what their encode() functions have made. False: it is not theirs, or out of memory. */
+/** Decodes the results of the steps from the answer. Returns false if it is malformed or memory runs out. */
 static bool take_steps(struct arena *arena, const uint8_t *answer, uint64_t bytes, size_t count, Mcomp__V1__TransactionResult *result)
 {
     struct varint_cursor in = {answer, answer + bytes};
@@ -164,7 +164,8 @@ static bool take_steps(struct arena *arena, const uint8_t *answer, uint64_t byte
     return result->steps;
 }
 
-/** Which compares failed, and what they found. Of one that was recorded before, no more is known than its number. False: out of memory. */
+/** Adds the failed compares and the bytes they found to the result. For a replayed transaction only the first index is known. Returns false if memory runs
+ *  out. */
 static bool take_failed(struct arena *arena, const struct step_txn *txn, uint32_t first, Mcomp__V1__TransactionResult *result)
 {
     uint32_t count = txn->said.fresh ? txn->difference_count : 1;
@@ -183,8 +184,8 @@ static bool take_failed(struct arena *arena, const struct step_txn *txn, uint32_
     return true;
 }
 
-/** What a committed or prepared transaction has read, and the results of its steps. False: the record is forgotten, or belongs to
- *  another request; or out of memory. */
+/** Adds the bytes read and the steps' results to the result of a committed or prepared transaction. Returns false if the recorded answer is gone or belongs
+ *  to another request, or if memory runs out. */
 static bool take_answer(const struct executor *with, const struct wire_request *request, const struct step_txn *txn,
                         Mcomp__V1__TransactionResult *result)
 {
@@ -199,7 +200,7 @@ static bool take_answer(const struct executor *with, const struct wire_request *
     return take_steps(with->arena, answer + read, bytes - read, txn->step_count, result);
 }
 
-/** After the transaction, or its part: tell what became of it. Its session is locked, if it has one. */
+/** Writes the reply with the transaction's outcome. Its session, if it has one, must be locked. */
 static enum executed tell(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct step_txn *txn)
 {
     const struct txn_answer *says = &txn->said.answer;
@@ -211,7 +212,7 @@ static enum executed tell(const struct executor *with, const struct wire_request
     if (is_done && !take_answer(with, request, txn, &result)) {
         reply->aborted = true;
         mcomp__v1__transaction_result__init(&result);
-        result.outcome = (Mcomp__V1__TransactionResult__Outcome)TXN_STALE; /* as good as a lane that has gone on */
+        result.outcome = (Mcomp__V1__TransactionResult__Outcome)TXN_STALE; /* Same as if the lane had been reused. */
     } else if (says->says == TXN_ABORTED && says->reason == LANE_COMPARE) {
         if (says->failed_compare & STEP_REFUSAL)
             result.refusal = (Mcomp__V1__Refusal)multi_step_refusal(says->failed_compare, &result.refused_step);

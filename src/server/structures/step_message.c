@@ -24,7 +24,7 @@ enum mcomp_status dict_take_value(const Mcomp__V1__Value *value, uint32_t bytes_
     if (!value || value->value_case == MCOMP__V1__VALUE__VALUE__NOT_SET || value->value_case == MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the step has no value that can be stored: use data, text, integer, real or json");
     *to = (struct dict_value){(enum dict_type)value->value_case, DICT_NUMBER_BYTES, (const uint8_t *)&value->integer};
-    if (to->type == DICT_INTEGER || to->type == DICT_REAL) /* they have the same place */
+    if (to->type == DICT_INTEGER || to->type == DICT_REAL) /* Both are at the same offset in the union. */
         return MCOMP_OK;
     if (value->data.len > bytes_max)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "a value of %zu bytes: values have up to %u. Store it in parts, or in a region of its own", value->data.len,
@@ -68,7 +68,7 @@ static enum mcomp_status take_allow(const Mcomp__V1__DictAllow *allow, struct di
     return MCOMP_OK;
 }
 
-/* Check the step, and take it from the message; all is borrowed. */
+/** Validates a step on a dictionary or log and converts it. Its key and value point into the message. */
 static enum mcomp_status take_step(const Mcomp__V1__Step *from, struct dict_step *step, struct err *err)
 {
     const ProtobufCBinaryData *key;
@@ -156,7 +156,7 @@ static uint64_t size_step(const Mcomp__V1__Step *step)
     }
 }
 
-/** Bytes that the client gives, as the sum of what it writes is to say how much it changes. */
+/** Returns the payload bytes of the request, which are counted as written by the client. */
 uint64_t size_steps(const struct wire_request *request)
 {
     const Mcomp__V1__Items *items = wire_steps(request->full);
@@ -166,7 +166,7 @@ uint64_t size_steps(const struct wire_request *request)
     return bytes;
 }
 
-/** Fill the answer of a transaction with the result, preceded by its length as a varint, and followed by zeros. */
+/** Encodes the result into the step's answer, preceded by its length as a varint and padded with zeros. */
 static void put_answer(const struct step *step, const Mcomp__V1__StepResult *result)
 {
     size_t bytes = mcomp__v1__step_result__get_packed_size(result);
@@ -209,7 +209,7 @@ static void encode(const struct step *step, const struct dict_answer *answer, co
         entry.left_ms = answer->value_left_ms;
         result.entry = &entry;
     }
-    if (!result.entry && !dict_step_is_allow(&step->dict)) { /* as most steps: without generated code */
+    if (!result.entry && !dict_step_is_allow(&step->dict)) { /* The common results have a faster, hand-written encoder. */
         uint8_t *end = wire_put_step_answer(step->answer, &result);
         memset(end, 0, (size_t)(step->answer + step->answer_bytes - end));
         return;

@@ -43,20 +43,20 @@ enum segment_outcome structure_count(const struct executor *with, const struct d
 
 /* ---- all structures, for the metrics ---- */
 
-/** What was counted of the structure that has this index in the table. */
+/** Progress of counting the structure that has the same index in the structure table. */
 struct tally {
-    uint64_t id, offset;                 /* id 0: there is none */
-    uint32_t block;                      /* the next to count */
-    bool is_known;                       /* all was counted once: `whole` */
+    uint64_t id, offset;                 /* Identifies the structure. The id is 0 if the slot is unused. */
+    uint32_t block;                      /* Next block to count. */
+    bool is_known;                       /* `whole` holds a complete count. */
     struct structure_counts part, whole;
 };
 
 struct structure_counter {
-    uint64_t count_ns, pause_ns;         /* constant */
-    pthread_mutex_t lock;                /* guards the rest */
+    uint64_t count_ns, pause_ns;         /* Constant. */
+    pthread_mutex_t lock;                /* Protects the fields below. */
     struct tally tallies[STRUCTURES_MAX];
-    uint32_t next;                       /* index */
-    uint64_t counted_ns;                 /* 0: never */
+    uint32_t next;                       /* Index of the structure to count next. */
+    uint64_t counted_ns;                 /* Time of the last count, or 0. */
     uint8_t copy[DICT_BLOCK_BYTES];
 };
 
@@ -76,7 +76,7 @@ void structure_counter_close(struct structure_counter *counter)
     free(counter);
 }
 
-/** Of a log, all is known at once. */
+/** Counts a log, which needs only the headers of its oldest and newest block. */
 static void count_log(const struct executor *with, const struct dictionary *at, struct tally *tally)
 {
     struct structure_usage state;
@@ -91,7 +91,7 @@ static void count_log(const struct executor *with, const struct dictionary *at, 
         tally->whole.usage = state;
 }
 
-/** Count on where the last call ended, until all is counted or the time is over. At least one block is counted. */
+/** Continues counting one structure until it is complete or end_ns has passed. Counts at least one block. */
 static void count_one(struct structure_counter *counter, const struct executor *with, uint32_t index, uint64_t end_ns)
 {
     struct structure_table *table = with->node->structures;
@@ -110,7 +110,7 @@ static void count_one(struct structure_counter *counter, const struct executor *
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_DATA_LOSS) {
         tally->whole.address = with->node->base + at.offset;
         tally->whole.is_damaged = tally->is_known = true;
-    } else if (outcome == SEGMENT_UNDONE) { /* it is gone. If it has only grown, its programs note it again */
+    } else if (outcome == SEGMENT_UNDONE) { /* It was deleted. If it has only grown, its next use registers it again. */
         structure_table_remove(table, index, at.id);
         tally->id = 0;
     }

@@ -7,6 +7,7 @@
 #include "server/structures/job_queue.h"
 #include "server/structures/structure_table.h"
 
+/** Counts of one structure, for the metrics. */
 struct structure_counts {
     uint64_t address;
     bool is_queue, is_cache, is_log;
@@ -15,18 +16,20 @@ struct structure_counts {
     bool is_damaged;
 };
 
-/** Counts one dictionary or queue, one block after the other. Sets entries, used_bytes, room_bytes, dropped and jobs. */
+/** Counts the entries of a dictionary or the jobs of a queue, one block at a time. */
 MUST_CHECK enum segment_outcome structure_count(const struct executor *with, const struct dictionary *at, const struct dict *dict,
                                                 struct structure_usage *usage, struct err *err);
 
-/** Counts all structures for the metrics. Each call takes a bounded time, so large ones are counted over several calls. Any thread. Outlives servers. */
+/** Counts all structures for the metrics. Each call takes a bounded time, so large structures take several calls. Thread-safe. Outlives server restarts
+ *  within the process. */
 struct structure_counter;
 
-/** count_ns: for about how long a call counts; at least one block. pause_ns: so long, calls after it do not count. NULL: out of memory. */
+/** Creates a counter, or returns NULL if memory runs out. A call counts for about count_ns, but at least one block. Calls within pause_ns of it do not
+ *  count. */
 struct structure_counter *structure_counter_open(uint64_t count_ns, uint64_t pause_ns);
-void structure_counter_close(struct structure_counter *counter); /* NULL is allowed */
+void structure_counter_close(struct structure_counter *counter); /* Accepts NULL. */
 
-/** Count on, unless that was done just before, and copy the newest counts of each structure that was counted. Returns how many there are. */
+/** Continues counting, unless the last count was too recent. Copies the latest complete counts of each structure to `list`, and returns their number. */
 size_t structure_counter_run(struct structure_counter *counter, const struct node *node, struct structure_counts list[STRUCTURES_MAX]);
 
 #endif

@@ -17,7 +17,8 @@ static enum mcomp_status read_here(void *self, uint64_t address, void *bytes, si
     return err_set(err, MCOMP_UNAVAILABLE, "the directory of regions cannot be read now");
 }
 
-/** Whoever wants names joins them by the address. What lies on this node is counted from now on, even if no program has used it since the start. */
+/** Writes mcomp_region_info, which maps addresses to names. Also registers this node's structures, so that they are counted even if no client has used them
+ *  yet. */
 static void put_names(FILE *out, const struct node *node)
 {
     const struct region_source source = {.grid_bytes = config_grid_bytes(node->config), .segment_bytes = node->size, .atomic_bytes = node->max_message,
@@ -34,7 +35,7 @@ static void put_names(FILE *out, const struct node *node)
         const struct mcomp_region_info *region = &entry->info;
         if (entry->state != REGION_IN_USE || !region_is_for_structure(region->name))
             continue;
-        fprintf(out, "mcomp_region_info{address=\"0x%08" PRIx64 "\",name=\"%s\"} 1\n", region->address, region->name); /* nothing in it needs escaping */
+        fprintf(out, "mcomp_region_info{address=\"0x%08" PRIx64 "\",name=\"%s\"} 1\n", region->address, region->name); /* Names need no escaping. */
         const struct dictionary at = {.offset = region->address - node->base, .length = region->bytes, .kind = DICTIONARY_ANY};
         struct dict dict;
         if (region->address >= node->base && region->bytes >= DICT_HEAD_BYTES && region->address + region->bytes <= node->base + node->size)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Metrics of dictionaries and queues. */
+/** Prometheus metrics for dictionaries, job queues and event logs. */
 #ifndef SERVER_STRUCTURES_STRUCTURE_METRICS_H
 #define SERVER_STRUCTURES_STRUCTURE_METRICS_H
 
@@ -7,7 +7,7 @@
 
 #include "server/structures/structure_count.h"
 
-/** Those that this node has, by address; and the names, if it has the directory of regions. The node serves its bytes. */
+/** Writes the metrics of this node's structures, labelled by address, and their names if this node holds the region directory. The node must be serving. */
 void structure_metrics_put(FILE *out, const struct node *node, struct structure_counter *counter);
 
 #endif

@@ -8,13 +8,13 @@
 #define PROBES 16u
 #define PLACE_BYTES 65536u
 
-/** id 0: none. */
+/** An entry of the hash table. It is unused if its id is 0. */
 struct slot {
     _Atomic uint64_t id, offset, length, refused, epoch;
 };
 
 struct structure_table {
-    pthread_mutex_t lock; /* held to change which there are, and their lengths */
+    pthread_mutex_t lock; /* Held to add or remove an entry, or to change its length. */
     _Atomic uint64_t first_queue_use_us; /* Uptime, or 0. */
     struct slot slots[STRUCTURES_MAX];
 };
@@ -42,7 +42,8 @@ static void set(_Atomic uint64_t *value, uint64_t to)
     atomic_store_explicit(value, to, memory_order_relaxed);
 }
 
-/** Ids are random, but a copy of a region has the same one. wanted: the id, or 0 for a free slot where that may go. */
+/** Returns a structure's slot if `match_id` is its id, or a free slot for it if `match_id` is 0. The offset is part of the key, because a copy of a region
+ *  has the same id. */
 static struct slot *find(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t wanted)
 {
     for (uint32_t i = 0; i < PROBES; i++) {
@@ -53,7 +54,7 @@ static struct slot *find(struct structure_table *table, uint64_t id, uint64_t of
     return NULL;
 }
 
-/** Its slot, which is made if there is room. NULL: there is none. The lock is held. */
+/** Returns the structure's slot, creating it if necessary, or NULL if the table is full. The caller holds the lock. */
 static struct slot *find_or_make(struct structure_table *table, uint64_t id, uint64_t offset)
 {
     struct slot *slot = find(table, id, offset, id);
@@ -73,7 +74,7 @@ bool structure_table_note(struct structure_table *table, uint64_t id, uint64_t o
         return true;
     struct slot *slot = find(table, id, offset, id);
     uint64_t known = slot ? get(&slot->length) : 0;
-    if (known >= length) /* some programs do not know yet that it has grown */
+    if (known >= length) /* Some clients may not know yet that the region has grown. */
         return known == length;
     pthread_mutex_lock(&table->lock);
     slot = find_or_make(table, id, offset);
@@ -90,7 +91,7 @@ void structure_table_open_one(struct structure_table *table, uint64_t id, uint64
     pthread_mutex_lock(&table->lock);
     struct slot *slot = find_or_make(table, id, offset);
     if (slot) {
-        set(&slot->length, length); /* after a restore, it may be shorter */
+        set(&slot->length, length); /* A restore may have shortened the region. */
         set(&slot->epoch, epoch);
     }
     pthread_mutex_unlock(&table->lock);

@@ -8,19 +8,19 @@
 #include "core/structures/dict_long.h"
 #include "core/structures/messages.h"
 
-#define SCAN_BYTES (256u << 10) /* of values in an answer, but for the last one */
+#define SCAN_BYTES (256u << 10) /* A scan stops once its keys and values reach this size. */
 #define READ_ENTRIES 4096u
 #define US_PER_MS 1000u
 
 static const char no_memory[] = "out of memory";
 
-/** A structure in a region. */
+/** An open dictionary, queue or log in the snapshot. */
 struct place {
     const struct past *past;
     uint64_t address;
     struct dict dict;
-    struct dict_clock clock; /* Not of a log. */
-    uint64_t now_us;         /* The time of the snapshot by that clock. */
+    struct dict_clock clock; /* Unused for a log. */
+    uint64_t now_us;         /* Time of the snapshot by the structure's clock. */
 };
 
 /* ---- reading ---- */
@@ -109,7 +109,7 @@ static const uint8_t *read_block_of(const struct place *place, uint64_t hash)
 
 /* ---- values ---- */
 
-/** Put a long value, whose pieces are elsewhere, in place of its name. */
+/** Sets *value to the entry's value. A long value is assembled from its pieces in the arena. */
 static bool make_whole(const struct place *place, const struct dict_entry *entry, struct dict_value *value)
 {
     struct dict_long named;
@@ -145,13 +145,13 @@ bool past_value(const struct past *past, uint64_t address, const struct dict *di
 
 /* ---- entries ---- */
 
-/** A list in the order of the blocks. It ends with the first entry for which there is no more room, and goes on there. */
+/** State of a scan, which lists entries in block order until the reply is full. */
 struct scanning {
     const struct place *place;
     bool only_keys, has_failed;
-    uint32_t skip, seen; /* entries of this block */
+    uint32_t skip, seen; /* Entries of the current block to skip, and entries seen so far. */
     uint64_t bytes;
-    void **message;      /* of the arena */
+    void **message;      /* Allocated in the arena. */
     size_t count, room;
     void *(*make)(struct scanning *scanning, const struct dict_entry *entry, const struct dict_value *value);
 };
@@ -215,7 +215,8 @@ static void scan_one(void *arg, uint64_t hash UNUSED, const struct dict_entry *e
     scanning->bytes += entry->key_bytes + (scanning->only_keys || scanning->has_failed ? 0 : value.bytes);
 }
 
-/** *from: block, and entries of it that were told, in the upper half; then where to go on, or 0. */
+/** Scans from the cursor *from, and sets it to the next cursor, or to 0 at the end. A cursor has the block in its low half, and the number of that block's
+ *  entries already returned in its high half. */
 static bool scan(struct scanning *scanning, uint64_t *from)
 {
     const struct place *place = scanning->place;
@@ -229,7 +230,7 @@ static bool scan(struct scanning *scanning, uint64_t *from)
             return say_damaged(place, block);
         if (scanning->has_failed)
             return false;
-        if (scanning->bytes >= SCAN_BYTES) { /* there may be more in this block */
+        if (scanning->bytes >= SCAN_BYTES) { /* This block may have more entries. */
             *from = (uint64_t)scanning->seen << 32 | block;
             return true;
         }

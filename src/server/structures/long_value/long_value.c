@@ -8,7 +8,7 @@
 #include "server/structures/long_value/long_value_refs.h"
 #include "server/structures/structure_clock.h"
 
-#define BESIDE_BYTES (4u << 10) /* what a record has beside a value */
+#define BESIDE_BYTES (4u << 10) /* Space that a record needs in addition to the value. */
 
 uint64_t long_value_most(const struct node *node)
 {
@@ -63,7 +63,7 @@ static enum segment_outcome do_piece(const struct executor *with, const struct d
 void long_value_remove(const struct executor *with, const struct dictionary *at, uint64_t owner, const struct dict_long *gone)
 {
     static const struct dict_value none = {.type = DICT_DATA};
-    uint32_t bytes = gone->bytes < DICT_LONG_BYTES_MAX ? gone->bytes : DICT_LONG_BYTES_MAX; /* it may be damaged */
+    uint32_t bytes = gone->bytes < DICT_LONG_BYTES_MAX ? gone->bytes : DICT_LONG_BYTES_MAX; /* The length may be damaged. */
     enum segment_outcome outcome = SEGMENT_DONE;
     struct err err;
     bool is_full;
@@ -131,12 +131,12 @@ enum segment_outcome long_value_read(const struct executor *with, const struct d
     return outcome;
 }
 
-/* Read the value that the entry names into the arena. */
+/** Loads the long value that *value refers to into the arena, and makes *value point to it. */
 static enum segment_outcome fetch(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes, struct dict_value *value,
                                   bool *is_whole, struct err *err)
 {
     const struct dict_long named = long_value_of(value);
-    uint32_t before = value->bytes - (uint32_t)sizeof named; /* what stands before it: a queue adds something */
+    uint32_t before = value->bytes - (uint32_t)sizeof named; /* A job has a header before the reference. */
     struct dict dict;
     enum segment_outcome outcome = dictionary_read(with, at, &dict, err);
     if (outcome != SEGMENT_DONE)
@@ -162,7 +162,7 @@ enum segment_outcome long_value_fetch(const struct executor *with, const struct 
     while (*found && dict_is_long(&value->entry.value)) {
         uint64_t id = long_value_of(&value->entry.value).id;
         bool is_whole;
-        if (id == missing) { /* the entry has named it all the time, so its pieces had to be there */
+        if (id == missing) { /* The entry still refers to this value, so the missing piece is damage. */
             long_value_set_missing(err);
             return SEGMENT_UNDONE;
         }

@@ -1,39 +1,40 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Long values in the segment: stores, reads and removes their pieces (core/structures/dict_long.h). Each piece is a transaction of its own. A kill in between
- *  leaves pieces that no entry names; they are left out when room is made in their blocks. */
+/** Stores, reads and removes the pieces of long values (core/structures/dict_long.h). Each piece is a separate transaction. A crash in between leaves
+ *  unreferenced pieces, which are discarded when space is freed in their blocks. */
 #ifndef SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_H
 #define SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_H
 
 #include "core/structures/dict_long.h"
 #include "server/structures/dict_lookup.h"
 
-/** The longest value that this node takes: a request has to hold it, and so does the record of an answer. */
+/** Returns the maximum length of a value on this node. The value must fit into a request and into a recorded answer. */
 uint64_t long_value_most(const struct node *node);
 
-/** A stored value. */
+/** A long value whose pieces have been stored. */
 struct long_value {
-    struct dict_long named; /* what the entry gets in place of the value; id 0: there is none */
-    uint64_t owner;         /* hash of its key */
+    struct dict_long named; /* Reference that the entry stores instead of the value. Its id is 0 if there is none. */
+    uint64_t owner;         /* Hash of the entry's key. */
 };
 
-/** Store the pieces of a value, with a claimed id. *is_full: there is no room for all of them. stored->named is set as soon as there may be one. Workers. */
+/** Stores the pieces of a value under a claimed id. Sets *is_full if they do not all fit. Sets *stored before the first piece, so that the caller can clean
+ *  up. Workers only. */
 MUST_CHECK enum segment_outcome long_value_store(const struct executor *with, const struct dictionary *at, uint64_t id, uint64_t owner,
                                                  const struct dict_value *value, struct long_value *stored, bool *is_full, struct err *err);
 
-/** Remove the pieces of a value that no entry names any more. If the node is frozen, they stay until room is made. */
+/** Removes the pieces of an unreferenced value. If the node is frozen, they remain until space is freed in their blocks. */
 void long_value_remove(const struct executor *with, const struct dictionary *at, uint64_t owner, const struct dict_long *gone);
 
-/** Copy the value. *is_whole: false, a piece is missing, so the entry names another value by now, or is damaged. */
+/** Copies a long value into `bytes`. Sets *is_whole to false if a piece is missing, which means that the entry has changed or is damaged. */
 MUST_CHECK enum segment_outcome long_value_read(const struct executor *with, const struct dictionary *at, const struct dict *dict, uint64_t owner,
                                                 const struct dict_long *named, uint8_t *bytes, bool *is_whole, struct err *err);
 
-/** Can a value with this name be there, and sent? */
+/** Checks that a reference has a valid length, and that this node can send a value that long. */
 MUST_CHECK enum mcomp_status long_value_check(const struct node *node, const struct dict_long *named, struct err *err);
 
-/** Set *err: an entry names a value, and a piece of that is missing. */
+/** Sets *err to DATA_LOSS for a referenced value with a missing piece. */
 void long_value_set_missing(struct err *err);
 
-/** dictionary_get() may have found a long value: read it into the arena. If the entry has changed meanwhile, *value is the new one. */
+/** If dictionary_get() has found a long value, loads it into the arena. If the entry changes meanwhile, *value and *found describe its new state. */
 MUST_CHECK enum segment_outcome long_value_fetch(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes,
                                                  struct dictionary_value *value, bool *found, struct err *err);
 

@@ -52,7 +52,7 @@ enum segment_outcome long_block_do(struct long_block *block)
     }
 }
 
-/* Without permits. False: something is stored there. */
+/** Tries the operation without permits. Returns false if a writer interfered. */
 static bool glance(struct long_block *block, const struct dict *dict)
 {
     const struct dict_lookup *spot = &block->spot;

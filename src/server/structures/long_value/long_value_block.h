@@ -1,31 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A look at, or a change of, the block that has a piece, or the entry whose value it belongs to. For long_value.c and long_value_garbage.c. */
+/** Reads or changes the block that holds a piece, or the piece's owning entry. Used by long_value.c and long_value_garbage.c. */
 #ifndef SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_BLOCK_H
 #define SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_BLOCK_H
 
 #include "core/structures/dict_long.h"
 #include "server/structures/dict_lookup.h"
 
+/** An operation on one such block. */
 struct long_block {
     struct dict_lookup spot;
-    /** Look at the block, and fill in `change` if it writes. The bytes stand still, unless it is a look that long_block_look() repeats then. */
+    /** Examines the block, and fills in `change` if the operation writes. The block is locked, except during the optimistic attempt of long_block_look(). */
     enum dict_says (*act)(struct long_block *block, const uint8_t *bytes);
     bool writes;
-    enum dict_says says;       /* out: what act() said. NO_ROOM: there is none, and none can be made */
+    enum dict_says says;       /* Out: result of act(). NO_ROOM means that no space could be freed. */
     struct dict_change change;
-    struct dict_step step;     /* from here on: for act() */
+    struct dict_step step;     /* This and the following fields are for act(). */
     uint8_t *to;
     uint32_t to_bytes;
     uint64_t end_ms;
 };
 
-/** Begin with a piece. Change the spot if the entry is wanted, and to set the time, which changes need. */
+/** Initializes an operation on a piece's block. Afterwards set is_owner in the lookup to use the owning entry's block, and now_us for a change. */
 void long_block_begin(struct long_block *block, const struct executor *with, const struct dictionary *at, const struct dict_piece *piece, struct err *err);
 
-/** Carry it out, as a transaction that is not remembered. Makes room if there is none. */
+/** Executes the operation as a transaction that no session records, freeing space if necessary. */
 MUST_CHECK enum segment_outcome long_block_do(struct long_block *block);
 
-/** The same for a look: without permits, if nothing is stored there just now. dict: as the head said a moment ago. */
+/** Executes a read-only operation, first optimistically and then with permits. `dict` is a recent copy of the header. */
 MUST_CHECK enum segment_outcome long_block_look(struct long_block *block, const struct dict *dict);
 
 #endif

@@ -6,7 +6,7 @@
 
 #include "base/err.h"
 
-#define CLAIMS_MAX 256u /* more than there are threads */
+#define CLAIMS_MAX 256u /* More than the number of threads. */
 
 /* The distance between the ids of a claim: the fraction of the square root of 2. The upper half of an id selects the slots of the value's pieces, and one slot
  * holds only 16 pieces. So the values of a transaction need ids that are far apart. */
@@ -14,7 +14,7 @@
 #define ID_STRIDE_INVERSE UINT64_C(0xef168d52208d9539)
 _Static_assert(ID_STRIDE * ID_STRIDE_INVERSE == 1, "modulo 2^64");
 
-static _Atomic uint64_t claims[CLAIMS_MAX]; /* first ids; 0: free */
+static _Atomic uint64_t claims[CLAIMS_MAX]; /* First id of each claim, or 0 for a free slot. */
 
 static bool has_id(uint64_t first, uint64_t id)
 {
@@ -25,7 +25,7 @@ struct long_claim long_claim_begin(void)
 {
     uint64_t id = 0;
     while (has_id(id, 0))
-        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id); /* so short a request never fails once the machine has started */
+        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id); /* Such a short request cannot fail after boot. */
     for (uint32_t i = 0;; i = (i + 1) % CLAIMS_MAX) {
         uint64_t none = 0;
         if (atomic_compare_exchange_strong(&claims[i], &none, id))

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Long values that are being stored: their pieces are kept although no entry names them yet. */
+/** Claims on the ids of long values that are being stored. They protect the pieces from garbage collection until an entry refers to them. */
 #ifndef SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_CLAIMS_H
 #define SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_CLAIMS_H
 
@@ -8,9 +8,9 @@
 
 #define LONG_CLAIM_IDS 100u
 
-/** A thread has one at a time. */
+/** A claim on LONG_CLAIM_IDS new ids. A thread holds at most one at a time. */
 struct long_claim {
-    uint64_t first; /* id of the first value */
+    uint64_t first; /* The first id. */
     _Atomic uint64_t *place;
 };
 struct long_claim long_claim_begin(void);
@@ -19,7 +19,7 @@ void long_claim_end(const struct long_claim *claim);
 /** Returns one of the claim's ids. index is below LONG_CLAIM_IDS. */
 uint64_t long_claim_id(const struct long_claim *claim, uint32_t index);
 
-/** Is this id claimed? Once it is not, it never is again. */
+/** Returns true if the id is claimed. A released id is never claimed again. */
 bool long_is_claimed(uint64_t id);
 
 #endif

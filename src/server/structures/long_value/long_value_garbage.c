@@ -6,7 +6,7 @@
 #include "server/structures/long_value/long_value_block.h"
 #include "server/structures/long_value/long_value_claims.h"
 
-/* The pieces of a block, one for each value. */
+/** One piece of each long value that has pieces in a block. */
 struct values {
     struct dict_piece piece[DICT_BLOCK_PIECES_MAX];
     uint32_t count;
@@ -18,7 +18,7 @@ static void note_value(void *arg, const struct dict_piece *piece)
     for (uint32_t i = values->count; i > 0; i--)
         if (values->piece[i - 1].id == piece->id)
             return;
-    if (values->count < DICT_BLOCK_PIECES_MAX) /* there are more only if the block is damaged */
+    if (values->count < DICT_BLOCK_PIECES_MAX) /* Only a damaged block has more. */
         values->piece[values->count++] = *piece;
 }
 
@@ -48,12 +48,12 @@ static enum segment_outcome drop(const struct dict_lookup *spot, const struct di
     return long_block_do(&block);
 }
 
-/* An entry that has expired is removed before its value is gone: the clock may go back after a reboot. */
+/** Checks whether the piece's value is unreferenced. An expired owner is removed first, because the clock may go back after a reboot. */
 static enum segment_outcome look_for_owner(const struct dict_lookup *spot, const struct dict_piece *piece, bool *is_gone)
 {
     struct long_block block;
     *is_gone = false;
-    if (long_is_claimed(piece->id)) /* first: its entry may be stored now */
+    if (long_is_claimed(piece->id)) /* Check this first: the owning entry may be stored at any moment. */
         return SEGMENT_DONE;
     begin(&block, spot, piece);
     block.act = find_owner;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What a step meets of long values while it is worked out. long_value_step.h deals with it. */
+/** Records the long values that a step encounters while it is evaluated. long_value_step.h acts on them. */
 #ifndef SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_REFS_H
 #define SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_REFS_H
 
@@ -8,16 +8,16 @@
 #include "core/structures/dict.h"
 
 struct long_refs {
-    bool is_for_worker;      /* out: it has met one, and does nothing: an I/O thread has no time for its pieces */
-    struct dict_long known;  /* a long value that was read for the answer; id 0: none */
+    bool is_for_worker;      /* Out: the step did nothing, because only a worker may handle long values. */
+    struct dict_long known;  /* The long value loaded into `bytes` for the result. Its id is 0 if there is none. */
     const uint8_t *bytes;
-    struct dict_long wanted; /* out: this one has to be known first, and nothing was done; id 0: none */
-    struct dict_long gone;   /* out: no entry names it any more, once the step is done; id 0: there is none */
-    uint64_t owner;          /* out: hash of the key of both */
-    uint64_t missing;        /* id of the value that was wanted last, if a piece was missing */
+    struct dict_long wanted; /* Out: the step did nothing, because this value must be loaded first. Id 0 if none. */
+    struct dict_long gone;   /* Out: the value that the step replaces or removes. Id 0 if none. */
+    uint64_t owner;          /* Out: hash of the step's key. */
+    uint64_t missing;        /* Id of the last value that failed to load because a piece was missing. */
 };
 
-/** What an entry with this value names, which is long. */
+/** Returns the reference at the end of a stored long value. */
 static inline struct dict_long long_value_of(const struct dict_value *value)
 {
     struct dict_long named;
@@ -25,7 +25,8 @@ static inline struct dict_long long_value_of(const struct dict_value *value)
     return named;
 }
 
-/** Called by a step that is worked out, and whose answer has this value (NULL: none), which becomes the whole one. False: do nothing. */
+/** Records the long values of a step. `value` is the value that the step returns, or NULL; a reference is replaced by the loaded value. Returns false if the
+ *  step cannot proceed yet. */
 static inline bool long_refs_note(struct long_refs *meeting, bool may_sleep, uint64_t owner, struct dict_value *value, const struct dict_long *gone)
 {
     bool is_long = value && dict_is_long(value);

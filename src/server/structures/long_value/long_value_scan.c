@@ -6,12 +6,12 @@
 #include "server/structures/long_value/long_value.h"
 #include "server/structures/long_value/long_value_refs.h"
 
-#define SCAN_BYTES (48u << 10) /* a scan ends when it has so many bytes of entries, */
-#define SCAN_RUNS 4096u        /* or has looked at so many blocks */
+#define SCAN_BYTES (48u << 10) /* A scan stops after this many bytes of entries, */
+#define SCAN_RUNS 4096u        /* or after this many runs of slots. */
 
-/* Entries of a run, in the order in which they are told. */
+/** An entry with its sort key. */
 struct listed {
-    uint64_t order; /* the slot, then the lower half of the hash */
+    uint64_t order; /* The slot, followed by the low half of the hash. */
     struct dict_entry entry;
 };
 
@@ -24,10 +24,10 @@ struct scanning {
     void *arg;
     struct err *err;
     struct dictionary_run run;
-    struct listed *listed; /* of the arena */
+    struct listed *listed; /* Entries of the current run, in the arena. */
     uint32_t count;
-    uint64_t from;         /* those before it were told */
-    uint64_t bytes;        /* of what was told */
+    uint64_t from;         /* Sort key of the next entry to visit. */
+    uint64_t bytes;        /* Total size of the entries visited. */
 };
 
 static void list_one(void *arg, uint64_t hash, const struct dict_entry *entry)
@@ -59,7 +59,7 @@ static enum segment_outcome tell_one(struct scanning *scanning, const struct dic
         enum segment_outcome outcome = long_value_fetch(scanning->with, scanning->at, entry->key, entry->key_bytes, &value, &found, scanning->err);
         if (outcome != SEGMENT_DONE || !found)
             return outcome;
-        if (value.entry.value.data == value.bytes) { /* it has become a short one, and that is not in the arena */
+        if (value.entry.value.data == value.bytes) { /* The entry now has a short value, which must be copied into the arena. */
             uint8_t *copy = arena_alloc(scanning->with->arena, value.entry.value.bytes + 1);
             if (!copy)
                 return fail(scanning, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
@@ -72,13 +72,13 @@ static enum segment_outcome tell_one(struct scanning *scanning, const struct dic
     return scanning->visit(scanning->arg, &value.entry) ? SEGMENT_DONE : fail(scanning, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
 }
 
-/* How many bytes the entry adds to the reply, at least. */
+/** Returns the minimum number of bytes that the entry adds to the reply. */
 static uint64_t bytes_of(const struct scanning *scanning, const struct dict_entry *entry)
 {
     return entry->key_bytes + (dict_is_long(&entry->value) && !scanning->only_keys ? long_value_of(&entry->value).bytes : entry->value.bytes);
 }
 
-/* False: the reply is full. Then scanning->from is where to go on. */
+/** Visits the entries of the current run and advances the cursor. Returns false if the reply is full or an error occurred. */
 static bool tell_run(struct scanning *scanning, enum segment_outcome *outcome)
 {
     uint64_t most = long_value_most(scanning->with->node);
@@ -86,7 +86,7 @@ static bool tell_run(struct scanning *scanning, enum segment_outcome *outcome)
         qsort(scanning->listed, scanning->count, sizeof *scanning->listed, by_order);
     for (uint32_t i = 0; i < scanning->count; i++) {
         const struct listed *one = &scanning->listed[i];
-        bool is_next = i == 0 || one->order != one[-1].order; /* those of the same order come together */
+        bool is_next = i == 0 || one->order != one[-1].order; /* The cursor cannot separate entries with equal sort keys. */
         if (is_next && scanning->bytes > 0 && (scanning->bytes >= SCAN_BYTES || scanning->bytes + bytes_of(scanning, &one->entry) > most)) {
             scanning->from = one->order;
             return false;

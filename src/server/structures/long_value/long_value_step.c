@@ -28,7 +28,7 @@ static enum segment_outcome fail_memory(struct err *err)
     return SEGMENT_UNDONE;
 }
 
-/* Read the value that the step wants, and make room for it in the answer and in the reply. */
+/** Loads the long value that a step returns, and enlarges the answer and the reply for it. */
 static enum segment_outcome prepare_answer(const struct executor *with, struct reply *reply, struct step_txn *txn, struct step *step, struct err *err)
 {
     struct long_refs *meeting = &step->refs;
@@ -37,7 +37,7 @@ static enum segment_outcome prepare_answer(const struct executor *with, struct r
     bool is_whole;
     if (long_value_check(with->node, &wanted, err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    uint32_t more = wanted.bytes - (meeting->known.id ? meeting->known.bytes : 0); /* perhaps fewer, modulo 2^32 */
+    uint32_t more = wanted.bytes - (meeting->known.id ? meeting->known.bytes : 0); /* Wraps around if the new value is shorter. */
     step->answer_bytes += more;
     txn->answer_bytes += more;
     if (txn->answer_bytes > with->node->max_message) {
@@ -62,7 +62,7 @@ static enum segment_outcome prepare_answer(const struct executor *with, struct r
         long_value_set_missing(err);
         return SEGMENT_UNDONE;
     }
-    meeting->missing = wanted.id; /* the entry has another value by now. If it has not, that is damaged */
+    meeting->missing = wanted.id; /* The entry has probably changed. A second miss for this id is damage. */
     meeting->known.id = 0;
     step->answer_bytes -= wanted.bytes;
     txn->answer_bytes -= wanted.bytes;
@@ -76,7 +76,7 @@ static enum segment_outcome do_once(const struct executor *with, struct step_txn
     return (txn->steps->job.kind ? job_queue_execute : txn->steps->dict.kind == DICT_APPEND ? event_log_append : dictionary_execute)(with, txn, err);
 }
 
-/* Until all values that the answer needs are known. */
+/** Executes the transaction, repeating it until all long values that it returns are loaded. */
 static enum segment_outcome do_steps(const struct executor *with, struct reply *reply, struct step_txn *txn, struct err *err)
 {
     for (;;) {
@@ -108,10 +108,10 @@ static struct dict_value *value_of(struct step *step)
 
 static bool is_long(struct step *step)
 {
-    return value_of(step)->bytes > DICT_VALUE_BYTES_MAX && step->dict.kind != DICT_APPEND; /* logs have long entries as they are */
+    return value_of(step)->bytes > DICT_VALUE_BYTES_MAX && step->dict.kind != DICT_APPEND; /* Logs store long entries inline. */
 }
 
-/* The hash of the key that gets the value. A job gets its number now, since the pieces have to say whose they are. */
+/** Computes the hash of the key that will own the value. A job reserves its number here, because each piece records its owner. */
 static enum segment_outcome choose_owner(const struct executor *with, struct step *step, uint64_t *owner, struct err *err)
 {
     const struct dictionary *at = &step->at;
@@ -130,7 +130,7 @@ static enum segment_outcome choose_owner(const struct executor *with, struct ste
     return outcome;
 }
 
-/* Store the pieces of the step's value, which becomes its name. */
+/** Stores the pieces of the step's value, and replaces the value with a reference to them. */
 static enum segment_outcome begin_value(const struct executor *with, struct step *step, uint64_t id, struct long_value *stored, struct err *err)
 {
     struct dict_value *value = value_of(step);
@@ -141,20 +141,20 @@ static enum segment_outcome begin_value(const struct executor *with, struct step
     if (outcome != SEGMENT_DONE)
         return outcome;
     if (step->is_full)
-        value->bytes = DICT_BLOCK_BYTES; /* no block has room for it, so the step is refused unless a condition refuses it before */
+        value->bytes = DICT_BLOCK_BYTES; /* Too large for any block, so the step is refused as full unless a condition fails first. */
     else
         *value = (struct dict_value){(enum dict_type)(value->type | DICT_LONG), sizeof stored->named, (const uint8_t *)&stored->named};
     return outcome;
 }
 
-/* Has the transaction just got this outcome? */
+/** Returns true if this very call gave the transaction the expected outcome. */
 static bool is_now(enum txn_says says, const struct step_txn *txn, enum segment_outcome outcome)
 {
     return outcome == SEGMENT_DONE && txn->said.fresh && txn->said.answer.says == says;
 }
 
-/* Does an entry name the values that were stored for it, or will it if the transaction is committed? If that is aborted, their pieces stay until room is made
- * in their blocks. So do those of values that a prepared transaction replaces. */
+/** Returns true if entries refer to the new values, or will once the prepared transaction commits. If it aborts, the pieces remain until space is freed in
+ *  their blocks. So do the pieces of values that a prepared transaction replaces. */
 static bool is_stored(const struct step_txn *txn, enum segment_outcome outcome)
 {
     return is_now(TXN_COMMITTED, txn, outcome) || is_now(TXN_PREPARED, txn, outcome);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Steps that store, find or replace long values. */
+/** Executes steps that may store, return or replace long values. */
 #ifndef SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_STEP_H
 #define SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_STEP_H
 
@@ -9,7 +9,7 @@
  *  from the arena, and the reply buffer is enlarged. */
 MUST_CHECK enum segment_outcome long_steps_do(const struct executor *with, struct reply *reply, struct step_txn *txn, struct err *err);
 
-/** Have room for a reply of so many bytes. DONE: it has. BUSY: only a worker can make it. */
+/** Ensures that the reply buffer has `bytes` of free space. Returns BUSY if only a worker can enlarge it. */
 MUST_CHECK enum segment_outcome long_reply_room(struct reply *reply, uint64_t bytes, struct err *err);
 
 #endif

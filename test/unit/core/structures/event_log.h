@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A log of events in plain memory. Appends and reads are carried out as a node does it. */
+/** An event log in plain memory, which appends and reads the way a node does. */
 #ifndef TEST_STRUCTURES_EVENT_LOG_H
 #define TEST_STRUCTURES_EVENT_LOG_H
 
@@ -9,14 +9,14 @@
 #include "core/structures/event_log.h"
 
 struct event_log {
-    uint8_t *bytes;       /* owned */
-    uint64_t length, room; /* of the region now, and of the memory: it can be lengthened up to there */
+    uint8_t *bytes;       /* Owned. */
+    uint64_t length, room; /* Current length of the region, and the length to which it can grow. */
     struct dict dict;
-    uint64_t number;      /* of the last append */
-    uint32_t turns;       /* how often it went on in another block */
+    uint64_t number;      /* Number of the last appended entry. */
+    uint32_t turns;       /* How often the log has advanced to another block. */
 };
 
-/** False: the head is damaged. */
+/** Parses the log's header again. Returns false if it is damaged. */
 static inline bool event_log_reload(struct event_log *log)
 {
     struct err err;
@@ -49,7 +49,7 @@ static inline enum dict_says event_log_turn(struct event_log *log)
     return event_log_reload(log) ? DICT_DONE : DICT_DAMAGED;
 }
 
-/** REFUSED, DAMAGED: the bytes are damaged. */
+/** Appends a value. Returns DICT_REFUSED or DICT_DAMAGED if the log is damaged. */
 static inline enum dict_says event_log_append(struct event_log *log, const struct dict_value *value, uint64_t now_ms)
 {
     struct events_change change;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A dictionary in plain memory. Steps are carried out as a node does it. */
+/** A dictionary in plain memory, which executes steps the way a node does. */
 #ifndef TEST_STRUCTURES_REGION_H
 #define TEST_STRUCTURES_REGION_H
 
@@ -12,18 +12,18 @@
 #define ROOM_ATTEMPTS 16u
 
 struct region {
-    uint8_t *bytes; /* owned */
+    uint8_t *bytes; /* Owned. */
     uint64_t length;
     struct dict dict;
-    struct dict_room *room;     /* owned */
-    struct dict_change change;  /* of the last step */
+    struct dict_room *room;     /* Owned. */
+    struct dict_change change;  /* Changes of the last step. */
     struct dict_answer answer;
-    uint8_t value[DICT_STORED_BYTES_MAX]; /* of the answer */
-    uint32_t rooms;             /* how often room was made */
-    const uint64_t *gone;       /* as in struct dict_full */
+    uint8_t value[DICT_STORED_BYTES_MAX]; /* Copy of the value in the last result. */
+    uint32_t rooms;             /* How often space was freed. */
+    const uint64_t *gone;       /* Unreferenced long values, as in struct dict_full. */
     uint32_t gone_count;
-    bool (*is_held)(uint64_t id); /* the same */
-    struct dict_reads *reads;   /* owned; NULL: no reads are noted */
+    bool (*is_held)(uint64_t id); /* As in struct dict_full. */
+    struct dict_reads *reads;   /* Owned. NULL if reads are not tracked. */
 };
 
 static inline void region_reload(struct region *region)
@@ -39,7 +39,7 @@ static inline void region_open(struct region *region, uint64_t length, bool cach
     region_reload(region);
 }
 
-/** Note reads from now on, as nodes do for caches. */
+/** Starts to track reads, as nodes do for caches. */
 static inline void region_note_reads(struct region *region)
 {
     region->reads = calloc(region->dict.blocks, sizeof *region->reads);
@@ -106,7 +106,7 @@ static inline enum dict_says region_make_room(struct region *region, uint32_t fr
     return says;
 }
 
-/** DICT_REFUSED with DICT_FULL: there is no room anywhere. */
+/** Executes a step, freeing space if necessary. Refuses it with DICT_FULL if no space can be freed. */
 static inline enum dict_says region_do(struct region *region, struct dict_step *step, uint64_t now_us)
 {
     enum dict_says says = DICT_NO_ROOM;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Which entries a full cache drops. The hashes are always the same, so the results are, too. */
+/** Tests which entries a full cache evicts. The hashes are fixed, so the results are deterministic. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -53,7 +53,7 @@ static void test_keeps_what_is_read(void **state)
     open_cache(&region);
     for (uint32_t i = 0; i < FAVOURITES; i++)
         put(&region, i);
-    for (uint32_t i = 0; i < 100000; i++) { /* many times what the cache holds */
+    for (uint32_t i = 0; i < 100000; i++) { /* Many times the cache's capacity. */
         put(&region, FAVOURITES + i);
         assert_true(get(&region, i % FAVOURITES));
     }
@@ -61,7 +61,7 @@ static void test_keeps_what_is_read(void **state)
     region_close(&region);
 }
 
-/** What was read gives way to what is read now. */
+/** Entries that were read long ago are evicted in favor of those that are read now. */
 static void test_forgets_what_was_read(void **state)
 {
     (void)state;
@@ -73,7 +73,7 @@ static void test_forgets_what_was_read(void **state)
     }
     for (uint32_t i = 0; i < 50000; i++) {
         put(&region, FAVOURITES + i);
-        assert_true(get(&region, FAVOURITES + i / 2 * 2)); /* every second one */
+        assert_true(get(&region, FAVOURITES + i / 2 * 2)); /* Every second key. */
     }
     assert_int_equal(count(&region, 0, FAVOURITES), 0);
     region_close(&region);
@@ -91,7 +91,7 @@ static void test_drops_the_oldest_if_none_is_read(void **state)
     region_close(&region);
 }
 
-/** A new value makes an entry new. */
+/** Overwriting an entry resets its age. */
 static void test_keeps_what_is_put_again(void **state)
 {
     (void)state;
@@ -118,7 +118,7 @@ static double any(void)
     return (double)(random_state >> 11) / (double)(UINT64_C(1) << 53);
 }
 
-/** Programs read keys, the k-th most popular one 1/k times as often as the first, and put what is missing. Returns which part is found. */
+/** Simulates clients that read keys with a Zipf distribution and put the missing ones. Returns the hit ratio. */
 static double play(struct region *region, double scans)
 {
     uint32_t hits = 0, scanned = KEYS;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What each step promises; damaged bytes. */
+/** Tests each kind of dictionary step, and the handling of damaged bytes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -57,7 +57,7 @@ static bool has(const char *key, const char *text, uint64_t now_us)
            memcmp(entry.value.data, text, entry.value.bytes) == 0;
 }
 
-/** Returns the sum; the step succeeds. */
+/** Executes an add that must succeed, and returns the sum. */
 static int64_t add(const char *key, int64_t delta, uint64_t expire_ms, uint64_t now_us)
 {
     struct dict_step step = step_of(DICT_ADD, key);
@@ -75,7 +75,8 @@ static void test_siphash(void **state)
         size_t bytes;
         uint64_t hash;
     } known[] = {{1, UINT64_C(0x68a914128e01e473)}, {7, UINT64_C(0x2f098ab0c751325a)}, {8, UINT64_C(0xead411e67ebe2eea)},
-                 {15, UINT64_C(0xf30eb725bb91c9ea)}, {63, UINT64_C(0x385d3e39e5f37359)}}; /* of the bytes 0, 1, 2 …; from CPython with PYTHONHASHSEED=0 */
+                 /* Hashes of the bytes 0, 1, 2 …, from CPython with PYTHONHASHSEED=0. */
+                 {15, UINT64_C(0xf30eb725bb91c9ea)}, {63, UINT64_C(0x385d3e39e5f37359)}};
     uint8_t bytes[64];
     (void)state;
     for (size_t i = 0; i < sizeof bytes; i++)
@@ -128,7 +129,7 @@ static void test_version_after_removal(void **state)
     struct dict_step step = step_of(DICT_REMOVE, "ana");
     assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
     assert_true(region.answer.found);
-    assert_int_equal(put("ana", "1", 0, NOW_US - SECOND_US), DICT_DONE); /* the clock was set back */
+    assert_int_equal(put("ana", "1", 0, NOW_US - SECOND_US), DICT_DONE); /* The clock was set back. */
     assert_true(region.answer.version > version);
 }
 
@@ -147,7 +148,7 @@ static void test_end(void **state)
     assert_false(region.answer.found);
 }
 
-/** An add never moves the end, and begins at 0 after it. */
+/** An add never changes the expiry time, and restarts at 0 after expiry. */
 static void test_add(void **state)
 {
     (void)state;
@@ -192,7 +193,7 @@ static void test_allow(void **state)
     assert_true(allow(10, NOW_US + 70 * SECOND_US));
 }
 
-/** Limits find room in a cache however full its blocks are. */
+/** A cache can always store a limiter, however full its blocks are. */
 static void test_allow_in_a_full_cache(void **state)
 {
     char key[40];
@@ -209,7 +210,7 @@ static void test_allow_in_a_full_cache(void **state)
     assert_true(region.rooms > 0);
 }
 
-/** A region that was lengthened holds more, and clients that know only the old length are told to look again. */
+/** A grown region holds more entries, and clients that use the old length are told to look it up again. */
 static void test_longer_region(void **state)
 {
     static const char text[1001] = {[0 ... 999] = 'x'};
@@ -236,7 +237,7 @@ static void test_longer_region(void **state)
     assert_int_equal(dict_read_head(region.bytes, SMALL_REGION, &region.dict, &err), MCOMP_NOT_FOUND);
 }
 
-/** A chain that leads back to itself ends, and is told. */
+/** A chain with a cycle is reported as damage, and does not loop forever. */
 static void test_circle(void **state)
 {
     struct dict_entry entry;
@@ -247,7 +248,7 @@ static void test_circle(void **state)
     uint16_t at;
     memcpy(&at, block + 64 + 2 * (hash % 1024), sizeof at);
     memcpy(block + at * 16, &at, sizeof at);
-    block[at * 16 + DICT_ENTRY_HEAD_BYTES] = 'b'; /* so that the key is not found before */
+    block[at * 16 + DICT_ENTRY_HEAD_BYTES] = 'b'; /* Otherwise the key would be found before the cycle. */
     assert_int_equal(region_get(&region, "ana", 3, NOW_US, &entry), DICT_DAMAGED);
     assert_int_equal(put("ana", "2", 0, NOW_US), DICT_DAMAGED);
 }
@@ -260,15 +261,15 @@ static void test_heads(void **state)
     (void)state;
     assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_NOT_FOUND);
     memcpy(head, region.bytes, sizeof head);
-    head[12] = 4; /* needs */
+    head[12] = 4; /* An unknown feature bit. */
     assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
     memcpy(head, "something", 9);
     assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
     memcpy(head, region.bytes, sizeof head);
-    head[36]++; /* slots */
+    head[36]++; /* The number of slots. */
     assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_DATA_LOSS);
     assert_false(dict_make_head(head, 2 * DICT_BLOCK_BYTES, 0, 1, &(struct dict_options){false, 1}));
-    /* blocks begin at stripes of the segment, wherever the region does */
+    /* Blocks are aligned to the segment's stripes, wherever the region starts. */
     assert_true(dict_make_head(head, SMALL_REGION, 12288, 1, &(struct dict_options){false, DICT_PARTS_MAX}));
     assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_OK);
     assert_int_equal(dict.parts, DICT_PARTS_MAX);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Pieces of long values among other entries: found while they are needed, spread evenly, left out when they are not. */
+/** Tests the pieces of long values: they are kept while referenced, spread evenly, and discarded afterwards. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -30,7 +30,7 @@ static int close_region(void **state)
     return 0;
 }
 
-/* They are random numbers elsewhere. */
+/** Returns a deterministic id for a long value. The server uses random ones. */
 static uint64_t id_of(uint64_t number)
 {
     return number * UINT64_C(0x9f3456789abcdef1);
@@ -84,7 +84,7 @@ static void test_pieces_are_spread_evenly(void **state)
     }
 }
 
-/* The same bytes as a key and as the key of a piece are two entries. */
+/** A key and a piece key with the same bytes are different entries. */
 static void test_a_key_like_that_of_a_piece(void **state)
 {
     const struct dict_piece piece = {.id = 7};
@@ -105,7 +105,7 @@ static int compare_ids(const void *a, const void *b)
     return one < other ? -1 : one > other;
 }
 
-/* Values come and go, and those that go leave their pieces behind: they make room when that is needed, and no other piece is ever lost. */
+/** Removed values leave their pieces behind. These are discarded when space is needed, and no other piece is lost. */
 static void test_left_pieces_make_room(void **state)
 {
     struct rng rng = {1};
@@ -134,7 +134,7 @@ static void test_left_pieces_make_room(void **state)
     free(gone);
 }
 
-/* It is told instead, so that its entry can be dropped first. */
+/** A cache reports a referenced piece instead of evicting it, so that its entry can be evicted first. */
 static void test_a_cache_drops_no_needed_piece(void **state)
 {
     uint32_t stored = 0;
@@ -154,7 +154,7 @@ static bool is_two(uint64_t id)
     return id == 2;
 }
 
-/* Otherwise a long value could push out its own pieces while it is stored. */
+/** A cache keeps the pieces of a value that is being stored, or the value could evict its own pieces. */
 static void test_a_cache_drops_no_piece_that_is_held(void **state)
 {
     uint32_t stored = 0;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Random steps from a seed, against a plain array of values: a dictionary has exactly what the array has; a cache may have less, but only once it was full.
- *  Versions of a key never come again. */
+/** Compares seeded random steps with an array as the model. A dictionary must match it exactly; a cache may lose entries once it has been full. A key never
+ *  gets the same version twice. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -11,16 +11,16 @@
 #define STEPS 20000u
 #define KEYS 4096u
 #define REGION_BYTES (1u << 20)
-#define FULL_BYTES (REGION_BYTES / 4 * 3) /* of entries, before the dictionary may refuse one */
+#define FULL_BYTES (REGION_BYTES / 4 * 3) /* The dictionary must not refuse entries until they total this size. */
 
 struct value {
     bool there;
     enum dict_type type;
     uint32_t bytes;
-    uint8_t fill;     /* of DATA; numbers are in `number` */
+    uint8_t fill;     /* Fill byte of a DATA value. Numbers are in `number`. */
     int64_t number;
     uint64_t end_ms;
-    uint64_t version; /* the last one, also when it was removed */
+    uint64_t version; /* Latest version, kept even after removal. */
 };
 
 struct play {
@@ -40,7 +40,7 @@ static void fail_at(uint64_t seed, const char *what)
 
 #define CHECK(condition) ((condition) ? (void)0 : fail_at(seed, #condition))
 
-/** Long and short ones, so that entries of all sizes meet. */
+/** Builds the key with this number and returns its length. Lengths vary, to mix entries of all sizes. */
 static uint32_t make_key(uint32_t number, uint8_t key[DICT_KEY_BYTES_MAX])
 {
     uint32_t bytes = number % 64 == 0 ? DICT_KEY_BYTES_MAX : 4 + number % 30;
@@ -86,7 +86,7 @@ static void change(struct play *play, uint64_t seed, uint32_t number, uint32_t l
     struct rng *rng = &play->rng;
     struct value *value = &play->value[number];
     int64_t delta = (int64_t)rng_below(rng, 1000) - 500;
-    look(play, seed, number); /* so that the model knows what the cache has dropped */
+    look(play, seed, number); /* Lets the model learn whether the cache has evicted the key. */
     bool there = is_there(play, value);
     struct dict_step step = {.kind = DICT_PUT + rng_below(rng, 3), .key = key, .key_bytes = make_key(number, key)};
     step.expire_ms = rng_chance(rng, 200) ? 1 + rng_below(rng, 5000) : 0;
@@ -109,7 +109,7 @@ static void change(struct play *play, uint64_t seed, uint32_t number, uint32_t l
         play->refused += refusal == DICT_FULL;
         return;
     }
-    there &= !(play->cache && play->region.rooms > rooms && !play->region.answer.found); /* the cache has dropped it to make room */
+    there &= !(play->cache && play->region.rooms > rooms && !play->region.answer.found); /* The cache has just evicted it. */
     CHECK(says == DICT_DONE && play->region.answer.found == there);
     if (step.kind == DICT_ADD && there) {
         next.number += value->number;
@@ -140,7 +140,7 @@ static void count(void *arg, uint64_t hash, const struct dict_entry *entry)
     counting->bytes += DICT_ENTRY_HEAD_BYTES + entry->key_bytes + entry->value.bytes;
 }
 
-/** Each key is in the dictionary exactly once. Returns the bytes of all. */
+/** Checks that each key occurs exactly once. Returns the total size of the entries. */
 static uint64_t look_at_all(struct play *play, uint64_t seed)
 {
     struct counting counting = {.play = play, .seed = seed};
@@ -165,7 +165,7 @@ static void run(uint64_t seed, bool cache)
     region_open(&play->region, REGION_BYTES, cache);
     uint32_t long_values = rng_below(&play->rng, 300), keys = 64u << rng_below(&play->rng, 7);
     for (uint32_t i = 0; i < STEPS; i++) {
-        play->now_us += rng_chance(&play->rng, 900) ? rng_below(&play->rng, 3000) : 0; /* sometimes two steps in one microsecond */
+        play->now_us += rng_chance(&play->rng, 900) ? rng_below(&play->rng, 3000) : 0; /* Sometimes two steps share a microsecond. */
         uint32_t refused = play->refused;
         change(play, seed, rng_below(&play->rng, keys), long_values);
         if (play->refused > refused && refused == 0)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Random appends to a log of events, whose entries are compared with what they must be; and a log with random damage. */
+/** Checks the entries of an event log after random appends, and reads logs with random damage. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,7 +13,7 @@
 #define BEGIN_MS UINT64_C(1700000000000)
 #define MIB (UINT64_C(1) << 20)
 
-/** The value of an entry follows from its number. */
+/** Returns the length of the entry with this number. */
 static uint32_t bytes_of(uint64_t number, uint32_t most)
 {
     struct rng rng = {number * 77 + 1};
@@ -30,7 +30,7 @@ static void append(struct event_log *log, uint64_t number, uint32_t most)
     assert_int_equal(log->number, number);
 }
 
-/** Read all that there is after this number. Returns the first number that was found; each after it follows. */
+/** Reads and checks all entries after this number. Returns the first number found; the others must be consecutive. */
 static uint64_t read_all(struct event_log *log, uint64_t after, uint32_t entries, uint32_t most)
 {
     uint64_t first = 0;
@@ -81,7 +81,7 @@ static void test_a_ring_keeps_the_newest(void **state)
     }
 }
 
-/** The new blocks come after the old ones, wherever the log is when its region is lengthened: no entry is lost before they are full. */
+/** After the region grows, no entry is overwritten until the new blocks are full, whichever block was current. */
 static void test_a_longer_region(void **state)
 {
     (void)state;
@@ -95,7 +95,7 @@ static void test_a_longer_region(void **state)
         uint32_t to_the_end = log.dict.blocks - log.dict.current;
         log.length = log.room;
         assert_true(event_log_reload(&log) && log.dict.blocks == 31);
-        while (log.turns < before + to_the_end + 15) /* it is in the last of the new blocks */
+        while (log.turns < before + to_the_end + 15) /* Until the log reaches the last new block. */
             append(&log, ++number, 4000);
         assert_int_equal(log.dict.used, 31);
         uint64_t now = read_all(&log, 0, UINT32_MAX, 4000);
@@ -114,7 +114,7 @@ static void test_a_client_that_does_not_know_of_the_new_length(void **state)
     struct dict dict;
     struct err err;
     event_log_open(&log, 2 * MIB, 2 * MIB);
-    assert_int_equal(dict_read_head(log.bytes, MIB, &dict, &err), MCOMP_OK); /* no block behind it was used */
+    assert_int_equal(dict_read_head(log.bytes, MIB, &dict, &err), MCOMP_OK); /* No block past the old length is in use yet. */
     for (uint64_t number = 1; log.turns < 20; number++)
         append(&log, number, 4000);
     assert_int_equal(dict_read_head(log.bytes, MIB, &dict, &err), MCOMP_NOT_FOUND);
@@ -123,7 +123,7 @@ static void test_a_client_that_does_not_know_of_the_new_length(void **state)
     assert_false(dict_make_log_head(head, 65536, 4096, 7));
 }
 
-/** Whatever the bytes are: each function ends, and reads nothing outside. The address sanitizer sees that. */
+/** With arbitrary bytes, each function terminates and stays within bounds. AddressSanitizer checks the latter. */
 static void test_damage(void **state)
 {
     (void)state;

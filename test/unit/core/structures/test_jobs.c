@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Random steps on a queue of jobs, compared with a list; and a queue with random damage. */
+/** Compares random steps on a job queue with a list as the model, and runs steps on queues with random damage. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,17 +12,17 @@
 #include "faults/simulation/rng.h"
 #include "core/structures/jobs.h"
 
-#define REGION_BYTES (UINT64_C(16) << 20) /* never full */
+#define REGION_BYTES (UINT64_C(16) << 20) /* Large enough to never fill up. */
 #define BEGIN_US UINT64_C(1700000000000000)
 #define ATTEMPTS 3u
 #define JOBS_MAX 12000u
 #define STEPS 30000u
 
-/** What the test knows of a job. */
+/** The model's state of one job. */
 struct known {
     uint64_t token, due_us;
     uint32_t attempts, value;
-    enum job_phase phase; /* 0: it is done */
+    enum job_phase phase; /* 0 if the job is finished. */
 };
 
 struct queue {
@@ -89,7 +89,7 @@ static void store(uint32_t block)
         memcpy(queue.region.bytes + JOBS_HEAD_AT, &queue.change.head, sizeof queue.change.head);
 }
 
-/** Carry a step out as a node does it. */
+/** Executes a step the way a node does. */
 static enum dict_says step(const struct job_step *step)
 {
     for (;;) {
@@ -119,7 +119,7 @@ static struct known *any_job(struct rng *rng, uint64_t *number)
     return &queue.job[*number];
 }
 
-/** The job that has to be next. 0: none. A job that was taken as often as allowed fails instead. */
+/** Returns the job that the model expects next, or 0. Marks jobs that have used up their attempts as failed. */
 static uint64_t next_job(void)
 {
     for (;;) {
@@ -132,7 +132,7 @@ static uint64_t next_job(void)
         if (!next || queue.job[next].attempts < ATTEMPTS)
             return next;
         queue.job[next].phase = JOB_FAILED;
-        queue.job[next].token = 0; /* it is not known */
+        queue.job[next].token = 0; /* The new token is unknown. */
     }
 }
 
@@ -155,7 +155,7 @@ static void do_take(struct rng *rng)
         return;
     const struct job *found = &queue.change.job;
     struct known *job = &queue.job[found->number];
-    assert_true(found->number == next || job->due_us == queue.job[next].due_us); /* in different blocks */
+    assert_true(found->number == next || job->due_us == queue.job[next].due_us); /* Ties between different blocks may go either way. */
     assert_int_equal(found->attempts, ++job->attempts);
     assert_int_equal(found->value.bytes, job->value);
     assert_true(found->token != job->token);
@@ -172,7 +172,7 @@ static void do_change(struct rng *rng)
                               .after_ms = 1000 + rng_below(rng, 1000), .unused = rng_below(rng, 2)};
     bool is_right = job->token != 0 && job->phase == JOB_TAKEN;
     if (rng_below(rng, 8) == 0) {
-        change.token--; /* an older one */
+        change.token--; /* An outdated token. */
         is_right = false;
     }
     enum dict_says says = step(&change);
@@ -225,7 +225,7 @@ static void test_a_clock_that_goes_back(void **state)
         queue.last = i;
         queue.now_us -= 1000000;
     }
-    queue.now_us = BEGIN_US + 2; /* the region's own clock is there */
+    queue.now_us = BEGIN_US + 2; /* The queue's own clock has reached this time. */
     for (uint64_t i = 1; i <= 3; i++) {
         assert_int_equal(step(&take), DICT_DONE);
         assert_int_equal(queue.change.job.number, i);
@@ -241,7 +241,7 @@ static void test_leases_hold_after_a_start(void **state)
     assert_int_equal(step(&put), DICT_DONE);
     queue.now_us++;
     assert_int_equal(step(&take), DICT_DONE);
-    queue.started_us = queue.now_us += 60000000; /* the node was down for a minute */
+    queue.started_us = queue.now_us += 60000000; /* The node was down for a minute. */
     assert_int_equal(step(&take), DICT_REFUSED);
     queue.now_us += JOBS_GRACE_US - 1;
     assert_int_equal(step(&take), DICT_REFUSED);
@@ -251,7 +251,7 @@ static void test_leases_hold_after_a_start(void **state)
     region_close(&queue.region);
 }
 
-/** Whatever the bytes are: each function ends, and reads nothing outside. The address sanitizer sees that. */
+/** With arbitrary bytes, each function terminates and stays within bounds. AddressSanitizer checks the latter. */
 static void test_damage(void **state)
 {
     (void)state;

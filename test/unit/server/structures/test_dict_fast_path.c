@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The short way of gets and puts, beside threads that move entries to other blocks: nothing is lost, and what it leaves to others was not done. */
+/** Tests the fast path for gets and puts while other threads move entries between blocks. Nothing may be lost, and declined requests must have no effect. */
 #include "fixture.h"
 
 #include <stdio.h>
@@ -17,15 +17,15 @@
 #define ROUNDS 10u
 #define BATCH 15u
 #define BATCHES 40u
-#define KEYS (BATCH * BATCHES) /* of each thread */
+#define KEYS (BATCH * BATCHES) /* Per thread. */
 #define VALUE_BYTES 1000u
 #define REPLIES_BYTES (BATCH * 2 * VALUE_BYTES)
-#define MOVING_KEYS 2000u /* more than fit into the first blocks */
+#define MOVING_KEYS 2000u /* More than the initial blocks hold. */
 
 static const struct dictionary at = {.length = REGION_BYTES};
 static uint8_t value[VALUE_BYTES];
 
-static struct lane_id other; /* for who moves entries */
+static struct lane_id other; /* Lane of the writer that moves entries. */
 
 static void open_node(struct fixture *fixture, struct node *node)
 {
@@ -48,15 +48,15 @@ static void close_node(const struct node *node)
 struct filler {
     struct node *node;
     uint32_t number;
-    uint32_t short_ones, others; /* out */
+    uint32_t short_ones, others; /* Out: puts by the fast path and by the general path. */
 };
 
-/** A batch of requests as a connection has it. */
+/** A batch of parsed requests, as a connection passes it to the fast path. */
 struct batch {
     struct request request[BATCH];
     struct wire_key key[BATCH];
     char name[BATCH][32];
-    uint8_t id[16]; /* the field */
+    uint8_t id[16]; /* The encoded request id field. */
 };
 
 static void make_batch(struct batch *batch, enum wire_step_kind kind, uint32_t number, uint32_t first, struct lane_id *id)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Threads fill a dictionary, whose entries move to other blocks all the time: nothing that was stored is lost, and nothing counts twice. */
+/** Threads fill a dictionary whose entries keep moving between blocks. No entry may be lost or counted twice. */
 #include "fixture.h"
 
 #include <stdatomic.h>
@@ -12,7 +12,7 @@
 #define SEGMENT_BYTES (UINT64_C(4) << 20)
 #define REGION_BYTES (UINT64_C(3) << 20)
 #define ROUNDS 10u
-#define KEYS 600u /* of each thread */
+#define KEYS 600u /* Per thread. */
 #define VALUE_BYTES 1000u
 
 struct filler {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Threads put, take and end jobs of one queue: each job is taken once, and a worker that has to wait can tell that a job came after it had looked. */
+/** Threads put, take and finish the jobs of one queue. Each job is taken once, and a waiting worker can detect a job that arrived after its search. */
 #include "fixture.h"
 
 #include <sched.h>
@@ -10,7 +10,7 @@
 #define SEGMENT_BYTES (UINT64_C(4) << 20)
 #define REGION_BYTES (UINT64_C(1) << 20)
 #define ROUNDS 10u
-#define JOBS 2000u /* of each thread that puts them */
+#define JOBS 2000u /* Per producer thread. */
 #define LEASE_MS 3600000u
 #define PUTTERS (FIXTURE_WRITERS / 2)
 #define WORKERS (FIXTURE_WRITERS - PUTTERS)
@@ -18,12 +18,12 @@
 struct play {
     struct node node;
     struct dictionary at;
-    _Atomic uint32_t put, done, taken[PUTTERS * JOBS + 1]; /* taken: by number */
+    _Atomic uint32_t put, done, taken[PUTTERS * JOBS + 1]; /* `taken` is indexed by job number. */
 };
 
 struct actor {
     struct play *play;
-    uint32_t number; /* of the writer */
+    uint32_t number; /* The thread's writer number. */
 };
 
 struct found {

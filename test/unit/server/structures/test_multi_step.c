@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Threads move amounts between two dictionaries, and store entries that need room in the same transactions: nothing is lost or counted twice. */
+/** Threads transfer amounts between two dictionaries, in transactions that also fill them up. Nothing may be lost or counted twice. */
 #include "fixture.h"
 
 #include <stdio.h>
@@ -12,16 +12,16 @@
 #define SEGMENT_BYTES (UINT64_C(8) << 20)
 #define REGION_BYTES (UINT64_C(2) << 20)
 #define ROUNDS 5u
-#define MOVES 400u     /* of each thread */
-#define ACCOUNTS 20u   /* few, so that threads and steps meet */
-#define NOTES 3u       /* of each move */
+#define MOVES 400u     /* Per thread. */
+#define ACCOUNTS 20u   /* Few, so that threads and steps conflict. */
+#define NOTES 3u       /* Extra entries stored by each transfer. */
 #define NOTE_BYTES 500u
 #define STEPS (2 + NOTES)
 
 struct mover {
     struct node *node;
     uint32_t number;
-    const struct dictionary *at; /* two */
+    const struct dictionary *at; /* The two dictionaries. */
 };
 
 static void encode_nothing(const struct step *step, const struct dict_answer *result UNUSED, const struct job *job UNUSED)
@@ -61,7 +61,7 @@ static void *move(void *arg)
     return NULL;
 }
 
-/** The sum of all accounts of a dictionary. */
+/** Returns the sum of all accounts in a dictionary. */
 static uint64_t sum_of(const struct executor *with, const struct dictionary *at)
 {
     uint64_t sum = 0;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What dictionaries and queues have is counted in small steps, from one call to the next. */
+/** Tests that dictionaries and queues are counted incrementally, over several calls. */
 #include "fixture.h"
 
 #include <string.h>
@@ -8,7 +8,7 @@
 
 #define SEGMENT_BYTES (UINT64_C(4) << 20)
 #define REGION_BYTES (UINT64_C(1) << 20)
-#define JOBS 1500u /* more than a block has room for */
+#define JOBS 1500u /* More than one block holds. */
 
 static void encode_nothing(const struct step *step UNUSED, const struct dict_answer *result UNUSED, const struct job *job UNUSED)
 {
