@@ -7,14 +7,14 @@
 
 #define TRIES 20u /* Retries when writers interfere. All of them together cost a tenth of a request. */
 
-enum outcome { LOCAL_DONE, LOCAL_AGAIN, LOCAL_ASK };
+enum outcome { GET_DONE, GET_RETRY, GET_USE_SERVER };
 
 /** Copies the entry's value, which may change during the copy. */
-static enum outcome take(const struct dict_entry *found, struct local_entry *entry)
+static enum outcome copy_value(const struct dict_entry *found, struct local_entry *entry)
 {
     const struct dict_value *value = &found->value;
     if (found->end_ms || value->type >= DICT_LIMIT || value->bytes > sizeof entry->bytes) /* Expiry and long values need the server. */
-        return LOCAL_ASK;
+        return GET_USE_SERVER;
     memcpy(entry->bytes, value->data, value->bytes);
     entry->value = (struct wire_value){.type = (enum wire_value_type)value->type, .data = entry->bytes, .bytes = value->bytes};
     if (value->type == DICT_INTEGER)
@@ -23,7 +23,7 @@ static enum outcome take(const struct dict_entry *found, struct local_entry *ent
         memcpy(&entry->value.real, entry->bytes, sizeof entry->value.real);
     if (value->type == DICT_INTEGER || value->type == DICT_REAL)
         entry->value.bytes = 0;
-    return LOCAL_DONE;
+    return GET_DONE;
 }
 
 /** State of a structure_source that reads the region in the mapped segment. */
@@ -40,7 +40,7 @@ static inline const uint8_t *read_mapped(void *self, uint64_t offset, uint32_t l
 }
 
 /** Makes one optimistic attempt to read the key. It fails if one of the ranges crosses a stripe boundary. */
-static enum outcome try_once(const struct reader *reader, uint64_t offset, const struct wire_part *part, const void *key, uint32_t key_bytes,
+static enum outcome try_get(const struct reader *reader, uint64_t offset, const struct wire_part *part, const void *key, uint32_t key_bytes,
                              struct local_entry *entry)
 {
     struct reader_glance glance;
@@ -49,25 +49,25 @@ static enum outcome try_once(const struct reader *reader, uint64_t offset, const
     struct err err;
     uint8_t head[DICT_HEAD_BYTES];
     if (!reader_begin(reader, &glance))
-        return LOCAL_ASK;
+        return GET_USE_SERVER;
     const uint8_t *bytes = reader_look(reader, &glance, offset, sizeof head);
     if (!bytes)
-        return LOCAL_AGAIN;
+        return GET_RETRY;
     memcpy(head, bytes, sizeof head);
     if (!reader_stood_still(reader, &glance))
-        return LOCAL_AGAIN;
+        return GET_RETRY;
     if (dict_read_head(head, part->length, &dict, &err) != MCOMP_OK || dict.id != part->id || dict.cache || dict.attempts || dict.is_log)
-        return LOCAL_ASK; /* The server must see the reads of a cache, for eviction. */
+        return GET_USE_SERVER; /* The server must see the reads of a cache, for eviction. */
     uint64_t hash = dict_hash(&dict, key, key_bytes);
     struct mapped_source source = {reader, &glance, offset};
     uint32_t block;
     bytes = structure_map_block((struct structure_source){read_mapped, &source}, &dict, hash, &block);
     if (!bytes)
-        return LOCAL_AGAIN;
-    enum dict_says says = dict_get(bytes, hash, key, key_bytes, 0, &found);
-    enum outcome outcome = says == DICT_DONE ? take(&found, entry) : says == DICT_REFUSED ? LOCAL_DONE : LOCAL_ASK;
-    entry->found = says == DICT_DONE;
-    return reader_stood_still(reader, &glance) ? outcome : LOCAL_AGAIN;
+        return GET_RETRY;
+    enum dict_status status = dict_get(bytes, hash, key, key_bytes, 0, &found);
+    enum outcome outcome = status == DICT_DONE ? copy_value(&found, entry) : status == DICT_REFUSED ? GET_DONE : GET_USE_SERVER;
+    entry->found = status == DICT_DONE;
+    return reader_stood_still(reader, &glance) ? outcome : GET_RETRY;
 }
 
 bool dict_local_get(const struct mcomp *grid, const struct wire_part *part, const void *key, size_t key_bytes, struct local_entry *entry)
@@ -78,8 +78,8 @@ bool dict_local_get(const struct mcomp *grid, const struct wire_part *part, cons
     uint64_t offset = part->address - reader->first;
     if (reader == &reader_none || offset >= grid->segment.bytes || part->length > grid->segment.bytes - offset)
         return false;
-    enum outcome outcome = try_once(reader, offset, part, key, (uint32_t)key_bytes, entry);
-    for (uint32_t i = 1; outcome == LOCAL_AGAIN && i < TRIES && reader_follow(reader); i++)
-        outcome = try_once(reader, offset, part, key, (uint32_t)key_bytes, entry);
-    return outcome == LOCAL_DONE;
+    enum outcome outcome = try_get(reader, offset, part, key, (uint32_t)key_bytes, entry);
+    for (uint32_t i = 1; outcome == GET_RETRY && i < TRIES && reader_follow(reader); i++)
+        outcome = try_get(reader, offset, part, key, (uint32_t)key_bytes, entry);
+    return outcome == GET_DONE;
 }

@@ -6,12 +6,12 @@
 #include "client/direct/direct_read.h"
 #include "client/structures/dict_request.h"
 
-#define DICT_LOCAL_BYTES_MAX 4000u /* Longer values span several blocks, and are not read directly. */
+#define DIRECT_VALUE_BYTES_MAX 4000u /* Longer values span several blocks, and are not read directly. */
 
 struct local_entry {
     bool found;
     struct wire_value value; /* Points into `bytes`. */
-    uint8_t bytes[DICT_LOCAL_BYTES_MAX];
+    uint8_t bytes[DIRECT_VALUE_BYTES_MAX];
 };
 
 /** Reads a key directly from one part of a dictionary. Returns false if the caller must ask the server instead: for caches, long values, entries with an

@@ -28,7 +28,7 @@
 #define DAMAGED_TEXT "the head is damaged: a program wrote over it"
 #define LONGER_TEXT "the region is longer by now: look its name up, and open it again"
 
-struct region_head {
+struct stored_header {
     char magic[8];
     uint32_t format;
     uint32_t needs;         /* Required features, as DICT_NEEDS_… bits. */
@@ -41,9 +41,9 @@ struct region_head {
     uint64_t first;
     uint64_t unused;
 };
-_Static_assert(sizeof(struct region_head) == DICT_HEAD_BYTES && offsetof(struct region_head, used) == DICT_USED_AT &&
-                   offsetof(struct region_head, needs) == DICT_NEEDS_AT && offsetof(struct region_head, id) == DICT_ID_AT &&
-                   offsetof(struct region_head, initial) == EVENTS_RING_AT, "format");
+_Static_assert(sizeof(struct stored_header) == DICT_HEAD_BYTES && offsetof(struct stored_header, used) == DICT_USED_AT &&
+                   offsetof(struct stored_header, needs) == DICT_NEEDS_AT && offsetof(struct stored_header, id) == DICT_ID_AT &&
+                   offsetof(struct stored_header, initial) == EVENTS_RING_AT, "format");
 
 static uint32_t blocks_in(uint64_t bytes, uint64_t first)
 {
@@ -52,51 +52,51 @@ static uint32_t blocks_in(uint64_t bytes, uint64_t first)
 }
 
 /** Returns the first region offset from `end` on that is block-aligned in the segment. The region starts at `offset`. */
-static uint64_t first_block(uint64_t place, uint64_t end)
+static uint64_t first_block(uint64_t offset, uint64_t end)
 {
-    return end + (DICT_BLOCK_BYTES - (place + end) % DICT_BLOCK_BYTES) % DICT_BLOCK_BYTES;
+    return end + (DICT_BLOCK_BYTES - (offset + end) % DICT_BLOCK_BYTES) % DICT_BLOCK_BYTES;
 }
 
-static bool make_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, struct region_head *made)
+static bool init_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, struct stored_header *header)
 {
     uint64_t slots = SLOTS_MIN;
     while (slots < bytes / DICT_BLOCK_BYTES * SLOTS_FOR_BLOCK && slots < UINT32_C(1) << 31)
         slots *= 2;
-    const struct dict dict = {.slots = (uint32_t)slots, .attempts = memcmp(made->magic, QUEUE_MAGIC, sizeof made->magic) == 0};
-    uint64_t first = first_block(place, dict_table_end(&dict));
+    const struct dict dict = {.slots = (uint32_t)slots, .attempts = memcmp(header->magic, QUEUE_MAGIC, sizeof header->magic) == 0};
+    uint64_t first = first_block(offset, dict_table_end(&dict));
     uint32_t blocks = blocks_in(bytes, first), least = dict.attempts ? 1 : INITIAL_BLOCKS; /* Taking a job checks every used block. */
     uint32_t initial = slots / DICT_MOVED_SLOTS_MAX > least ? (uint32_t)(slots / DICT_MOVED_SLOTS_MAX) : least;
-    bool is_cache = !dict.attempts && made->options & OPTION_CACHE;
-    made->format = FORMAT;
-    made->parts = made->parts ? made->parts : 1;
-    made->slots = (uint32_t)slots;
-    made->initial = made->used = is_cache || initial > blocks ? blocks : initial;
-    made->first = first;
-    memcpy(head, made, sizeof *made);
+    bool is_cache = !dict.attempts && header->options & OPTION_CACHE;
+    header->format = FORMAT;
+    header->parts = header->parts ? header->parts : 1;
+    header->slots = (uint32_t)slots;
+    header->initial = header->used = is_cache || initial > blocks ? blocks : initial;
+    header->first = first;
+    memcpy(head, header, sizeof *header);
     return blocks >= BLOCKS_MIN;
 }
 
-bool dict_make_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, uint64_t id, const struct dict_options *options)
+bool dict_init_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, const struct dict_options *options)
 {
-    struct region_head made = {.magic = MAGIC, .id = id, .parts = options->parts, .options = options->cache ? OPTION_CACHE : 0};
-    return make_head(head, bytes, place, &made);
+    struct stored_header header = {.magic = MAGIC, .id = id, .parts = options->parts, .options = options->cache ? OPTION_CACHE : 0};
+    return init_header(head, bytes, offset, &header);
 }
 
-bool dict_make_queue_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, uint64_t id, uint32_t attempts)
+bool dict_init_queue_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, uint32_t attempts)
 {
-    struct region_head made = {.magic = QUEUE_MAGIC, .id = id, .options = attempts};
-    return make_head(head, bytes, place, &made);
+    struct stored_header header = {.magic = QUEUE_MAGIC, .id = id, .options = attempts};
+    return init_header(head, bytes, offset, &header);
 }
 
-bool dict_make_log_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, uint64_t id)
+bool dict_init_log_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, uint64_t id)
 {
-    const struct region_head made = {.magic = LOG_MAGIC, .format = FORMAT, .id = id, .parts = 1, .used = 1, .first = first_block(place, DICT_HEAD_BYTES)};
-    memcpy(head, &made, sizeof made);
-    return blocks_in(bytes, made.first) >= BLOCKS_MIN;
+    const struct stored_header header = {.magic = LOG_MAGIC, .format = FORMAT, .id = id, .parts = 1, .used = 1, .first = first_block(offset, DICT_HEAD_BYTES)};
+    memcpy(head, &header, sizeof header);
+    return blocks_in(bytes, header.first) >= BLOCKS_MIN;
 }
 
 /** Parses the header of an event log. Errors: as dict_read_head(). */
-static enum mcomp_status read_log_head(const struct region_head *found, uint64_t bytes, struct dict *dict, struct err *err)
+static enum mcomp_status parse_log_header(const struct stored_header *found, uint64_t bytes, struct dict *dict, struct err *err)
 {
     if (found->format != FORMAT || found->needs || found->unused_part || found->parts != 1 || found->options)
         return err_set(err, MCOMP_FAILED_PRECONDITION, LATER_TEXT);
@@ -110,13 +110,13 @@ static enum mcomp_status read_log_head(const struct region_head *found, uint64_t
 enum mcomp_status dict_read_head(const uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, struct dict *dict, struct err *err)
 {
     static const uint8_t zeros[DICT_HEAD_BYTES];
-    struct region_head found;
+    struct stored_header found;
     memcpy(&found, head, sizeof found);
     if (memcmp(head, zeros, sizeof zeros) == 0)
         return err_set(err, MCOMP_NOT_FOUND, "nothing is there yet: open it first");
     bool is_queue = memcmp(found.magic, QUEUE_MAGIC, sizeof found.magic) == 0;
     if (memcmp(found.magic, LOG_MAGIC, sizeof found.magic) == 0)
-        return read_log_head(&found, bytes, dict, err);
+        return parse_log_header(&found, bytes, dict, err);
     if (!is_queue && memcmp(found.magic, MAGIC, sizeof found.magic) != 0)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the region holds something else than a dictionary, a queue of jobs or a log: choose another name");
     if (found.format != FORMAT || found.needs & ~(DICT_NEEDS_PIECES | DICT_NEEDS_WINDOWS) || found.unused_part ||
@@ -158,92 +158,92 @@ uint64_t dict_piece_hash(const struct dict *dict, const struct dict_piece *piece
 /* ---- entries ---- */
 
 /** Result of searching a block for a key. */
-struct found {
+struct search_result {
     uint32_t at;             /* Position of the entry in units, or 0 if the key is absent. */
     uint32_t link;           /* Offset of the link that points to the entry, or of the chain head if the key is absent. */
-    struct entry_head entry;
+    struct entry_header entry;
     bool live;               /* The entry exists and has not expired. */
 };
 
 /** Searches the block for a key. Returns false if the block is damaged. */
-static ALWAYS_INLINE bool find(const uint8_t *block, const struct block_head *head, uint64_t hash, const void *key, uint32_t key_bytes, bool is_piece,
-                               uint64_t now_ms, struct found *found)
+static ALWAYS_INLINE bool find_key(const uint8_t *block, const struct block_header *head, uint64_t hash, const void *key, uint32_t key_bytes, bool is_piece,
+                               uint64_t now_ms, struct search_result *found)
 {
-    *found = (struct found){.link = chain_at(hash)};
+    *found = (struct search_result){.link = chain_at(hash)};
     uint32_t link = found->link, left = head->entries;
     for (uint32_t at; (at = unit_get(block, link)) != 0; link = at * UNIT) {
-        struct entry_head entry;
+        struct entry_header entry;
         if (left-- == 0 || !entry_get(block, head, at, &entry))
             return false;
         if (entry.key_bytes != key_bytes || memcmp(entry_key(block, at), key, key_bytes) != 0 || entry_is_piece(&entry) != is_piece)
             continue;
-        *found = (struct found){.at = at, .link = link, .entry = entry, .live = !entry_has_expired(&entry, now_ms)};
+        *found = (struct search_result){.at = at, .link = link, .entry = entry, .live = !entry_has_expired(&entry, now_ms)};
         return true;
     }
     return true;
 }
-_Static_assert(offsetof(struct entry_head, next) == 0, "an entry is the link to the next");
+_Static_assert(offsetof(struct entry_header, next) == 0, "an entry is the link to the next");
 
-static void show(const uint8_t *block, uint32_t at, const struct entry_head *head, struct dict_entry *entry)
+static void fill_entry(const uint8_t *block, uint32_t at, const struct entry_header *head, struct dict_entry *entry)
 {
     const uint8_t *key = entry_key(block, at);
     *entry = (struct dict_entry){.key = key, .key_bytes = head->key_bytes, .version = head->version, .end_ms = entry_end_ms(head)};
     entry->value = (struct dict_value){entry_type(head), head->value_bytes, key + head->key_bytes};
 }
 
-enum dict_says dict_get(const uint8_t *block, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms, struct dict_entry *entry)
+enum dict_status dict_get(const uint8_t *block, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms, struct dict_entry *entry)
 {
-    struct block_head head;
-    struct found found;
-    if (!block_head_get(block, &head) || !find(block, &head, hash, key, key_bytes, false, now_ms, &found))
+    struct block_header head;
+    struct search_result found;
+    if (!block_header_load(block, &head) || !find_key(block, &head, hash, key, key_bytes, false, now_ms, &found))
         return DICT_DAMAGED;
     if (!found.live)
         return DICT_REFUSED;
-    show(block, found.at, &found.entry, entry);
+    fill_entry(block, found.at, &found.entry, entry);
     return DICT_DONE;
 }
 
-enum dict_says dict_get_piece(const uint8_t *block, uint64_t hash, const struct dict_piece *piece, struct dict_value *value)
+enum dict_status dict_get_piece(const uint8_t *block, uint64_t hash, const struct dict_piece *piece, struct dict_value *value)
 {
-    struct block_head head;
-    struct found found;
+    struct block_header head;
+    struct search_result found;
     struct dict_entry entry;
-    if (!block_head_get(block, &head) || !find(block, &head, hash, piece, sizeof *piece, true, 0, &found))
+    if (!block_header_load(block, &head) || !find_key(block, &head, hash, piece, sizeof *piece, true, 0, &found))
         return DICT_DAMAGED;
     if (!found.at)
         return DICT_REFUSED;
-    show(block, found.at, &found.entry, &entry);
+    fill_entry(block, found.at, &found.entry, &entry);
     *value = entry.value;
     return DICT_DONE;
 }
 
-void dict_fetch_chain(const uint8_t *block, uint64_t hash)
+void dict_prefetch_chain(const uint8_t *block, uint64_t hash)
 {
     __builtin_prefetch(block + chain_at(hash));
 }
 
-void dict_fetch_entry(const uint8_t *block, uint64_t hash)
+void dict_prefetch_entry(const uint8_t *block, uint64_t hash)
 {
     const uint8_t *entry = block + unit_get(block, chain_at(hash)) * UNIT;
     for (uint32_t line = 0; line < FETCHED_LINES; line++) /* The last line may be past the block, which is harmless. */
         __builtin_prefetch(entry + line * CACHE_LINE_BYTES);
 }
 
-enum dict_says dict_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_visit *visit, void *arg)
+enum dict_status dict_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_visit *visit, void *arg)
 {
-    struct block_head head;
-    if (!block_head_get(block, &head))
+    struct block_header head;
+    if (!block_header_load(block, &head))
         return DICT_DAMAGED;
     uint32_t left = head.entries;
     for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
-        struct entry_head entry;
+        struct entry_header entry;
         for (uint32_t at = unit_get(block, chain_at(chain)); at != 0; at = entry.next) {
             if (left-- == 0 || !entry_get(block, &head, at, &entry))
                 return DICT_DAMAGED;
             if (entry_is_piece(&entry) || entry_has_expired(&entry, now_ms))
                 continue;
             struct dict_entry shown;
-            show(block, at, &entry, &shown);
+            fill_entry(block, at, &entry, &shown);
             visit(arg, dict_hash(dict, shown.key, shown.key_bytes), &shown);
         }
     }
@@ -252,8 +252,8 @@ enum dict_says dict_each(const struct dict *dict, const uint8_t *block, uint64_t
 
 bool dict_count(const uint8_t bytes[DICT_BLOCK_HEAD_BYTES], struct dict_counts *counts)
 {
-    struct block_head head;
-    if (!block_head_get(bytes, &head))
+    struct block_header head;
+    if (!block_header_load(bytes, &head))
         return false;
     *counts = (struct dict_counts){head.entries - head.pieces, (uint32_t)(head.end - UNITS_BEGIN - head.dead) * UNIT, head.end * UNIT, head.dropped};
     return true;
@@ -268,12 +268,12 @@ static uint64_t bytes_of_pieces(uint32_t value_bytes)
 
 bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expired *expired)
 {
-    struct block_head head;
-    if (!block_head_get(block, &head))
+    struct block_header head;
+    if (!block_header_load(block, &head))
         return false;
     uint32_t left = head.entries;
     for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
-        struct entry_head entry;
+        struct entry_header entry;
         for (uint32_t at = unit_get(block, chain_at(chain)); at != 0; at = entry.next) {
             if (left-- == 0 || !entry_get(block, &head, at, &entry))
                 return false;
@@ -289,128 +289,128 @@ bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expir
 /* ---- steps ---- */
 
 /** State of a step while it is evaluated. */
-struct work {
+struct eval_context {
     const uint8_t *block;
     const struct dict_step *step;
-    struct block_head head;
-    struct found found;
+    struct block_header head;
+    struct search_result found;
     uint64_t now_us;
     struct dict_change *change;
     struct dict_answer *answer;
 };
 
-static void store(struct dict_change *change, uint32_t at, uint32_t bytes, const void *data)
+static void add_store(struct dict_change *change, uint32_t at, uint32_t bytes, const void *data)
 {
     change->store[change->store_count++] = (struct dict_store){at, bytes, data};
 }
 
-static enum dict_says refuse(struct work *work, enum dict_refusal refusal)
+static enum dict_status refuse(struct eval_context *eval, enum dict_refusal refusal)
 {
-    work->change->refusal = refusal;
+    eval->change->refusal = refusal;
     return DICT_REFUSED;
 }
 
-static uint64_t end_after(const struct work *work, uint64_t ms)
+static uint64_t expiry_after(const struct eval_context *eval, uint64_t ms)
 {
-    return ms ? work->now_us / US_PER_MS + ms : 0;
+    return ms ? eval->now_us / US_PER_MS + ms : 0;
 }
 
 /** Copies the entry that was found, if any, into the step's result. */
-static void answer_entry(struct work *work, uint64_t end_ms)
+static void return_entry(struct eval_context *eval, uint64_t end_ms)
 {
-    struct dict_answer *answer = work->answer;
+    struct dict_answer *answer = eval->answer;
     struct dict_entry entry;
-    if (!work->found.live)
+    if (!eval->found.live)
         return;
-    show(work->block, work->found.at, &work->found.entry, &entry);
+    fill_entry(eval->block, eval->found.at, &eval->found.entry, &entry);
     answer->has_value = true;
     answer->value = entry.value;
     answer->value_version = entry.version;
-    answer->value_left_ms = end_ms ? end_ms - work->now_us / US_PER_MS : 0;
+    answer->value_left_ms = end_ms ? end_ms - eval->now_us / US_PER_MS : 0;
 }
 
 /** Returns a version that the key has never had. */
-static uint64_t next_version(const struct work *work)
+static uint64_t next_version(const struct eval_context *eval)
 {
-    uint64_t last = work->found.at ? work->found.entry.version : 0;
-    last = work->head.removed > last ? work->head.removed : last;
-    return work->now_us > last ? work->now_us : last + 1;
+    uint64_t last = eval->found.at ? eval->found.entry.version : 0;
+    last = eval->head.removed > last ? eval->head.removed : last;
+    return eval->now_us > last ? eval->now_us : last + 1;
 }
 
 /** Stores the value in the existing entry if it fits, and otherwise in a new entry. */
-static enum dict_says set(struct work *work, const struct dict_value *value, uint64_t end_ms)
+static enum dict_status store_value(struct eval_context *eval, const struct dict_value *value, uint64_t end_ms)
 {
-    const struct dict_step *step = work->step;
-    struct dict_change *change = work->change;
-    struct found *found = &work->found;
+    const struct dict_step *step = eval->step;
+    struct dict_change *change = eval->change;
+    struct search_result *found = &eval->found;
     if (value->bytes > DICT_STORED_BYTES_MAX)
-        return DICT_NO_ROOM;
+        return DICT_NO_SPACE;
     uint32_t bytes = step->key_bytes + value->bytes, units = units_for(bytes), at = found->at;
-    struct entry_head entry = {.next = found->entry.next, .units = found->entry.units, .key_bytes = (uint16_t)step->key_bytes,
-                               .value_bytes = (uint16_t)value->bytes, .end = end_ms | (uint64_t)value->type << ENTRY_TYPE_SHIFT, .version = next_version(work)};
+    struct entry_header entry = {.next = found->entry.next, .units = found->entry.units, .key_bytes = (uint16_t)step->key_bytes,
+                               .value_bytes = (uint16_t)value->bytes, .end = end_ms | (uint64_t)value->type << ENTRY_TYPE_SHIFT, .version = next_version(eval)};
     entry.end |= step->is_piece ? ENTRY_PIECE : 0;
     if (!at || entry.units < units) {
-        if (work->head.end + units > UNITS_END)
-            return DICT_NO_ROOM;
-        entry.next = at ? entry.next : unit_get(work->block, found->link); /* A new key goes to the front of its chain. */
+        if (eval->head.end + units > UNITS_END)
+            return DICT_NO_SPACE;
+        entry.next = at ? entry.next : unit_get(eval->block, found->link); /* A new key goes to the front of its chain. */
         entry.units = (uint16_t)units;
-        work->head.dead = (uint16_t)(work->head.dead + found->entry.units);
-        work->head.entries = (uint16_t)(work->head.entries + !at);
-        work->head.pieces = (uint16_t)(work->head.pieces + (!at && step->is_piece));
-        change->link = work->head.end;
-        at = work->head.end;
-        work->head.end = (uint16_t)(work->head.end + units);
-        memcpy(change->block_head, &work->head, sizeof work->head);
-        store(change, 0, sizeof work->head, change->block_head);
-        store(change, found->link, sizeof change->link, &change->link);
+        eval->head.dead = (uint16_t)(eval->head.dead + found->entry.units);
+        eval->head.entries = (uint16_t)(eval->head.entries + !at);
+        eval->head.pieces = (uint16_t)(eval->head.pieces + (!at && step->is_piece));
+        change->link = eval->head.end;
+        at = eval->head.end;
+        eval->head.end = (uint16_t)(eval->head.end + units);
+        memcpy(change->block_header, &eval->head, sizeof eval->head);
+        add_store(change, 0, sizeof eval->head, change->block_header);
+        add_store(change, found->link, sizeof change->link, &change->link);
     }
     memcpy(change->entry, &entry, sizeof entry);
     memcpy(change->entry + sizeof entry, step->key, step->key_bytes);
     if (value->bytes > 0) /* An empty value may have NULL data. */
         memcpy(change->entry + sizeof entry + step->key_bytes, value->data, value->bytes);
-    store(change, at * UNIT, (uint32_t)sizeof entry + bytes, change->entry);
-    work->answer->version = entry.version;
+    add_store(change, at * UNIT, (uint32_t)sizeof entry + bytes, change->entry);
+    eval->answer->version = entry.version;
     return DICT_DONE;
 }
 
 /** Checks the conditions of PUT, REMOVE and CHECK. Returns the refusal, or 0 if they hold. */
-static enum dict_refusal look_at_conditions(const struct work *work)
+static enum dict_refusal check_conditions(const struct eval_context *eval)
 {
-    const struct dict_step *step = work->step;
-    bool live = work->found.live;
+    const struct dict_step *step = eval->step;
+    bool live = eval->found.live;
     if (live && step->if_absent)
         return DICT_PRESENT;
     if (!live && (step->if_present || step->if_version))
         return DICT_ABSENT;
-    return step->if_version && work->found.entry.version != step->if_version ? DICT_VERSION : (enum dict_refusal)0;
+    return step->if_version && eval->found.entry.version != step->if_version ? DICT_VERSION : (enum dict_refusal)0;
 }
 
-static enum dict_says do_remove(struct work *work)
+static enum dict_status eval_remove(struct eval_context *eval)
 {
-    struct dict_change *change = work->change;
-    const struct found *found = &work->found;
+    struct dict_change *change = eval->change;
+    const struct search_result *found = &eval->found;
     if (!found->at)
         return DICT_DONE;
-    work->head.removed = found->entry.version > work->head.removed ? found->entry.version : work->head.removed;
-    work->head.dead = (uint16_t)(work->head.dead + found->entry.units);
-    work->head.entries--;
-    work->head.pieces = (uint16_t)(work->head.pieces - entry_is_piece(&found->entry));
+    eval->head.removed = found->entry.version > eval->head.removed ? found->entry.version : eval->head.removed;
+    eval->head.dead = (uint16_t)(eval->head.dead + found->entry.units);
+    eval->head.entries--;
+    eval->head.pieces = (uint16_t)(eval->head.pieces - entry_is_piece(&found->entry));
     change->link = found->entry.next;
-    memcpy(change->block_head, &work->head, sizeof work->head);
-    store(change, 0, sizeof work->head, change->block_head);
-    store(change, found->link, sizeof change->link, &change->link);
+    memcpy(change->block_header, &eval->head, sizeof eval->head);
+    add_store(change, 0, sizeof eval->head, change->block_header);
+    add_store(change, found->link, sizeof change->link, &change->link);
     return DICT_DONE;
 }
 
-static enum dict_says do_add(struct work *work)
+static enum dict_status eval_add(struct eval_context *eval)
 {
-    const struct dict_value *delta = &work->step->value;
-    struct dict_entry entry = {.value = *delta, .end_ms = end_after(work, work->step->expire_ms)};
+    const struct dict_value *delta = &eval->step->value;
+    struct dict_entry entry = {.value = *delta, .end_ms = expiry_after(eval, eval->step->expire_ms)};
     uint64_t sum = le64_get(delta->data);
-    if (work->found.live) {
-        show(work->block, work->found.at, &work->found.entry, &entry);
+    if (eval->found.live) {
+        fill_entry(eval->block, eval->found.at, &eval->found.entry, &entry);
         if (entry.value.type != delta->type)
-            return refuse(work, DICT_TYPE);
+            return refuse(eval, DICT_TYPE);
         int64_t total;
         double real, more;
         if (delta->type == DICT_REAL) {
@@ -419,66 +419,66 @@ static enum dict_says do_add(struct work *work)
             real += more;
             memcpy(&sum, &real, sizeof sum);
         } else if (__builtin_add_overflow((int64_t)le64_get(entry.value.data), (int64_t)sum, &total)) {
-            return refuse(work, DICT_RANGE);
+            return refuse(eval, DICT_RANGE);
         } else {
             sum = (uint64_t)total;
         }
     }
-    le64_put(work->change->sum, sum);
-    work->answer->has_value = true;
-    work->answer->value = (struct dict_value){delta->type, sizeof sum, work->change->sum};
-    return set(work, &work->answer->value, entry.end_ms);
+    le64_put(eval->change->sum, sum);
+    eval->answer->has_value = true;
+    eval->answer->value = (struct dict_value){delta->type, sizeof sum, eval->change->sum};
+    return store_value(eval, &eval->answer->value, entry.end_ms);
 }
 
-static __attribute__((noinline)) enum dict_says do_allow(struct work *work)
+static __attribute__((noinline)) enum dict_status eval_allow(struct eval_context *eval)
 {
     struct dict_entry entry;
     struct limiter_state state;
-    if (work->found.live) {
-        show(work->block, work->found.at, &work->found.entry, &entry);
+    if (eval->found.live) {
+        fill_entry(eval->block, eval->found.at, &eval->found.entry, &entry);
         if (entry.value.type != DICT_LIMIT)
-            return refuse(work, DICT_TYPE);
+            return refuse(eval, DICT_TYPE);
     }
-    limiter_allow(work->step, work->found.live ? &entry.value : NULL, work->now_us, &state, work->answer);
-    if (!work->answer->allowed)
+    limiter_allow(eval->step, eval->found.live ? &entry.value : NULL, eval->now_us, &state, eval->answer);
+    if (!eval->answer->allowed)
         return DICT_DONE;
-    return set(work, &(struct dict_value){DICT_LIMIT, state.bytes, state.data}, le64_get(state.data) / US_PER_MS + 1);
+    return store_value(eval, &(struct dict_value){DICT_LIMIT, state.bytes, state.data}, le64_get(state.data) / US_PER_MS + 1);
 }
 
-static enum dict_says do_renew(struct work *work)
+static enum dict_status eval_renew(struct eval_context *eval)
 {
-    struct dict_change *change = work->change;
-    struct entry_head entry = work->found.entry;
-    uint64_t end_ms = end_after(work, work->step->expire_ms);
-    if (!work->found.live)
+    struct dict_change *change = eval->change;
+    struct entry_header entry = eval->found.entry;
+    uint64_t end_ms = expiry_after(eval, eval->step->expire_ms);
+    if (!eval->found.live)
         return DICT_DONE;
-    answer_entry(work, end_ms);
+    return_entry(eval, end_ms);
     entry.end = end_ms | entry.end >> ENTRY_TYPE_SHIFT << ENTRY_TYPE_SHIFT;
     memcpy(change->entry, &entry, sizeof entry);
-    store(change, work->found.at * UNIT, sizeof entry, change->entry);
+    add_store(change, eval->found.at * UNIT, sizeof entry, change->entry);
     return DICT_DONE;
 }
 
-static enum dict_says do_step(struct work *work)
+static enum dict_status eval_by_kind(struct eval_context *eval)
 {
-    const struct dict_step *step = work->step;
-    enum dict_refusal refusal = look_at_conditions(work);
+    const struct dict_step *step = eval->step;
+    enum dict_refusal refusal = check_conditions(eval);
     if (refusal)
-        return refuse(work, refusal);
+        return refuse(eval, refusal);
     if (step->want_before)
-        answer_entry(work, entry_end_ms(&work->found.entry));
+        return_entry(eval, entry_end_ms(&eval->found.entry));
     switch (step->kind) {
     case DICT_PUT:
-        return set(work, &step->value, end_after(work, step->expire_ms));
+        return store_value(eval, &step->value, expiry_after(eval, step->expire_ms));
     case DICT_REMOVE:
-        return do_remove(work);
+        return eval_remove(eval);
     case DICT_ADD:
-        return do_add(work);
+        return eval_add(eval);
     case DICT_ALLOW:
     case DICT_ALLOW_STRICT:
-        return do_allow(work);
+        return eval_allow(eval);
     case DICT_RENEW:
-        return do_renew(work);
+        return eval_renew(eval);
     case DICT_CHECK:
     case DICT_APPEND: /* Only logs support this step. */
         break;
@@ -486,63 +486,64 @@ static enum dict_says do_step(struct work *work)
     return DICT_DONE;
 }
 
-enum dict_says dict_do(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change, struct dict_answer *answer)
+enum dict_status dict_do(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change, struct dict_answer *answer)
 {
-    struct work work = {.block = block, .step = step, .now_us = now_us, .change = change, .answer = answer};
+    struct eval_context eval = {.block = block, .step = step, .now_us = now_us, .change = change, .answer = answer};
     change->store_count = 0;
     change->refusal = 0;
     *answer = (struct dict_answer){0};
-    if (!block_head_get(block, &work.head) || !find(block, &work.head, step->hash, step->key, step->key_bytes, step->is_piece, now_us / US_PER_MS, &work.found))
+    if (!block_header_load(block, &eval.head) ||
+        !find_key(block, &eval.head, step->hash, step->key, step->key_bytes, step->is_piece, now_us / US_PER_MS, &eval.found))
         return DICT_DAMAGED;
-    answer->found = work.found.live;
-    enum dict_says says = do_step(&work);
-    bool was_long = work.found.at && entry_is_long(&work.found.entry);
+    answer->found = eval.found.live;
+    enum dict_status status = eval_by_kind(&eval);
+    bool was_long = eval.found.at && entry_is_long(&eval.found.entry);
     if (__builtin_expect(was_long, 0) && step->kind != DICT_RENEW && step->kind != DICT_CHECK && change->store_count > 0)
-        answer->gone = entry_long(block, work.found.at, &work.found.entry);
-    if (says == DICT_DONE && !block_head_is_sane(&work.head)) /* The counts overflowed, so the header was already wrong. */
+        answer->gone = entry_long(block, eval.found.at, &eval.found.entry);
+    if (status == DICT_DONE && !block_header_is_valid(&eval.head)) /* The counts overflowed, so the header was already wrong. */
         return DICT_DAMAGED;
-    return says;
+    return status;
 }
 
 /* ---- the entry that owns a long value ---- */
 
 /** Searches the block for the entry that refers to this piece's long value. Returns false if the block is damaged. */
-static bool find_owner(const uint8_t *block, const struct block_head *head, const struct dict_piece *piece, struct found *found)
+static bool find_owner(const uint8_t *block, const struct block_header *head, const struct dict_piece *piece, struct search_result *found)
 {
-    *found = (struct found){.link = chain_at(piece->owner)};
+    *found = (struct search_result){.link = chain_at(piece->owner)};
     uint32_t link = found->link, left = head->entries;
     for (uint32_t at; (at = unit_get(block, link)) != 0; link = at * UNIT) {
-        struct entry_head entry;
+        struct entry_header entry;
         if (left-- == 0 || !entry_get(block, head, at, &entry))
             return false;
         if (!entry_is_long(&entry) || entry_long(block, at, &entry).id != piece->id)
             continue;
-        *found = (struct found){.at = at, .link = link, .entry = entry};
+        *found = (struct search_result){.at = at, .link = link, .entry = entry};
         return true;
     }
     return true;
 }
 
-enum dict_says dict_find_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t *end_ms)
+enum dict_status dict_find_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t *end_ms)
 {
-    struct block_head head;
-    struct found found;
-    if (!block_head_get(block, &head) || !find_owner(block, &head, piece, &found))
+    struct block_header head;
+    struct search_result found;
+    if (!block_header_load(block, &head) || !find_owner(block, &head, piece, &found))
         return DICT_DAMAGED;
     *end_ms = entry_end_ms(&found.entry);
     return found.at ? DICT_DONE : DICT_REFUSED;
 }
 
-enum dict_says dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms, struct dict_change *change)
+enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms, struct dict_change *change)
 {
-    struct work work = {.block = block, .change = change};
+    struct eval_context eval = {.block = block, .change = change};
     change->store_count = 0;
     change->refusal = 0;
-    if (!block_head_get(block, &work.head) || !find_owner(block, &work.head, piece, &work.found))
+    if (!block_header_load(block, &eval.head) || !find_owner(block, &eval.head, piece, &eval.found))
         return DICT_DAMAGED;
-    if (!work.found.at)
+    if (!eval.found.at)
         return DICT_REFUSED;
-    work.head.dropped += !entry_has_expired(&work.found.entry, now_ms);
-    enum dict_says says = do_remove(&work);
-    return block_head_is_sane(&work.head) ? says : DICT_DAMAGED;
+    eval.head.dropped += !entry_has_expired(&eval.found.entry, now_ms);
+    enum dict_status status = eval_remove(&eval);
+    return block_header_is_valid(&eval.head) ? status : DICT_DAMAGED;
 }

@@ -5,7 +5,7 @@
  *  because a program overwrote it: they then return DICT_DAMAGED, and never read out of bounds. The input must not change during a call.
  *
  *  A key's hash selects a slot, and a table in the region maps each slot to a block. Apart from the table, a step reads and changes only one block. If that
- *  block is full, dict_make_room() moves entries to another. All zeros is a valid empty table or block.
+ *  block is full, dict_free_space() moves entries to another. All zeros is a valid empty table or block.
  *
  *  All times are readings of the region's own clock (dict_clock.h). */
 #ifndef CORE_STRUCTURES_DICT_H
@@ -44,10 +44,10 @@ struct dict {
     uint32_t current;  /* For a log, the block that is being filled. */
 };
 
-enum dict_says {
+enum dict_status {
     DICT_DONE,
     DICT_REFUSED,  /* A condition failed; see the refusal. Nothing must be stored. */
-    DICT_NO_ROOM,  /* The block is full. Free some space and retry. */
+    DICT_NO_SPACE,  /* The block is full. Free some space and retry. */
     DICT_TIDY,     /* Queues only: run jobs_tidy() on the block first. */
     DICT_DAMAGED
 };
@@ -75,12 +75,12 @@ struct dict_options {
 
 /** Builds the header of a new dictionary whose region has `bytes` bytes and starts at `offset` in the segment. `id` should be random. Returns false if the
  *  region is too small. */
-MUST_CHECK bool dict_make_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, uint64_t id, const struct dict_options *options);
-/** Like dict_make_head(), for a job queue. `attempts` must not be 0. */
-MUST_CHECK bool dict_make_queue_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, uint64_t id, uint32_t attempts);
+MUST_CHECK bool dict_init_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, const struct dict_options *options);
+/** Like dict_init_header(), for a job queue. `attempts` must not be 0. */
+MUST_CHECK bool dict_init_queue_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, uint32_t attempts);
 
-/** Like dict_make_head(), for an event log. */
-MUST_CHECK bool dict_make_log_head(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t place, uint64_t id);
+/** Like dict_init_header(), for an event log. */
+MUST_CHECK bool dict_init_log_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, uint64_t id);
 
 /** Parses the header of a region of `bytes` bytes. Errors: NOT_FOUND if the header is all zeros or the region has grown; FAILED_PRECONDITION if the region
  *  holds something else or a newer format; DATA_LOSS. */
@@ -115,7 +115,7 @@ static inline uint64_t dict_slot_at(uint32_t slot)
 
 /** Returns the region offset of a queue block's 8-byte due time. The due time, in µs, is a lower bound for when a job in the block can be taken, or 0 if
  *  none can. The due times follow the slot table, and there are as many as slots. */
-static inline uint64_t dict_due_at(const struct dict *dict, uint32_t block)
+static inline uint64_t dict_due_offset(const struct dict *dict, uint32_t block)
 {
     return dict_slot_at(dict->slots) + UINT64_C(8) * block;
 }
@@ -123,7 +123,7 @@ static inline uint64_t dict_due_at(const struct dict *dict, uint32_t block)
 /** Returns the region offset at which the slot table and a queue's due times end. */
 static inline uint64_t dict_table_end(const struct dict *dict)
 {
-    return dict->attempts ? dict_due_at(dict, dict->slots) : dict_slot_at(dict->slots);
+    return dict->attempts ? dict_due_offset(dict, dict->slots) : dict_slot_at(dict->slots);
 }
 
 /** Returns the block of a slot, given the slot's word. A result of dict->used or more means that the table is damaged or `dict` is out of date. */
@@ -172,15 +172,15 @@ struct dict_entry {
 
 /** Looks up a key in its block. Returns DICT_REFUSED if the key is absent. If the block changes during the call, the result is garbage but still points into
  *  the block. */
-MUST_CHECK enum dict_says dict_get(const uint8_t *block, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms, struct dict_entry *entry);
+MUST_CHECK enum dict_status dict_get(const uint8_t *block, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms, struct dict_entry *entry);
 
 /** Prefetch a key's chain head and, once that has arrived, the chain's first entry. The block may change concurrently. */
-void dict_fetch_chain(const uint8_t *block, uint64_t hash);
-void dict_fetch_entry(const uint8_t *block, uint64_t hash);
+void dict_prefetch_chain(const uint8_t *block, uint64_t hash);
+void dict_prefetch_entry(const uint8_t *block, uint64_t hash);
 
 /** Callback for dict_each(), called for each unexpired entry of a block with the hash of its key. */
 typedef void dict_visit(void *arg, uint64_t hash, const struct dict_entry *entry);
-MUST_CHECK enum dict_says dict_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_visit *visit, void *arg);
+MUST_CHECK enum dict_status dict_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_visit *visit, void *arg);
 
 /** Size of a block's header. */
 #define DICT_BLOCK_HEAD_BYTES 24u
@@ -254,7 +254,7 @@ static inline bool dict_step_stores_time(const struct dict_step *step)
     return step->expire_ms != 0 || dict_step_is_allow(step);
 }
 
-/** Returns the maximum size of the key and value that the step stores. dict_make_room() must free this much. */
+/** Returns the maximum size of the key and value that the step stores. dict_free_space() must free this much. */
 static inline uint32_t dict_step_bytes(const struct dict_step *step)
 {
     if (step->kind == DICT_ALLOW_STRICT)
@@ -274,14 +274,14 @@ struct dict_change {
     enum dict_refusal refusal;
     uint32_t store_count;
     struct dict_store store[DICT_STORES_MAX];
-    uint64_t block_head[DICT_BLOCK_HEAD_BYTES / 8];
+    uint64_t block_header[DICT_BLOCK_HEAD_BYTES / 8];
     uint16_t link;
     uint8_t sum[DICT_NUMBER_BYTES];
     uint8_t entry[DICT_ENTRY_HEAD_BYTES + DICT_KEY_BYTES_MAX + DICT_VALUE_BYTES_MAX];
 };
 
 /** Computes the changes and the result of a step, without modifying the block. */
-MUST_CHECK enum dict_says dict_do(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
+MUST_CHECK enum dict_status dict_do(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
                                   struct dict_answer *answer);
 
 /* ---- freeing space ---- */
@@ -289,11 +289,11 @@ MUST_CHECK enum dict_says dict_do(const uint8_t *block, const struct dict_step *
 #define DICT_NO_BLOCK UINT32_MAX
 
 /** Callback that copies a block's header. Returns false if the header cannot be read now. */
-typedef bool dict_look(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES]);
+typedef bool dict_header_reader(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES]);
 
 /** Chooses a block to receive entries from the full block `from`: an unused one, or else the emptiest of a sample. `seed`, such as a key's hash, selects the
  *  sample. Returns DICT_NO_BLOCK if there is no suitable block. */
-uint32_t dict_other_block(const struct dict *dict, uint32_t from, uint64_t seed, dict_look *look, void *arg);
+uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64_t seed, dict_header_reader *read_header, void *arg);
 
 #define DICT_MOVED_SLOTS_MAX 16384u
 #define DICT_BLOCK_ENTRIES_MAX 1982u
@@ -301,13 +301,13 @@ uint32_t dict_other_block(const struct dict *dict, uint32_t from, uint64_t seed,
 #define DICT_PLANNED_MAX 100u
 
 /** An entry that the same transaction is about to store. */
-struct dict_planned {
+struct dict_planned_entry {
     uint64_t hash;
     uint32_t bytes; /* Space that the entry needs in the block. */
 };
 
-/** Summary of one entry of a block, used by dict_make_room(). */
-struct dict_listed {
+/** Summary of one entry of a block, used by dict_free_space(). */
+struct dict_entry_summary {
     uint64_t hash, version;
     uint16_t at, units; /* Position and size in units. `at` is 0 if the entry is planned or was evicted. */
     bool was_read;
@@ -315,7 +315,7 @@ struct dict_listed {
 
 /** Granularity of the bitmap in struct dict_reads. */
 #define DICT_READS_FOR_BYTES 32u /* No two entries start within the same 32 bytes. */
-/** Bitmap of the entries in a cache's block that were read recently; dict_make_room() evicts them last. It is kept in the server's memory, not in the
+/** Bitmap of the entries in a cache's block that were read recently; dict_free_space() evicts them last. It is kept in the server's memory, not in the
  *  region, so it may be lost. All zeros means that no entry was read. dict_reads.h has thread-safe accessors. */
 struct dict_reads {
     _Atomic uint64_t swept;    /* Version of the entry at which the last eviction sweep stopped. */
@@ -323,27 +323,27 @@ struct dict_reads {
 };
 _Static_assert(sizeof(struct dict_reads) * 8 == DICT_BLOCK_BYTES / DICT_READS_FOR_BYTES, "they cover a block");
 
-/** Scratch space and output of dict_make_room(): the new contents of both blocks, and new words for the table. Too large for the stack. */
-struct dict_room {
+/** Scratch space and output of dict_free_space(): the new contents of both blocks, and new words for the table. Too large for the stack. */
+struct dict_compaction {
     uint8_t from[DICT_BLOCK_BYTES], to[DICT_BLOCK_BYTES];
     uint32_t word[DICT_MOVED_SLOTS_MAX];
     uint32_t from_bytes, to_bytes; /* Bytes to store from the start of each block, or 0 to leave it unchanged. */
     uint32_t slot, words;          /* The first slot whose word changes, and the number of words. */
-    struct dict_listed listed[2][DICT_BLOCK_ENTRIES_MAX + DICT_PLANNED_MAX];
+    struct dict_entry_summary listed[2][DICT_BLOCK_ENTRIES_MAX + DICT_PLANNED_MAX];
     struct dict_reads reads;       /* New read bitmap of the full block, valid if `from` is stored. */
     uint32_t needed_count;         /* Pieces to evict that an entry still refers to. If there are any, evict those entries and store nothing. */
     struct dict_piece needed[DICT_BLOCK_PIECES_MAX];
 };
 
-/** Input of dict_make_room(). */
-struct dict_full {
+/** Input of dict_free_space(). */
+struct dict_full_block {
     uint32_t from;             /* Number of the full block. */
     const uint8_t *from_block;
     uint32_t to;               /* Number of a block that may receive entries. to_block is NULL if there is none. */
     const uint8_t *to_block;
     const uint8_t *table;      /* The complete slot table. */
     uint32_t entry_bytes;      /* Space needed, from dict_step_bytes(). */
-    const struct dict_planned *planned; /* Other entries that need space at the same time, at most DICT_PLANNED_MAX. */
+    const struct dict_planned_entry *planned; /* Other entries that need space at the same time, at most DICT_PLANNED_MAX. */
     uint32_t planned_count;
     const uint64_t *gone;      /* Sorted ids of unreferenced long values, whose pieces are discarded. */
     uint32_t gone_count;
@@ -353,6 +353,6 @@ struct dict_full {
 
 /** Frees space in a full block. It discards expired and removed entries, moves slots to the other block, and in a cache evicts entries, but never referenced
  *  pieces. The output must be stored atomically. Returns DICT_DONE if space was freed, though perhaps not yet enough, or DICT_REFUSED if none can be. */
-MUST_CHECK enum dict_says dict_make_room(const struct dict *dict, const struct dict_full *full, uint64_t now_ms, struct dict_room *room);
+MUST_CHECK enum dict_status dict_free_space(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms, struct dict_compaction *room);
 
 #endif

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** How entries lie in a block of a dictionary. Private to structures/.
  *
- *      0      struct block_head
+ *      0      struct block_header
  *      64     the first entry of each of 1,024 chains, 2 bytes each. The low ten bits of the hash of a key are its chain
- *      2,112  entries: struct entry_head, key, value; at multiples of 16 bytes
+ *      2,112  entries: struct entry_header, key, value; at multiples of 16 bytes
  *
  *  Places of entries are counted in units of 16 bytes; 0: none. */
 #ifndef CORE_STRUCTURES_DICT_BLOCK_H
@@ -20,7 +20,7 @@
 #define UNITS_BEGIN ((CHAINS_AT + 2 * CHAINS) / UNIT)
 #define UNITS_END (DICT_BLOCK_BYTES / UNIT)
 
-struct block_head {
+struct block_header {
     uint64_t removed;   /* Highest version of any entry that was removed or moved out of this block. */
     uint16_t end;       /* Unit after the last entry, or 0 if the block never had one. */
     uint16_t dead;      /* Units before `end` that no entry uses. */
@@ -28,16 +28,16 @@ struct block_head {
     uint16_t pieces;
     uint64_t dropped;   /* Entries that the cache evicted before they expired. */
 };
-_Static_assert(sizeof(struct block_head) == DICT_BLOCK_HEAD_BYTES && DICT_BLOCK_HEAD_BYTES <= CHAINS_AT, "format");
+_Static_assert(sizeof(struct block_header) == DICT_BLOCK_HEAD_BYTES && DICT_BLOCK_HEAD_BYTES <= CHAINS_AT, "format");
 
-struct entry_head {
+struct entry_header {
     uint16_t next;      /* Next entry in the chain, or 0. */
     uint16_t units;     /* Space reserved for the entry. */
     uint16_t key_bytes, value_bytes;
     uint64_t end;       /* Expiry time in ms, or 0. The bits from ENTRY_TYPE_SHIFT on hold the type and ENTRY_PIECE. */
     uint64_t version;
 };
-_Static_assert(sizeof(struct entry_head) == DICT_ENTRY_HEAD_BYTES, "format");
+_Static_assert(sizeof(struct entry_header) == DICT_ENTRY_HEAD_BYTES, "format");
 _Static_assert((UNITS_END - UNITS_BEGIN) / 2 == DICT_BLOCK_ENTRIES_MAX, "an entry has two units or more");
 #define ENTRY_TYPE_SHIFT 48
 #define ENTRY_LONG ((uint64_t)DICT_LONG << ENTRY_TYPE_SHIFT)
@@ -67,37 +67,37 @@ static inline uint16_t unit_get(const uint8_t *block, uint32_t at)
     return unit;
 }
 
-static inline bool block_head_is_sane(const struct block_head *head)
+static inline bool block_header_is_valid(const struct block_header *head)
 {
     return head->end >= UNITS_BEGIN && head->end <= UNITS_END && head->dead <= head->end - UNITS_BEGIN && head->entries <= DICT_BLOCK_ENTRIES_MAX &&
            head->pieces <= head->entries;
 }
 
 /** Loads a block's header. Returns false if it is damaged. */
-static inline bool block_head_get(const uint8_t *block, struct block_head *head)
+static inline bool block_header_load(const uint8_t *block, struct block_header *head)
 {
     load_once(head, block, sizeof *head);
     head->end = head->end ? head->end : UNITS_BEGIN;
-    return block_head_is_sane(head);
+    return block_header_is_valid(head);
 }
 
-static inline enum dict_type entry_type(const struct entry_head *entry)
+static inline enum dict_type entry_type(const struct entry_header *entry)
 {
     return (enum dict_type)((entry->end & ~ENTRY_PIECE) >> ENTRY_TYPE_SHIFT);
 }
 
-static inline bool entry_is_long(const struct entry_head *entry)
+static inline bool entry_is_long(const struct entry_header *entry)
 {
     return entry->end & ENTRY_LONG;
 }
 
-static inline bool entry_is_piece(const struct entry_head *entry)
+static inline bool entry_is_piece(const struct entry_header *entry)
 {
     return entry->end & ENTRY_PIECE;
 }
 
 /** Returns true if the entry's lengths are valid for its type. */
-static inline bool entry_has_form(const struct entry_head *entry)
+static inline bool entry_is_well_formed(const struct entry_header *entry)
 {
     uint64_t type = entry->end >> ENTRY_TYPE_SHIFT;
     bool is_number = type == DICT_INTEGER || type == DICT_REAL;
@@ -112,34 +112,34 @@ static inline bool entry_has_form(const struct entry_head *entry)
 }
 
 /** Loads the header of the entry at unit `at`. Returns false if it is invalid. */
-static inline bool entry_get(const uint8_t *block, const struct block_head *head, uint32_t at, struct entry_head *entry)
+static inline bool entry_get(const uint8_t *block, const struct block_header *head, uint32_t at, struct entry_header *entry)
 {
     if (at < UNITS_BEGIN || at + 2 > head->end)
         return false;
     load_once(entry, block + at * UNIT, sizeof *entry);
     return at + entry->units <= head->end && entry->key_bytes >= 1 && entry->key_bytes <= DICT_KEY_BYTES_MAX && entry->value_bytes <= DICT_STORED_BYTES_MAX &&
-           units_for((uint32_t)entry->key_bytes + entry->value_bytes) <= entry->units && entry_has_form(entry);
+           units_for((uint32_t)entry->key_bytes + entry->value_bytes) <= entry->units && entry_is_well_formed(entry);
 }
 
 static inline const uint8_t *entry_key(const uint8_t *block, uint32_t at)
 {
-    return block + at * UNIT + sizeof(struct entry_head);
+    return block + at * UNIT + sizeof(struct entry_header);
 }
 
-static inline uint64_t entry_end_ms(const struct entry_head *entry)
+static inline uint64_t entry_end_ms(const struct entry_header *entry)
 {
     return entry->end & ((UINT64_C(1) << ENTRY_TYPE_SHIFT) - 1);
 }
 
 /** Returns the reference stored in an entry with a long value. */
-static inline struct dict_long entry_long(const uint8_t *block, uint32_t at, const struct entry_head *entry)
+static inline struct dict_long entry_long(const uint8_t *block, uint32_t at, const struct entry_header *entry)
 {
     struct dict_long named;
     load_once(&named, entry_key(block, at) + entry->key_bytes + entry->value_bytes - sizeof named, sizeof named);
     return named;
 }
 
-static inline bool entry_has_expired(const struct entry_head *entry, uint64_t now_ms)
+static inline bool entry_has_expired(const struct entry_header *entry, uint64_t now_ms)
 {
     uint64_t end_ms = entry_end_ms(entry);
     return end_ms && end_ms <= now_ms;

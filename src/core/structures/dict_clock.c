@@ -7,7 +7,7 @@
 #define WALL_TOLERANCE_US INT64_C(100000) /* Smaller differences may come from reading two clocks one after the other. */
 #define TIME_MAX_US (UINT64_C(1) << 57)   /* The year 6536. Keeps an expiry time within its 48 bits, even if the stored clock is damaged. */
 
-_Static_assert(JOBS_HEAD_AT + offsetof(struct jobs_head, time_us) == DICT_CLOCK_AT, "format");
+_Static_assert(JOBS_HEADER_AT + offsetof(struct jobs_header, time_us) == DICT_CLOCK_AT, "format");
 
 static uint64_t later(uint64_t a, uint64_t b)
 {

@@ -18,7 +18,7 @@
 #define DICT_CLOCK_UNUSED UINT64_C(1)
 
 struct dict_clock {
-    uint64_t queue_time_us; /* jobs_head.time_us, which is a lower bound for the clock. 0 in a dictionary. */
+    uint64_t queue_time_us; /* jobs_header.time_us, which is a lower bound for the clock. 0 in a dictionary. */
     struct dict_clock_saved {
         uint64_t time_us;          /* The clock's reading. 0 if it was never saved, as in regions of version 0.3: it then shows the wall-clock time. */
         struct system_time system; /* The machine's clocks at that time. boot_id is DICT_CLOCK_UNUSED until the first time is stored in the region. */

@@ -4,18 +4,18 @@
 #include "core/structures/dict_block.h"
 
 _Static_assert(sizeof(struct dict_piece) == 24 && sizeof(struct dict_long) == 16, "format");
-_Static_assert((sizeof(struct entry_head) + sizeof(struct dict_piece) + DICT_PIECE_BYTES) % UNIT == 0, "no room is lost behind a piece");
-_Static_assert((UNITS_END - UNITS_BEGIN) / ((sizeof(struct entry_head) + sizeof(struct dict_piece) + 1 + UNIT - 1) / UNIT) == DICT_BLOCK_PIECES_MAX,
+_Static_assert((sizeof(struct entry_header) + sizeof(struct dict_piece) + DICT_PIECE_BYTES) % UNIT == 0, "no room is lost behind a piece");
+_Static_assert((UNITS_END - UNITS_BEGIN) / ((sizeof(struct entry_header) + sizeof(struct dict_piece) + 1 + UNIT - 1) / UNIT) == DICT_BLOCK_PIECES_MAX,
                "a piece has a byte or more");
 
-enum dict_says dict_each_piece(const uint8_t *block, dict_visit_piece *visit, void *arg)
+enum dict_status dict_each_piece(const uint8_t *block, dict_visit_piece *visit, void *arg)
 {
-    struct block_head head;
-    if (!block_head_get(block, &head))
+    struct block_header head;
+    if (!block_header_load(block, &head))
         return DICT_DAMAGED;
     uint32_t left = head.entries, pieces = head.pieces;
     for (uint32_t chain = 0; chain < CHAINS && pieces > 0; chain++) {
-        struct entry_head entry;
+        struct entry_header entry;
         for (uint32_t at = unit_get(block, chain_at(chain)); at != 0; at = entry.next) {
             struct dict_piece piece;
             if (left-- == 0 || !entry_get(block, &head, at, &entry))

@@ -16,28 +16,28 @@
 #define OTHERS 8u /* Number of blocks sampled to find one with free space. */
 
 /** The entries that a block will hold after it is rewritten. */
-struct list {
+struct entry_list {
     const uint8_t *block;
-    struct dict_listed *listed;
-    struct block_head head;
+    struct dict_entry_summary *listed;
+    struct block_header head;
     uint32_t count, units;
 };
 
 /** Returns the header of an entry that has already been validated. */
-static struct entry_head entry_at(const uint8_t *block, uint32_t at)
+static struct entry_header entry_at(const uint8_t *block, uint32_t at)
 {
-    struct entry_head entry;
+    struct entry_header entry;
     memcpy(&entry, block + at * UNIT, sizeof entry);
     return entry;
 }
 
 /** Records that an entry with this version has left the block. */
-static void leave(struct list *list, uint64_t version)
+static void record_removal(struct entry_list *list, uint64_t version)
 {
     list->head.removed = version > list->head.removed ? version : list->head.removed;
 }
 
-static uint64_t hash_of(const struct dict *dict, const uint8_t *block, uint32_t at, const struct entry_head *entry)
+static uint64_t hash_of(const struct dict *dict, const uint8_t *block, uint32_t at, const struct entry_header *entry)
 {
     struct dict_piece piece;
     if (!entry_is_piece(entry))
@@ -48,12 +48,12 @@ static uint64_t hash_of(const struct dict *dict, const uint8_t *block, uint32_t 
 
 static int compare_ids(const void *a, const void *b)
 {
-    uint64_t one = *(const uint64_t *)a, other = *(const uint64_t *)b;
-    return one < other ? -1 : one > other;
+    uint64_t item = *(const uint64_t *)a, other = *(const uint64_t *)b;
+    return item < other ? -1 : item > other;
 }
 
 /** Returns true if the entry is a piece of an unreferenced long value. */
-static bool is_gone(const struct dict_full *full, const uint8_t *block, uint32_t at, const struct entry_head *entry)
+static bool is_garbage(const struct dict_full_block *full, const uint8_t *block, uint32_t at, const struct entry_header *entry)
 {
     uint64_t id;
     if (full->gone_count == 0 || !entry_is_piece(entry))
@@ -63,25 +63,25 @@ static bool is_gone(const struct dict_full *full, const uint8_t *block, uint32_t
 }
 
 /** Lists the block's entries, except expired ones and unreferenced pieces. Returns false if the block is damaged. */
-static bool list_make(struct list *list, const struct dict *dict, const struct dict_full *full, const uint8_t *block, struct dict_listed *listed,
-                      uint64_t now_ms)
+static bool list_entries(struct entry_list *list, const struct dict *dict, const struct dict_full_block *full, const uint8_t *block,
+                         struct dict_entry_summary *listed, uint64_t now_ms)
 {
     const struct dict_reads *reads = block == full->from_block ? full->reads : NULL;
-    *list = (struct list){.block = block, .listed = listed};
-    if (!block_head_get(block, &list->head))
+    *list = (struct entry_list){.block = block, .listed = listed};
+    if (!block_header_load(block, &list->head))
         return false;
     uint32_t left = list->head.entries;
     for (uint32_t chain = 0; chain < CHAINS; chain++) {
-        struct entry_head entry;
+        struct entry_header entry;
         for (uint32_t at = unit_get(block, chain_at(chain)); at != 0; at = entry.next) {
             if (left-- == 0 || !entry_get(block, &list->head, at, &entry))
                 return false;
-            if (entry_has_expired(&entry, now_ms) || is_gone(full, block, at, &entry)) {
-                leave(list, entry.version);
+            if (entry_has_expired(&entry, now_ms) || is_garbage(full, block, at, &entry)) {
+                record_removal(list, entry.version);
                 continue;
             }
             uint32_t units = units_for((uint32_t)entry.key_bytes + entry.value_bytes);
-            list->listed[list->count++] = (struct dict_listed){hash_of(dict, block, at, &entry), entry.version, (uint16_t)at, (uint16_t)units,
+            list->listed[list->count++] = (struct dict_entry_summary){hash_of(dict, block, at, &entry), entry.version, (uint16_t)at, (uint16_t)units,
                                                                reads && dict_reads_has(reads, at * UNIT)};
             list->units += units;
         }
@@ -90,37 +90,37 @@ static bool list_make(struct list *list, const struct dict *dict, const struct d
 }
 
 /** Adds the planned entries to the list, so that their slots can move too. Returns their total size in units. */
-static uint32_t list_plan(struct list *list, const struct dict_full *full, bool cache)
+static uint32_t add_planned(struct entry_list *list, const struct dict_full_block *full, bool cache)
 {
     uint32_t units = 0;
     for (uint32_t i = 0; i < full->planned_count; i++) {
-        const struct dict_planned *planned = &full->planned[i];
+        const struct dict_planned_entry *planned = &full->planned[i];
         uint32_t more = planned->bytes / UNIT;
         units += more;
         if (!cache) /* A cache evicts other entries instead. */
-            list->listed[list->count++] = (struct dict_listed){.hash = planned->hash, .units = (uint16_t)more};
+            list->listed[list->count++] = (struct dict_entry_summary){.hash = planned->hash, .units = (uint16_t)more};
     }
     list->units += cache ? 0 : units;
     return units;
 }
 
 /** Appends the list's entries [begin, end) to a block. If `reads` is not NULL, their read marks are carried over to it. */
-static void put(uint8_t *block, struct block_head *head, const struct list *from, uint32_t begin, uint32_t end, struct dict_reads *reads)
+static void copy_entries(uint8_t *block, struct block_header *head, const struct entry_list *from, uint32_t begin, uint32_t end, struct dict_reads *reads)
 {
     for (uint32_t i = begin; i < end; i++) {
-        const struct dict_listed *one = &from->listed[i];
-        if (!one->at)
+        const struct dict_entry_summary *item = &from->listed[i];
+        if (!item->at)
             continue;
-        struct entry_head entry = entry_at(from->block, one->at);
-        uint32_t link = chain_at(one->hash), bytes = (uint32_t)entry.key_bytes + entry.value_bytes;
+        struct entry_header entry = entry_at(from->block, item->at);
+        uint32_t link = chain_at(item->hash), bytes = (uint32_t)entry.key_bytes + entry.value_bytes;
         entry.next = unit_get(block, link);
-        entry.units = one->units;
+        entry.units = item->units;
         memcpy(block + link, &head->end, sizeof head->end);
         memcpy(block + head->end * UNIT, &entry, sizeof entry);
-        memcpy(block + head->end * UNIT + sizeof entry, entry_key(from->block, one->at), bytes);
-        if (reads && one->was_read)
+        memcpy(block + head->end * UNIT + sizeof entry, entry_key(from->block, item->at), bytes);
+        if (reads && item->was_read)
             dict_reads_set(reads, head->end * UNIT);
-        head->end = (uint16_t)(head->end + one->units);
+        head->end = (uint16_t)(head->end + item->units);
         head->entries++;
         head->pieces = (uint16_t)(head->pieces + entry_is_piece(&entry));
     }
@@ -128,85 +128,86 @@ static void put(uint8_t *block, struct block_head *head, const struct list *from
 
 /** Rewrites a block with the first own_count entries of `own`, and those of `more` from `begin` on. `reads` receives the read marks of the former. Returns
  *  the block's length in bytes. */
-static uint32_t write_block(uint8_t *block, const struct list *own, uint32_t own_count, const struct list *more, uint32_t begin, struct dict_reads *reads)
+static uint32_t write_block(uint8_t *block, const struct entry_list *own, uint32_t own_count, const struct entry_list *more, uint32_t begin,
+                            struct dict_reads *reads)
 {
-    struct block_head head = {.removed = own->head.removed, .end = UNITS_BEGIN, .dropped = own->head.dropped};
+    struct block_header head = {.removed = own->head.removed, .end = UNITS_BEGIN, .dropped = own->head.dropped};
     memset(block, 0, DICT_BLOCK_BYTES);
-    put(block, &head, own, 0, own_count, reads);
+    copy_entries(block, &head, own, 0, own_count, reads);
     if (more) {
         head.removed = more->head.removed > head.removed ? more->head.removed : head.removed;
-        put(block, &head, more, begin, more->count, NULL);
+        copy_entries(block, &head, more, begin, more->count, NULL);
     }
     memcpy(block, &head, sizeof head);
     return head.end * UNIT;
 }
 
-static int by_number(uint64_t a, uint64_t b)
+static int compare_numbers(uint64_t a, uint64_t b)
 {
     return a < b ? -1 : a > b;
 }
 
-static int by_slot(const void *a, const void *b)
+static int compare_slots(const void *a, const void *b)
 {
-    return by_number(((const struct dict_listed *)a)->hash, ((const struct dict_listed *)b)->hash);
+    return compare_numbers(((const struct dict_entry_summary *)a)->hash, ((const struct dict_entry_summary *)b)->hash);
 }
 
-static int oldest_first(const void *a, const void *b)
+static int compare_versions(const void *a, const void *b)
 {
-    return by_number(((const struct dict_listed *)a)->version, ((const struct dict_listed *)b)->version);
+    return compare_numbers(((const struct dict_entry_summary *)a)->version, ((const struct dict_entry_summary *)b)->version);
 }
 
 /** Returns true if the entry is a piece of a value that is still being stored. */
-static bool is_held(const struct dict_full *full, const uint8_t *block, uint32_t at)
+static bool is_held(const struct dict_full_block *full, const uint8_t *block, uint32_t at)
 {
     struct dict_piece piece;
-    const struct entry_head entry = entry_at(block, at);
+    const struct entry_header entry = entry_at(block, at);
     if (!full->is_held || !entry_is_piece(&entry))
         return false;
     memcpy(&piece, entry_key(block, at), sizeof piece);
     return full->is_held(piece.id);
 }
 
-static void drop(struct list *list, struct dict_listed *one, struct dict_room *room)
+static void evict(struct entry_list *list, struct dict_entry_summary *item, struct dict_compaction *room)
 {
-    const struct entry_head entry = entry_at(list->block, one->at);
-    list->units -= one->units;
-    leave(list, one->version);
+    const struct entry_header entry = entry_at(list->block, item->at);
+    list->units -= item->units;
+    record_removal(list, item->version);
     if (entry_is_piece(&entry))
-        memcpy(&room->needed[room->needed_count++], entry_key(list->block, one->at), sizeof *room->needed);
+        memcpy(&room->needed[room->needed_count++], entry_key(list->block, item->at), sizeof *room->needed);
     else
         list->head.dropped++;
-    one->at = 0;
+    item->at = 0;
 }
 
 /** Evicts entries from a cache until the rest fit into `units`. This is the SIEVE algorithm: a hand cycles from the oldest entry to the newest, and evicts
  *  those not read since its last pass. Returns the version of the last entry visited, where the next call resumes. */
-static uint64_t sweep(struct list *list, const struct dict_full *full, uint64_t swept, uint32_t units, struct dict_room *room)
+static uint64_t sweep(struct entry_list *list, const struct dict_full_block *full, uint64_t swept, uint32_t units, struct dict_compaction *room)
 {
-    qsort(list->listed, list->count, sizeof *list->listed, oldest_first);
-    uint32_t hand = 0, looks = 2 * list->count; /* After two passes, only pinned pieces remain. */
+    qsort(list->listed, list->count, sizeof *list->listed, compare_versions);
+    uint32_t hand = 0, visits = 2 * list->count; /* After two passes, only pinned pieces remain. */
     while (hand < list->count && list->listed[hand].version <= swept)
         hand++;
-    while (list->units > units && looks-- > 0) {
-        struct dict_listed *one = &list->listed[hand++ % list->count];
-        if (!one->at || is_held(full, list->block, one->at))
+    while (list->units > units && visits-- > 0) {
+        struct dict_entry_summary *item = &list->listed[hand++ % list->count];
+        if (!item->at || is_held(full, list->block, item->at))
             continue;
-        if (!one->was_read)
-            drop(list, one, room);
-        one->was_read = false;
-        swept = one->version;
+        if (!item->was_read)
+            evict(list, item, room);
+        item->was_read = false;
+        swept = item->version;
     }
     return swept;
 }
 
 /** Sorts the entries by slot, and returns the index from which they should move to the other block to balance the two. A slot is never split. */
-static uint32_t divide(const struct dict *dict, struct list *from, const struct list *to)
+static uint32_t choose_split(const struct dict *dict, struct entry_list *from, const struct entry_list *to)
 {
-    uint32_t kept = from->count, moved = 0, wanted = from->units > to->units ? (from->units - to->units) / 2 : 0;
+    uint32_t kept = from->count, moved = 0, target = from->units > to->units ? (from->units - to->units) / 2 : 0;
     for (uint32_t i = 0; i < from->count; i++) /* Put the slot in the high bits, to sort by slot. */
         from->listed[i].hash = (uint64_t)dict_slot(dict, from->listed[i].hash) << 32 | (uint32_t)from->listed[i].hash;
-    qsort(from->listed, from->count, sizeof *from->listed, by_slot);
-    while (kept > 0 && moved < wanted) {
+    qsort(from->listed, from->count, sizeof *from->listed, compare_slots);
+    while (kept > 0 && moved < target) {
         uint64_t slot = from->listed[kept - 1].hash >> 32;
         uint32_t begin = kept, units = moved;
         while (begin > 0 && from->listed[begin - 1].hash >> 32 == slot)
@@ -220,7 +221,7 @@ static uint32_t divide(const struct dict *dict, struct list *from, const struct 
 }
 
 /** Points the moved slots, and the empty ones between them, to their new block. */
-static void write_table(const struct dict *dict, const struct dict_full *full, uint32_t first, uint32_t last, struct dict_room *room)
+static void write_table(const struct dict *dict, const struct dict_full_block *full, uint32_t first, uint32_t last, struct dict_compaction *room)
 {
     room->slot = first;
     room->words = last - first + 1;
@@ -230,7 +231,7 @@ static void write_table(const struct dict *dict, const struct dict_full *full, u
     }
 }
 
-uint32_t dict_other_block(const struct dict *dict, uint32_t from, uint64_t seed, dict_look *look, void *arg)
+uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64_t seed, dict_header_reader *read_header, void *arg)
 {
     uint32_t best = DICT_NO_BLOCK, least = UNITS_ALL * UNIT;
     if (dict->used < dict->blocks)
@@ -241,7 +242,7 @@ uint32_t dict_other_block(const struct dict *dict, uint32_t from, uint64_t seed,
         uint8_t head[DICT_BLOCK_HEAD_BYTES];
         struct dict_counts counts;
         uint32_t block = (uint32_t)((first + i * step) % dict->used);
-        if (block == from || !look(arg, block, head) || !dict_count(head, &counts) || counts.used_bytes >= least)
+        if (block == from || !read_header(arg, block, head) || !dict_count(head, &counts) || counts.used_bytes >= least)
             continue;
         best = block;
         least = counts.used_bytes;
@@ -249,21 +250,21 @@ uint32_t dict_other_block(const struct dict *dict, uint32_t from, uint64_t seed,
     return best;
 }
 
-enum dict_says dict_make_room(const struct dict *dict, const struct dict_full *full, uint64_t now_ms, struct dict_room *room)
+enum dict_status dict_free_space(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms, struct dict_compaction *room)
 {
-    struct list from, to;
+    struct entry_list from, to;
     uint32_t needed = units_for(full->entry_bytes);
     room->from_bytes = room->to_bytes = room->words = room->needed_count = 0;
     uint64_t swept = full->reads ? atomic_load_explicit(&full->reads->swept, memory_order_relaxed) : 0;
-    if (!list_make(&from, dict, full, full->from_block, room->listed[0], now_ms))
+    if (!list_entries(&from, dict, full, full->from_block, room->listed[0], now_ms))
         return DICT_DAMAGED;
-    uint32_t planned = list_plan(&from, full, dict->cache), kept = from.count;
+    uint32_t planned = add_planned(&from, full, dict->cache), kept = from.count;
     needed += dict->cache ? planned : 0;
     bool is_full = from.units + needed > UNITS_FULL;
     if (is_full && full->to_block) {
-        if (!list_make(&to, dict, full, full->to_block, room->listed[1], now_ms))
+        if (!list_entries(&to, dict, full, full->to_block, room->listed[1], now_ms))
             return DICT_DAMAGED;
-        kept = divide(dict, &from, &to);
+        kept = choose_split(dict, &from, &to);
     }
     if (dict->cache && needed > UNITS_FULL)
         return DICT_REFUSED;

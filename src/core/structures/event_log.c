@@ -30,7 +30,7 @@ bool events_look(const uint8_t head[DICT_BLOCK_HEAD_BYTES], struct events_block 
 
 /* ---- appending ---- */
 
-enum dict_says events_append(const uint8_t *block, const struct dict_value *value, uint64_t now_ms, struct events_change *change)
+enum dict_status events_append(const uint8_t *block, const struct dict_value *value, uint64_t now_ms, struct events_change *change)
 {
     struct events_block *head = &change->block;
     if (!events_look(block, head))
@@ -38,7 +38,7 @@ enum dict_says events_append(const uint8_t *block, const struct dict_value *valu
     if (head->is_closed)
         return DICT_REFUSED;
     if (HEAD_BYTES + value->bytes > DICT_BLOCK_BYTES - head->end)
-        return DICT_NO_ROOM;
+        return DICT_NO_SPACE;
     change->entry = now_ms << TIME_SHIFT | (uint64_t)value->type << TYPE_SHIFT | value->bytes;
     change->number = head->first + head->entries;
     change->store[0] = (struct dict_store){0, sizeof *head, head};
@@ -57,7 +57,7 @@ struct events_ring events_next_block(const struct dict *dict)
     return next < dict->blocks ? (struct events_ring){next, next + 1} : (struct events_ring){0, dict->used};
 }
 
-enum dict_says events_go_on(const uint8_t *full, struct events_block *closed, struct events_block *opened)
+enum dict_status events_advance(const uint8_t *full, struct events_block *closed, struct events_block *opened)
 {
     if (!events_look(full, closed))
         return DICT_DAMAGED;
@@ -78,14 +78,14 @@ uint64_t events_first_ms(const uint8_t block[EVENTS_TIME_BYTES])
 }
 _Static_assert(sizeof(struct events_block) + HEAD_BYTES == EVENTS_TIME_BYTES, "format");
 
-uint32_t events_find(const struct dict *dict, uint64_t number, dict_look *look, void *arg)
+uint32_t events_find(const struct dict *dict, uint64_t number, dict_header_reader *read_header, void *arg)
 {
     uint32_t low = 0, high = dict->used; /* Binary search by age, where 0 is the oldest block. Blocks from `high` on start after `number`. */
     while (high - low > 1) {
         uint32_t middle = low + (high - low) / 2;
         uint8_t head[DICT_BLOCK_HEAD_BYTES];
         struct events_block block;
-        if (!look(arg, (uint32_t)(((uint64_t)dict->current + 1 + middle) % dict->used), head))
+        if (!read_header(arg, (uint32_t)(((uint64_t)dict->current + 1 + middle) % dict->used), head))
             return DICT_NO_BLOCK;
         if (events_look(head, &block) && block.first <= number)
             low = middle;
@@ -138,6 +138,6 @@ const uint8_t *events_take(const uint8_t *at, const uint8_t *end, struct event *
     uint32_t bytes = (uint32_t)(entry & ((1u << TYPE_SHIFT) - 1));
     *event = (struct event){entry >> TIME_SHIFT, {(enum dict_type)type, bytes, at + HEAD_BYTES}};
     bool is_number = type == DICT_INTEGER || type == DICT_REAL;
-    bool is_good = type >= DICT_DATA && type <= DICT_JSON && bytes <= (size_t)(end - at) - HEAD_BYTES && (!is_number || bytes == DICT_NUMBER_BYTES);
-    return is_good ? at + HEAD_BYTES + bytes : NULL;
+    bool is_valid = type >= DICT_DATA && type <= DICT_JSON && bytes <= (size_t)(end - at) - HEAD_BYTES && (!is_number || bytes == DICT_NUMBER_BYTES);
+    return is_valid ? at + HEAD_BYTES + bytes : NULL;
 }

@@ -35,8 +35,8 @@ struct events_change {
     uint64_t entry;
 };
 
-/** Computes the writes that append a value to the current block. Returns DICT_NO_ROOM if the block is full, and DICT_REFUSED if it is closed. */
-MUST_CHECK enum dict_says events_append(const uint8_t *block, const struct dict_value *value, uint64_t now_ms, struct events_change *change);
+/** Computes the writes that append a value to the current block. Returns DICT_NO_SPACE if the block is full, and DICT_REFUSED if it is closed. */
+MUST_CHECK enum dict_status events_append(const uint8_t *block, const struct dict_value *value, uint64_t now_ms, struct events_change *change);
 
 /** Offset of struct events_ring in the region's header. */
 #define EVENTS_RING_AT 40u
@@ -48,7 +48,7 @@ struct events_ring {
 struct events_ring events_next_block(const struct dict *dict);
 
 /** Computes the headers for advancing the log: `closed` for the full block and `opened` for the next. Returns DICT_REFUSED if the block is closed or empty. */
-MUST_CHECK enum dict_says events_go_on(const uint8_t *full, struct events_block *closed, struct events_block *opened);
+MUST_CHECK enum dict_status events_advance(const uint8_t *full, struct events_block *closed, struct events_block *opened);
 
 /* ---- reading ---- */
 
@@ -60,7 +60,7 @@ static inline uint32_t events_oldest_block(const struct dict *dict)
 
 /** Returns the block that holds the entry with this number: the oldest block if it was overwritten, and the newest if it does not exist yet. Returns
  *  DICT_NO_BLOCK if a header cannot be read. Appends may run concurrently, so the caller must verify the result. */
-uint32_t events_find(const struct dict *dict, uint64_t number, dict_look *look, void *arg);
+uint32_t events_find(const struct dict *dict, uint64_t number, dict_header_reader *read_header, void *arg);
 
 /** A range of consecutive entries in one block. */
 struct events_run {

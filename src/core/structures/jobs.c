@@ -7,31 +7,31 @@
 #define US_PER_MS 1000u
 
 /** Metadata at the start of a job's stored value. */
-struct job_head {
+struct job_header {
     uint64_t due_us;
     uint32_t attempts;
     uint8_t phase, type; /* `type` is the type of the payload that follows. */
     uint16_t unused;
 };
-_Static_assert(sizeof(struct job_head) == DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX, "format");
-_Static_assert(sizeof(struct jobs_head) == 16 && JOBS_HEAD_AT + sizeof(struct jobs_head) <= DICT_TABLE_AT, "format");
+_Static_assert(sizeof(struct job_header) == DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX, "format");
+_Static_assert(sizeof(struct jobs_header) == 16 && JOBS_HEADER_AT + sizeof(struct jobs_header) <= DICT_TABLE_AT, "format");
 
 /** The contiguous bytes that change when a job is taken, extended or returned. */
-struct job_front {
-    struct entry_head entry;
+struct job_prefix {
+    struct entry_header entry;
     uint8_t key[JOBS_KEY_BYTES];
-    struct job_head head;
+    struct job_header head;
 };
-_Static_assert(sizeof(struct job_front) == sizeof(struct entry_head) + JOBS_KEY_BYTES + sizeof(struct job_head), "format");
+_Static_assert(sizeof(struct job_prefix) == sizeof(struct entry_header) + JOBS_KEY_BYTES + sizeof(struct job_header), "format");
 
 void jobs_key(uint64_t number, uint8_t key[JOBS_KEY_BYTES])
 {
     le64_put(key, number);
 }
 
-bool jobs_of_entry(const struct dict_entry *entry, struct job *job)
+bool jobs_parse_entry(const struct dict_entry *entry, struct job *job)
 {
-    struct job_head head;
+    struct job_header head;
     if (entry->key_bytes != JOBS_KEY_BYTES || (entry->value.type & ~DICT_LONG) != DICT_DATA || entry->value.bytes < sizeof head)
         return false;
     memcpy(&head, entry->value.data, sizeof head);
@@ -78,7 +78,7 @@ static void count_job(void *arg, uint64_t hash UNUSED, const struct dict_entry *
 {
     struct count_context *context = arg;
     struct job job;
-    if (!jobs_of_entry(entry, &job)) {
+    if (!jobs_parse_entry(entry, &job)) {
         context->is_damaged = true;
         return;
     }
@@ -101,7 +101,7 @@ bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t no
 
 /* ---- the next job of a block ---- */
 
-struct next {
+struct next_job {
     struct job job;    /* Its number is 0 if the block has no job. */
     uint64_t due_us;
     uint64_t after_us; /* Due time of the job after this one, or 0 if there is none. */
@@ -112,7 +112,7 @@ static uint64_t earlier(uint64_t a, uint64_t b)
     return a == 0 || (b != 0 && b < a) ? b : a;
 }
 
-static void compare(struct next *next, const struct job *job, uint64_t due_us)
+static void consider_job(struct next_job *next, const struct job *job, uint64_t due_us)
 {
     bool is_next = next->job.number == 0 || due_us < next->due_us || (due_us == next->due_us && job->number < next->job.number);
     next->after_us = earlier(next->after_us, is_next ? next->due_us : due_us);
@@ -123,35 +123,35 @@ static void compare(struct next *next, const struct job *job, uint64_t due_us)
 }
 
 /** Finds the block's job with the earliest due time. Returns false if the block is damaged. */
-static bool find_next(const struct jobs_view *view, struct next *next)
+static bool find_next(const struct jobs_view *view, struct next_job *next)
 {
-    struct block_head head;
-    *next = (struct next){0};
-    if (!block_head_get(view->block, &head))
+    struct block_header head;
+    *next = (struct next_job){0};
+    if (!block_header_load(view->block, &head))
         return false;
     uint32_t left = head.entries;
     for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
-        struct entry_head entry;
+        struct entry_header entry;
         for (uint32_t at = unit_get(view->block, chain_at(chain)); at != 0; at = entry.next) {
             struct job job;
             if (left-- == 0 || !entry_get(view->block, &head, at, &entry))
                 return false;
             const uint8_t *key = entry_key(view->block, at);
-            const struct dict_entry shown = {.key = key, .key_bytes = entry.key_bytes, .version = entry.version,
+            const struct dict_entry stored = {.key = key, .key_bytes = entry.key_bytes, .version = entry.version,
                                              .value = {entry_type(&entry), entry.value_bytes, key + entry.key_bytes}};
             if (entry_is_piece(&entry))
                 continue;
-            if (!jobs_of_entry(&shown, &job) || job.number == 0)
+            if (!jobs_parse_entry(&stored, &job) || job.number == 0)
                 return false;
             if (job.phase != JOB_FAILED)
-                compare(next, &job, jobs_due_us(&job, view->started_us));
+                consider_job(next, &job, jobs_due_us(&job, view->started_us));
         }
     }
     return left == 0;
 }
 
 /** Returns true if the job can be taken now, and no other block has an earlier job. */
-static bool is_due(const struct jobs_view *view, const struct next *next)
+static bool is_due(const struct jobs_view *view, const struct next_job *next)
 {
     return next->job.number != 0 && next->due_us <= view->due_us && next->due_us <= jobs_now_us(&view->head, view->now_us);
 }
@@ -159,13 +159,13 @@ static bool is_due(const struct jobs_view *view, const struct next *next)
 /* ---- changes ---- */
 
 /** Rewrites a job's metadata in place. If new_token is set, the job gets a new token. */
-static void update(const struct jobs_view *view, const struct job *job, bool is_new, struct jobs_change *change)
+static void update_job(const struct jobs_view *view, const struct job *job, bool new_token, struct jobs_change *change)
 {
-    struct job_front front;
+    struct job_prefix front;
     struct dict_change *block = &change->block;
     uint32_t at = (uint32_t)(job->value.data - view->block) - (uint32_t)sizeof front;
     memcpy(&front, view->block + at, sizeof front);
-    front.entry.version = !is_new ? job->token : view->now_us > job->token ? view->now_us : job->token + 1;
+    front.entry.version = !new_token ? job->token : view->now_us > job->token ? view->now_us : job->token + 1;
     front.head.due_us = job->due_us;
     front.head.attempts = job->attempts;
     front.head.phase = (uint8_t)job->phase;
@@ -175,31 +175,31 @@ static void update(const struct jobs_view *view, const struct job *job, bool is_
     change->job.token = front.entry.version;
 }
 
-static enum dict_says refuse(struct jobs_change *change, enum dict_refusal refusal)
+static enum dict_status refuse(struct jobs_change *change, enum dict_refusal refusal)
 {
     change->block.refusal = refusal;
     return DICT_REFUSED;
 }
 
 /** Records that a job is due at due_us, and forces a write of the queue's header, which wakes waiting requests. */
-static void announce(const struct jobs_view *view, uint64_t due_us, struct jobs_change *change)
+static void announce_job(const struct jobs_view *view, uint64_t due_us, struct jobs_change *change)
 {
     change->due_us = earlier(view->due_us, due_us);
     change->has_head = true;
 }
 
-static enum dict_says put(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
+static enum dict_status eval_put(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
 {
     uint64_t now_us = jobs_now_us(&view->head, view->now_us);
     uint8_t key[JOBS_KEY_BYTES];
-    struct job_head head = {.phase = JOB_WAITING, .type = (uint8_t)step->value.type};
+    struct job_header head = {.phase = JOB_WAITING, .type = (uint8_t)step->value.type};
     struct dict_answer answer;
     if (step->value.bytes > DICT_VALUE_BYTES_MAX)
-        return DICT_NO_ROOM;
+        return DICT_NO_SPACE;
     now_us += now_us == view->head.time_us; /* Keep the times distinct, so that jobs stay in order. */
     head.due_us = now_us + step->after_ms * US_PER_MS;
     change->job.number = step->number ? step->number : view->head.last + 1;
-    change->head = (struct jobs_head){change->job.number > view->head.last ? change->job.number : view->head.last, now_us};
+    change->head = (struct jobs_header){change->job.number > view->head.last ? change->job.number : view->head.last, now_us};
     jobs_key(change->job.number, key);
     memcpy(change->value, &head, sizeof head);
     if (step->value.bytes > 0) /* An empty value may have NULL data. */
@@ -207,14 +207,14 @@ static enum dict_says put(const struct jobs_view *view, const struct job_step *s
     const struct dict_step entry = {.kind = DICT_PUT, .key = key, .key_bytes = sizeof key, .hash = dict_hash(view->dict, key, sizeof key), .if_absent = true,
                                     .value = {(enum dict_type)(DICT_DATA | (step->value.type & DICT_LONG)), (uint32_t)sizeof head + step->value.bytes,
                                               change->value}};
-    enum dict_says says = dict_do(view->block, &entry, view->now_us, &change->block, &answer);
-    announce(view, head.due_us, change);
-    return says == DICT_REFUSED ? DICT_DAMAGED : says; /* A new job number cannot exist already. */
+    enum dict_status status = dict_do(view->block, &entry, view->now_us, &change->block, &answer);
+    announce_job(view, head.due_us, change);
+    return status == DICT_REFUSED ? DICT_DAMAGED : status; /* A new job number cannot exist already. */
 }
 
-static enum dict_says take(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
+static enum dict_status eval_take(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
 {
-    struct next next;
+    struct next_job next;
     uint64_t now_us = jobs_now_us(&view->head, view->now_us);
     if (!find_next(view, &next))
         return DICT_DAMAGED;
@@ -223,13 +223,13 @@ static enum dict_says take(const struct jobs_view *view, const struct job_step *
     next.job.phase = JOB_TAKEN;
     next.job.attempts++;
     next.job.due_us = now_us + step->after_ms * US_PER_MS;
-    update(view, &next.job, true, change);
+    update_job(view, &next.job, true, change);
     change->due_us = earlier(next.after_us, next.job.due_us);
     return DICT_DONE;
 }
 
 /** Requeues a job that a worker returns, or a failed job that an operator restarts. */
-static void retry(const struct jobs_view *view, const struct job_step *step, struct job *job, struct jobs_change *change)
+static void eval_retry(const struct jobs_view *view, const struct job_step *step, struct job *job, struct jobs_change *change)
 {
     if (job->phase == JOB_FAILED)
         job->attempts = 0;
@@ -240,13 +240,13 @@ static void retry(const struct jobs_view *view, const struct job_step *step, str
     job->phase = has_failed ? JOB_FAILED : JOB_WAITING;
     job->due_us = has_failed ? 0 : now_us + step->after_ms * US_PER_MS;
     change->head.time_us = now_us;
-    update(view, job, true, change);
+    update_job(view, job, true, change);
     if (!has_failed)
-        announce(view, job->due_us, change);
+        announce_job(view, job->due_us, change);
 }
 
 /** Evaluates KEEP, DONE or RETRY, which refer to an existing job. */
-static enum dict_says change_one(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
+static enum dict_status eval_by_number(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
 {
     uint8_t key[JOBS_KEY_BYTES];
     struct dict_entry entry;
@@ -254,30 +254,30 @@ static enum dict_says change_one(const struct jobs_view *view, const struct job_
     struct job job;
     jobs_key(step->number, key);
     uint64_t hash = dict_hash(view->dict, key, sizeof key);
-    enum dict_says says = dict_get(view->block, hash, key, sizeof key, 0, &entry);
-    if (says == DICT_DAMAGED || (says == DICT_DONE && !jobs_of_entry(&entry, &job)))
+    enum dict_status status = dict_get(view->block, hash, key, sizeof key, 0, &entry);
+    if (status == DICT_DAMAGED || (status == DICT_DONE && !jobs_parse_entry(&entry, &job)))
         return DICT_DAMAGED;
-    if (says == DICT_DONE && job.token != step->token) /* The worker's token stays valid until the failure is stored: it may still finish the job. */
+    if (status == DICT_DONE && job.token != step->token) /* The worker's token stays valid until the failure is stored: it may still finish the job. */
         jobs_update_phase(&job, view->dict, jobs_now_us(&view->head, view->now_us), view->started_us);
-    if (says != DICT_DONE || job.token != step->token || (step->kind == JOB_KEEP && job.phase != JOB_TAKEN))
+    if (status != DICT_DONE || job.token != step->token || (step->kind == JOB_KEEP && job.phase != JOB_TAKEN))
         return refuse(change, DICT_JOB_LOST);
     if (step->kind == JOB_DONE) {
         const struct dict_step removal = {.kind = DICT_REMOVE, .key = key, .key_bytes = sizeof key, .hash = hash};
-        says = dict_do(view->block, &removal, view->now_us, &change->block, &answer);
+        status = dict_do(view->block, &removal, view->now_us, &change->block, &answer);
         change->gone = answer.gone;
-        return says;
+        return status;
     }
     if (step->kind == JOB_RETRY) {
-        retry(view, step, &job, change);
+        eval_retry(view, step, &job, change);
         return DICT_DONE;
     }
     job.due_us = jobs_now_us(&view->head, view->now_us) + step->after_ms * US_PER_MS;
-    update(view, &job, false, change);
+    update_job(view, &job, false, change);
     change->due_us = earlier(view->due_us, job.due_us);
     return DICT_DONE;
 }
 
-static void begin(const struct jobs_view *view, struct jobs_change *change)
+static void init_change(const struct jobs_view *view, struct jobs_change *change)
 {
     change->block.refusal = 0;
     change->block.store_count = 0;
@@ -288,25 +288,25 @@ static void begin(const struct jobs_view *view, struct jobs_change *change)
     change->gone = (struct dict_long){0};
 }
 
-enum dict_says jobs_do(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
+enum dict_status jobs_eval_step(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
 {
-    begin(view, change);
+    init_change(view, change);
     if (step->kind == JOB_PUT)
-        return put(view, step, change);
-    return step->kind == JOB_TAKE ? take(view, step, change) : change_one(view, step, change);
+        return eval_put(view, step, change);
+    return step->kind == JOB_TAKE ? eval_take(view, step, change) : eval_by_number(view, step, change);
 }
 
-enum dict_says jobs_tidy(const struct jobs_view *view, struct jobs_change *change)
+enum dict_status jobs_tidy(const struct jobs_view *view, struct jobs_change *change)
 {
-    struct next next;
-    begin(view, change);
+    struct next_job next;
+    init_change(view, change);
     if (!find_next(view, &next))
         return DICT_DAMAGED;
     change->due_us = next.due_us;
     if (!is_due(view, &next) || next.job.attempts < view->dict->attempts)
         return DICT_DONE;
     mark_failed(&next.job);
-    update(view, &next.job, false, change);
+    update_job(view, &next.job, false, change);
     change->due_us = next.after_us;
     return DICT_DONE;
 }

@@ -18,9 +18,9 @@
 #define JOBS_GRACE_US UINT64_C(15000000) /* Time that workers have to extend their leases after a server start. */
 #define JOBS_KEY_BYTES 8u          /* The key is the job number, little-endian. */
 
-/** Offset of struct jobs_head in the region. Every change that makes a job due earlier writes it, so waiting requests need to watch only this place. */
-#define JOBS_HEAD_AT DICT_HEAD_BYTES
-struct jobs_head {
+/** Offset of struct jobs_header in the region. Every change that makes a job due earlier writes it, so waiting requests need to watch only this place. */
+#define JOBS_HEADER_AT DICT_HEAD_BYTES
+struct jobs_header {
     uint64_t last;    /* Number of the newest job, or 0 if there never was one. */
     uint64_t time_us; /* Lower bound for the queue's clock. */
 };
@@ -51,8 +51,8 @@ struct job_step {
 struct jobs_view {
     const struct dict *dict;
     const uint8_t *block;  /* The job's block. For TAKE, the block with the earliest due time. */
-    struct jobs_head head;
-    uint64_t due_us;       /* The block's due time (see dict_due_at). */
+    struct jobs_header head;
+    uint64_t due_us;       /* The block's due time (see dict_due_offset). */
     uint64_t now_us;
     uint64_t started_us;   /* When the node started to serve the queue. */
 };
@@ -61,7 +61,7 @@ struct jobs_view {
 struct jobs_change {
     struct dict_change block;
     bool has_head;         /* `head` has changed and must be stored. */
-    struct jobs_head head;
+    struct jobs_header head;
     uint64_t due_us;       /* New due time of the block. */
     struct job job;        /* Out: the job that TAKE returns. PUT sets only the number. */
     struct dict_long gone; /* Out: the long value of a job that DONE removed. */
@@ -69,7 +69,7 @@ struct jobs_change {
 };
 
 /** Returns the queue's current time, which is never before head->time_us. */
-static inline uint64_t jobs_now_us(const struct jobs_head *head, uint64_t now_us)
+static inline uint64_t jobs_now_us(const struct jobs_header *head, uint64_t now_us)
 {
     return now_us > head->time_us ? now_us : head->time_us;
 }
@@ -78,7 +78,7 @@ static inline uint64_t jobs_now_us(const struct jobs_head *head, uint64_t now_us
 void jobs_key(uint64_t number, uint8_t key[JOBS_KEY_BYTES]);
 
 /** Parses a dictionary entry as a job. Returns false if it is damaged. */
-MUST_CHECK bool jobs_of_entry(const struct dict_entry *entry, struct job *job);
+MUST_CHECK bool jobs_parse_entry(const struct dict_entry *entry, struct job *job);
 
 /** Returns when the job can be taken. Leases granted before the server started last until workers have had time to extend them. */
 uint64_t jobs_due_us(const struct job *job, uint64_t started_us);
@@ -95,9 +95,9 @@ struct job_counts {
 MUST_CHECK bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us, struct job_counts *counts);
 
 /** Computes the changes of a queue step, without modifying the block. TAKE returns DICT_TIDY if the block's due time is too early. */
-MUST_CHECK enum dict_says jobs_do(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change);
+MUST_CHECK enum dict_status jobs_eval_step(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change);
 
 /** Corrects the block's due time. Marks the next job as failed if the lease of its last allowed attempt has expired. */
-MUST_CHECK enum dict_says jobs_tidy(const struct jobs_view *view, struct jobs_change *change);
+MUST_CHECK enum dict_status jobs_tidy(const struct jobs_view *view, struct jobs_change *change);
 
 #endif

@@ -22,7 +22,7 @@ static inline void mix(uint64_t v[4])
     v[2] = rotate(v[2], 32);
 }
 
-static inline void take(uint64_t v[4], uint64_t word)
+static inline void absorb(uint64_t v[4], uint64_t word)
 {
     v[3] ^= word;
     mix(v);
@@ -35,11 +35,11 @@ uint64_t siphash_1_3(uint64_t key_low, uint64_t key_high, const void *data, size
                      key_high ^ UINT64_C(0x7465646279746573)};
     const uint8_t *at = data, *words_end = at + bytes / 8 * 8;
     for (; at < words_end; at += 8)
-        take(v, le64_get(at));
+        absorb(v, le64_get(at));
     uint64_t last = (uint64_t)bytes << 56;
     for (size_t i = 0; i < bytes % 8; i++)
         last |= (uint64_t)at[i] << 8 * i;
-    take(v, last);
+    absorb(v, last);
     v[2] ^= 0xff;
     mix(v);
     mix(v);

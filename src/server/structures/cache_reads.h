@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Finds the read bitmap of a cache's block, which decides what dict_make_room() evicts. */
+/** Finds the read bitmap of a cache's block, which decides what dict_free_space() evicts. */
 #ifndef SERVER_STRUCTURES_CACHE_READS_H
 #define SERVER_STRUCTURES_CACHE_READS_H
 

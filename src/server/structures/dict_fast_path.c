@@ -19,7 +19,7 @@ _Static_assert((int)WIRE_VALUE_DATA == (int)DICT_DATA && (int)WIRE_VALUE_TEXT ==
                "types and steps have the same numbers in messages and in memory");
 
 /** A dictionary or log, with its header as read at the start of the batch. */
-struct place {
+struct batch_target {
     struct dictionary at;
     struct dict dict;
     struct segment_glance glance; /* Validates the header. */
@@ -28,7 +28,7 @@ struct place {
 };
 
 /** Location of one request's key. */
-struct spot {
+struct key_location {
     uint64_t hash;
     const uint8_t *block;         /* NULL if the lookup failed. */
     uint64_t offset;              /* Offset of the block in the segment. */
@@ -45,145 +45,145 @@ struct batch {
     uint32_t gets, changes;       /* Number of requests executed. */
     uint64_t read_bytes, written_bytes;
     struct dict_reads *reads;     /* The node's read bitmaps, or NULL if no request is for a cache. */
-    struct place place;
+    struct batch_target target;
 };
 
 /* ---- lookup and prefetch ---- */
 
 /** Loads the header and the client's rights for a request's region. Most requests in a batch use the same region. */
-static __attribute__((noinline)) void look_at_place(struct batch *batch, const struct wire_part *part, enum dictionary_kind kind)
+static __attribute__((noinline)) void load_structure(struct batch *batch, const struct wire_part *part, enum dictionary_kind kind)
 {
     const struct node *node = batch->with->node;
-    struct place *place = &batch->place;
+    struct batch_target *target = &batch->target;
     const struct rights *rights = batch->caller->rights;
     uint8_t head[DICT_HEAD_BYTES];
     struct err err;
-    *place = (struct place){.at = {part->address - node->base, part->length, part->id, kind}};
-    if (place->at.offset >= node->size || part->length > node->size - place->at.offset || part->length < DICT_CLOCK_END ||
+    *target = (struct batch_target){.at = {part->address - node->base, part->length, part->id, kind}};
+    if (target->at.offset >= node->size || part->length > node->size - target->at.offset || part->length < DICT_CLOCK_END ||
         node->max_message < DICTIONARY_MESSAGE_BYTES_MIN)
         return;
-    const uint8_t *bytes = segment_look(node->segment, &place->glance, place->at.offset, DICT_CLOCK_END);
+    const uint8_t *bytes = segment_look(node->segment, &target->glance, target->at.offset, DICT_CLOCK_END);
     if (!bytes)
         return;
     memcpy(head, bytes, sizeof head);
-    if (!segment_stood_still(node->segment, &place->glance) || dict_lookup_take_head(&place->at, head, &place->dict, &err) != MCOMP_OK)
+    if (!segment_stood_still(node->segment, &target->glance) || dict_lookup_parse_header(&target->at, head, &target->dict, &err) != MCOMP_OK)
         return;
-    place->region = bytes;
-    if (place->dict.cache)
+    target->region = bytes;
+    if (target->dict.cache)
         batch->reads = node->cache_reads;
     uint64_t from = part->address, to = from + part->length;
-    place->may_read = !rights || rights_check(rights, false, from, to, &err) == MCOMP_OK;
-    place->may_write = place->may_read && (!rights || rights_check(rights, true, from, to, &err) == MCOMP_OK);
-    bool is_longest = structure_table_note(node->structures, place->dict.id, place->at.offset, place->at.length);
-    place->may_write &= is_longest || kind != DICTIONARY_LOG; /* The general path reports that the log has grown. */
+    target->may_read = !rights || rights_check(rights, false, from, to, &err) == MCOMP_OK;
+    target->may_write = target->may_read && (!rights || rights_check(rights, true, from, to, &err) == MCOMP_OK);
+    bool is_longest = structure_table_register(node->structures, target->dict.id, target->at.offset, target->at.length);
+    target->may_write &= is_longest || kind != DICTIONARY_LOG; /* The general path reports that the log has grown. */
 }
 
 /** Locates a log's current block, as given by its header. */
-static void look_at_newest_block(const struct batch *batch, struct spot *spot)
+static void locate_log_block(const struct batch *batch, struct key_location *location)
 {
-    const struct place *place = &batch->place;
-    uint64_t block = dict_block_at(&place->dict, place->dict.current);
-    spot->glance = place->glance;
-    spot->offset = place->at.offset + block;
-    spot->block = place->region + block;
+    const struct batch_target *target = &batch->target;
+    uint64_t block = dict_block_at(&target->dict, target->dict.current);
+    location->glance = target->glance;
+    location->offset = target->at.offset + block;
+    location->block = target->region + block;
 }
 
 /** Finds the block of a key, and prefetches the head of its chain. */
-static void look_at_key(struct batch *batch, const struct wire_key *key, struct spot *spot)
+static void locate_key(struct batch *batch, const struct wire_key *key, struct key_location *location)
 {
     const struct segment *segment = batch->with->node->segment;
-    struct place *place = &batch->place;
-    const struct dict *dict = &place->dict;
+    struct batch_target *target = &batch->target;
+    const struct dict *dict = &target->dict;
     enum dictionary_kind kind = key->kind == WIRE_STEP_APPEND ? DICTIONARY_LOG : DICTIONARY_PLAIN;
-    spot->block = NULL;
-    if (place->at.offset != key->part.address - batch->with->node->base || place->at.id != key->part.id || place->at.length != key->part.length ||
-        place->at.kind != kind)
-        look_at_place(batch, &key->part, kind);
-    spot->region = place->region;
-    if (kind == DICTIONARY_LOG && place->may_write)
-        look_at_newest_block(batch, spot);
+    location->block = NULL;
+    if (target->at.offset != key->part.address - batch->with->node->base || target->at.id != key->part.id || target->at.length != key->part.length ||
+        target->at.kind != kind)
+        load_structure(batch, &key->part, kind);
+    location->region = target->region;
+    if (kind == DICTIONARY_LOG && target->may_write)
+        locate_log_block(batch, location);
     if (kind == DICTIONARY_LOG)
         return;
-    if (!(key->kind == WIRE_STEP_GET ? place->may_read : place->may_write) || key->key_bytes - 1 >= DICT_KEY_BYTES_MAX)
+    if (!(key->kind == WIRE_STEP_GET ? target->may_read : target->may_write) || key->key_bytes - 1 >= DICT_KEY_BYTES_MAX)
         return;
-    spot->hash = dict_hash(dict, key->key, key->key_bytes);
-    spot->glance = place->glance;
-    uint32_t slot = dict_slot(dict, spot->hash);
-    uint64_t word = place->at.offset + dict_slot_at(slot);
-    if (word / DICT_BLOCK_BYTES != place->at.offset / DICT_BLOCK_BYTES && !segment_look(segment, &spot->glance, word, DICT_WORD_BYTES))
+    location->hash = dict_hash(dict, key->key, key->key_bytes);
+    location->glance = target->glance;
+    uint32_t slot = dict_slot(dict, location->hash);
+    uint64_t word = target->at.offset + dict_slot_at(slot);
+    if (word / DICT_BLOCK_BYTES != target->at.offset / DICT_BLOCK_BYTES && !segment_look(segment, &location->glance, word, DICT_WORD_BYTES))
         return;
-    uint32_t block = dict_block_of(dict, slot, le32_get(place->region + dict_slot_at(slot)));
+    uint32_t block = dict_block_of(dict, slot, le32_get(target->region + dict_slot_at(slot)));
     atomic_signal_fence(memory_order_seq_cst); /* The word may change, so the compiler must not load it again. */
     if (block >= dict->used)
         return;
-    spot->offset = place->at.offset + dict_block_at(dict, block);
-    spot->block = place->region + dict_block_at(dict, block);
+    location->offset = target->at.offset + dict_block_at(dict, block);
+    location->block = target->region + dict_block_at(dict, block);
     if (key->kind == WIRE_STEP_GET)
-        segment_prefetch(segment, spot->offset);
+        segment_prefetch(segment, location->offset);
     else
-        segment_prefetch_write(segment, spot->offset);
-    dict_fetch_chain(spot->block, spot->hash);
+        segment_prefetch_write(segment, location->offset);
+    dict_prefetch_chain(location->block, location->hash);
 }
 
 /** Locates and prefetches the keys of the leading requests that have one. Returns the number of these requests. */
-static unsigned look_ahead(struct batch *batch, const struct request *requests, const struct wire_key *keys, unsigned count, struct spot *spots)
+static unsigned prefetch_batch(struct batch *batch, const struct request *requests, const struct wire_key *keys, unsigned count, struct key_location *locations)
 {
     unsigned found = 0;
     for (; found < count && requests[found].has_key; found++)
-        look_at_key(batch, &keys[found], &spots[found]);
+        locate_key(batch, &keys[found], &locations[found]);
     for (unsigned i = 0; i < found; i++)
-        if (spots[i].block && keys[i].kind != WIRE_STEP_APPEND)
-            dict_fetch_entry(spots[i].block, spots[i].hash);
+        if (locations[i].block && keys[i].kind != WIRE_STEP_APPEND)
+            dict_prefetch_entry(locations[i].block, locations[i].hash);
     return found;
 }
 
 /* ---- execution: a function that returns false has done nothing, and leaves the request to execute() ---- */
 
-static __attribute__((noinline)) bool load_clock(struct batch *batch, const struct wire_key *key, const struct spot *spot)
+static __attribute__((noinline)) bool load_clock(struct batch *batch, const struct wire_key *key, const struct key_location *location)
 {
     struct dict_clock clock;
     if (key->kind == WIRE_STEP_APPEND) {
         batch->time = (struct structure_time){.now_us = system_wall_us()};
     } else {
-        memcpy(&clock, spot->region + DICT_CLOCK_AT, sizeof clock);
-        if (!segment_stood_still(batch->with->node->segment, &spot->glance))
+        memcpy(&clock, location->region + DICT_CLOCK_AT, sizeof clock);
+        if (!segment_stood_still(batch->with->node->segment, &location->glance))
             return false;
         batch->time = structure_time_of(&clock);
     }
-    batch->time_region = spot->region;
+    batch->time_region = location->region;
     return true;
 }
 
 /** Sets batch->time to the time of the key's dictionary, or to the wall-clock time for a log. Returns false if the clock was being saved. */
-static inline bool read_clock(struct batch *batch, const struct wire_key *key, const struct spot *spot)
+static inline bool read_clock(struct batch *batch, const struct wire_key *key, const struct key_location *location)
 {
-    return batch->time_region == spot->region || load_clock(batch, key, spot);
+    return batch->time_region == location->region || load_clock(batch, key, location);
 }
 
-static bool get(struct batch *batch, const struct request *request, const struct wire_key *key, struct spot *spot, uint8_t **out)
+static bool execute_get(struct batch *batch, const struct request *request, const struct wire_key *key, struct key_location *location, uint8_t **out)
 {
     const struct segment *segment = batch->with->node->segment;
     struct dict_entry entry;
     struct wire_found found;
-    if (!segment_look(segment, &spot->glance, spot->offset, DICT_BLOCK_BYTES))
+    if (!segment_look(segment, &location->glance, location->offset, DICT_BLOCK_BYTES))
         return false;
-    enum dict_says says = dict_get(spot->block, spot->hash, key->key, key->key_bytes, 0, &entry);
-    if (says == DICT_DAMAGED || (says == DICT_DONE && entry.value.type >= DICT_LIMIT)) /* A limiter or a long value. */
+    enum dict_status status = dict_get(location->block, location->hash, key->key, key->key_bytes, 0, &entry);
+    if (status == DICT_DAMAGED || (status == DICT_DONE && entry.value.type >= DICT_LIMIT)) /* A limiter or a long value. */
         return false;
-    if (says == DICT_DONE)
+    if (status == DICT_DONE)
         found = (struct wire_found){(enum wire_value_type)entry.value.type, entry.value.bytes, entry.value.data, entry.version, 0};
-    if (says == DICT_DONE && entry.end_ms) { /* Most entries never expire, and need no clock. */
-        if (!read_clock(batch, key, spot))
+    if (status == DICT_DONE && entry.end_ms) { /* Most entries never expire, and need no clock. */
+        if (!read_clock(batch, key, location))
             return false;
         uint64_t now_ms = batch->time.now_us / 1000;
         found.left_ms = entry.end_ms - now_ms;
-        says = entry.end_ms > now_ms ? DICT_DONE : DICT_REFUSED;
+        status = entry.end_ms > now_ms ? DICT_DONE : DICT_REFUSED;
     }
-    uint8_t *end = wire_put_key_found(*out, request->body, key->id_bytes, says == DICT_DONE ? &found : NULL);
-    if (!segment_stood_still(segment, &spot->glance))
+    uint8_t *end = wire_put_key_found(*out, request->body, key->id_bytes, status == DICT_DONE ? &found : NULL);
+    if (!segment_stood_still(segment, &location->glance))
         return false;
-    if (__builtin_expect(batch->reads && says == DICT_DONE, 0)) /* Marking an entry that is not in a cache is harmless. */
-        dict_note_read(&batch->reads[spot->offset / DICT_BLOCK_BYTES], spot->block, entry.key);
+    if (__builtin_expect(batch->reads && status == DICT_DONE, 0)) /* Marking an entry that is not in a cache is harmless. */
+        dict_reads_mark(&batch->reads[location->offset / DICT_BLOCK_BYTES], location->block, entry.key);
     batch->gets++;
     batch->read_bytes += (uint64_t)(end - *out);
     *out = end;
@@ -191,66 +191,68 @@ static bool get(struct batch *batch, const struct request *request, const struct
 }
 
 /** Evaluates a put or add, stores the changes and records the result. The block must be locked. */
-static bool change(const struct batch *batch, const struct segment_short *change, const struct wire_key *key, const struct spot *spot, uint8_t *record)
+static bool execute_change(const struct batch *batch, const struct segment_short *change, const struct wire_key *key, const struct key_location *location,
+                           uint8_t *record)
 {
-    const struct dict_step step = {.kind = (enum dict_step_kind)key->kind, .key = key->key, .key_bytes = key->key_bytes, .hash = spot->hash,
+    const struct dict_step step = {.kind = (enum dict_step_kind)key->kind, .key = key->key, .key_bytes = key->key_bytes, .hash = location->hash,
                                    .value = {(enum dict_type)key->value_type, key->value_bytes, key->value}, .expire_ms = key->expire_ms};
     struct step_store stores[SHORT_STORES_MAX];
-    struct dict_change made;
+    struct dict_change changes;
     struct dict_answer answer;
-    if (!segment_stood_still(change->segment, &spot->glance) || /* The key may have moved to another block. */
-        dict_do(spot->block, &step, batch->time.now_us, &made, &answer) != DICT_DONE || answer.gone.id)
+    if (!segment_stood_still(change->segment, &location->glance) || /* The key may have moved to another block. */
+        dict_do(location->block, &step, batch->time.now_us, &changes, &answer) != DICT_DONE || answer.gone.id)
         return false;
-    for (uint32_t i = 0; i < made.store_count; i++)
-        stores[i] = (struct step_store){spot->offset + made.store[i].at, made.store[i].bytes, made.store[i].data};
+    for (uint32_t i = 0; i < changes.store_count; i++)
+        stores[i] = (struct step_store){location->offset + changes.store[i].at, changes.store[i].bytes, changes.store[i].data};
     wire_put_key_record(record, answer.found, answer.version, (enum wire_value_type)answer.value.type, answer.has_value ? answer.value.data : NULL);
-    segment_short_store(change, &key->lane, stores, made.store_count, record);
+    segment_short_store(change, &key->lane, stores, changes.store_count, record);
     return true;
 }
 _Static_assert(DICT_STORES_MAX <= SHORT_STORES_MAX && WIRE_KEY_RECORD_BYTES == SHORT_ANSWER_BYTES, "all of it fits");
 
-static bool append(const struct batch *batch, const struct segment_short *change, const struct wire_key *key, const struct spot *spot, uint8_t *record)
+static bool execute_append(const struct batch *batch, const struct segment_short *change, const struct wire_key *key, const struct key_location *location,
+                           uint8_t *record)
 {
     const struct dict_value value = {(enum dict_type)key->value_type, key->value_bytes, key->value};
     struct step_store stores[SHORT_STORES_MAX];
-    struct events_change made;
-    if (!segment_stood_still(change->segment, &spot->glance) || /* The log may have advanced to another block. */
-        events_append(spot->block, &value, batch->time.now_us / 1000, &made) != DICT_DONE)
+    struct events_change changes;
+    if (!segment_stood_still(change->segment, &location->glance) || /* The log may have advanced to another block. */
+        events_append(location->block, &value, batch->time.now_us / 1000, &changes) != DICT_DONE)
         return false;
     uint32_t count = 0;
-    for (; count < EVENTS_STORES && made.store[count].bytes > 0; count++)
-        stores[count] = (struct step_store){spot->offset + made.store[count].at, made.store[count].bytes, made.store[count].data};
-    wire_put_append_record(record, made.number);
+    for (; count < EVENTS_STORES && changes.store[count].bytes > 0; count++)
+        stores[count] = (struct step_store){location->offset + changes.store[count].at, changes.store[count].bytes, changes.store[count].data};
+    wire_put_append_record(record, changes.number);
     segment_short_store(change, &key->lane, stores, count, record);
     return true;
 }
 _Static_assert(EVENTS_STORES <= SHORT_STORES_MAX, "all of it fits");
 
-static bool change_in_session(struct batch *batch, const struct wire_key *key, const struct spot *spot, uint8_t *record)
+static bool change_in_session(struct batch *batch, const struct wire_key *key, const struct key_location *location, uint8_t *record)
 {
     const struct executor *with = batch->with;
     struct txn_sessions *sessions = with->node->sessions;
-    struct segment_short under_way;
+    struct segment_short fast_step;
     if (!txn_sessions_begins(sessions, &key->lane, batch->caller->owner) ||
-        !segment_short_begin(&under_way, with->node->segment, with->writer, spot->offset))
+        !segment_short_begin(&fast_step, with->node->segment, with->writer, location->offset))
         return false;
-    bool done = (key->kind == WIRE_STEP_APPEND ? append : change)(batch, &under_way, key, spot, record);
-    segment_short_end(&under_way);
+    bool done = (key->kind == WIRE_STEP_APPEND ? execute_append : execute_change)(batch, &fast_step, key, location, record);
+    segment_short_end(&fast_step);
     if (done && batch->session != key->lane.session)
         txn_sessions_touch(sessions, batch->session = key->lane.session, batch->caller->connection, true);
     return done;
 }
 
-static bool put_add_or_append(struct batch *batch, const struct request *request, const struct wire_key *key, struct spot *spot, uint8_t **out)
+static bool put_add_or_append(struct batch *batch, const struct request *request, const struct wire_key *key, struct key_location *location, uint8_t **out)
 {
     struct segment *segment = batch->with->node->segment;
     uint8_t record[WIRE_KEY_RECORD_BYTES];
-    if (!read_clock(batch, key, spot) || (key->expire_ms != 0 && batch->time.is_stale))
+    if (!read_clock(batch, key, location) || (key->expire_ms != 0 && batch->time.is_stale))
         return false;
     if (key->value_bytes > DICT_VALUE_BYTES_MAX || key->expire_ms > DICT_EXPIRE_MS_MAX ||
         !txn_sessions_has_session(batch->with->node->sessions, key->lane.session) || !segment_session_lock_try(segment, key->lane.session))
         return false;
-    bool done = change_in_session(batch, key, spot, record);
+    bool done = change_in_session(batch, key, location, record);
     segment_session_unlock(segment, key->lane.session);
     if (!done)
         return false;
@@ -261,7 +263,7 @@ static bool put_add_or_append(struct batch *batch, const struct request *request
 }
 
 /** Updates the same statistics as execute(). */
-static void count_all(const struct batch *batch)
+static void update_stats(const struct batch *batch)
 {
     const struct executor *with = batch->with;
     struct traffic *traffic = batch->caller->traffic;
@@ -280,23 +282,23 @@ unsigned dict_fast_path_execute(const struct executor *with, const struct reques
 {
     const struct node *node = with->node;
     struct batch batch = {.with = with, .caller = reply->caller, .session = UINT32_MAX};
-    struct spot spots[DICT_FAST_PATH_MAX];
+    struct key_location locations[DICT_FAST_PATH_MAX];
     uint32_t ticket = restore_gate_enter(node->gate, with->writer);
     if (!ticket)
         return 0;
     MC_ASSERT(count <= DICT_FAST_PATH_MAX);
-    count = look_ahead(&batch, requests, keys, count, spots);
+    count = prefetch_batch(&batch, requests, keys, count, locations);
     if (node->journal || node->oplog) /* Such nodes use the fast path only for prefetching. */
         count = 0;
     uint8_t *out = reply->at;
     unsigned done = 0;
-    for (; done < count && spots[done].block && (size_t)(reply->limit - out) >= REPLY_BYTES_MAX; done++) {
+    for (; done < count && locations[done].block && (size_t)(reply->limit - out) >= REPLY_BYTES_MAX; done++) {
         bool gets = keys[done].kind == WIRE_STEP_GET;
-        if (!(gets ? get : put_add_or_append)(&batch, &requests[done], &keys[done], &spots[done], &out))
+        if (!(gets ? execute_get : put_add_or_append)(&batch, &requests[done], &keys[done], &locations[done], &out))
             break;
     }
     reply->at = out;
     restore_gate_leave(node->gate, with->writer, ticket);
-    count_all(&batch);
+    update_stats(&batch);
     return done;
 }

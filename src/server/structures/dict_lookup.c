@@ -13,7 +13,7 @@
 #define US_PER_MS 1000u
 #define ROOM_ATTEMPTS 16u   /* In a nearly full region, each attempt frees about half of the missing space. */
 
-void dict_lookup_damaged(const struct executor *with, uint64_t offset, struct err *err)
+void dict_lookup_set_damaged(const struct executor *with, uint64_t offset, struct err *err)
 {
     (void)err_set(err, MCOMP_DATA_LOSS, "the bytes at %#" PRIx64 " are damaged: a program wrote over them. Drop the region, or restore a snapshot",
                   with->node->base + offset);
@@ -25,7 +25,7 @@ static const struct {
              [DICTIONARY_QUEUE] = {"a queue of jobs", "queue of jobs"},
              [DICTIONARY_LOG] = {"a log of events", "log of events"}};
 
-enum mcomp_status dict_lookup_take_head(const struct dictionary *at, const uint8_t *head, struct dict *dict, struct err *err)
+enum mcomp_status dict_lookup_parse_header(const struct dictionary *at, const uint8_t *head, struct dict *dict, struct err *err)
 {
     enum mcomp_status code = dict_read_head(head, at->length, dict, err);
     if (code != MCOMP_OK)
@@ -38,112 +38,112 @@ enum mcomp_status dict_lookup_take_head(const struct dictionary *at, const uint8
     return err_set(err, MCOMP_FAILED_PRECONDITION, "this is %s, and no %s", kinds[kind].with_article, kinds[at->kind].name);
 }
 
-static enum segment_outcome read_head(struct dict_lookup *spot)
+static enum segment_outcome load_header(struct dict_lookup *lookup)
 {
-    const struct executor *with = spot->with;
-    enum segment_outcome outcome = segment_read(with->node->segment, spot->at->offset, sizeof spot->head, spot->head, with->may_sleep);
+    const struct executor *with = lookup->with;
+    enum segment_outcome outcome = segment_read(with->node->segment, lookup->at->offset, sizeof lookup->head, lookup->head, with->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    if (dict_lookup_take_head(spot->at, spot->head, &spot->dict, spot->err) != MCOMP_OK)
+    if (dict_lookup_parse_header(lookup->at, lookup->head, &lookup->dict, lookup->err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    structure_table_note(with->node->structures, spot->dict.id, spot->at->offset, spot->at->length);
+    structure_table_register(with->node->structures, lookup->dict.id, lookup->at->offset, lookup->at->length);
     return SEGMENT_DONE;
 }
 
-enum segment_outcome dict_lookup_find(struct dict_lookup *spot)
+enum segment_outcome dict_lookup_find(struct dict_lookup *lookup)
 {
-    const struct executor *with = spot->with;
-    struct copy_source source = {with, spot->at->offset, SEGMENT_DONE};
-    enum segment_outcome outcome = read_head(spot);
+    const struct executor *with = lookup->with;
+    struct copy_source source = {with, lookup->at->offset, SEGMENT_DONE};
+    enum segment_outcome outcome = load_header(lookup);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    spot->hash = spot->key        ? dict_hash(&spot->dict, spot->key, spot->key_bytes)
-                 : spot->is_owner ? spot->piece->owner
-                                  : dict_piece_hash(&spot->dict, spot->piece);
-    spot->slot = dict_slot(&spot->dict, spot->hash);
-    if (structure_find_block((struct structure_source){copy_source_read, &source}, &spot->dict, spot->hash, &spot->block) != STRUCTURE_DAMAGED)
+    lookup->hash = lookup->key        ? dict_hash(&lookup->dict, lookup->key, lookup->key_bytes)
+                 : lookup->is_owner ? lookup->piece->owner
+                                  : dict_piece_hash(&lookup->dict, lookup->piece);
+    lookup->slot = dict_slot(&lookup->dict, lookup->hash);
+    if (structure_find_block((struct structure_source){copy_source_read, &source}, &lookup->dict, lookup->hash, &lookup->block) != STRUCTURE_DAMAGED)
         return source.outcome;
-    outcome = read_head(spot); /* The block may have come into use since the header was read. */
-    if (outcome != SEGMENT_DONE || spot->block < spot->dict.used)
+    outcome = load_header(lookup); /* The block may have come into use since the header was read. */
+    if (outcome != SEGMENT_DONE || lookup->block < lookup->dict.used)
         return outcome;
-    dict_lookup_damaged(with, spot->at->offset + dict_slot_at(spot->slot), spot->err);
+    dict_lookup_set_damaged(with, lookup->at->offset + dict_slot_at(lookup->slot), lookup->err);
     return SEGMENT_UNDONE;
 }
 
-const uint8_t *dict_lookup_look(struct dict_lookup *spot, const uint8_t *bytes)
+const uint8_t *dict_lookup_locked_block(struct dict_lookup *lookup, const uint8_t *bytes)
 {
-    const uint8_t *region = bytes + spot->at->offset;
-    struct dict *dict = &spot->dict;
-    uint32_t slot = spot->slot, slots = dict->slots;
-    if (memcmp(region, spot->head, sizeof spot->head) != 0) { /* The header rarely changes. */
-        memcpy(spot->head, region, sizeof spot->head);
-        if (dict_lookup_take_head(spot->at, region, dict, spot->err) != MCOMP_OK)
+    const uint8_t *region = bytes + lookup->at->offset;
+    struct dict *dict = &lookup->dict;
+    uint32_t slot = lookup->slot, slots = dict->slots;
+    if (memcmp(region, lookup->head, sizeof lookup->head) != 0) { /* The header rarely changes. */
+        memcpy(lookup->head, region, sizeof lookup->head);
+        if (dict_lookup_parse_header(lookup->at, region, dict, lookup->err) != MCOMP_OK)
             return NULL;
     }
-    spot->moved = dict->slots != slots || dict_block_of(dict, slot, le32_get(region + dict_slot_at(slot))) != spot->block || spot->block >= dict->used;
-    return spot->moved ? NULL : region + dict_block_at(dict, spot->block);
+    lookup->moved = dict->slots != slots || dict_block_of(dict, slot, le32_get(region + dict_slot_at(slot))) != lookup->block || lookup->block >= dict->used;
+    return lookup->moved ? NULL : region + dict_block_at(dict, lookup->block);
 }
 
-uint32_t dict_lookup_spans(const struct dict_lookup *spot, struct step_span *span, bool write)
+uint32_t dict_lookup_spans(const struct dict_lookup *lookup, struct step_span *span, bool write)
 {
-    uint64_t offset = spot->at->offset;
-    span[0] = (struct step_span){offset + dict_slot_at(spot->slot), DICT_WORD_BYTES, false};
-    span[1] = (struct step_span){offset + dict_block_at(&spot->dict, spot->block), DICT_BLOCK_BYTES, write};
+    uint64_t offset = lookup->at->offset;
+    span[0] = (struct step_span){offset + dict_slot_at(lookup->slot), DICT_WORD_BYTES, false};
+    span[1] = (struct step_span){offset + dict_block_at(&lookup->dict, lookup->block), DICT_BLOCK_BYTES, write};
     return 2;
 }
 
 /* ---- freeing space ---- */
 
-struct making {
-    struct dict_lookup *spot;
+struct compaction_state {
+    struct dict_lookup *lookup;
     struct dict dict;      /* The header at the time the target block was chosen. */
     uint32_t to;           /* The target block. */
     uint32_t used;         /* New count of used blocks for the header. */
     uint64_t due_us;       /* For a queue, the new due time of the target block. */
-    const struct dict_planned *others;
+    const struct dict_planned_entry *others;
     uint32_t other_count;
-    enum dict_says says;
-    bool overlooked;       /* A candidate block could not be read. Never happens on a worker. */
-    struct dict_room room;
+    enum dict_status status;
+    bool skipped_block;       /* A candidate block could not be read. Never happens on a worker. */
+    struct dict_compaction room;
     struct long_garbage gone; /* Unreferenced long values, whose pieces are discarded. */
 };
 
-static bool look_at_other(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
+static bool read_candidate(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
 {
-    struct making *making = arg;
-    const struct dict_lookup *spot = making->spot;
-    uint64_t offset = spot->at->offset + dict_block_at(&spot->dict, block);
-    bool is_seen = segment_read(spot->with->node->segment, offset, DICT_BLOCK_HEAD_BYTES, head, spot->with->may_sleep) == SEGMENT_DONE;
-    making->overlooked |= !is_seen;
+    struct compaction_state *state = arg;
+    const struct dict_lookup *lookup = state->lookup;
+    uint64_t offset = lookup->at->offset + dict_block_at(&lookup->dict, block);
+    bool is_seen = segment_read(lookup->with->node->segment, offset, DICT_BLOCK_HEAD_BYTES, head, lookup->with->may_sleep) == SEGMENT_DONE;
+    state->skipped_block |= !is_seen;
     return is_seen;
 }
 
-static enum step_says run_room(struct segment_step *step, const uint8_t *bytes)
+static enum step_says run_free_space(struct segment_step *step, const uint8_t *bytes)
 {
-    struct making *making = step->arg;
-    struct dict_lookup *spot = making->spot;
-    struct dict_room *room = &making->room;
-    const struct dict *dict = &spot->dict;
-    const uint8_t *region = bytes + spot->at->offset, *from = dict_lookup_look(spot, bytes);
-    if (!from || dict->used != making->dict.used)
+    struct compaction_state *state = step->arg;
+    struct dict_lookup *lookup = state->lookup;
+    struct dict_compaction *room = &state->room;
+    const struct dict *dict = &lookup->dict;
+    const uint8_t *region = bytes + lookup->at->offset, *from = dict_lookup_locked_block(lookup, bytes);
+    if (!from || dict->used != state->dict.used)
         return STEP_NOTHING; /* The lookup is out of date, so the caller retries. */
-    const struct dict_full full = {spot->block, from, making->to, making->to == DICT_NO_BLOCK ? NULL : region + dict_block_at(dict, making->to),
-                                   region + DICT_TABLE_AT, spot->entry_bytes, making->others, making->other_count, making->gone.id, making->gone.count,
-                                   cache_reads_of(spot->with->node, dict, (uint64_t)(from - bytes)), long_is_claimed};
-    making->says = dict_make_room(dict, &full, spot->now_us / US_PER_MS, room);
-    if (making->says != DICT_DONE || room->needed_count > 0)
+    const struct dict_full_block full = {lookup->block, from, state->to, state->to == DICT_NO_BLOCK ? NULL : region + dict_block_at(dict, state->to),
+                                   region + DICT_TABLE_AT, lookup->entry_bytes, state->others, state->other_count, state->gone.id, state->gone.count,
+                                   cache_reads_of(lookup->with->node, dict, (uint64_t)(from - bytes)), long_is_claimed};
+    state->status = dict_free_space(dict, &full, lookup->now_us / US_PER_MS, room);
+    if (state->status != DICT_DONE || room->needed_count > 0)
         return STEP_NOTHING;
     step->store[step->store_count++] = (struct step_store){(uint64_t)(from - bytes), room->from_bytes, room->from};
     if (room->to_bytes == 0)
         return STEP_DONE;
-    making->used = making->to < dict->used ? dict->used : making->to + 1;
+    state->used = state->to < dict->used ? dict->used : state->to + 1;
     step->store[step->store_count++] = (struct step_store){(uint64_t)(full.to_block - bytes), room->to_bytes, room->to};
-    step->store[step->store_count++] = (struct step_store){spot->at->offset + dict_slot_at(room->slot), room->words * DICT_WORD_BYTES, room->word};
-    step->store[step->store_count++] = (struct step_store){spot->at->offset + DICT_USED_AT, DICT_USED_BYTES, &making->used};
+    step->store[step->store_count++] = (struct step_store){lookup->at->offset + dict_slot_at(room->slot), room->words * DICT_WORD_BYTES, room->word};
+    step->store[step->store_count++] = (struct step_store){lookup->at->offset + DICT_USED_AT, DICT_USED_BYTES, &state->used};
     if (dict->attempts) { /* The full block keeps its due time, which is allowed to be too early. */
-        uint64_t here_us = le64_get(region + dict_due_at(dict, spot->block)), there_us = le64_get(region + dict_due_at(dict, making->to));
-        making->due_us = there_us == 0 || (here_us != 0 && here_us < there_us) ? here_us : there_us;
-        step->store[step->store_count++] = (struct step_store){spot->at->offset + dict_due_at(dict, making->to), sizeof making->due_us, &making->due_us};
+        uint64_t here_us = le64_get(region + dict_due_offset(dict, lookup->block)), there_us = le64_get(region + dict_due_offset(dict, state->to));
+        state->due_us = there_us == 0 || (here_us != 0 && here_us < there_us) ? here_us : there_us;
+        step->store[step->store_count++] = (struct step_store){lookup->at->offset + dict_due_offset(dict, state->to), sizeof state->due_us, &state->due_us};
     }
     return STEP_DONE;
 }
@@ -151,62 +151,62 @@ _Static_assert(2 * DICT_BLOCK_BYTES + DICT_MOVED_SLOTS_MAX * DICT_WORD_BYTES + D
                "all of it fits into one record");
 
 /** Collects the unreferenced long values that have pieces in either block. */
-static enum segment_outcome look_for_gone(struct making *making)
+static enum segment_outcome find_garbage(struct compaction_state *state)
 {
-    const struct dict_lookup *spot = making->spot;
-    if (!spot->dict.has_pieces)
+    const struct dict_lookup *lookup = state->lookup;
+    if (!lookup->dict.has_pieces)
         return SEGMENT_DONE;
-    enum segment_outcome outcome = long_garbage_find(spot, spot->block, making->room.from, &making->gone);
-    if (outcome == SEGMENT_DONE && making->to < spot->dict.used)
-        outcome = long_garbage_find(spot, making->to, making->room.from, &making->gone);
+    enum segment_outcome outcome = long_garbage_find(lookup, lookup->block, state->room.from, &state->gone);
+    if (outcome == SEGMENT_DONE && state->to < lookup->dict.used)
+        outcome = long_garbage_find(lookup, state->to, state->room.from, &state->gone);
     return outcome;
 }
 
-enum segment_outcome dict_lookup_make_room(struct dict_lookup *spot)
+enum segment_outcome dict_lookup_free_space(struct dict_lookup *lookup)
 {
-    return dict_lookup_make_room_for(spot, NULL, 0);
+    return dict_lookup_free_space_for(lookup, NULL, 0);
 }
 
-enum segment_outcome dict_lookup_make_room_for(struct dict_lookup *spot, const struct dict_planned *others, uint32_t count)
+enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, const struct dict_planned_entry *others, uint32_t count)
 {
-    const struct executor *with = spot->with;
-    struct making *making = malloc(sizeof *making);
-    if (!making) {
-        (void)err_set(spot->err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
+    const struct executor *with = lookup->with;
+    struct compaction_state *state = malloc(sizeof *state);
+    if (!state) {
+        (void)err_set(lookup->err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         return SEGMENT_UNDONE;
     }
-    making->spot = spot;
-    making->dict = spot->dict;
-    making->others = others;
-    making->other_count = count;
-    making->says = DICT_DONE;
-    making->overlooked = false;
-    making->gone.count = 0;
-    making->to = dict_other_block(&spot->dict, spot->block, spot->hash, look_at_other, making);
-    uint64_t offset = spot->at->offset, block_at = offset + dict_block_at(&spot->dict, spot->block);
-    struct dict_reads *reads = cache_reads_of(with->node, &spot->dict, block_at);
-    struct segment_step step = {.span = {{offset, dict_table_end(&spot->dict), true},
+    state->lookup = lookup;
+    state->dict = lookup->dict;
+    state->others = others;
+    state->other_count = count;
+    state->status = DICT_DONE;
+    state->skipped_block = false;
+    state->gone.count = 0;
+    state->to = dict_choose_target_block(&lookup->dict, lookup->block, lookup->hash, read_candidate, state);
+    uint64_t offset = lookup->at->offset, block_at = offset + dict_block_at(&lookup->dict, lookup->block);
+    struct dict_reads *reads = cache_reads_of(with->node, &lookup->dict, block_at);
+    struct segment_step step = {.span = {{offset, dict_table_end(&lookup->dict), true},
                                          {block_at, DICT_BLOCK_BYTES, true}},
-                                .span_count = 2, .store_bytes = DICTIONARY_MESSAGE_BYTES_MIN, .run = run_room, .arg = making};
-    if (making->to != DICT_NO_BLOCK)
-        step.span[step.span_count++] = (struct step_span){offset + dict_block_at(&spot->dict, making->to), DICT_BLOCK_BYTES, true};
+                                .span_count = 2, .store_bytes = DICTIONARY_MESSAGE_BYTES_MIN, .run = run_free_space, .arg = state};
+    if (state->to != DICT_NO_BLOCK)
+        step.span[step.span_count++] = (struct step_span){offset + dict_block_at(&lookup->dict, state->to), DICT_BLOCK_BYTES, true};
     struct segment_items items = {.step = &step};
     struct lane_view view;
-    making->room.needed_count = 0;
-    enum segment_outcome outcome = look_for_gone(making);
+    state->room.needed_count = 0;
+    enum segment_outcome outcome = find_garbage(state);
     if (outcome == SEGMENT_DONE)
         outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
     if (outcome == SEGMENT_DONE && reads)
-        dict_reads_replace(reads, &making->room.reads);
-    if (outcome == SEGMENT_UNDONE && making->room.needed_count > 0)
-        outcome = long_garbage_drop(spot, making->room.needed, making->room.needed_count);
-    if (outcome == SEGMENT_UNDONE && making->says == DICT_DAMAGED)
-        dict_lookup_damaged(with, block_at, spot->err);
-    if (making->says == DICT_REFUSED && making->overlooked)
+        dict_reads_replace(reads, &state->room.reads);
+    if (outcome == SEGMENT_UNDONE && state->room.needed_count > 0)
+        outcome = long_garbage_drop(lookup, state->room.needed, state->room.needed_count);
+    if (outcome == SEGMENT_UNDONE && state->status == DICT_DAMAGED)
+        dict_lookup_set_damaged(with, block_at, lookup->err);
+    if (state->status == DICT_REFUSED && state->skipped_block)
         outcome = SEGMENT_BUSY;
-    spot->is_hopeless = making->says == DICT_REFUSED || ++spot->attempts == ROOM_ATTEMPTS;
-    if (spot->is_hopeless && outcome != SEGMENT_BUSY)
-        structure_table_refuse(with->node->structures, spot->dict.id, offset);
-    free(making);
-    return outcome == SEGMENT_UNDONE && spot->err->code == MCOMP_OK ? SEGMENT_DONE : outcome;
+    lookup->is_out_of_space = state->status == DICT_REFUSED || ++lookup->attempts == ROOM_ATTEMPTS;
+    if (lookup->is_out_of_space && outcome != SEGMENT_BUSY)
+        structure_table_count_refusal(with->node->structures, lookup->dict.id, offset);
+    free(state);
+    return outcome == SEGMENT_UNDONE && lookup->err->code == MCOMP_OK ? SEGMENT_DONE : outcome;
 }

@@ -52,50 +52,50 @@ struct dict_lookup {
     uint32_t slot, block;  /* Location of the key when it was last looked up. */
     bool moved;            /* The key has moved since the lookup. */
     bool is_full;          /* Set by the step if the block has no space. */
-    bool is_hopeless;      /* No space can be freed. */
+    bool is_out_of_space;      /* No space can be freed. */
     uint32_t attempts;     /* Number of attempts to free space. */
 };
 
 /** Initializes the lookup for a step, and clears *err. The caller sets now_us, and for a job also the key. */
-static inline void dict_lookup_init(struct dict_lookup *spot, const struct executor *with, const struct step *step, struct err *err)
+static inline void dict_lookup_init(struct dict_lookup *lookup, const struct executor *with, const struct step *step, struct err *err)
 {
-    spot->with = with;
-    spot->at = &step->at;
-    spot->err = err;
-    spot->key = step->dict.key;
-    spot->key_bytes = step->dict.key_bytes;
-    spot->entry_bytes = step_entry_bytes(step);
-    spot->is_hopeless = step->is_full;
-    spot->attempts = 0;
+    lookup->with = with;
+    lookup->at = &step->at;
+    lookup->err = err;
+    lookup->key = step->dict.key;
+    lookup->key_bytes = step->dict.key_bytes;
+    lookup->entry_bytes = step_entry_bytes(step);
+    lookup->is_out_of_space = step->is_full;
+    lookup->attempts = 0;
     err->code = MCOMP_OK;
 }
 
 /** Sets *err to DATA_LOSS for damaged bytes at this segment offset. */
-void dict_lookup_damaged(const struct executor *with, uint64_t offset, struct err *err);
+void dict_lookup_set_damaged(const struct executor *with, uint64_t offset, struct err *err);
 
 /** Parses a region's header, and checks that its id and kind match `at`. */
-MUST_CHECK enum mcomp_status dict_lookup_take_head(const struct dictionary *at, const uint8_t *head, struct dict *dict, struct err *err);
+MUST_CHECK enum mcomp_status dict_lookup_parse_header(const struct dictionary *at, const uint8_t *head, struct dict *dict, struct err *err);
 
 /** Looks up the key's block. The result may be out of date by the time the block is locked. */
-MUST_CHECK enum segment_outcome dict_lookup_find(struct dict_lookup *spot);
+MUST_CHECK enum segment_outcome dict_lookup_find(struct dict_lookup *lookup);
 
 /** Returns the key's block within the segment's `bytes`. The step's spans must be locked. Returns NULL if the key has moved or the lookup's `err` was set. */
-MUST_CHECK const uint8_t *dict_lookup_look(struct dict_lookup *spot, const uint8_t *bytes);
+MUST_CHECK const uint8_t *dict_lookup_locked_block(struct dict_lookup *lookup, const uint8_t *bytes);
 
 /** Records that an entry of a cache was read. `key` points to its key in the block. Does nothing for other dictionaries. */
-static inline void dict_lookup_note_read(const struct dict_lookup *spot, const uint8_t *block, const uint8_t *key)
+static inline void dict_lookup_mark_read(const struct dict_lookup *lookup, const uint8_t *block, const uint8_t *key)
 {
-    struct dict_reads *reads = cache_reads_of(spot->with->node, &spot->dict, spot->at->offset + dict_block_at(&spot->dict, spot->block));
+    struct dict_reads *reads = cache_reads_of(lookup->with->node, &lookup->dict, lookup->at->offset + dict_block_at(&lookup->dict, lookup->block));
     if (reads)
-        dict_note_read(reads, block, key);
+        dict_reads_mark(reads, block, key);
 }
 
 /** Fills in the spans that a step must lock: the slot's word and the block. Returns their number. */
-uint32_t dict_lookup_spans(const struct dict_lookup *spot, struct step_span *span, bool write);
+uint32_t dict_lookup_spans(const struct dict_lookup *lookup, struct step_span *span, bool write);
 
 /** Frees space in the key's block. This is a separate transaction that locks the slot table and changes no value. */
-MUST_CHECK enum segment_outcome dict_lookup_make_room(struct dict_lookup *spot);
-/** Like dict_lookup_make_room(), but also frees space for `count` other entries. */
-MUST_CHECK enum segment_outcome dict_lookup_make_room_for(struct dict_lookup *spot, const struct dict_planned *others, uint32_t count);
+MUST_CHECK enum segment_outcome dict_lookup_free_space(struct dict_lookup *lookup);
+/** Like dict_lookup_free_space(), but also frees space for `count` other entries. */
+MUST_CHECK enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, const struct dict_planned_entry *others, uint32_t count);
 
 #endif

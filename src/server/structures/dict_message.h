@@ -10,14 +10,14 @@ MUST_CHECK enum mcomp_status dict_check_part(const struct node *node, const Mcom
 MUST_CHECK enum mcomp_status dict_check_key(const ProtobufCBinaryData *key, struct err *err);
 
 /** Converts a validated Part message to a region of this node's segment. */
-struct dictionary dict_place(const struct node *node, const Mcomp__V1__Part *part);
+struct dictionary dict_region_of_part(const struct node *node, const Mcomp__V1__Part *part);
 
 /** Finishes a request that was not executed. Replies with `err` if the outcome is UNDONE, and otherwise defers the request. */
-enum executed dict_not_done(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
+enum executed dict_reply_not_executed(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
                             const struct err *err);
 
 /** Like reply_put(), for the result of a scan. Enlarges the reply for long values, and counts its bytes as read by the client. Workers only. */
-enum executed dict_put_scanned(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
+enum executed dict_reply_scan(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
                                void *result);
 
 /* In step_message.c. */
@@ -26,7 +26,7 @@ enum executed dict_put_scanned(const struct node *node, const struct wire_reques
 #define STEP_RESULT_BYTES 64u
 
 /** Validates a Value message of at most bytes_max bytes and converts it. to->data points into the message. */
-MUST_CHECK enum mcomp_status dict_take_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err);
+MUST_CHECK enum mcomp_status dict_parse_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err);
 
 /** Validates a Step message and converts it. Its part must have passed dict_check_part(). Keys and values point into the message. */
 MUST_CHECK enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *message, struct step *step, struct err *err);
@@ -53,6 +53,6 @@ bool dict_list_add(struct arena *arena, struct dict_list *list, void *message);
 /* In op_jobs.c. */
 
 /** Validates a queue step and converts it. Its value points into the message. Returns UNIMPLEMENTED for any other step. */
-MUST_CHECK enum mcomp_status jobs_take_step(const Mcomp__V1__Step *from, struct job_step *step, struct err *err);
+MUST_CHECK enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *step, struct err *err);
 
 #endif

@@ -17,20 +17,20 @@
 
 /* ---- the header ---- */
 
-enum segment_outcome dictionary_read(const struct executor *with, const struct dictionary *at, struct dict *dict, struct err *err)
+enum segment_outcome dictionary_read_header(const struct executor *with, const struct dictionary *at, struct dict *dict, struct err *err)
 {
     uint8_t head[DICT_HEAD_BYTES];
     enum segment_outcome outcome = segment_read(with->node->segment, at->offset, sizeof head, head, with->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    if (dict_lookup_take_head(at, head, dict, err) != MCOMP_OK)
+    if (dict_lookup_parse_header(at, head, dict, err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    structure_table_note(with->node->structures, dict->id, at->offset, at->length);
+    structure_table_register(with->node->structures, dict->id, at->offset, at->length);
     return SEGMENT_DONE;
 }
 
 /** Creates a structure of the kind at->kind. `options` applies to a dictionary, and `attempts` to a queue. */
-static enum segment_outcome make(const struct executor *with, const struct dictionary *at, const struct dict_options *options, uint32_t attempts,
+static enum segment_outcome create_structure(const struct executor *with, const struct dictionary *at, const struct dict_options *options, uint32_t attempts,
                                  struct err *err)
 {
     static const uint8_t zeros[DICT_HEAD_BYTES];
@@ -40,9 +40,9 @@ static enum segment_outcome make(const struct executor *with, const struct dicti
     struct lane_view view;
     while (id == 0)
         MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id); /* Such a short request cannot fail after boot. */
-    bool has_room = at->kind == DICTIONARY_LOG ? dict_make_log_head(head, at->length, at->offset, id) :
-                    attempts ? dict_make_queue_head(head, at->length, at->offset, id, attempts) : dict_make_head(head, at->length, at->offset, id, options);
-    if (!has_room) {
+    bool fits = at->kind == DICTIONARY_LOG ? dict_init_log_header(head, at->length, at->offset, id) :
+                    attempts ? dict_init_queue_header(head, at->length, at->offset, id, attempts) : dict_init_header(head, at->length, at->offset, id, options);
+    if (!fits) {
         (void)err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more", at->length);
         return SEGMENT_UNDONE;
     }
@@ -55,19 +55,19 @@ static enum segment_outcome make(const struct executor *with, const struct dicti
     return segment_execute(node->segment, with->writer, NULL, &items, &view, with->may_sleep);
 }
 
-enum segment_outcome dictionary_make(const struct executor *with, const struct dictionary *at, const struct dict_options *options, struct err *err)
+enum segment_outcome dictionary_create(const struct executor *with, const struct dictionary *at, const struct dict_options *options, struct err *err)
 {
-    return make(with, at, options, 0, err);
+    return create_structure(with, at, options, 0, err);
 }
 
-enum segment_outcome dictionary_make_queue(const struct executor *with, const struct dictionary *at, uint32_t attempts, struct err *err)
+enum segment_outcome dictionary_create_queue(const struct executor *with, const struct dictionary *at, uint32_t attempts, struct err *err)
 {
-    return make(with, at, NULL, attempts, err);
+    return create_structure(with, at, NULL, attempts, err);
 }
 
-enum segment_outcome dictionary_make_log(const struct executor *with, const struct dictionary *at, struct err *err)
+enum segment_outcome dictionary_create_log(const struct executor *with, const struct dictionary *at, struct err *err)
 {
-    return make(with, at, NULL, 0, err);
+    return create_structure(with, at, NULL, 0, err);
 }
 
 struct needs_context {
@@ -81,7 +81,7 @@ static enum step_says run_add_needs(struct segment_step *step, const uint8_t *by
     struct needs_context *context = step->arg;
     const uint8_t *head = bytes + context->at->offset;
     struct dict dict;
-    if (dict_lookup_take_head(context->at, head, &dict, context->err) != MCOMP_OK)
+    if (dict_lookup_parse_header(context->at, head, &dict, context->err) != MCOMP_OK)
         return STEP_NOTHING;
     context->needs |= le32_get(head + DICT_NEEDS_AT);
     step->store[step->store_count++] = (struct step_store){context->at->offset + DICT_NEEDS_AT, sizeof context->needs, &context->needs};
@@ -103,15 +103,15 @@ enum segment_outcome dictionary_prepare_for(const struct executor *with, const s
     struct dict dict;
     if (step->kind != DICT_ALLOW_STRICT)
         return SEGMENT_DONE;
-    enum segment_outcome outcome = dictionary_read(with, at, &dict, err);
+    enum segment_outcome outcome = dictionary_read_header(with, at, &dict, err);
     return outcome != SEGMENT_DONE || dict.has_windows ? outcome : dictionary_add_needs(with, at, DICT_NEEDS_WINDOWS, err);
 }
 
 /* ---- one block ---- */
 
 /** State of a get or a change of one key. */
-struct doing {
-    struct dict_lookup spot;
+struct key_context {
+    struct dict_lookup lookup;
     struct dictionary_value *value; /* For a get, like `found`. */
     bool *found;
     struct step *step;              /* For a change, like the next two. */
@@ -121,20 +121,20 @@ struct doing {
 
 static enum step_says run_get(struct segment_step *step, const uint8_t *bytes)
 {
-    struct doing *doing = step->arg;
-    struct dictionary_value *value = doing->value;
-    const uint8_t *block = dict_lookup_look(&doing->spot, bytes);
+    struct key_context *context = step->arg;
+    struct dictionary_value *value = context->value;
+    const uint8_t *block = dict_lookup_locked_block(&context->lookup, bytes);
     if (!block)
         return STEP_NOTHING;
-    uint64_t hash = dict_hash(&doing->spot.dict, doing->spot.key, doing->spot.key_bytes);
-    enum dict_says says = dict_get(block, hash, doing->spot.key, doing->spot.key_bytes, doing->spot.now_us / US_PER_MS, &value->entry);
-    if (says == DICT_DAMAGED) {
-        dict_lookup_damaged(doing->spot.with, (uint64_t)(block - bytes), doing->spot.err);
+    uint64_t hash = dict_hash(&context->lookup.dict, context->lookup.key, context->lookup.key_bytes);
+    enum dict_status status = dict_get(block, hash, context->lookup.key, context->lookup.key_bytes, context->lookup.now_us / US_PER_MS, &value->entry);
+    if (status == DICT_DAMAGED) {
+        dict_lookup_set_damaged(context->lookup.with, (uint64_t)(block - bytes), context->lookup.err);
         return STEP_NOTHING;
     }
-    *doing->found = says == DICT_DONE;
-    if (*doing->found) {
-        dict_lookup_note_read(&doing->spot, block, value->entry.key);
+    *context->found = status == DICT_DONE;
+    if (*context->found) {
+        dict_lookup_mark_read(&context->lookup, block, value->entry.key);
         memcpy(value->bytes, value->entry.value.data, value->entry.value.bytes);
         value->entry.value.data = value->bytes;
     }
@@ -143,95 +143,95 @@ static enum step_says run_get(struct segment_step *step, const uint8_t *bytes)
 
 static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
 {
-    struct doing *doing = step->arg;
-    struct dict_change *change = &doing->change;
+    struct key_context *context = step->arg;
+    struct dict_change *change = &context->change;
     struct dict_answer answer;
-    const uint8_t *block = dict_lookup_look(&doing->spot, bytes);
+    const uint8_t *block = dict_lookup_locked_block(&context->lookup, bytes);
     if (!block)
         return STEP_NOTHING;
-    enum dict_says says = dict_do(block, &doing->step->dict, doing->spot.now_us, change, &answer);
-    doing->spot.is_full = says == DICT_NO_ROOM;
-    if (says == DICT_DAMAGED)
-        dict_lookup_damaged(doing->spot.with, (uint64_t)(block - bytes), doing->spot.err);
-    if (doing->spot.is_full && doing->spot.is_hopeless) {
+    enum dict_status status = dict_do(block, &context->step->dict, context->lookup.now_us, change, &answer);
+    context->lookup.is_full = status == DICT_NO_SPACE;
+    if (status == DICT_DAMAGED)
+        dict_lookup_set_damaged(context->lookup.with, (uint64_t)(block - bytes), context->lookup.err);
+    if (context->lookup.is_full && context->lookup.is_out_of_space) {
         change->refusal = DICT_FULL;
-        says = DICT_REFUSED;
+        status = DICT_REFUSED;
     }
     step->refusal = change->refusal;
-    if (says != DICT_DONE)
-        return says == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
-    if (__builtin_expect(doing->spot.dict.has_pieces, 0) &&
-        !long_refs_note(&doing->step->refs, doing->spot.with->may_sleep, doing->spot.hash, answer.has_value ? &answer.value : NULL, &answer.gone))
+    if (status != DICT_DONE)
+        return status == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
+    if (__builtin_expect(context->lookup.dict.has_pieces, 0) &&
+        !long_refs_record(&context->step->refs, context->lookup.with->may_sleep, context->lookup.hash, answer.has_value ? &answer.value : NULL, &answer.gone))
         return STEP_NOTHING;
-    if (doing->step->dict.kind == DICT_RENEW && answer.has_value)
-        dict_lookup_note_read(&doing->spot, block, answer.value.data - doing->spot.key_bytes);
+    if (context->step->dict.kind == DICT_RENEW && answer.has_value)
+        dict_lookup_mark_read(&context->lookup, block, answer.value.data - context->lookup.key_bytes);
     for (uint32_t i = 0; i < change->store_count; i++)
         step->store[i] = (struct step_store){(uint64_t)(block - bytes) + change->store[i].at, change->store[i].bytes, change->store[i].data};
     step->store_count = change->store_count;
-    doing->step->encode(doing->step, &answer, NULL);
+    context->step->encode(context->step, &answer, NULL);
     return STEP_DONE;
 }
 _Static_assert(DICT_STORES_MAX <= STEP_STORES_MAX, "all stores of a dictionary fit");
 
 /** Tries an optimistic read, without permits. Returns false if a writer interfered or anything is unusual; the caller then reads with permits. */
-static bool get_at_a_glance(struct doing *doing)
+static bool try_optimistic_get(struct key_context *context)
 {
-    struct dict_lookup *spot = &doing->spot;
-    const struct segment *segment = spot->with->node->segment;
-    struct dictionary_value *value = doing->value;
-    struct dict *dict = &spot->dict;
+    struct dict_lookup *lookup = &context->lookup;
+    const struct segment *segment = lookup->with->node->segment;
+    struct dictionary_value *value = context->value;
+    struct dict *dict = &lookup->dict;
     struct segment_glance glance = {0};
     struct dict_clock clock;
     uint8_t head[DICT_HEAD_BYTES];
-    const uint8_t *bytes = segment_look(segment, &glance, spot->at->offset, DICT_CLOCK_END);
+    const uint8_t *bytes = segment_look(segment, &glance, lookup->at->offset, DICT_CLOCK_END);
     if (!bytes)
         return false;
     memcpy(head, bytes, sizeof head);
     memcpy(&clock, bytes + DICT_CLOCK_AT, sizeof clock);
-    if (!segment_stood_still(segment, &glance) || dict_lookup_take_head(spot->at, head, dict, spot->err) != MCOMP_OK)
+    if (!segment_stood_still(segment, &glance) || dict_lookup_parse_header(lookup->at, head, dict, lookup->err) != MCOMP_OK)
         return false;
-    uint64_t hash = dict_hash(dict, spot->key, spot->key_bytes);
-    struct optimistic_source source = {segment, spot->at->offset, &glance};
-    spot->slot = dict_slot(dict, hash);
-    bytes = structure_map_block((struct structure_source){optimistic_source_read, &source}, dict, hash, &spot->block);
+    uint64_t hash = dict_hash(dict, lookup->key, lookup->key_bytes);
+    struct optimistic_source source = {segment, lookup->at->offset, &glance};
+    lookup->slot = dict_slot(dict, hash);
+    bytes = structure_map_block((struct structure_source){optimistic_source_read, &source}, dict, hash, &lookup->block);
     if (!bytes)
         return false;
-    enum dict_says says = dict_get(bytes, hash, spot->key, spot->key_bytes, 0, &value->entry);
-    if (says == DICT_DONE)
+    enum dict_status status = dict_get(bytes, hash, lookup->key, lookup->key_bytes, 0, &value->entry);
+    if (status == DICT_DONE)
         memcpy(value->bytes, value->entry.value.data, value->entry.value.bytes);
-    if (says == DICT_DAMAGED || !segment_stood_still(segment, &glance))
+    if (status == DICT_DAMAGED || !segment_stood_still(segment, &glance))
         return false;
-    if (says == DICT_DONE)
-        dict_lookup_note_read(spot, bytes, value->entry.key);
+    if (status == DICT_DONE)
+        dict_lookup_mark_read(lookup, bytes, value->entry.key);
     value->entry.value.data = value->bytes;
-    *doing->found = says == DICT_DONE;
-    if (says == DICT_DONE && value->entry.end_ms != 0) { /* Most entries never expire, and need no clock. */
-        structure_table_note(spot->with->node->structures, dict->id, spot->at->offset, spot->at->length);
+    *context->found = status == DICT_DONE;
+    if (status == DICT_DONE && value->entry.end_ms != 0) { /* Most entries never expire, and need no clock. */
+        structure_table_register(lookup->with->node->structures, dict->id, lookup->at->offset, lookup->at->length);
         value->time = structure_time_of(&clock);
-        *doing->found = value->entry.end_ms > value->time.now_us / US_PER_MS;
+        *context->found = value->entry.end_ms > value->time.now_us / US_PER_MS;
     }
     return true;
 }
 
 /** Sets up a segment step that reads the header and the slot's word, and reads or writes the block. */
-static void make_step(struct segment_step *step, struct doing *doing, bool write)
+static void init_segment_step(struct segment_step *step, struct key_context *context, bool write)
 {
-    step->span[0] = (struct step_span){doing->spot.at->offset, DICT_HEAD_BYTES, false};
-    step->span_count = 1 + dict_lookup_spans(&doing->spot, step->span + 1, write);
+    step->span[0] = (struct step_span){context->lookup.at->offset, DICT_HEAD_BYTES, false};
+    step->span_count = 1 + dict_lookup_spans(&context->lookup, step->span + 1, write);
     step->answer_bytes = 0;
     step->store_bytes = 0;
     step->run = write ? run_step : run_get;
-    step->arg = doing;
+    step->arg = context;
 }
 
 /** Returns the journal position of the last change to the data that a get has read. */
-static uint64_t last_record(struct doing *doing)
+static uint64_t journal_position(struct key_context *context)
 {
     struct segment_step step;
-    make_step(&step, doing, false);
+    init_segment_step(&step, context, false);
     uint64_t last = 0;
     for (uint32_t i = 0; i < step.span_count; i++) {
-        uint64_t seen = segment_journal_seen(doing->spot.with->node->segment, step.span[i].offset, step.span[i].length);
+        uint64_t seen = segment_journal_seen(context->lookup.with->node->segment, step.span[i].offset, step.span[i].length);
         last = seen > last ? seen : last;
     }
     return last;
@@ -240,36 +240,36 @@ static uint64_t last_record(struct doing *doing)
 enum segment_outcome dictionary_get(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes,
                                     struct dictionary_value *value, bool *found, struct err *err)
 {
-    struct doing doing;
+    struct key_context context;
     struct lane_view view;
     enum segment_outcome outcome;
-    doing.spot.with = with;
-    doing.spot.at = at;
-    doing.spot.err = err;
-    doing.spot.key = key;
-    doing.spot.key_bytes = key_bytes;
-    doing.value = value;
-    doing.found = found;
+    context.lookup.with = with;
+    context.lookup.at = at;
+    context.lookup.err = err;
+    context.lookup.key = key;
+    context.lookup.key_bytes = key_bytes;
+    context.value = value;
+    context.found = found;
     value->time = (struct structure_time){0};
-    if (get_at_a_glance(&doing)) {
-        value->position = with->node->journal ? last_record(&doing) : 0;
+    if (try_optimistic_get(&context)) {
+        value->position = with->node->journal ? journal_position(&context) : 0;
         return SEGMENT_DONE;
     }
     outcome = structure_clock_read(with, at, &value->time);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    doing.spot.now_us = value->time.now_us;
+    context.lookup.now_us = value->time.now_us;
     do {
-        outcome = dict_lookup_find(&doing.spot);
+        outcome = dict_lookup_find(&context.lookup);
         if (outcome != SEGMENT_DONE)
             return outcome;
         struct segment_step step;
-        make_step(&step, &doing, false);
+        init_segment_step(&step, &context, false);
         struct segment_items items = {.step = &step};
-        doing.spot.moved = false;
+        context.lookup.moved = false;
         outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
-        value->position = with->node->journal ? last_record(&doing) : 0;
-    } while (outcome == SEGMENT_UNDONE && doing.spot.moved);
+        value->position = with->node->journal ? journal_position(&context) : 0;
+    } while (outcome == SEGMENT_UNDONE && context.lookup.moved);
     return outcome;
 }
 
@@ -277,52 +277,52 @@ enum segment_outcome dictionary_get(const struct executor *with, const struct di
 
 static enum segment_outcome find_block(void *arg)
 {
-    struct doing *doing = arg;
-    return dict_lookup_find(&doing->spot);
+    struct key_context *context = arg;
+    return dict_lookup_find(&context->lookup);
 }
 
 static enum segment_outcome attempt_change(void *arg, enum step_retry *retry)
 {
-    struct doing *doing = arg;
+    struct key_context *context = arg;
     struct segment_step step;
-    doing->step->dict.hash = doing->spot.hash;
-    make_step(&step, doing, true);
-    step.answer_bytes = doing->txn->answer_bytes;
-    step.store_bytes = sizeof doing->change;
-    struct segment_items items = {.step = &step, .answer = doing->txn->answer};
-    doing->spot.moved = doing->spot.is_full = false;
-    enum segment_outcome outcome = step_txn_submit(doing->spot.with, doing->txn, &items);
-    *retry = doing->spot.is_full ? STEP_RETRY_CLEANUP : doing->spot.moved ? STEP_RETRY_LOOKUP : STEP_RETRY_NO;
+    context->step->dict.hash = context->lookup.hash;
+    init_segment_step(&step, context, true);
+    step.answer_bytes = context->txn->answer_bytes;
+    step.store_bytes = sizeof context->change;
+    struct segment_items items = {.step = &step, .answer = context->txn->answer};
+    context->lookup.moved = context->lookup.is_full = false;
+    enum segment_outcome outcome = step_txn_submit(context->lookup.with, context->txn, &items);
+    *retry = context->lookup.is_full ? STEP_RETRY_CLEANUP : context->lookup.moved ? STEP_RETRY_LOOKUP : STEP_RETRY_NO;
     return outcome;
 }
 
 static enum segment_outcome free_space(void *arg)
 {
-    struct doing *doing = arg;
-    return dict_lookup_make_room(&doing->spot);
+    struct key_context *context = arg;
+    return dict_lookup_free_space(&context->lookup);
 }
 
 enum segment_outcome dictionary_execute(const struct executor *with, struct step_txn *txn, struct err *err)
 {
-    struct doing doing;
+    struct key_context context;
     struct step *step = txn->steps;
-    dict_lookup_init(&doing.spot, with, step, err);
-    doing.step = step;
-    doing.txn = txn;
+    dict_lookup_init(&context.lookup, with, step, err);
+    context.step = step;
+    context.txn = txn;
     step->answer = txn->answer;
     enum segment_outcome outcome = dictionary_prepare_for(with, &step->at, &step->dict, err);
     if (outcome == SEGMENT_DONE)
         outcome = structure_clock_read_for_change(with, &step->at, dict_step_stores_time(&step->dict), &step->time, err);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    doing.spot.now_us = step->time.now_us;
-    return step_retry_loop(with, (struct step_callbacks){find_block, attempt_change, free_space}, &doing);
+    context.lookup.now_us = step->time.now_us;
+    return step_retry_loop(with, (struct step_callbacks){find_block, attempt_change, free_space}, &context);
 }
 
 /* ---- scanning ---- */
 
 /** Atomically reads the run's words of the table and the first block_bytes of a block. */
-static enum segment_outcome read_both(const struct executor *with, const struct dictionary *at, const struct dictionary_run *run, uint32_t block,
+static enum segment_outcome read_words_and_block(const struct executor *with, const struct dictionary *at, const struct dictionary_run *run, uint32_t block,
                                       uint32_t block_bytes, uint8_t *answer)
 {
     const struct node *node = with->node;
@@ -336,7 +336,7 @@ static enum segment_outcome read_both(const struct executor *with, const struct 
 }
 
 /** Shortens the run to the slots that map to the same block as its first slot, and returns that block. */
-static uint32_t take_run(struct dictionary_run *run, const uint8_t *words)
+static uint32_t trim_run(struct dictionary_run *run, const uint8_t *words)
 {
     uint32_t slot = run->slot, block = dict_block_of(&run->dict, slot, le32_get(words));
     while (slot < run->until && dict_block_of(&run->dict, slot, le32_get(words + (slot - run->slot) * DICT_WORD_BYTES)) == block)
@@ -349,7 +349,7 @@ enum segment_outcome dictionary_read_run(const struct executor *with, const stru
 {
     uint8_t words[RUN_SLOTS_MAX * DICT_WORD_BYTES + DICT_BLOCK_HEAD_BYTES];
     struct dict_counts counts;
-    enum segment_outcome outcome = dictionary_read(with, at, &run->dict, err);
+    enum segment_outcome outcome = dictionary_read_header(with, at, &run->dict, err);
     run->block = NULL;
     if (outcome != SEGMENT_DONE)
         return outcome;
@@ -357,14 +357,14 @@ enum segment_outcome dictionary_read_run(const struct executor *with, const stru
     outcome = segment_read(with->node->segment, at->offset + dict_slot_at(run->slot), (run->until - run->slot) * DICT_WORD_BYTES, words, with->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    uint32_t block = take_run(run, words), bytes = DICT_BLOCK_HEAD_BYTES;
+    uint32_t block = trim_run(run, words), bytes = DICT_BLOCK_HEAD_BYTES;
     uint8_t *answer = words;
     while (block < run->dict.used) { /* Repeat until the copy covers all used bytes of the block. */
         uint32_t words_bytes = (run->until - run->slot) * DICT_WORD_BYTES;
-        outcome = read_both(with, at, run, block, bytes, answer);
+        outcome = read_words_and_block(with, at, run, block, bytes, answer);
         if (outcome != SEGMENT_DONE)
             return outcome;
-        if (take_run(run, answer) != block)
+        if (trim_run(run, answer) != block)
             return dictionary_read_run(with, at, run, err); /* The slot has moved meanwhile. */
         if (!dict_count(answer + words_bytes, &counts))
             break;
@@ -382,6 +382,6 @@ enum segment_outcome dictionary_read_run(const struct executor *with, const stru
             return SEGMENT_UNDONE;
         }
     }
-    dict_lookup_damaged(with, at->offset + dict_slot_at(run->slot), err);
+    dict_lookup_set_damaged(with, at->offset + dict_slot_at(run->slot), err);
     return SEGMENT_UNDONE;
 }

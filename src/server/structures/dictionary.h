@@ -31,20 +31,21 @@ struct structure_time {
 /** For the functions below, any outcome other than SEGMENT_DONE means that nothing was changed. With SEGMENT_UNDONE, *err has the reason. */
 
 /** Reads and parses the region's header. Errors: as dict_read_head(), and NOT_FOUND if the id differs. */
-MUST_CHECK enum segment_outcome dictionary_read(const struct executor *with, const struct dictionary *at, struct dict *dict, struct err *err);
+MUST_CHECK enum segment_outcome dictionary_read_header(const struct executor *with, const struct dictionary *at, struct dict *dict, struct err *err);
 
 /** Creates a dictionary if the region's header is all zeros, and otherwise does nothing. Its id is at->id, or random if that is 0. */
-MUST_CHECK enum segment_outcome dictionary_make(const struct executor *with, const struct dictionary *at, const struct dict_options *options, struct err *err);
-/** Like dictionary_make(), for a job queue. */
-MUST_CHECK enum segment_outcome dictionary_make_queue(const struct executor *with, const struct dictionary *at, uint32_t attempts, struct err *err);
+MUST_CHECK enum segment_outcome dictionary_create(const struct executor *with, const struct dictionary *at, const struct dict_options *options,
+                                                  struct err *err);
+/** Like dictionary_create(), for a job queue. */
+MUST_CHECK enum segment_outcome dictionary_create_queue(const struct executor *with, const struct dictionary *at, uint32_t attempts, struct err *err);
 
-/** Like dictionary_make(), for an event log. */
-MUST_CHECK enum segment_outcome dictionary_make_log(const struct executor *with, const struct dictionary *at, struct err *err);
+/** Like dictionary_create(), for an event log. */
+MUST_CHECK enum segment_outcome dictionary_create_log(const struct executor *with, const struct dictionary *at, struct err *err);
 
-/** Sets DICT_NEEDS_… bits in the header, so that older servers refuse the region from now on. Errors: as dictionary_read(). */
+/** Sets DICT_NEEDS_… bits in the header, so that older servers refuse the region from now on. Errors: as dictionary_read_header(). */
 MUST_CHECK enum segment_outcome dictionary_add_needs(const struct executor *with, const struct dictionary *at, uint32_t needs, struct err *err);
 
-/** Marks the region if the step stores an entry that older servers cannot read. Call this before the step. Errors: as dictionary_read(). */
+/** Marks the region if the step stores an entry that older servers cannot read. Call this before the step. Errors: as dictionary_read_header(). */
 MUST_CHECK enum segment_outcome dictionary_prepare_for(const struct executor *with, const struct dictionary *at, const struct dict_step *step, struct err *err);
 
 /** A copy of the entry that dictionary_get() has found. */
@@ -60,7 +61,7 @@ MUST_CHECK enum segment_outcome dictionary_get(const struct executor *with, cons
 
 struct step_txn;
 
-/** Executes a transaction that is one step on a dictionary, freeing space if necessary. Call long_steps_do() instead if long values may be involved. */
+/** Executes a transaction that is one step on a dictionary, freeing space if necessary. Call long_steps_execute() instead if long values may be involved. */
 MUST_CHECK enum segment_outcome dictionary_execute(const struct executor *with, struct step_txn *txn, struct err *err);
 
 /** A run of consecutive slots, [slot, until), that map to the same block. */

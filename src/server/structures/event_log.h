@@ -12,18 +12,18 @@ MUST_CHECK enum segment_outcome event_log_append(const struct executor *with, st
 /** Building blocks of an append, also used by multi_step.c. */
 
 /** Reads the log's header and looks up the current block. */
-MUST_CHECK enum segment_outcome event_log_find(struct dict_lookup *spot);
+MUST_CHECK enum segment_outcome event_log_find(struct dict_lookup *lookup);
 /** Returns true if the header is unchanged since event_log_find(), and otherwise sets `moved`. The header must be locked. */
-MUST_CHECK bool event_log_stands(struct dict_lookup *spot, const uint8_t *bytes);
+MUST_CHECK bool event_log_header_unchanged(struct dict_lookup *lookup, const uint8_t *bytes);
 /** Advances the log to its next block, in a separate transaction. This may overwrite the oldest entries. Also returns DONE if another thread has advanced
  *  the log. */
-MUST_CHECK enum segment_outcome event_log_go_on(struct dict_lookup *spot);
+MUST_CHECK enum segment_outcome event_log_advance(struct dict_lookup *lookup);
 
 /** Reads the log's range of entries and its use of space. */
-MUST_CHECK enum segment_outcome event_log_state(const struct executor *with, const struct dictionary *at, struct structure_usage *usage, struct err *err);
+MUST_CHECK enum segment_outcome event_log_usage(const struct executor *with, const struct dictionary *at, struct structure_usage *usage, struct err *err);
 
 /** Parameters and results of event_log_read(). */
-struct event_log_reading {
+struct event_log_query {
     uint64_t after;       /* In: read the entries after this number. */
     uint64_t after_ms;    /* In: expected time of entry `after`, or 0 for any. Out: its time if it was looked up and still exists, else 0. */
     bool wants_after_ms;  /* In: look up the time of entry `after` if there is no later entry. */
@@ -37,7 +37,7 @@ struct event_log_reading {
     uint64_t position;    /* Journal position of the last change to the data read (see segment_journal_seen). */
     struct events_block newest;
 };
-/** Reads entries of a log. Errors: as dictionary_read(), and OUT_OF_RANGE if entry `after` does not exist yet or has a different time. */
-MUST_CHECK enum segment_outcome event_log_read(const struct executor *with, const struct dictionary *at, struct event_log_reading *reading, struct err *err);
+/** Reads entries of a log. Errors: as dictionary_read_header(), and OUT_OF_RANGE if entry `after` does not exist yet or has a different time. */
+MUST_CHECK enum segment_outcome event_log_read(const struct executor *with, const struct dictionary *at, struct event_log_query *query, struct err *err);
 
 #endif

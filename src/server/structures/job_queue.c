@@ -10,7 +10,7 @@
 
 #define DUE_BYTES 8u        /* Size of a block's due time. */
 #define DUES_READ_MAX 1024u /* Number of due times read at once. */
-#define HEAD_BYTES (JOBS_HEAD_AT + sizeof(struct jobs_head))
+#define HEAD_BYTES (JOBS_HEADER_AT + sizeof(struct jobs_header))
 
 uint64_t job_queue_started_us(const struct node *node, const struct structure_time *time)
 {
@@ -21,16 +21,16 @@ uint64_t job_queue_started_us(const struct node *node, const struct structure_ti
     return time->now_us > serving_us ? time->now_us - serving_us : 0;
 }
 
-static enum segment_outcome read_head(const struct executor *with, const struct dictionary *at, struct jobs_head *head)
+static enum segment_outcome read_queue_header(const struct executor *with, const struct dictionary *at, struct jobs_header *head)
 {
-    return segment_read(with->node->segment, job_queue_place(at), sizeof *head, (uint8_t *)head, with->may_sleep);
+    return segment_read(with->node->segment, job_queue_header_offset(at), sizeof *head, (uint8_t *)head, with->may_sleep);
 }
 
 /* ---- one step ---- */
 
 /** State of one step on a queue. */
-struct doing {
-    struct dict_lookup spot;
+struct job_context {
+    struct dict_lookup lookup;
     struct step_txn *txn;
     struct step *step;
     uint8_t key[JOBS_KEY_BYTES];
@@ -41,95 +41,95 @@ struct doing {
     struct jobs_change change;
 };
 
-static bool is_take(const struct doing *doing)
+static bool is_take(const struct job_context *context)
 {
-    return doing->step->job.kind == JOB_TAKE;
+    return context->step->job.kind == JOB_TAKE;
 }
 
 /** Fills in the view from the locked bytes and returns the block. Returns NULL if the lookup is out of date or an error was set. */
-static const uint8_t *look(struct doing *doing, const uint8_t *bytes, struct jobs_view *view)
+static const uint8_t *load_view(struct job_context *context, const uint8_t *bytes, struct jobs_view *view)
 {
-    struct dict_lookup *spot = &doing->spot;
-    const uint8_t *region = bytes + spot->at->offset;
-    if (!is_take(doing)) {
-        view->block = dict_lookup_look(spot, bytes);
+    struct dict_lookup *lookup = &context->lookup;
+    const uint8_t *region = bytes + lookup->at->offset;
+    if (!is_take(context)) {
+        view->block = dict_lookup_locked_block(lookup, bytes);
     } else {
         struct dict dict;
-        if (dict_lookup_take_head(spot->at, region, &dict, spot->err) != MCOMP_OK)
+        if (dict_lookup_parse_header(lookup->at, region, &dict, lookup->err) != MCOMP_OK)
             return NULL;
-        spot->moved = dict.slots != spot->dict.slots || le64_get(region + dict_due_at(&dict, spot->block)) != doing->due_us;
-        view->block = spot->moved ? NULL : region + dict_block_at(&dict, spot->block);
+        lookup->moved = dict.slots != lookup->dict.slots || le64_get(region + dict_due_offset(&dict, lookup->block)) != context->due_us;
+        view->block = lookup->moved ? NULL : region + dict_block_at(&dict, lookup->block);
     }
     if (!view->block)
         return NULL;
-    view->dict = &spot->dict;
-    memcpy(&view->head, region + JOBS_HEAD_AT, sizeof view->head);
-    view->due_us = le64_get(region + dict_due_at(&spot->dict, spot->block));
-    view->now_us = spot->now_us;
-    view->started_us = job_queue_started_us(spot->with->node, &doing->step->time);
-    spot->moved = doing->step->job.kind == JOB_PUT && !doing->step->job.number && view->head.last + 1 != doing->number; /* Another put took this number. */
-    return spot->moved ? NULL : view->block;
+    view->dict = &lookup->dict;
+    memcpy(&view->head, region + JOBS_HEADER_AT, sizeof view->head);
+    view->due_us = le64_get(region + dict_due_offset(&lookup->dict, lookup->block));
+    view->now_us = lookup->now_us;
+    view->started_us = job_queue_started_us(lookup->with->node, &context->step->time);
+    lookup->moved = context->step->job.kind == JOB_PUT && !context->step->job.number && view->head.last + 1 != context->number; /* Another put took this number. */
+    return lookup->moved ? NULL : view->block;
 }
 
-static void store(const struct doing *doing, const uint8_t *bytes, const uint8_t *block, struct segment_step *step)
+static void add_stores(const struct job_context *context, const uint8_t *bytes, const uint8_t *block, struct segment_step *step)
 {
-    const struct jobs_change *change = &doing->change;
-    const struct dict_lookup *spot = &doing->spot;
+    const struct jobs_change *change = &context->change;
+    const struct dict_lookup *lookup = &context->lookup;
     for (uint32_t i = 0; i < change->block.store_count; i++) {
         const struct dict_store *one = &change->block.store[i];
         step->store[step->store_count++] = (struct step_store){(uint64_t)(block - bytes) + one->at, one->bytes, one->data};
     }
-    step->store[step->store_count++] = (struct step_store){spot->at->offset + dict_due_at(&spot->dict, spot->block), DUE_BYTES, &change->due_us};
+    step->store[step->store_count++] = (struct step_store){lookup->at->offset + dict_due_offset(&lookup->dict, lookup->block), DUE_BYTES, &change->due_us};
     if (change->has_head)
-        step->store[step->store_count++] = (struct step_store){job_queue_place(spot->at), sizeof change->head, &change->head};
+        step->store[step->store_count++] = (struct step_store){job_queue_header_offset(lookup->at), sizeof change->head, &change->head};
 }
 _Static_assert(DICT_STORES_MAX + 2 <= STEP_STORES_MAX, "all stores of a queue fit");
 
 /** Records the long values that the step involves. Returns false if the step cannot proceed yet. */
-static bool meet_long(struct doing *doing)
+static bool record_long_values(struct job_context *context)
 {
-    struct jobs_change *change = &doing->change;
+    struct jobs_change *change = &context->change;
     uint8_t key[JOBS_KEY_BYTES];
-    jobs_key(is_take(doing) ? change->job.number : doing->number, key);
-    return long_refs_note(&doing->step->refs, doing->spot.with->may_sleep, dict_hash(&doing->spot.dict, key, sizeof key),
-                          is_take(doing) ? &change->job.value : NULL, &change->gone);
+    jobs_key(is_take(context) ? change->job.number : context->number, key);
+    return long_refs_record(&context->step->refs, context->lookup.with->may_sleep, dict_hash(&context->lookup.dict, key, sizeof key),
+                          is_take(context) ? &change->job.value : NULL, &change->gone);
 }
 
 static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
 {
-    struct doing *doing = step->arg;
+    struct job_context *context = step->arg;
     struct jobs_view view;
-    const uint8_t *block = look(doing, bytes, &view);
+    const uint8_t *block = load_view(context, bytes, &view);
     if (!block)
         return STEP_NOTHING;
-    enum dict_says says = jobs_do(&view, &doing->step->job, &doing->change);
-    doing->is_untidy = says == DICT_TIDY;
-    doing->spot.is_full = says == DICT_NO_ROOM;
-    if (says == DICT_DAMAGED)
-        dict_lookup_damaged(doing->spot.with, (uint64_t)(block - bytes), doing->spot.err);
-    if (says == DICT_REFUSED || (doing->spot.is_full && doing->spot.is_hopeless)) {
-        step->refusal = says == DICT_REFUSED ? doing->change.block.refusal : DICT_FULL;
+    enum dict_status status = jobs_eval_step(&view, &context->step->job, &context->change);
+    context->is_untidy = status == DICT_TIDY;
+    context->lookup.is_full = status == DICT_NO_SPACE;
+    if (status == DICT_DAMAGED)
+        dict_lookup_set_damaged(context->lookup.with, (uint64_t)(block - bytes), context->lookup.err);
+    if (status == DICT_REFUSED || (context->lookup.is_full && context->lookup.is_out_of_space)) {
+        step->refusal = status == DICT_REFUSED ? context->change.block.refusal : DICT_FULL;
         return STEP_REFUSED;
     }
-    if (says != DICT_DONE || (__builtin_expect(doing->spot.dict.has_pieces, 0) && !meet_long(doing)))
+    if (status != DICT_DONE || (__builtin_expect(context->lookup.dict.has_pieces, 0) && !record_long_values(context)))
         return STEP_NOTHING;
-    store(doing, bytes, block, step);
-    doing->step->encode(doing->step, NULL, &doing->change.job);
+    add_stores(context, bytes, block, step);
+    context->step->encode(context->step, NULL, &context->change.job);
     return STEP_DONE;
 }
 
 static enum step_says run_tidy(struct segment_step *step, const uint8_t *bytes)
 {
-    struct doing *doing = step->arg;
+    struct job_context *context = step->arg;
     struct jobs_view view;
-    const uint8_t *block = look(doing, bytes, &view);
+    const uint8_t *block = load_view(context, bytes, &view);
     if (!block)
         return STEP_NOTHING;
-    if (jobs_tidy(&view, &doing->change) != DICT_DONE) {
-        dict_lookup_damaged(doing->spot.with, (uint64_t)(block - bytes), doing->spot.err);
+    if (jobs_tidy(&view, &context->change) != DICT_DONE) {
+        dict_lookup_set_damaged(context->lookup.with, (uint64_t)(block - bytes), context->lookup.err);
         return STEP_NOTHING;
     }
-    store(doing, bytes, block, step);
+    add_stores(context, bytes, block, step);
     return STEP_DONE;
 }
 
@@ -140,134 +140,134 @@ static enum step_says run_without_job(struct segment_step *step, const uint8_t *
     return STEP_REFUSED;
 }
 
-static struct segment_step make_step(struct doing *doing)
+static struct segment_step build_segment_step(struct job_context *context)
 {
-    const struct dict_lookup *spot = &doing->spot;
-    uint64_t offset = spot->at->offset;
-    struct segment_step step = {.span = {{offset, HEAD_BYTES, true}}, .span_count = 1, .store_bytes = sizeof doing->change, .arg = doing};
-    if (is_take(doing) && doing->due_us == 0) {
+    const struct dict_lookup *lookup = &context->lookup;
+    uint64_t offset = lookup->at->offset;
+    struct segment_step step = {.span = {{offset, HEAD_BYTES, true}}, .span_count = 1, .store_bytes = sizeof context->change, .arg = context};
+    if (is_take(context) && context->due_us == 0) {
         step.run = run_without_job;
         return step;
     }
     step.run = run_step;
-    step.span[step.span_count++] = (struct step_span){offset + dict_due_at(&spot->dict, spot->block), DUE_BYTES, true};
-    if (is_take(doing))
-        step.span[step.span_count++] = (struct step_span){offset + dict_block_at(&spot->dict, spot->block), DICT_BLOCK_BYTES, true};
+    step.span[step.span_count++] = (struct step_span){offset + dict_due_offset(&lookup->dict, lookup->block), DUE_BYTES, true};
+    if (is_take(context))
+        step.span[step.span_count++] = (struct step_span){offset + dict_block_at(&lookup->dict, lookup->block), DICT_BLOCK_BYTES, true};
     else
-        step.span_count += dict_lookup_spans(spot, step.span + step.span_count, true);
+        step.span_count += dict_lookup_spans(lookup, step.span + step.span_count, true);
     return step;
 }
 
 /* ---- finding the block ---- */
 
 /** Finds the block with the earliest due time. */
-static enum segment_outcome find_earliest(struct doing *doing)
+static enum segment_outcome find_earliest(struct job_context *context)
 {
-    struct dict_lookup *spot = &doing->spot;
-    const struct executor *with = spot->with;
+    struct dict_lookup *lookup = &context->lookup;
+    const struct executor *with = lookup->with;
     uint8_t words[DUES_READ_MAX * DUE_BYTES];
-    struct job_wakeup *wakeup = &doing->txn->wakeup;
-    struct structure_time *time = &doing->step->time;
-    wakeup->page_writes = segment_page_writes(with->node->segment, job_queue_place(spot->at));
-    enum segment_outcome outcome = dictionary_read(with, spot->at, &spot->dict, spot->err);
+    struct job_wakeup *wakeup = &context->txn->wakeup;
+    struct structure_time *time = &context->step->time;
+    wakeup->page_writes = segment_page_writes(with->node->segment, job_queue_header_offset(lookup->at));
+    enum segment_outcome outcome = dictionary_read_header(with, lookup->at, &lookup->dict, lookup->err);
     if (outcome == SEGMENT_DONE)
-        outcome = structure_clock_read(with, spot->at, time);
-    doing->due_us = doing->others_due_us = 0;
-    for (uint32_t first = 0, count; outcome == SEGMENT_DONE && first < spot->dict.used; first += count) {
-        count = spot->dict.used - first < DUES_READ_MAX ? spot->dict.used - first : DUES_READ_MAX;
-        outcome = segment_read(with->node->segment, spot->at->offset + dict_due_at(&spot->dict, first), count * DUE_BYTES, words, with->may_sleep);
+        outcome = structure_clock_read(with, lookup->at, time);
+    context->due_us = context->others_due_us = 0;
+    for (uint32_t first = 0, count; outcome == SEGMENT_DONE && first < lookup->dict.used; first += count) {
+        count = lookup->dict.used - first < DUES_READ_MAX ? lookup->dict.used - first : DUES_READ_MAX;
+        outcome = segment_read(with->node->segment, lookup->at->offset + dict_due_offset(&lookup->dict, first), count * DUE_BYTES, words, with->may_sleep);
         for (uint32_t i = 0; outcome == SEGMENT_DONE && i < count; i++) {
             uint64_t due_us = le64_get(words + i * DUE_BYTES);
-            bool is_first = due_us != 0 && (doing->due_us == 0 || due_us < doing->due_us);
-            uint64_t other_us = is_first ? doing->due_us : due_us;
-            if (other_us != 0 && (doing->others_due_us == 0 || other_us < doing->others_due_us))
-                doing->others_due_us = other_us;
+            bool is_first = due_us != 0 && (context->due_us == 0 || due_us < context->due_us);
+            uint64_t other_us = is_first ? context->due_us : due_us;
+            if (other_us != 0 && (context->others_due_us == 0 || other_us < context->others_due_us))
+                context->others_due_us = other_us;
             if (is_first) {
-                doing->due_us = due_us;
-                spot->block = first + i;
+                context->due_us = due_us;
+                lookup->block = first + i;
             }
         }
     }
-    wakeup->due_us = doing->due_us;
-    if (doing->due_us > time->now_us)
-        doing->due_us = 0; /* No job is due yet. */
-    if (outcome == SEGMENT_DONE && doing->due_us != 0 && time->is_stale) /* Workers that only wait do not change the queue. */
-        outcome = structure_clock_save(with, spot->at, time, spot->err);
-    spot->now_us = wakeup->now_us = time->now_us; /* The step must use the same time, or the retries might never end. */
+    wakeup->due_us = context->due_us;
+    if (context->due_us > time->now_us)
+        context->due_us = 0; /* No job is due yet. */
+    if (outcome == SEGMENT_DONE && context->due_us != 0 && time->is_stale) /* Workers that only wait do not change the queue. */
+        outcome = structure_clock_save(with, lookup->at, time, lookup->err);
+    lookup->now_us = wakeup->now_us = time->now_us; /* The step must use the same time, or the retries might never end. */
     return outcome;
 }
 
 static enum segment_outcome find_block(void *arg)
 {
-    struct doing *doing = arg;
-    const struct job_step *step = &doing->step->job;
-    struct jobs_head head;
+    struct job_context *context = arg;
+    const struct job_step *step = &context->step->job;
+    struct jobs_header head;
     if (step->kind == JOB_TAKE)
-        return find_earliest(doing);
-    enum segment_outcome outcome = structure_clock_read_for_change(doing->spot.with, doing->spot.at, true, &doing->step->time, doing->spot.err);
+        return find_earliest(context);
+    enum segment_outcome outcome = structure_clock_read_for_change(context->lookup.with, context->lookup.at, true, &context->step->time, context->lookup.err);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    doing->spot.now_us = doing->step->time.now_us;
-    doing->number = step->number;
+    context->lookup.now_us = context->step->time.now_us;
+    context->number = step->number;
     if (step->kind == JOB_PUT && !step->number) {
-        outcome = read_head(doing->spot.with, doing->spot.at, &head);
+        outcome = read_queue_header(context->lookup.with, context->lookup.at, &head);
         if (outcome != SEGMENT_DONE)
             return outcome;
-        doing->number = head.last + 1;
+        context->number = head.last + 1;
     }
-    jobs_key(doing->number, doing->key);
-    return dict_lookup_find(&doing->spot);
+    jobs_key(context->number, context->key);
+    return dict_lookup_find(&context->lookup);
 }
 
 /* ---- transactions ---- */
 
 /** Runs jobs_tidy() on the block, in a separate transaction that no session records. */
-static enum segment_outcome tidy(struct doing *doing)
+static enum segment_outcome tidy_block(struct job_context *context)
 {
-    const struct executor *with = doing->spot.with;
-    struct segment_step step = make_step(doing);
+    const struct executor *with = context->lookup.with;
+    struct segment_step step = build_segment_step(context);
     struct segment_items items = {.step = &step};
     struct lane_view view;
     step.run = run_tidy;
     enum segment_outcome outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
-    return outcome == SEGMENT_UNDONE && doing->spot.err->code == MCOMP_OK ? SEGMENT_DONE : outcome;
+    return outcome == SEGMENT_UNDONE && context->lookup.err->code == MCOMP_OK ? SEGMENT_DONE : outcome;
 }
 
 static enum segment_outcome attempt_step(void *arg, enum step_retry *retry)
 {
-    struct doing *doing = arg;
-    struct step_txn *txn = doing->txn;
-    struct segment_step step = make_step(doing);
+    struct job_context *context = arg;
+    struct step_txn *txn = context->txn;
+    struct segment_step step = build_segment_step(context);
     bool has_no_job = step.run == run_without_job;
     step.answer_bytes = txn->answer_bytes;
     struct segment_items items = {.step = &step, .answer = txn->answer, .waits = txn->may_wait && has_no_job};
-    doing->spot.moved = doing->spot.is_full = doing->is_untidy = false;
-    enum segment_outcome outcome = step_txn_submit(doing->spot.with, txn, &items);
-    if (outcome == SEGMENT_DONE && is_take(doing) && !has_no_job && txn->said.fresh) {
-        uint64_t next_us = doing->change.due_us, others_us = doing->others_due_us;
+    context->lookup.moved = context->lookup.is_full = context->is_untidy = false;
+    enum segment_outcome outcome = step_txn_submit(context->lookup.with, txn, &items);
+    if (outcome == SEGMENT_DONE && is_take(context) && !has_no_job && txn->said.fresh) {
+        uint64_t next_us = context->change.due_us, others_us = context->others_due_us;
         txn->wakeup.due_us = next_us == 0 || (others_us != 0 && others_us < next_us) ? others_us : next_us;
     }
     txn->must_wait = outcome == SEGMENT_UNDONE && has_no_job;
-    *retry = doing->spot.moved ? STEP_RETRY_LOOKUP : doing->spot.is_full || doing->is_untidy ? STEP_RETRY_CLEANUP : STEP_RETRY_NO;
+    *retry = context->lookup.moved ? STEP_RETRY_LOOKUP : context->lookup.is_full || context->is_untidy ? STEP_RETRY_CLEANUP : STEP_RETRY_NO;
     return outcome;
 }
 
 static enum segment_outcome clean_up_block(void *arg)
 {
-    struct doing *doing = arg;
-    return doing->is_untidy ? tidy(doing) : dict_lookup_make_room(&doing->spot);
+    struct job_context *context = arg;
+    return context->is_untidy ? tidy_block(context) : dict_lookup_free_space(&context->lookup);
 }
 
 enum segment_outcome job_queue_execute(const struct executor *with, struct step_txn *txn, struct err *err)
 {
-    struct doing doing;
-    doing.txn = txn;
-    doing.step = txn->steps;
-    doing.step->answer = txn->answer;
-    doing.step->time = (struct structure_time){0};
-    dict_lookup_init(&doing.spot, with, doing.step, err);
-    doing.spot.key = doing.key;
-    doing.spot.key_bytes = sizeof doing.key;
+    struct job_context context;
+    context.txn = txn;
+    context.step = txn->steps;
+    context.step->answer = txn->answer;
+    context.step->time = (struct structure_time){0};
+    dict_lookup_init(&context.lookup, with, context.step, err);
+    context.lookup.key = context.key;
+    context.lookup.key_bytes = sizeof context.key;
     txn->must_wait = false;
-    return step_retry_loop(with, (struct step_callbacks){find_block, attempt_step, clean_up_block}, &doing);
+    return step_retry_loop(with, (struct step_callbacks){find_block, attempt_step, clean_up_block}, &context);
 }

@@ -5,13 +5,13 @@
 
 #include "server/structures/step.h"
 
-/** Executes a transaction that is one step on a job queue, freeing space if necessary. Call long_steps_do() instead if long values may be involved. */
+/** Executes a transaction that is one step on a job queue, freeing space if necessary. Call long_steps_execute() instead if long values may be involved. */
 MUST_CHECK enum segment_outcome job_queue_execute(const struct executor *with, struct step_txn *txn, struct err *err);
 
 /** Returns the segment offset of the queue's header, which is written whenever a job becomes due earlier than before. */
-static inline uint64_t job_queue_place(const struct dictionary *at)
+static inline uint64_t job_queue_header_offset(const struct dictionary *at)
 {
-    return at->offset + JOBS_HEAD_AT;
+    return at->offset + JOBS_HEADER_AT;
 }
 
 /** Returns when this server began to serve queues, by the clock that `time` was read from. For jobs_due_us(). Any thread. */

@@ -11,7 +11,7 @@
 
 /** Packs the index of a refused step and its enum dict_refusal into one number, which is recorded with the bit STEP_REFUSAL. For step 0 it equals the
  *  refusal. */
-static inline uint32_t multi_step_refused_step(uint32_t step, uint32_t refusal)
+static inline uint32_t multi_step_pack_refusal(uint32_t step, uint32_t refusal)
 {
     return step << 8 | refusal;
 }
@@ -26,6 +26,6 @@ static inline uint32_t multi_step_refusal(uint32_t recorded, uint32_t *step)
 MUST_CHECK enum segment_outcome multi_step_execute(const struct executor *with, struct step_txn *txn, struct err *err);
 
 /** Records a transaction as aborted because a lock or a frozen segment kept it from being prepared. */
-MUST_CHECK enum segment_outcome multi_step_give_up(const struct executor *with, struct step_txn *txn);
+MUST_CHECK enum segment_outcome multi_step_abort(const struct executor *with, struct step_txn *txn);
 
 #endif

@@ -63,24 +63,24 @@ enum mcomp_status check_dict_scan(const struct node *node, const struct wire_req
 
 /* ---- replies ---- */
 
-struct dictionary dict_place(const struct node *node, const Mcomp__V1__Part *part)
+struct dictionary dict_region_of_part(const struct node *node, const Mcomp__V1__Part *part)
 {
     return (struct dictionary){.offset = part->address - node->base, .length = part->length, .id = part->id};
 }
 
-enum executed dict_not_done(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
+enum executed dict_reply_not_executed(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
                             const struct err *err)
 {
     return outcome == SEGMENT_UNDONE ? reply_fail(node, request, reply, err->code, err->text) : reply_not_yet(reply, outcome);
 }
 
-enum executed dict_put_scanned(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
+enum executed dict_reply_scan(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
                                void *result)
 {
     struct err err;
-    enum segment_outcome outcome = long_reply_room(reply, REPLY_SMALL_BYTES + protobuf_c_message_get_packed_size(result), &err);
+    enum segment_outcome outcome = long_reply_reserve(reply, REPLY_SMALL_BYTES + protobuf_c_message_get_packed_size(result), &err);
     if (outcome != SEGMENT_DONE)
-        return dict_not_done(node, request, reply, outcome, &err);
+        return dict_reply_not_executed(node, request, reply, outcome, &err);
     const uint8_t *begin = reply->at;
     enum executed executed = reply_put_long(request, reply, which, result);
     stat_add(&reply->caller->traffic->count[TRAFFIC_READ_BYTES], (uint64_t)(reply->at - begin));
@@ -101,39 +101,39 @@ static enum segment_outcome refuse_to_create(const struct executor *with, const 
 }
 
 /** Reads the header, first creating the structure if the request asks for that. Only creation needs the right to write. */
-static enum segment_outcome open_it(const struct executor *with, const struct dictionary *at, const Mcomp__V1__OpenPart *open, bool may_create,
+static enum segment_outcome open_or_create(const struct executor *with, const struct dictionary *at, const Mcomp__V1__OpenPart *open, bool may_create,
                                     struct dict *dict, struct err *err)
 {
-    enum segment_outcome outcome = dictionary_read(with, at, dict, err);
+    enum segment_outcome outcome = dictionary_read_header(with, at, dict, err);
     if (outcome != SEGMENT_UNDONE || err->code != MCOMP_NOT_FOUND || !(open->dict || open->jobs || open->log))
         return outcome;
     if (!may_create)
         return refuse_to_create(with, at, err);
     uint32_t attempts = open->jobs && open->jobs->attempts ? open->jobs->attempts : JOBS_ATTEMPTS;
     const struct dict_options options = {open->dict && open->dict->cache, open->dict && open->dict->parts ? open->dict->parts : 1};
-    outcome = open->dict ? dictionary_make(with, at, &options, err) :
-              open->jobs ? dictionary_make_queue(with, at, attempts, err) : dictionary_make_log(with, at, err);
-    return outcome == SEGMENT_DONE ? dictionary_read(with, at, dict, err) : outcome;
+    outcome = open->dict ? dictionary_create(with, at, &options, err) :
+              open->jobs ? dictionary_create_queue(with, at, attempts, err) : dictionary_create_log(with, at, err);
+    return outcome == SEGMENT_DONE ? dictionary_read_header(with, at, dict, err) : outcome;
 }
 
 enum executed run_open_part(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__OpenPart *open = request->full->open_part;
-    struct dictionary at = dict_place(with->node, open->part);
+    struct dictionary at = dict_region_of_part(with->node, open->part);
     struct dict dict;
     struct err err;
     at.kind = open->dict ? DICTIONARY_PLAIN : open->jobs ? DICTIONARY_QUEUE : open->log ? DICTIONARY_LOG : DICTIONARY_ANY;
-    enum segment_outcome outcome = open_it(with, &at, open, reply->caller->may_create, &dict, &err);
+    enum segment_outcome outcome = open_or_create(with, &at, open, reply->caller->may_create, &dict, &err);
     if (outcome != SEGMENT_DONE)
-        return dict_not_done(with->node, request, reply, outcome, &err);
+        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
     if (open->dict && dict.cache != (bool)open->dict->cache)
         return reply_fail(with->node, request, reply, MCOMP_FAILED_PRECONDITION,
                           dict.cache ? "this is a cache: open it as one" : "this is a dictionary, and no cache: open it as one");
     struct structure_usage usage = {0};
     at.id = 0; /* Tells event_log_find() that the client has just looked up the region. */
-    outcome = dict.is_log ? event_log_state(with, &at, &usage, &err) : open->count ? structure_count(with, &at, &dict, &usage, &err) : SEGMENT_DONE;
+    outcome = dict.is_log ? event_log_usage(with, &at, &usage, &err) : open->count ? structure_count(with, &at, &dict, &usage, &err) : SEGMENT_DONE;
     if (outcome != SEGMENT_DONE)
-        return dict_not_done(with->node, request, reply, outcome, &err);
+        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
     Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
     struct part_message message;
     part_message_init(&message, &dict, &usage, &result);
@@ -152,17 +152,17 @@ uint64_t size_dict_get_reply(const struct wire_request *request)
 static __attribute__((noinline)) enum segment_outcome long_get(const struct executor *with, const struct dictionary *at, const Mcomp__V1__DictGet *get,
                                                                struct reply *reply, struct dictionary_value *value, bool *found, struct err *err)
 {
-    if (!with->may_sleep && long_value_of(&value->entry.value).bytes > with->node->inline_max)
+    if (!with->may_sleep && long_value_ref(&value->entry.value).bytes > with->node->inline_max)
         return SEGMENT_BUSY;
     enum segment_outcome outcome = long_value_fetch(with, at, get->key.data, (uint32_t)get->key.len, value, found, err);
-    return outcome == SEGMENT_DONE && *found ? long_reply_room(reply, REPLY_SMALL_BYTES + (uint64_t)value->entry.value.bytes, err) : outcome;
+    return outcome == SEGMENT_DONE && *found ? long_reply_reserve(reply, REPLY_SMALL_BYTES + (uint64_t)value->entry.value.bytes, err) : outcome;
 }
 
 enum executed run_dict_get(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     const Mcomp__V1__DictGet *get = request->full->dict_get;
-    const struct dictionary at = dict_place(node, get->part);
+    const struct dictionary at = dict_region_of_part(node, get->part);
     struct dictionary_value value;
     struct err err;
     bool found = false;
@@ -170,7 +170,7 @@ enum executed run_dict_get(const struct executor *with, const struct wire_reques
     if (outcome == SEGMENT_DONE && found && dict_is_long(&value.entry.value))
         outcome = long_get(with, &at, get, reply, &value, &found, &err);
     if (outcome != SEGMENT_DONE)
-        return dict_not_done(node, request, reply, outcome, &err);
+        return dict_reply_not_executed(node, request, reply, outcome, &err);
     reply->position = value.position;
     struct entry_message message;
     const uint8_t *begin = reply->at;
@@ -183,28 +183,28 @@ enum executed run_dict_get(const struct executor *with, const struct wire_reques
 
 /* ---- DictScan, also for queues ---- */
 
-struct visiting {
+struct run_visitor {
     const struct dictionary_run *run;
     dict_visit_entry *visit;
     void *arg;
     bool no_memory;
 };
 
-static void visit_one(void *arg, uint64_t hash, const struct dict_entry *entry)
+static void visit_if_in_run(void *arg, uint64_t hash, const struct dict_entry *entry)
 {
-    struct visiting *visiting = arg;
-    uint32_t slot = dict_slot(&visiting->run->dict, hash);
-    if (slot >= visiting->run->slot && slot < visiting->run->until) /* Entries of other slots are visited with their own run. */
-        visiting->no_memory |= !visiting->visit(visiting->arg, entry);
+    struct run_visitor *visitor = arg;
+    uint32_t slot = dict_slot(&visitor->run->dict, hash);
+    if (slot >= visitor->run->slot && slot < visitor->run->until) /* Entries of other slots are visited with their own run. */
+        visitor->no_memory |= !visitor->visit(visitor->arg, entry);
 }
 
 enum segment_outcome dict_scan(const struct executor *with, const struct dictionary *at, uint64_t now_ms, uint64_t *from, bool only_keys,
                                dict_visit_entry *visit, void *arg, struct err *err)
 {
     struct dictionary_run run = {.until = (uint32_t)*from};
-    struct visiting visiting = {.run = &run, .visit = visit, .arg = arg};
+    struct run_visitor visitor = {.run = &run, .visit = visit, .arg = arg};
     uint64_t bytes = 0;
-    enum segment_outcome outcome = dictionary_read(with, at, &run.dict, err);
+    enum segment_outcome outcome = dictionary_read_header(with, at, &run.dict, err);
     if (outcome == SEGMENT_DONE && (run.until >= run.dict.slots || (*from > UINT32_MAX && !run.dict.has_pieces))) {
         (void)err_set(err, MCOMP_INVALID_ARGUMENT, "from is neither 0 nor the `next` of an earlier result");
         return SEGMENT_UNDONE;
@@ -217,13 +217,13 @@ enum segment_outcome dict_scan(const struct executor *with, const struct diction
         if (outcome != SEGMENT_DONE || !run.block)
             continue;
         bytes += run.block_bytes;
-        if (dict_each(&run.dict, run.block, now_ms, visit_one, &visiting) != DICT_DONE) {
+        if (dict_each(&run.dict, run.block, now_ms, visit_if_in_run, &visitor) != DICT_DONE) {
             (void)err_set(err, MCOMP_DATA_LOSS, "a block is damaged: a program wrote over it");
             outcome = SEGMENT_UNDONE;
         }
     }
     *from = run.until < run.dict.slots ? run.until : 0;
-    if (outcome != SEGMENT_DONE || !visiting.no_memory)
+    if (outcome != SEGMENT_DONE || !visitor.no_memory)
         return outcome;
     (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
     return SEGMENT_UNDONE;
@@ -251,40 +251,40 @@ uint64_t size_dict_scan_reply(const struct wire_request *request)
     return DICT_SCAN_REPLY_BYTES;
 }
 
-struct scanning {
+struct scan_context {
     struct arena *arena;
     struct structure_time time;
     bool only_keys;
     struct dict_list list;
 };
 
-static bool scan_one(void *arg, const struct dict_entry *entry)
+static bool add_entry(void *arg, const struct dict_entry *entry)
 {
-    struct scanning *scanning = arg;
-    struct entry_message *message = arena_alloc(scanning->arena, sizeof *message);
+    struct scan_context *context = arg;
+    struct entry_message *message = arena_alloc(context->arena, sizeof *message);
     if (!message)
         return false;
-    entry_message_init(message, entry, scanning->time.now_us, scanning->time.wall_offset_us);
+    entry_message_init(message, entry, context->time.now_us, context->time.wall_offset_us);
     message->entry.key = (ProtobufCBinaryData){entry->key_bytes, (uint8_t *)entry->key};
-    message->entry.value = scanning->only_keys ? NULL : &message->value;
-    return dict_list_add(scanning->arena, &scanning->list, &message->entry);
+    message->entry.value = context->only_keys ? NULL : &message->value;
+    return dict_list_add(context->arena, &context->list, &message->entry);
 }
 
 enum executed run_dict_scan(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__DictScan *scan = request->full->dict_scan;
-    const struct dictionary at = dict_place(with->node, scan->part);
-    struct scanning scanning = {.arena = with->arena, .only_keys = scan->only_keys};
+    const struct dictionary at = dict_region_of_part(with->node, scan->part);
+    struct scan_context context = {.arena = with->arena, .only_keys = scan->only_keys};
     struct err err;
     uint64_t next = scan->from;
-    enum segment_outcome outcome = structure_clock_read(with, &at, &scanning.time);
+    enum segment_outcome outcome = structure_clock_read(with, &at, &context.time);
     if (outcome == SEGMENT_DONE)
-        outcome = dict_scan(with, &at, scanning.time.now_us / 1000, &next, scan->only_keys, scan_one, &scanning, &err);
+        outcome = dict_scan(with, &at, context.time.now_us / 1000, &next, scan->only_keys, add_entry, &context, &err);
     if (outcome != SEGMENT_DONE)
-        return dict_not_done(with->node, request, reply, outcome, &err);
+        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
     Mcomp__V1__DictScanResult result = MCOMP__V1__DICT_SCAN_RESULT__INIT;
-    result.n_entries = scanning.list.count;
-    result.entries = (Mcomp__V1__DictEntry **)scanning.list.message;
+    result.n_entries = context.list.count;
+    result.entries = (Mcomp__V1__DictEntry **)context.list.message;
     result.next = next;
-    return dict_put_scanned(with->node, request, reply, MCOMP__V1__RESPONSE__RESULT_DICT_SCAN, &result);
+    return dict_reply_scan(with->node, request, reply, MCOMP__V1__RESPONSE__RESULT_DICT_SCAN, &result);
 }

@@ -8,16 +8,16 @@
 #include "server/structures/event_log.h"
 
 /** Converts the entries that were read to messages in the arena. Errors: DATA_LOSS, RESOURCE_EXHAUSTED. */
-static enum mcomp_status take_entries(struct arena *arena, const struct event_log_reading *reading, Mcomp__V1__LogReadResult *result, struct err *err)
+static enum mcomp_status build_entries(struct arena *arena, const struct event_log_query *query, Mcomp__V1__LogReadResult *result, struct err *err)
 {
-    struct event_message *messages = arena_alloc(arena, (reading->entries + 1) * sizeof *messages);
-    result->entries = arena_alloc(arena, (reading->entries + 1) * sizeof(void *));
+    struct event_message *messages = arena_alloc(arena, (query->entries + 1) * sizeof *messages);
+    result->entries = arena_alloc(arena, (query->entries + 1) * sizeof(void *));
     if (!messages || !result->entries)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
-    if (event_messages_init(messages, reading->bytes, reading->end, reading->number, reading->entries, result))
+    if (event_messages_init(messages, query->bytes, query->end, query->number, query->entries, result))
         return MCOMP_OK;
     return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu64 " is damaged: a program wrote over it. Drop the region, or restore a snapshot",
-                   reading->number + result->n_entries);
+                   query->number + result->n_entries);
 }
 
 /* ---- LogRead ---- */
@@ -32,26 +32,26 @@ enum mcomp_status check_log_read(const struct node *node, const struct wire_requ
 }
 
 /** Sets up a wait for the next entry. Returns false if the request's wait time has run out. */
-static bool has_to_wait(const struct wire_request *request, const struct event_log_reading *reading, struct wait_for *wait)
+static bool set_up_wait(const struct wire_request *request, const struct event_log_query *query, struct wait_for *wait)
 {
     const Mcomp__V1__LogRead *read = request->full->log_read;
     uint64_t now_ns = clock_mono_ns(), until_ns = wait->until_ns ? wait->until_ns : now_ns + read->wait_ms * UINT64_C(1000000);
-    *wait = (struct wait_for){.kind = WAIT_PAGE, .place = reading->place, .seen = reading->seen, .until_ns = until_ns,
+    *wait = (struct wait_for){.kind = WAIT_PAGE, .place = query->place, .seen = query->seen, .until_ns = until_ns,
                               .region_epoch = request->region_epoch};
     return now_ns < until_ns;
 }
 
 /** Writes the reply, enlarging the buffer only when needed. Most replies are short, and waiting requests should not hold large buffers. */
-static enum executed put_entries(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__LogReadResult *result)
+static enum executed write_reply(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__LogReadResult *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(request->id, MCOMP__V1__RESPONSE__RESULT_LOG_READ, result);
     size_t bytes = WIRE_HEADER_BYTES + mcomp__v1__response__get_packed_size(&response);
     if (bytes > (size_t)(reply->limit - reply->at)) {
-        const char *why = reply->grow ? reply->grow(reply, bytes) : NULL;
+        const char *reason = reply->grow ? reply->grow(reply, bytes) : NULL;
         if (!reply->grow)
             return EXECUTED_WORKER;
-        if (why)
-            return reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, why);
+        if (reason)
+            return reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, reason);
     }
     const uint8_t *begin = reply->at;
     enum executed executed = reply_end(reply, wire_put_message_within(reply->at, bytes, &response.base));
@@ -62,20 +62,20 @@ static enum executed put_entries(const struct node *node, const struct wire_requ
 enum executed run_log_read(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__LogRead *read = request->full->log_read;
-    struct dictionary at = dict_place(with->node, read->part);
-    struct event_log_reading reading = {.after = read->after, .after_ms = read->after_time_ms, .wants_after_ms = read->wait_ms == 0, .most = read->most};
+    struct dictionary at = dict_region_of_part(with->node, read->part);
+    struct event_log_query query = {.after = read->after, .after_ms = read->after_time_ms, .wants_after_ms = read->wait_ms == 0, .most = read->most};
     Mcomp__V1__LogReadResult result = MCOMP__V1__LOG_READ_RESULT__INIT;
     struct err err;
     at.kind = DICTIONARY_LOG;
-    enum segment_outcome outcome = event_log_read(with, &at, &reading, &err);
+    enum segment_outcome outcome = event_log_read(with, &at, &query, &err);
     if (outcome != SEGMENT_DONE)
-        return dict_not_done(with->node, request, reply, outcome, &err);
-    if (reading.entries == 0 && read->wait_ms && has_to_wait(request, &reading, &reply->wait))
+        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
+    if (query.entries == 0 && read->wait_ms && set_up_wait(request, &query, &reply->wait))
         return EXECUTED_WAIT;
-    reply->position = reading.position;
-    if (take_entries(with->arena, &reading, &result, &err) != MCOMP_OK)
+    reply->position = query.position;
+    if (build_entries(with->arena, &query, &result, &err) != MCOMP_OK)
         return reply_fail(with->node, request, reply, err.code, err.text);
-    result.next = reading.next;
-    result.after_time_ms = reading.entries == 0 ? reading.after_ms : 0;
-    return put_entries(with->node, request, reply, &result);
+    result.next = query.next;
+    result.after_time_ms = query.entries == 0 ? query.after_ms : 0;
+    return write_reply(with->node, request, reply, &result);
 }

@@ -9,7 +9,7 @@
 
 /* ---- steps ---- */
 
-static enum mcomp_status take_lease(uint32_t lease_ms, struct job_step *step, struct err *err)
+static enum mcomp_status parse_lease(uint32_t lease_ms, struct job_step *step, struct err *err)
 {
     step->after_ms = lease_ms ? lease_ms : JOBS_LEASE_MS;
     if (step->after_ms >= JOBS_LEASE_MS_MIN && step->after_ms <= JOBS_LEASE_MS_MAX)
@@ -17,7 +17,7 @@ static enum mcomp_status take_lease(uint32_t lease_ms, struct job_step *step, st
     return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms %" PRIu32 ": use %u to %u", lease_ms, JOBS_LEASE_MS_MIN, JOBS_LEASE_MS_MAX);
 }
 
-static enum mcomp_status take_delay(uint64_t delay_ms, struct job_step *step, struct err *err)
+static enum mcomp_status parse_delay(uint64_t delay_ms, struct job_step *step, struct err *err)
 {
     step->after_ms = delay_ms;
     if (delay_ms <= DICT_EXPIRE_MS_MAX)
@@ -25,32 +25,32 @@ static enum mcomp_status take_delay(uint64_t delay_ms, struct job_step *step, st
     return err_set(err, MCOMP_INVALID_ARGUMENT, "delay_ms %" PRIu64 " is more than a hundred years", delay_ms);
 }
 
-static void take_id(uint64_t number, uint64_t token, struct job_step *step)
+static void set_job_id(uint64_t number, uint64_t token, struct job_step *step)
 {
     step->number = number;
     step->token = token;
 }
 
-enum mcomp_status jobs_take_step(const Mcomp__V1__Step *from, struct job_step *step, struct err *err)
+enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *step, struct err *err)
 {
     enum mcomp_status code;
     *step = (struct job_step){.kind = (enum job_step_kind)from->step_case};
     switch (from->step_case) {
     case MCOMP__V1__STEP__STEP_JOB_PUT:
-        code = take_delay(from->job_put->delay_ms, step, err);
-        return code == MCOMP_OK ? dict_take_value(from->job_put->value, DICT_LONG_BYTES_MAX, &step->value, err) : code;
+        code = parse_delay(from->job_put->delay_ms, step, err);
+        return code == MCOMP_OK ? dict_parse_value(from->job_put->value, DICT_LONG_BYTES_MAX, &step->value, err) : code;
     case MCOMP__V1__STEP__STEP_JOB_TAKE:
-        return take_lease(from->job_take->lease_ms, step, err);
+        return parse_lease(from->job_take->lease_ms, step, err);
     case MCOMP__V1__STEP__STEP_JOB_KEEP:
-        take_id(from->job_keep->number, from->job_keep->token, step);
-        return take_lease(from->job_keep->lease_ms, step, err);
+        set_job_id(from->job_keep->number, from->job_keep->token, step);
+        return parse_lease(from->job_keep->lease_ms, step, err);
     case MCOMP__V1__STEP__STEP_JOB_DONE:
-        take_id(from->job_done->number, from->job_done->token, step);
+        set_job_id(from->job_done->number, from->job_done->token, step);
         return MCOMP_OK;
     case MCOMP__V1__STEP__STEP_JOB_RETRY:
-        take_id(from->job_retry->number, from->job_retry->token, step);
+        set_job_id(from->job_retry->number, from->job_retry->token, step);
         step->unused = from->job_retry->unused;
-        return take_delay(from->job_retry->delay_ms, step, err);
+        return parse_delay(from->job_retry->delay_ms, step, err);
     default:
         return MCOMP_UNIMPLEMENTED;
     }
@@ -67,7 +67,7 @@ _Static_assert((int)MCOMP__V1__JOB_PHASE__JOB_PHASE_WAITING == (int)JOB_WAITING 
 
 /* ---- jobs ---- */
 
-struct visiting {
+struct scan_context {
     struct arena *arena;
     struct dict dict;
     uint64_t now_us, started_us;
@@ -76,31 +76,31 @@ struct visiting {
 };
 
 /** Parses an entry as a job and updates its phase. Returns false if the entry is damaged. */
-static bool take_job(struct visiting *visiting, const struct dict_entry *entry, struct job *job)
+static bool parse_job(struct scan_context *context, const struct dict_entry *entry, struct job *job)
 {
-    bool is_job = jobs_of_entry(entry, job);
-    visiting->is_damaged |= !is_job;
+    bool is_job = jobs_parse_entry(entry, job);
+    context->is_damaged |= !is_job;
     if (is_job)
-        jobs_update_phase(job, &visiting->dict, visiting->now_us, visiting->started_us);
+        jobs_update_phase(job, &context->dict, context->now_us, context->started_us);
     return is_job;
 }
 
-static enum segment_outcome begin_visit(const struct executor *with, const struct dictionary *at, struct visiting *visiting, struct err *err)
+static enum segment_outcome begin_scan(const struct executor *with, const struct dictionary *at, struct scan_context *context, struct err *err)
 {
     struct structure_time time;
-    enum segment_outcome outcome = dictionary_read(with, at, &visiting->dict, err);
+    enum segment_outcome outcome = dictionary_read_header(with, at, &context->dict, err);
     if (outcome == SEGMENT_DONE)
         outcome = structure_clock_read(with, at, &time);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    visiting->now_us = time.now_us;
-    visiting->started_us = job_queue_started_us(with->node, &time);
+    context->now_us = time.now_us;
+    context->started_us = job_queue_started_us(with->node, &time);
     return SEGMENT_DONE;
 }
 
-static enum segment_outcome end_visit(const struct visiting *visiting, enum segment_outcome outcome, struct err *err)
+static enum segment_outcome finish_scan(const struct scan_context *context, enum segment_outcome outcome, struct err *err)
 {
-    if (outcome != SEGMENT_DONE || !visiting->is_damaged)
+    if (outcome != SEGMENT_DONE || !context->is_damaged)
         return outcome;
     (void)err_set(err, MCOMP_DATA_LOSS, "a job is damaged: a program wrote over it");
     return SEGMENT_UNDONE;
@@ -113,35 +113,35 @@ enum mcomp_status check_job_scan(const struct node *node, const struct wire_requ
     return dict_check_part(node, request->full->job_scan->part, err);
 }
 
-static bool scan_one(void *arg, const struct dict_entry *entry)
+static bool add_job(void *arg, const struct dict_entry *entry)
 {
-    struct visiting *visiting = arg;
+    struct scan_context *context = arg;
     struct job job;
-    if (!take_job(visiting, entry, &job))
+    if (!parse_job(context, entry, &job))
         return true;
-    struct job_message *message = arena_alloc(visiting->arena, sizeof *message);
+    struct job_message *message = arena_alloc(context->arena, sizeof *message);
     if (!message)
         return false;
-    job_message_init(message, &job, visiting->now_us);
-    return dict_list_add(visiting->arena, &visiting->list, &message->job);
+    job_message_init(message, &job, context->now_us);
+    return dict_list_add(context->arena, &context->list, &message->job);
 }
 
 enum executed run_job_scan(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__JobScan *scan = request->full->job_scan;
-    struct dictionary at = dict_place(with->node, scan->part);
-    struct visiting visiting = {.arena = with->arena};
+    struct dictionary at = dict_region_of_part(with->node, scan->part);
+    struct scan_context context = {.arena = with->arena};
     uint64_t next = scan->from;
     struct err err;
     at.kind = DICTIONARY_QUEUE;
-    enum segment_outcome outcome = begin_visit(with, &at, &visiting, &err);
-    outcome = outcome == SEGMENT_DONE ? dict_scan(with, &at, 0, &next, false, scan_one, &visiting, &err) : outcome;
-    outcome = end_visit(&visiting, outcome, &err);
+    enum segment_outcome outcome = begin_scan(with, &at, &context, &err);
+    outcome = outcome == SEGMENT_DONE ? dict_scan(with, &at, 0, &next, false, add_job, &context, &err) : outcome;
+    outcome = finish_scan(&context, outcome, &err);
     if (outcome != SEGMENT_DONE)
-        return dict_not_done(with->node, request, reply, outcome, &err);
+        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
     Mcomp__V1__JobScanResult result = MCOMP__V1__JOB_SCAN_RESULT__INIT;
-    result.n_jobs = visiting.list.count;
-    result.jobs = (Mcomp__V1__Job **)visiting.list.message;
+    result.n_jobs = context.list.count;
+    result.jobs = (Mcomp__V1__Job **)context.list.message;
     result.next = next;
-    return dict_put_scanned(with->node, request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_SCAN, &result);
+    return dict_reply_scan(with->node, request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_SCAN, &result);
 }

@@ -22,7 +22,7 @@ static bool is_prepare(const struct wire_request *request)
 
 /* ---- checks ---- */
 
-static bool meets(uint64_t address, uint64_t length, const Mcomp__V1__Part *part)
+static bool overlaps(uint64_t address, uint64_t length, const Mcomp__V1__Part *part)
 {
     return length > 0 && address < part->address + part->length && part->address < address + length;
 }
@@ -38,14 +38,14 @@ static enum mcomp_status check_part(const struct node *node, const Mcomp__V1__It
                        node->number, part->address / node->size);
     for (uint32_t i = 0; code == MCOMP_OK && i < step; i++) {
         const Mcomp__V1__Part *other = items->steps[i]->part;
-        if (meets(part->address, part->length, other) && (part->address != other->address || part->length != other->length))
+        if (overlaps(part->address, part->length, other) && (part->address != other->address || part->length != other->length))
             return err_set(err, MCOMP_INVALID_ARGUMENT, "the regions of steps %" PRIu32 " and %" PRIu32 " overlap: look their names up again", i, step);
     }
     return code;
 }
 
 /** Checks that the address items are on this node, and that none writes to the region of a step. */
-static enum mcomp_status check_others(const struct node *node, const struct wire_request *request, struct err *err)
+static enum mcomp_status check_address_items(const struct node *node, const struct wire_request *request, struct err *err)
 {
     const struct wire_txn *txn = request->txn;
     const Mcomp__V1__Items *items = items_of(request);
@@ -58,7 +58,7 @@ static enum mcomp_status check_others(const struct node *node, const struct wire
                        "own part, as prepare_steps or prepare", node->number);
     for (uint32_t i = 0; code == MCOMP_OK && i < txn->item_count; i++)
         for (size_t step = 0; txn_item_changes(&txn->items[i]) && step < items->n_steps; step++)
-            if (meets(txn->items[i].address, txn->items[i].length, items->steps[step]->part))
+            if (overlaps(txn->items[i].address, txn->items[i].length, items->steps[step]->part))
                 return err_set(err, MCOMP_INVALID_ARGUMENT, "the range at %#" PRIx64 " lies in the structure of step %zu: change that only with steps",
                                txn->items[i].address, step);
     return code;
@@ -76,7 +76,7 @@ static enum mcomp_status check_sizes(const struct node *node, const struct wire_
                    ": make it smaller", stored, answer, node->max_message);
 }
 
-static enum mcomp_status check_all(const struct node *node, const struct wire_request *request, struct err *err)
+static enum mcomp_status check_transaction(const struct node *node, const struct wire_request *request, struct err *err)
 {
     const Mcomp__V1__Items *items = items_of(request);
     const char *kind = is_prepare(request) ? "prepare" : "execute";
@@ -107,7 +107,7 @@ static enum mcomp_status check_all(const struct node *node, const struct wire_re
     if (appended > EVENTS_VALUE_BYTES_MAX) /* The appended entries must fit into one block. */
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " bytes are appended to logs: a transaction takes up to %u", appended, EVENTS_VALUE_BYTES_MAX);
     if (code == MCOMP_OK)
-        code = check_others(node, request, err);
+        code = check_address_items(node, request, err);
     return code == MCOMP_OK ? check_sizes(node, request, stored, answer, err) : code;
 }
 
@@ -129,7 +129,7 @@ static enum mcomp_status check_single_step(const struct node *node, const Mcomp_
 
 enum mcomp_status check_steps(const struct node *node, const struct wire_request *request, struct err *err)
 {
-    return request->txn ? check_all(node, request, err) : check_single_step(node, request->full->execute_steps, err);
+    return request->txn ? check_transaction(node, request, err) : check_single_step(node, request->full->execute_steps, err);
 }
 
 /* ---- results ---- */
@@ -147,7 +147,7 @@ uint64_t size_steps_reply(const struct wire_request *request)
 }
 
 /** Decodes the results of the steps from the answer. Returns false if it is malformed or memory runs out. */
-static bool take_steps(struct arena *arena, const uint8_t *answer, uint64_t bytes, size_t count, Mcomp__V1__TransactionResult *result)
+static bool decode_results(struct arena *arena, const uint8_t *answer, uint64_t bytes, size_t count, Mcomp__V1__TransactionResult *result)
 {
     struct varint_cursor in = {answer, answer + bytes};
     result->n_steps = count;
@@ -166,7 +166,7 @@ static bool take_steps(struct arena *arena, const uint8_t *answer, uint64_t byte
 
 /** Adds the failed compares and the bytes they found to the result. For a replayed transaction only the first index is known. Returns false if memory runs
  *  out. */
-static bool take_failed(struct arena *arena, const struct step_txn *txn, uint32_t first, Mcomp__V1__TransactionResult *result)
+static bool add_failed_compares(struct arena *arena, const struct step_txn *txn, uint32_t first, Mcomp__V1__TransactionResult *result)
 {
     uint32_t count = txn->said.fresh ? txn->difference_count : 1;
     result->failed_compares = arena_alloc(arena, count * sizeof *result->failed_compares);
@@ -186,7 +186,7 @@ static bool take_failed(struct arena *arena, const struct step_txn *txn, uint32_
 
 /** Adds the bytes read and the steps' results to the result of a committed or prepared transaction. Returns false if the recorded answer is gone or belongs
  *  to another request, or if memory runs out. */
-static bool take_answer(const struct executor *with, const struct wire_request *request, const struct step_txn *txn,
+static bool add_answer(const struct executor *with, const struct wire_request *request, const struct step_txn *txn,
                         Mcomp__V1__TransactionResult *result)
 {
     uint64_t bytes = txn->answer_bytes, read = request->txn ? wire_txn_answer_bytes(request->txn) : 0;
@@ -197,11 +197,11 @@ static bool take_answer(const struct executor *with, const struct wire_request *
     if (!answer || bytes < txn->answer_bytes || (bytes > txn->answer_bytes && !may_be_longer))
         return false;
     result->answer = (ProtobufCBinaryData){read, (uint8_t *)answer};
-    return take_steps(with->arena, answer + read, bytes - read, txn->step_count, result);
+    return decode_results(with->arena, answer + read, bytes - read, txn->step_count, result);
 }
 
 /** Writes the reply with the transaction's outcome. Its session, if it has one, must be locked. */
-static enum executed tell(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct step_txn *txn)
+static enum executed write_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct step_txn *txn)
 {
     const struct txn_answer *says = &txn->said.answer;
     Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
@@ -209,21 +209,22 @@ static enum executed tell(const struct executor *with, const struct wire_request
     result.reason = (Mcomp__V1__TransactionResult__Reason)says->reason;
     bool is_done = says->says == TXN_COMMITTED || says->says == TXN_PREPARED;
     reply->aborted = !is_done;
-    if (is_done && !take_answer(with, request, txn, &result)) {
+    if (is_done && !add_answer(with, request, txn, &result)) {
         reply->aborted = true;
         mcomp__v1__transaction_result__init(&result);
         result.outcome = (Mcomp__V1__TransactionResult__Outcome)TXN_STALE; /* Same as if the lane had been reused. */
     } else if (says->says == TXN_ABORTED && says->reason == LANE_COMPARE) {
         if (says->failed_compare & STEP_REFUSAL)
             result.refusal = (Mcomp__V1__Refusal)multi_step_refusal(says->failed_compare, &result.refused_step);
-        else if (!take_failed(with->arena, txn, says->failed_compare, &result))
+        else if (!add_failed_compares(with->arena, txn, says->failed_compare, &result))
             return reply_fail_memory(with->node, request, reply);
     }
     struct err err;
     bool is_small = result.n_steps == 0 && result.n_found == 0;
-    enum segment_outcome outcome = is_small ? SEGMENT_DONE : long_reply_room(reply, REPLY_SMALL_BYTES + protobuf_c_message_get_packed_size(&result.base), &err);
+    enum segment_outcome outcome = is_small ? SEGMENT_DONE
+                                            : long_reply_reserve(reply, REPLY_SMALL_BYTES + protobuf_c_message_get_packed_size(&result.base), &err);
     if (outcome != SEGMENT_DONE)
-        return dict_not_done(with->node, request, reply, outcome, &err);
+        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
     return reply_put_long(request, reply, MCOMP__V1__RESPONSE__RESULT_TRANSACTION, &result);
 }
 
@@ -247,7 +248,7 @@ static void set_wakeup(const struct step_txn *txn, struct wait_for *wait)
 {
     const struct job_wakeup *wakeup = &txn->wakeup;
     wait->kind = WAIT_JOB;
-    wait->place = job_queue_place(&txn->steps->at);
+    wait->place = job_queue_header_offset(&txn->steps->at);
     wait->seen = wakeup->page_writes;
     wait->due_ns = wakeup->due_us == 0 ? 0 : clock_mono_ns() + (wakeup->due_us > wakeup->now_us ? (wakeup->due_us - wakeup->now_us) * 1000 : 0);
 }
@@ -256,19 +257,19 @@ static void set_wakeup(const struct step_txn *txn, struct wait_for *wait)
 static enum executed run_locked(const struct executor *with, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
 {
     struct err err;
-    enum segment_outcome outcome = long_steps_do(with, reply, txn, &err);
+    enum segment_outcome outcome = long_steps_execute(with, reply, txn, &err);
     if (txn->steps->job.kind == JOB_TAKE && (txn->must_wait || (outcome == SEGMENT_DONE && txn->said.fresh)))
         set_wakeup(txn, &reply->wait);
     if (txn->must_wait)
         return EXECUTED_WAIT;
     if (txn->participants && (outcome == SEGMENT_LOCKED || outcome == SEGMENT_FROZEN))
-        outcome = multi_step_give_up(with, txn); /* Waiting would hold up the other nodes. */
+        outcome = multi_step_abort(with, txn); /* Waiting would hold up the other nodes. */
     if (outcome != SEGMENT_DONE && !(outcome == SEGMENT_UNDONE && find_recorded_outcome(with, txn)))
-        return dict_not_done(with->node, request, reply, outcome, &err);
+        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
     if (txn->id && txn->said.answer.says != TXN_NO_SESSION)
         txn_sessions_touch(with->node->sessions, txn->id->session, reply->caller->connection, true);
     if (request->txn || txn->said.answer.says != TXN_COMMITTED || !txn->said.fresh)
-        return tell(with, request, reply, txn);
+        return write_outcome(with, request, reply, txn);
     struct varint_cursor in = {txn->answer, txn->answer + txn->answer_bytes}; /* Send a lone step's encoded result without decoding it. */
     uint64_t bytes = 0;
     MC_ASSERT(varint_take(&in, &bytes));
@@ -279,7 +280,7 @@ static enum executed run_locked(const struct executor *with, const struct wire_r
 static bool must_queue_up(const struct executor *with, const struct step_txn *txn, const struct reply *reply)
 {
     bool is_first = reply->grow && reply->kept->waiter.row; /* reply->kept is valid only if reply->grow is set. */
-    return !is_first && waiting_has_row(with->node->waiting, job_queue_place(&txn->steps->at)) && (!txn->id || txn_is_new(with->node, txn->id));
+    return !is_first && waiting_has_row(with->node->waiting, job_queue_header_offset(&txn->steps->at)) && (!txn->id || txn_is_new(with->node, txn->id));
 }
 
 static enum executed run_txn(const struct executor *with, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
@@ -287,10 +288,10 @@ static enum executed run_txn(const struct executor *with, const struct wire_requ
     const struct node *node = with->node;
     if (txn->id && !txn_sessions_has_session(node->sessions, txn->id->session)) {
         txn->said = (struct txn_said){.answer.says = TXN_NO_SESSION};
-        return tell(with, request, reply, txn);
+        return write_outcome(with, request, reply, txn);
     }
     if (txn->may_wait && must_queue_up(with, txn, reply)) {
-        reply->wait = (struct wait_for){.kind = WAIT_JOB, .place = job_queue_place(&txn->steps->at), .until_ns = reply->wait.until_ns, .due_ns = 1};
+        reply->wait = (struct wait_for){.kind = WAIT_JOB, .place = job_queue_header_offset(&txn->steps->at), .until_ns = reply->wait.until_ns, .due_ns = 1};
         return EXECUTED_WAIT;
     }
     if (txn->id && !segment_session_lock_try(node->segment, txn->id->session)) {

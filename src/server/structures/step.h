@@ -26,7 +26,7 @@ struct step {
 
 /** Tells requests that wait for a job when to try again. */
 struct job_wakeup {
-    uint64_t page_writes; /* segment_page_writes() at job_queue_place() before the search. A job that is added later changes it. */
+    uint64_t page_writes; /* segment_page_writes() at job_queue_header_offset() before the search. A job that is added later changes it. */
     uint64_t due_us;      /* When the next job is due, by the queue's clock, or 0 if there is none. */
     uint64_t now_us;      /* Current time by the queue's clock. */
 };

@@ -11,7 +11,7 @@
 
 /* ---- checks ---- */
 
-static enum mcomp_status take_expiry(uint64_t expire_ms, struct dict_step *step, struct err *err)
+static enum mcomp_status parse_expiry(uint64_t expire_ms, struct dict_step *step, struct err *err)
 {
     step->expire_ms = expire_ms;
     if (expire_ms <= DICT_EXPIRE_MS_MAX)
@@ -19,7 +19,7 @@ static enum mcomp_status take_expiry(uint64_t expire_ms, struct dict_step *step,
     return err_set(err, MCOMP_INVALID_ARGUMENT, "expire_ms %" PRIu64 " is more than a hundred years: use 0 for an entry without an end", expire_ms);
 }
 
-enum mcomp_status dict_take_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err)
+enum mcomp_status dict_parse_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err)
 {
     if (!value || value->value_case == MCOMP__V1__VALUE__VALUE__NOT_SET || value->value_case == MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the step has no value that can be stored: use data, text, integer, real or json");
@@ -37,25 +37,25 @@ _Static_assert(offsetof(Mcomp__V1__Value, integer) == offsetof(Mcomp__V1__Value,
                    offsetof(Mcomp__V1__Value, data) == offsetof(Mcomp__V1__Value, text) && offsetof(Mcomp__V1__Value, data) == offsetof(Mcomp__V1__Value, json),
                "they are a union");
 
-static enum mcomp_status take_put(const Mcomp__V1__DictPut *put, struct dict_step *step, struct err *err)
+static enum mcomp_status parse_put(const Mcomp__V1__DictPut *put, struct dict_step *step, struct err *err)
 {
     step->if_absent = put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_ABSENT && put->if_absent;
     step->if_present = put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_PRESENT && put->if_present;
     step->if_version = put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_VERSION ? put->if_version : 0;
     step->want_before = put->want_before;
-    enum mcomp_status code = take_expiry(put->expire_ms, step, err);
-    return code == MCOMP_OK ? dict_take_value(put->value, DICT_LONG_BYTES_MAX, &step->value, err) : code;
+    enum mcomp_status code = parse_expiry(put->expire_ms, step, err);
+    return code == MCOMP_OK ? dict_parse_value(put->value, DICT_LONG_BYTES_MAX, &step->value, err) : code;
 }
 
-static enum mcomp_status take_add(const Mcomp__V1__DictAdd *add, struct dict_step *step, struct err *err)
+static enum mcomp_status parse_add(const Mcomp__V1__DictAdd *add, struct dict_step *step, struct err *err)
 {
     bool is_real = add->delta_case == MCOMP__V1__DICT_ADD__DELTA_REAL;
     step->value = (struct dict_value){is_real ? DICT_REAL : DICT_INTEGER, DICT_NUMBER_BYTES, (const uint8_t *)&add->integer};
-    return take_expiry(add->expire_ms, step, err);
+    return parse_expiry(add->expire_ms, step, err);
 }
 _Static_assert(offsetof(Mcomp__V1__DictAdd, integer) == offsetof(Mcomp__V1__DictAdd, real), "they are a union");
 
-static enum mcomp_status take_allow(const Mcomp__V1__DictAllow *allow, struct dict_step *step, struct err *err)
+static enum mcomp_status parse_allow(const Mcomp__V1__DictAllow *allow, struct dict_step *step, struct err *err)
 {
     step->count = allow->count;
     step->limit = allow->limit;
@@ -69,17 +69,17 @@ static enum mcomp_status take_allow(const Mcomp__V1__DictAllow *allow, struct di
 }
 
 /** Validates a step on a dictionary or log and converts it. Its key and value point into the message. */
-static enum mcomp_status take_step(const Mcomp__V1__Step *from, struct dict_step *step, struct err *err)
+static enum mcomp_status parse_dict_step(const Mcomp__V1__Step *from, struct dict_step *step, struct err *err)
 {
     const ProtobufCBinaryData *key;
     enum mcomp_status code = MCOMP_OK;
     step->kind = (enum dict_step_kind)from->step_case;
     switch (from->step_case) {
     case MCOMP__V1__STEP__STEP_LOG_APPEND:
-        return dict_take_value(from->log_append->value, EVENTS_VALUE_BYTES_MAX, &step->value, err);
+        return dict_parse_value(from->log_append->value, EVENTS_VALUE_BYTES_MAX, &step->value, err);
     case MCOMP__V1__STEP__STEP_DICT_PUT:
         key = &from->dict_put->key;
-        code = take_put(from->dict_put, step, err);
+        code = parse_put(from->dict_put, step, err);
         break;
     case MCOMP__V1__STEP__STEP_DICT_REMOVE:
         key = &from->dict_remove->key;
@@ -88,19 +88,19 @@ static enum mcomp_status take_step(const Mcomp__V1__Step *from, struct dict_step
         break;
     case MCOMP__V1__STEP__STEP_DICT_ADD:
         key = &from->dict_add->key;
-        code = take_add(from->dict_add, step, err);
+        code = parse_add(from->dict_add, step, err);
         break;
     case MCOMP__V1__STEP__STEP_DICT_ALLOW:
         key = &from->dict_allow->key;
-        code = take_allow(from->dict_allow, step, err);
+        code = parse_allow(from->dict_allow, step, err);
         break;
     case MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT:
         key = &from->dict_allow_strict->key;
-        code = take_allow(from->dict_allow_strict, step, err);
+        code = parse_allow(from->dict_allow_strict, step, err);
         break;
     case MCOMP__V1__STEP__STEP_DICT_RENEW:
         key = &from->dict_renew->key;
-        code = take_expiry(from->dict_renew->expire_ms, step, err);
+        code = parse_expiry(from->dict_renew->expire_ms, step, err);
         break;
     case MCOMP__V1__STEP__STEP_DICT_CHECK:
         key = &from->dict_check->key;
@@ -167,7 +167,7 @@ uint64_t size_steps(const struct wire_request *request)
 }
 
 /** Encodes the result into the step's answer, preceded by its length as a varint and padded with zeros. */
-static void put_answer(const struct step *step, const Mcomp__V1__StepResult *result)
+static void encode_answer(const struct step *step, const Mcomp__V1__StepResult *result)
 {
     size_t bytes = mcomp__v1__step_result__get_packed_size(result);
     MC_ASSERT(varint_size(bytes) + bytes <= step->answer_bytes);
@@ -176,7 +176,7 @@ static void put_answer(const struct step *step, const Mcomp__V1__StepResult *res
     memset(at, 0, (size_t)(step->answer + step->answer_bytes - at));
 }
 
-static void encode_job(const struct step *step, const struct dict_answer *answer UNUSED, const struct job *job)
+static void encode_job_result(const struct step *step, const struct dict_answer *answer UNUSED, const struct job *job)
 {
     Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
     struct job_message message;
@@ -187,7 +187,7 @@ static void encode_job(const struct step *step, const struct dict_answer *answer
         result.n_jobs = 1;
         result.jobs = &jobs;
     }
-    put_answer(step, &result);
+    encode_answer(step, &result);
 }
 
 static void encode(const struct step *step, const struct dict_answer *answer, const struct job *job UNUSED)
@@ -220,7 +220,7 @@ static void encode(const struct step *step, const struct dict_answer *answer, co
         allowance.retry_after_ms = answer->retry_ms;
         result.allowance = &allowance;
     }
-    put_answer(step, &result);
+    encode_answer(step, &result);
 }
 
 enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *message, struct step *step, struct err *err)
@@ -228,17 +228,17 @@ enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *mes
     bool is_job = message->step_case >= MCOMP__V1__STEP__STEP_JOB_PUT && message->step_case <= MCOMP__V1__STEP__STEP_JOB_RETRY;
     step->dict = (struct dict_step){0};
     step->job.kind = (enum job_step_kind)0;
-    enum mcomp_status code = is_job ? jobs_take_step(message, &step->job, err) : take_step(message, &step->dict, err);
+    enum mcomp_status code = is_job ? job_step_parse(message, &step->job, err) : parse_dict_step(message, &step->dict, err);
     if (code != MCOMP_OK)
         return code;
-    step->at = dict_place(node, message->part);
+    step->at = dict_region_of_part(node, message->part);
     step->at.kind = is_job ? DICTIONARY_QUEUE : step->dict.kind == DICT_APPEND ? DICTIONARY_LOG : DICTIONARY_PLAIN;
-    step->encode = is_job ? encode_job : encode;
+    step->encode = is_job ? encode_job_result : encode;
     step->answer_bytes = STEP_RESULT_BYTES + (step_returns_value(message) ? DICT_VALUE_BYTES_MAX : 0);
     step->is_full = false;
     uint32_t value_bytes = is_job ? step->job.value.bytes : step->dict.value.bytes;
-    if (value_bytes <= DICT_VALUE_BYTES_MAX || step->dict.kind == DICT_APPEND || value_bytes <= long_value_most(node))
+    if (value_bytes <= DICT_VALUE_BYTES_MAX || step->dict.kind == DICT_APPEND || value_bytes <= long_value_max_bytes(node))
         return MCOMP_OK;
     return err_set(err, MCOMP_INVALID_ARGUMENT, "a value of %" PRIu32 " bytes: with server.max_message = %" PRIu64 ", values have up to %" PRIu64
-                   ". Use 2MiB or more", value_bytes, node->max_message, long_value_most(node));
+                   ". Use 2MiB or more", value_bytes, node->max_message, long_value_max_bytes(node));
 }

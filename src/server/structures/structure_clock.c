@@ -44,7 +44,7 @@ static enum step_says run_save(struct segment_step *step, const uint8_t *bytes)
     struct save_context *context = step->arg;
     const uint8_t *region = bytes + context->at->offset;
     struct dict dict;
-    if (dict_lookup_take_head(context->at, region, &dict, context->err) != MCOMP_OK)
+    if (dict_lookup_parse_header(context->at, region, &dict, context->err) != MCOMP_OK)
         return STEP_NOTHING;
     if (dict.is_log) /* Its entries may begin where the others have their clock. */
         return STEP_DONE;
@@ -76,14 +76,14 @@ enum segment_outcome structure_clock_read_for_change(const struct executor *with
 }
 
 /** Returns true if the clock was saved. */
-static bool sync_one(const struct executor *with, const struct structure_place *place)
+static bool sync_clock(const struct executor *with, const struct structure_record *place)
 {
     const struct dictionary at = {.offset = place->offset, .length = place->length, .id = place->id, .kind = DICTIONARY_ANY};
     struct structure_time time;
     struct dict_clock clock;
     struct dict dict;
     struct err err;
-    if (dictionary_read(with, &at, &dict, &err) != SEGMENT_DONE || dict.is_log || load_clock(with, &at, &clock) != SEGMENT_DONE)
+    if (dictionary_read_header(with, &at, &dict, &err) != SEGMENT_DONE || dict.is_log || load_clock(with, &at, &clock) != SEGMENT_DONE)
         return false;
     const struct system_time now = system_time_now();
     return dict_clock_is_out_of_sync(&clock, &now) && structure_clock_save(with, &at, &time, &err) == SEGMENT_DONE;
@@ -97,9 +97,9 @@ void structure_clock_sync_all(const struct executor *with)
         return;
     bool has_saved = false;
     for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
-        struct structure_place place;
+        struct structure_record place;
         if (structure_table_get(node->structures, i, &place))
-            has_saved |= sync_one(with, &place);
+            has_saved |= sync_clock(with, &place);
     }
     restore_gate_leave(node->gate, with->writer, ticket);
     if (has_saved && node->feed) /* No reply waits for these changes, so nothing else would wake the journal or the backup. */

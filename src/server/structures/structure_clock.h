@@ -12,10 +12,10 @@ struct structure_time structure_time_of(const struct dict_clock *clock);
 /** Reads the clock. Does not check that the region holds a dictionary or queue, and never returns UNDONE. */
 MUST_CHECK enum segment_outcome structure_clock_read(const struct executor *with, const struct dictionary *at, struct structure_time *time);
 
-/** Saves the clock in a transaction of its own, and reads it. Errors: as dictionary_read(). */
+/** Saves the clock in a transaction of its own, and reads it. Errors: as dictionary_read_header(). */
 MUST_CHECK enum segment_outcome structure_clock_save(const struct executor *with, const struct dictionary *at, struct structure_time *time, struct err *err);
 
-/** Reads the clock for a change. If the change stores a time, a stale clock is saved first. Errors: as dictionary_read(). */
+/** Reads the clock for a change. If the change stores a time, a stale clock is saved first. Errors: as dictionary_read_header(). */
 MUST_CHECK enum segment_outcome structure_clock_read_for_change(const struct executor *with, const struct dictionary *at, bool stores_time,
                                                                 struct structure_time *time, struct err *err);
 

@@ -19,7 +19,7 @@ static enum segment_outcome count_block(const struct executor *with, const struc
     const struct structure_count_time when = {time->now_us, dict->attempts ? job_queue_started_us(with->node, time) : 0, !time->is_unused};
     if (structure_count_block((struct structure_source){copy_source_read, &source}, dict, block, &when, copy, usage) != STRUCTURE_DAMAGED)
         return source.outcome;
-    dict_lookup_damaged(with, at->offset + dict_block_at(dict, block), err);
+    dict_lookup_set_damaged(with, at->offset + dict_block_at(dict, block), err);
     return SEGMENT_UNDONE;
 }
 
@@ -47,8 +47,8 @@ enum segment_outcome structure_count(const struct executor *with, const struct d
 struct tally {
     uint64_t id, offset;                 /* Identifies the structure. The id is 0 if the slot is unused. */
     uint32_t block;                      /* Next block to count. */
-    bool is_known;                       /* `whole` holds a complete count. */
-    struct structure_counts part, whole;
+    bool is_known;                       /* `complete` holds a complete count. */
+    struct structure_counts part, complete;
 };
 
 struct structure_counter {
@@ -81,22 +81,22 @@ static void count_log(const struct executor *with, const struct dictionary *at, 
 {
     struct structure_usage state;
     struct err err;
-    enum segment_outcome outcome = event_log_state(with, at, &state, &err);
+    enum segment_outcome outcome = event_log_usage(with, at, &state, &err);
     bool is_damaged = outcome == SEGMENT_UNDONE && err.code == MCOMP_DATA_LOSS;
     if (outcome != SEGMENT_DONE && !is_damaged)
         return;
     tally->is_known = true;
-    tally->whole = (struct structure_counts){.address = with->node->base + at->offset, .is_log = true, .is_damaged = is_damaged};
+    tally->complete = (struct structure_counts){.address = with->node->base + at->offset, .is_log = true, .is_damaged = is_damaged};
     if (!is_damaged)
-        tally->whole.usage = state;
+        tally->complete.usage = state;
 }
 
 /** Continues counting one structure until it is complete or end_ns has passed. Counts at least one block. */
-static void count_one(struct structure_counter *counter, const struct executor *with, uint32_t index, uint64_t end_ns)
+static void count_structure(struct structure_counter *counter, const struct executor *with, uint32_t index, uint64_t end_ns)
 {
     struct structure_table *table = with->node->structures;
     struct tally *tally = &counter->tallies[index];
-    struct structure_place place;
+    struct structure_record place;
     struct dict dict;
     struct err err;
     if (!structure_table_get(table, index, &place)) {
@@ -106,10 +106,10 @@ static void count_one(struct structure_counter *counter, const struct executor *
     const struct dictionary at = {.offset = place.offset, .length = place.length, .id = place.id, .kind = DICTIONARY_ANY};
     if (tally->id != at.id || tally->offset != at.offset)
         *tally = (struct tally){.id = at.id, .offset = at.offset};
-    enum segment_outcome outcome = dictionary_read(with, &at, &dict, &err);
+    enum segment_outcome outcome = dictionary_read_header(with, &at, &dict, &err);
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_DATA_LOSS) {
-        tally->whole.address = with->node->base + at.offset;
-        tally->whole.is_damaged = tally->is_known = true;
+        tally->complete.address = with->node->base + at.offset;
+        tally->complete.is_damaged = tally->is_known = true;
     } else if (outcome == SEGMENT_UNDONE) { /* It was deleted. If it has only grown, its next use registers it again. */
         structure_table_remove(table, index, at.id);
         tally->id = 0;
@@ -131,7 +131,7 @@ static void count_one(struct structure_counter *counter, const struct executor *
     if (tally->block < dict.used)
         return;
     structure_finish_count(&dict, &tally->part.usage);
-    tally->whole = tally->part;
+    tally->complete = tally->part;
     tally->is_known = true;
     tally->block = 0;
 }
@@ -139,13 +139,13 @@ static void count_one(struct structure_counter *counter, const struct executor *
 size_t structure_counter_run(struct structure_counter *counter, const struct node *node, struct structure_counts list[STRUCTURES_MAX])
 {
     const struct executor with = {.node = node, .may_sleep = true};
-    struct structure_place place;
+    struct structure_record place;
     size_t count = 0;
     pthread_mutex_lock(&counter->lock);
     uint64_t now_ns = clock_mono_ns(), end_ns = now_ns + counter->count_ns;
     bool is_due = counter->counted_ns == 0 || now_ns >= counter->counted_ns + counter->pause_ns;
     for (uint32_t i = 0; is_due && i < STRUCTURES_MAX && (i == 0 || clock_mono_ns() < end_ns); i++) {
-        count_one(counter, &with, counter->next, end_ns);
+        count_structure(counter, &with, counter->next, end_ns);
         if (counter->tallies[counter->next].block == 0)
             counter->next = (counter->next + 1) % STRUCTURES_MAX;
     }
@@ -154,7 +154,7 @@ size_t structure_counter_run(struct structure_counter *counter, const struct nod
         const struct tally *tally = &counter->tallies[i];
         if (tally->id == 0 || !tally->is_known || !structure_table_get(node->structures, i, &place) || place.id != tally->id)
             continue;
-        list[count] = tally->whole;
+        list[count] = tally->complete;
         list[count++].refused = place.refused;
     }
     pthread_mutex_unlock(&counter->lock);

@@ -9,7 +9,7 @@
 
 /* ---- names ---- */
 
-static enum mcomp_status read_here(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
+static enum mcomp_status read_local(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
 {
     const struct node *node = self;
     if (segment_read(node->segment, address - node->base, length, bytes, true) == SEGMENT_DONE)
@@ -19,10 +19,10 @@ static enum mcomp_status read_here(void *self, uint64_t address, void *bytes, si
 
 /** Writes mcomp_region_info, which maps addresses to names. Also registers this node's structures, so that they are counted even if no client has used them
  *  yet. */
-static void put_names(FILE *out, const struct node *node)
+static void write_names(FILE *out, const struct node *node)
 {
     const struct region_source source = {.grid_bytes = config_grid_bytes(node->config), .segment_bytes = node->size, .atomic_bytes = node->max_message,
-                                         .read = read_here, .self = (void *)(uintptr_t)node};
+                                         .read = read_local, .self = (void *)(uintptr_t)node};
     const struct executor with = {.node = node, .may_sleep = true};
     struct region_directory directory;
     struct err err;
@@ -39,7 +39,7 @@ static void put_names(FILE *out, const struct node *node)
         const struct dictionary at = {.offset = region->address - node->base, .length = region->bytes, .kind = DICTIONARY_ANY};
         struct dict dict;
         if (region->address >= node->base && region->bytes >= DICT_HEAD_BYTES && region->address + region->bytes <= node->base + node->size)
-            (void)!dictionary_read(&with, &at, &dict, &err);
+            (void)!dictionary_read_header(&with, &at, &dict, &err);
     }
     region_directory_free(&directory);
 }
@@ -67,7 +67,7 @@ GETTER(used_bytes)
 GETTER(room_bytes)
 GETTER(dropped)
 
-static void put_jobs(FILE *out, const struct structure_counts *list, size_t count)
+static void write_job_counts(FILE *out, const struct structure_counts *list, size_t count)
 {
     fputs("# HELP mcomp_queue_jobs Jobs by their state.\n# TYPE mcomp_queue_jobs gauge\n", out);
     for (size_t i = 0; i < count; i++) {
@@ -94,7 +94,7 @@ void structure_metrics_put(FILE *out, const struct node *node, struct structure_
         {"mcomp_structure_refused_total", "counter", "Changes that were refused since there was no room.", get_refused},
         {"mcomp_structure_damaged", "gauge", "1: a program wrote over it.", get_damaged},
     };
-    put_names(out, node);
+    write_names(out, node);
     struct structure_counts *list = malloc(STRUCTURES_MAX * sizeof *list);
     size_t count = list ? structure_counter_run(counter, node, list) : 0;
     for (size_t family = 0; count > 0 && family < sizeof families / sizeof *families; family++) {
@@ -104,6 +104,6 @@ void structure_metrics_put(FILE *out, const struct node *node, struct structure_
             fprintf(out, "%s{address=\"0x%08" PRIx64 "\",kind=\"%s\"} %" PRIu64 "\n", name, list[i].address, kind_of(&list[i]), families[family].get(&list[i]));
     }
     if (count > 0)
-        put_jobs(out, list, count);
+        write_job_counts(out, list, count);
     free(list);
 }

@@ -44,18 +44,18 @@ static void set(_Atomic uint64_t *value, uint64_t to)
 
 /** Returns a structure's slot if `match_id` is its id, or a free slot for it if `match_id` is 0. The offset is part of the key, because a copy of a region
  *  has the same id. */
-static struct slot *find(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t wanted)
+static struct slot *find(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t match_id)
 {
     for (uint32_t i = 0; i < PROBES; i++) {
         struct slot *slot = &table->slots[((id ^ offset / PLACE_BYTES) + i) % STRUCTURES_MAX];
-        if (get(&slot->id) == wanted && (wanted == 0 || get(&slot->offset) == offset))
+        if (get(&slot->id) == match_id && (match_id == 0 || get(&slot->offset) == offset))
             return slot;
     }
     return NULL;
 }
 
 /** Returns the structure's slot, creating it if necessary, or NULL if the table is full. The caller holds the lock. */
-static struct slot *find_or_make(struct structure_table *table, uint64_t id, uint64_t offset)
+static struct slot *find_or_add(struct structure_table *table, uint64_t id, uint64_t offset)
 {
     struct slot *slot = find(table, id, offset, id);
     if (slot || !(slot = find(table, id, offset, 0)))
@@ -68,7 +68,7 @@ static struct slot *find_or_make(struct structure_table *table, uint64_t id, uin
     return slot;
 }
 
-bool structure_table_note(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length)
+bool structure_table_register(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length)
 {
     if (!table || id == 0)
         return true;
@@ -77,19 +77,19 @@ bool structure_table_note(struct structure_table *table, uint64_t id, uint64_t o
     if (known >= length) /* Some clients may not know yet that the region has grown. */
         return known == length;
     pthread_mutex_lock(&table->lock);
-    slot = find_or_make(table, id, offset);
+    slot = find_or_add(table, id, offset);
     if (slot && get(&slot->length) < length)
         set(&slot->length, length);
     pthread_mutex_unlock(&table->lock);
     return true;
 }
 
-void structure_table_open_one(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length, uint64_t epoch)
+void structure_table_confirm_length(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length, uint64_t epoch)
 {
     if (!table || id == 0)
         return;
     pthread_mutex_lock(&table->lock);
-    struct slot *slot = find_or_make(table, id, offset);
+    struct slot *slot = find_or_add(table, id, offset);
     if (slot) {
         set(&slot->length, length); /* A restore may have shortened the region. */
         set(&slot->epoch, epoch);
@@ -97,7 +97,7 @@ void structure_table_open_one(struct structure_table *table, uint64_t id, uint64
     pthread_mutex_unlock(&table->lock);
 }
 
-bool structure_table_is_certain(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t epoch)
+bool structure_table_is_confirmed(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t epoch)
 {
     const struct slot *slot = table && id ? find(table, id, offset, id) : NULL;
     return !slot || get(&slot->epoch) == epoch;
@@ -111,22 +111,22 @@ uint64_t structure_table_first_queue_use(struct structure_table *table, uint64_t
     return first_us == 0 && atomic_compare_exchange_strong(&table->first_queue_use_us, &first_us, uptime_us) ? uptime_us : first_us;
 }
 
-void structure_table_refuse(struct structure_table *table, uint64_t id, uint64_t offset)
+void structure_table_count_refusal(struct structure_table *table, uint64_t id, uint64_t offset)
 {
     struct slot *slot = table && id ? find(table, id, offset, id) : NULL;
     if (slot)
         atomic_fetch_add_explicit(&slot->refused, 1, memory_order_relaxed);
 }
 
-bool structure_table_get(struct structure_table *table, uint32_t index, struct structure_place *place)
+bool structure_table_get(struct structure_table *table, uint32_t index, struct structure_record *record)
 {
     struct slot *slot = &table->slots[index];
     if (get(&slot->id) == 0)
         return false;
     pthread_mutex_lock(&table->lock);
-    *place = (struct structure_place){get(&slot->id), get(&slot->offset), get(&slot->length), get(&slot->refused)};
+    *record = (struct structure_record){get(&slot->id), get(&slot->offset), get(&slot->length), get(&slot->refused)};
     pthread_mutex_unlock(&table->lock);
-    return place->id != 0;
+    return record->id != 0;
 }
 
 void structure_table_remove(struct structure_table *table, uint32_t index, uint64_t id)

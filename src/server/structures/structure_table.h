@@ -9,7 +9,7 @@
 #define STRUCTURES_MAX 2048u /* Twice as many as the region directory can hold. */
 
 /** A registered structure. */
-struct structure_place {
+struct structure_record {
     uint64_t id, offset, length; /* The structure's id, and its region in the segment. */
     uint64_t refused;            /* Changes refused for lack of space since the server started. */
 };
@@ -21,22 +21,22 @@ struct structure_table *structure_table_open(void);
 void structure_table_close(struct structure_table *table); /* Accepts NULL, as do the next five functions. */
 
 /** Registers a structure. Returns false if another client has already used it with a greater length. */
-bool structure_table_note(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length);
+bool structure_table_register(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length);
 
 /** Registers a structure whose length a client has just looked up, in this region epoch. */
-void structure_table_open_one(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length, uint64_t epoch);
+void structure_table_confirm_length(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length, uint64_t epoch);
 
 /** Returns true if the structure's length was looked up in this region epoch, or if the structure is not registered. */
-bool structure_table_is_certain(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t epoch);
+bool structure_table_is_confirmed(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t epoch);
 
 /** Returns the uptime that was passed to the first call, which is when this server began to serve job queues. Returns 0 if `table` is NULL. */
 uint64_t structure_table_first_queue_use(struct structure_table *table, uint64_t uptime_us);
 
 /** Counts a change that the structure refused for lack of space. */
-void structure_table_refuse(struct structure_table *table, uint64_t id, uint64_t offset);
+void structure_table_count_refusal(struct structure_table *table, uint64_t id, uint64_t offset);
 
 /** Copies the entry at `index`, which is below STRUCTURES_MAX. Returns false if it is unused. */
-bool structure_table_get(struct structure_table *table, uint32_t index, struct structure_place *place);
+bool structure_table_get(struct structure_table *table, uint32_t index, struct structure_record *record);
 
 /** Removes the entry at `index` if it still has this id. */
 void structure_table_remove(struct structure_table *table, uint32_t index, uint64_t id);

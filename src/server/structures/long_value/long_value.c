@@ -8,19 +8,19 @@
 #include "server/structures/long_value/long_value_refs.h"
 #include "server/structures/structure_clock.h"
 
-#define BESIDE_BYTES (4u << 10) /* Space that a record needs in addition to the value. */
+#define RECORD_OVERHEAD_BYTES (4u << 10) /* Space that a record needs in addition to the value. */
 
-uint64_t long_value_most(const struct node *node)
+uint64_t long_value_max_bytes(const struct node *node)
 {
-    uint64_t most = node->max_message - BESIDE_BYTES;
-    return most < DICT_LONG_BYTES_MAX ? most : DICT_LONG_BYTES_MAX;
+    uint64_t limit = node->max_message - RECORD_OVERHEAD_BYTES;
+    return limit < DICT_LONG_BYTES_MAX ? limit : DICT_LONG_BYTES_MAX;
 }
 
 enum mcomp_status long_value_check(const struct node *node, const struct dict_long *named, struct err *err)
 {
     if (named->bytes == 0 || named->bytes > DICT_LONG_BYTES_MAX)
         return err_set(err, MCOMP_DATA_LOSS, "the value is damaged: a program wrote over it. Put or remove the key, or restore a snapshot");
-    if (named->bytes > long_value_most(node))
+    if (named->bytes > long_value_max_bytes(node))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the value has %" PRIu32 " bytes, for which server.max_message = %" PRIu64
                        " is too small: use 2MiB or more", named->bytes, node->max_message);
     return MCOMP_OK;
@@ -33,15 +33,15 @@ void long_value_set_missing(struct err *err)
 
 /* ---- storing and removing ---- */
 
-static enum dict_says change_piece(struct long_block *block, const uint8_t *bytes)
+static enum dict_status change_piece(struct long_block *block, const uint8_t *bytes)
 {
     struct dict_answer answer;
-    block->step.hash = block->spot.hash;
-    return dict_do(bytes, &block->step, block->spot.now_us, &block->change, &answer);
+    block->step.hash = block->lookup.hash;
+    return dict_do(bytes, &block->step, block->lookup.now_us, &block->change, &answer);
 }
 
-static enum segment_outcome do_piece(const struct executor *with, const struct dictionary *at, const struct dict_piece *piece, enum dict_step_kind kind,
-                                     const struct dict_value *value, bool *is_full, struct err *err)
+static enum segment_outcome execute_piece_step(const struct executor *with, const struct dictionary *at, const struct dict_piece *piece,
+                                               enum dict_step_kind kind, const struct dict_value *value, bool *is_full, struct err *err)
 {
     struct long_block block;
     struct structure_time time;
@@ -49,14 +49,14 @@ static enum segment_outcome do_piece(const struct executor *with, const struct d
     enum segment_outcome outcome = structure_clock_read(with, at, &time);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    long_block_begin(&block, with, at, piece, err);
-    block.spot.now_us = time.now_us;
+    long_block_init(&block, with, at, piece, err);
+    block.lookup.now_us = time.now_us;
     block.act = change_piece;
     block.writes = true;
     block.step = (struct dict_step){.kind = kind, .key = (const uint8_t *)piece, .key_bytes = sizeof *piece, .value = *value, .is_piece = true};
-    block.spot.entry_bytes = dict_step_bytes(&block.step);
-    outcome = long_block_do(&block);
-    *is_full = outcome == SEGMENT_DONE && block.says == DICT_NO_ROOM;
+    block.lookup.entry_bytes = dict_step_bytes(&block.step);
+    outcome = long_block_execute(&block);
+    *is_full = outcome == SEGMENT_DONE && block.status == DICT_NO_SPACE;
     return outcome;
 }
 
@@ -69,7 +69,7 @@ void long_value_remove(const struct executor *with, const struct dictionary *at,
     bool is_full;
     for (uint32_t i = 0; i < dict_piece_count(bytes) && outcome == SEGMENT_DONE; i++) {
         const struct dict_piece piece = {.id = gone->id, .owner = owner, .number = i};
-        outcome = do_piece(with, at, &piece, DICT_REMOVE, &none, &is_full, &err);
+        outcome = execute_piece_step(with, at, &piece, DICT_REMOVE, &none, &is_full, &err);
     }
 }
 
@@ -77,7 +77,7 @@ enum segment_outcome long_value_store(const struct executor *with, const struct 
                                       struct long_value *stored, bool *is_full, struct err *err)
 {
     struct dict dict;
-    enum segment_outcome outcome = dictionary_read(with, at, &dict, err);
+    enum segment_outcome outcome = dictionary_read_header(with, at, &dict, err);
     if (outcome != SEGMENT_DONE)
         return outcome;
     uint64_t room = (uint64_t)dict.blocks * DICT_BLOCK_BYTES;
@@ -93,52 +93,52 @@ enum segment_outcome long_value_store(const struct executor *with, const struct 
     for (uint32_t i = 0; i < dict_piece_count(value->bytes) && outcome == SEGMENT_DONE && !*is_full; i++) {
         const struct dict_piece piece = {.id = id, .owner = owner, .number = i};
         const struct dict_value part = {DICT_DATA, dict_piece_bytes(value->bytes, i), value->data + (uint64_t)i * DICT_PIECE_BYTES};
-        outcome = do_piece(with, at, &piece, DICT_PUT, &part, is_full, err);
+        outcome = execute_piece_step(with, at, &piece, DICT_PUT, &part, is_full, err);
     }
     return outcome;
 }
 
 /* ---- reading ---- */
 
-static enum dict_says read_piece(struct long_block *block, const uint8_t *bytes)
+static enum dict_status read_piece(struct long_block *block, const uint8_t *bytes)
 {
     struct dict_value value;
-    enum dict_says says = dict_get_piece(bytes, block->spot.hash, block->spot.piece, &value);
-    if (says != DICT_DONE)
-        return says;
+    enum dict_status status = dict_get_piece(bytes, block->lookup.hash, block->lookup.piece, &value);
+    if (status != DICT_DONE)
+        return status;
     if (value.bytes != block->to_bytes)
         return DICT_DAMAGED;
     memcpy(block->to, value.data, value.bytes);
-    dict_lookup_note_read(&block->spot, bytes, value.data - sizeof *block->spot.piece);
-    return says;
+    dict_lookup_mark_read(&block->lookup, bytes, value.data - sizeof *block->lookup.piece);
+    return status;
 }
 
 enum segment_outcome long_value_read(const struct executor *with, const struct dictionary *at, const struct dict *dict, uint64_t owner,
-                                     const struct dict_long *named, uint8_t *bytes, bool *is_whole, struct err *err)
+                                     const struct dict_long *named, uint8_t *bytes, bool *is_complete, struct err *err)
 {
     struct long_block block;
     enum segment_outcome outcome = SEGMENT_DONE;
-    *is_whole = true;
-    for (uint32_t i = 0; *is_whole && i < dict_piece_count(named->bytes); i++) {
+    *is_complete = true;
+    for (uint32_t i = 0; *is_complete && i < dict_piece_count(named->bytes); i++) {
         const struct dict_piece piece = {.id = named->id, .owner = owner, .number = i};
-        long_block_begin(&block, with, at, &piece, err);
+        long_block_init(&block, with, at, &piece, err);
         block.act = read_piece;
         block.to = bytes + (uint64_t)i * DICT_PIECE_BYTES;
         block.to_bytes = dict_piece_bytes(named->bytes, i);
-        outcome = long_block_look(&block, dict);
-        *is_whole = outcome == SEGMENT_DONE && block.says == DICT_DONE;
+        outcome = long_block_read(&block, dict);
+        *is_complete = outcome == SEGMENT_DONE && block.status == DICT_DONE;
     }
     return outcome;
 }
 
 /** Loads the long value that *value refers to into the arena, and makes *value point to it. */
-static enum segment_outcome fetch(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes, struct dict_value *value,
-                                  bool *is_whole, struct err *err)
+static enum segment_outcome load_value(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes, struct dict_value *value,
+                                  bool *is_complete, struct err *err)
 {
-    const struct dict_long named = long_value_of(value);
+    const struct dict_long named = long_value_ref(value);
     uint32_t before = value->bytes - (uint32_t)sizeof named; /* A job has a header before the reference. */
     struct dict dict;
-    enum segment_outcome outcome = dictionary_read(with, at, &dict, err);
+    enum segment_outcome outcome = dictionary_read_header(with, at, &dict, err);
     if (outcome != SEGMENT_DONE)
         return outcome;
     if (long_value_check(with->node, &named, err) != MCOMP_OK)
@@ -149,8 +149,8 @@ static enum segment_outcome fetch(const struct executor *with, const struct dict
         return SEGMENT_UNDONE;
     }
     memcpy(bytes, value->data, before);
-    outcome = long_value_read(with, at, &dict, dict_hash(&dict, key, key_bytes), &named, bytes + before, is_whole, err);
-    if (outcome == SEGMENT_DONE && *is_whole)
+    outcome = long_value_read(with, at, &dict, dict_hash(&dict, key, key_bytes), &named, bytes + before, is_complete, err);
+    if (outcome == SEGMENT_DONE && *is_complete)
         *value = (struct dict_value){(enum dict_type)(value->type & ~DICT_LONG), before + named.bytes, bytes};
     return outcome;
 }
@@ -160,14 +160,14 @@ enum segment_outcome long_value_fetch(const struct executor *with, const struct 
 {
     uint64_t missing = 0;
     while (*found && dict_is_long(&value->entry.value)) {
-        uint64_t id = long_value_of(&value->entry.value).id;
-        bool is_whole;
+        uint64_t id = long_value_ref(&value->entry.value).id;
+        bool is_complete;
         if (id == missing) { /* The entry still refers to this value, so the missing piece is damage. */
             long_value_set_missing(err);
             return SEGMENT_UNDONE;
         }
-        enum segment_outcome outcome = fetch(with, at, key, key_bytes, &value->entry.value, &is_whole, err);
-        if (outcome == SEGMENT_DONE && !is_whole)
+        enum segment_outcome outcome = load_value(with, at, key, key_bytes, &value->entry.value, &is_complete, err);
+        if (outcome == SEGMENT_DONE && !is_complete)
             outcome = dictionary_get(with, at, key, key_bytes, value, found, err);
         if (outcome != SEGMENT_DONE)
             return outcome;

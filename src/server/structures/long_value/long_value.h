@@ -8,7 +8,7 @@
 #include "server/structures/dict_lookup.h"
 
 /** Returns the maximum length of a value on this node. The value must fit into a request and into a recorded answer. */
-uint64_t long_value_most(const struct node *node);
+uint64_t long_value_max_bytes(const struct node *node);
 
 /** A long value whose pieces have been stored. */
 struct long_value {
@@ -24,9 +24,9 @@ MUST_CHECK enum segment_outcome long_value_store(const struct executor *with, co
 /** Removes the pieces of an unreferenced value. If the node is frozen, they remain until space is freed in their blocks. */
 void long_value_remove(const struct executor *with, const struct dictionary *at, uint64_t owner, const struct dict_long *gone);
 
-/** Copies a long value into `bytes`. Sets *is_whole to false if a piece is missing, which means that the entry has changed or is damaged. */
+/** Copies a long value into `bytes`. Sets *is_complete to false if a piece is missing, which means that the entry has changed or is damaged. */
 MUST_CHECK enum segment_outcome long_value_read(const struct executor *with, const struct dictionary *at, const struct dict *dict, uint64_t owner,
-                                                const struct dict_long *named, uint8_t *bytes, bool *is_whole, struct err *err);
+                                                const struct dict_long *named, uint8_t *bytes, bool *is_complete, struct err *err);
 
 /** Checks that a reference has a valid length, and that this node can send a value that long. */
 MUST_CHECK enum mcomp_status long_value_check(const struct node *node, const struct dict_long *named, struct err *err);

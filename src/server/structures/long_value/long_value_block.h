@@ -8,11 +8,11 @@
 
 /** An operation on one such block. */
 struct long_block {
-    struct dict_lookup spot;
-    /** Examines the block, and fills in `change` if the operation writes. The block is locked, except during the optimistic attempt of long_block_look(). */
-    enum dict_says (*act)(struct long_block *block, const uint8_t *bytes);
+    struct dict_lookup lookup;
+    /** Examines the block, and fills in `change` if the operation writes. The block is locked, except during the optimistic attempt of long_block_read(). */
+    enum dict_status (*act)(struct long_block *block, const uint8_t *bytes);
     bool writes;
-    enum dict_says says;       /* Out: result of act(). NO_ROOM means that no space could be freed. */
+    enum dict_status status;       /* Out: result of act(). NO_ROOM means that no space could be freed. */
     struct dict_change change;
     struct dict_step step;     /* This and the following fields are for act(). */
     uint8_t *to;
@@ -21,12 +21,12 @@ struct long_block {
 };
 
 /** Initializes an operation on a piece's block. Afterwards set is_owner in the lookup to use the owning entry's block, and now_us for a change. */
-void long_block_begin(struct long_block *block, const struct executor *with, const struct dictionary *at, const struct dict_piece *piece, struct err *err);
+void long_block_init(struct long_block *block, const struct executor *with, const struct dictionary *at, const struct dict_piece *piece, struct err *err);
 
 /** Executes the operation as a transaction that no session records, freeing space if necessary. */
-MUST_CHECK enum segment_outcome long_block_do(struct long_block *block);
+MUST_CHECK enum segment_outcome long_block_execute(struct long_block *block);
 
 /** Executes a read-only operation, first optimistically and then with permits. `dict` is a recent copy of the header. */
-MUST_CHECK enum segment_outcome long_block_look(struct long_block *block, const struct dict *dict);
+MUST_CHECK enum segment_outcome long_block_read(struct long_block *block, const struct dict *dict);
 
 #endif

@@ -21,7 +21,7 @@ static bool has_id(uint64_t first, uint64_t id)
     return (id - first) * ID_STRIDE_INVERSE < LONG_CLAIM_IDS;
 }
 
-struct long_claim long_claim_begin(void)
+struct long_claim long_claim_acquire(void)
 {
     uint64_t id = 0;
     while (has_id(id, 0))
@@ -38,7 +38,7 @@ uint64_t long_claim_id(const struct long_claim *claim, uint32_t index)
     return claim->first + index * ID_STRIDE;
 }
 
-void long_claim_end(const struct long_claim *claim)
+void long_claim_release(const struct long_claim *claim)
 {
     atomic_store(claim->place, 0);
 }

@@ -13,8 +13,8 @@ struct long_claim {
     uint64_t first; /* The first id. */
     _Atomic uint64_t *place;
 };
-struct long_claim long_claim_begin(void);
-void long_claim_end(const struct long_claim *claim);
+struct long_claim long_claim_acquire(void);
+void long_claim_release(const struct long_claim *claim);
 
 /** Returns one of the claim's ids. index is below LONG_CLAIM_IDS. */
 uint64_t long_claim_id(const struct long_claim *claim, uint32_t index);

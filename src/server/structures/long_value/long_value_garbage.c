@@ -7,14 +7,14 @@
 #include "server/structures/long_value/long_value_claims.h"
 
 /** One piece of each long value that has pieces in a block. */
-struct values {
+struct piece_set {
     struct dict_piece piece[DICT_BLOCK_PIECES_MAX];
     uint32_t count;
 };
 
-static void note_value(void *arg, const struct dict_piece *piece)
+static void add_value(void *arg, const struct dict_piece *piece)
 {
-    struct values *values = arg;
+    struct piece_set *values = arg;
     for (uint32_t i = values->count; i > 0; i--)
         if (values->piece[i - 1].id == piece->id)
             return;
@@ -22,47 +22,47 @@ static void note_value(void *arg, const struct dict_piece *piece)
         values->piece[values->count++] = *piece;
 }
 
-static enum dict_says find_owner(struct long_block *block, const uint8_t *bytes)
+static enum dict_status find_owner(struct long_block *block, const uint8_t *bytes)
 {
-    return dict_find_owner(bytes, block->spot.piece, &block->end_ms);
+    return dict_find_owner(bytes, block->lookup.piece, &block->end_ms);
 }
 
-static enum dict_says drop_owner(struct long_block *block, const uint8_t *bytes)
+static enum dict_status drop_owner(struct long_block *block, const uint8_t *bytes)
 {
-    return dict_drop_owner(bytes, block->spot.piece, block->spot.now_us / 1000, &block->change);
+    return dict_drop_owner(bytes, block->lookup.piece, block->lookup.now_us / 1000, &block->change);
 }
 
-static void begin(struct long_block *block, const struct dict_lookup *spot, const struct dict_piece *piece)
+static void init_owner_lookup(struct long_block *block, const struct dict_lookup *lookup, const struct dict_piece *piece)
 {
-    long_block_begin(block, spot->with, spot->at, piece, spot->err);
-    block->spot.is_owner = true;
-    block->spot.now_us = spot->now_us;
+    long_block_init(block, lookup->with, lookup->at, piece, lookup->err);
+    block->lookup.is_owner = true;
+    block->lookup.now_us = lookup->now_us;
 }
 
-static enum segment_outcome drop(const struct dict_lookup *spot, const struct dict_piece *piece)
+static enum segment_outcome remove_owner(const struct dict_lookup *lookup, const struct dict_piece *piece)
 {
     struct long_block block;
-    begin(&block, spot, piece);
+    init_owner_lookup(&block, lookup, piece);
     block.act = drop_owner;
     block.writes = true;
-    return long_block_do(&block);
+    return long_block_execute(&block);
 }
 
 /** Checks whether the piece's value is unreferenced. An expired owner is removed first, because the clock may go back after a reboot. */
-static enum segment_outcome look_for_owner(const struct dict_lookup *spot, const struct dict_piece *piece, bool *is_gone)
+static enum segment_outcome check_garbage(const struct dict_lookup *lookup, const struct dict_piece *piece, bool *is_garbage)
 {
     struct long_block block;
-    *is_gone = false;
+    *is_garbage = false;
     if (long_is_claimed(piece->id)) /* Check this first: the owning entry may be stored at any moment. */
         return SEGMENT_DONE;
-    begin(&block, spot, piece);
+    init_owner_lookup(&block, lookup, piece);
     block.act = find_owner;
-    enum segment_outcome outcome = long_block_look(&block, &spot->dict);
-    *is_gone = outcome == SEGMENT_DONE && block.says == DICT_REFUSED;
-    if (outcome != SEGMENT_DONE || *is_gone || block.end_ms == 0 || block.end_ms > block.spot.now_us / 1000)
+    enum segment_outcome outcome = long_block_read(&block, &lookup->dict);
+    *is_garbage = outcome == SEGMENT_DONE && block.status == DICT_REFUSED;
+    if (outcome != SEGMENT_DONE || *is_garbage || block.end_ms == 0 || block.end_ms > block.lookup.now_us / 1000)
         return outcome;
-    outcome = drop(spot, piece);
-    *is_gone = outcome == SEGMENT_DONE;
+    outcome = remove_owner(lookup, piece);
+    *is_garbage = outcome == SEGMENT_DONE;
     return outcome;
 }
 
@@ -72,32 +72,32 @@ static int compare_ids(const void *a, const void *b)
     return one < other ? -1 : one > other;
 }
 
-enum segment_outcome long_garbage_find(const struct dict_lookup *spot, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *gone)
+enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *gone)
 {
-    const struct executor *with = spot->with;
-    uint64_t offset = spot->at->offset + dict_block_at(&spot->dict, block);
+    const struct executor *with = lookup->with;
+    uint64_t offset = lookup->at->offset + dict_block_at(&lookup->dict, block);
     enum segment_outcome outcome = segment_read(with->node->segment, offset, DICT_BLOCK_BYTES, copy, with->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    struct values values = {.count = 0};
-    if (dict_each_piece(copy, note_value, &values) != DICT_DONE) {
-        dict_lookup_damaged(with, offset, spot->err);
+    struct piece_set values = {.count = 0};
+    if (dict_each_piece(copy, add_value, &values) != DICT_DONE) {
+        dict_lookup_set_damaged(with, offset, lookup->err);
         return SEGMENT_UNDONE;
     }
     for (uint32_t i = 0; i < values.count && outcome == SEGMENT_DONE; i++) {
-        bool is_gone;
-        outcome = look_for_owner(spot, &values.piece[i], &is_gone);
-        if (is_gone)
+        bool is_garbage;
+        outcome = check_garbage(lookup, &values.piece[i], &is_garbage);
+        if (is_garbage)
             gone->id[gone->count++] = values.piece[i].id;
     }
     qsort(gone->id, gone->count, sizeof *gone->id, compare_ids);
     return outcome;
 }
 
-enum segment_outcome long_garbage_drop(const struct dict_lookup *spot, const struct dict_piece *needed, uint32_t count)
+enum segment_outcome long_garbage_drop(const struct dict_lookup *lookup, const struct dict_piece *needed, uint32_t count)
 {
     enum segment_outcome outcome = SEGMENT_DONE;
     for (uint32_t i = 0; i < count && outcome == SEGMENT_DONE; i++)
-        outcome = drop(spot, &needed[i]);
+        outcome = remove_owner(lookup, &needed[i]);
     return outcome;
 }

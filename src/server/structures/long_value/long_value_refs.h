@@ -8,7 +8,7 @@
 #include "core/structures/dict.h"
 
 struct long_refs {
-    bool is_for_worker;      /* Out: the step did nothing, because only a worker may handle long values. */
+    bool needs_worker;      /* Out: the step did nothing, because only a worker may handle long values. */
     struct dict_long known;  /* The long value loaded into `bytes` for the result. Its id is 0 if there is none. */
     const uint8_t *bytes;
     struct dict_long wanted; /* Out: the step did nothing, because this value must be loaded first. Id 0 if none. */
@@ -18,7 +18,7 @@ struct long_refs {
 };
 
 /** Returns the reference at the end of a stored long value. */
-static inline struct dict_long long_value_of(const struct dict_value *value)
+static inline struct dict_long long_value_ref(const struct dict_value *value)
 {
     struct dict_long named;
     memcpy(&named, value->data + value->bytes - sizeof named, sizeof named);
@@ -27,20 +27,20 @@ static inline struct dict_long long_value_of(const struct dict_value *value)
 
 /** Records the long values of a step. `value` is the value that the step returns, or NULL; a reference is replaced by the loaded value. Returns false if the
  *  step cannot proceed yet. */
-static inline bool long_refs_note(struct long_refs *meeting, bool may_sleep, uint64_t owner, struct dict_value *value, const struct dict_long *gone)
+static inline bool long_refs_record(struct long_refs *refs, bool may_sleep, uint64_t owner, struct dict_value *value, const struct dict_long *gone)
 {
     bool is_long = value && dict_is_long(value);
-    meeting->gone = *gone;
-    meeting->owner = owner;
-    meeting->is_for_worker = !may_sleep && (is_long || gone->id);
-    if (meeting->is_for_worker || !is_long)
-        return !meeting->is_for_worker;
-    const struct dict_long named = long_value_of(value);
-    if (named.id == 0 || named.id != meeting->known.id) {
-        meeting->wanted = named;
+    refs->gone = *gone;
+    refs->owner = owner;
+    refs->needs_worker = !may_sleep && (is_long || gone->id);
+    if (refs->needs_worker || !is_long)
+        return !refs->needs_worker;
+    const struct dict_long named = long_value_ref(value);
+    if (named.id == 0 || named.id != refs->known.id) {
+        refs->wanted = named;
         return false;
     }
-    *value = (struct dict_value){(enum dict_type)(value->type & ~DICT_LONG), named.bytes, meeting->bytes};
+    *value = (struct dict_value){(enum dict_type)(value->type & ~DICT_LONG), named.bytes, refs->bytes};
     return true;
 }
 

@@ -7,16 +7,16 @@
 #include "server/structures/long_value/long_value.h"
 #include "server/structures/long_value/long_value_claims.h"
 
-enum segment_outcome long_reply_room(struct reply *reply, uint64_t bytes, struct err *err)
+enum segment_outcome long_reply_reserve(struct reply *reply, uint64_t bytes, struct err *err)
 {
     if ((uint64_t)(reply->limit - reply->at) >= bytes)
         return SEGMENT_DONE;
     if (!reply->grow)
         return SEGMENT_BUSY;
-    const char *why = reply->grow(reply, bytes);
-    if (!why)
+    const char *reason = reply->grow(reply, bytes);
+    if (!reason)
         return SEGMENT_DONE;
-    (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, "%s", why);
+    (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, "%s", reason);
     return SEGMENT_UNDONE;
 }
 
@@ -31,13 +31,13 @@ static enum segment_outcome fail_memory(struct err *err)
 /** Loads the long value that a step returns, and enlarges the answer and the reply for it. */
 static enum segment_outcome prepare_answer(const struct executor *with, struct reply *reply, struct step_txn *txn, struct step *step, struct err *err)
 {
-    struct long_refs *meeting = &step->refs;
-    const struct dict_long wanted = meeting->wanted;
+    struct long_refs *refs = &step->refs;
+    const struct dict_long wanted = refs->wanted;
     struct dict dict;
-    bool is_whole;
+    bool is_complete;
     if (long_value_check(with->node, &wanted, err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    uint32_t more = wanted.bytes - (meeting->known.id ? meeting->known.bytes : 0); /* Wraps around if the new value is shorter. */
+    uint32_t more = wanted.bytes - (refs->known.id ? refs->known.bytes : 0); /* Wraps around if the new value is shorter. */
     step->answer_bytes += more;
     txn->answer_bytes += more;
     if (txn->answer_bytes > with->node->max_message) {
@@ -47,29 +47,29 @@ static enum segment_outcome prepare_answer(const struct executor *with, struct r
     }
     uint8_t *bytes = arena_alloc(with->arena, wanted.bytes);
     txn->answer = arena_alloc(with->arena, txn->answer_bytes);
-    meeting->known = wanted;
-    meeting->bytes = bytes;
+    refs->known = wanted;
+    refs->bytes = bytes;
     if (!bytes || !txn->answer)
         return fail_memory(err);
-    enum segment_outcome outcome = long_reply_room(reply, REPLY_SMALL_BYTES + (uint64_t)txn->answer_bytes, err);
+    enum segment_outcome outcome = long_reply_reserve(reply, REPLY_SMALL_BYTES + (uint64_t)txn->answer_bytes, err);
     if (outcome == SEGMENT_DONE)
-        outcome = dictionary_read(with, &step->at, &dict, err);
+        outcome = dictionary_read_header(with, &step->at, &dict, err);
     if (outcome == SEGMENT_DONE)
-        outcome = long_value_read(with, &step->at, &dict, meeting->owner, &wanted, bytes, &is_whole, err);
-    if (outcome != SEGMENT_DONE || is_whole)
+        outcome = long_value_read(with, &step->at, &dict, refs->owner, &wanted, bytes, &is_complete, err);
+    if (outcome != SEGMENT_DONE || is_complete)
         return outcome;
-    if (meeting->missing == wanted.id) {
+    if (refs->missing == wanted.id) {
         long_value_set_missing(err);
         return SEGMENT_UNDONE;
     }
-    meeting->missing = wanted.id; /* The entry has probably changed. A second miss for this id is damage. */
-    meeting->known.id = 0;
+    refs->missing = wanted.id; /* The entry has probably changed. A second miss for this id is damage. */
+    refs->known.id = 0;
     step->answer_bytes -= wanted.bytes;
     txn->answer_bytes -= wanted.bytes;
     return outcome;
 }
 
-static enum segment_outcome do_once(const struct executor *with, struct step_txn *txn, struct err *err)
+static enum segment_outcome execute_once(const struct executor *with, struct step_txn *txn, struct err *err)
 {
     if (!step_txn_is_single(txn))
         return multi_step_execute(with, txn, err);
@@ -77,23 +77,23 @@ static enum segment_outcome do_once(const struct executor *with, struct step_txn
 }
 
 /** Executes the transaction, repeating it until all long values that it returns are loaded. */
-static enum segment_outcome do_steps(const struct executor *with, struct reply *reply, struct step_txn *txn, struct err *err)
+static enum segment_outcome execute_and_load(const struct executor *with, struct reply *reply, struct step_txn *txn, struct err *err)
 {
     for (;;) {
-        enum segment_outcome outcome = do_once(with, txn, err);
-        struct step *wants = NULL;
+        enum segment_outcome outcome = execute_once(with, txn, err);
+        struct step *pending = NULL;
         if (outcome != SEGMENT_UNDONE || err->code != MCOMP_OK)
             return outcome;
-        for (uint32_t i = 0; i < txn->step_count && !wants; i++) {
-            struct long_refs *meeting = &txn->steps[i].refs;
-            if (meeting->is_for_worker)
+        for (uint32_t i = 0; i < txn->step_count && !pending; i++) {
+            struct long_refs *refs = &txn->steps[i].refs;
+            if (refs->needs_worker)
                 return SEGMENT_BUSY;
-            wants = meeting->wanted.id ? &txn->steps[i] : NULL;
+            pending = refs->wanted.id ? &txn->steps[i] : NULL;
         }
-        if (!wants)
+        if (!pending)
             return outcome;
-        outcome = prepare_answer(with, reply, txn, wants, err);
-        wants->refs.wanted.id = 0;
+        outcome = prepare_answer(with, reply, txn, pending, err);
+        pending->refs.wanted.id = 0;
         if (outcome != SEGMENT_DONE)
             return outcome;
     }
@@ -118,12 +118,12 @@ static enum segment_outcome choose_owner(const struct executor *with, struct ste
     uint8_t key[JOBS_KEY_BYTES];
     struct dict dict;
     uint64_t last;
-    enum segment_outcome outcome = dictionary_read(with, at, &dict, err);
+    enum segment_outcome outcome = dictionary_read_header(with, at, &dict, err);
     if (outcome != SEGMENT_DONE || !step->job.kind) {
         *owner = outcome == SEGMENT_DONE ? dict_hash(&dict, step->dict.key, step->dict.key_bytes) : 0;
         return outcome;
     }
-    outcome = segment_add(with->node->segment, with->writer, job_queue_place(at) + offsetof(struct jobs_head, last), 1, &last, with->may_sleep);
+    outcome = segment_add(with->node->segment, with->writer, job_queue_header_offset(at) + offsetof(struct jobs_header, last), 1, &last, with->may_sleep);
     step->job.number = last + 1;
     jobs_key(step->job.number, key);
     *owner = dict_hash(&dict, key, sizeof key);
@@ -131,7 +131,7 @@ static enum segment_outcome choose_owner(const struct executor *with, struct ste
 }
 
 /** Stores the pieces of the step's value, and replaces the value with a reference to them. */
-static enum segment_outcome begin_value(const struct executor *with, struct step *step, uint64_t id, struct long_value *stored, struct err *err)
+static enum segment_outcome store_pieces(const struct executor *with, struct step *step, uint64_t id, struct long_value *stored, struct err *err)
 {
     struct dict_value *value = value_of(step);
     uint64_t owner;
@@ -148,7 +148,7 @@ static enum segment_outcome begin_value(const struct executor *with, struct step
 }
 
 /** Returns true if this very call gave the transaction the expected outcome. */
-static bool is_now(enum txn_says says, const struct step_txn *txn, enum segment_outcome outcome)
+static bool has_new_outcome(enum txn_says says, const struct step_txn *txn, enum segment_outcome outcome)
 {
     return outcome == SEGMENT_DONE && txn->said.fresh && txn->said.answer.says == says;
 }
@@ -157,49 +157,49 @@ static bool is_now(enum txn_says says, const struct step_txn *txn, enum segment_
  *  their blocks. So do the pieces of values that a prepared transaction replaces. */
 static bool is_stored(const struct step_txn *txn, enum segment_outcome outcome)
 {
-    return is_now(TXN_COMMITTED, txn, outcome) || is_now(TXN_PREPARED, txn, outcome);
+    return has_new_outcome(TXN_COMMITTED, txn, outcome) || has_new_outcome(TXN_PREPARED, txn, outcome);
 }
 
 _Static_assert(MULTI_STEP_MAX <= LONG_CLAIM_IDS, "each step may have a long value");
 
-static enum segment_outcome do_with_long_values(const struct executor *with, struct reply *reply, struct step_txn *txn, struct err *err)
+static enum segment_outcome execute_with_pieces(const struct executor *with, struct reply *reply, struct step_txn *txn, struct err *err)
 {
     enum segment_outcome outcome = SEGMENT_DONE;
     struct long_value *stored = arena_alloc(with->arena, txn->step_count * sizeof *stored);
     if (!stored)
         return fail_memory(err);
-    struct long_claim claim = long_claim_begin();
+    struct long_claim claim = long_claim_acquire();
     uint32_t begun = 0;
     for (; begun < txn->step_count && outcome == SEGMENT_DONE; begun++) {
         stored[begun].named.id = 0;
         if (is_long(&txn->steps[begun]))
-            outcome = begin_value(with, &txn->steps[begun], long_claim_id(&claim, begun), &stored[begun], err);
+            outcome = store_pieces(with, &txn->steps[begun], long_claim_id(&claim, begun), &stored[begun], err);
     }
     if (outcome == SEGMENT_DONE)
-        outcome = do_steps(with, reply, txn, err);
+        outcome = execute_and_load(with, reply, txn, err);
     for (uint32_t i = 0; i < begun && !is_stored(txn, outcome); i++)
         if (stored[i].named.id)
             long_value_remove(with, &txn->steps[i].at, stored[i].owner, &stored[i].named);
-    long_claim_end(&claim);
+    long_claim_release(&claim);
     return outcome;
 }
 
-enum segment_outcome long_steps_do(const struct executor *with, struct reply *reply, struct step_txn *txn, struct err *err)
+enum segment_outcome long_steps_execute(const struct executor *with, struct reply *reply, struct step_txn *txn, struct err *err)
 {
     bool has_long = false;
     for (uint32_t i = 0; i < txn->step_count; i++) {
-        struct long_refs *meeting = &txn->steps[i].refs;
-        meeting->is_for_worker = false;
-        meeting->known.id = meeting->wanted.id = meeting->gone.id = meeting->missing = 0;
+        struct long_refs *refs = &txn->steps[i].refs;
+        refs->needs_worker = false;
+        refs->known.id = refs->wanted.id = refs->gone.id = refs->missing = 0;
         has_long |= is_long(&txn->steps[i]);
     }
     if (has_long && !with->may_sleep)
         return SEGMENT_BUSY;
-    enum segment_outcome outcome = has_long ? do_with_long_values(with, reply, txn, err) : do_steps(with, reply, txn, err);
+    enum segment_outcome outcome = has_long ? execute_with_pieces(with, reply, txn, err) : execute_and_load(with, reply, txn, err);
     for (uint32_t i = 0; i < txn->step_count; i++) {
-        const struct long_refs *meeting = &txn->steps[i].refs;
-        if (meeting->gone.id && is_now(TXN_COMMITTED, txn, outcome))
-            long_value_remove(with, &txn->steps[i].at, meeting->owner, &meeting->gone);
+        const struct long_refs *refs = &txn->steps[i].refs;
+        if (refs->gone.id && has_new_outcome(TXN_COMMITTED, txn, outcome))
+            long_value_remove(with, &txn->steps[i].at, refs->owner, &refs->gone);
     }
     return outcome;
 }

@@ -26,7 +26,7 @@ static inline bool event_log_reload(struct event_log *log)
 static inline void event_log_open(struct event_log *log, uint64_t length, uint64_t room)
 {
     *log = (struct event_log){.bytes = calloc(1, room), .length = length, .room = room};
-    MC_ASSERT(log->bytes && dict_make_log_head(log->bytes, length, 0, 7) && event_log_reload(log));
+    MC_ASSERT(log->bytes && dict_init_log_header(log->bytes, length, 0, 7) && event_log_reload(log));
 }
 
 static inline uint8_t *event_log_block(const struct event_log *log, uint32_t block)
@@ -35,11 +35,11 @@ static inline uint8_t *event_log_block(const struct event_log *log, uint32_t blo
     return log->bytes + dict_block_at(&log->dict, block);
 }
 
-static inline enum dict_says event_log_turn(struct event_log *log)
+static inline enum dict_status event_log_next_block(struct event_log *log)
 {
     struct events_block closed, opened;
     const struct events_ring ring = events_next_block(&log->dict);
-    enum dict_says says = events_go_on(event_log_block(log, log->dict.current), &closed, &opened);
+    enum dict_status says = events_advance(event_log_block(log, log->dict.current), &closed, &opened);
     if (says != DICT_DONE)
         return says;
     memcpy(event_log_block(log, log->dict.current), &closed, sizeof closed);
@@ -50,13 +50,13 @@ static inline enum dict_says event_log_turn(struct event_log *log)
 }
 
 /** Appends a value. Returns DICT_REFUSED or DICT_DAMAGED if the log is damaged. */
-static inline enum dict_says event_log_append(struct event_log *log, const struct dict_value *value, uint64_t now_ms)
+static inline enum dict_status event_log_append(struct event_log *log, const struct dict_value *value, uint64_t now_ms)
 {
     struct events_change change;
     uint8_t *block = event_log_block(log, log->dict.current);
-    enum dict_says says = events_append(block, value, now_ms, &change);
-    if (says == DICT_NO_ROOM) {
-        says = event_log_turn(log);
+    enum dict_status says = events_append(block, value, now_ms, &change);
+    if (says == DICT_NO_SPACE) {
+        says = event_log_next_block(log);
         return says == DICT_DONE ? event_log_append(log, value, now_ms) : says;
     }
     for (uint32_t i = 0; says == DICT_DONE && i < EVENTS_STORES; i++) {

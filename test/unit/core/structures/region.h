@@ -15,14 +15,14 @@ struct region {
     uint8_t *bytes; /* Owned. */
     uint64_t length;
     struct dict dict;
-    struct dict_room *room;     /* Owned. */
+    struct dict_compaction *room;     /* Owned. */
     struct dict_change change;  /* Changes of the last step. */
     struct dict_answer answer;
     uint8_t value[DICT_STORED_BYTES_MAX]; /* Copy of the value in the last result. */
     uint32_t rooms;             /* How often space was freed. */
-    const uint64_t *gone;       /* Unreferenced long values, as in struct dict_full. */
+    const uint64_t *gone;       /* Unreferenced long values, as in struct dict_full_block. */
     uint32_t gone_count;
-    bool (*is_held)(uint64_t id); /* As in struct dict_full. */
+    bool (*is_held)(uint64_t id); /* As in struct dict_full_block. */
     struct dict_reads *reads;   /* Owned. NULL if reads are not tracked. */
 };
 
@@ -35,12 +35,12 @@ static inline void region_reload(struct region *region)
 static inline void region_open(struct region *region, uint64_t length, bool cache)
 {
     *region = (struct region){.bytes = calloc(1, length), .length = length, .room = malloc(sizeof *region->room)};
-    MC_ASSERT(region->bytes && region->room && dict_make_head(region->bytes, length, 0, UINT64_C(0x0123456789abcdef), &(struct dict_options){cache, 1}));
+    MC_ASSERT(region->bytes && region->room && dict_init_header(region->bytes, length, 0, UINT64_C(0x0123456789abcdef), &(struct dict_options){cache, 1}));
     region_reload(region);
 }
 
 /** Starts to track reads, as nodes do for caches. */
-static inline void region_note_reads(struct region *region)
+static inline void region_track_reads(struct region *region)
 {
     region->reads = calloc(region->dict.blocks, sizeof *region->reads);
     MC_ASSERT(region->reads);
@@ -66,7 +66,7 @@ static inline uint8_t *region_block(const struct region *region, uint32_t block)
     return region->bytes + dict_block_at(&region->dict, block);
 }
 
-static inline bool region_look(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
+static inline bool region_read_header(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
 {
     memcpy(head, region_block(arg, block), DICT_BLOCK_HEAD_BYTES);
     return true;
@@ -81,15 +81,15 @@ static inline uint64_t region_hash(const struct region *region, const struct dic
     return dict_piece_hash(&region->dict, &piece);
 }
 
-static inline enum dict_says region_make_room(struct region *region, uint32_t from, const struct dict_step *step, uint64_t now_us)
+static inline enum dict_status region_free_space(struct region *region, uint32_t from, const struct dict_step *step, uint64_t now_us)
 {
     struct dict *dict = &region->dict;
-    struct dict_room *room = region->room;
-    uint32_t to = dict_other_block(dict, from, step->hash, region_look, region);
-    const struct dict_full full = {from, region_block(region, from), to, to == DICT_NO_BLOCK ? NULL : region_block(region, to),
+    struct dict_compaction *room = region->room;
+    uint32_t to = dict_choose_target_block(dict, from, step->hash, region_read_header, region);
+    const struct dict_full_block full = {from, region_block(region, from), to, to == DICT_NO_BLOCK ? NULL : region_block(region, to),
                                    region->bytes + DICT_TABLE_AT, dict_step_bytes(step), NULL, 0, region->gone, region->gone_count,
                                    region->reads ? &region->reads[from] : NULL, region->is_held};
-    enum dict_says says = dict_make_room(dict, &full, now_us / 1000, room);
+    enum dict_status says = dict_free_space(dict, &full, now_us / 1000, room);
     if (says != DICT_DONE || room->needed_count > 0)
         return says == DICT_DONE ? DICT_REFUSED : says;
     region->rooms++;
@@ -107,11 +107,11 @@ static inline enum dict_says region_make_room(struct region *region, uint32_t fr
 }
 
 /** Executes a step, freeing space if necessary. Refuses it with DICT_FULL if no space can be freed. */
-static inline enum dict_says region_do(struct region *region, struct dict_step *step, uint64_t now_us)
+static inline enum dict_status region_do(struct region *region, struct dict_step *step, uint64_t now_us)
 {
-    enum dict_says says = DICT_NO_ROOM;
+    enum dict_status says = DICT_NO_SPACE;
     step->hash = region_hash(region, step);
-    for (uint32_t i = 0; i < ROOM_ATTEMPTS && says == DICT_NO_ROOM; i++) {
+    for (uint32_t i = 0; i < ROOM_ATTEMPTS && says == DICT_NO_SPACE; i++) {
         uint32_t number = region_find(region, step->hash);
         if (number >= region->dict.used)
             return DICT_DAMAGED;
@@ -124,29 +124,29 @@ static inline enum dict_says region_do(struct region *region, struct dict_step *
             MC_ASSERT(store->at <= DICT_BLOCK_BYTES && store->bytes <= DICT_BLOCK_BYTES - store->at);
             memcpy(block + store->at, store->data, store->bytes);
         }
-        if (says == DICT_NO_ROOM) {
-            enum dict_says made = region_make_room(region, number, step, now_us);
+        if (says == DICT_NO_SPACE) {
+            enum dict_status made = region_free_space(region, number, step, now_us);
             if (made == DICT_DAMAGED)
                 return made;
             if (made != DICT_DONE)
                 break;
         }
     }
-    if (says != DICT_NO_ROOM)
+    if (says != DICT_NO_SPACE)
         return says;
     region->change.refusal = DICT_FULL;
     return DICT_REFUSED;
 }
 
-static inline enum dict_says region_get(const struct region *region, const void *key, uint32_t key_bytes, uint64_t now_us, struct dict_entry *entry)
+static inline enum dict_status region_get(const struct region *region, const void *key, uint32_t key_bytes, uint64_t now_us, struct dict_entry *entry)
 {
     uint64_t hash = dict_hash(&region->dict, key, key_bytes);
     uint32_t block = region_find(region, hash);
     if (block >= region->dict.used)
         return DICT_DAMAGED;
-    enum dict_says says = dict_get(region_block(region, block), hash, key, key_bytes, now_us / 1000, entry);
+    enum dict_status says = dict_get(region_block(region, block), hash, key, key_bytes, now_us / 1000, entry);
     if (says == DICT_DONE && region->reads)
-        dict_note_read(&region->reads[block], region_block(region, block), entry->key);
+        dict_reads_mark(&region->reads[block], region_block(region, block), entry->key);
     return says;
 }
 

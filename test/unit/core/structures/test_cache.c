@@ -43,10 +43,10 @@ static uint32_t count(const struct region *region, uint32_t from, uint32_t to)
 static void open_cache(struct region *region)
 {
     region_open(region, REGION_BYTES, true);
-    region_note_reads(region);
+    region_track_reads(region);
 }
 
-static void test_keeps_what_is_read(void **state)
+static void test_keeps_entries_that_are_read(void **state)
 {
     (void)state;
     struct region region;
@@ -62,7 +62,7 @@ static void test_keeps_what_is_read(void **state)
 }
 
 /** Entries that were read long ago are evicted in favor of those that are read now. */
-static void test_forgets_what_was_read(void **state)
+static void test_evicts_entries_read_long_ago(void **state)
 {
     (void)state;
     struct region region;
@@ -92,7 +92,7 @@ static void test_drops_the_oldest_if_none_is_read(void **state)
 }
 
 /** Overwriting an entry resets its age. */
-static void test_keeps_what_is_put_again(void **state)
+static void test_keeps_overwritten_entries(void **state)
 {
     (void)state;
     struct region region;
@@ -112,19 +112,19 @@ static void test_keeps_what_is_put_again(void **state)
 
 static uint64_t random_state;
 
-static double any(void)
+static double random_fraction(void)
 {
     random_state = random_state * 6364136223846793005u + 1442695040888963407u;
     return (double)(random_state >> 11) / (double)(UINT64_C(1) << 53);
 }
 
 /** Simulates clients that read keys with a Zipf distribution and put the missing ones. Returns the hit ratio. */
-static double play(struct region *region, double scans)
+static double simulate(struct region *region, double scans)
 {
     uint32_t hits = 0, scanned = KEYS;
     random_state = 1;
     for (uint32_t i = 0; i < READS; i++) {
-        uint32_t key = any() < scans ? scanned++ : (uint32_t)pow(KEYS, any());
+        uint32_t key = random_fraction() < scans ? scanned++ : (uint32_t)pow(KEYS, random_fraction());
         bool found = get(region, key);
         hits += found;
         if (!found)
@@ -137,10 +137,10 @@ static void check_ratios(double scans, double gain)
 {
     struct region region;
     region_open(&region, REGION_BYTES, true);
-    double oldest_dropped = play(&region, scans);
+    double oldest_dropped = simulate(&region, scans);
     region_close(&region);
     open_cache(&region);
-    double with_reads = play(&region, scans);
+    double with_reads = simulate(&region, scans);
     region_close(&region);
     if (with_reads < oldest_dropped + gain)
         fail_msg("%.3f are found, and %.3f if only the age counts", with_reads, oldest_dropped);
@@ -155,8 +155,8 @@ static void test_hit_ratio(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_keeps_what_is_read), cmocka_unit_test(test_forgets_what_was_read),
-                                       cmocka_unit_test(test_drops_the_oldest_if_none_is_read), cmocka_unit_test(test_keeps_what_is_put_again),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_keeps_entries_that_are_read), cmocka_unit_test(test_evicts_entries_read_long_ago),
+                                       cmocka_unit_test(test_drops_the_oldest_if_none_is_read), cmocka_unit_test(test_keeps_overwritten_entries),
                                        cmocka_unit_test(test_hit_ratio)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

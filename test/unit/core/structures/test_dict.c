@@ -43,7 +43,7 @@ static struct dict_step put_of(const char *key, const char *text)
     return step;
 }
 
-static enum dict_says put(const char *key, const char *text, uint64_t expire_ms, uint64_t now_us)
+static enum dict_status put(const char *key, const char *text, uint64_t expire_ms, uint64_t now_us)
 {
     struct dict_step step = put_of(key, text);
     step.expire_ms = expire_ms;
@@ -133,7 +133,7 @@ static void test_version_after_removal(void **state)
     assert_true(region.answer.version > version);
 }
 
-static void test_end(void **state)
+static void test_expiry(void **state)
 {
     (void)state;
     assert_int_equal(put("ana", "1", 1000, NOW_US), DICT_DONE);
@@ -211,7 +211,7 @@ static void test_allow_in_a_full_cache(void **state)
 }
 
 /** A grown region holds more entries, and clients that use the old length are told to look it up again. */
-static void test_longer_region(void **state)
+static void test_grown_region(void **state)
 {
     static const char text[1001] = {[0 ... 999] = 'x'};
     char key[16];
@@ -238,7 +238,7 @@ static void test_longer_region(void **state)
 }
 
 /** A chain with a cycle is reported as damage, and does not loop forever. */
-static void test_circle(void **state)
+static void test_chain_with_a_cycle(void **state)
 {
     struct dict_entry entry;
     (void)state;
@@ -253,7 +253,7 @@ static void test_circle(void **state)
     assert_int_equal(put("ana", "2", 0, NOW_US), DICT_DAMAGED);
 }
 
-static void test_heads(void **state)
+static void test_headers(void **state)
 {
     uint8_t head[DICT_HEAD_BYTES] = {0};
     struct dict dict;
@@ -268,9 +268,9 @@ static void test_heads(void **state)
     memcpy(head, region.bytes, sizeof head);
     head[36]++; /* The number of slots. */
     assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_DATA_LOSS);
-    assert_false(dict_make_head(head, 2 * DICT_BLOCK_BYTES, 0, 1, &(struct dict_options){false, 1}));
+    assert_false(dict_init_header(head, 2 * DICT_BLOCK_BYTES, 0, 1, &(struct dict_options){false, 1}));
     /* Blocks are aligned to the segment's stripes, wherever the region starts. */
-    assert_true(dict_make_head(head, SMALL_REGION, 12288, 1, &(struct dict_options){false, DICT_PARTS_MAX}));
+    assert_true(dict_init_header(head, SMALL_REGION, 12288, 1, &(struct dict_options){false, DICT_PARTS_MAX}));
     assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_OK);
     assert_int_equal(dict.parts, DICT_PARTS_MAX);
     assert_int_equal((12288 + dict_block_at(&dict, 0)) % DICT_BLOCK_BYTES, 0);
@@ -280,7 +280,8 @@ int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, open_small, close_small)
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_siphash), TEST(test_conditions), TEST(test_empty_value),
-                                       TEST(test_version_after_removal), TEST(test_end), TEST(test_add),
-                                       TEST(test_allow), TEST(test_allow_in_a_full_cache), TEST(test_longer_region), TEST(test_circle), TEST(test_heads)};
+                                       TEST(test_version_after_removal), TEST(test_expiry), TEST(test_add),
+                                       TEST(test_allow), TEST(test_allow_in_a_full_cache), TEST(test_grown_region), TEST(test_chain_with_a_cycle),
+                                       TEST(test_headers)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

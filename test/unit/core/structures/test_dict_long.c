@@ -36,7 +36,7 @@ static uint64_t id_of(uint64_t number)
     return number * UINT64_C(0x9f3456789abcdef1);
 }
 
-static enum dict_says do_piece(enum dict_step_kind kind, uint64_t id, uint32_t number, uint32_t bytes, uint64_t now_us)
+static enum dict_status execute_piece_step(enum dict_step_kind kind, uint64_t id, uint32_t number, uint32_t bytes, uint64_t now_us)
 {
     uint8_t data[DICT_PIECE_BYTES];
     const struct dict_piece piece = {.id = id, .number = number};
@@ -50,7 +50,7 @@ static bool has_piece(uint64_t id, uint32_t number, uint32_t bytes)
     const struct dict_piece piece = {.id = id, .number = number};
     uint64_t hash = dict_piece_hash(&region.dict, &piece);
     struct dict_value value;
-    enum dict_says says = dict_get_piece(region_block(&region, region_find(&region, hash)), hash, &piece, &value);
+    enum dict_status says = dict_get_piece(region_block(&region, region_find(&region, hash)), hash, &piece, &value);
     if (says == DICT_REFUSED)
         return false;
     assert_int_equal(says, DICT_DONE);
@@ -85,13 +85,13 @@ static void test_pieces_are_spread_evenly(void **state)
 }
 
 /** A key and a piece key with the same bytes are different entries. */
-static void test_a_key_like_that_of_a_piece(void **state)
+static void test_keys_and_piece_keys_are_distinct(void **state)
 {
     const struct dict_piece piece = {.id = 7};
     struct dict_entry entry;
     struct dict_step step = {.kind = DICT_PUT, .key = (const uint8_t *)&piece, .key_bytes = sizeof piece, .value = {DICT_TEXT, 2, (const uint8_t *)"hi"}};
     (void)state;
-    assert_int_equal(do_piece(DICT_PUT, 7, 0, 100, NOW_US), DICT_DONE);
+    assert_int_equal(execute_piece_step(DICT_PUT, 7, 0, 100, NOW_US), DICT_DONE);
     assert_int_equal(region_get(&region, &piece, sizeof piece, NOW_US, &entry), DICT_REFUSED);
     assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
     assert_int_equal(region_get(&region, &piece, sizeof piece, NOW_US, &entry), DICT_DONE);
@@ -106,7 +106,7 @@ static int compare_ids(const void *a, const void *b)
 }
 
 /** Removed values leave their pieces behind. These are discarded when space is needed, and no other piece is lost. */
-static void test_left_pieces_make_room(void **state)
+static void test_unreferenced_pieces_are_discarded(void **state)
 {
     struct rng rng = {1};
     uint32_t bytes[VALUES] = {0};
@@ -123,7 +123,7 @@ static void test_left_pieces_make_room(void **state)
         bytes[which] = 1 + rng_below(&rng, 100000);
         pieces = dict_piece_count(bytes[which]);
         for (uint32_t i = 0; i < pieces; i++)
-            assert_int_equal(do_piece(DICT_PUT, id[which], i, dict_piece_bytes(bytes[which], i), NOW_US + step), DICT_DONE);
+            assert_int_equal(execute_piece_step(DICT_PUT, id[which], i, dict_piece_bytes(bytes[which], i), NOW_US + step), DICT_DONE);
         stored += bytes[which];
         which = rng_below(&rng, VALUES);
         for (uint32_t i = 0; bytes[which] && i < dict_piece_count(bytes[which]); i++)
@@ -141,7 +141,7 @@ static void test_a_cache_drops_no_needed_piece(void **state)
     (void)state;
     region_close(&region);
     region_open(&region, 1u << 20, true);
-    while (do_piece(DICT_PUT, 1, stored, DICT_PIECE_BYTES, NOW_US + stored) == DICT_DONE)
+    while (execute_piece_step(DICT_PUT, 1, stored, DICT_PIECE_BYTES, NOW_US + stored) == DICT_DONE)
         stored++;
     assert_true(stored > 100 && region.room->needed_count > 0);
     assert_int_equal(region.room->needed[0].id, 1);
@@ -155,7 +155,7 @@ static bool is_two(uint64_t id)
 }
 
 /** A cache keeps the pieces of a value that is being stored, or the value could evict its own pieces. */
-static void test_a_cache_drops_no_piece_that_is_held(void **state)
+static void test_a_cache_keeps_claimed_pieces(void **state)
 {
     uint32_t stored = 0;
     (void)state;
@@ -163,15 +163,15 @@ static void test_a_cache_drops_no_piece_that_is_held(void **state)
     region_open(&region, 1u << 20, true);
     region.is_held = is_two;
     for (uint32_t i = 0; i < 50; i++)
-        assert_int_equal(do_piece(DICT_PUT, 2, i, DICT_PIECE_BYTES, NOW_US + i), DICT_DONE);
-    while (do_piece(DICT_PUT, 1, stored, DICT_PIECE_BYTES, NOW_US + 50 + stored) == DICT_DONE)
+        assert_int_equal(execute_piece_step(DICT_PUT, 2, i, DICT_PIECE_BYTES, NOW_US + i), DICT_DONE);
+    while (execute_piece_step(DICT_PUT, 1, stored, DICT_PIECE_BYTES, NOW_US + 50 + stored) == DICT_DONE)
         stored++;
     assert_true(stored > 50 && region.room->needed_count > 0);
     for (uint32_t i = 0; i < region.room->needed_count; i++)
         assert_int_equal(region.room->needed[i].id, 1);
 }
 
-static void test_the_entry_of_a_value(void **state)
+static void test_owning_entry(void **state)
 {
     const struct dict_long named = {.id = 5, .bytes = 5000};
     uint8_t key[] = "ana";
@@ -200,11 +200,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_pieces_are_spread_evenly, open_region, close_region),
-        cmocka_unit_test_setup_teardown(test_a_key_like_that_of_a_piece, open_region, close_region),
-        cmocka_unit_test_setup_teardown(test_left_pieces_make_room, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_keys_and_piece_keys_are_distinct, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_unreferenced_pieces_are_discarded, open_region, close_region),
         cmocka_unit_test_setup_teardown(test_a_cache_drops_no_needed_piece, open_region, close_region),
-        cmocka_unit_test_setup_teardown(test_a_cache_drops_no_piece_that_is_held, open_region, close_region),
-        cmocka_unit_test_setup_teardown(test_the_entry_of_a_value, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_a_cache_keeps_claimed_pieces, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_owning_entry, open_region, close_region),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

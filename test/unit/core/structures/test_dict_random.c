@@ -23,7 +23,7 @@ struct value {
     uint64_t version; /* Latest version, kept even after removal. */
 };
 
-struct play {
+struct model {
     struct region region;
     struct rng rng;
     struct value value[KEYS];
@@ -49,9 +49,9 @@ static uint32_t make_key(uint32_t number, uint8_t key[DICT_KEY_BYTES_MAX])
     return bytes;
 }
 
-static bool is_there(const struct play *play, const struct value *value)
+static bool is_live(const struct model *model, const struct value *value)
 {
-    return value->there && (!value->end_ms || value->end_ms > play->now_us / 1000);
+    return value->there && (!value->end_ms || value->end_ms > model->now_us / 1000);
 }
 
 static bool is_same(const struct value *value, const struct dict_value *found)
@@ -66,32 +66,32 @@ static bool is_same(const struct value *value, const struct dict_value *found)
     return true;
 }
 
-static void look(struct play *play, uint64_t seed, uint32_t number)
+static void check_key(struct model *model, uint64_t seed, uint32_t number)
 {
     uint8_t key[DICT_KEY_BYTES_MAX];
-    struct value *value = &play->value[number];
+    struct value *value = &model->value[number];
     struct dict_entry entry;
-    enum dict_says says = region_get(&play->region, key, make_key(number, key), play->now_us, &entry);
+    enum dict_status says = region_get(&model->region, key, make_key(number, key), model->now_us, &entry);
     CHECK(says == DICT_DONE || says == DICT_REFUSED);
-    if (says == DICT_REFUSED && play->cache && play->region.rooms > 0)
+    if (says == DICT_REFUSED && model->cache && model->region.rooms > 0)
         value->there = false;
-    CHECK((says == DICT_DONE) == is_there(play, value));
+    CHECK((says == DICT_DONE) == is_live(model, value));
     CHECK(says != DICT_DONE || (is_same(value, &entry.value) && entry.version == value->version && entry.end_ms == value->end_ms));
 }
 
-static void change(struct play *play, uint64_t seed, uint32_t number, uint32_t long_values)
+static void change(struct model *model, uint64_t seed, uint32_t number, uint32_t long_values)
 {
     static uint8_t data[DICT_VALUE_BYTES_MAX];
     uint8_t key[DICT_KEY_BYTES_MAX];
-    struct rng *rng = &play->rng;
-    struct value *value = &play->value[number];
+    struct rng *rng = &model->rng;
+    struct value *value = &model->value[number];
     int64_t delta = (int64_t)rng_below(rng, 1000) - 500;
-    look(play, seed, number); /* Lets the model learn whether the cache has evicted the key. */
-    bool there = is_there(play, value);
+    check_key(model, seed, number); /* Lets the model learn whether the cache has evicted the key. */
+    bool there = is_live(model, value);
     struct dict_step step = {.kind = DICT_PUT + rng_below(rng, 3), .key = key, .key_bytes = make_key(number, key)};
     step.expire_ms = rng_chance(rng, 200) ? 1 + rng_below(rng, 5000) : 0;
     struct value next = {.there = true, .type = DICT_DATA, .bytes = rng_below(rng, rng_chance(rng, long_values) ? DICT_VALUE_BYTES_MAX + 1 : 200),
-                         .fill = (uint8_t)rng_next(rng), .end_ms = step.expire_ms ? play->now_us / 1000 + step.expire_ms : 0};
+                         .fill = (uint8_t)rng_next(rng), .end_ms = step.expire_ms ? model->now_us / 1000 + step.expire_ms : 0};
     if (step.kind == DICT_PUT) {
         memset(data, next.fill, next.bytes);
         step.value = (struct dict_value){DICT_DATA, next.bytes, data};
@@ -101,28 +101,28 @@ static void change(struct play *play, uint64_t seed, uint32_t number, uint32_t l
     } else {
         next = (struct value){0};
     }
-    uint32_t rooms = play->region.rooms;
-    enum dict_says says = region_do(&play->region, &step, play->now_us);
+    uint32_t rooms = model->region.rooms;
+    enum dict_status says = region_do(&model->region, &step, model->now_us);
     if (says == DICT_REFUSED) {
-        enum dict_refusal refusal = play->region.change.refusal;
-        CHECK(refusal == DICT_FULL ? !play->cache : refusal == DICT_TYPE && step.kind == DICT_ADD && there && value->type != DICT_INTEGER);
-        play->refused += refusal == DICT_FULL;
+        enum dict_refusal refusal = model->region.change.refusal;
+        CHECK(refusal == DICT_FULL ? !model->cache : refusal == DICT_TYPE && step.kind == DICT_ADD && there && value->type != DICT_INTEGER);
+        model->refused += refusal == DICT_FULL;
         return;
     }
-    there &= !(play->cache && play->region.rooms > rooms && !play->region.answer.found); /* The cache has just evicted it. */
-    CHECK(says == DICT_DONE && play->region.answer.found == there);
+    there &= !(model->cache && model->region.rooms > rooms && !model->region.answer.found); /* The cache has just evicted it. */
+    CHECK(says == DICT_DONE && model->region.answer.found == there);
     if (step.kind == DICT_ADD && there) {
         next.number += value->number;
         next.end_ms = value->end_ms;
     }
-    next.version = next.there ? play->region.answer.version : value->version;
+    next.version = next.there ? model->region.answer.version : value->version;
     CHECK(!next.there || next.version > value->version);
-    CHECK(step.kind != DICT_ADD || memcmp(play->region.value, &next.number, sizeof next.number) == 0);
+    CHECK(step.kind != DICT_ADD || memcmp(model->region.value, &next.number, sizeof next.number) == 0);
     *value = next;
 }
 
-struct counting {
-    struct play *play;
+struct counter {
+    struct model *model;
     uint64_t seed;
     uint32_t block, entries;
     uint64_t bytes;
@@ -130,50 +130,50 @@ struct counting {
 
 static void count(void *arg, uint64_t hash, const struct dict_entry *entry)
 {
-    struct counting *counting = arg;
-    uint64_t seed = counting->seed;
+    struct counter *counter = arg;
+    uint64_t seed = counter->seed;
     uint32_t number;
     memcpy(&number, entry->key, sizeof number);
-    CHECK(number < KEYS && is_there(counting->play, &counting->play->value[number]));
-    CHECK(region_find(&counting->play->region, hash) == counting->block);
-    counting->entries++;
-    counting->bytes += DICT_ENTRY_HEAD_BYTES + entry->key_bytes + entry->value.bytes;
+    CHECK(number < KEYS && is_live(counter->model, &counter->model->value[number]));
+    CHECK(region_find(&counter->model->region, hash) == counter->block);
+    counter->entries++;
+    counter->bytes += DICT_ENTRY_HEAD_BYTES + entry->key_bytes + entry->value.bytes;
 }
 
 /** Checks that each key occurs exactly once. Returns the total size of the entries. */
-static uint64_t look_at_all(struct play *play, uint64_t seed)
+static uint64_t check_all_keys(struct model *model, uint64_t seed)
 {
-    struct counting counting = {.play = play, .seed = seed};
+    struct counter counter = {.model = model, .seed = seed};
     uint32_t there = 0;
     for (uint32_t i = 0; i < KEYS; i++) {
-        look(play, seed, i);
-        there += is_there(play, &play->value[i]);
+        check_key(model, seed, i);
+        there += is_live(model, &model->value[i]);
     }
-    for (; counting.block < play->region.dict.used; counting.block++)
-        CHECK(dict_each(&play->region.dict, region_block(&play->region, counting.block), play->now_us / 1000, count, &counting) == DICT_DONE);
-    CHECK(counting.entries == there);
-    return counting.bytes;
+    for (; counter.block < model->region.dict.used; counter.block++)
+        CHECK(dict_each(&model->region.dict, region_block(&model->region, counter.block), model->now_us / 1000, count, &counter) == DICT_DONE);
+    CHECK(counter.entries == there);
+    return counter.bytes;
 }
 
 static void run(uint64_t seed, bool cache)
 {
-    struct play *play = calloc(1, sizeof *play);
-    MC_ASSERT(play);
-    play->rng = (struct rng){seed};
-    play->cache = cache;
-    play->now_us = UINT64_C(1700000000000000);
-    region_open(&play->region, REGION_BYTES, cache);
-    uint32_t long_values = rng_below(&play->rng, 300), keys = 64u << rng_below(&play->rng, 7);
+    struct model *model = calloc(1, sizeof *model);
+    MC_ASSERT(model);
+    model->rng = (struct rng){seed};
+    model->cache = cache;
+    model->now_us = UINT64_C(1700000000000000);
+    region_open(&model->region, REGION_BYTES, cache);
+    uint32_t long_values = rng_below(&model->rng, 300), keys = 64u << rng_below(&model->rng, 7);
     for (uint32_t i = 0; i < STEPS; i++) {
-        play->now_us += rng_chance(&play->rng, 900) ? rng_below(&play->rng, 3000) : 0; /* Sometimes two steps share a microsecond. */
-        uint32_t refused = play->refused;
-        change(play, seed, rng_below(&play->rng, keys), long_values);
-        if (play->refused > refused && refused == 0)
-            CHECK(look_at_all(play, seed) >= FULL_BYTES);
+        model->now_us += rng_chance(&model->rng, 900) ? rng_below(&model->rng, 3000) : 0; /* Sometimes two steps share a microsecond. */
+        uint32_t refused = model->refused;
+        change(model, seed, rng_below(&model->rng, keys), long_values);
+        if (model->refused > refused && refused == 0)
+            CHECK(check_all_keys(model, seed) >= FULL_BYTES);
     }
-    (void)look_at_all(play, seed);
-    region_close(&play->region);
-    free(play);
+    (void)check_all_keys(model, seed);
+    region_close(&model->region);
+    free(model);
 }
 
 int main(int count_of_arguments, char **argument)

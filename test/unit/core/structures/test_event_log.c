@@ -82,7 +82,7 @@ static void test_a_ring_keeps_the_newest(void **state)
 }
 
 /** After the region grows, no entry is overwritten until the new blocks are full, whichever block was current. */
-static void test_a_longer_region(void **state)
+static void test_grown_region(void **state)
 {
     (void)state;
     for (uint32_t before = 1; before < 40; before += 3) {
@@ -107,7 +107,7 @@ static void test_a_longer_region(void **state)
     }
 }
 
-static void test_a_client_that_does_not_know_of_the_new_length(void **state)
+static void test_client_with_outdated_length(void **state)
 {
     (void)state;
     struct event_log log;
@@ -120,7 +120,7 @@ static void test_a_client_that_does_not_know_of_the_new_length(void **state)
     assert_int_equal(dict_read_head(log.bytes, MIB, &dict, &err), MCOMP_NOT_FOUND);
     free(log.bytes);
     uint8_t head[DICT_HEAD_BYTES];
-    assert_false(dict_make_log_head(head, 65536, 4096, 7));
+    assert_false(dict_init_log_header(head, 65536, 4096, 7));
 }
 
 /** With arbitrary bytes, each function terminates and stays within bounds. AddressSanitizer checks the latter. */
@@ -162,7 +162,7 @@ static void test_damage(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_a_ring_keeps_the_newest), cmocka_unit_test(test_a_longer_region),
-                                       cmocka_unit_test(test_a_client_that_does_not_know_of_the_new_length), cmocka_unit_test(test_damage)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_a_ring_keeps_the_newest), cmocka_unit_test(test_grown_region),
+                                       cmocka_unit_test(test_client_with_outdated_length), cmocka_unit_test(test_damage)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

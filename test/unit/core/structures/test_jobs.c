@@ -19,7 +19,7 @@
 #define STEPS 30000u
 
 /** The model's state of one job. */
-struct known {
+struct model_job {
     uint64_t token, due_us;
     uint32_t attempts, value;
     enum job_phase phase; /* 0 if the job is finished. */
@@ -27,7 +27,7 @@ struct known {
 
 struct queue {
     struct region region;
-    struct known job[JOBS_MAX];
+    struct model_job job[JOBS_MAX];
     uint64_t last, now_us, started_us;
     struct jobs_change change;
     uint32_t refused;
@@ -39,24 +39,24 @@ static void open_queue(void)
 {
     queue = (struct queue){.now_us = BEGIN_US, .started_us = BEGIN_US};
     queue.region = (struct region){.bytes = calloc(1, REGION_BYTES), .length = REGION_BYTES, .room = malloc(sizeof *queue.region.room)};
-    assert_true(queue.region.bytes && queue.region.room && dict_make_queue_head(queue.region.bytes, REGION_BYTES, 0, 7, ATTEMPTS));
+    assert_true(queue.region.bytes && queue.region.room && dict_init_queue_header(queue.region.bytes, REGION_BYTES, 0, 7, ATTEMPTS));
     region_reload(&queue.region);
 }
 
 static uint8_t *due_word(uint32_t block)
 {
-    return queue.region.bytes + dict_due_at(&queue.region.dict, block);
+    return queue.region.bytes + dict_due_offset(&queue.region.dict, block);
 }
 
-static void make_room(uint32_t block, uint64_t number, uint32_t bytes)
+static void free_space(uint32_t block, uint64_t number, uint32_t bytes)
 {
     uint8_t key[JOBS_KEY_BYTES];
     struct dict *dict = &queue.region.dict;
     jobs_key(number, key);
     const struct dict_step step = {.hash = dict_hash(dict, key, sizeof key), .key_bytes = sizeof key, .value.bytes = bytes + 16};
-    uint32_t to = dict_other_block(dict, block, step.hash, region_look, &queue.region);
+    uint32_t to = dict_choose_target_block(dict, block, step.hash, region_read_header, &queue.region);
     uint64_t here_us = le64_get(due_word(block));
-    assert_int_equal(region_make_room(&queue.region, block, &step, queue.now_us), DICT_DONE);
+    assert_int_equal(region_free_space(&queue.region, block, &step, queue.now_us), DICT_DONE);
     if (queue.region.room->to_bytes > 0 && here_us && (le64_get(due_word(to)) == 0 || here_us < le64_get(due_word(to))))
         le64_put(due_word(to), here_us);
 }
@@ -70,11 +70,11 @@ static uint32_t earliest_block(void)
     return best;
 }
 
-static struct jobs_view look(uint32_t block)
+static struct jobs_view load_view(uint32_t block)
 {
     struct jobs_view view = {.dict = &queue.region.dict, .block = region_block(&queue.region, block), .due_us = le64_get(due_word(block)),
                              .now_us = queue.now_us, .started_us = queue.started_us};
-    memcpy(&view.head, queue.region.bytes + JOBS_HEAD_AT, sizeof view.head);
+    memcpy(&view.head, queue.region.bytes + JOBS_HEADER_AT, sizeof view.head);
     return view;
 }
 
@@ -86,33 +86,33 @@ static void store(uint32_t block)
     }
     le64_put(due_word(block), queue.change.due_us);
     if (queue.change.has_head)
-        memcpy(queue.region.bytes + JOBS_HEAD_AT, &queue.change.head, sizeof queue.change.head);
+        memcpy(queue.region.bytes + JOBS_HEADER_AT, &queue.change.head, sizeof queue.change.head);
 }
 
 /** Executes a step the way a node does. */
-static enum dict_says step(const struct job_step *step)
+static enum dict_status step(const struct job_step *step)
 {
     for (;;) {
         uint64_t number = step->kind == JOB_PUT ? queue.last + 1 : step->number;
         uint8_t key[JOBS_KEY_BYTES];
         jobs_key(number, key);
         uint32_t block = step->kind == JOB_TAKE ? earliest_block() : region_find(&queue.region, dict_hash(&queue.region.dict, key, sizeof key));
-        struct jobs_view view = look(block);
+        struct jobs_view view = load_view(block);
         if (step->kind == JOB_TAKE && (view.due_us == 0 || view.due_us > queue.now_us))
             return DICT_REFUSED;
-        enum dict_says says = jobs_do(&view, step, &queue.change);
+        enum dict_status says = jobs_eval_step(&view, step, &queue.change);
         if (says == DICT_TIDY)
             assert_int_equal(jobs_tidy(&view, &queue.change), DICT_DONE);
         if (says == DICT_DONE || says == DICT_TIDY)
             store(block);
-        else if (says == DICT_NO_ROOM)
-            make_room(block, number, step->value.bytes);
-        if (says != DICT_TIDY && says != DICT_NO_ROOM)
+        else if (says == DICT_NO_SPACE)
+            free_space(block, number, step->value.bytes);
+        if (says != DICT_TIDY && says != DICT_NO_SPACE)
             return says;
     }
 }
 
-static struct known *any_job(struct rng *rng, uint64_t *number)
+static struct model_job *any_job(struct rng *rng, uint64_t *number)
 {
     uint32_t last = (uint32_t)queue.last;
     *number = rng_below(rng, 4) ? last - rng_below(rng, last < 50 ? last : 50) : 1 + rng_below(rng, last);
@@ -125,7 +125,7 @@ static uint64_t next_job(void)
     for (;;) {
         uint64_t next = 0;
         for (uint64_t i = 1; i <= queue.last; i++) {
-            const struct known *job = &queue.job[i];
+            const struct model_job *job = &queue.job[i];
             bool is_ready = (job->phase == JOB_WAITING || job->phase == JOB_TAKEN) && job->due_us <= queue.now_us;
             next = is_ready && (!next || job->due_us < queue.job[next].due_us) ? i : next;
         }
@@ -136,17 +136,17 @@ static uint64_t next_job(void)
     }
 }
 
-static void do_put(struct rng *rng)
+static void random_put(struct rng *rng)
 {
     static const uint8_t zeros[DICT_VALUE_BYTES_MAX];
     uint32_t bytes = rng_below(rng, rng_below(rng, 50) ? 200 : DICT_VALUE_BYTES_MAX + 1);
     const struct job_step put = {.kind = JOB_PUT, .after_ms = rng_below(rng, 3) ? 0 : rng_below(rng, 1000), .value = {DICT_DATA, bytes, zeros}};
     assert_int_equal(step(&put), DICT_DONE);
     assert_int_equal(queue.change.job.number, ++queue.last);
-    queue.job[queue.last] = (struct known){.due_us = queue.now_us + put.after_ms * 1000, .phase = JOB_WAITING, .value = bytes};
+    queue.job[queue.last] = (struct model_job){.due_us = queue.now_us + put.after_ms * 1000, .phase = JOB_WAITING, .value = bytes};
 }
 
-static void do_take(struct rng *rng)
+static void random_take(struct rng *rng)
 {
     const struct job_step take = {.kind = JOB_TAKE, .after_ms = 1000 + rng_below(rng, 3000)};
     uint64_t next = next_job();
@@ -154,7 +154,7 @@ static void do_take(struct rng *rng)
     if (!next)
         return;
     const struct job *found = &queue.change.job;
-    struct known *job = &queue.job[found->number];
+    struct model_job *job = &queue.job[found->number];
     assert_true(found->number == next || job->due_us == queue.job[next].due_us); /* Ties between different blocks may go either way. */
     assert_int_equal(found->attempts, ++job->attempts);
     assert_int_equal(found->value.bytes, job->value);
@@ -164,10 +164,10 @@ static void do_take(struct rng *rng)
     job->due_us = queue.now_us + take.after_ms * 1000;
 }
 
-static void do_change(struct rng *rng)
+static void random_change(struct rng *rng)
 {
     uint64_t number;
-    struct known *job = any_job(rng, &number);
+    struct model_job *job = any_job(rng, &number);
     struct job_step change = {.kind = (enum job_step_kind)(JOB_KEEP + rng_below(rng, 3)), .number = number, .token = job->token,
                               .after_ms = 1000 + rng_below(rng, 1000), .unused = rng_below(rng, 2)};
     bool is_right = job->token != 0 && job->phase == JOB_TAKEN;
@@ -175,7 +175,7 @@ static void do_change(struct rng *rng)
         change.token--; /* An outdated token. */
         is_right = false;
     }
-    enum dict_says says = step(&change);
+    enum dict_status says = step(&change);
     if (!is_right) {
         assert_int_equal(says, DICT_REFUSED);
         assert_int_equal(queue.change.block.refusal, DICT_JOB_LOST);
@@ -193,22 +193,22 @@ static void do_change(struct rng *rng)
     }
 }
 
-static void test_as_a_list(void **state)
+static void test_matches_the_model(void **state)
 {
     (void)state;
     for (uint64_t seed = 1; seed <= 3; seed++) {
         struct rng rng = {seed};
         open_queue();
-        do_put(&rng);
+        random_put(&rng);
         for (uint32_t i = 0; i < STEPS && queue.last < JOBS_MAX - 1; i++) {
             uint32_t what = rng_below(&rng, 10);
             queue.now_us += 1 + rng_below(&rng, 2000);
             if (what < 3)
-                do_put(&rng);
+                random_put(&rng);
             else if (what < 6)
-                do_take(&rng);
+                random_take(&rng);
             else
-                do_change(&rng);
+                random_change(&rng);
         }
         assert_true(queue.refused > 100 && queue.region.rooms > 10);
         region_close(&queue.region);
@@ -261,10 +261,10 @@ static void test_damage(void **state)
     open_queue();
     for (uint32_t i = 0; i < 300; i++) {
         queue.now_us++;
-        do_put(&rng);
+        random_put(&rng);
     }
     for (uint32_t round = 0; round < 20000; round++) {
-        struct jobs_view view = look(0);
+        struct jobs_view view = load_view(0);
         memcpy(block, region_block(&queue.region, 0), DICT_BLOCK_BYTES);
         for (uint32_t i = rng_below(&rng, 8); i > 0; i--)
             block[rng_below(&rng, rng_below(&rng, 2) ? 8192 : DICT_BLOCK_BYTES)] = (uint8_t)rng_below(&rng, 256);
@@ -272,7 +272,7 @@ static void test_damage(void **state)
         view.now_us += rng_below(&rng, 2) * UINT64_C(10000000);
         const struct job_step any = {.kind = (enum job_step_kind)(JOB_PUT + rng_below(&rng, 5)), .number = 1 + rng_below(&rng, 300),
                                      .value = {DICT_DATA, 0, NULL}};
-        enum dict_says says = jobs_do(&view, &any, &queue.change);
+        enum dict_status says = jobs_eval_step(&view, &any, &queue.change);
         says = says == DICT_TIDY ? jobs_tidy(&view, &queue.change) : says;
         for (uint32_t i = 0; says == DICT_DONE && i < queue.change.block.store_count; i++)
             assert_true(queue.change.block.store[i].at + queue.change.block.store[i].bytes <= DICT_BLOCK_BYTES);
@@ -283,7 +283,7 @@ static void test_damage(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_as_a_list), cmocka_unit_test(test_a_clock_that_goes_back),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_matches_the_model), cmocka_unit_test(test_a_clock_that_goes_back),
                                        cmocka_unit_test(test_leases_hold_after_a_start), cmocka_unit_test(test_damage)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

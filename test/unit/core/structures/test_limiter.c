@@ -32,7 +32,7 @@ static int close_region(void **state)
     return 0;
 }
 
-static enum dict_says do_allow(enum dict_step_kind kind, uint32_t count, uint32_t limit, uint64_t now_us)
+static enum dict_status do_allow(enum dict_step_kind kind, uint32_t count, uint32_t limit, uint64_t now_us)
 {
     struct dict_step step = {.kind = kind, .key = (const uint8_t *)"ana", .key_bytes = 3, .count = count, .limit = limit, .period_ms = PERIOD_MS};
     return region_do(&region, &step, now_us);

@@ -48,7 +48,7 @@ static void close_node(const struct node *node)
 struct filler {
     struct node *node;
     uint32_t number;
-    uint32_t short_ones, others; /* Out: puts by the fast path and by the general path. */
+    uint32_t fast_puts, slow_puts; /* Out: puts by the fast path and by the general path. */
 };
 
 /** A batch of parsed requests, as a connection passes it to the fast path. */
@@ -82,8 +82,8 @@ static void encode_nothing(const struct step *step UNUSED, const struct dict_ans
 {
 }
 
-/** The same by the general way, which is what follows where the short one ends. It must find the key absent, and the transaction new. */
-static void put_otherwise(const struct executor *with, const struct wire_key *key)
+/** Executes a put that the fast path has declined. The key must be absent, and the transaction new. */
+static void put_by_general_path(const struct executor *with, const struct wire_key *key)
 {
     uint8_t answer[8] = {0};
     struct step step = {.at = at, .encode = encode_nothing};
@@ -114,20 +114,20 @@ static void *fill(void *arg)
             struct reply reply = {.caller = &caller, .at = replies, .limit = replies + sizeof replies};
             uint32_t done = dict_fast_path_execute(&with, batch.request + i, batch.key + i, BATCH - i, &reply);
             MC_ASSERT((reply.at > replies) == (done > 0));
-            filler->short_ones += done;
+            filler->fast_puts += done;
             i += done;
             if (i == BATCH)
                 break;
-            put_otherwise(&with, &batch.key[i++]);
-            filler->others++;
+            put_by_general_path(&with, &batch.key[i++]);
+            filler->slow_puts++;
         }
     }
-    MC_ASSERT(stat_get(&stats->operation[WIRE_OP_EXECUTE_STEPS].count) == filler->short_ones && stat_get(&traffic.count[TRAFFIC_WRITES]) == filler->short_ones);
+    MC_ASSERT(stat_get(&stats->operation[WIRE_OP_EXECUTE_STEPS].count) == filler->fast_puts && stat_get(&traffic.count[TRAFFIC_WRITES]) == filler->fast_puts);
     free(stats);
     return NULL;
 }
 
-/** All keys are there, and gets find them. */
+/** Checks that all keys were stored, and that gets find them. */
 static void check_all(const struct executor *with)
 {
     struct traffic traffic = {0};
@@ -137,7 +137,7 @@ static void check_all(const struct executor *with)
     struct dict dict;
     struct err err;
     uint8_t replies[REPLIES_BYTES];
-    DONE(dictionary_read(with, &at, &dict, &err));
+    DONE(dictionary_read_header(with, &at, &dict, &err));
     DONE(structure_count(with, &at, &dict, &counts, &err));
     assert_int_equal(counts.entries, FIXTURE_WRITERS * KEYS);
     for (uint32_t i = 0; i < FIXTURE_WRITERS * BATCHES && !UNDER_TSAN; i++) {
@@ -156,33 +156,33 @@ static void no_put_is_lost(void **state)
     struct node node;
     static struct stats stats;
     struct err err;
-    uint32_t short_ones = 0, others = 0;
+    uint32_t fast_puts = 0, slow_puts = 0;
     open_node(fixture, &node);
     const struct executor with = {.node = &node, .stats = &stats, .may_sleep = true};
     for (uint32_t round = 0; round < fixture_rounds(ROUNDS); round++) {
         static const uint8_t zeros[STRIPE_BYTES];
         for (uint64_t offset = 0; offset < REGION_BYTES; offset += sizeof zeros)
             DONE(segment_write(node.segment, 0, offset, sizeof zeros, zeros, true));
-        DONE(dictionary_make(&with, &at, &(struct dict_options){false, 1}, &err));
+        DONE(dictionary_create(&with, &at, &(struct dict_options){false, 1}, &err));
         for (uint32_t i = 0; i < FIXTURE_WRITERS; i++) {
             filler[i] = (struct filler){&node, i, 0, 0};
             assert_int_equal(pthread_create(&thread[i], NULL, fill, &filler[i]), 0);
         }
         for (uint32_t i = 0; i < FIXTURE_WRITERS; i++) {
             assert_int_equal(pthread_join(thread[i], NULL), 0);
-            short_ones += filler[i].short_ones;
-            others += filler[i].others;
+            fast_puts += filler[i].fast_puts;
+            slow_puts += filler[i].slow_puts;
         }
         check_all(&with);
     }
-    print_message("%u puts went the short way, %u did not\n", short_ones, others);
-    assert_true(others > 0 && (short_ones > others || UNDER_TSAN)); /* some found their block full */
+    print_message("%u puts went the short way, %u did not\n", fast_puts, slow_puts);
+    assert_true(slow_puts > 0 && (fast_puts > slow_puts || UNDER_TSAN)); /* Some puts found their block full. */
     close_node(&node);
 }
 
-/* ---- entries that move between the look at the table and the permits ---- */
+/* ---- entries that move between the lookup and the locking of the block ---- */
 
-static const struct executor *mover; /* not NULL: has them moved when the short way looks at the clock, which is between the two */
+static const struct executor *mover; /* If set, moves entries when the fast path reads the clock. */
 
 struct structure_time __real_structure_time_of(const struct dict_clock *clock);
 struct structure_time __wrap_structure_time_of(const struct dict_clock *clock);
@@ -194,7 +194,7 @@ struct structure_time __wrap_structure_time_of(const struct dict_clock *clock)
         char name[16];
         const struct wire_key key = {.key = (const uint8_t *)name, .key_bytes = (uint32_t)snprintf(name, sizeof name, "%u", i), .lane = other};
         other.sequence++;
-        put_otherwise(with, &key);
+        put_by_general_path(with, &key);
     }
     return __real_structure_time_of(clock);
 }
@@ -212,16 +212,16 @@ static void puts_follow_entries_that_move(void **state)
     const struct caller caller = {.connection = 1, .traffic = &traffic};
     struct lane_id id = txn_open(node.segment, 1);
     other = txn_open(node.segment, 2);
-    DONE(dictionary_make(&with, &at, &(struct dict_options){false, 1}, &err));
+    DONE(dictionary_create(&with, &at, &(struct dict_options){false, 1}, &err));
     make_batch(&batch, WIRE_STEP_PUT, 0, 0, &id);
     mover = &second;
     struct reply reply = {.caller = &caller, .at = replies, .limit = replies + sizeof replies};
     uint32_t done = dict_fast_path_execute(&with, batch.request, batch.key, BATCH, &reply);
-    assert_true(!mover || UNDER_TSAN); /* there the short way is never taken */
+    assert_true(!mover || UNDER_TSAN); /* ThreadSanitizer builds never take the fast path. */
     mover = NULL;
     assert_int_equal(done, 0);
     for (uint32_t i = 0; i < BATCH; i++)
-        put_otherwise(&with, &batch.key[i]);
+        put_by_general_path(&with, &batch.key[i]);
     make_batch(&batch, WIRE_STEP_GET, 0, 0, NULL);
     reply.at = replies;
     assert_int_equal(dict_fast_path_execute(&with, batch.request, batch.key, BATCH, &reply), UNDER_TSAN ? 0 : BATCH);

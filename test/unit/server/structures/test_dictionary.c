@@ -62,7 +62,7 @@ static void no_entry_is_lost(void **state)
         static const uint8_t zeros[STRIPE_BYTES];
         for (uint64_t offset = 0; offset < REGION_BYTES; offset += sizeof zeros)
             DONE(segment_write(node.segment, 0, offset, sizeof zeros, zeros, true));
-        DONE(dictionary_make(&with, &at, &(struct dict_options){false, 1}, &err));
+        DONE(dictionary_create(&with, &at, &(struct dict_options){false, 1}, &err));
         for (uint32_t i = 0; i < FIXTURE_WRITERS; i++) {
             filler[i] = (struct filler){&node, i, at};
             assert_int_equal(pthread_create(&thread[i], NULL, fill, &filler[i]), 0);
@@ -71,7 +71,7 @@ static void no_entry_is_lost(void **state)
             assert_int_equal(pthread_join(thread[i], NULL), 0);
         struct structure_usage counts;
         struct dict dict;
-        DONE(dictionary_read(&with, &at, &dict, &err));
+        DONE(dictionary_read_header(&with, &at, &dict, &err));
         DONE(structure_count(&with, &at, &dict, &counts, &err));
         assert_int_equal(counts.entries, FIXTURE_WRITERS * KEYS);
         for (uint32_t i = 0; i < FIXTURE_WRITERS * KEYS; i++) {
@@ -86,9 +86,9 @@ static void no_entry_is_lost(void **state)
     txn_sessions_close(node.sessions);
 }
 
-/* ---- gets beside puts ---- */
+/* ---- gets concurrent with puts ---- */
 
-#define FEW_KEYS 3u /* in few blocks, so that gets meet puts */
+#define FEW_KEYS 3u /* Few, so that gets and puts conflict. */
 #define PUTS 50000u
 
 struct writer {
@@ -96,13 +96,13 @@ struct writer {
     atomic_uint *running;
 };
 
-/* Each value consists of one byte, which also tells its length. */
+/* Returns the length of a value that is filled with this byte. */
 static uint32_t length_for(uint8_t byte)
 {
     return 40 + 15u * byte;
 }
 
-static void *put_again_and_again(void *arg)
+static void *put_repeatedly(void *arg)
 {
     const struct writer *writer = arg;
     const struct executor with = {.node = writer->filler.node, .writer = writer->filler.number, .may_sleep = true};
@@ -120,7 +120,7 @@ static void *put_again_and_again(void *arg)
     return NULL;
 }
 
-static void gets_find_whole_values(void **state)
+static void gets_never_see_torn_values(void **state)
 {
     struct fixture *fixture = *state;
     struct writer writer[FIXTURE_WRITERS];
@@ -135,10 +135,10 @@ static void gets_find_whole_values(void **state)
     assert_int_equal(txn_sessions_open(&node.sessions, node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
     const struct executor with = {.node = &node, .may_sleep = true};
     const struct dictionary at = {.length = REGION_BYTES};
-    DONE(dictionary_make(&with, &at, &(struct dict_options){false, 1}, &err));
+    DONE(dictionary_create(&with, &at, &(struct dict_options){false, 1}, &err));
     for (uint32_t i = 1; i < FIXTURE_WRITERS; i++) {
         writer[i] = (struct writer){{&node, i, at}, &running};
-        assert_int_equal(pthread_create(&thread[i], NULL, put_again_and_again, &writer[i]), 0);
+        assert_int_equal(pthread_create(&thread[i], NULL, put_repeatedly, &writer[i]), 0);
     }
     bool found_before[FEW_KEYS] = {false};
     for (uint32_t i = 0; atomic_load(&running) > 0 || i < FEW_KEYS; i++) {
@@ -160,6 +160,6 @@ static void gets_find_whole_values(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(no_entry_is_lost, fixture_setup, fixture_teardown),
-                                       cmocka_unit_test_setup_teardown(gets_find_whole_values, fixture_setup, fixture_teardown)};
+                                       cmocka_unit_test_setup_teardown(gets_never_see_torn_values, fixture_setup, fixture_teardown)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

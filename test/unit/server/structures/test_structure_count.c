@@ -39,20 +39,20 @@ static void put_jobs(const struct executor *with, const struct dictionary *at)
     }
 }
 
-/** Count until all is known, one block for each call. */
-static size_t count_all(const struct node *node, struct structure_counts *list, size_t wanted)
+/** Counts one block per call, until this many structures are complete. */
+static size_t count_all(const struct node *node, struct structure_counts *list, size_t expected)
 {
     struct structure_counter *counter = structure_counter_open(0, 0);
     size_t count = 0, calls = 0;
     assert_non_null(counter);
-    while (count < wanted && ++calls < 10 * STRUCTURES_MAX)
+    while (count < expected && ++calls < 10 * STRUCTURES_MAX)
         count = structure_counter_run(counter, node, list);
     structure_counter_close(counter);
-    assert_true(wanted == 0 || calls > 2);
+    assert_true(expected == 0 || calls > 2);
     return count;
 }
 
-static void all_is_counted_in_steps(void **state)
+static void counts_incrementally(void **state)
 {
     static struct structure_counts list[STRUCTURES_MAX];
     static const uint8_t zeros[DICT_HEAD_BYTES];
@@ -69,10 +69,10 @@ static void all_is_counted_in_steps(void **state)
     assert_non_null(node.structures);
     assert_int_equal(txn_sessions_open(&node.sessions, node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
     const struct executor with = {.node = &node, .may_sleep = true};
-    DONE(dictionary_make_queue(&with, &queue, JOBS_ATTEMPTS, &err));
-    DONE(dictionary_make(&with, &cache, &(struct dict_options){true, 1}, &err));
+    DONE(dictionary_create_queue(&with, &queue, JOBS_ATTEMPTS, &err));
+    DONE(dictionary_create(&with, &cache, &(struct dict_options){true, 1}, &err));
     put_jobs(&with, &queue);
-    DONE(dictionary_read(&with, &cache, &dict, &err));
+    DONE(dictionary_read_header(&with, &cache, &dict, &err));
     assert_int_equal(count_all(&node, list, 2), 2);
     const struct structure_counts *jobs = &list[!list[0].is_queue], *other = &list[list[0].is_queue];
     assert_true(jobs->is_queue && other->is_cache && !jobs->is_damaged && !other->is_damaged);
@@ -81,7 +81,7 @@ static void all_is_counted_in_steps(void **state)
     assert_int_equal(jobs->usage.jobs.delayed, JOBS / 3);
     assert_int_equal(jobs->usage.jobs.waiting, JOBS - JOBS / 3);
     assert_int_equal(other->usage.entries, 0);
-    /* After a restart, programs go on with what they have opened before. */
+    /* After a restart, clients keep using the structures that they opened earlier. */
     structure_table_close(node.structures);
     node.structures = structure_table_open();
     assert_non_null(node.structures);
@@ -89,26 +89,26 @@ static void all_is_counted_in_steps(void **state)
     put_entry(&with, &cache);
     assert_int_equal(count_all(&node, list, 2), 2);
     assert_int_equal(list[0].usage.entries + list[1].usage.entries, 2 * JOBS + 1);
-    /* One that is gone is left out, and the other one is still there. */
+    /* A deleted structure is no longer listed, but the other one is. */
     DONE(segment_write(node.segment, 0, cache.offset, sizeof zeros, zeros, true));
     assert_int_equal(count_all(&node, list, 1), 1);
     txn_sessions_close(node.sessions);
     structure_table_close(node.structures);
 }
 
-/** Programs may know an earlier length, and ids come from memory that they can write. */
+/** Clients may use an outdated length, and may choose ids that collide. */
 static void the_table_keeps_the_newest_length(void **state)
 {
     struct structure_table *table = structure_table_open();
-    struct structure_place place;
+    struct structure_record place;
     uint32_t count = 0, at = 0;
     (void)state;
     assert_non_null(table);
-    assert_true(structure_table_note(table, 7, 65536, 2000));
-    assert_false(structure_table_note(table, 7, 65536, 1000));
-    assert_false(structure_table_is_certain(table, 7, 65536, 5));
-    structure_table_refuse(table, 7, 65536);
-    structure_table_refuse(table, 8, 65536);
+    assert_true(structure_table_register(table, 7, 65536, 2000));
+    assert_false(structure_table_register(table, 7, 65536, 1000));
+    assert_false(structure_table_is_confirmed(table, 7, 65536, 5));
+    structure_table_count_refusal(table, 7, 65536);
+    structure_table_count_refusal(table, 8, 65536);
     for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
         if (structure_table_get(table, i, &place)) {
             at = i;
@@ -118,21 +118,21 @@ static void the_table_keeps_the_newest_length(void **state)
     assert_int_equal(count, 1);
     assert_true(structure_table_get(table, at, &place));
     assert_true(place.id == 7 && place.offset == 65536 && place.length == 2000 && place.refused == 1);
-    structure_table_open_one(table, 7, 65536, 1000, 5); /* it was restored */
-    assert_true(structure_table_is_certain(table, 7, 65536, 5) && !structure_table_is_certain(table, 7, 65536, 6));
-    assert_true(structure_table_note(table, 7, 65536, 1000));
+    structure_table_confirm_length(table, 7, 65536, 1000, 5); /* The region was restored. */
+    assert_true(structure_table_is_confirmed(table, 7, 65536, 5) && !structure_table_is_confirmed(table, 7, 65536, 6));
+    assert_true(structure_table_register(table, 7, 65536, 1000));
     structure_table_remove(table, at, 8);
     assert_true(structure_table_get(table, at, &place));
     structure_table_remove(table, at, 7);
     assert_false(structure_table_get(table, at, &place));
-    for (uint64_t i = 1; i <= 100; i++) /* all want the same places: those that find none are left out */
-        assert_true(structure_table_note(table, i * STRUCTURES_MAX, 0, 1000));
+    for (uint64_t i = 1; i <= 100; i++) /* All ids collide, so most are not registered. */
+        assert_true(structure_table_register(table, i * STRUCTURES_MAX, 0, 1000));
     structure_table_close(table);
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(all_is_counted_in_steps, fixture_setup, fixture_teardown),
+    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(counts_incrementally, fixture_setup, fixture_teardown),
                                        cmocka_unit_test(the_table_keeps_the_newest_length)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
