@@ -67,7 +67,8 @@ static const uint8_t *load_view(struct job_context *context, const uint8_t *byte
     view->due_us = le64_get(region + dict_due_offset(&lookup->dict, lookup->block));
     view->now_us = lookup->now_us;
     view->started_us = job_queue_started_us(lookup->with->node, &context->step->time);
-    lookup->moved = context->step->job.kind == JOB_PUT && !context->step->job.number && view->head.last + 1 != context->number; /* Another put took this number. */
+    /* Another put may have taken this number. */
+    lookup->moved = context->step->job.kind == JOB_PUT && !context->step->job.number && view->head.last + 1 != context->number;
     return lookup->moved ? NULL : view->block;
 }
 
