@@ -140,9 +140,12 @@ static enum mcomp_status start_components(struct standalone *self, struct err *e
 {
     const struct standalone_options *options = &self->options;
     const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .arg = self};
-    enum mcomp_status code = metrics_start(self->ports.metrics, options->config, options->node, self->loop, err);
+    bool may_replay = options->config->journal.mode != CONFIG_JOURNAL_OFF; /* then /alive must answer early; else an open port means ready */
+    enum mcomp_status code = may_replay ? metrics_start(self->ports.metrics, options->config, options->node, self->loop, err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = start_server(self, err);
+    if (code == MCOMP_OK && !may_replay)
+        code = metrics_start(self->ports.metrics, options->config, options->node, self->loop, err);
     return code == MCOMP_OK ? listener_start(&self->ports.listener, &calls, self->loop, err) : code;
 }
 

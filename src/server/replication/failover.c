@@ -382,10 +382,10 @@ static enum mcomp_status start_components(struct failover *role, struct err *err
     if (code == MCOMP_OK)
         code = council_member_open(&role->council, &council, err);
     role->backup.council = role->council;
-    if (code == MCOMP_OK)
-        code = metrics_start(role->ports.metrics, options->config, options->node, role->loop, err);
     if (code == MCOMP_OK && found.exists && !found.marked) /* it is the only copy */
         code = start_serving(role, err);
+    if (code == MCOMP_OK)
+        code = metrics_start(role->ports.metrics, options->config, options->node, role->loop, err);
     return code == MCOMP_OK ? listener_start(&role->ports.listener, &calls, role->loop, err) : code;
 }
 
