@@ -11,10 +11,10 @@
 #include "cli/structures/value.h"
 #include "mcomp_dict.h"
 
-/* ---- what all have in common ---- */
+/* ---- shared helpers ---- */
 
-/** A call on a key has ended: say what went wrong. */
-static enum cli_exit finish(const struct cli *cli, const char *name, const char *key, const struct mcomp_error *error, enum mcomp_status status)
+/** Converts the status of a key operation to an exit code, and reports any error. */
+static enum cli_exit report_key_result(const struct cli *cli, const char *name, const char *key, const struct mcomp_error *error, enum mcomp_status status)
 {
     if (status == MCOMP_NOT_FOUND)
         return cli_quit(cli, CLI_FAILED, "%s has no key %s", name, key);
@@ -41,7 +41,7 @@ static enum cli_exit run_get(const struct cli *cli, struct mcomp *grid, const vo
     struct mcomp_error error;
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE) {
-        code = finish(cli, settings->name, settings->key, &error,
+        code = report_key_result(cli, settings->name, settings->key, &error,
                       mcomp_dict_get(dict, settings->key, strlen(settings->key), &value, cli_timeout_ms(cli), &error));
     }
     if (code == CLI_DONE)
@@ -94,7 +94,7 @@ static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const vo
         return cli_quit(cli, CLI_USAGE, "'%s' is not of the type that --type says", settings->text);
     enum cli_exit code = dictionary_open(cli, grid, settings->name, true, &dict);
     if (code == CLI_DONE) {
-        code = finish(cli, settings->name, settings->key, &error,
+        code = report_key_result(cli, settings->name, settings->key, &error,
                       mcomp_dict_put(dict, settings->key, strlen(settings->key), value, (settings->expire_ns + 999999u) / 1000000u,
                                      settings->if_absent ? MCOMP_PUT_IF_ABSENT : MCOMP_PUT_ALWAYS, &before, cli_timeout_ms(cli), &error));
     }
@@ -140,7 +140,7 @@ static enum cli_exit run_add(const struct cli *cli, struct mcomp *grid, const vo
     }
     enum cli_exit code = dictionary_open(cli, grid, settings->name, true, &dict);
     if (code == CLI_DONE) {
-        code = finish(cli, settings->name, settings->key, &error,
+        code = report_key_result(cli, settings->name, settings->key, &error,
                       mcomp_dict_add(dict, settings->key, strlen(settings->key), delta, 0, &sum, cli_timeout_ms(cli), &error));
     }
     if (code == CLI_DONE)
@@ -171,7 +171,7 @@ static enum cli_exit run_remove(const struct cli *cli, struct mcomp *grid, const
     struct mcomp_error error;
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE) {
-        code = finish(cli, settings->name, settings->key, &error,
+        code = report_key_result(cli, settings->name, settings->key, &error,
                       mcomp_dict_remove(dict, settings->key, strlen(settings->key), NULL, cli_timeout_ms(cli), &error));
     }
     if (code == CLI_DONE && cli->json)
@@ -194,46 +194,46 @@ const struct command command_dict_remove = {
 
 /* ---- list, status ---- */
 
-/** Of a visit of all entries. */
-struct visit {
+/** State of a scan over all entries. */
+struct scan {
     const struct cli *cli;
     uint64_t count;
-    bool prints, failed;
+    bool print, failed;
 };
 
-static int visit_entry(void *arg, const struct mcomp_dict_entry *entry)
+static int scan_entry(void *arg, const struct mcomp_dict_entry *entry)
 {
-    struct visit *visit = arg;
+    struct scan *scan = arg;
     size_t bytes;
-    visit->count++;
-    if (!visit->prints)
+    scan->count++;
+    if (!scan->print)
         return 0;
     char *value = value_text(&entry->value, &bytes);
-    if (value && visit->cli->json) {
+    if (value && scan->cli->json) {
         json_t *line = json_pack("{s:o, s:s, s:o, s:o}", "key", output_json_bytes(entry->key, entry->key_bytes), "type", value_type_name(&entry->value),
                                  "value", output_json_bytes(value, bytes), "left_ms", output_json_number(entry->left_ms));
-        visit->failed = !output_json_line(line, stdout);
+        scan->failed = !output_json_line(line, stdout);
     } else if (value) {
         value_put_escaped(entry->key, entry->key_bytes);
         putchar('\t');
         value_put_escaped(value, bytes);
         putchar('\n');
     }
-    visit->failed |= !value;
+    scan->failed |= !value;
     free(value);
-    return visit->failed;
+    return scan->failed;
 }
 
-/** Visit all entries; those that are printed, or their keys. */
-static enum cli_exit visit_all(const struct cli *cli, struct mcomp *grid, const char *name, struct visit *visit)
+/** Scans all entries. Reads only the keys unless the entries are to be printed. */
+static enum cli_exit scan_all(const struct cli *cli, struct mcomp *grid, const char *name, struct scan *scan)
 {
     struct mcomp_dict *dict = NULL;
     struct mcomp_error error;
     enum cli_exit code = dictionary_open(cli, grid, name, false, &dict);
-    visit->cli = cli;
-    if (code == CLI_DONE && mcomp_dict_scan(dict, !visit->prints, visit_entry, visit, cli_timeout_ms(cli), &error) != MCOMP_OK)
+    scan->cli = cli;
+    if (code == CLI_DONE && mcomp_dict_scan(dict, !scan->print, scan_entry, scan, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
-    if (visit->failed)
+    if (scan->failed)
         code = cli_quit(cli, CLI_FAILED, "out of memory, or the output is closed");
     mcomp_dict_close(dict);
     return code;
@@ -241,8 +241,8 @@ static enum cli_exit visit_all(const struct cli *cli, struct mcomp *grid, const 
 
 static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
-    struct visit visit = {.prints = true};
-    return visit_all(cli, grid, ((const struct key_settings *)opaque)->name, &visit);
+    struct scan scan = {.print = true};
+    return scan_all(cli, grid, ((const struct key_settings *)opaque)->name, &scan);
 }
 
 const struct command command_dict_list = {
@@ -261,12 +261,12 @@ const struct command command_dict_list = {
 
 static enum cli_exit run_check(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
-    struct visit visit = {0};
-    enum cli_exit code = visit_all(cli, grid, ((const struct key_settings *)opaque)->name, &visit);
+    struct scan scan = {0};
+    enum cli_exit code = scan_all(cli, grid, ((const struct key_settings *)opaque)->name, &scan);
     if (code == CLI_DONE && cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:o}", "entries", output_json_number(visit.count))));
+        return cli_json_done(cli, output_json(json_pack("{s:o}", "entries", output_json_number(scan.count))));
     if (code == CLI_DONE)
-        printf("%" PRIu64 " entries, no damage\n", visit.count);
+        printf("%" PRIu64 " entries, no damage\n", scan.count);
     return code;
 }
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp dict create: for caches, and for dictionaries on several nodes. The others need no command. */
+/** mcomp dict create: creates a cache or a multi-node dictionary. Other dictionaries are created on first use. */
 #include <string.h>
 
 #include "base/units.h"
@@ -27,7 +27,7 @@ static const struct create_settings defaults = {.nodes = "1"};
 static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct create_settings *settings = opaque;
-    struct mcomp_dict_options wanted = {.cache = settings->cache, .bytes = settings->bytes, .nodes = MCOMP_ALL_NODES};
+    struct mcomp_dict_options params = {.cache = settings->cache, .bytes = settings->bytes, .nodes = MCOMP_ALL_NODES};
     struct mcomp_dict *dict = NULL;
     struct mcomp_error error;
     struct err err;
@@ -35,9 +35,9 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     if (strcmp(settings->nodes, "all") != 0) {
         if (units_parse_integer(settings->nodes, &nodes, &err) != MCOMP_OK || nodes == 0 || nodes >= MCOMP_ALL_NODES)
             return cli_quit(cli, CLI_USAGE, "--nodes %s: write a number from 1 on, or all", settings->nodes);
-        wanted.nodes = (uint32_t)nodes;
+        params.nodes = (uint32_t)nodes;
     }
-    if (mcomp_dict_open(grid, settings->name, &wanted, &dict, cli_timeout_ms(cli), &error) != MCOMP_OK)
+    if (mcomp_dict_open(grid, settings->name, &params, &dict, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     enum cli_exit code = dictionary_print_state(cli, dict);
     mcomp_dict_close(dict);

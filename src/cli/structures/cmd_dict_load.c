@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp dict load: many entries at once from a file or a pipe. */
+/** mcomp dict load: bulk-loads entries from a file or pipe. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -48,13 +48,13 @@ struct loader {
     struct entry_sender *sender;
 };
 
-static void finish_entries(void *arg)
+static void flush_entries(void *arg)
 {
     entry_sender_finish(arg);
 }
 
-/** Read and send all. *bad: what is wrong with the file, of line reader->line. */
-static enum mcomp_status load_all(struct loader *loader, struct entry_reader *reader, uint64_t length, struct err *bad)
+/** Reads and sends all entries. On failure, *err describes the problem in line reader->line. */
+static enum mcomp_status load_all(struct loader *loader, struct entry_reader *reader, uint64_t length, struct err *err)
 {
     uint64_t default_ms = (loader->settings->expire_ns + 999999u) / 1000000u;
     struct mcomp_dict_entry entry;
@@ -62,23 +62,23 @@ static enum mcomp_status load_all(struct loader *loader, struct entry_reader *re
     bool more = true;
     uint64_t entries = 0;
     enum mcomp_status status = MCOMP_OK;
-    reader->idle = finish_entries; /* so that what comes slowly is stored at once */
+    reader->idle = flush_entries; /* Do not hold back entries while the input is slow. */
     reader->idle_arg = loader->sender;
     progress_begin(&progress, "load", length, loader->cli->err_terminal, clock_mono_ns());
     while (more && status == MCOMP_OK && !entry_sender_result(loader->sender)->failed) {
-        status = entry_read(reader, &entry, &more, bad);
+        status = entry_read(reader, &entry, &more, err);
         entry.left_ms = more && !entry.left_ms ? default_ms : entry.left_ms;
         if (status == MCOMP_OK && more && !entry_sender_put(loader->sender, &entry, reader->line))
-            status = err_set(bad, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+            status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
         if (++entries % ENTRY_SENDER_SLOTS == 0)
-            progress_update(&progress, reader->taken, clock_mono_ns());
+            progress_update(&progress, reader->bytes_read, clock_mono_ns());
     }
     entry_sender_finish(loader->sender);
     progress_end(&progress);
     return status;
 }
 
-static enum cli_exit report(const struct loader *loader, const struct entry_reader *reader, enum mcomp_status status, const struct err *bad)
+static enum cli_exit report(const struct loader *loader, const struct entry_reader *reader, enum mcomp_status status, const struct err *err)
 {
     const struct cli *cli = loader->cli;
     const struct entry_sent *sent = entry_sender_result(loader->sender);
@@ -92,10 +92,10 @@ static enum cli_exit report(const struct loader *loader, const struct entry_read
         return cli_fail(cli, &error, false);
     }
     if (status != MCOMP_OK)
-        return cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; %s", reader->line ? reader->line : 1, bad->text, before);
-    if (reader->doubtful)
+        return cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; %s", reader->line ? reader->line : 1, err->text, before);
+    if (reader->suspect_apostrophes)
         cli_message(cli, "an apostrophe in front of = + - or @ was removed from %" PRIu64 " field%s: to keep it, load the file with --verbatim",
-                    reader->doubtful, reader->doubtful == 1 ? "" : "s");
+                    reader->suspect_apostrophes, reader->suspect_apostrophes == 1 ? "" : "s");
     if (cli->json)
         return cli_json_done(cli, output_json(json_pack("{s:o, s:o}", "stored", output_json_number(sent->stored), "kept",
                                                         output_json_number(sent->kept))));
@@ -110,28 +110,28 @@ static enum cli_exit load_entries(struct loader *loader, struct mcomp *grid, str
 {
     enum mcomp_put_condition condition = loader->settings->if_absent ? MCOMP_PUT_IF_ABSENT : MCOMP_PUT_ALWAYS;
     struct mcomp_error error;
-    struct err bad;
+    struct err err;
     enum cli_exit code = dictionary_open(loader->cli, grid, loader->settings->name, true, &loader->dict);
     if (code != CLI_DONE)
         return code;
     if (entry_sender_open(&loader->sender, loader->cli, grid, loader->dict, condition, &error) != MCOMP_OK)
         return cli_fail(loader->cli, &error, false);
-    enum mcomp_status status = load_all(loader, reader, length, &bad);
-    return report(loader, reader, status, &bad);
+    enum mcomp_status status = load_all(loader, reader, length, &err);
+    return report(loader, reader, status, &err);
 }
 
 static enum cli_exit load_file(const struct cli *cli, struct mcomp *grid, const struct load_settings *settings, int fd, uint64_t length)
 {
     struct loader loader = {.cli = cli, .settings = settings};
     struct entry_reader *reader = calloc(1, sizeof *reader);
-    struct err bad;
+    struct err err;
     if (!reader)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    const struct entry_form form = {.format = entry_format_of(settings->format, settings->file), .by_name = settings->format == ENTRY_BY_NAME,
+    const struct entry_options form = {.format = entry_format_of(settings->format, settings->file), .by_name = settings->format == ENTRY_BY_NAME,
                                     .header = settings->header, .verbatim = settings->verbatim, .type = settings->type};
-    enum mcomp_status status = entry_reader_open(reader, fd, &form, &bad);
+    enum mcomp_status status = entry_reader_open(reader, fd, &form, &err);
     enum cli_exit code = status == MCOMP_OK ? load_entries(&loader, grid, reader, length)
-                                            : cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; nothing was stored", reader->line ? reader->line : 1, bad.text);
+                                            : cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; nothing was stored", reader->line ? reader->line : 1, err.text);
     entry_sender_close(loader.sender);
     mcomp_dict_close(loader.dict);
     entry_reader_close(reader);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp dict save: all entries into a file or a pipe. */
+/** mcomp dict save: writes all entries to a file or pipe. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -33,9 +33,9 @@ static const struct save_settings defaults = {.format = ENTRY_BY_NAME};
 
 struct saver {
     struct out out;
-    struct entry_form form;
-    uint64_t saved, limits; /* limits: entries of limiters, which are left out */
-    struct err problem;     /* why an entry could not be written; code MCOMP_OK if all could */
+    struct entry_options form;
+    uint64_t saved, limits; /* `limits` counts rate limiter entries, which are skipped. */
+    struct err problem;     /* Error from writing an entry. Its code is MCOMP_OK if there was none. */
 };
 
 static int save_entry(void *arg, const struct mcomp_dict_entry *entry)
@@ -49,8 +49,8 @@ static int save_entry(void *arg, const struct mcomp_dict_entry *entry)
     return entry_write(&saver->out, &saver->form, entry, &saver->problem) != MCOMP_OK || saver->out.sys_errno;
 }
 
-/** The file is open: fill it and put it in place. */
-static enum cli_exit fill_file(const struct cli *cli, struct mcomp_dict *dict, struct saver *saver, struct output_file *file, const char *name)
+/** Writes all entries to the open file and commits it. Discards the file on error. */
+static enum cli_exit write_file(const struct cli *cli, struct mcomp_dict *dict, struct saver *saver, struct output_file *file, const char *name)
 {
     struct mcomp_error error;
     struct err err;
@@ -95,12 +95,12 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct saver *saver = calloc(1, sizeof *saver);
     if (!saver)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    saver->form = (struct entry_form){.format = entry_format_of(settings->format, settings->file), .verbatim = settings->verbatim};
+    saver->form = (struct entry_options){.format = entry_format_of(settings->format, settings->file), .verbatim = settings->verbatim};
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE && output_file_open(&file, settings->file, 0, 0666, &err) != MCOMP_OK)
         code = cli_fail_err(cli, &err);
     else if (code == CLI_DONE)
-        code = fill_file(cli, dict, saver, &file, name);
+        code = write_file(cli, dict, saver, &file, name);
     if (code == CLI_DONE && !to_stdout)
         code = report(cli, saver, name);
     mcomp_dict_close(dict);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp jobs: queues of jobs. */
+/** mcomp jobs: commands for job queues. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -12,7 +12,7 @@
 #include "client/structures/wait.h"
 #include "mcomp_jobs.h"
 
-/* ---- what all have in common ---- */
+/* ---- shared helpers ---- */
 
 struct settings {
     const char *name, *text;
@@ -24,23 +24,23 @@ struct settings {
 
 static const struct arg_spec name_operands[] = {NAME_OPERAND};
 
-static enum cli_exit fail_to_open(const struct cli *cli, const char *name, const struct mcomp_error *error)
+static enum cli_exit report_open_error(const struct cli *cli, const char *name, const struct mcomp_error *error)
 {
     if (error->status == MCOMP_NOT_FOUND)
         return cli_quit(cli, CLI_FAILED, "there is no queue %s: 'mcomp jobs put' makes it", name);
     return cli_fail(cli, error, false);
 }
 
-/** Open a queue; make: there may be none yet. Owns: on DONE, the caller closes *jobs. */
-static enum cli_exit open_queue(const struct cli *cli, struct mcomp *grid, const char *name, bool make, struct mcomp_jobs **jobs)
+/** Opens a job queue, creating it if `create` is set. On CLI_DONE, the caller must close *jobs. */
+static enum cli_exit open_queue(const struct cli *cli, struct mcomp *grid, const char *name, bool create, struct mcomp_jobs **jobs)
 {
-    const struct mcomp_jobs_options options = {.must_exist = !make};
+    const struct mcomp_jobs_options options = {.must_exist = !create};
     struct mcomp_error error;
     enum mcomp_status status = mcomp_jobs_open(grid, name, &options, jobs, cli_timeout_ms(cli), &error);
-    return status == MCOMP_OK ? CLI_DONE : fail_to_open(cli, name, &error);
+    return status == MCOMP_OK ? CLI_DONE : report_open_error(cli, name, &error);
 }
 
-static uint64_t milliseconds(uint64_t ns)
+static uint64_t ceil_ms(uint64_t ns)
 {
     return ns / 1000000u + (ns % 1000000u > 0);
 }
@@ -66,7 +66,7 @@ static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const vo
     if (!value_parse(settings->text, settings->type, &value))
         return cli_quit(cli, CLI_USAGE, "'%s' is not of the type that --type says", settings->text);
     enum cli_exit code = open_queue(cli, grid, settings->name, true, &jobs);
-    if (code == CLI_DONE && mcomp_jobs_put(jobs, value, milliseconds(settings->delay_ns), &number, cli_timeout_ms(cli), &error) != MCOMP_OK)
+    if (code == CLI_DONE && mcomp_jobs_put(jobs, value, ceil_ms(settings->delay_ns), &number, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, true);
     if (code == CLI_DONE && cli->json)
         code = cli_json_done(cli, output_json(json_pack("{s:o}", "number", output_json_number(number))));
@@ -96,12 +96,12 @@ static const struct arg_spec take_options[] = {
      .help = "if there is no job, wait for one, at most this long:\n90s, 12h; default: do not wait"},
 };
 
-/** Prints the job, and then removes it, for which it waits until until_ns if the node is down. A job that cannot be printed is given back. */
+/** Prints the job and removes it from the queue, retrying until `until_ns` if the node is down. A job that cannot be printed is requeued. */
 static enum cli_exit finish_job(const struct cli *cli, struct mcomp *grid, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t until_ns)
 {
     struct mcomp_error error;
     enum cli_exit code = value_print(cli, &job->value);
-    if (code != CLI_DONE || fflush(stdout) != 0 || ferror(stdout)) { /* before cli_finish_output(), which may end the process */
+    if (code != CLI_DONE || fflush(stdout) != 0 || ferror(stdout)) { /* Check before cli_finish_output(), which may exit. */
         int reason = errno;
         if (mcomp_jobs_retry(jobs, job, 0, 1, cli_timeout_ms(cli), &error) != MCOMP_OK)
             cli_message(cli, "job %" PRIu64 " is free when its lease ends: %s", job->number, error.text);
@@ -114,12 +114,12 @@ static enum cli_exit finish_job(const struct cli *cli, struct mcomp *grid, struc
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, true);
 }
 
-/** With --wait, it also waits for the queue to exist. It does not create one, because the program that puts jobs chooses the settings. */
+/** Runs "jobs take". With --wait, also waits for the queue to exist. Never creates the queue, because the producer chooses its settings. */
 static enum cli_exit run_take(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct settings *settings = opaque;
     const struct mcomp_jobs_options options = {.must_exist = 1};
-    const uint64_t wait_ms = milliseconds(settings->wait_ns), until_ns = dict_wait_end_ns(wait_ms < MCOMP_NO_TIMEOUT ? (uint32_t)wait_ms : MCOMP_NO_TIMEOUT);
+    const uint64_t wait_ms = ceil_ms(settings->wait_ns), until_ns = dict_wait_end_ns(wait_ms < MCOMP_NO_TIMEOUT ? (uint32_t)wait_ms : MCOMP_NO_TIMEOUT);
     struct mcomp_jobs *jobs = NULL;
     struct mcomp_job job = {0};
     struct mcomp_error error;
@@ -131,7 +131,7 @@ static enum cli_exit run_take(const struct cli *cli, struct mcomp *grid, const v
     } while ((status == MCOMP_NOT_FOUND || dict_is_outage(status)) && dict_pause_for_retry(until_ns));
     enum cli_exit code;
     if (!jobs)
-        code = fail_to_open(cli, settings->name, &error);
+        code = report_open_error(cli, settings->name, &error);
     else if (status == MCOMP_NOT_FOUND)
         code = cli_quit(cli, CLI_FAILED, "%s has no job that can be taken now", settings->name);
     else
@@ -211,42 +211,42 @@ const struct command command_jobs_list = {
 
 /* ---- retry ---- */
 
-struct retrying {
+struct retry {
     const struct cli *cli;
     struct mcomp_jobs *jobs;
-    uint64_t number, count; /* number: 0: all */
+    uint64_t number, count; /* A `number` of 0 selects all failed jobs. */
     enum cli_exit code;
 };
 
 static int retry_job(void *arg, const struct mcomp_job *job)
 {
-    struct retrying *retrying = arg;
+    struct retry *retry = arg;
     struct mcomp_error error;
-    if (retrying->number && retrying->number != job->number)
+    if (retry->number && retry->number != job->number)
         return 0;
-    enum mcomp_status status = mcomp_jobs_retry(retrying->jobs, job, 0, 0, cli_timeout_ms(retrying->cli), &error);
-    retrying->count += status == MCOMP_OK;
-    if (status != MCOMP_OK && status != MCOMP_NOT_FOUND) /* NOT_FOUND: another program did it */
-        retrying->code = cli_fail(retrying->cli, &error, true);
-    return retrying->code != CLI_DONE;
+    enum mcomp_status status = mcomp_jobs_retry(retry->jobs, job, 0, 0, cli_timeout_ms(retry->cli), &error);
+    retry->count += status == MCOMP_OK;
+    if (status != MCOMP_OK && status != MCOMP_NOT_FOUND) /* NOT_FOUND means that another client retried it. */
+        retry->code = cli_fail(retry->cli, &error, true);
+    return retry->code != CLI_DONE;
 }
 
 static enum cli_exit run_retry(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct settings *settings = opaque;
-    struct retrying retrying = {.cli = cli, .number = settings->number};
+    struct retry retry = {.cli = cli, .number = settings->number};
     struct mcomp_error error;
-    retrying.code = open_queue(cli, grid, settings->name, false, &retrying.jobs);
-    if (retrying.code == CLI_DONE && mcomp_jobs_scan(retrying.jobs, 1, retry_job, &retrying, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        retrying.code = cli_fail(cli, &error, false);
-    mcomp_jobs_close(retrying.jobs);
-    if (retrying.code != CLI_DONE)
-        return retrying.code;
-    if (retrying.number && retrying.count == 0)
-        return cli_quit(cli, CLI_FAILED, "%s has no failed job %" PRIu64, settings->name, retrying.number);
+    retry.code = open_queue(cli, grid, settings->name, false, &retry.jobs);
+    if (retry.code == CLI_DONE && mcomp_jobs_scan(retry.jobs, 1, retry_job, &retry, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        retry.code = cli_fail(cli, &error, false);
+    mcomp_jobs_close(retry.jobs);
+    if (retry.code != CLI_DONE)
+        return retry.code;
+    if (retry.number && retry.count == 0)
+        return cli_quit(cli, CLI_FAILED, "%s has no failed job %" PRIu64, settings->name, retry.number);
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:o}", "retried", output_json_number(retrying.count))));
-    printf("%" PRIu64 " to be tried again\n", retrying.count);
+        return cli_json_done(cli, output_json(json_pack("{s:o}", "retried", output_json_number(retry.count))));
+    printf("%" PRIu64 " to be tried again\n", retry.count);
     return CLI_DONE;
 }
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp log: logs of events. */
+/** mcomp log: commands for event logs. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,7 +13,7 @@
 
 #define TIME_BYTES 40u
 
-/* ---- what all have in common ---- */
+/* ---- shared helpers ---- */
 
 struct settings {
     const char *name, *text;
@@ -28,10 +28,10 @@ struct settings {
 
 static const struct arg_spec name_operands[] = {NAME_OPERAND};
 
-/** Open a log; make: there may be none yet. Owns: on DONE, the caller closes *log. */
-static enum cli_exit open_log(const struct cli *cli, struct mcomp *grid, const char *name, bool make, struct mcomp_log **log)
+/** Opens an event log, creating it if `create` is set. On CLI_DONE, the caller must close *log. */
+static enum cli_exit open_log(const struct cli *cli, struct mcomp *grid, const char *name, bool create, struct mcomp_log **log)
 {
-    const struct mcomp_log_options options = {.must_exist = !make};
+    const struct mcomp_log_options options = {.must_exist = !create};
     struct mcomp_error error;
     enum mcomp_status status = mcomp_log_open(grid, name, &options, log, cli_timeout_ms(cli), &error);
     if (status == MCOMP_NOT_FOUND)
@@ -39,8 +39,8 @@ static enum cli_exit open_log(const struct cli *cli, struct mcomp *grid, const c
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
-/** "2026-01-31T12:34:56.789Z". */
-static const char *time_text(uint64_t time_ms, char text[TIME_BYTES])
+/** Formats a timestamp like "2026-01-31T12:34:56.789Z". Returns `text`. */
+static const char *format_time(uint64_t time_ms, char text[TIME_BYTES])
 {
     time_t seconds = (time_t)(time_ms / 1000);
     struct tm tm;
@@ -93,7 +93,7 @@ const struct command command_log_append = {
 
 /* ---- read, list ---- */
 
-struct reading {
+struct printer {
     const struct cli *cli;
     bool is_list;
     enum cli_exit code;
@@ -106,7 +106,7 @@ static bool print_columns(const struct mcomp_log_entry *entry)
     char *text = value_text(&entry->value, &bytes);
     if (!text)
         return false;
-    printf("%" PRIu64 "\t%s\t", entry->number, time_text(entry->time_ms, time));
+    printf("%" PRIu64 "\t%s\t", entry->number, format_time(entry->time_ms, time));
     value_put_escaped(text, bytes);
     free(text);
     return putchar('\n') != EOF;
@@ -118,23 +118,23 @@ static bool print_json(const struct mcomp_log_entry *entry)
     size_t bytes;
     char *text = value_text(&entry->value, &bytes);
     bool printed = text && output_json_line(json_pack("{s:o, s:s, s:s, s:o}", "number", output_json_number(entry->number), "time",
-                                                      time_text(entry->time_ms, time), "type", value_type_name(&entry->value), "value",
+                                                      format_time(entry->time_ms, time), "type", value_type_name(&entry->value), "value",
                                                       output_json_bytes(text, bytes)), stdout);
     free(text);
     return printed;
 }
 
-/** Each entry is seen at once, since the next one may take long to come. */
+/** Prints one entry and flushes the output, because the next entry may not arrive for a long time. */
 static int print_entry(void *arg, const struct mcomp_log_entry *entry)
 {
-    struct reading *reading = arg;
-    if (reading->cli->json || reading->is_list)
-        reading->code = (reading->cli->json ? print_json : print_columns)(entry) ? CLI_DONE : CLI_FAILED; /* main() says why */
+    struct printer *printer = arg;
+    if (printer->cli->json || printer->is_list)
+        printer->code = (printer->cli->json ? print_json : print_columns)(entry) ? CLI_DONE : CLI_FAILED; /* main() reports the error. */
     else
-        reading->code = value_print(reading->cli, &entry->value);
-    if (reading->code == CLI_DONE)
-        reading->code = cli_finish_output(reading->cli, CLI_DONE);
-    return reading->code != CLI_DONE;
+        printer->code = value_print(printer->cli, &entry->value);
+    if (printer->code == CLI_DONE)
+        printer->code = cli_finish_output(printer->cli, CLI_DONE);
+    return printer->code != CLI_DONE;
 }
 
 /** For --follow: opens the log as soon as it exists and its node is up. Returns NULL after any other error. */
@@ -155,15 +155,15 @@ static struct mcomp_log *await_log(const struct cli *cli, struct mcomp *grid, co
 
 static enum cli_exit read_log(const struct cli *cli, struct mcomp *grid, const struct settings *settings, bool is_list)
 {
-    struct reading reading = {.cli = cli, .is_list = is_list};
+    struct printer printer = {.cli = cli, .is_list = is_list};
     struct mcomp_log *log = settings->follow ? await_log(cli, grid, settings->name) : NULL;
     struct mcomp_error error;
-    reading.code = log ? CLI_DONE : open_log(cli, grid, settings->name, false, &log);
-    if (reading.code == CLI_DONE && mcomp_log_read(log, settings->after, settings->follow ? MCOMP_NO_TIMEOUT : 0, print_entry, &reading, cli_timeout_ms(cli),
+    printer.code = log ? CLI_DONE : open_log(cli, grid, settings->name, false, &log);
+    if (printer.code == CLI_DONE && mcomp_log_read(log, settings->after, settings->follow ? MCOMP_NO_TIMEOUT : 0, print_entry, &printer, cli_timeout_ms(cli),
                                                    &error) != MCOMP_OK)
-        reading.code = cli_fail(cli, &error, false);
+        printer.code = cli_fail(cli, &error, false);
     mcomp_log_close(log);
-    return reading.code;
+    return printer.code;
 }
 
 static enum cli_exit run_read(const struct cli *cli, struct mcomp *grid, const void *opaque)
@@ -217,12 +217,12 @@ static enum cli_exit print_status(const struct cli *cli, const struct mcomp_log_
     if (cli->json)
         return cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o, s:o, s:o}", "first", output_json_number(state->first), "last",
                                                         output_json_number(state->last), "first_time",
-                                                        entries ? json_string(time_text(state->first_ms, time)) : json_null(), "used_bytes",
+                                                        entries ? json_string(format_time(state->first_ms, time)) : json_null(), "used_bytes",
                                                         output_json_number(state->used_bytes), "room_bytes", output_json_number(state->room_bytes))));
     if (entries == 0)
         printf("no entries; the next number is %" PRIu64 "\n", state->last + 1);
     else
-        printf("entries %" PRIu64 " to %" PRIu64 ", the oldest of %s, %u %% full\n", state->first, state->last, time_text(state->first_ms, time), percent);
+        printf("entries %" PRIu64 " to %" PRIu64 ", the oldest of %s, %u %% full\n", state->first, state->last, format_time(state->first_ms, time), percent);
     return CLI_DONE;
 }
 

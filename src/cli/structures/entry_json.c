@@ -9,28 +9,28 @@
 
 #define BLANKS " \t\r\n"
 
-json_t *entry_json_load(const char *text, size_t bytes, bool big, json_error_t *why)
+json_t *entry_json_load(const char *text, size_t bytes, bool big, json_error_t *error)
 {
-    return json_loadb(text, bytes, JSON_DECODE_ANY | JSON_ALLOW_NUL | JSON_REJECT_DUPLICATES | (big ? JSON_DECODE_INT_AS_REAL : 0), why);
+    return json_loadb(text, bytes, JSON_DECODE_ANY | JSON_ALLOW_NUL | JSON_REJECT_DUPLICATES | (big ? JSON_DECODE_INT_AS_REAL : 0), error);
 }
 
-/* ---- values as they stand in the line ---- */
+/* ---- scanning the raw line ---- */
 
-/** The end of a text that begins with a quote. */
-static const char *skip_text(const char *at)
+/** Returns a pointer past the JSON string whose opening quote is at `at`. */
+static const char *skip_string(const char *at)
 {
     for (at++; *at != '"'; at++)
         at += *at == '\\';
     return at + 1;
 }
 
-/** The end of any value. The line is valid, so this only has to count brackets. */
+/** Returns a pointer past the JSON value at `at`. The line has been validated, so counting brackets is enough. */
 static const char *skip_value(const char *at)
 {
     unsigned depth = 0;
     do {
         if (*at == '"') {
-            at = skip_text(at);
+            at = skip_string(at);
             continue;
         }
         depth += *at == '{' || *at == '[';
@@ -40,7 +40,7 @@ static const char *skip_value(const char *at)
     return at;
 }
 
-/** Find a member of the object, as it was written. Returns its value, NULL if the name was written with escapes. */
+/** Returns the raw text of the object's member `name`, or NULL if the name is spelled with escapes. */
 static const char *find_member(const char *text, const char *name, size_t *bytes)
 {
     const char *at = strchr(text, '{') + 1;
@@ -49,7 +49,7 @@ static const char *find_member(const char *text, const char *name, size_t *bytes
         if (*at != '"')
             return NULL;
         const char *found = at + 1;
-        at = skip_text(at);
+        at = skip_string(at);
         bool same = (size_t)(at - 1 - found) == strlen(name) && memcmp(found, name, strlen(name)) == 0;
         at += strspn(at, BLANKS ":");
         const char *value = at;
@@ -62,39 +62,39 @@ static const char *find_member(const char *text, const char *name, size_t *bytes
 
 /* ---- members ---- */
 
-static int sextet(char c)
+static int base64_digit(char c)
 {
     static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     const char *found = c ? strchr(digits, c) : NULL;
     return found ? (int)(found - digits) : -1;
 }
 
-/** Decode in place. False: it is no base64. */
+/** Decodes base64 in place. Returns false if the input is malformed. */
 static bool decode_base64(char *text, size_t *bytes)
 {
     size_t count = *bytes, used = 0;
-    uint32_t held = 0;
+    uint32_t bits = 0;
     if (count % 4)
         return false;
     for (int i = 0; i < 2; i++)
         count -= count > 0 && text[count - 1] == '=';
     for (size_t i = 0; i < count; i++) {
-        int digit = sextet(text[i]);
+        int digit = base64_digit(text[i]);
         if (digit < 0)
             return false;
-        held = held << 6 | (uint32_t)digit;
+        bits = bits << 6 | (uint32_t)digit;
         if (i % 4)
-            text[used++] = (char)(held >> (6 - 2 * (i % 4)) & 0xff);
+            text[used++] = (char)(bits >> (6 - 2 * (i % 4)) & 0xff);
     }
     *bytes = used;
     return true;
 }
 
-/** The bytes of a member in base64, in memory of the json. */
-static enum mcomp_status take_base64(json_t *member, const void **data, size_t *bytes, struct err *err)
+/** Decodes a base64 member in place. *data points into the member's own storage. */
+static enum mcomp_status parse_base64(json_t *member, const void **data, size_t *bytes, struct err *err)
 {
     *bytes = json_string_length(member);
-    char *text = (char *)(uintptr_t)json_string_value(member); /* ours: nothing else reads it */
+    char *text = (char *)(uintptr_t)json_string_value(member); /* Safe to modify, because nothing else reads this string. */
     *data = text;
     if (text && decode_base64(text, bytes))
         return MCOMP_OK;
@@ -111,8 +111,8 @@ static const struct {
              {"json", MCOMP_VALUE_JSON, VALUE_JSON},
              {"data", MCOMP_VALUE_DATA, VALUE_TEXT}};
 
-/** A text and its type, as "mcomp --json dict list" prints them; or bytes. */
-static enum mcomp_status take_typed(json_t *object, struct mcomp_value *value, struct err *err)
+/** Parses a value given as a string with an explicit type, as "mcomp --json dict list" prints it, or given in base64. */
+static enum mcomp_status parse_typed_value(json_t *object, struct mcomp_value *value, struct err *err)
 {
     json_t *text = json_object_get(object, "value"), *base64 = json_object_get(object, "base64"), *type = json_object_get(object, "type");
     const char *name = type ? json_string_value(type) : "data";
@@ -127,7 +127,7 @@ static enum mcomp_status take_typed(json_t *object, struct mcomp_value *value, s
         return err_set(err, MCOMP_INVALID_ARGUMENT, "a number cannot be in \"base64\": write it as \"value\"");
     if (base64) {
         *value = mcomp_bytes(types[i].type, NULL, 0);
-        return take_base64(base64, &value->data, &value->bytes, err);
+        return parse_base64(base64, &value->data, &value->bytes, err);
     }
     if (!json_is_string(text) || types[i].type == MCOMP_VALUE_DATA)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "beside \"type\": \"%s\", there has to be %s", name,
@@ -137,8 +137,8 @@ static enum mcomp_status take_typed(json_t *object, struct mcomp_value *value, s
     return MCOMP_OK;
 }
 
-/** A value whose type is that of the JSON. */
-static enum mcomp_status take_plain(struct entry_reader *reader, json_t *member, bool big, struct mcomp_value *value, struct err *err)
+/** Parses a value whose type follows from its JSON type. */
+static enum mcomp_status parse_plain_value(struct entry_reader *reader, json_t *member, bool big, struct mcomp_value *value, struct err *err)
 {
     size_t bytes;
     if (json_is_string(member)) {
@@ -164,7 +164,7 @@ static enum mcomp_status take_plain(struct entry_reader *reader, json_t *member,
     return MCOMP_OK;
 }
 
-/** What would otherwise be lost without a word. */
+/** Rejects unknown and conflicting members, which would otherwise be silently dropped. */
 static enum mcomp_status check_members(json_t *object, struct err *err)
 {
     static const char *const known[] = {"key", "key_base64", "type", "value", "base64", "left_ms", "left_ms_str"};
@@ -186,8 +186,8 @@ static enum mcomp_status check_members(json_t *object, struct err *err)
     return MCOMP_OK;
 }
 
-/** Reads "left_ms". If `big`, the line has an integer beyond 64 bits, and the parser has made reals of all its numbers. */
-static bool take_left(const json_t *left, bool big, uint64_t *left_ms)
+/** Parses "left_ms". If `big` is set, the line has an integer wider than 64 bits, so all its numbers were parsed as reals. */
+static bool parse_left_ms(const json_t *left, bool big, uint64_t *left_ms)
 {
     double real = json_real_value(left);
     *left_ms = (uint64_t)json_integer_value(left);
@@ -198,42 +198,42 @@ static bool take_left(const json_t *left, bool big, uint64_t *left_ms)
     return !left || (json_is_integer(left) && json_integer_value(left) >= 0);
 }
 
-static enum mcomp_status take_object(struct entry_reader *reader, bool big, struct mcomp_dict_entry *entry, struct err *err)
+static enum mcomp_status parse_entry(struct entry_reader *reader, bool big, struct mcomp_dict_entry *entry, struct err *err)
 {
     json_t *object = reader->json, *key = json_object_get(object, "key"), *key_base64 = json_object_get(object, "key_base64");
     json_t *value = json_object_get(object, "value"), *left = json_object_get(object, "left_ms");
     enum mcomp_status status = check_members(object, err);
     *entry = (struct mcomp_dict_entry){.key = json_string_value(key), .key_bytes = json_string_length(key)};
     if (status == MCOMP_OK && key_base64)
-        status = take_base64(key_base64, &entry->key, &entry->key_bytes, err);
+        status = parse_base64(key_base64, &entry->key, &entry->key_bytes, err);
     if (status != MCOMP_OK)
         return status;
     if (!entry->key)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "\"key\" %s: keys are texts, in quotes", key ? "is no text" : "is missing");
-    if (!take_left(left, big, &entry->left_ms))
+    if (!parse_left_ms(left, big, &entry->left_ms))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "\"left_ms\" is the number of milliseconds until the entry ends; 0: it does not end");
     if (json_object_get(object, "type") || json_object_get(object, "base64"))
-        return take_typed(object, &entry->value, err);
+        return parse_typed_value(object, &entry->value, err);
     if (!value)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "\"value\" is missing");
-    return take_plain(reader, value, big, &entry->value, err);
+    return parse_plain_value(reader, value, big, &entry->value, err);
 }
 
 enum mcomp_status entry_json_decode(struct entry_reader *reader, struct mcomp_dict_entry *entry, struct err *err)
 {
-    json_error_t why;
+    json_error_t error;
     bool big = false;
-    if (memchr(reader->text, 0, reader->bytes)) /* the parser overlooks one behind a number */
+    if (memchr(reader->text, 0, reader->bytes)) /* The JSON parser misses a NUL that follows a number. */
         return err_set(err, MCOMP_INVALID_ARGUMENT, "it has a byte 0, which JSON does not allow: is the file in UTF-8?");
     json_decref(reader->json);
-    reader->json = entry_json_load(reader->text, reader->bytes, big, &why);
-    if (!reader->json && json_error_code(&why) == json_error_numeric_overflow) {
+    reader->json = entry_json_load(reader->text, reader->bytes, big, &error);
+    if (!reader->json && json_error_code(&error) == json_error_numeric_overflow) {
         big = true;
-        reader->json = entry_json_load(reader->text, reader->bytes, big, &why);
+        reader->json = entry_json_load(reader->text, reader->bytes, big, &error);
     }
-    if (!reader->json && reader->object) /* the text is not as it stands in the file, so a position would mislead */
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is no valid JSON: %s", why.text);
+    if (!reader->json && reader->object) /* The text was rewritten, so a position in it would be misleading. */
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is no valid JSON: %s", error.text);
     if (!reader->json)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is no valid JSON at character %d: %s", why.position, why.text);
-    return take_object(reader, big, entry, err);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is no valid JSON at character %d: %s", error.position, error.text);
+    return parse_entry(reader, big, entry, err);
 }

@@ -12,7 +12,7 @@
 #include "cli/structures/entry_json.h"
 #include "cli/structures/value.h"
 
-#define ENTRY_BYTES_MAX ((size_t)16 << 20) /* in the file */
+#define ENTRY_BYTES_MAX ((size_t)16 << 20) /* Limit on an entry's encoded size in the file. */
 #define END_OF_FILE (-1)
 
 static bool ends_with(const char *text, const char *end)
@@ -30,8 +30,8 @@ enum entry_format entry_format_of(unsigned format, const char *path)
 
 /* ---- bytes ---- */
 
-/** Read what there is behind the bytes that are left. False: the file has ended, or cannot be read. */
-static bool fill(struct entry_reader *reader)
+/** Reads more input after the unconsumed bytes. Returns false at the end of the file or on error. */
+static bool fill_buffer(struct entry_reader *reader)
 {
     struct pollfd polled = {.fd = reader->fd, .events = POLLIN};
     ssize_t got;
@@ -46,33 +46,33 @@ static bool fill(struct entry_reader *reader)
     reader->sys_errno = got < 0 ? errno : 0;
     reader->end += got > 0 ? (size_t)got : 0;
     reader->buffer[reader->end] = 0;
-    reader->taken += got > 0 ? (uint64_t)got : 0;
+    reader->bytes_read += got > 0 ? (uint64_t)got : 0;
     return got > 0;
 }
 
 static inline int next_byte(struct entry_reader *reader)
 {
-    return reader->at < reader->end || fill(reader) ? reader->buffer[reader->at++] : END_OF_FILE;
+    return reader->at < reader->end || fill_buffer(reader) ? reader->buffer[reader->at++] : END_OF_FILE;
 }
 
-/** The byte that next_byte() will return. */
+/** Returns the next byte without consuming it. */
 static int peek_byte(struct entry_reader *reader)
 {
-    return reader->at < reader->end || fill(reader) ? reader->buffer[reader->at] : END_OF_FILE;
+    return reader->at < reader->end || fill_buffer(reader) ? reader->buffer[reader->at] : END_OF_FILE;
 }
 
-/** Append to the text of the entry, with a NUL behind it. */
-static enum mcomp_status keep(struct entry_reader *reader, const void *bytes, size_t count, struct err *err)
+/** Appends bytes to reader->text and keeps it NUL-terminated. */
+static enum mcomp_status append_text(struct entry_reader *reader, const void *bytes, size_t count, struct err *err)
 {
     if (reader->bytes + count > ENTRY_BYTES_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "it is longer than 16 MiB: is a line end or a closing quote missing?");
-    if (reader->bytes + count >= reader->room) {
-        size_t room = 2 * (reader->bytes + count) + 256;
-        char *text = realloc(reader->text, room);
+    if (reader->bytes + count >= reader->capacity) {
+        size_t capacity = 2 * (reader->bytes + count) + 256;
+        char *text = realloc(reader->text, capacity);
         if (!text)
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
         reader->text = text;
-        reader->room = room;
+        reader->capacity = capacity;
     }
     memcpy(reader->text + reader->bytes, bytes, count);
     reader->bytes += count;
@@ -80,23 +80,23 @@ static enum mcomp_status keep(struct entry_reader *reader, const void *bytes, si
     return MCOMP_OK;
 }
 
-static enum mcomp_status judge_read(const struct entry_reader *reader, struct err *err)
+static enum mcomp_status check_read_error(const struct entry_reader *reader, struct err *err)
 {
     return reader->sys_errno ? err_sys(err, reader->sys_errno, "cannot read the file") : MCOMP_OK;
 }
 
 /* ---- tables ---- */
 
-#define FIELDS_MAX 3u /* one more than an entry has */
+#define FIELDS_MAX 3u /* One more than a valid row has. */
 
-/** Fields of an entry. */
+/** The fields of one table row. */
 struct fields {
-    size_t begin[FIELDS_MAX + 1]; /* in the text; each ends with a NUL before the next */
-    size_t count;                 /* there may be more than have a begin */
-    bool other_separator;         /* a semicolon or a tab stands in a field without quotes */
+    size_t begin[FIELDS_MAX + 1]; /* Offsets into reader->text. Each field is NUL-terminated. */
+    size_t count;                 /* Number of fields. May exceed FIELDS_MAX. */
+    bool other_separator;         /* An unquoted field contains a semicolon or tab. */
 };
 
-static enum mcomp_status read_quoted(struct entry_reader *reader, int *behind, struct err *err)
+static enum mcomp_status read_quoted(struct entry_reader *reader, int *after, struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;
     uint64_t line = reader->lines + 1;
@@ -105,17 +105,17 @@ static enum mcomp_status read_quoted(struct entry_reader *reader, int *behind, s
         if (byte == END_OF_FILE)
             return err_set(err, MCOMP_INVALID_ARGUMENT, "the quote in line %" PRIu64 " is never closed: add the closing one, and double quotes within a field",
                            line);
-        if (byte == '"' && (*behind = next_byte(reader)) != '"')
+        if (byte == '"' && (*after = next_byte(reader)) != '"')
             return MCOMP_OK;
         reader->lines += byte == '\n';
-        const char kept = (char)byte;
-        status = keep(reader, &kept, 1, err);
+        const char c = (char)byte;
+        status = append_text(reader, &c, 1, err);
         if (status != MCOMP_OK)
             return status;
     }
 }
 
-/** Removes the apostrophe that protects the field at `begin`, the last of the text, from being read as a formula. */
+/** Strips the formula-protecting apostrophe from the last field in reader->text, which starts at `begin`. */
 static void remove_apostrophe(struct entry_reader *reader, size_t begin, bool quoted)
 {
     char *field = reader->text + begin;
@@ -123,24 +123,24 @@ static void remove_apostrophe(struct entry_reader *reader, size_t begin, bool qu
         return;
     memmove(field, field + 1, reader->bytes - begin);
     reader->bytes--;
-    reader->doubtful += !quoted;
+    reader->suspect_apostrophes += !quoted;
 }
 
-/** One field, and the byte that ends it: the separator, '\n' for any kind of line end, or END_OF_FILE. */
+/** Reads one field. Sets *end to its terminator: the separator, '\n' for any line ending, or END_OF_FILE. */
 static enum mcomp_status read_field(struct entry_reader *reader, struct fields *fields, int *end, struct err *err)
 {
-    enum mcomp_status status = keep(reader, "", 0, err);
+    enum mcomp_status status = append_text(reader, "", 0, err);
     size_t begin = reader->bytes;
     int byte = next_byte(reader);
     bool quoted = byte == '"';
     if (quoted && status == MCOMP_OK)
         status = read_quoted(reader, &byte, err);
     for (; status == MCOMP_OK && byte != reader->separator && byte != '\n' && byte != '\r' && byte != END_OF_FILE; byte = next_byte(reader)) {
-        const char kept = (char)byte;
+        const char c = (char)byte;
         if (quoted)
             return err_set(err, MCOMP_INVALID_ARGUMENT, "there is text behind the closing quote of a field: double each quote within a field");
         fields->other_separator |= byte == ';' || byte == '\t';
-        status = keep(reader, &kept, 1, err);
+        status = append_text(reader, &c, 1, err);
     }
     if (status == MCOMP_OK)
         remove_apostrophe(reader, begin, quoted);
@@ -150,7 +150,7 @@ static enum mcomp_status read_field(struct entry_reader *reader, struct fields *
     return status;
 }
 
-/** Spreadsheets write the empty rows and columns around a table as separators. Leave these out, and lines of blanks. */
+/** Drops blank rows and trailing empty columns, which spreadsheets export as bare separators. */
 static void drop_empty_fields(struct entry_reader *reader, struct fields *fields)
 {
     if (reader->bytes == fields->count || (fields->count == 1 && strspn(reader->text, " \t") == reader->bytes - 1))
@@ -159,7 +159,7 @@ static void drop_empty_fields(struct entry_reader *reader, struct fields *fields
         fields->count = 2;
 }
 
-/** All fields of the next line that is not empty; count 0: there is none. */
+/** Reads the fields of the next non-empty row. fields->count is 0 at the end of the file. */
 static enum mcomp_status read_fields(struct entry_reader *reader, struct fields *fields, struct err *err)
 {
     int end;
@@ -168,11 +168,11 @@ static enum mcomp_status read_fields(struct entry_reader *reader, struct fields 
         reader->bytes = 0;
         reader->line = reader->lines + 1;
         do {
-            size_t place = fields->count < FIELDS_MAX ? fields->count : FIELDS_MAX;
-            fields->begin[place] = reader->bytes;
+            size_t index = fields->count < FIELDS_MAX ? fields->count : FIELDS_MAX;
+            fields->begin[index] = reader->bytes;
             enum mcomp_status status = read_field(reader, fields, &end, err);
             if (status == MCOMP_OK)
-                status = keep(reader, "", 1, err);
+                status = append_text(reader, "", 1, err);
             if (status != MCOMP_OK)
                 return status;
             fields->count++;
@@ -181,10 +181,10 @@ static enum mcomp_status read_fields(struct entry_reader *reader, struct fields 
         reader->lines += end == '\n';
         drop_empty_fields(reader, fields);
     } while (fields->count == 0 && end == '\n');
-    return judge_read(reader, err);
+    return check_read_error(reader, err);
 }
 
-/** The next line, which must have two columns; count 0: there is none. */
+/** Reads the next row and checks that it has two columns. fields->count is 0 at the end of the file. */
 static enum mcomp_status read_columns(struct entry_reader *reader, struct fields *fields, struct err *err)
 {
     enum mcomp_status status = read_fields(reader, fields, err);
@@ -192,7 +192,7 @@ static enum mcomp_status read_columns(struct entry_reader *reader, struct fields
         return status;
     if (fields->count == 1)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no value behind the key: if the columns have another separator, say so with --format");
-    if (reader->separator_guessed && fields->other_separator) /* as in "apple;0,3", which has two columns either way */
+    if (reader->separator_guessed && fields->other_separator) /* For example, "apple;0,3" has two columns with either separator. */
         return err_set(err, MCOMP_INVALID_ARGUMENT, "it has a comma, and also a semicolon or a tab: say which of them separates the columns, with "
                                                     "--format csv, csv-semicolon or tsv");
     if (fields->count > 2)
@@ -202,19 +202,19 @@ static enum mcomp_status read_columns(struct entry_reader *reader, struct fields
     return MCOMP_OK;
 }
 
-/** A first line such as "sep=;" tells spreadsheets the separator, and is no entry. */
-static void take_separator_line(struct entry_reader *reader)
+/** Consumes a first line such as "sep=;", which declares the separator to spreadsheets. */
+static void parse_separator_line(struct entry_reader *reader)
 {
     static const char name[] = "sep=";
     const size_t bytes = sizeof name - 1;
-    while (reader->end - reader->at < bytes + 2 && !strpbrk((const char *)reader->buffer + reader->at, "\r\n") && fill(reader)) {
+    while (reader->end - reader->at < bytes + 2 && !strpbrk((const char *)reader->buffer + reader->at, "\r\n") && fill_buffer(reader)) {
     }
     const char *text = (const char *)reader->buffer + reader->at;
     if (strncmp(text, name, bytes) != 0 || strspn(text + bytes, ",;\t") != 1 || strspn(text + bytes + 1, "\r\n") == 0)
         return;
     reader->separator = (uint8_t)text[bytes];
     reader->separator_guessed = false;
-    reader->at += bytes + 1; /* an empty line is left */
+    reader->at += bytes + 1; /* This leaves an empty line, which is skipped later. */
 }
 
 /** Chooses the separator of a .csv file if its first line has semicolons or tabs outside of quotes, but no comma. Spreadsheets save such files where
@@ -222,7 +222,7 @@ static void take_separator_line(struct entry_reader *reader)
 static void detect_separator(struct entry_reader *reader)
 {
     bool quoted = false, comma = false, semicolon = false, tab = false;
-    for (size_t i = 0; reader->at + i < reader->end || (i < ENTRY_READ_BYTES && fill(reader)); i++) {
+    for (size_t i = 0; reader->at + i < reader->end || (i < ENTRY_READ_BYTES && fill_buffer(reader)); i++) {
         int byte = reader->buffer[reader->at + i];
         quoted ^= byte == '"';
         if (!quoted && (byte == '\r' || byte == '\n') && (comma || semicolon || tab))
@@ -260,10 +260,10 @@ static enum mcomp_status read_line(struct entry_reader *reader, struct err *err)
 {
     reader->bytes = 0;
     reader->line = reader->lines + 1;
-    while (reader->at < reader->end || fill(reader)) {
+    while (reader->at < reader->end || fill_buffer(reader)) {
         const uint8_t *from = reader->buffer + reader->at, *end = memchr(from, '\n', reader->end - reader->at);
         size_t count = end ? (size_t)(end - from) : reader->end - reader->at;
-        enum mcomp_status status = keep(reader, from, count, err);
+        enum mcomp_status status = append_text(reader, from, count, err);
         reader->at += count + (end != NULL);
         if (status != MCOMP_OK)
             return status;
@@ -272,7 +272,7 @@ static enum mcomp_status read_line(struct entry_reader *reader, struct err *err)
             return MCOMP_OK;
         }
     }
-    return judge_read(reader, err);
+    return check_read_error(reader, err);
 }
 
 static enum mcomp_status read_json(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
@@ -284,7 +284,7 @@ static enum mcomp_status read_json(struct entry_reader *reader, struct mcomp_dic
         status = read_line(reader, err);
         blank = reader->bytes ? strspn(reader->text, " \t\r") : 0;
         *more = status == MCOMP_OK && blank < reader->bytes;
-        if (status != MCOMP_OK || (!*more && reader->lines == lines)) /* that was the end */
+        if (status != MCOMP_OK || (!*more && reader->lines == lines)) /* End of file. */
             return status;
     } while (!*more);
     if (reader->text[blank] == '[')
@@ -300,20 +300,20 @@ static enum mcomp_status read_json(struct entry_reader *reader, struct mcomp_dic
 
 #define BLANKS " \t\r\n"
 
-/** The first object of a file, as far as it was read. */
+/** Summary of the first JSON object in a file, as far as it is buffered. */
 struct first_object {
-    const char *behind; /* its closing brace; NULL: it goes on */
+    const char *after; /* Points past the closing brace, or NULL if the object is incomplete. */
     unsigned names;
     bool begins_as_entry, has_other_name, has_key, has_value, has_lines;
 };
 
-static bool is_named(const char *name, const char *wanted)
+static bool is_named(const char *name, const char *expected)
 {
-    return strncmp(name, wanted, strlen(wanted)) == 0 && name[strlen(wanted)] == '"';
+    return strncmp(name, expected, strlen(expected)) == 0 && name[strlen(expected)] == '"';
 }
 
-/** name: behind its first quote. */
-static void note_name(struct first_object *object, const char *name)
+/** Records a member name in the summary. `name` points past the opening quote. */
+static void record_name(struct first_object *object, const char *name)
 {
     bool is_key = is_named(name, "key") || is_named(name, "key_base64"), is_value = is_named(name, "value") || is_named(name, "base64");
     bool of_entry = is_key || is_value || is_named(name, "type") || is_named(name, "left_ms") || is_named(name, "left_ms_str");
@@ -323,45 +323,46 @@ static void note_name(struct first_object *object, const char *name)
     object->has_value |= is_value;
 }
 
-/** at: its opening brace. */
-static struct first_object look_at_object(const char *at)
+/** Summarizes the object whose opening brace is at `at`. */
+static struct first_object scan_first_object(const char *at)
 {
     struct first_object object = {0};
     unsigned depth = 0;
-    for (bool in_text = false, name_follows = false; *at && !object.behind; at++) {
-        if (in_text) {
-            in_text = *at != '"';
+    for (bool in_string = false, name_follows = false; *at && !object.after; at++) {
+        if (in_string) {
+            in_string = *at != '"';
             at += *at == '\\' && at[1];
             continue;
         }
-        in_text = *at == '"';
-        if (in_text && name_follows)
-            note_name(&object, at + 1);
+        in_string = *at == '"';
+        if (in_string && name_follows)
+            record_name(&object, at + 1);
         depth += *at == '{' || *at == '[';
         depth -= *at == '}' || *at == ']';
-        name_follows = depth == 1 && (*at == '{' || *at == ',' || (name_follows && !in_text));
+        name_follows = depth == 1 && (*at == '{' || *at == ',' || (name_follows && !in_string));
         object.has_lines |= *at == '\n';
-        object.behind = depth == 0 ? at + 1 : NULL;
+        object.after = depth == 0 ? at + 1 : NULL;
     }
     return object;
 }
 
-/** Is the file one object, with the keys of the dictionary? Else each line is an object with a "key". *known false: more of the file may change the answer. */
+/** Returns true if the file is a single object that maps keys to values, or false if it has one entry per line. Sets *known to false if
+ *  more input could change the result. */
 static bool is_one_object(const struct entry_reader *reader, bool *known)
 {
     const char *text = (const char *)reader->buffer + reader->at, *begin = text + strspn(text, BLANKS);
     *known = *begin && *begin != '{';
     if (*begin != '{')
         return false;
-    const struct first_object object = look_at_object(begin);
-    const char *next = object.behind ? object.behind + strspn(object.behind, BLANKS) : "";
-    bool may_have_key = object.has_key || (!object.behind && !object.has_other_name); /* it may come behind a long value */
+    const struct first_object object = scan_first_object(begin);
+    const char *next = object.after ? object.after + strspn(object.after, BLANKS) : "";
+    bool may_have_key = object.has_key || (!object.after && !object.has_other_name); /* The key may follow a long value. */
     bool is_entry = object.begins_as_entry && (object.has_lines ? object.has_key && object.has_value : may_have_key);
-    *known = (is_entry && object.behind) || *next;
-    return !is_entry && *next != '{'; /* if a second object follows, these are entries whose members have wrong names */
+    *known = (is_entry && object.after) || *next;
+    return !is_entry && *next != '{'; /* A second object implies JSON lines with wrong member names. */
 }
 
-/** The first byte that is not blank. */
+/** Skips whitespace, then consumes and returns the next byte. */
 static int next_token(struct entry_reader *reader)
 {
     int byte;
@@ -374,38 +375,38 @@ static int next_token(struct entry_reader *reader)
 
 static enum mcomp_status fail_incomplete(const struct entry_reader *reader, struct err *err)
 {
-    enum mcomp_status status = judge_read(reader, err);
+    enum mcomp_status status = check_read_error(reader, err);
     return status == MCOMP_OK ? err_set(err, MCOMP_INVALID_ARGUMENT, "a closing quote or brace is missing: is the file complete?") : status;
 }
 
-/** Keep a text with its quotes, behind the first one. */
-static enum mcomp_status keep_string(struct entry_reader *reader, struct err *err)
+/** Appends a JSON string, including its quotes, to reader->text. The opening quote has already been consumed. */
+static enum mcomp_status append_string(struct entry_reader *reader, struct err *err)
 {
-    enum mcomp_status status = keep(reader, "\"", 1, err);
+    enum mcomp_status status = append_text(reader, "\"", 1, err);
     for (bool escaped = false, ended = false; status == MCOMP_OK && !ended;) {
         int byte = next_byte(reader);
-        const char kept = (char)byte;
+        const char c = (char)byte;
         if (byte == END_OF_FILE)
             return fail_incomplete(reader, err);
         ended = byte == '"' && !escaped;
         escaped = byte == '\\' && !escaped;
-        status = keep(reader, &kept, 1, err);
+        status = append_text(reader, &c, 1, err);
     }
     return status;
 }
 
-/** Keep a value, with blanks only where they part two words. *end: what follows it, a comma or the brace of the object. */
-static enum mcomp_status keep_value(struct entry_reader *reader, int *end, struct err *err)
+/** Appends a JSON value to reader->text, keeping whitespace only between two literals. Sets *end to the comma or brace that follows it. */
+static enum mcomp_status append_value(struct entry_reader *reader, int *end, struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;
     for (unsigned depth = 0; status == MCOMP_OK;) {
-        bool parted = peek_byte(reader) > 0 && strchr(BLANKS, peek_byte(reader));
+        bool had_space = peek_byte(reader) > 0 && strchr(BLANKS, peek_byte(reader));
         int byte = next_token(reader);
-        const char kept = (char)byte;
+        const char c = (char)byte;
         if (byte == END_OF_FILE)
             return fail_incomplete(reader, err);
-        if (parted && !strchr("{[,:", reader->text[reader->bytes - 1]) && !strchr("}],:", byte))
-            status = keep(reader, " ", 1, err);
+        if (had_space && !strchr("{[,:", reader->text[reader->bytes - 1]) && !strchr("}],:", byte))
+            status = append_text(reader, " ", 1, err);
         if (depth == 0 && (byte == ',' || byte == '}')) {
             *end = byte;
             return MCOMP_OK;
@@ -413,37 +414,38 @@ static enum mcomp_status keep_value(struct entry_reader *reader, int *end, struc
         depth += byte == '{' || byte == '[';
         depth -= depth > 0 && (byte == '}' || byte == ']');
         if (status == MCOMP_OK)
-            status = byte == '"' ? keep_string(reader, err) : keep(reader, &kept, 1, err);
+            status = byte == '"' ? append_string(reader, err) : append_text(reader, &c, 1, err);
     }
     return status;
 }
 
 #define BEFORE_KEY "{\"key\":"
 
-/** Keep what follows the name of a member. */
-static enum mcomp_status keep_rest(struct entry_reader *reader, struct err *err)
+/** Appends the value that follows a member's name, and closes the entry. */
+static enum mcomp_status append_member_value(struct entry_reader *reader, struct err *err)
 {
     int end = 0;
     if (next_token(reader) != ':')
         return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no colon behind the key");
-    enum mcomp_status status = keep(reader, ",\"value\":", 9, err);
+    enum mcomp_status status = append_text(reader, ",\"value\":", 9, err);
     if (status == MCOMP_OK)
-        status = keep_value(reader, &end, err);
-    reader->object = end == '}' ? OBJECT_ENDED : OBJECT_GOES_ON;
-    return status == MCOMP_OK ? keep(reader, "}", 1, err) : status;
+        status = append_value(reader, &end, err);
+    reader->object = end == '}' ? OBJECT_END : OBJECT_INSIDE;
+    return status == MCOMP_OK ? append_text(reader, "}", 1, err) : status;
 }
 
-/** Decode a member as the line that it would be in the other format, behind the first quote of its name. Errors name the key: all may be on one line. */
-static enum mcomp_status take_member(struct entry_reader *reader, struct mcomp_dict_entry *entry, struct err *err)
+/** Rewrites an object member as a JSON-lines entry and decodes it. The name's opening quote has already been consumed. Errors mention the
+ *  key, because the whole file may be one line. */
+static enum mcomp_status decode_member(struct entry_reader *reader, struct mcomp_dict_entry *entry, struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
-    enum mcomp_status status = keep(reader, BEFORE_KEY, strlen(BEFORE_KEY), err);
+    enum mcomp_status status = append_text(reader, BEFORE_KEY, strlen(BEFORE_KEY), err);
     if (status == MCOMP_OK)
-        status = keep_string(reader, err);
+        status = append_string(reader, err);
     if (status != MCOMP_OK)
         return status;
     size_t key_end = reader->bytes - 1;
-    status = keep_rest(reader, err);
+    status = append_member_value(reader, err);
     if (status == MCOMP_OK)
         status = entry_json_decode(reader, entry, err);
     if (status == MCOMP_OK)
@@ -454,19 +456,19 @@ static enum mcomp_status take_member(struct entry_reader *reader, struct mcomp_d
 
 static enum mcomp_status read_member(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
 {
-    bool first = reader->object == OBJECT_BEGINS;
+    bool first = reader->object == OBJECT_START;
     int byte = next_token(reader);
-    if (first) /* that was its brace */
+    if (first) /* Skip the opening brace. */
         byte = next_token(reader);
     if (first && byte == '}') {
-        reader->object = OBJECT_ENDED;
+        reader->object = OBJECT_END;
         byte = next_token(reader);
     }
     reader->bytes = 0;
     reader->line = reader->lines + 1;
-    *more = reader->object != OBJECT_ENDED;
+    *more = reader->object != OBJECT_END;
     if (!*more && byte == END_OF_FILE)
-        return judge_read(reader, err);
+        return check_read_error(reader, err);
     if (!*more)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "there is text behind the end of the object: remove it");
     if (byte == END_OF_FILE)
@@ -474,16 +476,16 @@ static enum mcomp_status read_member(struct entry_reader *reader, struct mcomp_d
     if (byte != '"')
         return err_set(err, MCOMP_INVALID_ARGUMENT, byte == '}' ? "there is a comma before the closing brace: remove it"
                                                                 : "there is no key in quotes, as in {\"ana\": 1, \"bob\": 2}");
-    return take_member(reader, entry, err);
+    return decode_member(reader, entry, err);
 }
 
-/* ---- all ---- */
+/* ---- entry points ---- */
 
-enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_form *form, struct err *err)
+enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_options *form, struct err *err)
 {
     struct fields names;
     *reader = (struct entry_reader){.fd = fd, .format = form->format, .type = form->type, .verbatim = form->verbatim};
-    while (reader->end < 3 && fill(reader)) {
+    while (reader->end < 3 && fill_buffer(reader)) {
     }
     if (reader->end >= 2 && (memcmp(reader->buffer, "\xff\xfe", 2) == 0 || memcmp(reader->buffer, "\xfe\xff", 2) == 0))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the file is in UTF-16: save it as UTF-8, or convert it with 'iconv -f UTF-16 -t UTF-8'");
@@ -491,17 +493,17 @@ enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const s
         reader->at = 3;
     if (form->format == ENTRY_JSON) {
         bool known, one_object = is_one_object(reader, &known);
-        while (!known && reader->end - reader->at < ENTRY_READ_BYTES && fill(reader))
+        while (!known && reader->end - reader->at < ENTRY_READ_BYTES && fill_buffer(reader))
             one_object = is_one_object(reader, &known);
-        reader->object = one_object ? OBJECT_BEGINS : OBJECT_NONE;
-        return judge_read(reader, err);
+        reader->object = one_object ? OBJECT_START : OBJECT_NONE;
+        return check_read_error(reader, err);
     }
     reader->separator = form->format == ENTRY_TSV ? '\t' : form->format == ENTRY_CSV ? ',' : ';';
     reader->separator_guessed = form->by_name && form->format == ENTRY_CSV;
-    take_separator_line(reader);
+    parse_separator_line(reader);
     if (reader->separator_guessed)
         detect_separator(reader);
-    return form->header ? read_columns(reader, &names, err) : judge_read(reader, err);
+    return form->header ? read_columns(reader, &names, err) : check_read_error(reader, err);
 }
 
 enum mcomp_status entry_read(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)

@@ -6,16 +6,16 @@
 
 #include "client/structures/open.h"
 
-enum slot_state { SLOT_FREE, SLOT_SENT, SLOT_AGAIN }; /* AGAIN: the dictionary has to be found or made longer first */
+enum slot_state { SLOT_FREE, SLOT_SENT, SLOT_AGAIN }; /* SLOT_AGAIN: resend after the dictionary has been reopened or grown. */
 
 struct slot {
     struct entry_sender *sender;
     enum slot_state state;
-    uint64_t hash;                 /* of the key */
+    uint64_t hash;                 /* Hash of the key. */
     uint64_t number;
-    struct mcomp_dict_entry entry; /* key and value are in `bytes` */
+    struct mcomp_dict_entry entry; /* Its key and value point into `bytes`. */
     char *bytes;                   /* owned */
-    size_t room;
+    size_t capacity;
 };
 
 struct entry_sender {
@@ -27,7 +27,7 @@ struct entry_sender {
     struct slot slots[ENTRY_SENDER_SLOTS];
 };
 
-static void fail(struct entry_sender *sender, uint64_t number, const struct mcomp_error *error)
+static void record_failure(struct entry_sender *sender, uint64_t number, const struct mcomp_error *error)
 {
     if (sender->sent.failed && sender->sent.failed < number)
         return;
@@ -35,7 +35,7 @@ static void fail(struct entry_sender *sender, uint64_t number, const struct mcom
     sender->sent.error = *error;
 }
 
-static void answered(void *arg, const struct mcomp_completion *completion)
+static void on_response(void *arg, const struct mcomp_completion *completion)
 {
     struct slot *slot = arg;
     struct entry_sender *sender = slot->sender;
@@ -46,7 +46,7 @@ static void answered(void *arg, const struct mcomp_completion *completion)
     else if (completion->status == MCOMP_ALREADY_EXISTS)
         sender->sent.kept++;
     else if (completion->status != MCOMP_ABORTED && !(removes && completion->status == MCOMP_NOT_FOUND))
-        fail(sender, slot->number, completion->error);
+        record_failure(sender, slot->number, completion->error);
 }
 
 static void send_slot(struct slot *slot)
@@ -56,47 +56,47 @@ static void send_slot(struct slot *slot)
     struct mcomp_error error;
     slot->state = SLOT_SENT;
     enum mcomp_status status = entry->value.type == MCOMP_VALUE_NONE
-                                   ? mcomp_queue_dict_remove(sender->queue, sender->dict, entry->key, entry->key_bytes, NULL, sender->timeout_ms, answered,
+                                   ? mcomp_queue_dict_remove(sender->queue, sender->dict, entry->key, entry->key_bytes, NULL, sender->timeout_ms, on_response,
                                                              slot, &error)
                                    : mcomp_queue_dict_put(sender->queue, sender->dict, entry->key, entry->key_bytes, entry->value, entry->left_ms,
-                                                          sender->condition, NULL, sender->timeout_ms, answered, slot, &error);
+                                                          sender->condition, NULL, sender->timeout_ms, on_response, slot, &error);
     if (status == MCOMP_OK)
         return;
     slot->state = SLOT_FREE;
-    fail(sender, slot->number, &error);
+    record_failure(sender, slot->number, &error);
 }
 
-/** Send again what came while the dictionary was full, or had moved. */
-static void repeat(struct entry_sender *sender)
+/** Resends the updates that were aborted because the dictionary was full or had moved. */
+static void resend_aborted(struct entry_sender *sender)
 {
     struct mcomp_error error;
     while (mcomp_queue_pending(sender->queue) > 0)
         (void)mcomp_queue_run(sender->queue, -1);
-    bool good = mcomp_dict_refresh(sender->dict, sender->timeout_ms, &error) == MCOMP_OK;
+    bool refreshed = mcomp_dict_refresh(sender->dict, sender->timeout_ms, &error) == MCOMP_OK;
     for (struct slot *slot = sender->slots; slot < sender->slots + ENTRY_SENDER_SLOTS; slot++) {
         if (slot->state != SLOT_AGAIN)
             continue;
-        if (good) {
+        if (refreshed) {
             send_slot(slot);
         } else {
             slot->state = SLOT_FREE;
-            fail(sender, slot->number, &error);
+            record_failure(sender, slot->number, &error);
         }
     }
 }
 
-/** Wait until something has ended. */
-static void wait_for_answers(struct entry_sender *sender)
+/** Waits for at least one request to complete, and resends aborted ones. */
+static void wait_for_responses(struct entry_sender *sender)
 {
     bool again = false;
     (void)mcomp_queue_run(sender->queue, -1);
     for (uint32_t i = 0; i < ENTRY_SENDER_SLOTS && !again; i++)
         again = sender->slots[i].state == SLOT_AGAIN;
     if (again)
-        repeat(sender);
+        resend_aborted(sender);
 }
 
-/** A slot for a key. If an earlier change has the same one, that ends first: the last one counts. */
+/** Returns a free slot. First waits for any in-flight update with the same key hash, so that the last update to a key wins. */
 static struct slot *find_slot(struct entry_sender *sender, uint64_t hash)
 {
     for (;;) {
@@ -108,11 +108,11 @@ static struct slot *find_slot(struct entry_sender *sender, uint64_t hash)
         }
         if (free_slot && !same)
             return free_slot;
-        wait_for_answers(sender);
+        wait_for_responses(sender);
     }
 }
 
-static uint64_t hash_of(const char *bytes, size_t count)
+static uint64_t hash_key(const char *bytes, size_t count)
 {
     uint64_t hash = UINT64_C(0xcbf29ce484222325); /* FNV-1a */
     for (size_t i = 0; i < count; i++)
@@ -122,13 +122,13 @@ static uint64_t hash_of(const char *bytes, size_t count)
 
 bool entry_sender_put(struct entry_sender *sender, const struct mcomp_dict_entry *entry, uint64_t number)
 {
-    uint64_t hash = hash_of(entry->key, entry->key_bytes);
+    uint64_t hash = hash_key(entry->key, entry->key_bytes);
     struct slot *slot = find_slot(sender, hash);
     size_t bytes = entry->key_bytes + entry->value.bytes;
-    if (bytes > slot->room || !slot->bytes) {
+    if (bytes > slot->capacity || !slot->bytes) {
         free(slot->bytes);
-        slot->room = 2 * bytes + 64;
-        slot->bytes = malloc(slot->room);
+        slot->capacity = 2 * bytes + 64;
+        slot->bytes = malloc(slot->capacity);
     }
     if (!slot->bytes)
         return false;
@@ -148,7 +148,7 @@ bool entry_sender_put(struct entry_sender *sender, const struct mcomp_dict_entry
 void entry_sender_finish(struct entry_sender *sender)
 {
     while (mcomp_queue_pending(sender->queue) > 0)
-        wait_for_answers(sender);
+        wait_for_responses(sender);
 }
 
 const struct entry_sent *entry_sender_result(const struct entry_sender *sender)

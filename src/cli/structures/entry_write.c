@@ -14,7 +14,7 @@
 #include "cli/structures/entry_json.h"
 #include "cli/structures/value.h"
 
-#define PLAIN_DEPTH_MAX 1000u /* the entry adds a level to its value, and the parser stops at 2048 */
+#define PLAIN_DEPTH_MAX 1000u /* The JSON parser's limit is 2048, and the entry adds one level. */
 
 static int write_out(const char *data, size_t bytes, void *out)
 {
@@ -24,7 +24,7 @@ static int write_out(const char *data, size_t bytes, void *out)
 
 /* ---- JSON lines ---- */
 
-/** A text with its quotes. NULL: it is not UTF-8, or memory is short. The caller frees it. */
+/** Returns the data as a quoted JSON string that the caller frees, or NULL if it is not UTF-8 or allocation fails. */
 static char *quote(const void *data, size_t bytes)
 {
     json_t *string = json_stringn(data ? data : "", bytes);
@@ -42,11 +42,11 @@ static void put_base64(struct out *out, const void *data, size_t bytes)
     out_text(out, "\"");
 }
 
-/** `NAME: "text"`, or else `NAME_base64: "..."`. before: what stands before the name. */
-static void put_text(struct out *out, const char *before, const char *name, const char *base64_name, const void *data, size_t bytes)
+/** Writes `prefix`, then `name` and a JSON string if the data is UTF-8, or `base64_name` and base64 otherwise. */
+static void put_text(struct out *out, const char *prefix, const char *name, const char *base64_name, const void *data, size_t bytes)
 {
     char *text = quote(data, bytes);
-    out_text(out, before);
+    out_text(out, prefix);
     out_text(out, text ? name : base64_name);
     if (text)
         (void)output_escape(text, strlen(text), OUTPUT_JSON, write_out, out);
@@ -66,13 +66,13 @@ static bool is_deeper(json_t *json, unsigned depth)
     return deeper;
 }
 
-/** Is it JSON that stands for itself? Then it is no text or number, which would be read as another type. */
+/** Returns true if a JSON value can be embedded as is. Strings and numbers cannot, because they would be read back as another type. */
 static bool is_plain_json(const struct mcomp_value *value, bool *valid)
 {
-    json_error_t why;
+    json_error_t error;
     size_t offset;
     *valid = value->bytes > 0 && !json_check(value->data, value->bytes, &offset);
-    json_t *json = *valid ? entry_json_load(value->data, value->bytes, true, &why) : NULL;
+    json_t *json = *valid ? entry_json_load(value->data, value->bytes, true, &error) : NULL;
     bool plain = json && !json_is_string(json) && !json_is_number(json) && !is_deeper(json, PLAIN_DEPTH_MAX);
     json_decref(json);
     return plain;
@@ -91,7 +91,7 @@ static void put_json(struct out *out, bool terminal, const struct mcomp_value *v
         return;
     }
     out_text(out, ", \"value\": ");
-    while (at < end) { /* it may have line ends between its parts */
+    while (at < end) { /* Replace line breaks between tokens with spaces. */
         const char *line = at;
         while (at < end && *at != '\n' && *at != '\r')
             at++;
@@ -171,14 +171,14 @@ bool entry_needs_apostrophe(const char *text, size_t bytes)
 
 static bool needs_quotes(char separator, const char *data, size_t bytes)
 {
-    const char special[] = {'"', '\r', '\n', ';', '\t', separator == '\t' ? '\t' : ','}; /* with another separator, the real one would be in doubt */
-    bool quoted = starts_with(data, bytes, "sep=") || starts_with(data, bytes, "\xef\xbb\xbf"); /* these are special at the start of a file */
+    const char special[] = {'"', '\r', '\n', ';', '\t', separator == '\t' ? '\t' : ','}; /* Other separators would confuse separator detection. */
+    bool quoted = starts_with(data, bytes, "sep=") || starts_with(data, bytes, "\xef\xbb\xbf"); /* These are special at the start of a file. */
     for (size_t i = 0; i < sizeof special && !quoted; i++)
         quoted = memchr(data, special[i], bytes);
     return quoted;
 }
 
-static void put_field(struct out *out, const struct entry_form *form, char separator, const char *data, size_t bytes)
+static void put_field(struct out *out, const struct entry_options *form, char separator, const char *data, size_t bytes)
 {
     bool apostrophe = !form->verbatim && entry_needs_apostrophe(data, bytes), quoted = apostrophe || needs_quotes(separator, data, bytes);
     out_text(out, apostrophe ? "\"'" : quoted ? "\"" : "");
@@ -194,7 +194,7 @@ static void put_field(struct out *out, const struct entry_form *form, char separ
     out_text(out, quoted ? "\"" : "");
 }
 
-enum mcomp_status entry_write(struct out *out, const struct entry_form *form, const struct mcomp_dict_entry *entry, struct err *err)
+enum mcomp_status entry_write(struct out *out, const struct entry_options *form, const struct mcomp_dict_entry *entry, struct err *err)
 {
     const char separator = form->format == ENTRY_TSV ? '\t' : form->format == ENTRY_CSV ? ',' : ';';
     char key[TEXT_QUOTE_BYTES];

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What regions hold: dictionaries, caches, queues of jobs and logs, as their own bytes say. So this also works on a snapshot that is served. */
+/** Identifies the dictionary, cache, job queue or event log in a region by reading its raw bytes. This also works on a served snapshot. */
 #ifndef CLI_STRUCTURES_STRUCTURE_H
 #define CLI_STRUCTURES_STRUCTURE_H
 
@@ -10,7 +10,7 @@
 #include "mcomp_region.h"
 
 enum structure_kind {
-    STRUCTURE_NONE, /* nothing of the kind, or it could not be read */
+    STRUCTURE_NONE, /* Not a structure, or unreadable. */
     STRUCTURE_DICTIONARY,
     STRUCTURE_CACHE,
     STRUCTURE_QUEUE,
@@ -20,37 +20,37 @@ enum structure_kind {
 
 struct structure {
     enum structure_kind kind;
-    uint64_t entries;    /* or jobs */
-    uint64_t used_bytes; /* by them */
+    uint64_t entries;    /* Number of entries or jobs. */
+    uint64_t used_bytes; /* Space used by the entries. */
     uint64_t room_bytes;
-    uint32_t parts;      /* of a dictionary on several nodes, if this is the first one; else 1, and 0 for NONE. The counts are those of this region */
-    uint64_t dropped;    /* entries that a cache or log dropped to make room */
-    bool is_damaged;     /* a program wrote over it, at damaged_at; the counts are of what could be read */
-    uint64_t damaged_at; /* address */
-    bool is_other;       /* kind is NONE: it holds something else, in spite of its name */
-    enum mcomp_status unread; /* kind is NONE: why structure_look_all() could not read it, or OK */
+    uint32_t parts;      /* Part count in the first part of a multi-node dictionary, otherwise 1 (0 for NONE). Counters cover this region only. */
+    uint64_t dropped;    /* Entries that a cache or log evicted to free space. */
+    bool is_damaged;     /* The structure is corrupt at `damaged_at`. The counters cover only the readable blocks. */
+    uint64_t damaged_at; /* Grid address of the first corruption found. */
+    bool is_other;       /* The region is named like a structure but holds other data. `kind` is NONE. */
+    enum mcomp_status unread; /* Read error from structure_look_all(), or MCOMP_OK. After an error, `kind` is NONE. */
 };
 
-/** What the name says that the region is for. DICTIONARY: or a cache. */
+/** Returns the kind of structure that the region's name implies. Caches count as STRUCTURE_DICTIONARY. */
 enum structure_kind structure_named(const struct mcomp_region_info *region);
 
-/** Reads 24 bytes of each 64 KiB in use, and nothing of a region whose name is for none of these. If entries may have expired, the node counts them.
- *  Errors: those of mcomp_read(). */
-MUST_CHECK enum mcomp_status structure_look(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *found, uint32_t timeout_ms,
+/** Inspects the structure in a region, reading 24 bytes per 64 KiB in use. Reads nothing unless the region is named like a structure. If
+ *  entries may have expired, asks the node to count them. Errors: those of mcomp_read(). */
+MUST_CHECK enum mcomp_status structure_look(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *info, uint32_t timeout_ms,
                                             struct mcomp_error *error);
 
-/** The same for all of them, without errors: a node that does not answer within a second is not asked again. Owns: the caller frees the result. NULL: out of
- *  memory. */
+/** Inspects all regions, recording errors per region. A node that does not respond within a second is skipped from then on. Returns an
+ *  array that the caller frees, or NULL if out of memory. */
 struct structure *structure_look_all(struct mcomp *grid, const struct mcomp_region_info *regions, size_t count, uint32_t timeout_ms);
 
-/** How much of the room is in use. */
+/** Returns the percentage of the structure's capacity that is in use. */
 unsigned structure_percent(const struct structure *structure);
 
-/** "3 entries, 12 % full", why it is unknown, or "" if the region holds no structure. Returns text. */
+/** Formats a summary such as "3 entries, 12 % full", the reason why none is available, or "" if the region holds no structure. Returns `text`. */
 #define STRUCTURE_TEXT_BYTES 96u
 const char *structure_text(const struct structure *structure, char text[STRUCTURE_TEXT_BYTES]);
 
-/** null for NONE. */
+/** Returns the structure's counters as a JSON object, or JSON null for STRUCTURE_NONE. */
 json_t *structure_json(const struct structure *structure);
 
 #endif

@@ -9,132 +9,132 @@
 #include "client/regions/directory_access.h"
 #include "client/structures/dict_request.h"
 
-#define FULL_PERCENT 95u  /* from here on, most new keys are refused; */
-#define TIGHT_PERCENT 80u /* from here on, long ones */
+#define FULL_PERCENT 95u  /* Above this usage, most new keys are rejected. */
+#define TIGHT_PERCENT 80u /* Above this usage, long keys are rejected. */
 #define RESTORE_TEXT "keep a copy with 'mcomp save', drop the region, and get it back with 'mcomp snapshot restore FILE %s'"
 
 static const char *const checks[STRUCTURE_KINDS] = {[STRUCTURE_DICTIONARY] = "dictionaries", [STRUCTURE_QUEUE] = "queues", [STRUCTURE_LOG] = "logs"};
 
-struct checking {
+struct checker {
     struct mcomp *grid;
     uint32_t timeout_ms;
-    structure_tell *tell;
+    structure_tell *report;
     void *arg;
-    uint32_t count[STRUCTURE_KINDS], trouble[STRUCTURE_KINDS]; /* by what is checked, of which DICTIONARY also stands for caches */
+    uint32_t count[STRUCTURE_KINDS], problems[STRUCTURE_KINDS]; /* Indexed by kind. Caches count as dictionaries. */
 };
 
-static void tell(struct checking *checking, enum structure_grade grade, enum structure_kind of, const char *format, ...) PRINTF_LIKE(4, 5);
-static void tell(struct checking *checking, enum structure_grade grade, enum structure_kind of, const char *format, ...)
+static void report(struct checker *checker, enum structure_grade grade, enum structure_kind category, const char *format, ...) PRINTF_LIKE(4, 5);
+static void report(struct checker *checker, enum structure_grade grade, enum structure_kind category, const char *format, ...)
 {
     char text[2 * ERR_TEXT_BYTES];
     va_list args;
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    checking->trouble[of] += grade != STRUCTURE_WELL;
-    checking->tell(checking->arg, grade, checks[of], text);
+    checker->problems[category] += grade != STRUCTURE_WELL;
+    checker->report(checker->arg, grade, checks[category], text);
 }
 
-/** The region of a full dictionary or queue grows. Those of caches and logs never need to. */
-static enum mcomp_status check_room(struct checking *checking, const struct region_directory *directory, const struct region_entry *entry,
+/** Warns if a nearly full dictionary or queue cannot grow in place. Caches and logs never need to grow. */
+static enum mcomp_status check_capacity(struct checker *checker, const struct region_directory *directory, const struct region_entry *entry,
                                     const struct structure *structure, struct mcomp_error *error)
 {
-    const struct region_call call = {.grid = checking->grid, .timeout_ms = checking->timeout_ms, .error = error};
+    const struct region_call call = {.grid = checker->grid, .timeout_ms = checker->timeout_ms, .error = error};
     unsigned percent = structure_percent(structure);
-    uint64_t wanted = dict_longer(entry->info.bytes), most;
+    uint64_t next_bytes = dict_longer(entry->info.bytes), max_bytes;
     if (structure->kind == STRUCTURE_CACHE || structure->kind == STRUCTURE_LOG || percent < TIGHT_PERCENT)
         return MCOMP_OK;
-    enum mcomp_status status = region_find_limit(&call, directory, entry, wanted, &most);
+    enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
     bool is_spread = structure->parts > 1 || region_later_part(entry->info.name, NULL);
-    if (status == MCOMP_OK && most < wanted && is_spread)
-        tell(checking, percent >= FULL_PERCENT ? STRUCTURE_BAD : STRUCTURE_HINT, structure->kind,
+    if (status == MCOMP_OK && max_bytes < next_bytes && is_spread)
+        report(checker, percent >= FULL_PERCENT ? STRUCTURE_BAD : STRUCTURE_HINT, structure->kind,
              "%s, a part of a dictionary on several nodes, is %u %% full, and cannot grow where it is, so new keys are refused soon: make room behind it, or "
              "create a larger dictionary (mcomp dict save, region drop, dict create, dict load)", entry->info.name, percent);
-    else if (status == MCOMP_OK && most < wanted)
-        tell(checking, percent >= FULL_PERCENT ? STRUCTURE_BAD : STRUCTURE_HINT, structure->kind,
+    else if (status == MCOMP_OK && max_bytes < next_bytes)
+        report(checker, percent >= FULL_PERCENT ? STRUCTURE_BAD : STRUCTURE_HINT, structure->kind,
              "%s is %u %% full, and cannot grow where it is, so new %s are refused soon: move it to a larger region (mcomp save, region drop, region "
              "create, load)", entry->info.name, percent, structure->kind == STRUCTURE_QUEUE ? "jobs" : "keys");
     return status;
 }
 
-/** The node looks at all jobs. */
-static enum mcomp_status check_jobs(struct checking *checking, const struct mcomp_region_info *region, struct mcomp_error *error)
+/** Has the node scan all jobs, and reports corruption and failed jobs. */
+static enum mcomp_status check_jobs(struct checker *checker, const struct mcomp_region_info *region, struct mcomp_error *error)
 {
     struct wire_part part = {.address = region->address, .length = region->bytes};
     struct dict_opening opening = {.kind = HOME_JOBS, .count = true};
     const char *name = region->name + sizeof REGION_JOBS_PREFIX - 1;
-    enum mcomp_status status = dict_open_part(checking->grid, &part, &opening, checking->timeout_ms, error);
+    enum mcomp_status status = dict_open_part(checker->grid, &part, &opening, checker->timeout_ms, error);
     if (status == MCOMP_DATA_LOSS)
-        tell(checking, STRUCTURE_BAD, STRUCTURE_QUEUE, "%s: %s", region->name, error->text);
+        report(checker, STRUCTURE_BAD, STRUCTURE_QUEUE, "%s: %s", region->name, error->text);
     if (status != MCOMP_OK)
         return status == MCOMP_DATA_LOSS ? MCOMP_OK : status;
     if (opening.jobs.failed)
-        tell(checking, STRUCTURE_HINT, STRUCTURE_QUEUE, "%s has %" PRIu64 " failed jobs: 'mcomp jobs list %s' shows them, and 'mcomp jobs retry %s' lets them "
+        report(checker, STRUCTURE_HINT, STRUCTURE_QUEUE, "%s has %" PRIu64 " failed jobs: 'mcomp jobs list %s' shows them, and 'mcomp jobs retry %s' lets them "
              "begin anew", region->name, opening.jobs.failed, name, name);
     return MCOMP_OK;
 }
 
-static enum mcomp_status check_one(struct checking *checking, const struct region_directory *directory, const struct region_entry *entry,
+static enum mcomp_status check_region(struct checker *checker, const struct region_directory *directory, const struct region_entry *entry,
                                    struct mcomp_error *error)
 {
     const struct mcomp_region_info *region = &entry->info;
     uint64_t segment = directory->segment_bytes;
-    char whole[MCOMP_REGION_NAME_BYTES];
+    char base_name[MCOMP_REGION_NAME_BYTES];
     struct structure structure;
-    enum mcomp_status status = structure_look(checking->grid, region, &structure, checking->timeout_ms, error);
-    enum structure_kind of = structure.kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure.kind;
+    enum mcomp_status status = structure_look(checker->grid, region, &structure, checker->timeout_ms, error);
+    enum structure_kind category = structure.kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure.kind;
     if (status == MCOMP_OK && structure.is_other)
-        tell(checking, STRUCTURE_HINT, structure_named(region), "%s holds something else than its name says. If a program keeps its own data there, there is "
+        report(checker, STRUCTURE_HINT, structure_named(region), "%s holds something else than its name says. If a program keeps its own data there, there is "
              "nothing to do; if a later version of mcomp created it, upgrade this command; only if it was overwritten by mistake, " RESTORE_TEXT,
              region->name, region->name);
     if (status != MCOMP_OK || structure.kind == STRUCTURE_NONE)
         return status;
-    if (!region_later_part(region->name, whole))
-        checking->count[of]++;
-    else if (!region_find(directory, whole))
-        tell(checking, STRUCTURE_HINT, of, "%s is left from a dictionary that was dropped: run 'mcomp region drop %s'", region->name, region->name);
+    if (!region_later_part(region->name, base_name))
+        checker->count[category]++;
+    else if (!region_find(directory, base_name))
+        report(checker, STRUCTURE_HINT, category, "%s is left from a dictionary that was dropped: run 'mcomp region drop %s'", region->name, region->name);
     if (region->address / segment != (region->address + region->bytes - 1) / segment) {
-        tell(checking, STRUCTURE_BAD, of, "%s extends to the next node, so all calls fail: move it to one node (mcomp save, region drop, region create "
+        report(checker, STRUCTURE_BAD, category, "%s extends to the next node, so all calls fail: move it to one node (mcomp save, region drop, region create "
              "--node, load)", region->name);
         return MCOMP_OK;
     }
     if (structure.is_damaged) {
-        tell(checking, STRUCTURE_BAD, of, "%s is damaged at 0x%" PRIx64 ", since a program wrote over it: " RESTORE_TEXT,
+        report(checker, STRUCTURE_BAD, category, "%s is damaged at 0x%" PRIx64 ", since a program wrote over it: " RESTORE_TEXT,
              region->name, structure.damaged_at, region->name);
         return MCOMP_OK;
     }
-    status = check_room(checking, directory, entry, &structure, error);
-    return status == MCOMP_OK && of == STRUCTURE_QUEUE && structure.entries > 0 ? check_jobs(checking, region, error) : status;
+    status = check_capacity(checker, directory, entry, &structure, error);
+    return status == MCOMP_OK && category == STRUCTURE_QUEUE && structure.entries > 0 ? check_jobs(checker, region, error) : status;
 }
 
-void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_tell *tell_one, void *arg)
+void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_tell *report_finding, void *arg)
 {
-    struct checking checking = {.grid = grid, .timeout_ms = timeout_ms, .tell = tell_one, .arg = arg};
+    struct checker checker = {.grid = grid, .timeout_ms = timeout_ms, .report = report_finding, .arg = arg};
     struct region_directory directory;
     struct mcomp_error error;
     const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = &error};
     enum mcomp_status status = region_load(&call, &directory);
     uint32_t denied[STRUCTURE_KINDS] = {0};
     if (status == MCOMP_PERMISSION_DENIED)
-        tell(&checking, STRUCTURE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: %s", error.text);
+        report(&checker, STRUCTURE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: %s", error.text);
     if (status != MCOMP_OK)
         return;
     for (size_t i = 0; i < directory.count && status != MCOMP_UNAVAILABLE && status != MCOMP_DEADLINE_EXCEEDED; i++) {
         if (directory.entries[i].state != REGION_IN_USE)
             continue;
-        status = check_one(&checking, &directory, &directory.entries[i], &error);
+        status = check_region(&checker, &directory, &directory.entries[i], &error);
         denied[structure_named(&directory.entries[i].info)] += status == MCOMP_PERMISSION_DENIED;
     }
     for (enum structure_kind kind = STRUCTURE_DICTIONARY; kind < STRUCTURE_KINDS; kind++)
         if (denied[kind])
-            tell(&checking, STRUCTURE_HINT, kind, "%" PRIu32 " not checked: this user has no right to read them", denied[kind]);
+            report(&checker, STRUCTURE_HINT, kind, "%" PRIu32 " not checked: this user has no right to read them", denied[kind]);
     region_directory_free(&directory);
     if (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
         return;
-    if (checking.count[STRUCTURE_DICTIONARY] && !checking.trouble[STRUCTURE_DICTIONARY])
-        tell(&checking, STRUCTURE_WELL, STRUCTURE_DICTIONARY, "%" PRIu32 ", undamaged and with room", checking.count[STRUCTURE_DICTIONARY]);
-    if (checking.count[STRUCTURE_QUEUE] && !checking.trouble[STRUCTURE_QUEUE])
-        tell(&checking, STRUCTURE_WELL, STRUCTURE_QUEUE, "%" PRIu32 ", undamaged and with room, and no job has failed", checking.count[STRUCTURE_QUEUE]);
-    if (checking.count[STRUCTURE_LOG] && !checking.trouble[STRUCTURE_LOG])
-        tell(&checking, STRUCTURE_WELL, STRUCTURE_LOG, "%" PRIu32 ", undamaged", checking.count[STRUCTURE_LOG]);
+    if (checker.count[STRUCTURE_DICTIONARY] && !checker.problems[STRUCTURE_DICTIONARY])
+        report(&checker, STRUCTURE_WELL, STRUCTURE_DICTIONARY, "%" PRIu32 ", undamaged and with room", checker.count[STRUCTURE_DICTIONARY]);
+    if (checker.count[STRUCTURE_QUEUE] && !checker.problems[STRUCTURE_QUEUE])
+        report(&checker, STRUCTURE_WELL, STRUCTURE_QUEUE, "%" PRIu32 ", undamaged and with room, and no job has failed", checker.count[STRUCTURE_QUEUE]);
+    if (checker.count[STRUCTURE_LOG] && !checker.problems[STRUCTURE_LOG])
+        report(&checker, STRUCTURE_WELL, STRUCTURE_LOG, "%" PRIu32 ", undamaged", checker.count[STRUCTURE_LOG]);
 }

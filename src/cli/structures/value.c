@@ -15,7 +15,7 @@ const char *value_real_text(double real, char text[VALUE_REAL_BYTES])
 {
     for (int digits = 15; digits <= 17; digits++) {
         snprintf(text, VALUE_REAL_BYTES, "%.*g", digits, real);
-        if (strtod(text, NULL) == real) /* also false for NaN, whose text never differs */
+        if (strtod(text, NULL) == real) /* Never true for NaN, which prints the same at any precision. */
             break;
     }
     return text;
@@ -54,7 +54,7 @@ const char *value_type_name(const struct mcomp_value *value)
     return (unsigned)value->type < sizeof names / sizeof *names ? names[value->type] : names[0];
 }
 
-/** The value as a text, and its type. NULL: memory is short. */
+/** Returns a JSON object with the value's type and text, or NULL if out of memory. */
 static json_t *value_json(const struct mcomp_value *value)
 {
     size_t bytes;
