@@ -3,8 +3,8 @@
 
 #include "base/parallel.h"
 
-struct question {
-    struct asked_node *to;
+struct query {
+    struct asked_node *target;
     const struct config *config;
     uint32_t node;
     exchange_request request;
@@ -12,33 +12,33 @@ struct question {
     uint64_t timeout_ns;
 };
 
-static void *ask(void *arg)
+static void *query_node(void *arg)
 {
-    struct question *question = arg;
-    struct asked_node *to = question->to;
-    if (to->response)
+    struct query *query = arg;
+    struct asked_node *target = query->target;
+    if (target->response)
         return NULL;
-    uint64_t deadline_ns = exchange_deadline(question->timeout_ns);
+    uint64_t deadline_ns = exchange_deadline(query->timeout_ns);
     enum mcomp_status status = MCOMP_OK;
-    if (!to->exchange.config)
-        status = exchange_open(&to->exchange, question->config, question->node, deadline_ns, &to->err);
+    if (!target->exchange.config)
+        status = exchange_open(&target->exchange, query->config, query->node, deadline_ns, &target->err);
     if (status == MCOMP_OK)
-        status = exchange_ask(&to->exchange, &question->request, question->result, deadline_ns, &to->response, &to->err);
+        status = exchange_ask(&target->exchange, &query->request, query->result, deadline_ns, &target->response, &target->err);
     if (status != MCOMP_OK)
-        exchange_close(&to->exchange);
+        exchange_close(&target->exchange);
     return NULL;
 }
 
 void ask_each_node(struct asked_node *node, const struct config *config, const exchange_request *const *requests,
                    Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns)
 {
-    struct question question[GRID_NODES_MAX];
+    struct query query[GRID_NODES_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < config->nodes; i++)
         if (requests[i])
-            question[count++] = (struct question){.to = &node[i], .config = config, .node = i, .request = *requests[i], .result = result,
+            query[count++] = (struct query){.target = &node[i], .config = config, .node = i, .request = *requests[i], .result = result,
                                                   .timeout_ns = timeout_ns};
-    run_parallel(ask, question, sizeof *question, count);
+    run_parallel(query_node, query, sizeof *query, count);
 }
 
 void ask_node(struct asked_node *node, const struct config *config, const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,

@@ -1,29 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** One question to the snapshot processes of all nodes, side by side. */
+/** Sends a request to the snapshot processes of all nodes in parallel. */
 #ifndef CLI_SNAPSHOT_ASK_ALL_NODES_H
 #define CLI_SNAPSHOT_ASK_ALL_NODES_H
 
 #include "cli/snapshot/exchange.h"
 
-/** One node. Zeroed: it has not been asked. */
+/** Connection to one node, and its response. Zero-initialize it before the first request. */
 struct asked_node {
-    struct exchange exchange;    /* open after an answer */
-    exchange_response *response; /* owned; NULL: there is no answer, as err says */
+    struct exchange exchange;    /* Stays open after a response. */
+    exchange_response *response; /* Owned. NULL if there is no response, in which case `err` has the reason. */
     struct err err;
 };
 
-/** Ask the nodes that have given no answer yet: node[i] is node i of the grid. Blocks until each has answered or timeout_ns (0 = none) is over. */
+/** Sends the request to every node that has not responded yet. `node` has one element per grid node. Blocks until all have responded or
+ *  `timeout_ns` expires (0 for no timeout). */
 void ask_node(struct asked_node *node, const struct config *config, const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,
                   uint64_t timeout_ns);
 
-/** As ask_node(), with a request of its own for each node. A node whose request is NULL is skipped. */
+/** Like ask_node(), but with a separate request for each node. Skips nodes whose request is NULL. */
 void ask_each_node(struct asked_node *node, const struct config *config, const exchange_request *const *requests,
                    Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns);
 
-/** Forget all answers, so that another question can be asked. Connections stay open. */
+/** Frees all responses so that another request can be sent. Connections stay open. */
 void asked_node_forget(struct asked_node *node, uint32_t nodes);
 
-/** Forget all answers and close all connections. */
+/** Frees all responses and closes all connections. */
 void asked_node_close(struct asked_node *node, uint32_t nodes);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp snapshot fetch: a snapshot from the disks of the nodes into a file of one's own. */
+/** mcomp snapshot fetch: downloads a snapshot from the nodes to a local file. */
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
@@ -18,7 +18,7 @@
 #include "cli/snapshot/file_fetch.h"
 #include "cli/snapshot/snapshot_argument.h"
 
-#define PIECE_BYTES (1u << 20)
+#define COPY_BUFFER_BYTES (1u << 20)
 
 struct fetch_settings {
     const char *name, *file;
@@ -33,14 +33,14 @@ static const struct arg_spec operands[] = {
      .help = "the file to write, a folder for one of the same name\n(default: this one), or - for standard output"},
 };
 
-/** Errors: those of reading and writing; CANCELLED by a signal. */
+/** Copies the rest of `from` to `to`. Errors: those of read(2) and write(2); CANCELLED on a signal. */
 static enum mcomp_status copy_bytes(int from, int to, const char *name, struct interrupt *interrupt, struct err *err)
 {
-    uint8_t *piece = malloc(PIECE_BYTES);
-    enum mcomp_status status = piece ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    uint8_t *buffer = malloc(COPY_BUFFER_BYTES);
+    enum mcomp_status status = buffer ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     while (status == MCOMP_OK) {
-        ssize_t n = read(from, piece, PIECE_BYTES);
-        int reason = n < 0 ? errno : n > 0 ? out_write_all(to, piece, (size_t)n) : 0;
+        ssize_t n = read(from, buffer, COPY_BUFFER_BYTES);
+        int reason = n < 0 ? errno : n > 0 ? out_write_all(to, buffer, (size_t)n) : 0;
         if (interrupt_take(interrupt))
             status = err_set(err, MCOMP_CANCELLED, "interrupted");
         else if (reason != 0)
@@ -48,11 +48,11 @@ static enum mcomp_status copy_bytes(int from, int to, const char *name, struct i
         else if (n == 0)
             break;
     }
-    free(piece);
+    free(buffer);
     return status;
 }
 
-/** Errors: as of copy_bytes; those of making the file. */
+/** Copies the fetched snapshot to `path`. Errors: those of copy_bytes() and of creating the file. */
 static enum mcomp_status write_copy(const struct snapshot_argument *argument, const char *path, uint64_t bytes, struct interrupt *interrupt, struct err *err)
 {
     struct output_file file;
@@ -68,7 +68,7 @@ static enum mcomp_status write_copy(const struct snapshot_argument *argument, co
     return status;
 }
 
-static enum cli_exit tell_done(const struct cli *cli, const struct snapshot_argument *argument, const char *path, uint64_t bytes)
+static enum cli_exit report_done(const struct cli *cli, const struct snapshot_argument *argument, const char *path, uint64_t bytes)
 {
     char size[UNITS_TEXT_BYTES];
     if (cli->json)
@@ -79,7 +79,7 @@ static enum cli_exit tell_done(const struct cli *cli, const struct snapshot_argu
     return CLI_DONE;
 }
 
-static enum cli_exit save(const struct cli *cli, const struct snapshot_argument *argument, const char *file)
+static enum cli_exit save_snapshot(const struct cli *cli, const struct snapshot_argument *argument, const char *file)
 {
     if (cli->out_terminal && strcmp(file, "-") == 0)
         return cli_quit(cli, CLI_USAGE, "standard output is a terminal, and a snapshot is binary: name a file, or use a pipe");
@@ -87,9 +87,9 @@ static enum cli_exit save(const struct cli *cli, const struct snapshot_argument 
     struct stat st;
     struct interrupt interrupt;
     struct err err;
-    bool in_folder = strcmp(file, "-") != 0 && stat(file, &st) == 0 && S_ISDIR(st.st_mode);
-    const char *slash = in_folder && file[strlen(file) - 1] != '/' ? "/" : "";
-    if (snprintf(path, sizeof path, "%s%s%s", file, slash, in_folder ? argument->name : "") >= (int)sizeof path)
+    bool is_directory = strcmp(file, "-") != 0 && stat(file, &st) == 0 && S_ISDIR(st.st_mode);
+    const char *slash = is_directory && file[strlen(file) - 1] != '/' ? "/" : "";
+    if (snprintf(path, sizeof path, "%s%s%s", file, slash, is_directory ? argument->name : "") >= (int)sizeof path)
         return cli_quit(cli, CLI_FAILED, "the path of the file is too long: give one of less than %d bytes", PATH_MAX);
     if (fstat(argument->fd, &st) != 0) {
         (void)err_sys(&err, errno, "%s", argument->name);
@@ -100,15 +100,15 @@ static enum cli_exit save(const struct cli *cli, const struct snapshot_argument 
     enum mcomp_status status = write_copy(argument, path, (uint64_t)st.st_size, &interrupt, &err);
     interrupt_close(&interrupt);
     if (status == MCOMP_OK)
-        return tell_done(cli, argument, path, (uint64_t)st.st_size);
+        return report_done(cli, argument, path, (uint64_t)st.st_size);
     enum cli_exit code = out_says_gone(err.sys_errno) ? cli_end_by_sigpipe() : cli_fail_err(cli, &err);
     return status == MCOMP_CANCELLED ? CLI_INTERRUPTED : code;
 }
 
-/** Can a file be made there? Asked before a large one is fetched in vain. Tells what is wrong. */
-static bool may_write(const struct cli *cli, const char *file)
+/** Checks that the output file can be created, to avoid a wasted download. Reports any error. */
+static bool check_writable(const struct cli *cli, const char *file)
 {
-    char folder[PATH_MAX];
+    char directory[PATH_MAX];
     struct stat st;
     struct err err;
     const char *slash = strrchr(file, '/');
@@ -116,12 +116,12 @@ static bool may_write(const struct cli *cli, const char *file)
     if (strcmp(file, "-") == 0 || (exists && !S_ISDIR(st.st_mode)))
         return true;
     if (exists)
-        snprintf(folder, sizeof folder, "%s", file);
+        snprintf(directory, sizeof directory, "%s", file);
     else
-        snprintf(folder, sizeof folder, "%.*s", slash ? (int)(slash - file) + 1 : 1, slash ? file : ".");
-    if (access(folder, W_OK | X_OK) == 0)
+        snprintf(directory, sizeof directory, "%.*s", slash ? (int)(slash - file) + 1 : 1, slash ? file : ".");
+    if (access(directory, W_OK | X_OK) == 0)
         return true;
-    (void)err_path(&err, errno, folder, "cannot create a file in folder %s", folder);
+    (void)err_path(&err, errno, directory, "cannot create a file in folder %s", directory);
     (void)cli_fail_err(cli, &err);
     return false;
 }
@@ -132,11 +132,11 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     struct snapshot_argument argument;
     if (cli->json && strcmp(settings->file, "-") == 0)
         return cli_quit(cli, CLI_USAGE, "FILE - and --json both use standard output: choose one");
-    if (!may_write(cli, settings->file))
+    if (!check_writable(cli, settings->file))
         return CLI_FAILED;
     enum cli_exit code = snapshot_argument_open_remote(cli, settings->name, &argument);
     if (code == CLI_DONE) {
-        code = save(cli, &argument, settings->file);
+        code = save_snapshot(cli, &argument, settings->file);
         snapshot_argument_close(&argument);
     }
     return code;

@@ -19,195 +19,196 @@
 #include "cli/snapshot/snapshot.h"
 
 #define TIMEOUT_MS 10000u
-#define FIRST_NS 2000000000u /* a node that is down must not keep the others waiting: it is given more time only if none of them has the file */
+/* Timeout of the first attempt, so that a dead node does not delay the fetch. Nodes get the full timeout only if none has offered the file. */
+#define PROBE_TIMEOUT_NS 2000000000u
 #define NODES_TEXT_BYTES 160u
-#define STALE_NS UINT64_C(3000000000) /* marks are a second apart, so data that is older than requested by more than this gets a warning */
+#define STALE_NS UINT64_C(3000000000) /* Warn if the data is this much older than requested. Journal marks are a second apart. */
 
 typedef Mcomp__Snapshot__V1__PullResult PullResult;
 
-/** A PullFile request for one node, with the memory that it points to. */
+/** A PullFile request for one node, and the storage that it points to. */
 struct pull_request {
-    Mcomp__Snapshot__V1__PullFile ask;
+    Mcomp__Snapshot__V1__PullFile pull_file;
     exchange_request request;
     struct snapshot_ranges ranges;
 };
 
-struct fetching {
+struct fetcher {
     const struct cli *cli;
     const struct config *config;
-    struct asked_node *node;   /* for each node; one with a response has the data, and the response holds the header */
-    struct pull_request *pull; /* for each node */
-    uint64_t timeout_ns;       /* of each request */
-    struct fetched_file *file; /* its ranges say what to fetch */
-    char name[SNAPSHOT_NAME_BYTES]; /* as the nodes know it */
+    struct asked_node *node;   /* Per node. A node with a response has the data, and the response holds the header. */
+    struct pull_request *pull; /* Per node. */
+    uint64_t timeout_ns;       /* Timeout for each request. */
+    struct fetched_file *file; /* The result. Its ranges select what to fetch. */
+    char name[SNAPSHOT_NAME_BYTES]; /* Name under which the nodes know the data. */
     struct snapshot_writer *writer;
-    bool is_time;      /* each node has only its own segment */
-    bool is_relative;  /* the time counts back from now */
-    bool failed;       /* the writer has failed, and is of no more use */
-    uint64_t address;  /* to go on from */
+    bool is_time;      /* Fetching a point in time, of which each node has only its own segment. */
+    bool is_relative;  /* The requested time is relative to now. */
+    bool failed;       /* The writer has failed and cannot be used any more. */
+    uint64_t address;  /* Next address to fetch. */
 };
 
 /* ---- requests ---- */
 
-static bool wants_all(const struct fetching *fetching)
+static bool wants_all(const struct fetcher *fetcher)
 {
-    return snapshot_ranges_contain(&fetching->file->ranges, 0, UINT64_MAX);
+    return snapshot_ranges_contain(&fetcher->file->ranges, 0, UINT64_MAX);
 }
 
-/** Prepares the request for a node's header, or for its chunks from fetching->address on. Returns NULL if nothing is wanted from the node. */
-static exchange_request *prepare_pull(struct fetching *fetching, uint32_t node, bool header)
+/** Prepares a request for a node's header, or for its chunks starting at fetcher->address. Returns NULL if nothing is needed from the node. */
+static exchange_request *prepare_pull(struct fetcher *fetcher, uint32_t node, bool header)
 {
-    struct pull_request *pull = &fetching->pull[node];
-    uint64_t size = fetching->config->segment_size;
-    if (fetching->is_time)
-        snapshot_ranges_clip(&fetching->file->ranges, size * node, size * (node + 1), &pull->ranges);
+    struct pull_request *pull = &fetcher->pull[node];
+    uint64_t size = fetcher->config->segment_size;
+    if (fetcher->is_time)
+        snapshot_ranges_clip(&fetcher->file->ranges, size * node, size * (node + 1), &pull->ranges);
     else
-        snapshot_ranges_clip(&fetching->file->ranges, header ? 0 : fetching->address, UINT64_MAX, &pull->ranges);
-    mcomp__snapshot__v1__pull_file__init(&pull->ask);
-    pull->ask.name = fetching->name;
-    pull->ask.header = header;
-    pull->ask.address = header ? 0 : fetching->address;
-    pull->ask.relative = fetching->is_relative;
-    pull->ask.n_range_start = pull->ask.n_range_end = wants_all(fetching) ? 0 : pull->ranges.count;
-    pull->ask.range_start = pull->ranges.start;
-    pull->ask.range_end = pull->ranges.end;
-    pull->request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE, &pull->ask);
+        snapshot_ranges_clip(&fetcher->file->ranges, header ? 0 : fetcher->address, UINT64_MAX, &pull->ranges);
+    mcomp__snapshot__v1__pull_file__init(&pull->pull_file);
+    pull->pull_file.name = fetcher->name;
+    pull->pull_file.header = header;
+    pull->pull_file.address = header ? 0 : fetcher->address;
+    pull->pull_file.relative = fetcher->is_relative;
+    pull->pull_file.n_range_start = pull->pull_file.n_range_end = wants_all(fetcher) ? 0 : pull->ranges.count;
+    pull->pull_file.range_start = pull->ranges.start;
+    pull->pull_file.range_end = pull->ranges.end;
+    pull->request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE, &pull->pull_file);
     return pull->ranges.count ? &pull->request : NULL;
 }
 
 /** Requests the header from each node that is needed and has not sent it yet. */
-static void ask_headers(struct fetching *fetching, uint64_t timeout_ns)
+static void request_headers(struct fetcher *fetcher, uint64_t timeout_ns)
 {
     const exchange_request *requests[GRID_NODES_MAX];
-    for (uint32_t i = 0; i < fetching->config->nodes; i++)
-        requests[i] = prepare_pull(fetching, i, true);
-    ask_each_node(fetching->node, fetching->config, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, timeout_ns);
+    for (uint32_t i = 0; i < fetcher->config->nodes; i++)
+        requests[i] = prepare_pull(fetcher, i, true);
+    ask_each_node(fetcher->node, fetcher->config, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, timeout_ns);
 }
 
 /** Returns the header that a node has sent, or NULL. */
-static Mcomp__Snapshot__V1__Header *header_of(const struct fetching *fetching, uint32_t node)
+static Mcomp__Snapshot__V1__Header *node_header(const struct fetcher *fetcher, uint32_t node)
 {
-    return fetching->node[node].response ? fetching->node[node].response->pull->header : NULL;
+    return fetcher->node[node].response ? fetcher->node[node].response->pull->header : NULL;
 }
 
-/** At least one node must have sent the header. */
-static Mcomp__Snapshot__V1__Header *first_header(const struct fetching *fetching)
+/** Returns the header from the lowest-numbered node that sent one. At least one node must have. */
+static Mcomp__Snapshot__V1__Header *first_header(const struct fetcher *fetcher)
 {
     uint32_t node = 0;
-    while (!header_of(fetching, node))
+    while (!node_header(fetcher, node))
         node++;
-    return header_of(fetching, node);
+    return node_header(fetcher, node);
 }
 
 /* ---- the temporary file ---- */
 
-/** What a signal that ends the process has to remove. */
+/** Paths to remove if a signal terminates the process. */
 static struct {
-    char folder[PATH_MAX], file[PATH_MAX], unfinished[PATH_MAX];
+    char directory[PATH_MAX], file[PATH_MAX], partial[PATH_MAX];
 } temporary;
 
-static const int ending[] = {SIGHUP, SIGINT, SIGTERM};
-#define ENDING (sizeof ending / sizeof *ending)
+static const int fatal_signals[] = {SIGHUP, SIGINT, SIGTERM};
+#define FATAL_SIGNAL_COUNT (sizeof fatal_signals / sizeof *fatal_signals)
 
 static void remove_temporary(void)
 {
-    unlink(temporary.unfinished);
+    unlink(temporary.partial);
     unlink(temporary.file);
-    rmdir(temporary.folder);
+    rmdir(temporary.directory);
 }
 
 static void on_signal(int number)
 {
     remove_temporary();
-    raise(number); /* which ends the process: the handler is good for once */
+    raise(number); /* Terminates the process, because SA_RESETHAND has restored the default action. */
 }
 
-static void take_signals(struct sigaction before[ENDING])
+static void install_signal_handlers(struct sigaction saved[FATAL_SIGNAL_COUNT])
 {
     struct sigaction action = {.sa_handler = on_signal, .sa_flags = (int)SA_RESETHAND};
-    for (size_t i = 0; i < ENDING; i++) {
-        sigaction(ending[i], NULL, &before[i]);
-        if (before[i].sa_handler != SIG_IGN)
-            sigaction(ending[i], &action, NULL);
+    for (size_t i = 0; i < FATAL_SIGNAL_COUNT; i++) {
+        sigaction(fatal_signals[i], NULL, &saved[i]);
+        if (saved[i].sa_handler != SIG_IGN)
+            sigaction(fatal_signals[i], &action, NULL);
     }
 }
 
-static void give_back_signals(const struct sigaction before[ENDING])
+static void restore_signal_handlers(const struct sigaction saved[FATAL_SIGNAL_COUNT])
 {
-    for (size_t i = 0; i < ENDING; i++)
-        sigaction(ending[i], &before[i], NULL);
+    for (size_t i = 0; i < FATAL_SIGNAL_COUNT; i++)
+        sigaction(fatal_signals[i], &saved[i], NULL);
 }
 
-static enum mcomp_status make_folder(const char *name, struct err *err)
+static enum mcomp_status create_temp_directory(const char *name, struct err *err)
 {
     const char *parent = getenv("TMPDIR");
     if (!parent || !*parent)
         parent = "/var/tmp";
-    int bytes = snprintf(temporary.folder, sizeof temporary.folder, "%s/mcomp-XXXXXX", parent);
-    if (bytes >= (int)(sizeof temporary.folder - SNAPSHOT_NAME_BYTES - sizeof SNAPSHOT_TEMPORARY_SUFFIX))
+    int bytes = snprintf(temporary.directory, sizeof temporary.directory, "%s/mcomp-XXXXXX", parent);
+    if (bytes >= (int)(sizeof temporary.directory - SNAPSHOT_NAME_BYTES - sizeof SNAPSHOT_TEMPORARY_SUFFIX))
         return err_sys(err, ENAMETOOLONG, "TMPDIR");
-    if (!mkdtemp(temporary.folder))
+    if (!mkdtemp(temporary.directory))
         return err_sys(err, errno, "cannot make a temporary folder in %s (TMPDIR names another place)", parent);
-    memcpy(temporary.file, temporary.folder, (size_t)bytes);
+    memcpy(temporary.file, temporary.directory, (size_t)bytes);
     snprintf(temporary.file + bytes, sizeof temporary.file - (size_t)bytes, "/%s", name);
-    memcpy(temporary.unfinished, temporary.folder, (size_t)bytes);
-    snprintf(temporary.unfinished + bytes, sizeof temporary.unfinished - (size_t)bytes, "/%s" SNAPSHOT_TEMPORARY_SUFFIX, name);
+    memcpy(temporary.partial, temporary.directory, (size_t)bytes);
+    snprintf(temporary.partial + bytes, sizeof temporary.partial - (size_t)bytes, "/%s" SNAPSHOT_TEMPORARY_SUFFIX, name);
     return MCOMP_OK;
 }
 
-/* ---- who has it? ---- */
+/* ---- locating the data ---- */
 
-/** "0, 1": the nodes that said that they do not have it. */
-static void list_lacking(const struct fetching *fetching, char text[NODES_TEXT_BYTES])
+/** Formats the nodes that reported NOT_FOUND as a list such as "0, 1". */
+static void format_nodes_without_file(const struct fetcher *fetcher, char text[NODES_TEXT_BYTES])
 {
     size_t used = 0;
     text[0] = 0;
-    for (uint32_t i = 0; i < fetching->config->nodes && used < NODES_TEXT_BYTES; i++)
-        if (fetching->node[i].err.code == MCOMP_NOT_FOUND)
+    for (uint32_t i = 0; i < fetcher->config->nodes && used < NODES_TEXT_BYTES; i++)
+        if (fetcher->node[i].err.code == MCOMP_NOT_FOUND)
             used += (size_t)snprintf(text + used, NODES_TEXT_BYTES - used, "%s%" PRIu32, used ? ", " : "", i);
 }
 
-/** No node gives the file: what each of them said. */
-static enum mcomp_status nobody(const struct fetching *fetching, struct err *err)
+/** Builds the error for a file that no node can provide, from the nodes' individual errors. */
+static enum mcomp_status set_no_source_error(const struct fetcher *fetcher, struct err *err)
 {
-    char lacking[NODES_TEXT_BYTES];
-    const struct err *why = NULL;
-    list_lacking(fetching, lacking);
-    for (uint32_t i = 0; i < fetching->config->nodes && !why; i++)
-        if (fetching->node[i].err.code != MCOMP_NOT_FOUND)
-            why = &fetching->node[i].err;
-    if (!why)
+    char missing[NODES_TEXT_BYTES];
+    const struct err *cause = NULL;
+    format_nodes_without_file(fetcher, missing);
+    for (uint32_t i = 0; i < fetcher->config->nodes && !cause; i++)
+        if (fetcher->node[i].err.code != MCOMP_NOT_FOUND)
+            cause = &fetcher->node[i].err;
+    if (!cause)
         return err_set(err, MCOMP_NOT_FOUND, "there is no file %s here, nor on any node (asked: %s): 'mcomp snapshot list' shows all snapshots",
-                       fetching->name, lacking);
-    return err_set(err, why->code, "no node gives %s (not on: %s): %s", fetching->name, lacking[0] ? lacking : "-", why->text);
+                       fetcher->name, missing);
+    return err_set(err, cause->code, "no node gives %s (not on: %s): %s", fetcher->name, missing[0] ? missing : "-", cause->text);
 }
 
-static uint32_t count_answers(const struct fetching *fetching)
+static uint32_t count_responses(const struct fetcher *fetcher)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < fetching->config->nodes; i++)
-        count += fetching->node[i].response != NULL;
+    for (uint32_t i = 0; i < fetcher->config->nodes; i++)
+        count += fetcher->node[i].response != NULL;
     return count;
 }
 
-/** Returns true if the header belongs to the round in the file's name, as it does unless somebody has put another file in its place. */
-static bool matches_name(const struct fetching *fetching, const Mcomp__Snapshot__V1__Header *header)
+/** Returns true if the header matches the round number in the file name. A mismatch means that the file was replaced. */
+static bool matches_name(const struct fetcher *fetcher, const Mcomp__Snapshot__V1__Header *header)
 {
-    return strtoul(fetching->name + strlen(fetching->config->grid) + 1, NULL, 16) == header->round && strcmp(header->grid, fetching->config->grid) == 0;
+    return strtoul(fetcher->name + strlen(fetcher->config->grid) + 1, NULL, 16) == header->round && strcmp(header->grid, fetcher->config->grid) == 0;
 }
 
-/** Have the header from each node that has the file. */
-static enum mcomp_status find_file(struct fetching *fetching, struct err *err)
+/** Gets the header from every node that has the file. */
+static enum mcomp_status find_file(struct fetcher *fetcher, struct err *err)
 {
-    uint64_t timeout_ns = fetching->timeout_ns;
-    if (timeout_ns == 0 || timeout_ns > FIRST_NS)
-        ask_headers(fetching, FIRST_NS);
-    if (count_answers(fetching) == 0)
-        ask_headers(fetching, timeout_ns);
-    for (uint32_t i = 0; i < fetching->config->nodes; i++) {
-        struct asked_node *node = &fetching->node[i];
-        const Mcomp__Snapshot__V1__Header *header = header_of(fetching, i);
-        if (!node->response || (header && matches_name(fetching, header)))
+    uint64_t timeout_ns = fetcher->timeout_ns;
+    if (timeout_ns == 0 || timeout_ns > PROBE_TIMEOUT_NS)
+        request_headers(fetcher, PROBE_TIMEOUT_NS);
+    if (count_responses(fetcher) == 0)
+        request_headers(fetcher, timeout_ns);
+    for (uint32_t i = 0; i < fetcher->config->nodes; i++) {
+        struct asked_node *node = &fetcher->node[i];
+        const Mcomp__Snapshot__V1__Header *header = node_header(fetcher, i);
+        if (!node->response || (header && matches_name(fetcher, header)))
             continue;
         if (header)
             err_set(&node->err, MCOMP_DATA_LOSS, "on node %" PRIu32 ", the file of this name holds another snapshot: round %08" PRIx32, i, header->round);
@@ -215,18 +216,18 @@ static enum mcomp_status find_file(struct fetching *fetching, struct err *err)
             err_set(&node->err, MCOMP_UNIMPLEMENTED, "node %" PRIu32 " runs a version that gives files to other nodes only", i);
         asked_node_forget(node, 1);
     }
-    if (count_answers(fetching) == 0)
-        return nobody(fetching, err);
-    for (uint32_t i = 0; i < fetching->config->nodes; i++)
-        if (!fetching->node[i].response && fetching->node[i].err.code == MCOMP_DATA_LOSS)
-            cli_message(fetching->cli, "warning: one copy is damaged, so another one is used: %s", fetching->node[i].err.text);
+    if (count_responses(fetcher) == 0)
+        return set_no_source_error(fetcher, err);
+    for (uint32_t i = 0; i < fetcher->config->nodes; i++)
+        if (!fetcher->node[i].response && fetcher->node[i].err.code == MCOMP_DATA_LOSS)
+            cli_message(fetcher->cli, "warning: one copy is damaged, so another one is used: %s", fetcher->node[i].err.text);
     return MCOMP_OK;
 }
 
-#define NO_SNAPSHOT "this is not a snapshot of the grid" /* say snapshot processes up to version 0.2 to a time */
+#define NO_SNAPSHOT "this is not a snapshot of the grid" /* How snapshot processes up to version 0.2 reject a time. */
 
-/** Why a node does not give the data of a time. */
-static enum mcomp_status refuse_time(const struct asked_node *node, uint32_t number, struct err *err)
+/** Sets *err to the reason why a node cannot provide point-in-time data. */
+static enum mcomp_status set_time_error(const struct asked_node *node, uint32_t number, struct err *err)
 {
     if (node->response || node->err.code == MCOMP_UNIMPLEMENTED || strstr(node->err.text, NO_SNAPSHOT))
         return err_set(err, MCOMP_UNIMPLEMENTED,
@@ -235,76 +236,76 @@ static enum mcomp_status refuse_time(const struct asked_node *node, uint32_t num
     return err->code;
 }
 
-/** Ask the nodes that are needed for the data of a time, which they make from their journals, until all have it. */
-static enum mcomp_status await_time(struct fetching *fetching, struct progress *progress, struct err *err)
+/** Polls the required nodes until all have rebuilt the point-in-time data from their journals. */
+static enum mcomp_status wait_for_rebuild(struct fetcher *fetcher, struct progress *progress, struct err *err)
 {
     for (bool ready = false; !ready;) {
         uint64_t done = 0;
-        ask_headers(fetching, fetching->timeout_ns);
+        request_headers(fetcher, fetcher->timeout_ns);
         ready = true;
-        for (uint32_t i = 0; i < fetching->config->nodes; i++) {
-            struct asked_node *node = &fetching->node[i];
+        for (uint32_t i = 0; i < fetcher->config->nodes; i++) {
+            struct asked_node *node = &fetcher->node[i];
             uint32_t percent = 100;
-            if (fetching->pull[i].ranges.count && !header_of(fetching, i)) {
+            if (fetcher->pull[i].ranges.count && !node_header(fetcher, i)) {
                 if (!node->response || !node->response->pull->made_percent)
-                    return refuse_time(node, i, err);
+                    return set_time_error(node, i, err);
                 percent = node->response->pull->made_percent;
                 ready = false;
                 asked_node_forget(node, 1);
             }
-            done += fetching->config->segment_size / 100 * percent;
+            done += fetcher->config->segment_size / 100 * percent;
         }
         progress_update(progress, done, clock_mono_ns());
     }
     return MCOMP_OK;
 }
 
-/** Have the nodes that are needed show the same moment: the last one until the time in fetching->name that all their journals have. */
-static enum mcomp_status find_time(struct fetching *fetching, struct err *err)
+/** Makes the required nodes agree on a point in time: the latest one, up to the time in fetcher->name, that all their journals contain. */
+static enum mcomp_status agree_on_time(struct fetcher *fetcher, struct err *err)
 {
     struct progress progress;
     enum mcomp_status status = MCOMP_OK;
-    progress_begin(&progress, "make", config_grid_bytes(fetching->config), fetching->cli->err_terminal, clock_mono_ns());
+    progress_begin(&progress, "make", config_grid_bytes(fetcher->config), fetcher->cli->err_terminal, clock_mono_ns());
     for (bool same = false; !same && status == MCOMP_OK;) {
         uint64_t earliest_ns = UINT64_MAX, latest_ns = 0;
-        asked_node_forget(fetching->node, fetching->config->nodes);
-        status = await_time(fetching, &progress, err);
-        for (uint32_t i = 0; i < fetching->config->nodes && status == MCOMP_OK; i++) {
-            const Mcomp__Snapshot__V1__Header *header = header_of(fetching, i);
+        asked_node_forget(fetcher->node, fetcher->config->nodes);
+        status = wait_for_rebuild(fetcher, &progress, err);
+        for (uint32_t i = 0; i < fetcher->config->nodes && status == MCOMP_OK; i++) {
+            const Mcomp__Snapshot__V1__Header *header = node_header(fetcher, i);
             earliest_ns = header && header->cut_utc_ns < earliest_ns ? header->cut_utc_ns : earliest_ns;
             latest_ns = header && header->cut_utc_ns > latest_ns ? header->cut_utc_ns : latest_ns;
         }
         same = earliest_ns == latest_ns;
         if (!same)
-            snapshot_name_time(fetching->name, earliest_ns);
+            snapshot_name_time(fetcher->name, earliest_ns);
     }
     progress_end(&progress);
     return status;
 }
 
 /** Sets *now_ns to the clock of the first node that reports it. Leaves it unchanged if none does. */
-static void read_grid_clock(struct fetching *fetching, uint64_t *now_ns)
+static void read_grid_clock(struct fetcher *fetcher, uint64_t *now_ns)
 {
     Mcomp__Snapshot__V1__RoundQuery query = MCOMP__SNAPSHOT__V1__ROUND_QUERY__INIT;
     exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY, &query);
-    uint64_t timeout_ns = fetching->timeout_ns && fetching->timeout_ns < FIRST_NS ? fetching->timeout_ns : FIRST_NS;
-    ask_node(fetching->node, fetching->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, timeout_ns);
-    for (uint32_t i = fetching->config->nodes; i-- > 0;)
-        if (fetching->node[i].response && fetching->node[i].response->round_status->clock_utc_ns)
-            *now_ns = fetching->node[i].response->round_status->clock_utc_ns;
-    asked_node_forget(fetching->node, fetching->config->nodes);
+    uint64_t timeout_ns = fetcher->timeout_ns && fetcher->timeout_ns < PROBE_TIMEOUT_NS ? fetcher->timeout_ns : PROBE_TIMEOUT_NS;
+    ask_node(fetcher->node, fetcher->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, timeout_ns);
+    for (uint32_t i = fetcher->config->nodes; i-- > 0;)
+        if (fetcher->node[i].response && fetcher->node[i].response->round_status->clock_utc_ns)
+            *now_ns = fetcher->node[i].response->round_status->clock_utc_ns;
+    asked_node_forget(fetcher->node, fetcher->config->nodes);
 }
 
-/** The journals use the nodes' clocks, so these also define "now" and what is still in the future. On failure, *time_ns is 0
- *  unless the time is valid but in the future. */
-static enum mcomp_status parse_time(struct fetching *fetching, const char *text, uint64_t *time_ns, struct err *err)
+/** Parses a time. Journals use the nodes' clocks, so those clocks define "now" and the future. On failure, *time_ns is 0 unless the time is
+ *  valid but in the future. */
+static enum mcomp_status parse_time(struct fetcher *fetcher, const char *text, uint64_t *time_ns, struct err *err)
 {
     uint64_t now_ns = clock_utc_ns();
     *time_ns = 0;
-    fetching->is_relative = past_time_is_relative(text);
+    fetcher->is_relative = past_time_is_relative(text);
     enum mcomp_status status = past_time_parse(text, now_ns, time_ns, err);
-    if (fetching->is_relative || *time_ns > now_ns) {
-        read_grid_clock(fetching, &now_ns);
+    if (fetcher->is_relative || *time_ns > now_ns) {
+        read_grid_clock(fetcher, &now_ns);
         status = past_time_parse(text, now_ns, time_ns, err);
     }
     *time_ns = status == MCOMP_OK || *time_ns > now_ns ? *time_ns : 0;
@@ -320,126 +321,126 @@ static void warn_if_stale(const struct cli *cli, uint64_t requested_ns, uint64_t
                     units_format_duration(requested_ns - shown_ns, gap));
 }
 
-/** Refuses to take `best`, which may be NULL, for the newest snapshot if a node has a later one that cannot be read. */
-static enum mcomp_status check_newest(const struct fetching *fetching, const Mcomp__Snapshot__V1__RoundStatus *best, struct err *err)
+/** Fails if a node has an unreadable snapshot that is newer than `best`, which may be NULL. */
+static enum mcomp_status check_newest(const struct fetcher *fetcher, const Mcomp__Snapshot__V1__RoundStatus *best, struct err *err)
 {
-    for (uint32_t i = 0; i < fetching->config->nodes; i++) {
-        const Mcomp__Snapshot__V1__RoundStatus *status = fetching->node[i].response ? fetching->node[i].response->round_status : NULL;
-        if (status && snapshot_is_name(status->damaged_file, fetching->config->grid) && (!best || strcmp(status->damaged_file, best->newest_file) > 0))
+    for (uint32_t i = 0; i < fetcher->config->nodes; i++) {
+        const Mcomp__Snapshot__V1__RoundStatus *status = fetcher->node[i].response ? fetcher->node[i].response->round_status : NULL;
+        if (status && snapshot_is_name(status->damaged_file, fetcher->config->grid) && (!best || strcmp(status->damaged_file, best->newest_file) > 0))
             return err_set(err, MCOMP_DATA_LOSS, "the newest snapshot, %s on node %" PRIu32 ", is damaged or unreadable ('mcomp snapshot list' says why): %s%s",
                            status->damaged_file, i, best ? "to use the one before it, name " : "there is no other", best ? best->newest_file : "");
     }
     return MCOMP_OK;
 }
 
-/** What is the newest file of all nodes called? */
-static enum mcomp_status find_newest(struct fetching *fetching, struct err *err)
+/** Sets fetcher->name to the newest snapshot on any node. */
+static enum mcomp_status find_newest(struct fetcher *fetcher, struct err *err)
 {
     Mcomp__Snapshot__V1__RoundQuery query = MCOMP__SNAPSHOT__V1__ROUND_QUERY__INIT;
     exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY, &query);
     const Mcomp__Snapshot__V1__RoundStatus *best = NULL;
-    const struct err *silent = NULL;
+    const struct err *unreachable = NULL;
     query.newest = true;
-    ask_node(fetching->node, fetching->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, fetching->timeout_ns);
-    for (uint32_t i = 0; i < fetching->config->nodes; i++) {
-        const struct asked_node *node = &fetching->node[i];
+    ask_node(fetcher->node, fetcher->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, fetcher->timeout_ns);
+    for (uint32_t i = 0; i < fetcher->config->nodes; i++) {
+        const struct asked_node *node = &fetcher->node[i];
         const Mcomp__Snapshot__V1__RoundStatus *status = node->response ? node->response->round_status : NULL;
         if (!status)
-            silent = silent ? silent : &node->err;
-        else if (status->newest && snapshot_is_name(status->newest_file, fetching->config->grid) && (!best || status->newest->round > best->newest->round))
+            unreachable = unreachable ? unreachable : &node->err;
+        else if (status->newest && snapshot_is_name(status->newest_file, fetcher->config->grid) && (!best || status->newest->round > best->newest->round))
             best = status;
     }
-    enum mcomp_status status = check_newest(fetching, best, err);
+    enum mcomp_status status = check_newest(fetcher, best, err);
     if (status == MCOMP_OK && !best)
-        status = silent ? err_set(err, silent->code, "no node that answers has a snapshot: %s", silent->text)
+        status = unreachable ? err_set(err, unreachable->code, "no node that answers has a snapshot: %s", unreachable->text)
                         : err_set(err, MCOMP_NOT_FOUND, "no node has a snapshot: take one with 'mcomp snapshot now'");
     if (status == MCOMP_OK && best) {
-        snprintf(fetching->name, sizeof fetching->name, "%s", best->newest_file);
-        if (silent)
-            cli_message(fetching->cli, "%s is the newest snapshot of the nodes that answer; others may have a newer one: %s", fetching->name, silent->text);
+        snprintf(fetcher->name, sizeof fetcher->name, "%s", best->newest_file);
+        if (unreachable)
+            cli_message(fetcher->cli, "%s is the newest snapshot of the nodes that answer; others may have a newer one: %s", fetcher->name, unreachable->text);
     }
-    asked_node_forget(fetching->node, fetching->config->nodes);
+    asked_node_forget(fetcher->node, fetcher->config->nodes);
     return status;
 }
 
-/* ---- its bytes ---- */
+/* ---- downloading ---- */
 
-static enum mcomp_status take_part(struct fetching *fetching, const PullResult *part, struct err *err)
+static enum mcomp_status store_chunks(struct fetcher *fetcher, const PullResult *part, struct err *err)
 {
-    if (part->next_offset <= fetching->address && !part->complete)
+    if (part->next_offset <= fetcher->address && !part->complete)
         return err_set(err, MCOMP_INTERNAL, "the node answered with something else than was asked for");
-    for (size_t i = 0; i < part->n_chunk && !fetching->failed; i++)
-        fetching->failed = snapshot_writer_put(fetching->writer, part->chunk[i], err) != MCOMP_OK;
-    fetching->address = part->next_offset;
-    return fetching->failed ? err->code : MCOMP_OK;
+    for (size_t i = 0; i < part->n_chunk && !fetcher->failed; i++)
+        fetcher->failed = snapshot_writer_put(fetcher->writer, part->chunk[i], err) != MCOMP_OK;
+    fetcher->address = part->next_offset;
+    return fetcher->failed ? err->code : MCOMP_OK;
 }
 
-/** Advances fetching->address to the next one that is wanted. Returns false if there is none before `end`. */
-static bool skip_unwanted(struct fetching *fetching, uint64_t end)
+/** Advances fetcher->address to the next requested address. Returns false if there is none before `end`. */
+static bool skip_unwanted(struct fetcher *fetcher, uint64_t end)
 {
-    fetching->address = snapshot_ranges_next(&fetching->file->ranges, fetching->address);
-    return fetching->address < end;
+    fetcher->address = snapshot_ranges_next(&fetcher->file->ranges, fetcher->address);
+    return fetcher->address < end;
 }
 
-/** Ask the node for the next part. fetching->address must be wanted. */
-static enum mcomp_status pull_part(struct fetching *fetching, uint32_t number, bool *complete, struct err *err)
+/** Fetches the next batch of chunks from a node. fetcher->address must be within the requested ranges. */
+static enum mcomp_status pull_batch(struct fetcher *fetcher, uint32_t number, bool *complete, struct err *err)
 {
     exchange_response *response;
-    struct exchange *exchange = &fetching->node[number].exchange;
-    uint64_t deadline_ns = exchange_deadline(fetching->timeout_ns);
-    enum mcomp_status status = exchange->config ? MCOMP_OK : exchange_open(exchange, fetching->config, number, deadline_ns, err);
+    struct exchange *exchange = &fetcher->node[number].exchange;
+    uint64_t deadline_ns = exchange_deadline(fetcher->timeout_ns);
+    enum mcomp_status status = exchange->config ? MCOMP_OK : exchange_open(exchange, fetcher->config, number, deadline_ns, err);
     if (status == MCOMP_OK)
-        status = exchange_ask(exchange, prepare_pull(fetching, number, false), MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, deadline_ns, &response, err);
+        status = exchange_ask(exchange, prepare_pull(fetcher, number, false), MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, deadline_ns, &response, err);
     if (status != MCOMP_OK) {
         exchange_close(exchange);
         return status;
     }
     *complete = response->pull->complete;
-    /* A node keeps one moment at a time. If another client has wanted another one meanwhile, the node makes this one anew, and is asked again. */
-    if (!fetching->is_time || !response->pull->made_percent)
-        status = take_part(fetching, response->pull, err);
+    /* A node caches one point in time. If another client has requested a different one since, the node rebuilds ours and the caller retries. */
+    if (!fetcher->is_time || !response->pull->made_percent)
+        status = store_chunks(fetcher, response->pull, err);
     mcomp__snapshot__v1__response__free_unpacked(response, NULL);
     return status;
 }
 
-/** Each node has its own part of a moment. */
-static enum mcomp_status pull_parts(struct fetching *fetching, struct progress *progress, struct err *err)
+/** Fetches point-in-time data, each segment from its own node. */
+static enum mcomp_status pull_segments(struct fetcher *fetcher, struct progress *progress, struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;
-    for (uint32_t i = 0; i < fetching->config->nodes && status == MCOMP_OK; i++) {
-        fetching->address = fetching->config->segment_size * i;
-        for (bool complete = false; !complete && status == MCOMP_OK && skip_unwanted(fetching, fetching->config->segment_size * (i + 1));) {
-            status = pull_part(fetching, i, &complete, err);
-            progress_update(progress, snapshot_writer_pages(fetching->writer) * SNAPSHOT_PAGE_BYTES, clock_mono_ns());
+    for (uint32_t i = 0; i < fetcher->config->nodes && status == MCOMP_OK; i++) {
+        fetcher->address = fetcher->config->segment_size * i;
+        for (bool complete = false; !complete && status == MCOMP_OK && skip_unwanted(fetcher, fetcher->config->segment_size * (i + 1));) {
+            status = pull_batch(fetcher, i, &complete, err);
+            progress_update(progress, snapshot_writer_pages(fetcher->writer) * SNAPSHOT_PAGE_BYTES, clock_mono_ns());
         }
     }
     return status;
 }
 
-/** Pull all of it. A node that fails is followed by the next that has the file: it may be damaged, or gone, in one place and whole in another. */
-static enum mcomp_status pull_all(struct fetching *fetching, struct progress *progress, struct err *err)
+/** Fetches a snapshot file. If a node fails, continues with the next node that has the file, whose copy may be intact. */
+static enum mcomp_status pull_snapshot(struct fetcher *fetcher, struct progress *progress, struct err *err)
 {
-    uint32_t at = 0, failures = 0, holders = count_answers(fetching);
+    uint32_t at = 0, failures = 0, holders = count_responses(fetcher);
     bool complete = false;
-    fetching->address = 0;
-    while (!complete && skip_unwanted(fetching, UINT64_MAX)) {
-        while (!fetching->node[at].response)
-            at = (at + 1) % fetching->config->nodes;
-        if (pull_part(fetching, at, &complete, err) == MCOMP_OK) {
+    fetcher->address = 0;
+    while (!complete && skip_unwanted(fetcher, UINT64_MAX)) {
+        while (!fetcher->node[at].response)
+            at = (at + 1) % fetcher->config->nodes;
+        if (pull_batch(fetcher, at, &complete, err) == MCOMP_OK) {
             failures = 0;
-            progress_update(progress, snapshot_writer_pages(fetching->writer) * SNAPSHOT_PAGE_BYTES, clock_mono_ns());
-        } else if (fetching->failed || ++failures == holders) {
+            progress_update(progress, snapshot_writer_pages(fetcher->writer) * SNAPSHOT_PAGE_BYTES, clock_mono_ns());
+        } else if (fetcher->failed || ++failures == holders) {
             return err->code;
         } else {
             if (err->code == MCOMP_DATA_LOSS)
-                cli_message(fetching->cli, "warning: one copy is damaged, so another one is tried: %s", err->text);
-            at = (at + 1) % fetching->config->nodes;
+                cli_message(fetcher->cli, "warning: one copy is damaged, so another one is tried: %s", err->text);
+            at = (at + 1) % fetcher->config->nodes;
         }
     }
     return MCOMP_OK;
 }
 
-/** Returns how many bytes of data to expect at most. */
+/** Returns an upper bound on the number of data bytes to fetch. */
 static uint64_t estimate_bytes(const struct snapshot_ranges *ranges, uint64_t stored_pages)
 {
     uint64_t bytes = 0;
@@ -448,40 +449,40 @@ static uint64_t estimate_bytes(const struct snapshot_ranges *ranges, uint64_t st
     return bytes < stored_pages * SNAPSHOT_PAGE_BYTES ? bytes : stored_pages * SNAPSHOT_PAGE_BYTES;
 }
 
-/** Write the file that the nodes have into the temporary folder. */
-static enum mcomp_status write_file(struct fetching *fetching, struct err *err)
+/** Downloads the file into the temporary directory. */
+static enum mcomp_status write_file(struct fetcher *fetcher, struct err *err)
 {
     uint64_t bytes, pages = 0;
     struct progress progress;
-    Mcomp__Snapshot__V1__Header header = *first_header(fetching);
-    for (uint32_t i = 0; i < fetching->config->nodes; i++)
-        pages += header_of(fetching, i) ? header_of(fetching, i)->pages_stored : 0;
-    pages = fetching->is_time ? pages : header.pages_stored;
-    enum mcomp_status status = snapshot_writer_open(&fetching->writer, temporary.folder, fetching->file->name, header.segment_size, header.nodes, err);
+    Mcomp__Snapshot__V1__Header header = *first_header(fetcher);
+    for (uint32_t i = 0; i < fetcher->config->nodes; i++)
+        pages += node_header(fetcher, i) ? node_header(fetcher, i)->pages_stored : 0;
+    pages = fetcher->is_time ? pages : header.pages_stored;
+    enum mcomp_status status = snapshot_writer_open(&fetcher->writer, temporary.directory, fetcher->file->name, header.segment_size, header.nodes, err);
     if (status != MCOMP_OK)
         return status;
-    progress_begin(&progress, "fetch", estimate_bytes(&fetching->file->ranges, pages), fetching->cli->err_terminal, clock_mono_ns());
-    status = (fetching->is_time ? pull_parts : pull_all)(fetching, &progress, err);
+    progress_begin(&progress, "fetch", estimate_bytes(&fetcher->file->ranges, pages), fetcher->cli->err_terminal, clock_mono_ns());
+    status = (fetcher->is_time ? pull_segments : pull_snapshot)(fetcher, &progress, err);
     progress_end(&progress);
-    if (status == MCOMP_OK && wants_all(fetching) && snapshot_writer_pages(fetching->writer) != pages)
-        status = err_set(err, MCOMP_DATA_LOSS, "%" PRIu64 " pages came, and the file has %" PRIu64, snapshot_writer_pages(fetching->writer), pages);
+    if (status == MCOMP_OK && wants_all(fetcher) && snapshot_writer_pages(fetcher->writer) != pages)
+        status = err_set(err, MCOMP_DATA_LOSS, "%" PRIu64 " pages came, and the file has %" PRIu64, snapshot_writer_pages(fetcher->writer), pages);
     if (status == MCOMP_OK)
-        status = snapshot_writer_commit(fetching->writer, &header, &bytes, err);
+        status = snapshot_writer_commit(fetcher->writer, &header, &bytes, err);
     if (status != MCOMP_OK)
-        snapshot_writer_discard(fetching->writer);
+        snapshot_writer_discard(fetcher->writer);
     return status;
 }
 
-/** Fetches the ranges of fetching->file. If they lack addresses of `part`, which may be NULL, adds those and leaves the file's fd at -1. */
-static enum mcomp_status fetch(struct fetching *fetching, const struct snapshot_part *part, struct err *err)
+/** Fetches the ranges in fetcher->file. If `part` is not NULL and turns out to need more addresses, adds them and leaves the file's fd at -1. */
+static enum mcomp_status fetch_ranges(struct fetcher *fetcher, const struct snapshot_part *part, struct err *err)
 {
-    struct fetched_file *file = fetching->file;
+    struct fetched_file *file = fetcher->file;
     struct snapshot_reader *excerpt = NULL;
-    struct sigaction before[ENDING];
-    take_signals(before);
-    enum mcomp_status status = make_folder(file->name, err);
+    struct sigaction saved[FATAL_SIGNAL_COUNT];
+    install_signal_handlers(saved);
+    enum mcomp_status status = create_temp_directory(file->name, err);
     if (status == MCOMP_OK) {
-        status = write_file(fetching, err);
+        status = write_file(fetcher, err);
         if (status == MCOMP_OK && part)
             status = snapshot_reader_open(&excerpt, temporary.file, err);
         bool is_complete = status == MCOMP_OK && !(part && snapshot_part_extend(part, excerpt, &file->ranges));
@@ -490,69 +491,69 @@ static enum mcomp_status fetch(struct fetching *fetching, const struct snapshot_
         snapshot_reader_close(excerpt);
         remove_temporary();
     }
-    give_back_signals(before);
+    restore_signal_handlers(saved);
     return status == MCOMP_OK ? status : err_wrap(err, status, "cannot fetch %s", file->name);
 }
 
-static enum mcomp_status fetch_time(struct fetching *fetching, const char *text, const struct snapshot_part *part, struct err *err)
+static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, const struct snapshot_part *part, struct err *err)
 {
     uint64_t requested_ns, shown_ns = 0;
     struct err refusal;
-    /* A journal has times that are in the future if the clock has been set back, so the nodes are asked even then. */
-    bool is_refused = parse_time(fetching, text, &requested_ns, &refusal) != MCOMP_OK;
+    /* Query the nodes even for a future time, which a journal can contain if the clock was set back. */
+    bool is_refused = parse_time(fetcher, text, &requested_ns, &refusal) != MCOMP_OK;
     enum mcomp_status status = is_refused && (requested_ns == 0 || requested_ns == UINT64_MAX) ? refusal.code : MCOMP_OK;
-    snapshot_name_time(fetching->name, requested_ns);
+    snapshot_name_time(fetcher->name, requested_ns);
     if (part)
-        snapshot_part_start(part, config_grid_bytes(fetching->config), &fetching->file->ranges);
-    while (status == MCOMP_OK && fetching->file->fd < 0) {
-        status = find_time(fetching, err);
+        snapshot_part_start(part, config_grid_bytes(fetcher->config), &fetcher->file->ranges);
+    while (status == MCOMP_OK && fetcher->file->fd < 0) {
+        status = agree_on_time(fetcher, err);
         if (status != MCOMP_OK)
             break;
         is_refused = false;
-        shown_ns = first_header(fetching)->cut_utc_ns;
-        snapshot_name(fetching->file->name, fetching->config->grid, 0, shown_ns);
-        status = fetch(fetching, part, err);
+        shown_ns = first_header(fetcher)->cut_utc_ns;
+        snapshot_name(fetcher->file->name, fetcher->config->grid, 0, shown_ns);
+        status = fetch_ranges(fetcher, part, err);
     }
     if (is_refused) {
         *err = refusal;
         return refusal.code;
     }
     if (status == MCOMP_OK)
-        warn_if_stale(fetching->cli, requested_ns, shown_ns);
+        warn_if_stale(fetcher->cli, requested_ns, shown_ns);
     return status;
 }
 
-static enum mcomp_status fetch_snapshot(struct fetching *fetching, const char *name, const struct snapshot_part *part, struct err *err)
+static enum mcomp_status fetch_snapshot(struct fetcher *fetcher, const char *name, const struct snapshot_part *part, struct err *err)
 {
-    snprintf(fetching->name, sizeof fetching->name, "%s", name);
-    enum mcomp_status status = strcmp(name, FILE_FETCH_NEWEST) == 0 ? find_newest(fetching, err) : MCOMP_OK;
+    snprintf(fetcher->name, sizeof fetcher->name, "%s", name);
+    enum mcomp_status status = strcmp(name, FILE_FETCH_NEWEST) == 0 ? find_newest(fetcher, err) : MCOMP_OK;
     if (status == MCOMP_OK)
-        status = find_file(fetching, err);
-    memcpy(fetching->file->name, fetching->name, sizeof fetching->name);
+        status = find_file(fetcher, err);
+    memcpy(fetcher->file->name, fetcher->name, sizeof fetcher->name);
     if (status == MCOMP_OK && part)
-        snapshot_part_start(part, first_header(fetching)->segment_size * first_header(fetching)->nodes, &fetching->file->ranges);
-    while (status == MCOMP_OK && fetching->file->fd < 0)
-        status = fetch(fetching, part, err);
+        snapshot_part_start(part, first_header(fetcher)->segment_size * first_header(fetcher)->nodes, &fetcher->file->ranges);
+    while (status == MCOMP_OK && fetcher->file->fd < 0)
+        status = fetch_ranges(fetcher, part, err);
     return status;
 }
 
 enum mcomp_status file_fetch(const struct cli *cli, const struct config *config, const char *name, const struct snapshot_part *part,
                              struct fetched_file *file, struct err *err)
 {
-    struct fetching fetching = {.cli = cli, .config = config, .timeout_ns = (uint64_t)cli_other_timeout_ms(cli, TIMEOUT_MS) * 1000000u, .file = file,
+    struct fetcher fetcher = {.cli = cli, .config = config, .timeout_ns = (uint64_t)cli_other_timeout_ms(cli, TIMEOUT_MS) * 1000000u, .file = file,
                                 .is_time = name[0] == '@'};
     enum mcomp_status status;
     *file = (struct fetched_file){.fd = -1};
     snapshot_ranges_add(&file->ranges, 0, UINT64_MAX);
-    fetching.node = calloc(config->nodes, sizeof *fetching.node);
-    fetching.pull = calloc(config->nodes, sizeof *fetching.pull);
-    if (!fetching.node || !fetching.pull) {
+    fetcher.node = calloc(config->nodes, sizeof *fetcher.node);
+    fetcher.pull = calloc(config->nodes, sizeof *fetcher.pull);
+    if (!fetcher.node || !fetcher.pull) {
         status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     } else {
-        status = fetching.is_time ? fetch_time(&fetching, name + 1, part, err) : fetch_snapshot(&fetching, name, part, err);
-        asked_node_close(fetching.node, config->nodes);
+        status = fetcher.is_time ? fetch_time(&fetcher, name + 1, part, err) : fetch_snapshot(&fetcher, name, part, err);
+        asked_node_close(fetcher.node, config->nodes);
     }
-    free(fetching.node);
-    free(fetching.pull);
+    free(fetcher.node);
+    free(fetcher.pull);
     return status;
 }

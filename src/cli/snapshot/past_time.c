@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Each take_*() function consumes one element of the text at *at and returns true, or returns false if the element is not there. */
+/* Each consume_*() function consumes one element at *at and returns true, or returns false if the element is absent. */
 #include "cli/snapshot/past_time.h"
 
 #include <stdio.h>
@@ -21,17 +21,17 @@ struct civil_time {
     struct tm tm;
     uint64_t fraction_ns;
     bool has_date, has_offset;
-    long offset_s;     /* east of UTC, if has_offset */
-    char zone_name[8]; /* an abbreviation such as "CEST", or empty */
+    long offset_s;     /* Seconds east of UTC. Valid if `has_offset` is set. */
+    char zone_name[8]; /* Zone abbreviation such as "CEST", or empty. */
 };
 
 /* ---- tokens ---- */
 
-static bool take_char(const char **at, char c)
+static bool consume_char(const char **at, char c)
 {
-    bool is_there = **at == c;
-    *at += is_there;
-    return is_there;
+    bool found = **at == c;
+    *at += found;
+    return found;
 }
 
 static void skip_blanks(const char **at)
@@ -40,7 +40,7 @@ static void skip_blanks(const char **at)
 }
 
 /** Consumes between `min` and `max` digits. */
-static bool take_digits(const char **at, size_t min, size_t max, int *value)
+static bool consume_digits(const char **at, size_t min, size_t max, int *value)
 {
     size_t count = strspn(*at, DIGITS);
     if (count < min)
@@ -52,7 +52,7 @@ static bool take_digits(const char **at, size_t min, size_t max, int *value)
 }
 
 /** Consumes all digits. Saturates at UINT64_MAX. */
-static bool take_number(const char **at, uint64_t *value)
+static bool consume_number(const char **at, uint64_t *value)
 {
     size_t count = strspn(*at, DIGITS);
     *value = count ? strtoull(*at, NULL, 10) : 0;
@@ -61,7 +61,7 @@ static bool take_number(const char **at, uint64_t *value)
 }
 
 /** Consumes ".5" or ",5" if present, and returns it in billionths. Digits after the ninth are ignored. */
-static uint64_t take_fraction(const char **at)
+static uint64_t consume_fraction(const char **at)
 {
     uint64_t billionths = 0;
     if ((**at != '.' && **at != ',') || strspn(*at + 1, DIGITS) == 0)
@@ -72,8 +72,8 @@ static uint64_t take_fraction(const char **at)
     return billionths;
 }
 
-/** Consumes blanks and one of the space-separated `words`, in any case. Returns the word's position from 1 on, or 0. */
-static int take_word(const char **at, const char *words)
+/** Consumes blanks and one of the space-separated `words`, ignoring case. Returns the word's 1-based position, or 0 if none matches. */
+static int consume_word(const char **at, const char *words)
 {
     const char *word = *at;
     skip_blanks(&word);
@@ -97,8 +97,8 @@ static bool is_end(const char *at)
 
 /* ---- relative times ---- */
 
-/** Returns the unit's length in nanoseconds, or 0. */
-static uint64_t take_unit(const char **at)
+/** Consumes a time unit and returns its length in nanoseconds, or 0 if there is none. */
+static uint64_t consume_unit(const char **at)
 {
     static const struct {
         const char *names;
@@ -114,22 +114,22 @@ static uint64_t take_unit(const char **at)
         {"w week weeks", 7 * NS_PER_S * DAY_S},
     };
     skip_blanks(at);
-    if (**at == 'M' && strspn(*at, LETTERS) == 1) /* other tools mean months by it */
+    if (**at == 'M' && strspn(*at, LETTERS) == 1) /* Ambiguous, because other tools use M for months. */
         return 0;
     for (size_t i = 0; i < sizeof units / sizeof *units; i++)
-        if (take_word(at, units[i].names))
+        if (consume_word(at, units[i].names))
             return units[i].ns;
     return 0;
 }
 
-/** Consumes "1d 2h", with units from large to small. Saturates at UINT64_MAX. */
-static bool take_duration(const char **at, uint64_t *ns)
+/** Consumes a duration such as "1d 2h", with units in descending order. Saturates at UINT64_MAX. */
+static bool consume_duration(const char **at, uint64_t *ns)
 {
     uint64_t previous = UINT64_MAX, count, part;
     *ns = 0;
-    for (skip_blanks(at); take_number(at, &count); skip_blanks(at)) {
-        uint64_t fraction = take_fraction(at);
-        uint64_t unit = count == 0 && fraction == 0 && is_end(*at) ? 1 : take_unit(at);
+    for (skip_blanks(at); consume_number(at, &count); skip_blanks(at)) {
+        uint64_t fraction = consume_fraction(at);
+        uint64_t unit = count == 0 && fraction == 0 && is_end(*at) ? 1 : consume_unit(at);
         if (unit == 0 || unit >= previous)
             return false;
         uint64_t fraction_ns = unit < NS_PER_S ? fraction * unit / NS_PER_S : fraction * (unit / NS_PER_S);
@@ -142,12 +142,12 @@ static bool take_duration(const char **at, uint64_t *ns)
 
 static bool parse_relative(const char *at, uint64_t *ago_ns)
 {
-    bool from_now = take_word(&at, "now");
+    bool from_now = consume_word(&at, "now");
     *ago_ns = 0;
     skip_blanks(&at);
-    if (take_char(&at, '-'))
-        return take_duration(&at, ago_ns) && is_end(at);
-    return (from_now || (take_duration(&at, ago_ns) && take_word(&at, "ago"))) && is_end(at);
+    if (consume_char(&at, '-'))
+        return consume_duration(&at, ago_ns) && is_end(at);
+    return (from_now || (consume_duration(&at, ago_ns) && consume_word(&at, "ago"))) && is_end(at);
 }
 
 bool past_time_is_relative(const char *text)
@@ -162,23 +162,23 @@ static bool parse_epoch(const char *at, uint64_t *utc_ns)
 {
     size_t digits = strspn(at, DIGITS);
     uint64_t unit = digits == 9 || digits == 10 ? NS_PER_S : digits == 13 ? 1000000 : digits == 16 ? 1000 : digits == 19 ? 1 : 0, count;
-    if (unit == 0 || !take_number(&at, &count))
+    if (unit == 0 || !consume_number(&at, &count))
         return false;
-    *utc_ns = count * unit + take_fraction(&at) * unit / NS_PER_S;
+    *utc_ns = count * unit + consume_fraction(&at) * unit / NS_PER_S;
     return is_end(at);
 }
 
 /** Consumes "Z", "UTC", "+01:00", "+0100", "+01" or an abbreviation, if present. Returns false for a malformed offset. */
-static bool take_zone(const char **at, struct civil_time *time)
+static bool consume_zone(const char **at, struct civil_time *time)
 {
     int hours, minutes = 0;
-    time->has_offset = take_word(at, "Z UTC GMT");
+    time->has_offset = consume_word(at, "Z UTC GMT");
     skip_blanks(at);
     if (**at == '+' || **at == '-') {
         int sign = *(*at)++ == '+' ? 1 : -1;
-        if (!take_digits(at, 1, 2, &hours) || (take_char(at, ':') && strspn(*at, DIGITS) < 2))
+        if (!consume_digits(at, 1, 2, &hours) || (consume_char(at, ':') && strspn(*at, DIGITS) < 2))
             return false;
-        (void)take_digits(at, 2, 2, &minutes);
+        (void)consume_digits(at, 2, 2, &minutes);
         time->has_offset = true;
         time->offset_s = sign * (hours * 3600L + minutes * 60L);
         return hours < 24 && minutes < 60;
@@ -192,75 +192,75 @@ static bool take_zone(const char **at, struct civil_time *time)
 }
 
 /** Consumes "9:05", "16:44:10.5" or "4:44 pm", and a zone. */
-static bool take_clock(const char **at, struct civil_time *time)
+static bool consume_clock(const char **at, struct civil_time *time)
 {
     struct tm *tm = &time->tm;
     skip_blanks(at);
-    if (!take_digits(at, 1, 2, &tm->tm_hour) || !take_char(at, ':') || !take_digits(at, 2, 2, &tm->tm_min))
+    if (!consume_digits(at, 1, 2, &tm->tm_hour) || !consume_char(at, ':') || !consume_digits(at, 2, 2, &tm->tm_min))
         return false;
-    if (take_char(at, ':')) {
-        if (!take_digits(at, 2, 2, &tm->tm_sec))
+    if (consume_char(at, ':')) {
+        if (!consume_digits(at, 2, 2, &tm->tm_sec))
             return false;
-        time->fraction_ns = take_fraction(at);
+        time->fraction_ns = consume_fraction(at);
     }
-    int half = take_word(at, "am pm");
+    int half = consume_word(at, "am pm");
     if (half && (tm->tm_hour < 1 || tm->tm_hour > 12))
         return false;
     if (half)
         tm->tm_hour = tm->tm_hour % 12 + 12 * (half - 1);
-    return take_zone(at, time);
+    return consume_zone(at, time);
 }
 
-/** Consumes "16", "1644" or "164410.5", and a zone: what ISO 8601 allows after the T without colons. */
-static bool take_compact_clock(const char **at, struct civil_time *time)
+/** Consumes an ISO 8601 time without colons ("16", "1644" or "164410.5") and a zone. */
+static bool consume_compact_clock(const char **at, struct civil_time *time)
 {
     struct tm *tm = &time->tm;
-    if (!take_digits(at, 2, 2, &tm->tm_hour))
+    if (!consume_digits(at, 2, 2, &tm->tm_hour))
         return false;
-    if (take_digits(at, 2, 2, &tm->tm_min) && take_digits(at, 2, 2, &tm->tm_sec))
-        time->fraction_ns = take_fraction(at);
-    return take_zone(at, time);
+    if (consume_digits(at, 2, 2, &tm->tm_min) && consume_digits(at, 2, 2, &tm->tm_sec))
+        time->fraction_ns = consume_fraction(at);
+    return consume_zone(at, time);
 }
 
 /** Consumes "2026-12-21", "2026-12-21 16:44:10" or "20261221T164410Z". */
-static bool take_iso(const char **at, struct civil_time *time)
+static bool consume_iso(const char **at, struct civil_time *time)
 {
     struct tm *tm = &time->tm;
-    if (!take_digits(at, 4, 4, &tm->tm_year))
+    if (!consume_digits(at, 4, 4, &tm->tm_year))
         return false;
-    bool has_dashes = take_char(at, '-');
-    if (!take_digits(at, 2, 2, &tm->tm_mon) || take_char(at, '-') != has_dashes || !take_digits(at, 2, 2, &tm->tm_mday))
+    bool has_dashes = consume_char(at, '-');
+    if (!consume_digits(at, 2, 2, &tm->tm_mon) || consume_char(at, '-') != has_dashes || !consume_digits(at, 2, 2, &tm->tm_mday))
         return false;
-    if (take_char(at, 'T') || take_char(at, 't'))
-        return (*at)[strspn(*at, DIGITS)] == ':' ? take_clock(at, time) : take_compact_clock(at, time);
-    return has_dashes && (is_end(*at) || (take_char(at, ' ') && take_clock(at, time)));
+    if (consume_char(at, 'T') || consume_char(at, 't'))
+        return (*at)[strspn(*at, DIGITS)] == ':' ? consume_clock(at, time) : consume_compact_clock(at, time);
+    return has_dashes && (is_end(*at) || (consume_char(at, ' ') && consume_clock(at, time)));
 }
 
 /** Consumes "Dec 21 16:44:10 UTC 2026" or "21 Dec 2026 16:44:10 +0000". */
-static bool take_named_month(const char **at, struct civil_time *time)
+static bool consume_named_month(const char **at, struct civil_time *time)
 {
     struct tm *tm = &time->tm;
-    bool day_first = take_digits(at, 1, 2, &tm->tm_mday);
-    tm->tm_mon = take_word(at, "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec");
+    bool day_first = consume_digits(at, 1, 2, &tm->tm_mday);
+    tm->tm_mon = consume_word(at, "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec");
     skip_blanks(at);
     if (day_first)
-        return take_digits(at, 4, 4, &tm->tm_year) && take_clock(at, time);
-    if (!take_digits(at, 1, 2, &tm->tm_mday) || !take_clock(at, time))
+        return consume_digits(at, 4, 4, &tm->tm_year) && consume_clock(at, time);
+    if (!consume_digits(at, 1, 2, &tm->tm_mday) || !consume_clock(at, time))
         return false;
     skip_blanks(at);
-    return take_digits(at, 4, 4, &tm->tm_year);
+    return consume_digits(at, 4, 4, &tm->tm_year);
 }
 
 static bool parse_civil(const char *at, struct civil_time *time)
 {
     struct tm *tm = &time->tm;
-    bool has_weekday = take_word(&at, "Mon Tue Wed Thu Fri Sat Sun");
+    bool has_weekday = consume_word(&at, "Mon Tue Wed Thu Fri Sat Sun");
     if (has_weekday)
-        (void)take_char(&at, ',');
+        (void)consume_char(&at, ',');
     skip_blanks(&at);
     size_t digits = strspn(at, DIGITS);
     *time = (struct civil_time){.has_date = has_weekday || at[digits] != ':'};
-    bool ok = !time->has_date ? take_clock(&at, time) : digits >= 4 ? take_iso(&at, time) : take_named_month(&at, time);
+    bool ok = !time->has_date ? consume_clock(&at, time) : digits >= 4 ? consume_iso(&at, time) : consume_named_month(&at, time);
     if (time->has_date) {
         ok = ok && tm->tm_year >= 1970 && tm->tm_mon >= 1 && tm->tm_mon <= 12;
         tm->tm_year -= 1900;
@@ -277,25 +277,25 @@ static long local_offset_s(time_t seconds)
     return localtime_r(&seconds, &tm) ? tm.tm_gmtoff : 0;
 }
 
-/** Finds the instants at which clocks in the time's zone show `shown`, which is that time of day counted as if it were UTC. Returns how many there are:
- *  0 if daylight saving skips the time, 2 if it repeats it. The earlier instant comes first. */
-static size_t find_instants(const struct civil_time *time, time_t shown, time_t instants[2])
+/** Finds the instants at which the wall clock in the time's zone reads `wall`, which is encoded as if it were UTC. Returns their number: 0
+ *  if daylight saving skips the time, 2 if it repeats it. The earlier instant comes first. */
+static size_t find_instants(const struct civil_time *time, time_t wall, time_t instants[2])
 {
     size_t count = 0;
-    instants[0] = shown - time->offset_s;
+    instants[0] = wall - time->offset_s;
     if (time->has_offset)
         return 1;
     for (int side = -1; side <= 1; side += 2) {
         struct tm tm;
-        time_t instant = shown - local_offset_s(shown + (time_t)side * DAY_S);
-        if (localtime_r(&instant, &tm) && instant + tm.tm_gmtoff == shown && (count == 0 || instant != instants[0]) &&
+        time_t instant = wall - local_offset_s(wall + (time_t)side * DAY_S);
+        if (localtime_r(&instant, &tm) && instant + tm.tm_gmtoff == wall && (count == 0 || instant != instants[0]) &&
             (!time->zone_name[0] || strcasecmp(time->zone_name, tm.tm_zone) == 0))
             instants[count++] = instant;
     }
     return count;
 }
 
-/** Converts to nanoseconds. The result is UINT64_MAX for a year that is too late to fit. */
+/** Converts an instant to nanoseconds since 1970. Saturates at UINT64_MAX. */
 static uint64_t instant_ns(const struct civil_time *time, time_t instant)
 {
     if (instant < 1)
@@ -309,14 +309,14 @@ static const char *format_offset(long offset_s, char text[16])
     return text;
 }
 
-/** Resolves `shown` (see find_instants). A repeated time is ambiguous only once both instants are past. */
-static enum mcomp_status resolve_shown(const struct civil_time *time, time_t shown, uint64_t now_ns, uint64_t *utc_ns, struct err *err)
+/** Converts the wall-clock time `wall` to UTC (see find_instants()). A repeated time is ambiguous only once both instants have passed. */
+static enum mcomp_status resolve_wall_time(const struct civil_time *time, time_t wall, uint64_t now_ns, uint64_t *utc_ns, struct err *err)
 {
     char first[16], second[16];
     time_t instants[2];
-    size_t count = find_instants(time, shown, instants);
-    *utc_ns = instant_ns(time, count ? instants[0] : shown - local_offset_s(shown + DAY_S));
-    if (*utc_ns > now_ns && !time->has_date) /* the caller tries yesterday */
+    size_t count = find_instants(time, wall, instants);
+    *utc_ns = instant_ns(time, count ? instants[0] : wall - local_offset_s(wall + DAY_S));
+    if (*utc_ns > now_ns && !time->has_date) /* The caller retries with yesterday's date. */
         return MCOMP_OK;
     if (count == 0 && time->zone_name[0]) {
         *utc_ns = 0;
@@ -328,7 +328,7 @@ static enum mcomp_status resolve_shown(const struct civil_time *time, time_t sho
         return err_set(err, MCOMP_INVALID_ARGUMENT, "local clocks never showed this time on that day, because they were set forward: add an offset, or Z");
     if (count == 2 && instant_ns(time, instants[1]) <= now_ns)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "local clocks showed this time twice on that day: add %s for the first, or %s for the second",
-                       format_offset(shown - instants[0], first), format_offset(shown - instants[1], second));
+                       format_offset(wall - instants[0], first), format_offset(wall - instants[1], second));
     return MCOMP_OK;
 }
 
@@ -336,15 +336,15 @@ static enum mcomp_status resolve(const struct civil_time *time, uint64_t now_ns,
 {
     struct tm tm = time->tm;
     if (time->has_date) {
-        time_t shown = timegm(&tm);
+        time_t wall = timegm(&tm);
         if (tm.tm_mday != time->tm.tm_mday)
             return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no such date");
-        return resolve_shown(time, shown, now_ns, utc_ns, err);
+        return resolve_wall_time(time, wall, now_ns, utc_ns, err);
     }
-    time_t now = (time_t)(now_ns / NS_PER_S), shown_now = now + (time->has_offset ? time->offset_s : local_offset_s(now));
-    time_t today = shown_now - shown_now % DAY_S + tm.tm_hour * 3600L + tm.tm_min * 60L + tm.tm_sec;
-    enum mcomp_status code = resolve_shown(time, today, now_ns, utc_ns, err);
-    return code == MCOMP_OK && *utc_ns > now_ns ? resolve_shown(time, today - DAY_S, now_ns, utc_ns, err) : code;
+    time_t now = (time_t)(now_ns / NS_PER_S), wall_now = now + (time->has_offset ? time->offset_s : local_offset_s(now));
+    time_t today = wall_now - wall_now % DAY_S + tm.tm_hour * 3600L + tm.tm_min * 60L + tm.tm_sec;
+    enum mcomp_status code = resolve_wall_time(time, today, now_ns, utc_ns, err);
+    return code == MCOMP_OK && *utc_ns > now_ns ? resolve_wall_time(time, today - DAY_S, now_ns, utc_ns, err) : code;
 }
 
 static enum mcomp_status parse(const char *text, uint64_t now_ns, uint64_t *utc_ns, struct err *err)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Parses the time that follows an @ in place of a snapshot's name. */
+/** Parses the TIME in an @TIME snapshot argument. */
 #ifndef CLI_SNAPSHOT_PAST_TIME_H
 #define CLI_SNAPSHOT_PAST_TIME_H
 

@@ -17,22 +17,22 @@
 #include "core/regions/format.h"
 #include "core/structures/dict_clock.h"
 
-#define DICT_BYTES_MIN (UINT64_C(1) << 20) /* that mcomp_dict_open() accepts */
+#define DICT_BYTES_MIN (UINT64_C(1) << 20) /* Smallest size that mcomp_dict_open() accepts. */
 
-/** An entry, as far as it has to be told from others. */
+/** Fingerprint of a dictionary entry, used to compare the snapshot with the live dictionary. */
 struct item {
-    uint64_t key;   /* hash */
-    uint64_t value; /* hash; for a limiter, the milliseconds until its whole limit is available again */
+    uint64_t key;   /* Hash of the key. */
+    uint64_t value; /* Hash of the value. For a rate limiter, milliseconds until its full quota is available again. */
     bool is_limit;
 };
 
 struct items {
-    struct item *item; /* owned; sorted by key, once all are there */
-    size_t count, room;
-    bool is_short; /* of memory */
+    struct item *item; /* Owned. Sorted by key once the list is complete. */
+    size_t count, capacity;
+    bool out_of_memory; /* An allocation failed. */
 };
 
-/** A region of the dictionary, as the snapshot has it. */
+/** One of the dictionary's regions in the snapshot. */
 struct old_region {
     struct mcomp_region_info info;
     struct dict dict;
@@ -43,41 +43,41 @@ struct dict_restore {
     const struct cli *cli;
     const struct restore_part *part;
     const char *name;
-    struct old_region *old_regions; /* owned */
+    struct old_region *old_regions; /* Owned. */
     uint32_t old_count;
-    const struct old_region *at;    /* the one that is read now */
-    struct live_region live;        /* the first region of the dictionary that has the name now */
-    bool was_dropped;               /* since the snapshot; a program may have created another one of the same name */
-    struct mcomp_dict *dict;        /* the one that has the name now, or NULL */
-    struct mcomp_dict *staging;     /* the one that is about to get the name, or NULL */
+    const struct old_region *at;    /* The region being read. */
+    struct live_region live;        /* First region of the live dictionary with this name. */
+    bool was_dropped;               /* Dropped since the snapshot. A client may have created another with the same name. */
+    struct mcomp_dict *dict;        /* The live dictionary with this name, or NULL. */
+    struct mcomp_dict *staging;     /* The replacement that is about to take over the name, or NULL. */
     struct entry_sender *sender;
-    struct items old, present;        /* `old` leaves out the entries of limiters */
-    uint64_t stores, removes;         /* to be done */
-    uint64_t old_limits, live_limits; /* entries of limiters */
-    uint64_t discarded;               /* newer entries that were dropped together with their dictionary */
-    struct mcomp_error limit_error;   /* of the first entry of a limiter that could not be stored; its status is 0 until then */
-    uint64_t number;                  /* of the last change that was sent */
-    struct arena arena;               /* for the long value of one entry */
-    struct err err;                   /* a value of the snapshot cannot be read */
+    struct items old, present;        /* Snapshot and live entries. `old` excludes rate limiters. */
+    uint64_t stores, removes;         /* Number of updates needed. */
+    uint64_t old_limits, live_limits; /* Number of rate limiter entries. */
+    uint64_t discarded;               /* Newer entries that were dropped along with their dictionary. */
+    struct mcomp_error limit_error;   /* First error from restoring a rate limiter. Its status is 0 if there was none. */
+    uint64_t number;                  /* Sequence number of the last update sent. */
+    struct arena arena;               /* Holds the current entry's value if it is a long value. */
+    struct err err;                   /* Set if a value in the snapshot cannot be read. */
 };
 
-/* ---- lists of entries ---- */
+/* ---- fingerprint lists ---- */
 
 static void add_item(struct items *items, struct item item)
 {
-    if (items->count == items->room) {
-        size_t room = items->room ? 2 * items->room : 1024;
-        struct item *larger = realloc(items->item, room * sizeof *larger);
-        items->is_short |= !larger;
+    if (items->count == items->capacity) {
+        size_t capacity = items->capacity ? 2 * items->capacity : 1024;
+        struct item *larger = realloc(items->item, capacity * sizeof *larger);
+        items->out_of_memory |= !larger;
         if (!larger)
             return;
         items->item = larger;
-        items->room = room;
+        items->capacity = capacity;
     }
     items->item[items->count++] = item;
 }
 
-static int by_key(const void *left, const void *right)
+static int compare_keys(const void *left, const void *right)
 {
     const struct item *a = left, *b = right;
     return a->key < b->key ? -1 : a->key > b->key;
@@ -86,48 +86,48 @@ static int by_key(const void *left, const void *right)
 static void sort_items(struct items *items)
 {
     if (items->count > 1)
-        qsort(items->item, items->count, sizeof *items->item, by_key);
+        qsort(items->item, items->count, sizeof *items->item, compare_keys);
 }
 
 static const struct item *find_item(const struct items *items, uint64_t key)
 {
-    const struct item wanted = {.key = key};
-    return items->count ? bsearch(&wanted, items->item, items->count, sizeof wanted, by_key) : NULL;
+    const struct item probe = {.key = key};
+    return items->count ? bsearch(&probe, items->item, items->count, sizeof probe, compare_keys) : NULL;
 }
 
-static uint64_t value_hash(const struct dict_restore *restore, const struct mcomp_value *value, bool has_end)
+static uint64_t value_hash(const struct dict_restore *restore, const struct mcomp_value *value, bool expires)
 {
-    uint64_t kind = (uint64_t)value->type << 1 | has_end;
+    uint64_t kind = (uint64_t)value->type << 1 | expires;
     const void *data = value->type == MCOMP_VALUE_INTEGER ? (const void *)&value->integer : value->type == MCOMP_VALUE_REAL ? &value->real : value->data;
     bool is_number = value->type == MCOMP_VALUE_INTEGER || value->type == MCOMP_VALUE_REAL;
     return dict_hash(&restore->old_regions->dict, data, is_number ? DICT_NUMBER_BYTES : value->bytes) ^ kind;
 }
 
-/* ---- limiters ----
- * Their entries cannot be put. They are reproduced by requests that use up the same share of the limit. */
+/* ---- rate limiters ----
+ * Limiter entries cannot be stored directly. They are recreated by requests that consume the same share of the quota. */
 
-static void use_up(struct dict_restore *restore, struct mcomp_dict *dict, const struct mcomp_dict_entry *entry, bool strict, struct mcomp_limit limit)
+static void consume_quota(struct dict_restore *restore, struct mcomp_dict *dict, const struct mcomp_dict_entry *entry, bool strict, struct mcomp_limit limit)
 {
     struct mcomp_error error;
     enum mcomp_status status = (strict ? mcomp_dict_allow_strict : mcomp_dict_allow)(dict, entry->key, entry->key_bytes, limit, NULL,
                                                                                      cli_timeout_ms(restore->cli), &error);
-    if (status != MCOMP_OK && status != MCOMP_FAILED_PRECONDITION && !restore->limit_error.status) /* the key may hold an ordinary value by now */
+    if (status != MCOMP_OK && status != MCOMP_FAILED_PRECONDITION && !restore->limit_error.status) /* The key may hold an ordinary value by now. */
         restore->limit_error = error;
 }
 
-/** Makes a token bucket full again in entry->left_ms, unless its present state, which may be NULL, takes longer. */
+/** Drains a token bucket so that it refills in entry->left_ms, unless its live state (`present`, may be NULL) takes longer already. */
 static void restore_bucket(struct dict_restore *restore, struct mcomp_dict *dict, const struct mcomp_dict_entry *entry, const struct item *present)
 {
     uint64_t used_ms = present && present->is_limit ? present->value : 0;
     if (entry->left_ms <= used_ms)
         return;
-    uint64_t share_ms = entry->left_ms - used_ms, shares = entry->left_ms / share_ms + 1; /* a period that has room for both */
+    uint64_t share_ms = entry->left_ms - used_ms, shares = entry->left_ms / share_ms + 1; /* The period must cover both shares. */
     if (shares <= UINT32_MAX)
-        use_up(restore, dict, entry, false, (struct mcomp_limit){.count = 1, .most = (uint32_t)shares, .period_ms = shares * share_ms});
+        consume_quota(restore, dict, entry, false, (struct mcomp_limit){.count = 1, .most = (uint32_t)shares, .period_ms = shares * share_ms});
 }
 
-/** Adds the calls in a sliding window (core/structures/limiter.h) to the key's present state. They count as made now, so they leave the window late, never
- *  early. */
+/** Adds the calls recorded in a sliding window (core/structures/limiter.h) to the key's live state. They are timestamped now, so they may
+ *  expire late but never early. */
 static void restore_window(struct dict_restore *restore, const struct mcomp_dict_entry *entry, const struct dict_value *state, const struct item *present)
 {
     const uint8_t *end = state->data + state->bytes;
@@ -135,7 +135,7 @@ static void restore_window(struct dict_restore *restore, const struct mcomp_dict
     for (const uint8_t *record = state->data + DICT_NUMBER_BYTES; record + DICT_WINDOW_RECORD_BYTES <= end; record += DICT_WINDOW_RECORD_BYTES)
         calls += le32_get(record + sizeof(uint64_t));
     const struct mcomp_limit limit = {.count = (uint32_t)calls, .most = UINT32_MAX, .period_ms = present ? period_ms : entry->left_ms};
-    use_up(restore, restore->dict, entry, true, limit);
+    consume_quota(restore, restore->dict, entry, true, limit);
 }
 
 static void restore_limit(struct dict_restore *restore, const struct mcomp_dict_entry *entry, const struct dict_value *state, const struct item *present)
@@ -146,17 +146,17 @@ static void restore_limit(struct dict_restore *restore, const struct mcomp_dict_
         restore_bucket(restore, restore->dict, entry, present);
 }
 
-/* ---- the dictionary of then ---- */
+/* ---- the dictionary in the snapshot ---- */
 
-/** Returns the current time by the clock that the region had in the snapshot. */
+/** Returns the current time according to the region's clock in the snapshot. */
 static uint64_t region_now_ms(const struct old_region *region)
 {
     const struct system_time now = system_time_now();
     return dict_clock_read(&region->clock, &now) / 1000u;
 }
 
-/** As clients know it. The value is there until the next call. False: restore->err says why. */
-static bool take_entry(struct dict_restore *restore, const struct dict_entry *old, uint64_t now_ms, struct mcomp_dict_entry *entry)
+/** Converts a stored entry to its client form. The value is valid until the next call. On failure, sets restore->err and returns false. */
+static bool convert_entry(struct dict_restore *restore, const struct dict_entry *old, uint64_t now_ms, struct mcomp_dict_entry *entry)
 {
     const struct past past = {.read = past_read_snapshot, .source = restore->part->reader, .arena = &restore->arena, .err = &restore->err};
     struct dict_value value;
@@ -164,7 +164,7 @@ static bool take_entry(struct dict_restore *restore, const struct dict_entry *ol
     if (restore->err.code != MCOMP_OK || !past_value(&past, restore->at->info.address, &restore->at->dict, old, &value))
         return false;
     *entry = (struct mcomp_dict_entry){.key = old->key, .key_bytes = old->key_bytes, .left_ms = old->end_ms > now_ms ? old->end_ms - now_ms : 0};
-    entry->value.type = (enum mcomp_value_type)value.type; /* their numbers are the same */
+    entry->value.type = (enum mcomp_value_type)value.type; /* Both enums use the same values. */
     if (value.type == DICT_INTEGER) {
         memcpy(&entry->value.integer, value.data, DICT_NUMBER_BYTES);
     } else if (value.type == DICT_REAL) {
@@ -176,8 +176,8 @@ static bool take_entry(struct dict_restore *restore, const struct dict_entry *ol
     return true;
 }
 
-/** Call visit for each entry of a region that would still be there. */
-static enum cli_exit each_of_region(const struct cli *cli, struct dict_restore *restore, uint8_t *block, dict_visit *visit)
+/** Calls `visit` for each unexpired entry in the region restore->at. */
+static enum cli_exit visit_region(const struct cli *cli, struct dict_restore *restore, uint8_t *block, dict_visit *visit)
 {
     const struct dict *dict = &restore->at->dict;
     enum cli_exit code = CLI_DONE;
@@ -194,14 +194,14 @@ static enum cli_exit each_of_region(const struct cli *cli, struct dict_restore *
     return code;
 }
 
-/** The same for all its regions. */
-static enum cli_exit each_old(const struct cli *cli, struct dict_restore *restore, dict_visit *visit)
+/** Calls `visit` for each unexpired entry that the dictionary has in the snapshot. */
+static enum cli_exit visit_old_entries(const struct cli *cli, struct dict_restore *restore, dict_visit *visit)
 {
     uint8_t *block = malloc(DICT_BLOCK_BYTES);
     enum cli_exit code = block ? CLI_DONE : cli_quit(cli, CLI_FAILED, "out of memory");
     for (uint32_t i = 0; i < restore->old_count && code == CLI_DONE; i++) {
         restore->at = &restore->old_regions[i];
-        code = each_of_region(cli, restore, block, visit);
+        code = visit_region(cli, restore, block, visit);
     }
     free(block);
     return code;
@@ -212,11 +212,11 @@ static bool needs_store(const struct dict_restore *restore, const struct item *p
     return !present || (!present->is_limit && present->value != value_hash(restore, &entry->value, old->end_ms != 0));
 }
 
-static void note_old(void *arg, uint64_t hash, const struct dict_entry *old)
+static void index_old_entry(void *arg, uint64_t hash, const struct dict_entry *old)
 {
     struct dict_restore *restore = arg;
     struct mcomp_dict_entry entry;
-    if (!take_entry(restore, old, 0, &entry))
+    if (!convert_entry(restore, old, 0, &entry))
         return;
     const struct item *present = find_item(&restore->present, hash);
     if (old->value.type == DICT_LIMIT) {
@@ -227,65 +227,65 @@ static void note_old(void *arg, uint64_t hash, const struct dict_entry *old)
     restore->stores += needs_store(restore, present, &entry, old);
 }
 
-static void send_old(void *arg, uint64_t hash, const struct dict_entry *old)
+static void send_old_entry(void *arg, uint64_t hash, const struct dict_entry *old)
 {
     struct dict_restore *restore = arg;
     struct mcomp_dict_entry entry;
-    if (!take_entry(restore, old, region_now_ms(restore->at), &entry))
+    if (!convert_entry(restore, old, region_now_ms(restore->at), &entry))
         return;
     const struct item *present = find_item(&restore->present, hash);
-    if (old->end_ms != 0 && entry.left_ms == 0) /* it has expired since it was listed */
+    if (old->end_ms != 0 && entry.left_ms == 0) /* The entry has expired since it was listed. */
         return;
     if (old->value.type == DICT_LIMIT && restore->was_dropped)
         restore_limit(restore, &entry, &old->value, present);
     else if (old->value.type != DICT_LIMIT && needs_store(restore, present, &entry, old))
-        restore->old.is_short |= !entry_sender_put(restore->sender, &entry, ++restore->number);
+        restore->old.out_of_memory |= !entry_sender_put(restore->sender, &entry, ++restore->number);
 }
 
-/* ---- the dictionary of now ---- */
+/* ---- the live dictionary ---- */
 
-static int note_present(void *arg, const struct mcomp_dict_entry *entry)
+static int index_live_entry(void *arg, const struct mcomp_dict_entry *entry)
 {
     struct dict_restore *restore = arg;
     bool is_limit = entry->value.type == MCOMP_VALUE_LIMIT;
     uint64_t value = is_limit ? entry->left_ms : value_hash(restore, &entry->value, entry->left_ms != 0);
     add_item(&restore->present, (struct item){dict_hash(&restore->old_regions->dict, entry->key, entry->key_bytes), value, is_limit});
     restore->live_limits += is_limit;
-    return restore->present.is_short;
+    return restore->present.out_of_memory;
 }
 
-static int remove_new(void *arg, const struct mcomp_dict_entry *entry)
+static int remove_if_new(void *arg, const struct mcomp_dict_entry *entry)
 {
     struct dict_restore *restore = arg;
     const struct mcomp_dict_entry removal = {.key = entry->key, .key_bytes = entry->key_bytes};
     if (entry->value.type != MCOMP_VALUE_LIMIT && !find_item(&restore->old, dict_hash(&restore->old_regions->dict, entry->key, entry->key_bytes)))
-        restore->old.is_short |= !entry_sender_put(restore->sender, &removal, ++restore->number);
-    return restore->old.is_short;
+        restore->old.out_of_memory |= !entry_sender_put(restore->sender, &removal, ++restore->number);
+    return restore->old.out_of_memory;
 }
 
-static enum cli_exit scan(const struct cli *cli, struct dict_restore *restore, mcomp_dict_visitor visitor)
+static enum cli_exit scan_live(const struct cli *cli, struct dict_restore *restore, mcomp_dict_visitor visitor)
 {
     struct mcomp_error error;
     return mcomp_dict_scan(restore->dict, false, visitor, restore, cli_timeout_ms(cli), &error) == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
-/** Opens the dictionary that has the name now, if there is one. */
-static enum cli_exit open_present(const struct cli *cli, struct dict_restore *restore)
+/** Opens the live dictionary with this name, if there is one. */
+static enum cli_exit open_live(const struct cli *cli, struct dict_restore *restore)
 {
     struct mcomp_error error;
     mcomp_dict_close(restore->dict);
     restore->dict = NULL;
     enum cli_exit code = restore_find_live(cli, restore->part->grid, restore->old_regions->info.name, &restore->live);
-    if (code != CLI_DONE || restore->live.head_status == MCOMP_NOT_FOUND)
+    if (code != CLI_DONE || restore->live.header_status == MCOMP_NOT_FOUND)
         return code;
     const struct mcomp_dict_options options = {.cache = restore->live.dict.cache, .must_exist = 1};
     enum mcomp_status status = mcomp_dict_open(restore->part->grid, restore->name, &options, &restore->dict, cli_timeout_ms(cli), &error);
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
-/* ---- a dictionary that was dropped ---- */
+/* ---- recreating a dropped dictionary ---- */
 
-/** Returns the kind, size and number of nodes that the dictionary had. */
+/** Returns the kind, size and node count of the dictionary in the snapshot. */
 static struct mcomp_dict_options old_options(const struct dict_restore *restore)
 {
     uint32_t nodes = mcomp_nodes(restore->part->grid);
@@ -296,8 +296,8 @@ static struct mcomp_dict_options old_options(const struct dict_restore *restore)
     return options;
 }
 
-/** Returns true if there is no dictionary of this name, or if a program has created one of another kind, or a smaller one. A smaller one with strict limiters
- *  is kept, because their state cannot be copied exactly. */
+/** Returns true if the dictionary is missing, or was recreated with a different kind or a smaller size. A smaller one that has strict rate
+ *  limiters is kept, because their state cannot be copied exactly. */
 static bool needs_new_dict(const struct dict_restore *restore)
 {
     const struct mcomp_dict_options old = old_options(restore);
@@ -316,7 +316,7 @@ static int copy_limit(void *arg, const struct mcomp_dict_entry *entry)
     return 0;
 }
 
-/** Gives the name to restore->staging, which is called `staging`, and drops the dictionary that had it. */
+/** Renames the region `staging` to the dictionary's name, and drops the dictionary that it replaces. */
 static enum cli_exit switch_to_staging(const struct cli *cli, struct dict_restore *restore, const char *staging)
 {
     struct mcomp *grid = restore->part->grid;
@@ -324,7 +324,7 @@ static enum cli_exit switch_to_staging(const struct cli *cli, struct dict_restor
     struct mcomp_error error;
     int has_retired;
     restore_temporary_name(retired, REGION_DICT_PREFIX, "replaced", restore->old_regions->dict.id);
-    enum cli_exit code = restore->dict ? scan(cli, restore, copy_limit) : CLI_DONE;
+    enum cli_exit code = restore->dict ? scan_live(cli, restore, copy_limit) : CLI_DONE;
     if (code == CLI_DONE && region_replace(grid, restore->old_regions->info.name, staging, retired, &has_retired, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
     if (code != CLI_DONE) {
@@ -341,11 +341,12 @@ static enum cli_exit switch_to_staging(const struct cli *cli, struct dict_restor
             restore->present.item[limits++] = restore->present.item[i];
     restore->present.count = limits;
     restore->discarded = restore->removes;
-    return open_present(cli, restore);
+    return open_live(cli, restore);
 }
 
-/** Creates an empty dictionary like the dropped one. It gets its name last, because a running program creates a default one whenever the name is unused. */
-static enum cli_exit create_again(const struct cli *cli, struct dict_restore *restore)
+/** Creates an empty dictionary like the dropped one. It is renamed last, because running clients create a default dictionary whenever the
+ *  name is unused. */
+static enum cli_exit recreate_dict(const struct cli *cli, struct dict_restore *restore)
 {
     const struct mcomp_dict_options options = old_options(restore);
     char staging[MCOMP_REGION_NAME_BYTES];
@@ -353,7 +354,7 @@ static enum cli_exit create_again(const struct cli *cli, struct dict_restore *re
     restore_temporary_name(staging, REGION_DICT_PREFIX, "restoring", restore->old_regions->dict.id);
     if (mcomp_dict_open(restore->part->grid, staging + strlen(REGION_DICT_PREFIX), &options, &restore->staging, cli_timeout_ms(cli), &error) == MCOMP_OK)
         return switch_to_staging(cli, restore, staging);
-    (void)!mcomp_region_drop(restore->part->grid, staging, cli_timeout_ms(cli), &ignored); /* some of its parts may exist */
+    (void)!mcomp_region_drop(restore->part->grid, staging, cli_timeout_ms(cli), &ignored); /* Some of its parts may exist. */
     if (error.status != MCOMP_RESOURCE_EXHAUSTED || !restore->dict)
         return cli_fail(cli, &error, false);
     if (restore->live.dict.cache != options.cache) {
@@ -365,33 +366,33 @@ static enum cli_exit create_again(const struct cli *cli, struct dict_restore *re
     return CLI_DONE;
 }
 
-/* ---- in order ---- */
+/* ---- main steps ---- */
 
-/** Find out what is to be done. */
-static enum cli_exit compare(const struct cli *cli, struct dict_restore *restore)
+/** Compares the snapshot with the live dictionary, and counts the updates needed. */
+static enum cli_exit plan_updates(const struct cli *cli, struct dict_restore *restore)
 {
-    enum cli_exit code = restore->dict ? scan(cli, restore, note_present) : CLI_DONE;
+    enum cli_exit code = restore->dict ? scan_live(cli, restore, index_live_entry) : CLI_DONE;
     sort_items(&restore->present);
     if (code == CLI_DONE)
-        code = each_old(cli, restore, note_old);
+        code = visit_old_entries(cli, restore, index_old_entry);
     sort_items(&restore->old);
     for (size_t i = 0; i < restore->present.count; i++)
         restore->removes += !restore->present.item[i].is_limit && !find_item(&restore->old, restore->present.item[i].key);
-    if (code == CLI_DONE && (restore->old.is_short || restore->present.is_short))
+    if (code == CLI_DONE && (restore->old.out_of_memory || restore->present.out_of_memory))
         code = cli_quit(cli, CLI_FAILED, "out of memory");
     return code;
 }
 
-/** First what is new goes, which makes room. */
-static enum cli_exit change(const struct cli *cli, struct dict_restore *restore)
+/** Applies the updates. Removes newer entries first to free space. */
+static enum cli_exit apply_updates(const struct cli *cli, struct dict_restore *restore)
 {
     struct mcomp_error error;
     if (entry_sender_open(&restore->sender, cli, restore->part->grid, restore->dict, MCOMP_PUT_ALWAYS, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
-    enum cli_exit code = scan(cli, restore, remove_new);
+    enum cli_exit code = scan_live(cli, restore, remove_if_new);
     entry_sender_finish(restore->sender);
     if (code == CLI_DONE)
-        code = each_old(cli, restore, send_old);
+        code = visit_old_entries(cli, restore, send_old_entry);
     entry_sender_finish(restore->sender);
     const struct entry_sent *sent = entry_sender_result(restore->sender);
     if (code == CLI_DONE && (sent->failed || restore->limit_error.status)) {
@@ -401,7 +402,7 @@ static enum cli_exit change(const struct cli *cli, struct dict_restore *restore)
                  cause->status == MCOMP_RESOURCE_EXHAUSTED ? "drop a region to make space, and " : "");
         return cli_fail(cli, &error, false);
     }
-    return code == CLI_DONE && restore->old.is_short ? cli_quit(cli, CLI_FAILED, "out of memory") : code;
+    return code == CLI_DONE && restore->old.out_of_memory ? cli_quit(cli, CLI_FAILED, "out of memory") : code;
 }
 
 static enum cli_exit report(const struct cli *cli, const struct dict_restore *restore)
@@ -427,10 +428,10 @@ static enum cli_exit report(const struct cli *cli, const struct dict_restore *re
 static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
 {
     char when[SNAPSHOT_TIME_BYTES];
-    enum cli_exit code = open_present(cli, restore);
+    enum cli_exit code = open_live(cli, restore);
     restore->was_dropped = !restore->dict || restore->live.dict.id != restore->old_regions->dict.id;
     if (code == CLI_DONE)
-        code = compare(cli, restore);
+        code = plan_updates(cli, restore);
     if (code == CLI_DONE && !restore->part->yes) {
         if (restore->dict && needs_new_dict(restore))
             fprintf(stderr, "%s was dropped and created again. It gets back its earlier kind and size.\n", restore->name);
@@ -440,29 +441,29 @@ static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
             return cli_quit(cli, CLI_FAILED, "nothing was changed");
     }
     if (code == CLI_DONE && needs_new_dict(restore))
-        code = create_again(cli, restore);
+        code = recreate_dict(cli, restore);
     if (code == CLI_DONE)
-        code = change(cli, restore);
+        code = apply_updates(cli, restore);
     return code == CLI_DONE ? report(cli, restore) : code;
 }
 
-/** Find all its regions in the snapshot. Errors: as dict_read_head(); those of the snapshot. */
-static enum mcomp_status find_old(struct dict_restore *restore, const struct mcomp_region_info *first, struct err *err)
+/** Finds all of the dictionary's regions in the snapshot. Errors: those of dict_read_head() and of reading the snapshot. */
+static enum mcomp_status find_old_regions(struct dict_restore *restore, const struct mcomp_region_info *first, struct err *err)
 {
     struct mcomp_region_info region = *first;
     char name[MCOMP_REGION_NAME_BYTES];
     uint32_t parts = 1;
     for (uint32_t i = 0; i < parts; i++) {
-        uint8_t head[DICT_CLOCK_END];
+        uint8_t header[DICT_CLOCK_END];
         struct dict dict;
         enum mcomp_status status = region_name_part(first->name, i, name, err);
         if (status == MCOMP_OK && i > 0)
             status = place_find_old_region(restore->part->reader, name, &region, err);
         if (status == MCOMP_OK)
-            status = snapshot_reader_read(restore->part->reader, region.address, sizeof head, head, err);
+            status = snapshot_reader_read(restore->part->reader, region.address, sizeof header, header, err);
         if (status == MCOMP_OK)
-            status = dict_read_head(head, region.bytes, &dict, err);
-        if (status == MCOMP_NOT_FOUND && i > 0) /* it was just being created */
+            status = dict_read_head(header, region.bytes, &dict, err);
+        if (status == MCOMP_NOT_FOUND && i > 0) /* This part was still being created. */
             continue;
         if (status != MCOMP_OK)
             return status;
@@ -472,7 +473,7 @@ static enum mcomp_status find_old(struct dict_restore *restore, const struct mco
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
         struct old_region *old = &restore->old_regions[restore->old_count++];
         *old = (struct old_region){.info = region, .dict = dict};
-        memcpy(&old->clock, head + DICT_CLOCK_AT, sizeof old->clock);
+        memcpy(&old->clock, header + DICT_CLOCK_AT, sizeof old->clock);
     }
     return MCOMP_OK;
 }
@@ -484,7 +485,7 @@ enum cli_exit restore_dict(const struct cli *cli, const struct restore_part *par
     if (strchr(part->at.region, '+') || part->length != ARG_ALL)
         return cli_quit(cli, CLI_USAGE, "a dictionary goes back as a whole: leave out the offset and the length");
     arena_init(&restore.arena);
-    enum cli_exit code = find_old(&restore, region, &err) == MCOMP_OK ? run(cli, &restore) : cli_fail_err(cli, &err);
+    enum cli_exit code = find_old_regions(&restore, region, &err) == MCOMP_OK ? run(cli, &restore) : cli_fail_err(cli, &err);
     arena_close(&restore.arena);
     entry_sender_close(restore.sender);
     mcomp_dict_close(restore.dict);

@@ -10,21 +10,21 @@
 
 enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const char *name, struct live_region *live)
 {
-    uint8_t head[DICT_HEAD_BYTES] = {0};
+    uint8_t header[DICT_HEAD_BYTES] = {0};
     struct mcomp_region *region = NULL;
     struct mcomp_error error;
     struct err ignored;
-    *live = (struct live_region){.head_status = MCOMP_NOT_FOUND};
+    *live = (struct live_region){.header_status = MCOMP_NOT_FOUND};
     enum mcomp_status status = mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error);
     if (status == MCOMP_OK) {
         live->info = *mcomp_region_info(region);
-        status = mcomp_region_read(region, 0, head, live->info.bytes < sizeof head ? live->info.bytes : sizeof head, cli_timeout_ms(cli), &error);
+        status = mcomp_region_read(region, 0, header, live->info.bytes < sizeof header ? live->info.bytes : sizeof header, cli_timeout_ms(cli), &error);
     }
     mcomp_region_close(region);
     if (status != MCOMP_OK)
         return status == MCOMP_NOT_FOUND ? CLI_DONE : cli_fail(cli, &error, false);
     live->exists = true;
-    live->head_status = dict_read_head(head, UINT64_MAX / 2, &live->dict, &ignored); /* the region may have grown since it was looked up */
+    live->header_status = dict_read_head(header, UINT64_MAX / 2, &live->dict, &ignored); /* The region may have grown since the lookup. */
     return CLI_DONE;
 }
 
@@ -42,19 +42,19 @@ enum cli_exit restore_verify_range(const struct cli *cli, const struct restore_p
     return cli_fail_err(cli, &err);
 }
 
-/** What the transfer has yet to read. */
-struct rest {
+/** The snapshot range that a transfer has not read yet. */
+struct cursor {
     struct snapshot_reader *reader;
     uint64_t address, left;
 };
 
-static enum mcomp_status give_bytes(void *self, uint8_t *bytes, size_t *length, struct err *err)
+static enum mcomp_status read_next_piece(void *self, uint8_t *bytes, size_t *length, struct err *err)
 {
-    struct rest *rest = self;
-    *length = rest->left < *length ? (size_t)rest->left : *length;
-    enum mcomp_status status = *length ? snapshot_reader_read(rest->reader, rest->address, *length, bytes, err) : MCOMP_OK;
-    rest->address += *length;
-    rest->left -= *length;
+    struct cursor *cursor = self;
+    *length = cursor->left < *length ? (size_t)cursor->left : *length;
+    enum mcomp_status status = *length ? snapshot_reader_read(cursor->reader, cursor->address, *length, bytes, err) : MCOMP_OK;
+    cursor->address += *length;
+    cursor->left -= *length;
     return status;
 }
 
@@ -62,12 +62,12 @@ static enum cli_exit write_pieces(const struct cli *cli, const struct restore_pa
 {
     struct interrupt interrupt;
     struct err err;
-    struct rest rest = {part->reader, from, length};
+    struct cursor cursor = {part->reader, from, length};
     struct transfer_result result;
     if (interrupt_open(&interrupt, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     const struct transfer_plan plan = {.direction = TRANSFER_TO_GRID, .address = to, .length = length, .room = length, .title = "restore",
-                                       .piece = transfer_piece_bulk(part->grid), .interrupt = &interrupt, .move = give_bytes, .self = &rest};
+                                       .piece = transfer_piece_bulk(part->grid), .interrupt = &interrupt, .move = read_next_piece, .self = &cursor};
     enum cli_exit code = transfer_run(cli, part->grid, &plan, &result) != MCOMP_OK ? CLI_FAILED
                          : result.end == TRANSFER_DONE                            ? CLI_DONE
                                                                                   : transfer_fail(cli, &plan, &result);
@@ -75,7 +75,7 @@ static enum cli_exit write_pieces(const struct cli *cli, const struct restore_pa
     return code;
 }
 
-static enum cli_exit write_at_once(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to, uint64_t length)
+static enum cli_exit write_atomically(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to, uint64_t length)
 {
     uint8_t *bytes = malloc(length);
     struct mcomp_error error;
@@ -98,5 +98,5 @@ bool restore_is_atomic(const struct restore_part *part, uint64_t length)
 
 enum cli_exit restore_copy(const struct cli *cli, const struct restore_part *part, uint64_t from, uint64_t to, uint64_t length)
 {
-    return length == 0 ? CLI_DONE : (restore_is_atomic(part, length) ? write_at_once : write_pieces)(cli, part, from, to, length);
+    return length == 0 ? CLI_DONE : (restore_is_atomic(part, length) ? write_atomically : write_pieces)(cli, part, from, to, length);
 }

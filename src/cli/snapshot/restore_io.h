@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What the restores of regions, dictionaries, queues and logs share. Functions that return enum cli_exit print their errors. */
+/** Helpers shared by region, dictionary, queue and log restores. Functions that return enum cli_exit print their own errors. */
 #ifndef CLI_SNAPSHOT_RESTORE_IO_H
 #define CLI_SNAPSHOT_RESTORE_IO_H
 
@@ -11,11 +11,11 @@
 struct live_region {
     bool exists;
     struct mcomp_region_info info;
-    enum mcomp_status head_status; /* of dict_read_head(): OK if `dict` is valid, NOT_FOUND if the region is absent or has no structure yet */
+    enum mcomp_status header_status; /* From dict_read_head(). OK if `dict` is valid, NOT_FOUND if the region is absent or uninitialized. */
     struct dict dict;
 };
 
-/** Looks up a region by name, and reads the header of its dictionary, queue or log. A missing region is no error. */
+/** Looks up a region by name, and reads the header of its dictionary, queue or log. A missing region is not an error. */
 MUST_CHECK enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const char *name, struct live_region *live);
 
 /** Copies bytes from the snapshot's address `from` to the grid's address `to`: atomically if restore_is_atomic(), otherwise in pieces. */
@@ -25,8 +25,8 @@ bool restore_is_atomic(const struct restore_part *part, uint64_t length);
 /** Fails if the snapshot is damaged within the range. */
 MUST_CHECK enum cli_exit restore_verify_range(const struct cli *cli, const struct restore_part *part, uint64_t address, uint64_t length);
 
-/** Sets `name` to that of a temporary region, such as "dict/restoring-00c0ffee00c0ffee". `id` is that of the structure that is restored, so that a command
- *  that is run again finds what an interrupted one has left. */
+/** Builds a temporary region name such as "dict/restoring-00c0ffee00c0ffee". `id` identifies the structure being restored, so that a rerun
+ *  finds what an interrupted run left behind. */
 void restore_temporary_name(char name[MCOMP_REGION_NAME_BYTES], const char *prefix, const char *purpose, uint64_t id);
 
 #endif

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Programs keep running during the restore, and create a queue or log as soon as they find its name unused. So the steps are:
+/* Clients keep running during the restore, and create a queue or log as soon as they find its name unused. The steps are therefore:
  *   1. Copy the snapshot's bytes to a staging region.
- *   2. Give it the name. A queue or log that programs have created since the drop, the successor, is renamed in the same transaction.
- *   3. Retire the successor, so that programs that have it open look the name up again.
+ *   2. Rename it to the original name. Any queue or log created since the drop (the successor) is renamed in the same transaction.
+ *   3. Retire the successor, so that clients that have it open look up the name again.
  *   4. Move the successor's jobs or entries to the restored region, and drop the successor.
- * If the command dies after step 2, the successor keeps its data and the progress, and the next run continues with step 3. */
+ * If the command dies after step 2, the successor retains its data and the progress marker, and the next run resumes at step 3. */
 #include "cli/snapshot/restore_jobs_log.h"
 
 #include <inttypes.h>
@@ -24,41 +24,41 @@
 #include "mcomp_log.h"
 #include "mcomp_txn.h"
 
-/* Offsets in the successor's first page, which queues and logs do not use. */
-#define SAVED_HEAD_AT 2048u                        /* its header, once it is retired */
-#define MOVED_AT (SAVED_HEAD_AT + DICT_HEAD_BYTES) /* 8 bytes: the number of the last job or entry that was moved */
+/* Offsets into an unused area of the successor's first page. */
+#define SAVED_HEADER_AT 2048u                        /* The successor's header, once it is retired. */
+#define MOVED_AT (SAVED_HEADER_AT + DICT_HEAD_BYTES) /* 64-bit number of the last job or entry moved. */
 
 #define CATCH_UP_ROUNDS 8u
 
 struct restore {
     const struct cli *cli;
     const struct restore_part *part;
-    const struct mcomp_region_info *region; /* in the snapshot */
+    const struct mcomp_region_info *region; /* The region in the snapshot. */
     bool is_log;
-    const char *prefix, *kind, *items;      /* "jobs/", "queue", "jobs" */
+    const char *prefix, *kind, *items;      /* For example "jobs/", "queue", "jobs". */
     char staging[MCOMP_REGION_NAME_BYTES], retired[MCOMP_REGION_NAME_BYTES];
-    uint64_t moved;                         /* jobs or entries, by this run */
+    uint64_t moved;                         /* Jobs or entries moved by this run. */
     struct mcomp_error error;
 };
 
-/** The successor as a source for cli/snapshot/serve/structures.h. */
+/** The queue or log created since the drop, as a data source for cli/snapshot/serve/structures.h. */
 struct successor {
     struct restore *restore;
     const struct mcomp_region_info *info;
-    uint8_t head[DICT_HEAD_BYTES];
-    uint64_t moved; /* as at MOVED_AT */
+    uint8_t header[DICT_HEAD_BYTES];
+    uint64_t moved; /* Copy of the value at MOVED_AT. */
     struct arena arena;
     struct err err;
     struct past past;
     Mcomp__V1__Part part;
 };
 
-static uint32_t timeout_of(const struct restore *restore)
+static uint32_t timeout_ms(const struct restore *restore)
 {
     return cli_timeout_ms(restore->cli);
 }
 
-static enum cli_exit check(struct restore *restore, enum mcomp_status status)
+static enum cli_exit check_status(struct restore *restore, enum mcomp_status status)
 {
     return status == MCOMP_OK ? CLI_DONE : cli_fail(restore->cli, &restore->error, false);
 }
@@ -69,23 +69,23 @@ static enum mcomp_status read_successor(void *source, uint64_t address, uint64_t
 {
     struct successor *successor = source;
     struct mcomp_error error;
-    if (mcomp_read(successor->restore->part->grid, address, bytes, length, timeout_of(successor->restore), &error) != MCOMP_OK)
+    if (mcomp_read(successor->restore->part->grid, address, bytes, length, timeout_ms(successor->restore), &error) != MCOMP_OK)
         return err_set(err, error.status, "%s", error.text);
     if (address == successor->info->address && length >= DICT_HEAD_BYTES)
-        memcpy(bytes, successor->head, DICT_HEAD_BYTES);
+        memcpy(bytes, successor->header, DICT_HEAD_BYTES);
     return MCOMP_OK;
 }
 
-static struct mcomp_value value_of(const Mcomp__V1__Value *value)
+static struct mcomp_value convert_value(const Mcomp__V1__Value *value)
 {
     if (value->value_case == MCOMP__V1__VALUE__VALUE_INTEGER)
         return mcomp_integer(value->integer);
     if (value->value_case == MCOMP__V1__VALUE__VALUE_REAL)
         return mcomp_real(value->real);
-    return mcomp_bytes((enum mcomp_value_type)value->value_case, value->data.data, value->data.len); /* the cases have the types' numbers */
+    return mcomp_bytes((enum mcomp_value_type)value->value_case, value->data.data, value->data.len); /* Both enums use the same values. */
 }
 
-/** Puts the job and records the progress in one transaction, so that no job is moved twice. */
+/** Enqueues the job and records the progress in one transaction, so that no job is moved twice. */
 static enum mcomp_status move_job(struct successor *successor, struct mcomp_jobs *jobs, const Mcomp__V1__Job *job)
 {
     struct restore *restore = successor->restore;
@@ -98,9 +98,9 @@ static enum mcomp_status move_job(struct successor *successor, struct mcomp_jobs
     if (status == MCOMP_OK)
         status = mcomp_txn_write(txn, successor->info->address + MOVED_AT, &job->number, sizeof job->number, &restore->error);
     if (status == MCOMP_OK)
-        status = mcomp_txn_jobs_put(txn, jobs, value_of(job->value), job->due_ms, NULL, &restore->error);
+        status = mcomp_txn_jobs_put(txn, jobs, convert_value(job->value), job->due_ms, NULL, &restore->error);
     if (status == MCOMP_OK)
-        status = mcomp_txn_commit(txn, timeout_of(restore), &result, &restore->error);
+        status = mcomp_txn_commit(txn, timeout_ms(restore), &result, &restore->error);
     mcomp_txn_end(txn);
     if (status == MCOMP_OK && job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_TAKEN)
         cli_message(restore->cli, "warning: a worker has just taken job %" PRIu64 " of the new queue, which will therefore run again", job->number);
@@ -115,7 +115,7 @@ static int compare_numbers(const void *left, const void *right)
     return a->number < b->number ? -1 : a->number > b->number;
 }
 
-/** Lists all jobs in the order in which they were put. The caller frees *list; the jobs are in the arena. */
+/** Lists all jobs in enqueue order. The caller frees *list. The jobs themselves are in the arena. */
 static enum cli_exit list_jobs(struct successor *successor, Mcomp__V1__Job ***list, size_t *count)
 {
     Mcomp__V1__JobScan scan = MCOMP__V1__JOB_SCAN__INIT;
@@ -145,27 +145,27 @@ static enum cli_exit move_jobs(struct successor *successor, const char *name)
     size_t count = 0;
     enum cli_exit code = list_jobs(successor, &list, &count);
     if (code == CLI_DONE)
-        code = check(restore, mcomp_jobs_open(restore->part->grid, name, &options, &jobs, timeout_of(restore), &restore->error));
+        code = check_status(restore, mcomp_jobs_open(restore->part->grid, name, &options, &jobs, timeout_ms(restore), &restore->error));
     if (code == CLI_DONE)
         jobs_allow_malformed(jobs);
     for (size_t i = 0; i < count && code == CLI_DONE; i++)
         if (list[i]->number > successor->moved)
-            code = check(restore, move_job(successor, jobs, list[i]));
+            code = check_status(restore, move_job(successor, jobs, list[i]));
     mcomp_jobs_close(jobs);
     free(list);
     return code;
 }
 
-/** Appends cannot be part of a transaction: if the command dies here, the next run appends one entry a second time. */
+/** Moves one log entry. Appends are not transactional, so if the command dies here, the next run appends the entry again. */
 static enum mcomp_status move_entry(struct successor *successor, struct mcomp_log *log, const Mcomp__V1__LogEntry *entry)
 {
     struct restore *restore = successor->restore;
-    enum mcomp_status status = mcomp_log_append(log, value_of(entry->value), NULL, timeout_of(restore), &restore->error);
+    enum mcomp_status status = mcomp_log_append(log, convert_value(entry->value), NULL, timeout_ms(restore), &restore->error);
     if (status != MCOMP_OK)
         return status;
     successor->moved = entry->number;
     restore->moved++;
-    return mcomp_write(restore->part->grid, successor->info->address + MOVED_AT, &successor->moved, sizeof successor->moved, timeout_of(restore),
+    return mcomp_write(restore->part->grid, successor->info->address + MOVED_AT, &successor->moved, sizeof successor->moved, timeout_ms(restore),
                        &restore->error);
 }
 
@@ -177,7 +177,7 @@ static enum cli_exit move_entries(struct successor *successor, const char *name)
     struct mcomp_log *log = NULL;
     Mcomp__V1__LogRead read = MCOMP__V1__LOG_READ__INIT;
     read.part = &successor->part;
-    enum cli_exit code = check(restore, mcomp_log_open(restore->part->grid, name, &options, &log, timeout_of(restore), &restore->error));
+    enum cli_exit code = check_status(restore, mcomp_log_open(restore->part->grid, name, &options, &log, timeout_ms(restore), &restore->error));
     if (code == CLI_DONE)
         log_allow_malformed(log);
     for (uint64_t end = UINT64_MAX; code == CLI_DONE && successor->moved + 1 < end;) {
@@ -188,22 +188,22 @@ static enum cli_exit move_entries(struct successor *successor, const char *name)
             code = cli_fail_err(restore->cli, &successor->err);
         end = result.n_entries == 0 ? 0 : end == UINT64_MAX ? result.next : end;
         for (size_t i = 0; i < result.n_entries && code == CLI_DONE; i++)
-            code = check(restore, move_entry(successor, log, result.entries[i]));
+            code = check_status(restore, move_entry(successor, log, result.entries[i]));
     }
     mcomp_log_close(log);
     return code;
 }
 
-/** Moves what has not been moved yet from the successor, whose header is at offset head_at, to the region `target`. */
-static enum cli_exit move_data(struct restore *restore, const struct mcomp_region_info *info, uint32_t head_at, const char *target)
+/** Moves the successor's remaining data to the region `target`. The successor's header is at offset `header_at`. */
+static enum cli_exit move_data(struct restore *restore, const struct mcomp_region_info *info, uint32_t header_at, const char *target)
 {
     static const uint8_t zeros[DICT_HEAD_BYTES];
     uint8_t page[MOVED_AT + sizeof(uint64_t)];
     struct successor successor = {.restore = restore, .info = info, .part = MCOMP__V1__PART__INIT};
-    enum cli_exit code = check(restore, mcomp_read(restore->part->grid, info->address, page, sizeof page, timeout_of(restore), &restore->error));
-    if (code != CLI_DONE || memcmp(page + head_at, zeros, sizeof zeros) == 0) /* no program had used it yet */
+    enum cli_exit code = check_status(restore, mcomp_read(restore->part->grid, info->address, page, sizeof page, timeout_ms(restore), &restore->error));
+    if (code != CLI_DONE || memcmp(page + header_at, zeros, sizeof zeros) == 0) /* No client has used it yet. */
         return code;
-    memcpy(successor.head, page + head_at, sizeof successor.head);
+    memcpy(successor.header, page + header_at, sizeof successor.header);
     memcpy(&successor.moved, page + MOVED_AT, sizeof successor.moved);
     successor.part.address = info->address;
     successor.part.length = info->bytes;
@@ -215,8 +215,8 @@ static enum cli_exit move_data(struct restore *restore, const struct mcomp_regio
     return code;
 }
 
-/** Moves a log's entries to the staging region while programs still append to the successor. Few are then left to be moved after the switch, when newer entries
- *  can overtake them. */
+/** Moves a log's entries to the staging region while clients are still appending to the successor. This leaves few to move after the
+ *  switch, when newer entries can overtake them. */
 static enum cli_exit catch_up(struct restore *restore, const struct mcomp_region_info *info)
 {
     enum cli_exit code = CLI_DONE;
@@ -230,26 +230,27 @@ static enum cli_exit catch_up(struct restore *restore, const struct mcomp_region
 
 /* ---- retiring the successor ---- */
 
-/** Moves the header to SAVED_HEAD_AT. To clients, the zeros in its place mean that the region was dropped. *done is false if the header changed meanwhile. */
-static enum mcomp_status hide_head(struct restore *restore, uint64_t address, bool *done)
+/** Moves the header to SAVED_HEADER_AT and zeroes the original, so that clients see the region as dropped. Sets *done to false if the header
+ *  changed concurrently. */
+static enum mcomp_status hide_header(struct restore *restore, uint64_t address, bool *done)
 {
     static const uint8_t zeros[DICT_HEAD_BYTES];
-    uint8_t head[DICT_HEAD_BYTES];
+    uint8_t header[DICT_HEAD_BYTES];
     struct mcomp_txn *txn;
     struct mcomp_txn_result result = {0};
-    enum mcomp_status status = mcomp_read(restore->part->grid, address, head, sizeof head, timeout_of(restore), &restore->error);
-    *done = status == MCOMP_OK && memcmp(head, zeros, sizeof head) == 0;
+    enum mcomp_status status = mcomp_read(restore->part->grid, address, header, sizeof header, timeout_ms(restore), &restore->error);
+    *done = status == MCOMP_OK && memcmp(header, zeros, sizeof header) == 0;
     if (status == MCOMP_OK && !*done)
         status = mcomp_txn_begin(restore->part->grid, &txn, &restore->error);
     if (status != MCOMP_OK || *done)
         return status;
-    status = mcomp_txn_compare(txn, address, head, sizeof head, &restore->error);
+    status = mcomp_txn_compare(txn, address, header, sizeof header, &restore->error);
     if (status == MCOMP_OK)
         status = mcomp_txn_write(txn, address, zeros, sizeof zeros, &restore->error);
     if (status == MCOMP_OK)
-        status = mcomp_txn_write(txn, address + SAVED_HEAD_AT, head, sizeof head, &restore->error);
+        status = mcomp_txn_write(txn, address + SAVED_HEADER_AT, header, sizeof header, &restore->error);
     if (status == MCOMP_OK)
-        status = mcomp_txn_commit(txn, timeout_of(restore), &result, &restore->error);
+        status = mcomp_txn_commit(txn, timeout_ms(restore), &result, &restore->error);
     mcomp_txn_end(txn);
     *done = status == MCOMP_OK;
     return result.outcome == MCOMP_TXN_COMPARE_FAILED ? MCOMP_OK : status;
@@ -262,15 +263,15 @@ static enum cli_exit absorb_successor(struct restore *restore)
     enum cli_exit code = restore_find_live(restore->cli, grid, restore->retired, &retired);
     if (code != CLI_DONE || !retired.exists)
         return code;
-    code = check(restore, region_drain(grid, &retired.info, timeout_of(restore), &restore->error)); /* a client may be about to write a first header */
+    code = check_status(restore, region_drain(grid, &retired.info, timeout_ms(restore), &restore->error)); /* A client may be about to initialize it. */
     for (bool done = false; code == CLI_DONE && !done;)
-        code = check(restore, hide_head(restore, retired.info.address, &done));
+        code = check_status(restore, hide_header(restore, retired.info.address, &done));
     if (code == CLI_DONE)
-        code = check(restore, region_drain(grid, &retired.info, timeout_of(restore), &restore->error));
+        code = check_status(restore, region_drain(grid, &retired.info, timeout_ms(restore), &restore->error));
     if (code == CLI_DONE)
-        code = move_data(restore, &retired.info, SAVED_HEAD_AT, restore->region->name);
+        code = move_data(restore, &retired.info, SAVED_HEADER_AT, restore->region->name);
     if (code == CLI_DONE)
-        code = check(restore, mcomp_region_drop(grid, restore->retired, timeout_of(restore), &restore->error));
+        code = check_status(restore, mcomp_region_drop(grid, restore->retired, timeout_ms(restore), &restore->error));
     if (code != CLI_DONE)
         cli_message(restore->cli, "%s is back, but newer %s are still in region %s: run the same command again", restore->region->name, restore->items,
                     restore->retired);
@@ -280,25 +281,25 @@ static enum cli_exit absorb_successor(struct restore *restore)
 /* ---- the restored region ---- */
 
 /** Fails if the grid has a region of this name that must not be replaced. */
-static enum cli_exit check_successor(struct restore *restore, const struct dict *head, struct live_region *live)
+static enum cli_exit check_successor(struct restore *restore, const struct dict *header, struct live_region *live)
 {
     const char *name = restore->region->name;
     const struct mcomp_jobs_options options = {.must_exist = 1};
     struct mcomp_jobs *jobs = NULL;
     struct mcomp_jobs_counts counts = {0};
     enum cli_exit code = restore_find_live(restore->cli, restore->part->grid, name, live);
-    if (code != CLI_DONE || live->head_status == MCOMP_NOT_FOUND)
+    if (code != CLI_DONE || live->header_status == MCOMP_NOT_FOUND)
         return code;
-    if (live->head_status != MCOMP_OK || live->dict.id == head->id || live->dict.is_log != head->is_log || !live->dict.attempts != !head->attempts ||
+    if (live->header_status != MCOMP_OK || live->dict.id == header->id || live->dict.is_log != header->is_log || !live->dict.attempts != !header->attempts ||
         live->dict.first < DICT_TABLE_AT)
         return cli_quit(restore->cli, CLI_FAILED, "%s still exists, and cannot be restored in place: %s. Drop the region first, or look at the old one with: "
                         "mcomp serve '%s'", name, restore->is_log ? "its readers would miss entries" : "finished jobs would run again",
                         restore->part->argument);
     if (restore->is_log)
         return CLI_DONE;
-    code = check(restore, mcomp_jobs_open(restore->part->grid, name + strlen(restore->prefix), &options, &jobs, timeout_of(restore), &restore->error));
+    code = check_status(restore, mcomp_jobs_open(restore->part->grid, name + strlen(restore->prefix), &options, &jobs, timeout_ms(restore), &restore->error));
     if (code == CLI_DONE)
-        code = check(restore, mcomp_jobs_count(jobs, &counts, timeout_of(restore), &restore->error));
+        code = check_status(restore, mcomp_jobs_count(jobs, &counts, timeout_ms(restore), &restore->error));
     mcomp_jobs_close(jobs);
     if (code == CLI_DONE && counts.taken)
         return cli_quit(restore->cli, CLI_FAILED, "%s was dropped and created again, and workers hold %" PRIu64 " of its jobs, which would run twice: let them "
@@ -306,7 +307,7 @@ static enum cli_exit check_successor(struct restore *restore, const struct dict 
     return code;
 }
 
-/** Prefers the node and the alignment that the region had. */
+/** Creates the staging region, preferably with the original node and alignment. */
 static enum cli_exit create_staging(struct restore *restore, uint64_t *address)
 {
     struct mcomp *grid = restore->part->grid;
@@ -317,7 +318,7 @@ static enum cli_exit create_staging(struct restore *restore, uint64_t *address)
     for (uint32_t i = 0; i < 2 * mcomp_nodes(grid) && status == MCOMP_RESOURCE_EXHAUSTED; i++) {
         const struct mcomp_region_options options = {.alignment = i % 2 == 0 && old->alignment > REGION_PART_ALIGNMENT ? old->alignment : REGION_PART_ALIGNMENT,
                                                      .on_node = 1, .node = (uint32_t)((node + i / 2) % mcomp_nodes(grid))};
-        status = mcomp_region_create(grid, restore->staging, old->bytes, &options, &region, timeout_of(restore), &restore->error);
+        status = mcomp_region_create(grid, restore->staging, old->bytes, &options, &region, timeout_ms(restore), &restore->error);
     }
     if (status == MCOMP_ALREADY_EXISTS)
         return cli_quit(restore->cli, CLI_FAILED, "another restore of %s is running, or was killed: in that case, run 'mcomp region drop %s' first", old->name,
@@ -325,11 +326,11 @@ static enum cli_exit create_staging(struct restore *restore, uint64_t *address)
     if (status == MCOMP_OK)
         *address = mcomp_region_info(region)->address;
     mcomp_region_close(region);
-    return check(restore, status);
+    return check_status(restore, status);
 }
 
-/** Steps 1 and 2. On failure, the grid is as before. */
-static enum cli_exit install(struct restore *restore, const struct dict *head)
+/** Installs the restored region under its original name (steps 1 and 2). On failure, the grid is unchanged. */
+static enum cli_exit install_region(struct restore *restore, const struct dict *header)
 {
     static const uint64_t nothing_moved = 0;
     struct mcomp *grid = restore->part->grid;
@@ -342,24 +343,24 @@ static enum cli_exit install(struct restore *restore, const struct dict *head)
         return code;
     code = restore_copy(restore->cli, restore->part, restore->region->address, address, restore->region->bytes);
     if (code == CLI_DONE)
-        code = check_successor(restore, head, &live);
-    if (code == CLI_DONE && live.head_status == MCOMP_OK) /* an earlier run may have failed after it began to catch up */
-        code = check(restore, mcomp_write(grid, live.info.address + MOVED_AT, &nothing_moved, sizeof nothing_moved, timeout_of(restore), &restore->error));
-    if (code == CLI_DONE && live.head_status == MCOMP_OK && restore->is_log)
+        code = check_successor(restore, header, &live);
+    if (code == CLI_DONE && live.header_status == MCOMP_OK) /* An earlier run may have failed while catching up. */
+        code = check_status(restore, mcomp_write(grid, live.info.address + MOVED_AT, &nothing_moved, sizeof nothing_moved, timeout_ms(restore), &restore->error));
+    if (code == CLI_DONE && live.header_status == MCOMP_OK && restore->is_log)
         code = catch_up(restore, &live.info);
     if (code == CLI_DONE)
-        code = check(restore, region_replace(grid, restore->region->name, restore->staging, restore->retired, &has_retired, timeout_of(restore),
+        code = check_status(restore, region_replace(grid, restore->region->name, restore->staging, restore->retired, &has_retired, timeout_ms(restore),
                                              &restore->error));
     if (code != CLI_DONE)
-        (void)!mcomp_region_drop(grid, restore->staging, timeout_of(restore), &ignored);
+        (void)!mcomp_region_drop(grid, restore->staging, timeout_ms(restore), &ignored);
     return code;
 }
 
-static enum cli_exit confirm(struct restore *restore, const struct dict *head)
+static enum cli_exit confirm(struct restore *restore, const struct dict *header)
 {
     char when[SNAPSHOT_TIME_BYTES];
     struct live_region live;
-    enum cli_exit code = check_successor(restore, head, &live);
+    enum cli_exit code = check_successor(restore, header, &live);
     if (code == CLI_DONE)
         code = restore_verify_range(restore->cli, restore->part, restore->region->address, restore->region->bytes);
     if (code != CLI_DONE || restore->part->yes)
@@ -393,20 +394,20 @@ static enum cli_exit report(struct restore *restore)
                                                              output_json_number(old->bytes), "at_once", true, "merged", output_json_number(restore->moved))));
 }
 
-enum cli_exit restore_jobs_log(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *region, const struct dict *head)
+enum cli_exit restore_jobs_log(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *region, const struct dict *header)
 {
-    struct restore restore = {.cli = cli, .part = part, .region = region, .is_log = head->is_log, .kind = head->is_log ? "log" : "queue",
-                              .prefix = head->is_log ? REGION_LOG_PREFIX : REGION_JOBS_PREFIX, .items = head->is_log ? "entries" : "jobs"};
+    struct restore restore = {.cli = cli, .part = part, .region = region, .is_log = header->is_log, .kind = header->is_log ? "log" : "queue",
+                              .prefix = header->is_log ? REGION_LOG_PREFIX : REGION_JOBS_PREFIX, .items = header->is_log ? "entries" : "jobs"};
     struct live_region live, retired;
-    restore_temporary_name(restore.staging, restore.prefix, "restoring", head->id);
-    restore_temporary_name(restore.retired, "", "replaced", head->id);
+    restore_temporary_name(restore.staging, restore.prefix, "restoring", header->id);
+    restore_temporary_name(restore.retired, "", "replaced", header->id);
     enum cli_exit code = restore_find_live(cli, part->grid, region->name, &live);
     if (code == CLI_DONE)
         code = restore_find_live(cli, part->grid, restore.retired, &retired);
-    if (code == CLI_DONE && !(retired.exists && live.head_status == MCOMP_OK && live.dict.id == head->id)) {
-        code = confirm(&restore, head);
+    if (code == CLI_DONE && !(retired.exists && live.header_status == MCOMP_OK && live.dict.id == header->id)) {
+        code = confirm(&restore, header);
         if (code == CLI_DONE)
-            code = install(&restore, head);
+            code = install_region(&restore, header);
     }
     if (code == CLI_DONE)
         code = absorb_successor(&restore);

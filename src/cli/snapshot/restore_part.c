@@ -13,7 +13,7 @@
 #include "cli/snapshot/snapshot.h"
 #include "core/regions/directory.h"
 
-static bool begins_with(const char *text, const char *prefix)
+static bool starts_with(const char *text, const char *prefix)
 {
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
@@ -22,14 +22,14 @@ static bool begins_with(const char *text, const char *prefix)
 
 static bool is_queue_or_log(const struct mcomp_region_info *info)
 {
-    return begins_with(info->name, REGION_JOBS_PREFIX) || begins_with(info->name, REGION_LOG_PREFIX);
+    return starts_with(info->name, REGION_JOBS_PREFIX) || starts_with(info->name, REGION_LOG_PREFIX);
 }
 
-/** Does the grid lack the region? The bytes of a region that held no queue or log in the snapshot must not overwrite one. */
-static enum cli_exit look_for_region(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info, bool *dropped)
+/** Sets *dropped if the region no longer exists. Fails if the live region is too small, or holds a queue or log that raw bytes would overwrite. */
+static enum cli_exit check_live_region(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info, bool *dropped)
 {
     struct mcomp_region *region = NULL;
-    struct live_region live = {.head_status = MCOMP_NOT_FOUND};
+    struct live_region live = {.header_status = MCOMP_NOT_FOUND};
     struct mcomp_error error;
     enum mcomp_status status = mcomp_region_open(part->grid, info->name, &region, cli_timeout_ms(cli), &error);
     uint64_t live_bytes = status == MCOMP_OK ? mcomp_region_info(region)->bytes : 0;
@@ -41,13 +41,13 @@ static enum cli_exit look_for_region(const struct cli *cli, const struct restore
         return cli_quit(cli, CLI_FAILED, "region %s has %" PRIu64 " bytes now, and had %" PRIu64 ": run 'mcomp region grow %s %" PRIu64 "' or drop it first, "
                         "or give a length", info->name, live_bytes, info->bytes, info->name, info->bytes);
     enum cli_exit code = is_queue_or_log(info) ? restore_find_live(cli, part->grid, info->name, &live) : CLI_DONE;
-    if (live.head_status == MCOMP_OK)
+    if (live.header_status == MCOMP_OK)
         return cli_quit(cli, CLI_FAILED, "%s holds a queue or log now, and held none in the snapshot: choose a later one, or drop the region first",
                         info->name);
     return code;
 }
 
-static enum cli_exit make_again(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *info)
+static enum cli_exit recreate_region(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *info)
 {
     const struct mcomp_region_options options = {.alignment = info->alignment,
                                                  .type = info->type[0] ? info->type : NULL,
@@ -59,23 +59,23 @@ static enum cli_exit make_again(const struct cli *cli, struct mcomp *grid, const
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
-/** Find where the bytes go. info: their region in the snapshot, or NULL. If it was dropped, it is made again, but only once the user has agreed. */
-static enum cli_exit find_target(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info, bool agreed,
+/** Resolves the destination address. `info` is the region in the snapshot, or NULL. A dropped region is recreated only if `confirmed` is set. */
+static enum cli_exit find_target(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info, bool confirmed,
                                  struct arg_place *to, uint64_t length)
 {
     bool dropped = false;
-    enum cli_exit code = info ? look_for_region(cli, part, info, &dropped) : CLI_DONE;
+    enum cli_exit code = info ? check_live_region(cli, part, info, &dropped) : CLI_DONE;
     *to = part->at;
-    if (code != CLI_DONE || (dropped && !agreed))
+    if (code != CLI_DONE || (dropped && !confirmed))
         return code;
     if (dropped)
-        code = make_again(cli, part->grid, info);
+        code = recreate_region(cli, part->grid, info);
     return code == CLI_DONE ? place_find(cli, part->grid, to, &length) : code;
 }
 
 /* ---- bytes ---- */
 
-/** info: the region in the snapshot; NULL: the part is a range of addresses. */
+/** Restores raw bytes. `info` is the region in the snapshot, or NULL for an address range. */
 static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info)
 {
     struct arg_place from = part->at, to;
@@ -88,7 +88,7 @@ static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_p
         code = find_target(cli, part, info, false, &to, length);
     if (code != CLI_DONE)
         return code;
-    bool at_once = restore_is_atomic(part, length);
+    bool is_atomic = restore_is_atomic(part, length);
     snapshot_format_time(snapshot_reader_header(part->reader)->cut_utc_ns, when);
     units_format_bytes(length, size);
     if (info)
@@ -98,7 +98,7 @@ static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_p
         if (!cli_is_agreed())
             return cli_quit(cli, CLI_FAILED, "nothing was changed");
     }
-    code = find_target(cli, part, info, true, &to, length); /* the region may have been made or dropped during the question */
+    code = find_target(cli, part, info, true, &to, length); /* The region may have been created or dropped during the prompt. */
     if (code == CLI_DONE)
         code = restore_copy(cli, part, from.address, to.address, length);
     if (code != CLI_DONE)
@@ -106,31 +106,31 @@ static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_p
     if (cli->json)
         return cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o, s:o, s:b}", "file", output_json_text(part->name), "cut_utc_ns",
                                                         output_json_number(snapshot_reader_header(part->reader)->cut_utc_ns), "address",
-                                                        output_json_number(to.address), "bytes", output_json_number(length), "at_once", at_once)));
-    printf("restored %s %s as of %s%s\n", size, what, when, at_once ? "" : ", in pieces");
+                                                        output_json_number(to.address), "bytes", output_json_number(length), "at_once", is_atomic)));
+    printf("restored %s %s as of %s%s\n", size, what, when, is_atomic ? "" : ", in pieces");
     return CLI_DONE;
 }
 
-/* ---- which kind ---- */
+/* ---- dispatch by region kind ---- */
 
 static enum cli_exit restore_queue_or_log(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info)
 {
     uint8_t bytes[DICT_HEAD_BYTES] = {0};
-    struct dict head;
+    struct dict header;
     struct err err;
     if (strchr(part->at.region, '+') || part->length != ARG_ALL)
         return cli_quit(cli, CLI_USAGE, "a queue or a log goes back as a whole: leave out the offset and the length");
     if (snapshot_reader_read(part->reader, info->address, info->bytes < sizeof bytes ? info->bytes : sizeof bytes, bytes, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    bool is_log = begins_with(info->name, REGION_LOG_PREFIX);
-    if (dict_read_head(bytes, info->bytes, &head, &err) == MCOMP_OK && (is_log ? head.is_log : head.attempts > 0))
-        return restore_jobs_log(cli, part, info, &head);
-    return restore_bytes(cli, part, info); /* a program uses the name for data of its own */
+    bool is_log = starts_with(info->name, REGION_LOG_PREFIX);
+    if (dict_read_head(bytes, info->bytes, &header, &err) == MCOMP_OK && (is_log ? header.is_log : header.attempts > 0))
+        return restore_jobs_log(cli, part, info, &header);
+    return restore_bytes(cli, part, info); /* The region holds application data despite its name. */
 }
 
 enum cli_exit restore_part(const struct cli *cli, const struct restore_part *part)
 {
-    char name[MCOMP_REGION_NAME_BYTES], whole[MCOMP_REGION_NAME_BYTES];
+    char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES];
     struct mcomp_region_info info;
     struct err err;
     if (!part->at.region)
@@ -138,9 +138,9 @@ enum cli_exit restore_part(const struct cli *cli, const struct restore_part *par
     snprintf(name, sizeof name, "%.*s", (int)strcspn(part->at.region, "+"), part->at.region);
     if (place_find_old_region(part->reader, name, &info, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    if (region_part_of(&info, whole))
-        return cli_quit(cli, CLI_FAILED, "%s is a part of a dictionary on several nodes, which goes back as a whole: restore %s", name, whole);
-    if (begins_with(info.name, REGION_DICT_PREFIX))
+    if (region_part_of(&info, base_name))
+        return cli_quit(cli, CLI_FAILED, "%s is a part of a dictionary on several nodes, which goes back as a whole: restore %s", name, base_name);
+    if (starts_with(info.name, REGION_DICT_PREFIX))
         return restore_dict(cli, part, &info);
     return is_queue_or_log(&info) ? restore_queue_or_log(cli, part, &info) : restore_bytes(cli, part, &info);
 }

@@ -9,10 +9,10 @@
 #include "cli/snapshot/file_fetch.h"
 #include "cli/snapshot/snapshot.h"
 
-#define TAIL_BYTES (sizeof "-00000100-20260203T101112Z" SNAPSHOT_SUFFIX - 1) /* what stands behind the grid in each name */
+#define TAIL_BYTES (sizeof "-00000100-20260203T101112Z" SNAPSHOT_SUFFIX - 1) /* Length of a snapshot name after the grid name. */
 
-/** Is this how a snapshot of some grid is called? */
-static bool is_name(const char *text)
+/** Returns true if `text` has the form of a snapshot name, for any grid. */
+static bool is_snapshot_name(const char *text)
 {
     char grid[GRID_NAME_BYTES_MAX + 1];
     size_t bytes = strlen(text);
@@ -56,9 +56,9 @@ static enum cli_exit open_remote(const struct cli *cli, const char *text, const 
     return status == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
 }
 
-static enum cli_exit open_any(const struct cli *cli, const char *text, const struct snapshot_part *part, struct snapshot_argument *argument)
+static enum cli_exit open_local_or_remote(const struct cli *cli, const char *text, const struct snapshot_part *part, struct snapshot_argument *argument)
 {
-    if (access(text, F_OK) != 0 && (text[0] == '@' || strcmp(text, FILE_FETCH_NEWEST) == 0 || is_name(text)))
+    if (access(text, F_OK) != 0 && (text[0] == '@' || strcmp(text, FILE_FETCH_NEWEST) == 0 || is_snapshot_name(text)))
         return open_remote(cli, text, part, argument);
     *argument = (struct snapshot_argument){.fd = -1};
     (void)snprintf(argument->name, sizeof argument->name, "%s", text);
@@ -69,7 +69,7 @@ static enum cli_exit open_any(const struct cli *cli, const char *text, const str
 
 enum cli_exit snapshot_argument_open(const struct cli *cli, const char *text, struct snapshot_argument *argument)
 {
-    return open_any(cli, text, NULL, argument);
+    return open_local_or_remote(cli, text, NULL, argument);
 }
 
 enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *text, struct snapshot_argument *argument)
@@ -81,7 +81,7 @@ enum cli_exit snapshot_argument_open_reader(const struct cli *cli, const char *t
                                             struct snapshot_reader **reader)
 {
     struct err err;
-    enum cli_exit code = open_any(cli, text, part, argument);
+    enum cli_exit code = open_local_or_remote(cli, text, part, argument);
     if (code != CLI_DONE)
         return code;
     if (snapshot_reader_open(reader, argument->path, &err) != MCOMP_OK) {
@@ -98,11 +98,11 @@ enum cli_exit snapshot_argument_fail(const struct cli *cli, const struct snapsho
     const char *at = argument->fd >= 0 ? strstr(err->text, argument->path) : NULL;
     if (!at)
         return cli_fail_err(cli, err);
-    struct err told = *err;
-    told.text[at - err->text] = 0;
-    err_append(&told, argument->name);
-    err_append(&told, at + strlen(argument->path));
-    return cli_fail_err(cli, &told);
+    struct err renamed = *err;
+    renamed.text[at - err->text] = 0;
+    err_append(&renamed, argument->name);
+    err_append(&renamed, at + strlen(argument->path));
+    return cli_fail_err(cli, &renamed);
 }
 
 void snapshot_argument_close(struct snapshot_argument *argument)

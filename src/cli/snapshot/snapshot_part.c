@@ -6,7 +6,7 @@
 
 #include "core/regions/directory.h"
 
-#define DIRECTORY_BYTES ((uint64_t)REGION_PLACES_MAX * REGION_ENTRY_BYTES + REGION_PAGE_BYTES) /* of a directory that mcomp has created */
+#define DIRECTORY_BYTES ((uint64_t)REGION_PLACES_MAX * REGION_ENTRY_BYTES + REGION_PAGE_BYTES) /* Size of a default region directory. */
 
 struct lookup {
     struct snapshot_reader *excerpt;
@@ -14,7 +14,7 @@ struct lookup {
     struct snapshot_ranges needed;
 };
 
-/** Adds `length` bytes at `offset` of [base, base + size), as far as they are within it. */
+/** Adds the range of `length` bytes at `offset` within [base, base + size). Does nothing if it does not fit. */
 static void add_within(struct snapshot_ranges *ranges, uint64_t base, uint64_t size, uint64_t offset, uint64_t length)
 {
     if (offset < size && (length == ARG_ALL || length <= size - offset))
@@ -41,7 +41,7 @@ static enum mcomp_status read_directory(void *self, uint64_t address, void *byte
 
 static void add_regions(const struct snapshot_part *part, const struct region_directory *directory, struct snapshot_ranges *needed)
 {
-    char name[MCOMP_REGION_NAME_BYTES], whole[MCOMP_REGION_NAME_BYTES];
+    char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES];
     snprintf(name, sizeof name, "%.*s", (int)strcspn(part->at.region, "+"), part->at.region);
     for (size_t i = 0; i < directory->count; i++) {
         const struct mcomp_region_info *info = &directory->entries[i].info;
@@ -49,7 +49,7 @@ static void add_regions(const struct snapshot_part *part, const struct region_di
             continue;
         if (strcmp(info->name, name) == 0)
             add_within(needed, info->address, info->bytes, part->at.address, part->length);
-        else if (part->whole_structure && region_part_of(info, whole) && strcmp(whole, name) == 0)
+        else if (part->whole_structure && region_part_of(info, base_name) && strcmp(base_name, name) == 0)
             add_within(needed, info->address, info->bytes, 0, ARG_ALL);
     }
 }

@@ -6,18 +6,18 @@
 #include "cli/args.h"
 #include "storage/snapshot/file.h"
 
-/** A range of addresses or of a region, as the user named it. */
+/** An address range or part of a region, as given on the command line. */
 struct snapshot_part {
     struct arg_place at;
-    uint64_t length;      /* ARG_ALL: to the end of the region or grid */
-    bool whole_structure; /* a dictionary's region stands for its regions on all nodes */
+    uint64_t length;      /* ARG_ALL means up to the end of the region or grid. */
+    bool whole_structure; /* For a multi-node dictionary, include the regions of all its parts. */
 };
 
-/** Sets *ranges to what has to be fetched first from a snapshot of grid_bytes: the addresses, or for a name the region directory. The set is never empty. */
+/** Sets *ranges to the addresses to fetch first: the part itself, or the region directory if the part names a region. The result is never empty. */
 void snapshot_part_start(const struct snapshot_part *part, uint64_t grid_bytes, struct snapshot_ranges *ranges);
 
-/** Looks the part up in `excerpt`, which holds the addresses of *ranges. Returns true if addresses are missing, and adds them to *ranges. Returns false also if
- *  the part does not exist: place_find_in_snapshot() reports that. */
+/** Looks up the part in `excerpt`, which contains the addresses in *ranges. If more addresses are needed, adds them to *ranges and returns
+ *  true. Returns false if the part does not exist, which place_find_in_snapshot() reports later. */
 bool snapshot_part_extend(const struct snapshot_part *part, struct snapshot_reader *excerpt, struct snapshot_ranges *ranges);
 
 #endif
