@@ -8,19 +8,19 @@
 #include "cli/snapshot/snapshot.h"
 #include "core/regions/directory.h"
 
-/** Without the offset. */
-static void name_of(const struct arg_place *place, char name[MCOMP_REGION_NAME_BYTES])
+/** Copies the region name without its "+OFFSET" suffix. */
+static void copy_region_name(const struct arg_place *place, char name[MCOMP_REGION_NAME_BYTES])
 {
     snprintf(name, MCOMP_REGION_NAME_BYTES, "%.*s", (int)strcspn(place->region, "+"), place->region);
 }
 
-/** place->address is an offset up to now. */
-static enum cli_exit fit(const struct cli *cli, const struct mcomp_region_info *info, struct arg_place *place, uint64_t *length)
+/** Converts place->address from a region offset to a grid address, and checks that *length fits in the region. */
+static enum cli_exit resolve_offset(const struct cli *cli, const struct mcomp_region_info *info, struct arg_place *place, uint64_t *length)
 {
-    uint64_t offset = place->address, wanted = length && *length != ARG_ALL ? *length : 0;
-    if (offset > info->bytes || wanted > info->bytes - offset) {
+    uint64_t offset = place->address, requested = length && *length != ARG_ALL ? *length : 0;
+    if (offset > info->bytes || requested > info->bytes - offset) {
         struct err err;
-        (void)err_set(&err, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes from byte %" PRIu64 " on do not fit in region %s, which has %" PRIu64 " bytes", wanted,
+        (void)err_set(&err, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes from byte %" PRIu64 " on do not fit in region %s, which has %" PRIu64 " bytes", requested,
                       offset, info->name, info->bytes);
         return cli_fail_err(cli, &err);
     }
@@ -28,11 +28,11 @@ static enum cli_exit fit(const struct cli *cli, const struct mcomp_region_info *
     place->room = info->bytes - offset;
     if (length && *length == ARG_ALL)
         *length = place->room;
-    place->region = NULL; /* it is a number now */
+    place->region = NULL; /* The location is now a plain address. */
     return CLI_DONE;
 }
 
-static enum cli_exit fit_number(const struct cli *cli, uint64_t size, struct arg_place *place, uint64_t *length)
+static enum cli_exit resolve_address(const struct cli *cli, uint64_t size, struct arg_place *place, uint64_t *length)
 {
     uint64_t none = 0;
     if (!cli_fit_size(cli, size, place->address, length ? length : &none))
@@ -47,11 +47,11 @@ enum cli_exit place_find(const struct cli *cli, struct mcomp *grid, struct arg_p
     struct mcomp_region *region;
     struct mcomp_error error;
     if (!place->region)
-        return fit_number(cli, mcomp_size(grid), place, length);
-    name_of(place, name);
+        return resolve_address(cli, mcomp_size(grid), place, length);
+    copy_region_name(place, name);
     if (mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
-    enum cli_exit code = fit(cli, mcomp_region_info(region), place, length);
+    enum cli_exit code = resolve_offset(cli, mcomp_region_info(region), place, length);
     mcomp_region_close(region);
     return code;
 }
@@ -61,15 +61,15 @@ static enum mcomp_status read_snapshot(void *self, uint64_t address, void *bytes
     return snapshot_reader_read(self, address, length, bytes, err);
 }
 
-/** Users know a dictionary, a queue or a log by the name without the prefix. Name its region, if there is one. */
+/** If `name` is a dictionary, queue or log without its prefix, suggests the full region name in *err. */
 static void suggest_structure(const struct region_directory *directory, const char *name, struct err *err)
 {
     static const char *const prefixes[] = {REGION_DICT_PREFIX, REGION_JOBS_PREFIX, REGION_LOG_PREFIX};
-    char whole[2 * MCOMP_REGION_NAME_BYTES];
+    char full_name[2 * MCOMP_REGION_NAME_BYTES];
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++) {
-        snprintf(whole, sizeof whole, "%s%s", prefixes[i], name);
-        if (region_find(directory, whole)) {
-            (void)err_set(err, MCOMP_NOT_FOUND, "there is no region \"%s\": did you mean %s?", name, whole);
+        snprintf(full_name, sizeof full_name, "%s%s", prefixes[i], name);
+        if (region_find(directory, full_name)) {
+            (void)err_set(err, MCOMP_NOT_FOUND, "there is no region \"%s\": did you mean %s?", name, full_name);
             return;
         }
     }
@@ -87,7 +87,7 @@ enum mcomp_status place_find_old_region(struct snapshot_reader *reader, const ch
     status = region_look_up(&directory, name, &entry, err);
     if (status == MCOMP_OK) {
         *info = entry->info;
-    } else { /* the grid may well have it now */
+    } else { /* Mention the time, because the live grid may have the region. */
         suggest_structure(&directory, name, err);
         (void)err_wrap(err, status, "as of %s", snapshot_format_time(snapshot_reader_header(reader)->cut_utc_ns, when));
     }
@@ -101,7 +101,7 @@ enum cli_exit place_find_in_snapshot(const struct cli *cli, struct snapshot_read
     struct mcomp_region_info info;
     struct err err;
     if (!place->region)
-        return fit_number(cli, snapshot_reader_grid_bytes(reader), place, length);
-    name_of(place, name);
-    return place_find_old_region(reader, name, &info, &err) == MCOMP_OK ? fit(cli, &info, place, length) : cli_fail_err(cli, &err);
+        return resolve_address(cli, snapshot_reader_grid_bytes(reader), place, length);
+    copy_region_name(place, name);
+    return place_find_old_region(reader, name, &info, &err) == MCOMP_OK ? resolve_offset(cli, &info, place, length) : cli_fail_err(cli, &err);
 }

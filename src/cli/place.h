@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Addresses as people give them: as a number, or as the name of a region, with an offset if they like. */
+/** Resolves command-line locations: a numeric address, or a region name with an optional offset. */
 #ifndef CLI_PLACE_H
 #define CLI_PLACE_H
 
@@ -7,15 +7,15 @@
 #include "mcomp_region.h"
 #include "storage/snapshot/file.h"
 
-/** Find the address, and the room there is from it to the end of the region or grid; length (may be NULL) becomes that if it is ARG_ALL, and must fit
- *  else. Only names cost requests. Tells what is wrong, and returns the exit code for that, else
- *  CLI_DONE. */
+/** Resolves `place` to an address and the space remaining up to the end of the region or grid. If *length is ARG_ALL, sets it to that
+ *  space. Otherwise checks that it fits. `length` may be NULL. Contacts the grid only for names. Reports any error and returns the exit
+ *  code. */
 MUST_CHECK enum cli_exit place_find(const struct cli *cli, struct mcomp *grid, struct arg_place *place, uint64_t *length);
 
-/** The same in a snapshot, which has the names of its time. */
+/** Like place_find(), but uses the regions in a snapshot. */
 MUST_CHECK enum cli_exit place_find_in_snapshot(const struct cli *cli, struct snapshot_reader *reader, struct arg_place *place, uint64_t *length);
 
-/** A region as the snapshot has it. Errors: NOT_FOUND; those of reading the snapshot. */
+/** Looks up a region in a snapshot. Errors: NOT_FOUND; those of reading the snapshot. */
 MUST_CHECK enum mcomp_status place_find_old_region(struct snapshot_reader *reader, const char *name, struct mcomp_region_info *info, struct err *err);
 
 #endif

@@ -1,26 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Which grid a command is for: --config, --connect, MCOMP_URL or the usual files, in this order. */
+/** Selects the grid for a command from --config, --connect, MCOMP_URL or the default files, in that order. */
 #include <stdlib.h>
 
 #include "cli/cli.h"
 #include "client/conn/discover.h"
 #include "config/config.h"
 
-#define LEARNED_PATH "the grid" /* of the configuration that the nodes told */
+#define DISCOVERED_PATH "the grid" /* Pseudo-path of the configuration fetched from the nodes. */
 
 enum cli_exit cli_refuse_connect(const struct cli *cli)
 {
     return cli_quit(cli, CLI_USAGE, "--connect: this command needs the file mcomp.cfg: name it with --config");
 }
 
-/** So that each handle that this process opens finds them. */
+/** Exports the URL's certificate paths, so that every handle that this process opens uses them. */
 static bool set_certificates(const struct url *url)
 {
     return (!url->ca || setenv("MCOMP_CA", url->ca, 1) == 0) && (!url->cert || setenv("MCOMP_CERT", url->cert, 1) == 0) &&
         (!url->key || setenv("MCOMP_KEY", url->key, 1) == 0);
 }
 
-static enum cli_exit take_url(struct cli *cli, const char *name)
+static enum cli_exit apply_url(struct cli *cli, const char *name)
 {
     struct err err;
     if (url_parse(&cli->url, cli->connect, name, &err) != MCOMP_OK)
@@ -44,14 +44,14 @@ enum cli_exit cli_choose_grid(struct cli *cli, bool wants_file)
     if (cli->connect && wants_file)
         return cli_refuse_connect(cli);
     if (variable && wants_file)
-        cli->config_path = config_default_path(); /* else the library would take the variable */
+        cli->config_path = config_default_path(); /* Otherwise the library would use the variable. */
     else if (variable)
         cli->connect = variable;
     if (!cli->connect)
         return CLI_DONE;
-    cli->config_path = LEARNED_PATH;
+    cli->config_path = DISCOVERED_PATH;
     cli->url.addresses = cli->connect;
-    return variable || url_is(cli->connect) ? take_url(cli, variable ? "MCOMP_URL" : "connection string") : CLI_DONE;
+    return variable || url_is(cli->connect) ? apply_url(cli, variable ? "MCOMP_URL" : "connection string") : CLI_DONE;
 }
 
 enum cli_exit cli_connect(const struct cli *cli)
@@ -66,7 +66,7 @@ enum cli_exit cli_connect(const struct cli *cli)
         return CLI_DONE;
     if (discover(&cli->url, &options, &text, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
-    connected = config_keep(LEARNED_PATH, text, &err) == MCOMP_OK;
+    connected = config_keep(DISCOVERED_PATH, text, &err) == MCOMP_OK;
     free(text);
     return connected ? CLI_DONE : cli_fail_err(cli, &err);
 }

@@ -16,18 +16,18 @@
 
 #define KEY_MODE 0600
 #define CERT_MODE 0644
-#define FOLDER_MODE 0755
+#define DIRECTORY_MODE 0755
 
-/* ---- names ---- */
+/* ---- paths ---- */
 
-static enum mcomp_status too_long(struct err *err)
+static enum mcomp_status fail_path_too_long(struct err *err)
 {
     return err_set(err, MCOMP_INVALID_ARGUMENT, "the path of a certificate is longer than %u bytes: give it a shorter one in the section security",
                    CONFIG_PATH_BYTES - 1);
 }
 
-/** Bytes of the path in front of the file's name. */
-static int folder_bytes(const char *path)
+/** Returns the length of the path's directory part, including the trailing slash. */
+static int dirname_length(const char *path)
 {
     const char *slash = strrchr(path, '/');
     return slash ? (int)(slash + 1 - path) : 0;
@@ -35,70 +35,71 @@ static int folder_bytes(const char *path)
 
 enum mcomp_status cert_files_authority(const struct config *config, struct cert_paths *paths, struct err *err)
 {
-    const char *ca = config->security.ca, *dot = strrchr(ca + folder_bytes(ca), '.');
+    const char *ca = config->security.ca, *dot = strrchr(ca + dirname_length(ca), '.');
     int stem = dot ? (int)(dot - ca) : (int)strlen(ca);
     snprintf(paths->cert, sizeof paths->cert, "%s", ca);
     int n = snprintf(paths->key, sizeof paths->key, "%.*s.key", stem, ca);
     if (strcmp(paths->key, ca) == 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "security.ca = \"%s\" is to hold a certificate, and its name is that of a key: write ca.crt", ca);
-    return (size_t)n < sizeof paths->key ? MCOMP_OK : too_long(err);
+    return (size_t)n < sizeof paths->key ? MCOMP_OK : fail_path_too_long(err);
 }
 
-enum mcomp_status cert_files_of(const struct config *config, const struct identity *who, struct cert_paths *paths, struct err *err)
+enum mcomp_status cert_files_of(const struct config *config, const struct identity *identity, struct cert_paths *paths, struct err *err)
 {
-    if (who->role == IDENTITY_NODE)
-        return config_security_file(config->security.cert, who->node, paths->cert) && config_security_file(config->security.key, who->node, paths->key)
+    if (identity->role == IDENTITY_NODE)
+        return config_security_file(config->security.cert, identity->node, paths->cert) &&
+                       config_security_file(config->security.key, identity->node, paths->key)
                    ? MCOMP_OK
-                   : too_long(err);
-    const char *role = who->role == IDENTITY_ADMIN ? "admin" : "user";
-    int folder = folder_bytes(config->security.ca);
-    int cert = snprintf(paths->cert, sizeof paths->cert, "%.*s%s-%s.crt", folder, config->security.ca, role, who->name);
-    int key = snprintf(paths->key, sizeof paths->key, "%.*s%s-%s.key", folder, config->security.ca, role, who->name);
-    return (size_t)cert < sizeof paths->cert && (size_t)key < sizeof paths->key ? MCOMP_OK : too_long(err);
+                   : fail_path_too_long(err);
+    const char *role = identity->role == IDENTITY_ADMIN ? "admin" : "user";
+    int dir = dirname_length(config->security.ca);
+    int cert = snprintf(paths->cert, sizeof paths->cert, "%.*s%s-%s.crt", dir, config->security.ca, role, identity->name);
+    int key = snprintf(paths->key, sizeof paths->key, "%.*s%s-%s.key", dir, config->security.ca, role, identity->name);
+    return (size_t)cert < sizeof paths->cert && (size_t)key < sizeof paths->key ? MCOMP_OK : fail_path_too_long(err);
 }
 
 enum mcomp_status cert_files_own(const char *grid, struct cert_paths *paths, struct err *err)
 {
-    const char *folder = getenv("XDG_CONFIG_HOME"), *home = getenv("HOME");
-    bool given = folder && *folder;
+    const char *dir = getenv("XDG_CONFIG_HOME"), *home = getenv("HOME");
+    bool given = dir && *dir;
     if (!given && !(home && *home))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "HOME is not set, so there is no place for a certificate of one's own: leave out --mine");
-    const char *base = given ? folder : home, *below = given ? "" : "/.config";
+    const char *base = given ? dir : home, *below = given ? "" : "/.config";
     int cert = snprintf(paths->cert, sizeof paths->cert, "%s%s/mcomp/%s.crt", base, below, grid);
     int key = snprintf(paths->key, sizeof paths->key, "%s%s/mcomp/%s.key", base, below, grid);
-    return (size_t)cert < sizeof paths->cert && (size_t)key < sizeof paths->key ? MCOMP_OK : too_long(err);
+    return (size_t)cert < sizeof paths->cert && (size_t)key < sizeof paths->key ? MCOMP_OK : fail_path_too_long(err);
 }
 
 uint32_t cert_files_daemon(const struct config *config)
 {
-    struct stat folder;
-    return stat(config->state, &folder) == 0 && folder.st_uid != 0 ? folder.st_uid : UINT32_MAX;
+    struct stat dir;
+    return stat(config->state, &dir) == 0 && dir.st_uid != 0 ? dir.st_uid : UINT32_MAX;
 }
 
 /* ---- writing ---- */
 
-/** A file on its way to its name. */
-struct draft {
+/** A temporary file that will be renamed to `path`. */
+struct temp_file {
     const char *path;
     char temporary[CONFIG_PATH_BYTES + 32];
     bool written;
 };
 
-static enum mcomp_status make_folders(const char *path, struct err *err)
+static enum mcomp_status create_parent_directories(const char *path, struct err *err)
 {
-    char folder[CONFIG_PATH_BYTES];
-    snprintf(folder, sizeof folder, "%s", path);
-    for (char *slash = strchr(folder + 1, '/'); slash; slash = strchr(slash + 1, '/')) {
+    char dir[CONFIG_PATH_BYTES];
+    snprintf(dir, sizeof dir, "%s", path);
+    for (char *slash = strchr(dir + 1, '/'); slash; slash = strchr(slash + 1, '/')) {
         *slash = 0;
-        if (mkdir(folder, FOLDER_MODE) != 0 && errno != EEXIST)
-            return err_path(err, errno, folder, "cannot make the folder %s", folder);
+        if (mkdir(dir, DIRECTORY_MODE) != 0 && errno != EEXIST)
+            return err_path(err, errno, dir, "cannot make the folder %s", dir);
         *slash = '/';
     }
     return MCOMP_OK;
 }
 
-/** The owner of what is replaced, else the one that is wanted. Only root may give files away. */
-static bool give(int fd, const char *path, uint32_t owner)
+/** If running as root, gives the file the owner of the file that it replaces, or else `owner`. Returns false on error. */
+static bool set_owner(int fd, const char *path, uint32_t owner)
 {
     struct stat old;
     if (geteuid() != 0)
@@ -108,30 +109,30 @@ static bool give(int fd, const char *path, uint32_t owner)
     return owner == UINT32_MAX || fchown(fd, owner, (gid_t)-1) == 0;
 }
 
-static enum mcomp_status write_draft(struct draft *draft, const struct issue_pem *pem, mode_t mode, uint32_t owner, struct err *err)
+static enum mcomp_status write_temp_file(struct temp_file *temp_file, const struct issue_pem *pem, mode_t mode, uint32_t owner, struct err *err)
 {
-    enum mcomp_status code = make_folders(draft->path, err);
+    enum mcomp_status code = create_parent_directories(temp_file->path, err);
     if (code != MCOMP_OK)
         return code;
-    snprintf(draft->temporary, sizeof draft->temporary, "%s.XXXXXX", draft->path);
-    int fd = mkostemp(draft->temporary, O_CLOEXEC); /* readable by nobody else from the beginning */
+    snprintf(temp_file->temporary, sizeof temp_file->temporary, "%s.XXXXXX", temp_file->path);
+    int fd = mkostemp(temp_file->temporary, O_CLOEXEC); /* Created with mode 0600, so the key is never exposed. */
     if (fd < 0)
-        return err_path(err, errno, draft->path, "cannot make a file beside %s", draft->path);
-    draft->written = true;
+        return err_path(err, errno, temp_file->path, "cannot make a file beside %s", temp_file->path);
+    temp_file->written = true;
     int reason = out_write_all(fd, pem->text, pem->bytes);
-    if (reason == 0 && !(give(fd, draft->path, owner) && fchmod(fd, mode) == 0 && fsync(fd) == 0))
+    if (reason == 0 && !(set_owner(fd, temp_file->path, owner) && fchmod(fd, mode) == 0 && fsync(fd) == 0))
         reason = errno;
     close(fd);
-    return reason == 0 ? MCOMP_OK : err_sys(err, reason, "cannot write %s", draft->path);
+    return reason == 0 ? MCOMP_OK : err_sys(err, reason, "cannot write %s", temp_file->path);
 }
 
-static enum mcomp_status publish(struct draft *draft, bool replace, struct err *err)
+static enum mcomp_status publish(struct temp_file *temp_file, bool replace, struct err *err)
 {
-    enum durable_result result = durable_file_publish(draft->temporary, draft->path, replace);
-    draft->written = result == DURABLE_NOT_RENAMED;
+    enum durable_result result = durable_file_publish(temp_file->temporary, temp_file->path, replace);
+    temp_file->written = result == DURABLE_NOT_RENAMED;
     if (result == DURABLE_NOT_RENAMED && errno == EEXIST)
-        return err_set(err, MCOMP_ALREADY_EXISTS, "%s is there already", draft->path);
-    return result == DURABLE_OK ? MCOMP_OK : err_path(err, errno, draft->path, "cannot give %s its name", draft->path);
+        return err_set(err, MCOMP_ALREADY_EXISTS, "%s is there already", temp_file->path);
+    return result == DURABLE_OK ? MCOMP_OK : err_path(err, errno, temp_file->path, "cannot give %s its name", temp_file->path);
 }
 
 static enum mcomp_status refuse_existing(const char *path, struct err *err)
@@ -143,20 +144,20 @@ static enum mcomp_status refuse_existing(const char *path, struct err *err)
 enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct issue_pem *cert, const struct issue_pem *key, bool replace, uint32_t owner,
                                    struct err *err)
 {
-    struct draft certificate = {.path = paths->cert}, secret = {.path = paths->key};
+    struct temp_file certificate = {.path = paths->cert}, secret = {.path = paths->key};
     enum mcomp_status code = replace ? MCOMP_OK : refuse_existing(paths->cert, err);
     if (code == MCOMP_OK && key && !replace)
         code = refuse_existing(paths->key, err);
     if (code == MCOMP_OK && key)
-        code = write_draft(&secret, key, KEY_MODE, owner, err);
+        code = write_temp_file(&secret, key, KEY_MODE, owner, err);
     if (code == MCOMP_OK)
-        code = write_draft(&certificate, cert, CERT_MODE, owner, err);
+        code = write_temp_file(&certificate, cert, CERT_MODE, owner, err);
     if (code == MCOMP_OK && key)
         code = publish(&secret, replace, err);
     if (code == MCOMP_OK) {
         code = publish(&certificate, replace, err);
         if (code != MCOMP_OK && key && !replace)
-            unlink(paths->key); /* ours, and of no use alone */
+            unlink(paths->key); /* We created the key, and it is useless without its certificate. */
     }
     if (certificate.written)
         unlink(certificate.temporary);
@@ -165,16 +166,16 @@ enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct 
     return code;
 }
 
-/* ---- finding ---- */
+/* ---- searching ---- */
 
 struct search {
     const struct config *config;
-    struct cert_found *found; /* owned */
+    struct cert_found *found; /* Owned. */
     size_t count, capacity;
 };
 
-/** A certificate under that name, unless it was found already. false: out of memory. */
-static bool take(struct search *search, const char *path)
+/** Adds the certificate at `path` to the results, unless it is a duplicate or unreadable. Returns false if out of memory. */
+static bool add_certificate(struct search *search, const char *path)
 {
     for (size_t i = 0; i < search->count; i++) {
         if (strcmp(search->found[i].path, path) == 0)
@@ -190,65 +191,65 @@ static bool take(struct search *search, const char *path)
     }
     struct cert_found *found = &search->found[search->count];
     if ((size_t)snprintf(found->path, sizeof found->path, "%s", path) < sizeof found->path &&
-        issue_look(path, search->config->security.ca, search->config->grid, &found->facts, NULL) == MCOMP_OK)
+        issue_look(path, search->config->security.ca, search->config->grid, &found->info, NULL) == MCOMP_OK)
         search->count++;
     return true;
 }
 
-static int rank(const struct issue_facts *facts)
+static int sort_rank(const struct issue_facts *info)
 {
-    return facts->authority ? 0 : facts->identity.role == IDENTITY_NONE ? IDENTITY_USER + 1 : (int)facts->identity.role;
+    return info->authority ? 0 : info->identity.role == IDENTITY_NONE ? IDENTITY_USER + 1 : (int)info->identity.role;
 }
 
-static int compare(const void *a, const void *b)
+static int compare_certificates(const void *a, const void *b)
 {
     const struct cert_found *left = a, *right = b;
-    const struct identity *one = &left->facts.identity, *other = &right->facts.identity;
-    int order = rank(&left->facts) - rank(&right->facts);
+    const struct identity *one = &left->info.identity, *other = &right->info.identity;
+    int order = sort_rank(&left->info) - sort_rank(&right->info);
     order = order ? order : (one->node > other->node) - (one->node < other->node);
     order = order ? order : strcmp(one->name, other->name);
     return order ? order : strcmp(left->path, right->path);
 }
 
-/** Everything that ends in .crt beside the authority's. */
-static bool take_folder(struct search *search)
+/** Adds all *.crt files in the CA certificate's directory. Returns false if out of memory. */
+static bool add_ca_directory(struct search *search)
 {
     char pattern[2 * CONFIG_PATH_BYTES];
     const char *ca = search->config->security.ca;
     size_t used = 0;
-    for (int i = 0; i < folder_bytes(ca); i++) {
+    for (int i = 0; i < dirname_length(ca); i++) {
         if (strchr("*?[\\", ca[i]))
             pattern[used++] = '\\';
         pattern[used++] = ca[i];
     }
     snprintf(pattern + used, sizeof pattern - used, "*.crt");
     glob_t names;
-    bool done = true;
+    bool ok = true;
     if (glob(pattern, 0, NULL, &names) != 0)
         return true;
-    for (size_t i = 0; i < names.gl_pathc && done; i++)
-        done = take(search, names.gl_pathv[i]);
+    for (size_t i = 0; i < names.gl_pathc && ok; i++)
+        ok = add_certificate(search, names.gl_pathv[i]);
     globfree(&names);
-    return done;
+    return ok;
 }
 
 enum mcomp_status cert_files_find(const struct config *config, struct cert_found **found, size_t *count, struct err *err)
 {
     struct search search = {.config = config};
     struct cert_paths paths;
-    bool done = take(&search, config->security.ca) && take_folder(&search);
-    for (uint32_t i = 0; i < config->nodes && done; i++) {
+    bool ok = add_certificate(&search, config->security.ca) && add_ca_directory(&search);
+    for (uint32_t i = 0; i < config->nodes && ok; i++) {
         if (cert_files_of(config, &(struct identity){.role = IDENTITY_NODE, .node = i}, &paths, NULL) == MCOMP_OK)
-            done = take(&search, paths.cert);
+            ok = add_certificate(&search, paths.cert);
     }
-    if (done && cert_files_own(config->grid, &paths, NULL) == MCOMP_OK)
-        done = take(&search, paths.cert);
-    if (!done) {
+    if (ok && cert_files_own(config->grid, &paths, NULL) == MCOMP_OK)
+        ok = add_certificate(&search, paths.cert);
+    if (!ok) {
         free(search.found);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     }
     if (search.count > 0)
-        qsort(search.found, search.count, sizeof *search.found, compare);
+        qsort(search.found, search.count, sizeof *search.found, compare_certificates);
     *found = search.found;
     *count = search.count;
     return MCOMP_OK;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Where certificates and keys lie, and how they get there. */
+/** Locates and writes certificate and key files. */
 #ifndef CLI_ADMIN_CERT_FILES_H
 #define CLI_ADMIN_CERT_FILES_H
 
@@ -9,38 +9,39 @@
 #include "config/config.h"
 #include "net/tls/issue.h"
 
-/** Two files that belong together. */
+/** Paths of a certificate and its private key. */
 struct cert_paths {
     char cert[CONFIG_PATH_BYTES];
     char key[CONFIG_PATH_BYTES];
 };
 
-/** The authority's: where mcomp.cfg says, the key beside its certificate. Errors: INVALID_ARGUMENT: too long. */
+/** Returns the paths of the CA certificate, from mcomp.cfg, and of its key in the same directory. Errors: INVALID_ARGUMENT if a path is too long. */
 MUST_CHECK enum mcomp_status cert_files_authority(const struct config *config, struct cert_paths *paths, struct err *err);
 
-/** Those of a node, where mcomp.cfg says; of a person, beside the authority's: user-ana.crt. */
-MUST_CHECK enum mcomp_status cert_files_of(const struct config *config, const struct identity *who, struct cert_paths *paths, struct err *err);
+/** Returns the paths for an identity. A node's come from mcomp.cfg. A user's are in the CA's directory, for example user-ana.crt. */
+MUST_CHECK enum mcomp_status cert_files_of(const struct config *config, const struct identity *identity, struct cert_paths *paths, struct err *err);
 
-/** Where clients of this user on this machine look for theirs. Errors: FAILED_PRECONDITION: HOME is not set. */
+/** Returns the default paths where the current user's clients look for their certificate. Errors: FAILED_PRECONDITION if HOME is not set. */
 MUST_CHECK enum mcomp_status cert_files_own(const char *grid, struct cert_paths *paths, struct err *err);
 
-/** Put a certificate (readable by all) and its key (mode 0600) under their names, each whole and on disk or not at all; folders are made. key: NULL: only the
- *  certificate, the key stays. replace: whatever is there; its owner stays. owner: who is to have new files, if we are root; UINT32_MAX: nobody else.
- *  Errors: ALREADY_EXISTS one is there and replace is false: nothing was changed; those of the system calls. */
+/** Writes a certificate (mode 0644) and its key (mode 0600), each atomically and durably, creating directories as needed. If `key` is NULL,
+ *  writes only the certificate. With `replace`, overwrites existing files and preserves their owner. When running as root, new files are
+ *  owned by `owner` unless it is UINT32_MAX.
+ *  Errors: ALREADY_EXISTS if a file exists and `replace` is false, in which case nothing is changed; system call errors. */
 MUST_CHECK enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct issue_pem *cert, const struct issue_pem *key, bool replace,
                                               uint32_t owner, struct err *err);
 
-/** Who runs the node's daemons, as the owner of their state folder tells; UINT32_MAX: nobody knows, or root. */
+/** Returns the UID of the node's daemons, taken from the owner of the state directory, or UINT32_MAX if it is unknown or root. */
 uint32_t cert_files_daemon(const struct config *config);
 
-/** A certificate that was found. */
+/** A certificate file returned by cert_files_find(). */
 struct cert_found {
     char path[CONFIG_PATH_BYTES];
-    struct issue_facts facts;
+    struct issue_facts info;
 };
 
-/** All certificates beside the authority's, of nodes where mcomp.cfg says, and our own: the authority first, then nodes, administrators, users.
- *  Owns: the caller frees *found. Errors: RESOURCE_EXHAUSTED. What cannot be read is left out. */
+/** Lists the certificates in the CA's directory, those configured for nodes, and the current user's. The order is CA, nodes,
+ *  administrators, users. Skips unreadable files. The caller frees *found. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status cert_files_find(const struct config *config, struct cert_found **found, size_t *count, struct err *err);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp cert init, node, user, admin, renew: the certificates of a grid with a section security, without OpenSSL's options. */
+/** mcomp cert init, node, user, admin and renew: issue a grid's TLS certificates without using the openssl tool. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,20 +13,20 @@
 #include "cli/commands.h"
 #include "cli/output/output.h"
 
-#define NS_OF_S 1000000000u
-#define DATE_BYTES 10           /* of a time: 2027-12-21 */
-#define RENEW_WITHIN_DAYS 60    /* before doctor and log begin to warn */
+#define NS_PER_S 1000000000u
+#define DATE_BYTES 10           /* Length of a date such as 2027-12-21. */
+#define RENEW_WITHIN_DAYS 60    /* Earlier than doctor and the log start to warn. */
 #define DAY_S INT64_C(86400)
-#define NOBODY UINT32_MAX
+#define NO_OWNER UINT32_MAX
 
-struct work;
+struct cert_context;
 
 struct cert_settings {
-    enum mcomp_status (*act)(struct work *work, struct err *err);
-    const char *role;  /* of a person */
-    const char *who;   /* operand */
-    const char *names; /* for other tools */
-    uint64_t days, owner; /* owner: NOBODY: not given */
+    enum mcomp_status (*action)(struct cert_context *context, struct err *err);
+    const char *role;  /* "user" or "admin". */
+    const char *who;   /* The command's operand. */
+    const char *names; /* Extra host names, for tools that verify them. */
+    uint64_t days, owner; /* `owner` is NO_OWNER if not given. */
     bool replace, mine, all;
 };
 
@@ -40,50 +40,50 @@ struct cert_settings {
     {.name = "owner", .kind = ARG_COUNT, .value = "UID", .min = 0, .max = UINT32_MAX - 1, .offset = offsetof(struct cert_settings, owner), \
      .help = "number of the user who is to have the files, such as\n7100 for containers; only root may give them away"}
 
-/** What a command has to do with. */
-struct work {
+/** State of a running cert command. */
+struct cert_context {
     const struct cli *cli;
     const struct cert_settings *settings;
-    struct config config;         /* owned */
+    struct config config;         /* Owned. */
     struct cert_paths authority;
-    struct issuer *issuer;        /* owned; NULL: not needed */
-    json_t *made;                 /* owned; with --json */
+    struct issuer *issuer;        /* Owned. NULL if the command does not need the CA key. */
+    json_t *issued;                 /* Owned. The issued certificates, for --json. */
 };
 
-/* ---- telling ---- */
+/* ---- output ---- */
 
-static const char *date(int64_t seconds, char text[CLOCK_TEXT_BYTES])
+static const char *format_date(int64_t seconds, char text[CLOCK_TEXT_BYTES])
 {
-    clock_format_utc(seconds > 0 ? (uint64_t)seconds * NS_OF_S : 0, text);
+    clock_format_utc(seconds > 0 ? (uint64_t)seconds * NS_PER_S : 0, text);
     text[DATE_BYTES] = 0;
     return text;
 }
 
-/** One line, or one object. key: NULL: it stays. */
-static void tell_made(struct work *work, const struct cert_paths *paths, bool key)
+/** Reports an issued certificate as text or JSON. `key` is true if a new key was written too. */
+static void report_issued(struct cert_context *context, const struct cert_paths *paths, bool key)
 {
-    struct issue_facts facts;
+    struct issue_facts info;
     char who[IDENTITY_TEXT_BYTES], until[CLOCK_TEXT_BYTES];
-    if (issue_look(paths->cert, work->authority.cert, work->config.grid, &facts, NULL) != MCOMP_OK)
+    if (issue_look(paths->cert, context->authority.cert, context->config.grid, &info, NULL) != MCOMP_OK)
         return;
     snprintf(who, sizeof who, "%s", "authority");
-    if (!facts.authority)
-        identity_text(&facts.identity, who);
-    date(facts.identity.not_after_s, until);
-    if (work->cli->json)
-        json_array_append_new(work->made, json_pack("{s:s, s:o, s:o, s:s, s:o}", "who", who, "cert", output_json_text(paths->cert), "key",
-                                                    key ? output_json_text(paths->key) : json_null(), "serial", facts.identity.serial, "not_after",
-                                                    output_json_number((uint64_t)facts.identity.not_after_s)));
+    if (!info.authority)
+        identity_text(&info.identity, who);
+    format_date(info.identity.not_after_s, until);
+    if (context->cli->json)
+        json_array_append_new(context->issued, json_pack("{s:s, s:o, s:o, s:s, s:o}", "who", who, "cert", output_json_text(paths->cert), "key",
+                                                         key ? output_json_text(paths->key) : json_null(), "serial", info.identity.serial, "not_after",
+                                                         output_json_number((uint64_t)info.identity.not_after_s)));
     else if (key)
         printf("%s, until %s:\n  %s\n  %s\n", who, until, paths->cert, paths->key);
     else
         printf("%s, until %s:\n  %s\n", who, until, paths->cert);
 }
 
-/** What is left to do, for people. */
-static void PRINTF_LIKE(2, 3) advise(const struct work *work, const char *format, ...)
+/** Prints a hint about the next step. Does nothing with --json. */
+static void PRINTF_LIKE(2, 3) print_hint(const struct cert_context *context, const char *format, ...)
 {
-    if (work->cli->json)
+    if (context->cli->json)
         return;
     va_list args;
     va_start(args, format);
@@ -91,15 +91,15 @@ static void PRINTF_LIKE(2, 3) advise(const struct work *work, const char *format
     va_end(args);
 }
 
-static void advise_section(const struct work *work)
+static void print_tls_hint(const struct cert_context *context)
 {
-    if (!work->config.security.on)
-        advise(work, "To switch TLS on, add the line 'security { }' to %s on all machines, and restart the servers.\n", work->config.path);
+    if (!context->config.security.on)
+        print_hint(context, "To switch TLS on, add the line 'security { }' to %s on all machines, and restart the servers.\n", context->config.path);
 }
 
-/* ---- doing ---- */
+/* ---- issuing ---- */
 
-/** "user-ana": how 'mcomp cert renew' knows somebody. */
+/** Formats an identity as "mcomp cert renew" accepts it, for example "user-ana". Returns `text`. */
 static const char *short_name(const struct identity *who, char text[IDENTITY_TEXT_BYTES])
 {
     identity_text(who, text);
@@ -109,7 +109,7 @@ static const char *short_name(const struct identity *who, char text[IDENTITY_TEX
     return text;
 }
 
-/** Of a file that is there, and may be wanted. */
+/** Appends a hint about renewing or replacing to an ALREADY_EXISTS error. Returns `code`. */
 static enum mcomp_status add_remedy(enum mcomp_status code, const char *name, struct err *err)
 {
     char text[192];
@@ -120,169 +120,170 @@ static enum mcomp_status add_remedy(enum mcomp_status code, const char *name, st
     return code;
 }
 
-static enum mcomp_status issue(struct work *work, const struct identity *who, struct err *err)
+static enum mcomp_status issue_and_write(struct cert_context *context, const struct identity *who, struct err *err)
 {
     struct issue_pem cert = {0}, key = {0};
     struct cert_paths paths;
     char hosts[ISSUE_NAMES_BYTES];
     bool node = who->role == IDENTITY_NODE;
-    const char *given = work->settings->names;
-    snprintf(hosts, sizeof hosts, "%s%s%s", node ? work->config.node[who->node].address.host : "", node && given ? "," : "", given ? given : "");
-    char *zone = strchr(hosts, '%'); /* of an IPv6 address: means nothing elsewhere */
+    const char *given = context->settings->names;
+    snprintf(hosts, sizeof hosts, "%s%s%s", node ? context->config.node[who->node].address.host : "", node && given ? "," : "", given ? given : "");
+    char *zone = strchr(hosts, '%'); /* An IPv6 zone ID is meaningless on other hosts. */
     if (zone)
         memmove(zone, zone + strcspn(zone, ","), strlen(zone + strcspn(zone, ",")) + 1);
-    const struct issue_wish wish = {.identity = *who, .hosts = *hosts ? hosts : NULL, .days = (uint32_t)work->settings->days};
-    uint32_t owner = work->settings->owner != NOBODY ? (uint32_t)work->settings->owner : node ? cert_files_daemon(&work->config) : NOBODY;
-    if (work->settings->owner != NOBODY && owner != geteuid() && geteuid() != 0)
+    const struct issue_wish spec = {.identity = *who, .hosts = *hosts ? hosts : NULL, .days = (uint32_t)context->settings->days};
+    uint32_t owner = context->settings->owner != NO_OWNER ? (uint32_t)context->settings->owner : node ? cert_files_daemon(&context->config) : NO_OWNER;
+    if (context->settings->owner != NO_OWNER && owner != geteuid() && geteuid() != 0)
         return err_set(err, MCOMP_PERMISSION_DENIED, "--owner=%" PRIu32 ": only root may give files to another user: use sudo", owner);
-    enum mcomp_status code = work->settings->mine ? cert_files_own(work->config.grid, &paths, err) : cert_files_of(&work->config, who, &paths, err);
+    enum mcomp_status code = context->settings->mine ? cert_files_own(context->config.grid, &paths, err) : cert_files_of(&context->config, who, &paths, err);
     if (code == MCOMP_OK)
-        code = issue_new(work->issuer, &wish, &cert, &key, err);
+        code = issue_new(context->issuer, &spec, &cert, &key, err);
     if (code == MCOMP_OK)
-        code = cert_files_write(&paths, &cert, &key, work->settings->replace, owner, err);
+        code = cert_files_write(&paths, &cert, &key, context->settings->replace, owner, err);
     issue_pem_free(&cert);
     issue_pem_free(&key);
     if (code == MCOMP_OK)
-        tell_made(work, &paths, true);
+        report_issued(context, &paths, true);
     return code;
 }
 
-static enum mcomp_status run_init(struct work *work, struct err *err)
+static enum mcomp_status run_init(struct cert_context *context, struct err *err)
 {
     struct issue_pem cert = {0}, key = {0};
-    enum mcomp_status code = issue_authority(work->config.grid, (uint32_t)work->settings->days, &cert, &key, err);
+    enum mcomp_status code = issue_authority(context->config.grid, (uint32_t)context->settings->days, &cert, &key, err);
     if (code == MCOMP_OK)
-        code = cert_files_write(&work->authority, &cert, &key, work->settings->replace, UINT32_MAX, err);
+        code = cert_files_write(&context->authority, &cert, &key, context->settings->replace, UINT32_MAX, err);
     issue_pem_free(&cert);
     issue_pem_free(&key);
     if (code != MCOMP_OK)
         return add_remedy(code, "ca", err);
-    tell_made(work, &work->authority, true);
-    advise(work, "Copy the first file to all machines of the grid and of its clients. The second makes certificates: keep it here, and copy it nowhere.\n"
+    report_issued(context, &context->authority, true);
+    print_hint(context,
+               "Copy the first file to all machines of the grid and of its clients. The second makes certificates: keep it here, and copy it nowhere.\n"
                  "Next: mcomp cert node\n");
     return MCOMP_OK;
 }
 
-static enum mcomp_status parse_node(const struct work *work, uint32_t *node, struct err *err)
+static enum mcomp_status parse_node(const struct cert_context *context, uint32_t *node, struct err *err)
 {
     uint64_t number;
     char quoted[TEXT_QUOTE_BYTES];
-    if (units_parse_integer(work->settings->who, &number, NULL) != MCOMP_OK || number >= work->config.nodes)
+    if (units_parse_integer(context->settings->who, &number, NULL) != MCOMP_OK || number >= context->config.nodes)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is no node of the grid: write a number from 0 to %" PRIu32 ", or nothing for all nodes",
-                       text_quote(work->settings->who, quoted), work->config.nodes - 1);
+                       text_quote(context->settings->who, quoted), context->config.nodes - 1);
     *node = (uint32_t)number;
     return MCOMP_OK;
 }
 
-static enum mcomp_status run_node(struct work *work, struct err *err)
+static enum mcomp_status run_node(struct cert_context *context, struct err *err)
 {
-    uint32_t first = 0, end = work->config.nodes, made = 0;
+    uint32_t first = 0, end = context->config.nodes, issued = 0;
     struct identity who = {.role = IDENTITY_NODE};
     char text[IDENTITY_TEXT_BYTES];
-    enum mcomp_status code = work->settings->who ? parse_node(work, &first, err) : MCOMP_OK;
+    enum mcomp_status code = context->settings->who ? parse_node(context, &first, err) : MCOMP_OK;
     if (code != MCOMP_OK)
         return code;
-    if (work->settings->who)
+    if (context->settings->who)
         end = first + 1;
-    memcpy(who.grid, work->config.grid, sizeof who.grid);
+    memcpy(who.grid, context->config.grid, sizeof who.grid);
     for (who.node = first; who.node < end; who.node++) {
-        code = issue(work, &who, err);
-        made += code == MCOMP_OK;
-        if (code == MCOMP_ALREADY_EXISTS && !work->settings->who)
-            advise(work, "node %" PRIu32 ": %s\n", who.node, err->text); /* the others are made */
+        code = issue_and_write(context, &who, err);
+        issued += code == MCOMP_OK;
+        if (code == MCOMP_ALREADY_EXISTS && !context->settings->who)
+            print_hint(context, "node %" PRIu32 ": %s\n", who.node, err->text); /* Continue with the other nodes. */
         else if (code != MCOMP_OK)
             return add_remedy(code, short_name(&who, text), err);
     }
-    if (made == 0)
+    if (issued == 0)
         return MCOMP_OK;
-    advise(work, "Copy the files of each node, and %s, to the same place on its machine.\n", work->authority.cert);
-    advise_section(work);
-    advise(work, "Next: mcomp cert admin NAME --mine\n");
+    print_hint(context, "Copy the files of each node, and %s, to the same place on its machine.\n", context->authority.cert);
+    print_tls_hint(context);
+    print_hint(context, "Next: mcomp cert admin NAME --mine\n");
     return MCOMP_OK;
 }
 
-static void advise_person(const struct work *work, const struct identity *who)
+static void print_user_hints(const struct cert_context *context, const struct identity *who)
 {
-    const struct config_user *user = config_user_find(&work->config, who->name);
-    if (!work->settings->mine)
-        advise(work, "Give both files and %s to that person or program, as ~/.config/mcomp/%s.crt and .key, or named by MCOMP_CERT and MCOMP_KEY.\n",
-               work->authority.cert, work->config.grid);
+    const struct config_user *user = config_user_find(&context->config, who->name);
+    if (!context->settings->mine)
+        print_hint(context, "Give both files and %s to that person or program, as ~/.config/mcomp/%s.crt and .key, or named by MCOMP_CERT and MCOMP_KEY.\n",
+                   context->authority.cert, context->config.grid);
     if (who->role == IDENTITY_USER && !user)
-        advise(work, "The user may do nothing yet: add a line such as  user \"%s\" { read = \"all\" }  to %s, and send the servers SIGHUP.\n", who->name,
-               work->config.path);
+        print_hint(context, "The user may do nothing yet: add a line such as  user \"%s\" { read = \"all\" }  to %s, and send the servers SIGHUP.\n", who->name,
+                   context->config.path);
     else if (who->role == IDENTITY_USER && user->serial[0])
-        advise(work, "Line %" PRIu32 " of %s lets in only the certificate %s: put the new serial number there ('mcomp cert list').\n", user->line,
-               work->config.path, user->serial);
-    advise_section(work);
+        print_hint(context, "Line %" PRIu32 " of %s lets in only the certificate %s: put the new serial number there ('mcomp cert list').\n", user->line,
+                   context->config.path, user->serial);
+    print_tls_hint(context);
 }
 
-static enum mcomp_status run_person(struct work *work, struct err *err)
+static enum mcomp_status run_user(struct cert_context *context, struct err *err)
 {
     char uri[GRID_NAME_BYTES_MAX + TEXT_QUOTE_BYTES + 32], quoted[TEXT_QUOTE_BYTES], text[IDENTITY_TEXT_BYTES];
     struct identity who;
-    int n = snprintf(uri, sizeof uri, "mcomp://%s/%s/%s", work->config.grid, work->settings->role, work->settings->who);
+    int n = snprintf(uri, sizeof uri, "mcomp://%s/%s/%s", context->config.grid, context->settings->role, context->settings->who);
     if ((size_t)n >= sizeof uri || identity_parse(&who, uri, (size_t)n, NULL) != MCOMP_OK)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is no name: write 1 to 64 letters, digits and . _ - without a dot in front, such as ana",
-                       text_quote(work->settings->who, quoted));
-    enum mcomp_status code = issue(work, &who, err);
+                       text_quote(context->settings->who, quoted));
+    enum mcomp_status code = issue_and_write(context, &who, err);
     if (code != MCOMP_OK)
         return add_remedy(code, short_name(&who, text), err);
-    advise_person(work, &who);
+    print_user_hints(context, &who);
     return MCOMP_OK;
 }
 
 /* ---- renewing ---- */
 
-/** "ca", "node-0", "user-ana", or a path. */
-static bool is_called(const struct cert_found *found, const char *name)
+/** Returns true if `name` identifies the certificate: "ca", "node-0", "user-ana", or its path. */
+static bool matches_name(const struct cert_found *found, const char *name)
 {
     char text[IDENTITY_TEXT_BYTES];
-    return strcmp(found->path, name) == 0 || strcmp(found->facts.authority ? "ca" : short_name(&found->facts.identity, text), name) == 0;
+    return strcmp(found->path, name) == 0 || strcmp(found->info.authority ? "ca" : short_name(&found->info.identity, text), name) == 0;
 }
 
-/** The authority must outlive what it is to make. */
+/** Returns true if the certificate is due for renewal. The CA is due earlier, because it must outlive the certificates that it issues. */
 static bool is_due(const struct cert_found *found)
 {
-    int64_t left = found->facts.identity.not_after_s - (int64_t)(clock_utc_ns() / NS_OF_S);
-    return left < DAY_S * (found->facts.authority ? ISSUE_DAYS : RENEW_WITHIN_DAYS);
+    int64_t left = found->info.identity.not_after_s - (int64_t)(clock_utc_ns() / NS_PER_S);
+    return left < DAY_S * (found->info.authority ? ISSUE_DAYS : RENEW_WITHIN_DAYS);
 }
 
-static enum mcomp_status renew_one(struct work *work, const struct cert_found *found, struct err *err)
+static enum mcomp_status renew_one(struct cert_context *context, const struct cert_found *found, struct err *err)
 {
     struct issue_pem cert;
     struct cert_paths paths = {0};
-    uint32_t days = work->settings->days ? (uint32_t)work->settings->days : found->facts.authority ? ISSUE_AUTHORITY_DAYS : ISSUE_DAYS;
+    uint32_t days = context->settings->days ? (uint32_t)context->settings->days : found->info.authority ? ISSUE_AUTHORITY_DAYS : ISSUE_DAYS;
     snprintf(paths.cert, sizeof paths.cert, "%s", found->path);
-    enum mcomp_status code = issue_again(work->issuer, found->path, days, &cert, err);
+    enum mcomp_status code = issue_again(context->issuer, found->path, days, &cert, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&paths, &cert, NULL, true, UINT32_MAX, err);
     issue_pem_free(&cert);
     if (code == MCOMP_OK)
-        tell_made(work, &paths, false);
-    if (code == MCOMP_OK && found->facts.authority) { /* the others may be valid for as long as the new one */
-        issuer_close(work->issuer);
-        work->issuer = NULL;
-        code = issuer_open(&work->issuer, work->authority.cert, work->authority.key, err);
+        report_issued(context, &paths, false);
+    if (code == MCOMP_OK && found->info.authority) { /* Reload the CA so that its new expiry date applies to the rest. */
+        issuer_close(context->issuer);
+        context->issuer = NULL;
+        code = issuer_open(&context->issuer, context->authority.cert, context->authority.key, err);
     }
     return code;
 }
 
-static enum mcomp_status run_renew(struct work *work, struct err *err)
+static enum mcomp_status run_renew(struct cert_context *context, struct err *err)
 {
     struct cert_found *found;
     size_t count, renewed = 0;
-    const char *who = work->settings->who;
+    const char *who = context->settings->who;
     char quoted[TEXT_QUOTE_BYTES];
-    enum mcomp_status code = cert_files_find(&work->config, &found, &count, err);
+    enum mcomp_status code = cert_files_find(&context->config, &found, &count, err);
     if (code != MCOMP_OK)
         return code;
     for (size_t i = 0; i < count && code == MCOMP_OK; i++) {
-        if (who ? !is_called(&found[i], who) : !work->settings->all && !is_due(&found[i]))
+        if (who ? !matches_name(&found[i], who) : !context->settings->all && !is_due(&found[i]))
             continue;
-        code = renew_one(work, &found[i], err);
+        code = renew_one(context, &found[i], err);
         renewed += code == MCOMP_OK;
-        if (code == MCOMP_INVALID_ARGUMENT && !who) { /* another tool takes care of it */
-            advise(work, "%s\n", err->text);
+        if (code == MCOMP_INVALID_ARGUMENT && !who) { /* The certificate is managed by another tool. */
+            print_hint(context, "%s\n", err->text);
             code = MCOMP_OK;
         }
     }
@@ -292,9 +293,9 @@ static enum mcomp_status run_renew(struct work *work, struct err *err)
     if (who && renewed == 0)
         return err_set(err, MCOMP_NOT_FOUND, "there is no certificate called %s: 'mcomp cert list' shows them all", text_quote(who, quoted));
     if (renewed == 0)
-        advise(work, "Nothing ends within %d days.\n", RENEW_WITHIN_DAYS);
+        print_hint(context, "Nothing ends within %d days.\n", RENEW_WITHIN_DAYS);
     else
-        advise(work, "The keys stay. Copy the new certificates to where the old ones are; servers take them on SIGHUP (systemctl reload), clients by\n"
+        print_hint(context, "The keys stay. Copy the new certificates to where the old ones are; servers take them on SIGHUP (systemctl reload), clients by\n"
                      "themselves.\n");
     return MCOMP_OK;
 }
@@ -304,31 +305,31 @@ static enum mcomp_status run_renew(struct work *work, struct err *err)
 static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
     const struct cert_settings *settings = opaque;
-    struct work work = {.cli = cli, .settings = settings, .made = json_array()};
+    struct cert_context context = {.cli = cli, .settings = settings, .issued = json_array()};
     struct err err;
-    enum mcomp_status code = config_load(&work.config, cli->config_path, NULL, &err);
+    enum mcomp_status code = config_load(&context.config, cli->config_path, NULL, &err);
     if (code == MCOMP_OK)
-        code = cert_files_authority(&work.config, &work.authority, &err);
-    if (code == MCOMP_OK && settings->act != run_init) {
-        code = issuer_open(&work.issuer, work.authority.cert, work.authority.key, &err);
+        code = cert_files_authority(&context.config, &context.authority, &err);
+    if (code == MCOMP_OK && settings->action != run_init) {
+        code = issuer_open(&context.issuer, context.authority.cert, context.authority.key, &err);
         if (code == MCOMP_NOT_FOUND)
             err_append(&err, ". Run this where 'mcomp cert init' has made the authority, or run that first");
     }
     if (code == MCOMP_OK)
-        code = settings->act(&work, &err);
-    issuer_close(work.issuer);
-    config_free(&work.config);
+        code = settings->action(&context, &err);
+    issuer_close(context.issuer);
+    config_free(&context.config);
     if (code == MCOMP_OK && cli->json)
-        return cli_json_done(cli, output_json(work.made));
-    json_decref(work.made);
+        return cli_json_done(cli, output_json(context.issued));
+    json_decref(context.issued);
     return code == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
 }
 
-static const struct cert_settings init_defaults = {.act = run_init, .days = ISSUE_AUTHORITY_DAYS, .owner = NOBODY},
-                                  node_defaults = {.act = run_node, .days = ISSUE_DAYS, .owner = NOBODY},
-                                  user_defaults = {.act = run_person, .role = "user", .days = ISSUE_DAYS, .owner = NOBODY},
-                                  admin_defaults = {.act = run_person, .role = "admin", .days = ISSUE_DAYS, .owner = NOBODY},
-                                  renew_defaults = {.act = run_renew};
+static const struct cert_settings init_defaults = {.action = run_init, .days = ISSUE_AUTHORITY_DAYS, .owner = NO_OWNER},
+                                  node_defaults = {.action = run_node, .days = ISSUE_DAYS, .owner = NO_OWNER},
+                                  user_defaults = {.action = run_user, .role = "user", .days = ISSUE_DAYS, .owner = NO_OWNER},
+                                  admin_defaults = {.action = run_user, .role = "admin", .days = ISSUE_DAYS, .owner = NO_OWNER},
+                                  renew_defaults = {.action = run_renew};
 
 static const struct arg_spec init_options[] = {
     DAYS_OPTION("how long the authority is valid; default 3650"),
@@ -378,7 +379,7 @@ const struct command command_cert_node = {
     .run = run,
 };
 
-static const struct arg_spec person_options[] = {
+static const struct arg_spec user_options[] = {
     {.name = "mine", .kind = ARG_FLAG, .offset = offsetof(struct cert_settings, mine),
      .help = "put it where the programs of this user on this\nmachine find it: ~/.config/mcomp"},
     DAYS_OPTION("how long it is valid; default 365"),
@@ -386,7 +387,7 @@ static const struct arg_spec person_options[] = {
     REPLACE_OPTION,
 };
 
-static const struct arg_spec person_operands[] = {
+static const struct arg_spec user_operands[] = {
     {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct cert_settings, who), .help = "of the person or program"},
 };
 
@@ -398,8 +399,8 @@ const struct command command_cert_user = {
                    "name in the configuration says what it may do.",
     .examples = "  mcomp cert user ana\n"
                 "  mcomp cert user backup --days 90",
-    .options = ARG_TABLE(person_options),
-    .operands = ARG_TABLE(person_operands),
+    .options = ARG_TABLE(user_options),
+    .operands = ARG_TABLE(user_operands),
     .defaults = &user_defaults,
     .settings_bytes = sizeof user_defaults,
     .run = run,
@@ -411,8 +412,8 @@ const struct command command_cert_admin = {
     .summary = "make the certificate of an administrator",
     .description = "Make a key and a certificate for an administrator, who may do everything.",
     .examples = "  mcomp cert admin ana --mine",
-    .options = ARG_TABLE(person_options),
-    .operands = ARG_TABLE(person_operands),
+    .options = ARG_TABLE(user_options),
+    .operands = ARG_TABLE(user_operands),
     .defaults = &admin_defaults,
     .settings_bytes = sizeof admin_defaults,
     .run = run,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp cert list, show: who has a certificate, until when, and whether the grid takes it. */
+/** mcomp cert list and show: print each certificate's identity and expiry date, and whether the grid accepts it. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,7 +10,7 @@
 #include "cli/commands.h"
 #include "cli/output/output.h"
 
-#define NS_OF_S 1000000000u
+#define NS_PER_S 1000000000u
 #define DAY_S 86400
 #define SOON_DAYS 30
 
@@ -18,33 +18,33 @@ struct show_settings {
     const char *file;
 };
 
-static const char *who_of(const struct issue_facts *facts, char text[IDENTITY_TEXT_BYTES])
+static const char *format_subject(const struct issue_facts *info, char text[IDENTITY_TEXT_BYTES])
 {
-    if (facts->identity.role != IDENTITY_NONE)
-        return identity_text(&facts->identity, text);
-    snprintf(text, IDENTITY_TEXT_BYTES, "%s", facts->authority ? "authority" : "nobody");
+    if (info->identity.role != IDENTITY_NONE)
+        return identity_text(&info->identity, text);
+    snprintf(text, IDENTITY_TEXT_BYTES, "%s", info->authority ? "authority" : "nobody");
     return text;
 }
 
-static const char *time_of(int64_t seconds, char text[CLOCK_TEXT_BYTES])
+static const char *format_time(int64_t seconds, char text[CLOCK_TEXT_BYTES])
 {
-    return clock_format_utc(seconds > 0 ? (uint64_t)seconds * NS_OF_S : 0, text);
+    return clock_format_utc(seconds > 0 ? (uint64_t)seconds * NS_PER_S : 0, text);
 }
 
-static int64_t days_left(const struct issue_facts *facts)
+static int64_t days_left(const struct issue_facts *info)
 {
-    int64_t left = facts->identity.not_after_s - (int64_t)(clock_utc_ns() / NS_OF_S);
+    int64_t left = info->identity.not_after_s - (int64_t)(clock_utc_ns() / NS_PER_S);
     return left < 0 ? -1 : left / DAY_S;
 }
 
-static json_t *facts_json(const char *path, const struct issue_facts *facts)
+static json_t *certificate_json(const char *path, const struct issue_facts *info)
 {
     char who[IDENTITY_TEXT_BYTES];
-    return json_pack("{s:s, s:o, s:s, s:o, s:o, s:b, s:o, s:o, s:o, s:s}", "who", who_of(facts, who), "file", output_json_text(path), "serial",
-                     facts->identity.serial, "not_before", output_json_number((uint64_t)facts->not_before_s), "not_after",
-                     output_json_number((uint64_t)facts->identity.not_after_s), "sound",
-                     !facts->problem[0], "problem", output_json_text(facts->problem), "names", output_json_text(facts->names), "issuer",
-                     output_json_text(facts->issuer), "key", facts->key);
+    return json_pack("{s:s, s:o, s:s, s:o, s:o, s:b, s:o, s:o, s:o, s:s}", "who", format_subject(info, who), "file", output_json_text(path), "serial",
+                     info->identity.serial, "not_before", output_json_number((uint64_t)info->not_before_s), "not_after",
+                     output_json_number((uint64_t)info->identity.not_after_s), "sound",
+                     !info->problem[0], "problem", output_json_text(info->problem), "names", output_json_text(info->names), "issuer",
+                     output_json_text(info->issuer), "key", info->key);
 }
 
 /* ---- list ---- */
@@ -62,21 +62,21 @@ static bool fill_row(struct table *table, const struct cert_found *found)
     struct table_cell *row = table_row(table);
     if (!row)
         return false;
-    int64_t left = days_left(&found->facts);
-    snprintf(row[COLUMN_WHO].text, TABLE_CELL_BYTES, "%s", who_of(&found->facts, text));
-    snprintf(row[COLUMN_UNTIL].text, TABLE_CELL_BYTES, "%.10s", time_of(found->facts.identity.not_after_s, text));
+    int64_t left = days_left(&found->info);
+    snprintf(row[COLUMN_WHO].text, TABLE_CELL_BYTES, "%s", format_subject(&found->info, text));
+    snprintf(row[COLUMN_UNTIL].text, TABLE_CELL_BYTES, "%.10s", format_time(found->info.identity.not_after_s, text));
     if (left < 0)
         snprintf(row[COLUMN_DAYS].text, TABLE_CELL_BYTES, "ended");
     else
         snprintf(row[COLUMN_DAYS].text, TABLE_CELL_BYTES, "%" PRId64, left);
     row[COLUMN_DAYS].colour = left < 0 ? COLOUR_RED : left < SOON_DAYS ? COLOUR_YELLOW : NULL;
-    snprintf(row[COLUMN_SERIAL].text, TABLE_CELL_BYTES, "%s", found->facts.identity.serial);
+    snprintf(row[COLUMN_SERIAL].text, TABLE_CELL_BYTES, "%s", found->info.identity.serial);
     snprintf(row[COLUMN_FILE].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1, found->path);
-    row[COLUMN_FILE].colour = found->facts.problem[0] ? COLOUR_RED : NULL;
+    row[COLUMN_FILE].colour = found->info.problem[0] ? COLOUR_RED : NULL;
     return true;
 }
 
-/** The table, and below it what is wrong with certificates, in full. */
+/** Prints the table, followed by the full text of any problems. */
 static enum cli_exit print_table(const struct cli *cli, const struct cert_found *found, size_t count)
 {
     struct table table = {.columns = columns, .column_count = COLUMNS};
@@ -86,13 +86,13 @@ static enum cli_exit print_table(const struct cli *cli, const struct cert_found 
     if (!cli_print_table(cli, &table, filled))
         return CLI_FAILED;
     for (size_t i = 0; i < count; i++) {
-        if (found[i].facts.problem[0])
-            printf("%s: %s\n", OUTPUT_ESCAPED(found[i].path), OUTPUT_ESCAPED(found[i].facts.problem));
+        if (found[i].info.problem[0])
+            printf("%s: %s\n", OUTPUT_ESCAPED(found[i].path), OUTPUT_ESCAPED(found[i].info.problem));
     }
     return CLI_DONE;
 }
 
-static enum cli_exit list(const struct cli *cli, const void *unused UNUSED)
+static enum cli_exit run_list(const struct cli *cli, const void *unused UNUSED)
 {
     struct config config;
     struct cert_found *found = NULL;
@@ -106,7 +106,7 @@ static enum cli_exit list(const struct cli *cli, const void *unused UNUSED)
     } else if (cli->json) {
         json_t *array = json_array();
         for (size_t i = 0; i < count; i++)
-            json_array_append_new(array, facts_json(found[i].path, &found[i].facts));
+            json_array_append_new(array, certificate_json(found[i].path, &found[i].info));
         exit = cli_json_done(cli, output_json(array));
     } else if (count == 0) {
         printf("There is no certificate beside %s: 'mcomp cert init' makes the first.\n", config.security.ca);
@@ -126,41 +126,41 @@ const struct command command_cert_list = {
                    "as far as they are on this machine.",
     .examples = "  mcomp cert list\n"
                 "  mcomp cert list --json | jq -r '.[] | select(.sound | not) | .problem'",
-    .run = list,
+    .run = run_list,
 };
 
 /* ---- show ---- */
 
-static void print_facts(const char *path, const struct issue_facts *facts)
+static void print_certificate(const char *path, const struct issue_facts *info)
 {
     char who[IDENTITY_TEXT_BYTES], from[CLOCK_TEXT_BYTES], to[CLOCK_TEXT_BYTES];
     printf("file     %s\n", path);
-    printf("who      %s%s%s\n", who_of(facts, who), facts->identity.grid[0] ? " of grid " : "", facts->identity.grid);
-    printf("valid    %s to %s\n", time_of(facts->not_before_s, from), time_of(facts->identity.not_after_s, to));
-    printf("serial   %s\n", facts->identity.serial);
-    printf("key      %s\n", facts->key);
-    printf("issuer   %s\n", facts->issuer);
-    if (facts->names[0])
-        printf("names    %s\n", facts->names);
-    printf("the grid %s%s\n", facts->problem[0] ? "refuses it: " : "takes it", facts->problem);
+    printf("who      %s%s%s\n", format_subject(info, who), info->identity.grid[0] ? " of grid " : "", info->identity.grid);
+    printf("valid    %s to %s\n", format_time(info->not_before_s, from), format_time(info->identity.not_after_s, to));
+    printf("serial   %s\n", info->identity.serial);
+    printf("key      %s\n", info->key);
+    printf("issuer   %s\n", info->issuer);
+    if (info->names[0])
+        printf("names    %s\n", info->names);
+    printf("the grid %s%s\n", info->problem[0] ? "refuses it: " : "takes it", info->problem);
 }
 
-static enum cli_exit show(const struct cli *cli, const void *opaque)
+static enum cli_exit run_show(const struct cli *cli, const void *opaque)
 {
     const struct show_settings *settings = opaque;
     struct config config;
-    struct issue_facts facts;
+    struct issue_facts info;
     struct err err;
     if (config_load_client(&config, cli->config_path, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    enum mcomp_status code = issue_look(settings->file, config.security.ca, config.grid, &facts, &err);
+    enum mcomp_status code = issue_look(settings->file, config.security.ca, config.grid, &info, &err);
     config_free(&config);
     if (code != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    enum cli_exit exit = facts.problem[0] ? CLI_FAILED : CLI_DONE;
+    enum cli_exit exit = info.problem[0] ? CLI_FAILED : CLI_DONE;
     if (cli->json)
-        return cli_json_done(cli, output_json(facts_json(settings->file, &facts))) == CLI_DONE ? exit : CLI_FAILED;
-    print_facts(settings->file, &facts);
+        return cli_json_done(cli, output_json(certificate_json(settings->file, &info))) == CLI_DONE ? exit : CLI_FAILED;
+    print_certificate(settings->file, &info);
     return exit;
 }
 
@@ -178,5 +178,5 @@ const struct command command_cert_show = {
                 "  mcomp cert show ~/.config/mcomp/demo.crt",
     .operands = ARG_TABLE(show_operands),
     .settings_bytes = sizeof(struct show_settings),
-    .run = show,
+    .run = run_show,
 };

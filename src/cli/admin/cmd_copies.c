@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp copies: what each of a node's two server processes is, and back to one copy of each byte. docs/copies.md */
+/** mcomp copies: shows the roles of each node's two server processes, or turns replication off. See docs/copies.md. */
 #include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
@@ -17,11 +17,11 @@
 #define STEP_TIMEOUT_MS 2000u
 #define STEP_PAUSE_MS 100
 #define WAITS_BYTES 256u
-#define LOOK_PAUSE_MS 500
+#define POLL_INTERVAL_MS 500
 
 struct copies_settings {
-    const char *number; /* NULL: only look */
-    uint64_t wait_ns;   /* 0: not given */
+    const char *number; /* NULL to only show the state. */
+    uint64_t wait_ns;   /* 0 if not given. */
 };
 
 static const struct arg_spec options[] = {
@@ -34,11 +34,11 @@ static const struct arg_spec operands[] = {
      .help = "turn the second copies off; default: only show them"},
 };
 
-/* ---- looking ---- */
+/* ---- showing the state ---- */
 
-/** One process. */
+/** Replication state of one server process. */
 struct process {
-    struct mcomp *grid; /* borrowed: of home processes, or second ones */
+    struct mcomp *grid; /* Borrowed handle for either the home or the second processes. */
     uint32_t node;
     uint32_t timeout_ms;
     enum mcomp_status status;
@@ -46,28 +46,29 @@ struct process {
     struct mcomp_error error;
 };
 
-static void *ask(void *arg)
+static void *query_process(void *arg)
 {
     struct process *process = arg;
     process->status = mcomp_node_copy(process->grid, process->node, &process->state, process->timeout_ms, &process->error);
     return NULL;
 }
 
-static const char *role_of(const struct process *process)
+static const char *role_name(const struct process *process)
 {
     return process->status != MCOMP_OK ? "unreachable" : copies_role(process->state.role);
 }
 
-/** Bytes that a process has, which is being filled; 0: it is not, or nobody knows. Only its primary does. Processes stand in pairs: home, second. */
-static uint64_t filled_of(const struct process *processes, uint32_t i)
+/** Returns the bytes that process `i` has received while resyncing, as reported by its primary, or 0 if unknown or not resyncing.
+ *  `processes` holds (home, second) pairs. */
+static uint64_t resynced_bytes(const struct process *processes, uint32_t i)
 {
     const struct process *process = &processes[i], *partner = &processes[i ^ 1u];
     bool filling = process->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_FILLING;
     return filling && partner->status == MCOMP_OK ? partner->state.filled : 0;
 }
 
-/** Why it is not as it should be; empty: it is. */
-static const char *reason_of(const struct process *process)
+/** Returns a description of the process's problem, or "" if it is healthy. */
+static const char *problem_text(const struct process *process)
 {
     return process->status != MCOMP_OK ? process->error.text : process->state.text;
 }
@@ -75,22 +76,22 @@ static const char *reason_of(const struct process *process)
 enum { COLUMN_NODE, COLUMN_PROCESS, COLUMN_ROLE, COLUMN_ADDRESS, COLUMNS };
 static const struct table_column columns[COLUMNS] = {{.title = "NODE", .right = true}, {.title = "PROCESS"}, {.title = "ROLE"}, {.title = "ADDRESS"}};
 
-static bool fill(struct table *table, const struct process *processes, uint32_t count)
+static bool fill_table(struct table *table, const struct process *processes, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         const struct process *process = &processes[i];
         struct table_cell *row = table_row(table);
         if (!row)
             return false;
-        bool well = process->status == MCOMP_OK && (process->state.role == MCOMP_COPY_ROLE_PRIMARY || process->state.role == MCOMP_COPY_ROLE_BACKUP);
+        bool healthy = process->status == MCOMP_OK && (process->state.role == MCOMP_COPY_ROLE_PRIMARY || process->state.role == MCOMP_COPY_ROLE_BACKUP);
         snprintf(row[COLUMN_NODE].text, TABLE_CELL_BYTES, "%" PRIu32, process->node);
         snprintf(row[COLUMN_PROCESS].text, TABLE_CELL_BYTES, "%s", i % 2 ? "second" : "home");
-        if (filled_of(processes, i) > 0)
-            snprintf(row[COLUMN_ROLE].text, TABLE_CELL_BYTES, "%s, %" PRIu32 "%%", role_of(process),
+        if (resynced_bytes(processes, i) > 0)
+            snprintf(row[COLUMN_ROLE].text, TABLE_CELL_BYTES, "%s, %" PRIu32 "%%", role_name(process),
                      copies_percent(&processes[i ^ 1u].state, mcomp_segment_size(process->grid)));
         else
-            snprintf(row[COLUMN_ROLE].text, TABLE_CELL_BYTES, "%s", role_of(process));
-        row[COLUMN_ROLE].colour = well ? COLOUR_GREEN : process->status == MCOMP_OK ? COLOUR_YELLOW : COLOUR_RED;
+            snprintf(row[COLUMN_ROLE].text, TABLE_CELL_BYTES, "%s", role_name(process));
+        row[COLUMN_ROLE].colour = healthy ? COLOUR_GREEN : process->status == MCOMP_OK ? COLOUR_YELLOW : COLOUR_RED;
         snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "%s", mcomp_node_address(process->grid, process->node));
     }
     return true;
@@ -101,10 +102,10 @@ static json_t *processes_json(const struct process *processes, uint32_t count)
     json_t *array = json_array();
     for (uint32_t i = 0; i < count; i++) {
         const struct process *process = &processes[i];
-        json_t *object = json_pack("{s:i, s:s, s:s, s:s}", "node", (int)process->node, "process", i % 2 ? "second" : "home", "role", role_of(process),
+        json_t *object = json_pack("{s:i, s:s, s:s, s:s}", "node", (int)process->node, "process", i % 2 ? "second" : "home", "role", role_name(process),
                                    "address", mcomp_node_address(process->grid, process->node));
-        if (filled_of(processes, i) > 0)
-            json_object_set_new(object, "filled", output_json_number(filled_of(processes, i)));
+        if (resynced_bytes(processes, i) > 0)
+            json_object_set_new(object, "filled", output_json_number(resynced_bytes(processes, i)));
         if (process->status == MCOMP_OK)
             json_object_set_new(object, "text", output_json_text(process->state.text));
         else
@@ -114,29 +115,29 @@ static json_t *processes_json(const struct process *processes, uint32_t count)
     return array;
 }
 
-static enum cli_exit show(const struct cli *cli, struct process *processes, uint32_t count)
+static enum cli_exit print_processes(const struct cli *cli, struct process *processes, uint32_t count)
 {
     enum cli_exit code = CLI_DONE;
     if (cli->json) {
         code = cli_json_done(cli, output_json(processes_json(processes, count)));
     } else {
         struct table table = {.columns = columns, .column_count = COLUMNS};
-        if (!cli_print_table(cli, &table, fill(&table, processes, count)))
+        if (!cli_print_table(cli, &table, fill_table(&table, processes, count)))
             return CLI_FAILED;
         fflush(stdout);
     }
     for (uint32_t i = 0; i < count; i++) {
         bool backup = processes[i].status == MCOMP_OK && processes[i].state.role == MCOMP_COPY_ROLE_BACKUP;
-        if (!backup && reason_of(&processes[i])[0])
-            cli_message(cli, "node %" PRIu32 ", %s process: %s", processes[i].node, i % 2 ? "second" : "home", reason_of(&processes[i]));
+        if (!backup && problem_text(&processes[i])[0])
+            cli_message(cli, "node %" PRIu32 ", %s process: %s", processes[i].node, i % 2 ? "second" : "home", problem_text(&processes[i]));
         if (processes[i].status != MCOMP_OK && code == CLI_DONE)
             code = CLI_UNREACHABLE;
     }
     return code;
 }
 
-/** Whether one process of each node serves it, and the other one has every byte. */
-static bool are_whole(const struct process *processes, uint32_t count)
+/** Returns true if every node has a primary and an in-sync backup. */
+static bool all_in_sync(const struct process *processes, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i += 2) {
         const struct process *home = &processes[i], *second = &processes[i + 1];
@@ -149,22 +150,22 @@ static bool are_whole(const struct process *processes, uint32_t count)
     return true;
 }
 
-static enum cli_exit ask_and_show(const struct cli *cli, struct process *processes, uint32_t count, uint64_t wait_ns)
+static enum cli_exit poll_and_show(const struct cli *cli, struct process *processes, uint32_t count, uint64_t wait_ns)
 {
-    uint64_t begun_ns = clock_mono_ns();
-    run_parallel(ask, processes, sizeof *processes, count);
-    while (!are_whole(processes, count) && clock_mono_ns() - begun_ns < wait_ns) {
-        (void)poll(NULL, 0, LOOK_PAUSE_MS);
-        run_parallel(ask, processes, sizeof *processes, count);
+    uint64_t start_ns = clock_mono_ns();
+    run_parallel(query_process, processes, sizeof *processes, count);
+    while (!all_in_sync(processes, count) && clock_mono_ns() - start_ns < wait_ns) {
+        (void)poll(NULL, 0, POLL_INTERVAL_MS);
+        run_parallel(query_process, processes, sizeof *processes, count);
     }
-    enum cli_exit code = show(cli, processes, count);
-    if (wait_ns == 0 || are_whole(processes, count))
+    enum cli_exit code = print_processes(cli, processes, count);
+    if (wait_ns == 0 || all_in_sync(processes, count))
         return code;
     return cli_quit(cli, CLI_FAILED, "some nodes still do not have two copies");
 }
 
-/** An answer, too. */
-static enum cli_exit show_none(const struct cli *cli)
+/** Reports that the grid is not replicated, which is not an error. */
+static enum cli_exit show_unreplicated(const struct cli *cli)
 {
     if (cli->json)
         return cli_json_done(cli, output_json(json_array()));
@@ -172,16 +173,16 @@ static enum cli_exit show_none(const struct cli *cli)
     return CLI_DONE;
 }
 
-static enum cli_exit look(const struct cli *cli, uint64_t wait_ns)
+static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
 {
-    const struct mcomp_options usual = {0};
+    const struct mcomp_options default_options = {0};
     struct mcomp *grid[2] = {NULL, NULL};
     struct mcomp_error error;
     enum cli_exit code = CLI_DONE;
-    for (int second = 1; second >= 0 && code == CLI_DONE; second--) { /* whether there are second ones is what matters */
-        enum mcomp_status status = mcomp_open_processes(&grid[second], cli->config_path, second, &usual, &error);
+    for (int second = 1; second >= 0 && code == CLI_DONE; second--) { /* Open the second processes first, since they may not exist. */
+        enum mcomp_status status = mcomp_open_processes(&grid[second], cli->config_path, second, &default_options, &error);
         if (status == MCOMP_NOT_FOUND && second)
-            return show_none(cli);
+            return show_unreplicated(cli);
         if (status != MCOMP_OK)
             code = cli_fail(cli, &error, false);
     }
@@ -192,81 +193,81 @@ static enum cli_exit look(const struct cli *cli, uint64_t wait_ns)
     for (uint32_t i = 0; i < count && processes; i++)
         processes[i] = (struct process){.grid = grid[i % 2], .node = i / 2, .timeout_ms = cli_timeout_ms(cli)};
     if (code == CLI_DONE)
-        code = ask_and_show(cli, processes, count, wait_ns);
+        code = poll_and_show(cli, processes, count, wait_ns);
     free(processes);
     mcomp_close(grid[0]);
     mcomp_close(grid[1]);
     return code;
 }
 
-/* ---- switching off ---- */
+/* ---- turning replication off ---- */
 
-struct ending {
+struct teardown {
     int done;
-    bool hopeless;                /* it will not get better by itself */
-    enum mcomp_status status;     /* of the last step */
-    char waits[WAITS_BYTES], told[WAITS_BYTES];
+    bool fatal;                /* The error is permanent, so do not retry. */
+    enum mcomp_status status;     /* Status of the last request. */
+    char waits[WAITS_BYTES], last_printed[WAITS_BYTES];
     struct mcomp_error error;
 };
 
-static bool is_hopeless(enum mcomp_status status)
+static bool is_fatal(enum mcomp_status status)
 {
     return status == MCOMP_FAILED_PRECONDITION || status == MCOMP_UNIMPLEMENTED || status == MCOMP_PERMISSION_DENIED || status == MCOMP_UNAUTHENTICATED;
 }
 
-/** One more step at each node. Returns how many are not through. */
-static uint32_t step(const struct cli *cli, struct mcomp *grid, struct ending *endings, uint32_t count)
+/** Sends one EndCopies request to each unfinished node. Returns the number of nodes still in progress. */
+static uint32_t advance_teardown(const struct cli *cli, struct mcomp *grid, struct teardown *teardowns, uint32_t count)
 {
     uint32_t left = 0;
     for (uint32_t i = 0; i < count; i++) {
-        struct ending *ending = &endings[i];
-        if (ending->done || ending->hopeless)
+        struct teardown *teardown = &teardowns[i];
+        if (teardown->done || teardown->fatal)
             continue;
-        ending->status = mcomp_node_end_copies(grid, i, &ending->done, ending->waits, STEP_TIMEOUT_MS, &ending->error);
-        ending->hopeless = is_hopeless(ending->status);
-        const char *now = ending->status == MCOMP_OK ? ending->waits : ending->error.text;
-        if (ending->status == MCOMP_OK && ending->done && !cli->json)
+        teardown->status = mcomp_node_end_copies(grid, i, &teardown->done, teardown->waits, STEP_TIMEOUT_MS, &teardown->error);
+        teardown->fatal = is_fatal(teardown->status);
+        const char *now = teardown->status == MCOMP_OK ? teardown->waits : teardown->error.text;
+        if (teardown->status == MCOMP_OK && teardown->done && !cli->json)
             printf("node %" PRIu32 " has one copy, at %s\n", i, mcomp_node_address(grid, i));
-        else if (cli->err_terminal && !ending->hopeless && strncmp(ending->told, now, WAITS_BYTES - 1) != 0)
+        else if (cli->err_terminal && !teardown->fatal && strncmp(teardown->last_printed, now, WAITS_BYTES - 1) != 0)
             fprintf(stderr, "node %" PRIu32 ": %s\n", i, now);
-        snprintf(ending->told, WAITS_BYTES, "%s", now);
-        left += !ending->done && !ending->hopeless;
+        snprintf(teardown->last_printed, WAITS_BYTES, "%s", now);
+        left += !teardown->done && !teardown->fatal;
     }
     fflush(stdout);
     return left;
 }
 
-static json_t *endings_json(const struct ending *endings, uint32_t count)
+static json_t *teardowns_json(const struct teardown *teardowns, uint32_t count)
 {
     json_t *array = json_array();
     for (uint32_t i = 0; i < count; i++) {
-        json_t *object = json_pack("{s:i, s:b}", "node", (int)i, "done", endings[i].done);
-        if (endings[i].status != MCOMP_OK)
-            json_object_set_new(object, "error", cli_error_json(&endings[i].error));
-        else if (!endings[i].done)
-            json_object_set_new(object, "waits", output_json_text(endings[i].waits));
+        json_t *object = json_pack("{s:i, s:b}", "node", (int)i, "done", teardowns[i].done);
+        if (teardowns[i].status != MCOMP_OK)
+            json_object_set_new(object, "error", cli_error_json(&teardowns[i].error));
+        else if (!teardowns[i].done)
+            json_object_set_new(object, "waits", output_json_text(teardowns[i].waits));
         json_array_append_new(array, object);
     }
     return array;
 }
 
-static enum cli_exit conclude(const struct cli *cli, const struct ending *endings, uint32_t count)
+static enum cli_exit report_teardown(const struct cli *cli, const struct teardown *teardowns, uint32_t count)
 {
     enum cli_exit code = CLI_DONE;
     for (uint32_t i = 0; i < count; i++) {
-        const struct ending *ending = &endings[i];
-        if (ending->done)
+        const struct teardown *teardown = &teardowns[i];
+        if (teardown->done)
             continue;
         code = CLI_FAILED;
-        if (ending->status == MCOMP_UNIMPLEMENTED)
+        if (teardown->status == MCOMP_UNIMPLEMENTED)
             cli_message(cli, "node %" PRIu32 ": its server is of an earlier release, which does not know this command: start it with this one", i);
-        else if (ending->status == MCOMP_OK)
-            cli_message(cli, "node %" PRIu32 " still has two processes: %s", i, ending->waits);
+        else if (teardown->status == MCOMP_OK)
+            cli_message(cli, "node %" PRIu32 " still has two processes: %s", i, teardown->waits);
         else
-            cli_message(cli, "%s", ending->error.text);
+            cli_message(cli, "%s", teardown->error.text);
     }
     if (cli->json)
-        return cli_json_done(cli, output_json(endings_json(endings, count))) == CLI_DONE ? code : CLI_FAILED;
+        return cli_json_done(cli, output_json(teardowns_json(teardowns, count))) == CLI_DONE ? code : CLI_FAILED;
     if (code != CLI_DONE)
         return cli_quit(cli, code, "some nodes still have two copies. No data is lost: remove the cause, then run 'mcomp copies 1' again");
     printf("\nNow stop the second processes, set copies = 1 in mcomp.cfg on all machines, and restart the home processes one by one.\n"
@@ -274,18 +275,18 @@ static enum cli_exit conclude(const struct cli *cli, const struct ending *ending
     return CLI_DONE;
 }
 
-static enum cli_exit switch_off(const struct cli *cli)
+static enum cli_exit disable_replication(const struct cli *cli)
 {
     struct mcomp *grid;
     if (cli_open(cli, 0, &grid) != MCOMP_OK)
         return CLI_FAILED;
     uint32_t count = mcomp_nodes(grid), timeout_ms = cli_other_timeout_ms(cli, END_TIMEOUT_MS);
-    struct ending *endings = calloc(count, sizeof *endings);
+    struct teardown *teardowns = calloc(count, sizeof *teardowns);
     uint64_t end_ns = timeout_ms ? clock_mono_ns() + UINT64_C(1000000) * timeout_ms : UINT64_MAX;
-    while (endings && step(cli, grid, endings, count) > 0 && clock_mono_ns() < end_ns)
+    while (teardowns && advance_teardown(cli, grid, teardowns, count) > 0 && clock_mono_ns() < end_ns)
         (void)poll(NULL, 0, STEP_PAUSE_MS);
-    enum cli_exit code = endings ? conclude(cli, endings, count) : cli_quit(cli, CLI_FAILED, "out of memory");
-    free(endings);
+    enum cli_exit code = teardowns ? report_teardown(cli, teardowns, count) : cli_quit(cli, CLI_FAILED, "out of memory");
+    free(teardowns);
     mcomp_close(grid);
     return code;
 }
@@ -296,11 +297,11 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
     const struct copies_settings *settings = opaque;
     if (!settings->number)
-        return look(cli, settings->wait_ns);
+        return show_copies(cli, settings->wait_ns);
     if (settings->wait_ns)
         return cli_quit(cli, CLI_USAGE, "--wait: leave out %s, which changes the number of copies", settings->number);
     if (strcmp(settings->number, "1") == 0)
-        return switch_off(cli);
+        return disable_replication(cli);
     if (strcmp(settings->number, "2") == 0)
         return cli_quit(cli, CLI_USAGE, "second copies are turned on in mcomp.cfg: set copies = 2, give each node a second_address, and restart the servers");
     return cli_quit(cli, CLI_USAGE, "a node has one or two copies: 'mcomp copies 1' turns the second copies off; copies = 2 in mcomp.cfg turns them on");

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp recover: what to do when some nodes have lost their memory and others have not. The nodes do the work; this explains, asks and waits. */
+/** mcomp recover: recovers a grid in which only some nodes lost their memory. The nodes do the work. This command explains the options,
+ *  prompts for a choice, and waits. */
 #include <inttypes.h>
 #include <poll.h>
 #include <stdarg.h>
@@ -15,11 +16,11 @@
 #include "mcomp_look.h"
 #include "mcomp_recover.h"
 
-#define LOOK_AGAIN_MS 200
+#define POLL_INTERVAL_MS 200
 #define LIST_BYTES 96u
 
 struct recover_settings {
-    const char *choice; /* NULL: ask */
+    const char *choice; /* NULL to prompt. */
     bool yes;
 };
 
@@ -33,106 +34,108 @@ static const struct arg_spec operands[] = {
      .help = "journal, rewind, snapshot or empty; default: explain\nthem all"},
 };
 
-/** By enum mcomp_recover_choice; NULL: not for people. */
+/** Indexed by enum mcomp_recover_choice. NULL for choices that users cannot select. */
 static const char *const choice_names[] = {
     [MCOMP_RECOVER_REWIND] = "rewind", [MCOMP_RECOVER_SNAPSHOT] = "snapshot", [MCOMP_RECOVER_EMPTY] = "empty", [MCOMP_RECOVER_JOURNAL] = "journal"};
 #define CHOICES (sizeof choice_names / sizeof choice_names[0])
 
-enum standing { STANDING_SERVES, STANDING_LOST, STANDING_SILENT };
+enum node_health { NODE_SERVING, NODE_LOST, NODE_UNREACHABLE };
 
-struct looked {
-    enum standing standing;
-    bool tells_snapshots;           /* false: its server is of the first release, which knows nothing of this; it may have some */
-    struct mcomp_recovery recovery; /* unless SILENT */
-    struct mcomp_error error;       /* SILENT */
+struct node_report {
+    enum node_health health;
+    bool reports_snapshots;           /* False for a release 0.1 server, which may have snapshots but cannot report them. */
+    struct mcomp_recovery recovery; /* Valid unless the node is unreachable. */
+    struct mcomp_error error;       /* Valid if the node is unreachable. */
 };
 
-struct scene {
+struct grid_state {
     const struct cli *cli;
-    struct mcomp *grid;    /* borrowed */
-    struct looked *nodes;  /* owned */
-    uint32_t count, serving, lost, silent;
-    uint32_t journals;     /* lost nodes that can come back from theirs */
-    uint32_t holder;       /* of the newest snapshot; count: there is none */
-    uint64_t changed_pages; /* of nodes that serve, since that snapshot */
-    bool changed_less;      /* or fewer: not all were counted */
+    struct mcomp *grid;    /* Borrowed. */
+    struct node_report *nodes;  /* Owned. */
+    uint32_t count, serving, lost, unreachable;
+    uint32_t journals;     /* Lost nodes that can recover from their journal. */
+    uint32_t holder;       /* Node with the newest snapshot, or `count` if there is none. */
+    uint64_t changed_pages; /* Pages changed on serving nodes since that snapshot. */
+    bool is_upper_bound;      /* `changed_pages` is only an upper bound. */
 };
 
-/* ---- looking ---- */
+/* ---- querying the nodes ---- */
 
-static bool is_served(const struct mcomp_recovery *recovery)
+static bool is_serving(const struct mcomp_recovery *recovery)
 {
     return recovery->restore_state == MCOMP_RESTORE_STATE_NONE || recovery->restore_state == MCOMP_RESTORE_STATE_BEGUN;
 }
 
-/** Of a server of the first release only the state is known. */
-static bool look_at(struct scene *scene, uint32_t index, uint32_t timeout_ms)
+/** Queries a node's recovery state. A release 0.1 server reports only its restore state. Returns false if the node does not respond. */
+static bool query_node(struct grid_state *state, uint32_t index, uint32_t timeout_ms)
 {
-    struct looked *node = &scene->nodes[index];
-    struct mcomp_node_status said;
-    enum mcomp_status status = mcomp_node_recovery(scene->grid, index, 1, &node->recovery, timeout_ms, &node->error);
-    node->tells_snapshots = status != MCOMP_UNIMPLEMENTED;
-    if (!node->tells_snapshots) {
-        status = mcomp_node_status(scene->grid, index, &said, timeout_ms, &node->error);
-        node->recovery = (struct mcomp_recovery){.restore_state = status == MCOMP_OK ? said.restore_state : MCOMP_RESTORE_STATE_NONE};
+    struct node_report *node = &state->nodes[index];
+    struct mcomp_node_status node_status;
+    enum mcomp_status status = mcomp_node_recovery(state->grid, index, 1, &node->recovery, timeout_ms, &node->error);
+    node->reports_snapshots = status != MCOMP_UNIMPLEMENTED;
+    if (!node->reports_snapshots) {
+        status = mcomp_node_status(state->grid, index, &node_status, timeout_ms, &node->error);
+        node->recovery = (struct mcomp_recovery){.restore_state = status == MCOMP_OK ? node_status.restore_state : MCOMP_RESTORE_STATE_NONE};
     }
     return status == MCOMP_OK;
 }
 
-static void look(struct scene *scene)
+static void query_nodes(struct grid_state *state)
 {
-    uint32_t timeout_ms = cli_timeout_ms(scene->cli);
-    scene->serving = scene->lost = scene->silent = scene->journals = 0;
-    scene->holder = scene->count;
-    for (uint32_t i = 0; i < scene->count; i++) {
-        struct looked *node = &scene->nodes[i];
-        bool answers = look_at(scene, i, timeout_ms);
-        node->standing = !answers ? STANDING_SILENT : is_served(&node->recovery) ? STANDING_SERVES : STANDING_LOST;
-        scene->serving += node->standing == STANDING_SERVES;
-        scene->lost += node->standing == STANDING_LOST;
-        scene->silent += node->standing == STANDING_SILENT;
-        scene->journals += node->standing == STANDING_LOST && node->recovery.has_journal;
-        if (answers && node->recovery.saved_round &&
-            (scene->holder == scene->count || node->recovery.saved_round > scene->nodes[scene->holder].recovery.saved_round))
-            scene->holder = i;
+    uint32_t timeout_ms = cli_timeout_ms(state->cli);
+    state->serving = state->lost = state->unreachable = state->journals = 0;
+    state->holder = state->count;
+    for (uint32_t i = 0; i < state->count; i++) {
+        struct node_report *node = &state->nodes[i];
+        bool responded = query_node(state, i, timeout_ms);
+        node->health = !responded ? NODE_UNREACHABLE : is_serving(&node->recovery) ? NODE_SERVING : NODE_LOST;
+        state->serving += node->health == NODE_SERVING;
+        state->lost += node->health == NODE_LOST;
+        state->unreachable += node->health == NODE_UNREACHABLE;
+        state->journals += node->health == NODE_LOST && node->recovery.has_journal;
+        if (responded && node->recovery.saved_round &&
+            (state->holder == state->count || node->recovery.saved_round > state->nodes[state->holder].recovery.saved_round))
+            state->holder = i;
     }
 }
 
-/** Whether the node has data of a newer snapshot than this, which may be damaged or gone by now. It counts only what was written since it was restored. */
-static bool is_from_newer(const struct scene *scene, uint32_t node, uint32_t round)
+/** Returns true if the node was restored from a snapshot newer than `round`, which may since have been damaged or deleted. Such a node
+ *  counts only the pages written since that restore. */
+static bool has_newer_restore(const struct grid_state *state, uint32_t node, uint32_t round)
 {
-    struct mcomp_node_status said;
+    struct mcomp_node_status node_status;
     struct mcomp_error ignored;
-    return mcomp_node_status(scene->grid, node, &said, cli_timeout_ms(scene->cli), &ignored) == MCOMP_OK && said.restore_file && said.restore_round > round;
+    return mcomp_node_status(state->grid, node, &node_status, cli_timeout_ms(state->cli), &ignored) == MCOMP_OK &&
+           node_status.restore_file && node_status.restore_round > round;
 }
 
-/** What nodes that serve would lose by going back. */
-static void count_changes(struct scene *scene)
+/** Counts the pages that serving nodes would lose in a rewind. */
+static void count_changes(struct grid_state *state)
 {
-    uint64_t k = mcomp_segment_size(scene->grid);
-    uint32_t round = scene->holder < scene->count ? scene->nodes[scene->holder].recovery.saved_round : 0;
+    uint64_t k = mcomp_segment_size(state->grid);
+    uint32_t round = state->holder < state->count ? state->nodes[state->holder].recovery.saved_round : 0;
     struct mcomp_error ignored;
-    for (uint32_t i = 0; scene->holder < scene->count && i < scene->count; i++) {
+    for (uint32_t i = 0; state->holder < state->count && i < state->count; i++) {
         struct mcomp_map_cell cell = {0};
-        if (scene->nodes[i].standing != STANDING_SERVES)
+        if (state->nodes[i].health != NODE_SERVING)
             continue;
-        if (is_from_newer(scene, i, round)) {
-            scene->changed_pages += k / MCOMP_PAGE_BYTES;
-            scene->changed_less = true;
-        } else if (mcomp_map(scene->grid, i * k, k, k, round, &cell, NULL, cli_timeout_ms(scene->cli), &ignored) == MCOMP_OK) {
-            scene->changed_pages += cell.pages_changed;
+        if (has_newer_restore(state, i, round)) {
+            state->changed_pages += k / MCOMP_PAGE_BYTES;
+            state->is_upper_bound = true;
+        } else if (mcomp_map(state->grid, i * k, k, k, round, &cell, NULL, cli_timeout_ms(state->cli), &ignored) == MCOMP_OK) {
+            state->changed_pages += cell.pages_changed;
         }
     }
 }
 
 /* ---- explaining ---- */
 
-/** "node 1" or "nodes 0, 2". */
-static const char *list_nodes(const struct scene *scene, enum standing standing, char text[LIST_BYTES])
+/** Formats the nodes in the given state as "node 1" or "nodes 0, 2". Returns `text`. */
+static const char *format_nodes(const struct grid_state *state, enum node_health health, char text[LIST_BYTES])
 {
     size_t used = 0, listed = 0;
-    for (uint32_t i = 0; i < scene->count && used < LIST_BYTES - 16; i++)
-        if (scene->nodes[i].standing == standing)
+    for (uint32_t i = 0; i < state->count && used < LIST_BYTES - 16; i++)
+        if (state->nodes[i].health == health)
             used += (size_t)snprintf(text + used, LIST_BYTES - used, "%s%" PRIu32, listed++ ? ", " : "node ", i);
     if (listed > 1) {
         memmove(text + 5, text + 4, strlen(text + 4) + 1);
@@ -147,82 +150,82 @@ static uint64_t age_ns(uint64_t then_ns)
     return now_ns > then_ns ? now_ns - then_ns : 0;
 }
 
-static void explain_state(const struct scene *scene)
+static void explain_state(const struct grid_state *state)
 {
     char when[CLOCK_TEXT_BYTES], age[UNITS_TEXT_BYTES], list[LIST_BYTES];
-    for (uint32_t i = 0; i < scene->count; i++) {
-        const struct looked *node = &scene->nodes[i];
-        if (node->standing == STANDING_SILENT)
+    for (uint32_t i = 0; i < state->count; i++) {
+        const struct node_report *node = &state->nodes[i];
+        if (node->health == NODE_UNREACHABLE)
             printf("node %" PRIu32 " does not answer: %s\n", i, node->error.text);
-        else if (node->standing == STANDING_LOST && node->recovery.lost_ns)
+        else if (node->health == NODE_LOST && node->recovery.lost_ns)
             printf("node %" PRIu32 " lost its memory: found at %s, %s ago\n", i, clock_format_utc(node->recovery.lost_ns, when),
                    units_format_duration(age_ns(node->recovery.lost_ns), age));
-        else if (node->standing == STANDING_LOST)
+        else if (node->health == NODE_LOST)
             printf("node %" PRIu32 " has data from two moments, because a restore was interrupted\n", i);
-        if (node->standing != STANDING_SILENT && !node->tells_snapshots)
+        if (node->health != NODE_UNREACHABLE && !node->reports_snapshots)
             printf("node %" PRIu32 " runs an earlier version, which does not report its snapshots: if it has newer ones, upgrade it first\n", i);
-        if (node->standing != STANDING_SILENT && node->recovery.missing[0])
+        if (node->health != NODE_UNREACHABLE && node->recovery.missing[0])
             printf("node %" PRIu32 " cannot reach %s, whose machine may have a newer snapshot: start it first, if it will come back\n", i,
                    node->recovery.missing);
-        if (node->standing != STANDING_SILENT && node->recovery.saved_problem[0])
+        if (node->health != NODE_UNREACHABLE && node->recovery.saved_problem[0])
             printf("node %" PRIu32 " has snapshots that cannot be used: %s\n", i, node->recovery.saved_problem);
     }
-    if (scene->silent)
+    if (state->unreachable)
         printf("if a machine will not come back, replace it: its nodes can then be recovered, too (see 'Replace a machine' in docs/operations.md)\n");
-    if (scene->serving)
-        printf("%s %s\n", list_nodes(scene, STANDING_SERVES, list), scene->serving > 1 ? "have their data and serve it" : "has its data and serves it");
-    if (scene->holder == scene->count) {
+    if (state->serving)
+        printf("%s %s\n", format_nodes(state, NODE_SERVING, list), state->serving > 1 ? "have their data and serve it" : "has its data and serves it");
+    if (state->holder == state->count) {
         printf("no node has a usable snapshot\n");
         return;
     }
-    uint64_t cut_ns = scene->nodes[scene->holder].recovery.saved_cut_ns;
+    uint64_t cut_ns = state->nodes[state->holder].recovery.saved_cut_ns;
     printf("the newest snapshot is from %s, %s ago, on node %" PRIu32 "\n", clock_format_utc(cut_ns, when), units_format_duration(age_ns(cut_ns), age),
-           scene->holder);
+           state->holder);
 }
 
-static void explain_journals(const struct scene *scene)
+static void explain_journals(const struct grid_state *state)
 {
     printf("  journal   ");
-    for (uint32_t i = 0, listed = 0; i < scene->count; i++)
-        if (scene->nodes[i].standing == STANDING_LOST && scene->nodes[i].recovery.has_journal)
-            printf("%s%" PRIu32, listed++ ? ", " : scene->journals > 1 ? "nodes " : "node ", i);
+    for (uint32_t i = 0, listed = 0; i < state->count; i++)
+        if (state->nodes[i].health == NODE_LOST && state->nodes[i].recovery.has_journal)
+            printf("%s%" PRIu32, listed++ ? ", " : state->journals > 1 ? "nodes " : "node ", i);
     printf(" get%s all that %s, which may lack the last second before the power cut,\n"
-           "            or what --salvage-journal has reported as lost%s\n", scene->journals > 1 ? "" : "s",
-           scene->journals > 1 ? "their journals have" : "its journal has", scene->serving ? ".\n            The others keep their data" : "");
+           "            or what --salvage-journal has reported as lost%s\n", state->journals > 1 ? "" : "s",
+           state->journals > 1 ? "their journals have" : "its journal has", state->serving ? ".\n            The others keep their data" : "");
 }
 
-static void explain_choices(const struct scene *scene)
+static void explain_choices(const struct grid_state *state)
 {
     char lost[LIST_BYTES], serving[LIST_BYTES], size[UNITS_TEXT_BYTES];
-    bool several = scene->lost > 1;
-    list_nodes(scene, STANDING_LOST, lost);
+    bool plural = state->lost > 1;
+    format_nodes(state, NODE_LOST, lost);
     printf("\n");
-    if (scene->journals)
-        explain_journals(scene);
-    if (scene->holder < scene->count) {
+    if (state->journals)
+        explain_journals(state);
+    if (state->holder < state->count) {
         printf("  rewind    all nodes go back to the snapshot, so all data is from one moment.");
-        if (scene->serving)
-            printf(" Newer writes are\n            lost on %s, too: %s%" PRIu64 " page%s, %s", list_nodes(scene, STANDING_SERVES, serving),
-                   scene->changed_less ? "up to " : "", scene->changed_pages, scene->changed_pages == 1 ? "" : "s",
-                   units_format_bytes(scene->changed_pages * MCOMP_PAGE_BYTES, size));
-        printf("\n  snapshot  %s get%s the data of the snapshot%s\n", lost, several ? "" : "s",
-               scene->serving ? ", the others keep theirs. The data is from two\n            moments, so related data on different nodes may not match" : "");
+        if (state->serving)
+            printf(" Newer writes are\n            lost on %s, too: %s%" PRIu64 " page%s, %s", format_nodes(state, NODE_SERVING, serving),
+                   state->is_upper_bound ? "up to " : "", state->changed_pages, state->changed_pages == 1 ? "" : "s",
+                   units_format_bytes(state->changed_pages * MCOMP_PAGE_BYTES, size));
+        printf("\n  snapshot  %s get%s the data of the snapshot%s\n", lost, plural ? "" : "s",
+               state->serving ? ", the others keep theirs. The data is from two\n            moments, so related data on different nodes may not match" : "");
     }
-    printf("  empty     %s start%s with zeros%s\n", lost, several ? "" : "s", scene->serving ? ", the others keep their data" : "");
-    if (scene->nodes[scene->count - 1].standing == STANDING_LOST && scene->serving)
+    printf("  empty     %s start%s with zeros%s\n", lost, plural ? "" : "s", state->serving ? ", the others keep their data" : "");
+    if (state->nodes[state->count - 1].health == NODE_LOST && state->serving)
         printf("\nThe names of all regions and locks were on node %" PRIu32 ". %sfter 'empty', there are none. On the other\n"
-               "nodes, the data that they stood for stays as it is.\n", scene->count - 1,
-               scene->holder < scene->count ? "After 'snapshot', newer names are missing, and a" : "A");
+               "nodes, the data that they stood for stays as it is.\n", state->count - 1,
+               state->holder < state->count ? "After 'snapshot', newer names are missing, and a" : "A");
 }
 
-static json_t *scene_json(const struct scene *scene)
+static json_t *state_json(const struct grid_state *state)
 {
-    static const char *const standings[] = {"serves", "lost", "silent"};
+    static const char *const health_names[] = {"serves", "lost", "silent"};
     json_t *nodes = json_array();
-    for (uint32_t i = 0; i < scene->count; i++) {
-        const struct looked *node = &scene->nodes[i];
-        json_t *object = json_pack("{s:i, s:s}", "node", (int)i, "state", standings[node->standing]);
-        if (node->standing == STANDING_SILENT) {
+    for (uint32_t i = 0; i < state->count; i++) {
+        const struct node_report *node = &state->nodes[i];
+        json_t *object = json_pack("{s:i, s:s}", "node", (int)i, "state", health_names[node->health]);
+        if (node->health == NODE_UNREACHABLE) {
             json_object_set_new(object, "error", cli_error_json(&node->error));
         } else {
             json_object_set_new(object, "lost_ns", output_json_number(node->recovery.lost_ns));
@@ -232,20 +235,20 @@ static json_t *scene_json(const struct scene *scene)
             json_object_set_new(object, "snapshot_round", output_json_number(node->recovery.saved_round));
             json_object_set_new(object, "snapshot_cut_utc_ns", output_json_number(node->recovery.saved_cut_ns));
             json_object_set_new(object, "snapshot_problem",
-                                output_json_text(node->tells_snapshots ? node->recovery.saved_problem : "an earlier version, which does not report them"));
+                                output_json_text(node->reports_snapshots ? node->recovery.saved_problem : "an earlier version, which does not report them"));
         }
         json_array_append_new(nodes, object);
     }
-    json_t *snapshot = scene->holder < scene->count ? json_pack("{s:i, s:o, s:o}", "node", (int)scene->holder, "cut_utc_ns",
-                                                                output_json_number(scene->nodes[scene->holder].recovery.saved_cut_ns), "changed_pages",
-                                                                output_json_number(scene->changed_pages))
+    json_t *snapshot = state->holder < state->count ? json_pack("{s:i, s:o, s:o}", "node", (int)state->holder, "cut_utc_ns",
+                                                                output_json_number(state->nodes[state->holder].recovery.saved_cut_ns), "changed_pages",
+                                                                output_json_number(state->changed_pages))
                                                     : json_null();
     return json_pack("{s:o, s:o}", "nodes", nodes, "snapshot", snapshot);
 }
 
 /* ---- choosing ---- */
 
-/** 0: none of these. */
+/** Returns the enum mcomp_recover_choice named by `text`, or 0 if there is none. */
 static unsigned find_choice(const char *text)
 {
     for (unsigned i = 1; i < CHOICES; i++)
@@ -254,8 +257,8 @@ static unsigned find_choice(const char *text)
     return 0;
 }
 
-/** Ask on the terminal. 0: nothing is to be done. */
-static unsigned ask_choice(void)
+/** Prompts for a choice on the terminal. Returns 0 if the user chooses none. */
+static unsigned prompt_choice(void)
 {
     char answer[32];
     fprintf(stderr, "\nWhich one? [nothing] ");
@@ -266,122 +269,122 @@ static unsigned ask_choice(void)
     return find_choice(answer);
 }
 
-static bool is_agreed(unsigned choice)
+static bool confirm_choice(unsigned choice)
 {
     fprintf(stderr, "\n%s: are you sure? [y/N] ", choice_names[choice]);
     fflush(stderr);
     return cli_is_agreed();
 }
 
-/* ---- doing ---- */
+/* ---- recovering ---- */
 
-/** Wait until the node that does it is through, showing how it goes. */
-static enum mcomp_status await(struct scene *scene, uint32_t actor, struct mcomp_error *error)
+/** Waits for the coordinating node to finish the recovery, and shows its progress. */
+static enum mcomp_status wait_for_recovery(struct grid_state *state, uint32_t coordinator, struct mcomp_error *error)
 {
     struct mcomp_recovery recovery;
     char shown[MCOMP_RECOVERY_TEXT_BYTES] = "";
     for (;;) {
-        enum mcomp_status status = mcomp_node_recovery(scene->grid, actor, 0, &recovery, cli_other_timeout_ms(scene->cli, CLI_TIMEOUT_DEFAULT_MS), error);
+        enum mcomp_status status = mcomp_node_recovery(state->grid, coordinator, 0, &recovery, cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS), error);
         if (status != MCOMP_OK)
             return status;
         if (!recovery.working)
             break;
-        if (scene->cli->err_terminal && recovery.doing[0] && strcmp(shown, recovery.doing) != 0)
+        if (state->cli->err_terminal && recovery.doing[0] && strcmp(shown, recovery.doing) != 0)
             fprintf(stderr, "%s\n", recovery.doing);
         memcpy(shown, recovery.doing, sizeof shown);
-        (void)poll(NULL, 0, LOOK_AGAIN_MS);
+        (void)poll(NULL, 0, POLL_INTERVAL_MS);
     }
     if (!recovery.failure[0])
         return MCOMP_OK;
-    *error = (struct mcomp_error){.status = MCOMP_UNAVAILABLE, .node = actor};
-    snprintf(error->text, sizeof error->text, "node %" PRIu32 " failed: %s", actor, recovery.failure);
+    *error = (struct mcomp_error){.status = MCOMP_UNAVAILABLE, .node = coordinator};
+    snprintf(error->text, sizeof error->text, "node %" PRIu32 " failed: %s", coordinator, recovery.failure);
     return error->status;
 }
 
-/** Each lost node comes back from its own journal. They do not answer while they read it. */
-static enum cli_exit come_back(struct scene *scene)
+/** Has each lost node replay its own journal. Nodes do not respond during the replay. */
+static enum cli_exit recover_from_journals(struct grid_state *state)
 {
     struct mcomp_error error;
-    uint32_t timeout_ms = cli_other_timeout_ms(scene->cli, CLI_TIMEOUT_DEFAULT_MS), wanted = scene->serving + scene->journals;
+    uint32_t timeout_ms = cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS), expected = state->serving + state->journals;
     uint64_t end_ns = clock_mono_ns() + (uint64_t)timeout_ms * 1000000u;
-    if (!scene->journals)
-        return cli_quit(scene->cli, CLI_FAILED, "no node that lost its memory has a journal to come back from");
-    for (uint32_t i = 0; i < scene->count; i++)
-        if (scene->nodes[i].standing == STANDING_LOST && scene->nodes[i].recovery.has_journal &&
-            mcomp_node_recover(scene->grid, i, MCOMP_RECOVER_JOURNAL, 0, timeout_ms, &error) != MCOMP_OK)
-            return cli_fail(scene->cli, &error, false);
+    if (!state->journals)
+        return cli_quit(state->cli, CLI_FAILED, "no node that lost its memory has a journal to come back from");
+    for (uint32_t i = 0; i < state->count; i++)
+        if (state->nodes[i].health == NODE_LOST && state->nodes[i].recovery.has_journal &&
+            mcomp_node_recover(state->grid, i, MCOMP_RECOVER_JOURNAL, 0, timeout_ms, &error) != MCOMP_OK)
+            return cli_fail(state->cli, &error, false);
     do {
-        (void)poll(NULL, 0, LOOK_AGAIN_MS);
-        look(scene);
-    } while (scene->serving < wanted && clock_mono_ns() < end_ns);
-    if (scene->cli->json)
-        return cli_json_done(scene->cli, output_json(scene_json(scene)));
-    printf("%s: %" PRIu32 " of %" PRIu32 " nodes serve\n", scene->serving < wanted ? "nodes are still reading their journals" : "done", scene->serving,
-           scene->count);
+        (void)poll(NULL, 0, POLL_INTERVAL_MS);
+        query_nodes(state);
+    } while (state->serving < expected && clock_mono_ns() < end_ns);
+    if (state->cli->json)
+        return cli_json_done(state->cli, output_json(state_json(state)));
+    printf("%s: %" PRIu32 " of %" PRIu32 " nodes serve\n", state->serving < expected ? "nodes are still reading their journals" : "done", state->serving,
+           state->count);
     return CLI_DONE;
 }
 
-static enum cli_exit carry_out(struct scene *scene, unsigned choice)
+static enum cli_exit run_recovery(struct grid_state *state, unsigned choice)
 {
     struct mcomp_error error;
-    uint32_t actor = scene->holder;
+    uint32_t coordinator = state->holder;
     uint64_t file = 0;
     if (choice == MCOMP_RECOVER_JOURNAL)
-        return come_back(scene);
+        return recover_from_journals(state);
     if (choice == MCOMP_RECOVER_EMPTY)
-        for (actor = 0; scene->nodes[actor].standing != STANDING_LOST;)
-            actor++;
-    else if (actor < scene->count)
-        file = scene->nodes[actor].recovery.saved_file;
-    if (actor == scene->count)
-        return cli_quit(scene->cli, CLI_FAILED, "no node has a usable snapshot: 'mcomp snapshot restore FILE' restores any intact file, and 'mcomp recover "
+        for (coordinator = 0; state->nodes[coordinator].health != NODE_LOST;)
+            coordinator++;
+    else if (coordinator < state->count)
+        file = state->nodes[coordinator].recovery.saved_file;
+    if (coordinator == state->count)
+        return cli_quit(state->cli, CLI_FAILED, "no node has a usable snapshot: 'mcomp snapshot restore FILE' restores any intact file, and 'mcomp recover "
                         "empty' lets the nodes start with zeros");
-    uint32_t timeout_ms = cli_other_timeout_ms(scene->cli, CLI_TIMEOUT_DEFAULT_MS);
-    if (mcomp_node_recover(scene->grid, actor, (enum mcomp_recover_choice)choice, file, timeout_ms, &error) != MCOMP_OK ||
-        await(scene, actor, &error) != MCOMP_OK)
-        return cli_fail(scene->cli, &error, false);
-    look(scene);
-    if (scene->cli->json)
-        return cli_json_done(scene->cli, output_json(scene_json(scene)));
-    printf("done: %" PRIu32 " of %" PRIu32 " nodes serve\n", scene->serving, scene->count);
+    uint32_t timeout_ms = cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS);
+    if (mcomp_node_recover(state->grid, coordinator, (enum mcomp_recover_choice)choice, file, timeout_ms, &error) != MCOMP_OK ||
+        wait_for_recovery(state, coordinator, &error) != MCOMP_OK)
+        return cli_fail(state->cli, &error, false);
+    query_nodes(state);
+    if (state->cli->json)
+        return cli_json_done(state->cli, output_json(state_json(state)));
+    printf("done: %" PRIu32 " of %" PRIu32 " nodes serve\n", state->serving, state->count);
     return CLI_DONE;
 }
 
-static enum cli_exit decide(struct scene *scene, const struct recover_settings *settings, unsigned choice)
+static enum cli_exit choose_and_recover(struct grid_state *state, const struct recover_settings *settings, unsigned choice)
 {
-    const struct cli *cli = scene->cli;
-    bool asks = isatty(STDIN_FILENO) && cli->err_terminal && !cli->json;
-    look(scene);
-    if (scene->lost == 0) {
+    const struct cli *cli = state->cli;
+    bool interactive = isatty(STDIN_FILENO) && cli->err_terminal && !cli->json;
+    query_nodes(state);
+    if (state->lost == 0) {
         if (cli->json)
-            return cli_json_done(cli, output_json(scene_json(scene)));
-        if (scene->silent)
-            explain_state(scene);
+            return cli_json_done(cli, output_json(state_json(state)));
+        if (state->unreachable)
+            explain_state(state);
         printf("no node that answers has lost its memory: there is nothing to recover\n");
         return CLI_DONE;
     }
-    count_changes(scene);
+    count_changes(state);
     if (!cli->json) {
-        explain_state(scene);
+        explain_state(state);
         if (!settings->yes)
-            explain_choices(scene);
+            explain_choices(state);
         fflush(stdout);
     }
-    if (!choice && asks)
-        choice = ask_choice();
-    else if (choice && !settings->yes && !is_agreed(choice))
+    if (!choice && interactive)
+        choice = prompt_choice();
+    else if (choice && !settings->yes && !confirm_choice(choice))
         choice = 0;
     if (choice)
-        return carry_out(scene, choice);
-    if (cli->json && !output_json(scene_json(scene)))
+        return run_recovery(state, choice);
+    if (cli->json && !output_json(state_json(state)))
         return cli_json_done(cli, false);
-    return cli_quit(cli, CLI_FAILED, "nothing was changed%s", asks ? "" : ": to choose, run 'mcomp recover --yes CHOICE'");
+    return cli_quit(cli, CLI_FAILED, "nothing was changed%s", interactive ? "" : ": to choose, run 'mcomp recover --yes CHOICE'");
 }
 
 static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
     const struct recover_settings *settings = opaque;
-    struct scene scene = {.cli = cli};
+    struct grid_state state = {.cli = cli};
     unsigned choice = settings->choice ? find_choice(settings->choice) : 0;
     if (settings->choice && !choice)
         return cli_quit(cli, CLI_USAGE, "'%s' is not a choice: use journal, rewind, snapshot or empty", settings->choice);
@@ -389,17 +392,17 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return cli_quit(cli, CLI_USAGE, "--yes needs a CHOICE: journal, rewind, snapshot or empty");
     if (choice && !settings->yes && !(isatty(STDIN_FILENO) && cli->err_terminal))
         return cli_quit(cli, CLI_USAGE, "this changes the data of nodes, and there is no terminal: confirm with --yes");
-    if (cli_open(cli, 0, &scene.grid) != MCOMP_OK)
+    if (cli_open(cli, 0, &state.grid) != MCOMP_OK)
         return CLI_FAILED;
-    scene.count = mcomp_nodes(scene.grid);
-    scene.nodes = calloc(scene.count, sizeof *scene.nodes);
+    state.count = mcomp_nodes(state.grid);
+    state.nodes = calloc(state.count, sizeof *state.nodes);
     enum cli_exit code = CLI_FAILED;
-    if (scene.nodes)
-        code = decide(&scene, settings, choice);
+    if (state.nodes)
+        code = choose_and_recover(&state, settings, choice);
     else
         cli_message(cli, "out of memory");
-    free(scene.nodes);
-    mcomp_close(scene.grid);
+    free(state.nodes);
+    mcomp_close(state.grid);
     return code;
 }
 

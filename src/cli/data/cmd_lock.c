@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp lock: run a command while holding a lock. One thread: the queue is run by the loop that also waits for the command. guard.h has the other process. */
+/** mcomp lock: runs a command while holding a lock. A single-threaded event loop drives the request queue and waits for the command. See
+ *  guard.h for the supervising process. */
 #include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -17,11 +18,11 @@
 #include "mcomp_lock.h"
 
 #define NOT_GIVEN UINT64_MAX
-#define NOT_FOUND_CODE 127 /* this and the next two as shells have them */
+#define NOT_FOUND_CODE 127 /* These three exit codes follow the shell convention. */
 #define NOT_EXECUTABLE_CODE 126
 #define SIGNAL_CODE 128
 #define FENCE_BYTES 64u
-#define LAST_NS (2 * 1000000000u) /* that a command has for its end when the lock is lost */
+#define KILL_GRACE_NS (2 * 1000000000u) /* Time between SIGTERM and SIGKILL when the lock is lost. */
 #define NAME_BYTES 96u
 
 struct lock_settings {
@@ -50,93 +51,93 @@ static const struct arg_spec operands[] = {
      .help = "name of the lock; or NAME+OFFSET of a region, or an\naddress"},
 };
 
-struct locking {
+struct lock_runner {
     const struct cli *cli;
     const struct lock_settings *settings;
     struct mcomp_queue *queue;
     struct mcomp_lock *lock;
     struct guard guard;
-    bool asked, held, lost;
-    bool replaced; /* the lock's bytes were, so its name is to be looked up again */
-    enum cli_exit refused;
-    int signal; /* that ended the waiting; 0: none */
-    pid_t child; /* 0: none */
-    int status;  /* of the child that has ended */
-    uint64_t kill_ns; /* lost: when it is killed */
+    bool pending, held, lost;
+    bool replaced; /* The lock's memory was replaced, so look up its name again. */
+    enum cli_exit failure;
+    int signal; /* Signal that interrupted the wait, or 0. */
+    pid_t child; /* The running command, or 0. */
+    int status;  /* Wait status of the command once it has exited. */
+    uint64_t kill_ns; /* When to kill the command if the lock is lost. */
     char name[NAME_BYTES];
 };
 
 /* ---- events ---- */
 
-static void taken_cb(void *arg, const struct mcomp_completion *completion)
+static void acquired_cb(void *arg, const struct mcomp_completion *completion)
 {
-    struct locking *locking = arg;
-    locking->asked = false;
-    locking->held = completion->status == MCOMP_OK;
-    locking->replaced = completion->status == MCOMP_NOT_FOUND && locking->settings->at.region;
-    if (completion->status != MCOMP_OK && completion->status != MCOMP_CANCELLED && !locking->replaced)
-        locking->refused = cli_fail(locking->cli, completion->error, false);
+    struct lock_runner *runner = arg;
+    runner->pending = false;
+    runner->held = completion->status == MCOMP_OK;
+    runner->replaced = completion->status == MCOMP_NOT_FOUND && runner->settings->at.region;
+    if (completion->status != MCOMP_OK && completion->status != MCOMP_CANCELLED && !runner->replaced)
+        runner->failure = cli_fail(runner->cli, completion->error, false);
 }
 
 static void lost_cb(void *arg, struct mcomp_lock *lock UNUSED)
 {
-    struct locking *locking = arg;
-    locking->lost = true;
-    locking->kill_ns = clock_mono_ns() + LAST_NS;
-    if (!locking->child)
+    struct lock_runner *runner = arg;
+    runner->lost = true;
+    runner->kill_ns = clock_mono_ns() + KILL_GRACE_NS;
+    if (!runner->child)
         return;
-    cli_message(locking->cli, "the lock is lost: the command is stopped");
-    (void)kill(locking->child, SIGTERM);
+    cli_message(runner->cli, "the lock is lost: the command is stopped");
+    (void)kill(runner->child, SIGTERM);
 }
 
-/** Nothing goes on without the lock: neither the command nor what it has started. */
-static void kill_command(struct locking *locking)
+/** Kills the command and all its descendants, which must not run without the lock. */
+static void kill_command(struct lock_runner *runner)
 {
     guard_kill_all();
-    if (locking->child)
-        locking->status = SIGKILL;
-    locking->child = 0;
+    if (runner->child)
+        runner->status = SIGKILL;
+    runner->child = 0;
 }
 
-/** SIGCHLD tells that the command has ended; what else comes is for the command, or ends the waiting. */
-static void take_signal(struct locking *locking)
+/** Handles one signal. SIGCHLD reaps the command. Other signals are forwarded to the command, or cancel the wait if it has not started. */
+static void handle_signal(struct lock_runner *runner)
 {
     bool by_terminal;
-    int number = guard_take_signal(&locking->guard, &by_terminal);
+    int number = guard_read_signal(&runner->guard, &by_terminal);
     if (number == SIGCHLD) {
-        if (locking->child && waitpid(locking->child, &locking->status, WNOHANG) == locking->child)
-            locking->child = 0;
-    } else if (number && !locking->child) {
-        locking->signal = number;
-    } else if (number && !by_terminal) { /* which sends it to both */
-        (void)kill(locking->child, number);
+        if (runner->child && waitpid(runner->child, &runner->status, WNOHANG) == runner->child)
+            runner->child = 0;
+    } else if (number && !runner->child) {
+        runner->signal = number;
+    } else if (number && !by_terminal) { /* The terminal signals the command itself. */
+        (void)kill(runner->child, number);
     }
 }
 
-static void wait_for_event(struct locking *locking)
+static void wait_for_event(struct lock_runner *runner)
 {
-    struct pollfd fds[] = {{.fd = mcomp_queue_fd(locking->queue), .events = POLLIN},
-                           {.fd = locking->guard.signal_fd, .events = POLLIN},
-                           {.fd = locking->guard.front_fd, .events = POLLIN}};
+    struct pollfd fds[] = {{.fd = mcomp_queue_fd(runner->queue), .events = POLLIN},
+                           {.fd = runner->guard.signal_fd, .events = POLLIN},
+                           {.fd = runner->guard.supervisor_fd, .events = POLLIN}};
     uint64_t now_ns = clock_mono_ns();
-    mcomp_queue_flush(locking->queue);
-    if (poll(fds, 3, !locking->lost ? -1 : now_ns < locking->kill_ns ? (int)((locking->kill_ns - now_ns) / 1000000u) + 1 : 0) < 0)
+    mcomp_queue_flush(runner->queue);
+    if (poll(fds, 3, !runner->lost ? -1 : now_ns < runner->kill_ns ? (int)((runner->kill_ns - now_ns) / 1000000u) + 1 : 0) < 0)
         return;
     if (fds[2].revents) {
-        locking->signal = SIGKILL; /* which the user has sent to the other process */
-        kill_command(locking);
+        runner->signal = SIGKILL; /* The supervisor was killed. */
+        kill_command(runner);
     }
     if (fds[1].revents)
-        take_signal(locking);
+        handle_signal(runner);
     if (fds[0].revents)
-        (void)mcomp_queue_run(locking->queue, 0);
-    if (locking->lost && locking->child && clock_mono_ns() >= locking->kill_ns)
-        kill_command(locking);
+        (void)mcomp_queue_run(runner->queue, 0);
+    if (runner->lost && runner->child && clock_mono_ns() >= runner->kill_ns)
+        kill_command(runner);
 }
 
 /* ---- the command ---- */
 
-/** What a transaction of the command needs, in the words of mcomp txn. */
+/** Sets MCOMP_FENCE to an "mcomp txn" item that fails if the lock has been lost. */
 static bool set_fence(const struct mcomp_lock *lock, bool shared)
 {
     char text[FENCE_BYTES];
@@ -150,91 +151,91 @@ static bool set_fence(const struct mcomp_lock *lock, bool shared)
     return setenv("MCOMP_FENCE", text, 1) == 0;
 }
 
-static enum cli_exit start(struct locking *locking, char **line)
+static enum cli_exit start_command(struct lock_runner *runner, char **line)
 {
-    int error = set_fence(locking->lock, locking->settings->shared) ? guard_start(line, &locking->child) : ENOMEM;
+    int error = set_fence(runner->lock, runner->settings->shared) ? guard_spawn(line, &runner->child) : ENOMEM;
     if (error == 0)
         return CLI_DONE;
-    locking->child = 0;
-    return cli_quit(locking->cli, (enum cli_exit)(error == ENOENT ? NOT_FOUND_CODE : NOT_EXECUTABLE_CODE), "cannot run %s: %s", line[0], strerror(error));
+    runner->child = 0;
+    return cli_quit(runner->cli, (enum cli_exit)(error == ENOENT ? NOT_FOUND_CODE : NOT_EXECUTABLE_CODE), "cannot run %s: %s", line[0], strerror(error));
 }
 
 /* ---- locking ---- */
 
-static enum cli_exit run_locked(struct locking *locking, char **line)
+static enum cli_exit run_locked(struct lock_runner *runner, char **line)
 {
-    enum cli_exit code = locking->lost ? CLI_FAILED : start(locking, line);
-    while (locking->child)
-        wait_for_event(locking);
-    if (locking->lost || (code == CLI_DONE && WIFSIGNALED(locking->status)))
-        guard_kill_all(); /* what the command would have waited for */
-    if (code != CLI_DONE || locking->lost)
+    enum cli_exit code = runner->lost ? CLI_FAILED : start_command(runner, line);
+    while (runner->child)
+        wait_for_event(runner);
+    if (runner->lost || (code == CLI_DONE && WIFSIGNALED(runner->status)))
+        guard_kill_all(); /* Kill any children that the command left behind. */
+    if (code != CLI_DONE || runner->lost)
         return code != CLI_DONE ? code : CLI_FAILED;
-    return (enum cli_exit)(WIFEXITED(locking->status) ? WEXITSTATUS(locking->status) : SIGNAL_CODE + WTERMSIG(locking->status));
+    return (enum cli_exit)(WIFEXITED(runner->status) ? WEXITSTATUS(runner->status) : SIGNAL_CODE + WTERMSIG(runner->status));
 }
 
-static uint32_t milliseconds(uint64_t ns)
+static uint32_t to_timeout_ms(uint64_t ns)
 {
     return ns == NOT_GIVEN || ns / 1000000u >= MCOMP_NO_TIMEOUT ? MCOMP_NO_TIMEOUT : (uint32_t)((ns + 999999u) / 1000000u);
 }
 
-/** until_ns: NOT_GIVEN, or when to give up. */
-static enum cli_exit take(struct locking *locking, uint64_t address, uint64_t until_ns)
+/** Acquires the lock at `address`. `until_ns` is the deadline, or NOT_GIVEN to wait forever. */
+static enum cli_exit acquire_lock(struct lock_runner *runner, uint64_t address, uint64_t until_ns)
 {
-    const struct lock_settings *settings = locking->settings;
-    const struct mcomp_lock_options wanted = {.shared = settings->shared, .no_wait = settings->wait_ns == 0,
-                                              .name = settings->name ? settings->name : locking->name,
-                                              .lease_ms = milliseconds(settings->lease_ns), .lost = lost_cb, .arg = locking};
+    const struct lock_settings *settings = runner->settings;
+    const struct mcomp_lock_options params = {.shared = settings->shared, .no_wait = settings->wait_ns == 0,
+                                              .name = settings->name ? settings->name : runner->name,
+                                              .lease_ms = to_timeout_ms(settings->lease_ns), .lost = lost_cb, .arg = runner};
     struct mcomp_error error;
     uint64_t now_ns = clock_mono_ns(), left_ns = until_ns == NOT_GIVEN ? NOT_GIVEN : until_ns > now_ns ? until_ns - now_ns : 0;
-    uint32_t timeout_ms = settings->wait_ns == 0 ? cli_timeout_ms(locking->cli) : milliseconds(left_ns);
-    if (mcomp_queue_lock_take(locking->queue, address, &wanted, &locking->lock, timeout_ms, taken_cb, locking, &error) != MCOMP_OK)
-        return cli_fail(locking->cli, &error, false);
-    locking->asked = true;
-    locking->replaced = false;
-    while (locking->asked && !locking->signal)
-        wait_for_event(locking);
-    return locking->signal ? (enum cli_exit)(SIGNAL_CODE + locking->signal) : locking->refused;
+    uint32_t timeout_ms = settings->wait_ns == 0 ? cli_timeout_ms(runner->cli) : to_timeout_ms(left_ns);
+    if (mcomp_queue_lock_take(runner->queue, address, &params, &runner->lock, timeout_ms, acquired_cb, runner, &error) != MCOMP_OK)
+        return cli_fail(runner->cli, &error, false);
+    runner->pending = true;
+    runner->replaced = false;
+    while (runner->pending && !runner->signal)
+        wait_for_event(runner);
+    return runner->signal ? (enum cli_exit)(SIGNAL_CODE + runner->signal) : runner->failure;
 }
 
-/** Wait for the lock, wherever its name leads meanwhile. */
-static enum cli_exit take_by_name(struct locking *locking, struct mcomp *grid, uint64_t address)
+/** Acquires the lock, resolving its name again if the lock is replaced during the wait. */
+static enum cli_exit acquire_by_name(struct lock_runner *runner, struct mcomp *grid, uint64_t address)
 {
-    const struct lock_settings *settings = locking->settings;
+    const struct lock_settings *settings = runner->settings;
     uint64_t until_ns = settings->wait_ns == NOT_GIVEN ? NOT_GIVEN : clock_mono_ns() + settings->wait_ns;
     struct mcomp_error error;
-    enum cli_exit code = take(locking, address, until_ns);
-    while (locking->replaced && code == CLI_DONE) {
-        if (mcomp_lock_find(grid, settings->at.region, &address, cli_timeout_ms(locking->cli), &error) != MCOMP_OK)
-            return cli_fail(locking->cli, &error, false);
-        code = take(locking, address, until_ns);
+    enum cli_exit code = acquire_lock(runner, address, until_ns);
+    while (runner->replaced && code == CLI_DONE) {
+        if (mcomp_lock_find(grid, settings->at.region, &address, cli_timeout_ms(runner->cli), &error) != MCOMP_OK)
+            return cli_fail(runner->cli, &error, false);
+        code = acquire_lock(runner, address, until_ns);
     }
     return code;
 }
 
 static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
-    struct locking locking = {.cli = cli, .settings = opaque};
-    uint64_t address = locking.settings->at.address;
-    const char *name = locking.settings->at.region;
+    struct lock_runner runner = {.cli = cli, .settings = opaque};
+    uint64_t address = runner.settings->at.address;
+    const char *name = runner.settings->at.region;
     struct mcomp_error error;
-    int ended;
+    int exit_code;
     if (!cli->line || !cli->line[0])
         return cli_quit(cli, CLI_USAGE, "no command given: add it after --, as in 'mcomp lock NAME -- COMMAND'");
-    (void)gethostname(locking.name, sizeof locking.name - 24);
-    size_t end = strlen(locking.name);
-    snprintf(locking.name + end, sizeof locking.name - end, " %ld", (long)getpid());
-    if (!guard_split(&locking.guard, &ended))
-        return (enum cli_exit)ended;
+    (void)gethostname(runner.name, sizeof runner.name - 24);
+    size_t end = strlen(runner.name);
+    snprintf(runner.name + end, sizeof runner.name - end, " %ld", (long)getpid());
+    if (!guard_split(&runner.guard, &exit_code))
+        return (enum cli_exit)exit_code;
     if (name && mcomp_lock_find(grid, name, &address, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
-    if (mcomp_queue_open(grid, &locking.queue, &error) != MCOMP_OK)
+    if (mcomp_queue_open(grid, &runner.queue, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
-    enum cli_exit code = take_by_name(&locking, grid, address);
-    if (locking.held)
-        code = run_locked(&locking, cli->line);
-    mcomp_queue_close(locking.queue); /* which releases the lock */
-    guard_end(&locking.guard);
+    enum cli_exit code = acquire_by_name(&runner, grid, address);
+    if (runner.held)
+        code = run_locked(&runner, cli->line);
+    mcomp_queue_close(runner.queue); /* This releases the lock. */
+    guard_close(&runner.guard);
     return code;
 }
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp lock list: who holds a lock. */
+/** mcomp lock list: shows the holders of a lock. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -9,7 +9,7 @@
 #include "cli/place.h"
 #include "mcomp_lock.h"
 
-#define HOLDERS_MAX 1000u /* that a node tells of */
+#define HOLDERS_MAX 1000u /* The most that a node reports. */
 
 struct list_settings {
     struct arg_place at;
@@ -22,7 +22,7 @@ static const struct arg_spec operands[] = {
 enum { COLUMN_NAME, COLUMN_HELD, COLUMN_USER, COLUMNS };
 static const struct table_column columns[COLUMNS] = {{.title = "HOLDER"}, {.title = "FOR", .right = true}, {.title = "USER", .optional = 1}};
 
-static bool fill(struct table *table, const struct mcomp_lock_holder *holders, size_t count)
+static bool fill_table(struct table *table, const struct mcomp_lock_holder *holders, size_t count)
 {
     char held[UNITS_TEXT_BYTES];
     for (size_t i = 0; i < count; i++) {
@@ -36,10 +36,10 @@ static bool fill(struct table *table, const struct mcomp_lock_holder *holders, s
     return true;
 }
 
-static enum cli_exit print(const struct cli *cli, const struct mcomp_lock_state *state, const struct mcomp_lock_holder *holders, size_t count)
+static enum cli_exit print_holders(const struct cli *cli, const struct mcomp_lock_state *state, const struct mcomp_lock_holder *holders, size_t count)
 {
     struct table table = {.columns = columns, .column_count = COLUMNS};
-    if (count > 0 && !cli_print_table(cli, &table, fill(&table, holders, count)))
+    if (count > 0 && !cli_print_table(cli, &table, fill_table(&table, holders, count)))
         return CLI_FAILED;
     if (state->holders > count)
         printf("%" PRIu64 " more\n", (uint64_t)state->holders - count);
@@ -76,7 +76,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     if (mcomp_lock_watch(grid, at.address, 0, 0, &state, holders, HOLDERS_MAX, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     size_t count = state.holders < HOLDERS_MAX ? state.holders : HOLDERS_MAX;
-    return cli->json ? cli_json_done(cli, output_json(state_json(at.address, &state, holders, count))) : print(cli, &state, holders, count);
+    return cli->json ? cli_json_done(cli, output_json(state_json(at.address, &state, holders, count))) : print_holders(cli, &state, holders, count);
 }
 
 const struct command command_lock_list = {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp region: names for ranges of the grid. */
+/** mcomp region: commands for regions, which are named address ranges. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,16 +28,16 @@ static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const v
     struct mcomp_region_info *list = NULL;
     struct mcomp_error error;
     uint32_t timeout_ms = cli_timeout_ms(cli);
-    size_t room = 0, count = 0;
+    size_t capacity = 0, count = 0;
     enum mcomp_status status = MCOMP_OK;
-    do { /* there may be more each time */
-        room = count;
+    do { /* Retry if regions were added in the meantime. */
+        capacity = count;
         free(list);
-        list = calloc(room + 1, sizeof *list);
+        list = calloc(capacity + 1, sizeof *list);
         if (!list)
-            return cli_quit(cli, CLI_FAILED, "out of memory");
-        status = mcomp_region_list(grid, list, room, &count, timeout_ms, &error);
-    } while (status == MCOMP_OK && count > room);
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+        status = mcomp_region_list(grid, list, capacity, &count, timeout_ms, &error);
+        } while (status == MCOMP_OK && count > capacity);
     if (status != MCOMP_OK) {
         free(list);
         return cli_fail(cli, &error, false);
@@ -125,7 +125,7 @@ static const struct arg_spec create_operands[] = {
      .help = "number of bytes; not needed with --type"},
 };
 
-/** "1000x3" */
+/** Parses an array shape such as "1000x3". Returns false if it is malformed. */
 static bool parse_shape(const char *text, uint64_t shape[MCOMP_REGION_DIMENSIONS_MAX], uint32_t *dimensions)
 {
     for (*dimensions = 0; *dimensions < MCOMP_REGION_DIMENSIONS_MAX; text++) {
@@ -147,7 +147,7 @@ static bool parse_shape(const char *text, uint64_t shape[MCOMP_REGION_DIMENSIONS
     return false;
 }
 
-static enum cli_exit create(const struct cli *cli, const struct create_settings *settings, const struct mcomp_region_options *options)
+static enum cli_exit create_region(const struct cli *cli, const struct create_settings *settings, const struct mcomp_region_options *options)
 {
     struct mcomp_error error;
     struct mcomp_region *region;
@@ -192,7 +192,7 @@ static enum cli_exit run_create(const struct cli *cli, const void *opaque)
         return cli_quit(cli, CLI_USAGE, "--shape: write 1 to %u numbers with x between them: 1000 or 1000x3", MCOMP_REGION_DIMENSIONS_MAX);
     if (!settings->type && settings->bytes == 0)
         return cli_quit(cli, CLI_USAGE, "SIZE is missing: the number of bytes, at least 1");
-    return create(cli, settings, &options);
+    return create_region(cli, settings, &options);
 }
 
 const struct command command_region_create = {

@@ -17,12 +17,12 @@
 
 /* ---- signals ---- */
 
-/** A defect of this process, or nothing that ends one. */
-static bool is_own(int number)
+/** Returns true for signals that are not forwarded: faults of this process, non-terminating signals, and those that cannot be caught. */
+static bool is_unforwarded(int number)
 {
-    static const int own[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGABRT, SIGSYS, SIGPIPE, SIGWINCH, SIGURG, SIGCONT, SIGKILL, SIGSTOP};
-    for (size_t i = 0; i < sizeof own / sizeof *own; i++)
-        if (own[i] == number)
+    static const int unforwarded[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGABRT, SIGSYS, SIGPIPE, SIGWINCH, SIGURG, SIGCONT, SIGKILL, SIGSTOP};
+    for (size_t i = 0; i < sizeof unforwarded / sizeof *unforwarded; i++)
+        if (unforwarded[i] == number)
             return true;
     return false;
 }
@@ -32,26 +32,26 @@ static bool is_stop(int number)
     return number == SIGTSTP || number == SIGTTIN || number == SIGTTOU;
 }
 
-/** Those that would end this process. What it was told to ignore, as by nohup, it does. */
-static void find_signals(sigset_t *set)
+/** Collects SIGCHLD and the signals that would terminate this process. Ignored signals, as under nohup, stay ignored. */
+static void collect_forwarded_signals(sigset_t *set)
 {
     struct sigaction now;
     sigemptyset(set);
     for (int i = 1; i <= SIGRTMAX; i++)
-        if (!is_own(i) && !is_stop(i) && sigaction(i, NULL, &now) == 0 && now.sa_handler != SIG_IGN)
+        if (!is_unforwarded(i) && !is_stop(i) && sigaction(i, NULL, &now) == 0 && now.sa_handler != SIG_IGN)
             sigaddset(set, i);
     sigaddset(set, SIGCHLD);
 }
 
-/* ---- the front ---- */
+/* ---- the supervisor ---- */
 
-static void kill_and_tell(int number)
+static void kill_and_report(int number)
 {
     guard_kill_all();
     fprintf(stderr, "mcomp: the process that held the lock got signal %d: the command was killed\n", number);
 }
 
-static int attend(pid_t worker, const sigset_t *signals)
+static int supervise(pid_t worker, const sigset_t *signals)
 {
     for (;;) {
         siginfo_t info;
@@ -65,11 +65,11 @@ static int attend(pid_t worker, const sigset_t *signals)
         if (changed != worker)
             continue;
         if (WIFSTOPPED(status)) {
-            (void)kill(worker, SIGCONT); /* the command goes on, so the lock must */
+            (void)kill(worker, SIGCONT); /* The command keeps running, so the lease must still be renewed. */
         } else if (WIFEXITED(status)) {
             return WEXITSTATUS(status);
         } else {
-            kill_and_tell(WTERMSIG(status));
+            kill_and_report(WTERMSIG(status));
             return FAILED_CODE;
         }
     }
@@ -79,27 +79,27 @@ bool guard_split(struct guard *guard, int *code)
 {
     int alive[2];
     sigset_t signals;
-    *guard = (struct guard){.front = getpid(), .front_fd = -1, .signal_fd = -1};
-    find_signals(&signals);
+    *guard = (struct guard){.supervisor = getpid(), .supervisor_fd = -1, .signal_fd = -1};
+    collect_forwarded_signals(&signals);
     sigprocmask(SIG_BLOCK, &signals, NULL);
-    (void)prctl(PR_SET_CHILD_SUBREAPER, 1L, 0L, 0L, 0L); /* those whose parents have ended are ours */
+    (void)prctl(PR_SET_CHILD_SUBREAPER, 1L, 0L, 0L, 0L); /* Adopt orphaned descendants. */
     fflush(NULL);
     if (pipe2(alive, O_CLOEXEC) == 0) {
         pid_t worker = fork();
         if (worker > 0) {
-            close(alive[0]); /* the other end closes with this process */
-            *code = attend(worker, &signals);
+            close(alive[0]); /* The write end closes when this process exits. */
+            *code = supervise(worker, &signals);
             return false;
         }
         close(alive[1]);
         if (worker == 0)
-            guard->front_fd = alive[0];
+            guard->supervisor_fd = alive[0];
         else
             close(alive[0]);
     }
     (void)prctl(PR_SET_CHILD_SUBREAPER, 1L, 0L, 0L, 0L);
-    if (guard->front_fd >= 0)
-        (void)prctl(PR_SET_NAME, "lock-keeper", 0L, 0L, 0L); /* not what 'pkill mcomp' looks for */
+    if (guard->supervisor_fd >= 0)
+        (void)prctl(PR_SET_NAME, "lock-keeper", 0L, 0L, 0L); /* Keeps 'pkill mcomp' from matching the worker. */
     guard->signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
     sigaddset(&signals, SIGTSTP);
     sigaddset(&signals, SIGTTIN);
@@ -110,19 +110,20 @@ bool guard_split(struct guard *guard, int *code)
 
 /* ---- the worker ---- */
 
-int guard_take_signal(const struct guard *guard, bool *by_terminal)
+int guard_read_signal(const struct guard *guard, bool *by_terminal)
 {
     struct signalfd_siginfo info;
     while (read(guard->signal_fd, &info, sizeof info) == (ssize_t)sizeof info) {
-        bool alone = guard->front_fd < 0;
+        bool alone = guard->supervisor_fd < 0;
         *by_terminal = alone ? info.ssi_code == SI_KERNEL : info.ssi_int;
-        if (info.ssi_signo == SIGCHLD || alone || (info.ssi_code == SI_QUEUE && info.ssi_pid == (uint32_t)guard->front)) /* others come from there, too */
+        /* Ignore signals sent here directly, since the supervisor gets them too and forwards them. */
+        if (info.ssi_signo == SIGCHLD || alone || (info.ssi_code == SI_QUEUE && info.ssi_pid == (uint32_t)guard->supervisor))
             return (int)info.ssi_signo;
     }
     return 0;
 }
 
-int guard_start(char **line, pid_t *child)
+int guard_spawn(char **line, pid_t *child)
 {
     int failed[2], error = 0;
     pid_t self = getpid();
@@ -150,8 +151,8 @@ int guard_start(char **line, pid_t *child)
     return error;
 }
 
-/** The parent of a process; 0: it is gone. */
-static pid_t parent_of(const char *pid)
+/** Returns the parent of a process, or 0 if the process no longer exists. */
+static pid_t read_parent_pid(const char *pid)
 {
     char path[64], text[512];
     int parent = 0;
@@ -166,25 +167,25 @@ static pid_t parent_of(const char *pid)
     return name_end && sscanf(name_end, ") %*c %d", &parent) == 1 ? (pid_t)parent : 0;
 }
 
-/** Those whose parents end become ours, so that this comes to an end. */
+/** Kills only direct children in each pass. As a subreaper, this process inherits their children, so the loop eventually reaches all descendants. */
 void guard_kill_all(void)
 {
     pid_t self = getpid();
     do {
-        DIR *all = opendir("/proc");
-        if (!all)
+        DIR *proc = opendir("/proc");
+        if (!proc)
             return;
-        for (const struct dirent *one; (one = readdir(all));)
-            if (one->d_name[0] >= '1' && one->d_name[0] <= '9' && parent_of(one->d_name) == self)
-                (void)kill((pid_t)strtol(one->d_name, NULL, 10), SIGKILL);
-        closedir(all);
+        for (const struct dirent *entry; (entry = readdir(proc));)
+            if (entry->d_name[0] >= '1' && entry->d_name[0] <= '9' && read_parent_pid(entry->d_name) == self)
+                (void)kill((pid_t)strtol(entry->d_name, NULL, 10), SIGKILL);
+        closedir(proc);
     } while (waitpid(-1, NULL, 0) > 0);
 }
 
-void guard_end(struct guard *guard)
+void guard_close(struct guard *guard)
 {
     if (guard->signal_fd >= 0)
         close(guard->signal_fd);
-    if (guard->front_fd >= 0)
-        close(guard->front_fd);
+    if (guard->supervisor_fd >= 0)
+        close(guard->supervisor_fd);
 }

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Work in a process of its own, so that what it starts never outlives it, whatever signal ends or stops which process.
+/** Splits the process in two, so that the programs it starts never outlive it, whichever process is killed or stopped.
  *
- *      front    what users, terminals and shells see. It passes signals on, and ends as the worker does. It may be stopped and continued at will
- *      worker   does everything else. Nothing but SIGKILL ends or stops it from outside: then the front kills all that it has started, as the worker does when
- *               the front is gone */
+ *  The supervisor is the process that users, terminals and shells see. It forwards signals and exits with the worker's status. It may be
+ *  stopped and continued freely.
+ *
+ *  The worker does everything else. Only SIGKILL can terminate it from outside. If either process dies, the other kills all descendants. */
 #ifndef CLI_DATA_GUARD_H
 #define CLI_DATA_GUARD_H
 
@@ -12,24 +13,26 @@
 #include <sys/types.h>
 
 struct guard {
-    pid_t front;
-    int front_fd;  /* readable: the front is gone */
-    int signal_fd; /* for guard_take_signal() */
+    pid_t supervisor;
+    int supervisor_fd;  /* Becomes readable when the supervisor exits. */
+    int signal_fd; /* Read by guard_read_signal(). */
 };
 
-/** Split this process, which has one thread. True: this is the worker. False: this is the front, and all is over; *code is for exit(). If there can be no
- *  second process, the worker is all there is, with front_fd -1; -1 for signal_fd means the same. */
+/** Forks the worker. The process must be single-threaded. Returns true in the worker. Returns false in the supervisor once the worker has
+ *  exited, with the exit code in *code. If the fork fails, the calling process becomes the worker and `supervisor_fd` is -1. `signal_fd` is
+ *  likewise -1 if it cannot be created. */
 bool guard_split(struct guard *guard, int *code);
 
-/** The next signal that somebody has sent to the front, or SIGCHLD; 0: none. *by_terminal: it was sent to all processes there. */
-int guard_take_signal(const struct guard *guard, bool *by_terminal);
+/** Returns the next signal sent to the supervisor, SIGCHLD, or 0 if none is pending. Sets *by_terminal if the terminal sent it to the whole
+ *  process group. */
+int guard_read_signal(const struct guard *guard, bool *by_terminal);
 
-/** Start a program with the usual signals. It is killed when this process dies. Returns 0 or an errno. */
-int guard_start(char **line, pid_t *child);
+/** Starts a program with no signals blocked. It is killed if this process dies. Returns 0 or an errno value. */
+int guard_spawn(char **line, pid_t *child);
 
-/** Kill whatever this process has started, and what that has started, and wait for its end. */
+/** Kills all descendants of this process and waits for them to exit. */
 void guard_kill_all(void);
 
-void guard_end(struct guard *guard);
+void guard_close(struct guard *guard);
 
 #endif

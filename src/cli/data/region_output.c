@@ -20,23 +20,23 @@ static const struct table_column columns[COLUMNS] = {
     [COLUMN_NODES] = {"NODES", false, 1}, [COLUMN_HOLDS] = {"HOLDS", false, 0},    [COLUMN_CREATED] = {"CREATED", false, 2},
 };
 
-/** What is shown of a region. Of a dictionary on several nodes, all its regions together are one. */
-struct shown {
-    struct mcomp_region_info info; /* bytes: of all */
+/** A row of the region table. All regions of a multi-node dictionary share one row. */
+struct region_summary {
+    struct mcomp_region_info info; /* `bytes` is the total over all parts. */
     struct structure structure;
     bool is_on[GRID_NODES_MAX];
 };
 
-static void format_nodes(const struct mcomp_region_info *info, uint64_t segment_size, char *text, size_t room)
+static void format_nodes(const struct mcomp_region_info *info, uint64_t segment_size, char *text, size_t size)
 {
     uint64_t first = info->address / segment_size, last = (info->address + info->bytes - 1) / segment_size;
     if (first == last)
-        snprintf(text, room, "%" PRIu64, first);
+        snprintf(text, size, "%" PRIu64, first);
     else
-        snprintf(text, room, "%" PRIu64 "-%" PRIu64, first, last);
+        snprintf(text, size, "%" PRIu64 "-%" PRIu64, first, last);
 }
 
-/** "<f8 1000x3"; "" if it holds none. */
+/** Formats the region's array type and shape, such as "<f8 1000x3", or "" if it holds no array. */
 static const char *format_array(const struct mcomp_region_info *info, char text[ARRAY_BYTES])
 {
     int used = snprintf(text, ARRAY_BYTES, "%s", info->type);
@@ -45,7 +45,7 @@ static const char *format_array(const struct mcomp_region_info *info, char text[
     return text;
 }
 
-static const struct mcomp_region_info *find(const struct mcomp_region_info *list, size_t count, const char *name)
+static const struct mcomp_region_info *find_region(const struct mcomp_region_info *list, size_t count, const char *name)
 {
     for (size_t i = 0; i < count; i++)
         if (strcmp(list[i].name, name) == 0)
@@ -53,54 +53,55 @@ static const struct mcomp_region_info *find(const struct mcomp_region_info *list
     return NULL;
 }
 
-static void note_nodes(struct shown *shown, const struct mcomp_region_info *info, uint64_t segment_size)
+static void mark_nodes(struct region_summary *summary, const struct mcomp_region_info *info, uint64_t segment_size)
 {
     for (uint64_t node = info->address / segment_size; node <= (info->address + info->bytes - 1) / segment_size && node < GRID_NODES_MAX; node++)
-        shown->is_on[node] = true;
+        summary->is_on[node] = true;
 }
 
-/** Add the other parts of a dictionary. */
-static void add_parts(struct shown *shown, const struct mcomp_region_info *list, const struct structure *structures, size_t count, uint64_t segment_size)
+/** Adds the other parts of a multi-node dictionary to its row. */
+static void add_parts(struct region_summary *summary, const struct mcomp_region_info *list, const struct structure *structures, size_t count,
+                      uint64_t segment_size)
 {
-    char whole[MCOMP_REGION_NAME_BYTES];
+    char base_name[MCOMP_REGION_NAME_BYTES];
     for (size_t i = 0; i < count; i++) {
-        const struct structure *more = &structures[i];
-        if (!region_part_of(&list[i], whole) || strcmp(whole, shown->info.name) != 0)
+        const struct structure *part = &structures[i];
+        if (!region_part_of(&list[i], base_name) || strcmp(base_name, summary->info.name) != 0)
             continue;
-        shown->info.bytes += list[i].bytes;
-        if (more->unread != MCOMP_OK)
-            shown->structure.unread = more->unread;
-        shown->structure.entries += more->entries;
-        shown->structure.used_bytes += more->used_bytes;
-        shown->structure.room_bytes += more->room_bytes;
-        if (more->is_damaged && !shown->structure.is_damaged) {
-            shown->structure.is_damaged = true;
-            shown->structure.damaged_at = more->damaged_at;
+        summary->info.bytes += list[i].bytes;
+        if (part->unread != MCOMP_OK)
+            summary->structure.unread = part->unread;
+        summary->structure.entries += part->entries;
+        summary->structure.used_bytes += part->used_bytes;
+        summary->structure.room_bytes += part->room_bytes;
+        if (part->is_damaged && !summary->structure.is_damaged) {
+            summary->structure.is_damaged = true;
+            summary->structure.damaged_at = part->damaged_at;
         }
-        note_nodes(shown, &list[i], segment_size);
+        mark_nodes(summary, &list[i], segment_size);
     }
 }
 
-/** "0", "0-2", "0,2-3" */
-static void format_shown_nodes(const struct shown *shown, char *text, size_t room)
+/** Formats the row's nodes, for example as "0", "0-2" or "0,2-3". */
+static void format_node_list(const struct region_summary *summary, char *text, size_t size)
 {
     size_t used = 0;
     text[0] = 0;
-    for (unsigned node = 0; node < GRID_NODES_MAX && used < room; node++) {
+    for (unsigned node = 0; node < GRID_NODES_MAX && used < size; node++) {
         unsigned last = node;
-        if (!shown->is_on[node])
+        if (!summary->is_on[node])
             continue;
-        while (last + 1 < GRID_NODES_MAX && shown->is_on[last + 1])
+        while (last + 1 < GRID_NODES_MAX && summary->is_on[last + 1])
             last++;
-        int more = snprintf(text + used, room - used, last > node ? "%s%u-%u" : "%s%u", used ? "," : "", node, last);
-        used += (size_t)more;
+        int length = snprintf(text + used, size - used, last > node ? "%s%u-%u" : "%s%u", used ? "," : "", node, last);
+        used += (size_t)length;
         node = last;
     }
 }
 
-static bool fill_row(struct table *table, const struct shown *shown)
+static bool fill_row(struct table *table, const struct region_summary *summary)
 {
-    const struct mcomp_region_info *info = &shown->info;
+    const struct mcomp_region_info *info = &summary->info;
     char text[ARRAY_BYTES], held[STRUCTURE_TEXT_BYTES];
     struct table_cell *row = table_row(table);
     if (!row)
@@ -108,17 +109,17 @@ static bool fill_row(struct table *table, const struct shown *shown)
     snprintf(row[COLUMN_NAME].text, TABLE_CELL_BYTES, "%s", info->name);
     snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "0x%08" PRIx64, info->address);
     snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s", units_format_bytes(info->bytes, text));
-    format_shown_nodes(shown, row[COLUMN_NODES].text, TABLE_CELL_BYTES);
+    format_node_list(summary, row[COLUMN_NODES].text, TABLE_CELL_BYTES);
     snprintf(row[COLUMN_HOLDS].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1,
-             info->type[0] ? format_array(info, text) : structure_text(&shown->structure, held));
+             info->type[0] ? format_array(info, text) : structure_text(&summary->structure, held));
     snprintf(row[COLUMN_CREATED].text, TABLE_CELL_BYTES, "%.31s", clock_format_utc(info->created_ns, text));
     return true;
 }
 
 static json_t *region_json(const struct mcomp_region_info *info, const struct structure *structure, uint64_t segment_size)
 {
-    char whole[MCOMP_REGION_NAME_BYTES];
-    bool is_later = region_part_of(info, whole);
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    bool is_extra_part = region_part_of(info, base_name);
     json_t *shape = info->type[0] ? json_array() : json_null(), *nodes = json_array();
     for (uint32_t i = 0; i < info->dimensions; i++)
         json_array_append_new(shape, output_json_number(info->shape[i]));
@@ -127,7 +128,7 @@ static json_t *region_json(const struct mcomp_region_info *info, const struct st
     return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:o, s:o}", "name", info->name, "address", output_json_number(info->address), "length",
                      output_json_number(info->bytes), "nodes", nodes, "type", info->type[0] ? json_string(info->type) : json_null(), "shape", shape, "id",
                      output_json_number(info->id), "alignment", output_json_number(info->alignment), "created_ns", output_json_number(info->created_ns),
-                     "in_place", info->in_place, "structure", structure_json(structure), "part_of", is_later ? json_string(whole) : json_null());
+                     "in_place", info->in_place, "structure", structure_json(structure), "part_of", is_extra_part ? json_string(base_name) : json_null());
 }
 
 enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region_info *list, const struct structure *structures, size_t count,
@@ -146,14 +147,14 @@ enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region
     struct table table = {.columns = columns, .column_count = COLUMNS};
     bool filled = true;
     for (size_t i = 0; i < count && filled; i++) {
-        struct shown shown = {.info = list[i], .structure = structures[i]};
-        char whole[MCOMP_REGION_NAME_BYTES];
-        if (region_part_of(&list[i], whole) && find(list, count, whole))
+        struct region_summary summary = {.info = list[i], .structure = structures[i]};
+        char base_name[MCOMP_REGION_NAME_BYTES];
+        if (region_part_of(&list[i], base_name) && find_region(list, count, base_name))
             continue;
-        note_nodes(&shown, &list[i], segment_size);
+        mark_nodes(&summary, &list[i], segment_size);
         if (structures[i].parts > 1)
-            add_parts(&shown, list, structures, count, segment_size);
-        filled = fill_row(&table, &shown);
+            add_parts(&summary, list, structures, count, segment_size);
+        filled = fill_row(&table, &summary);
     }
     return cli_print_table(cli, &table, filled) ? CLI_DONE : CLI_FAILED;
 }

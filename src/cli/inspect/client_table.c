@@ -55,13 +55,13 @@ static void add_traffic(struct mcomp_traffic *to, const struct mcomp_traffic *fr
 
 size_t client_rows_merge(struct client_row *rows, size_t count)
 {
-    size_t kept = 0;
+    size_t merged = 0;
     qsort(rows, count, sizeof *rows, compare_programs);
     for (size_t i = 0; i < count; i++) {
-        struct client_row *row = kept ? &rows[kept - 1] : NULL;
+        struct client_row *row = merged ? &rows[merged - 1] : NULL;
         if (!row || compare_programs(row, &rows[i]) != 0) {
-            rows[kept] = rows[i];
-            rows[kept++].node = CLIENT_ANY_NODE;
+            rows[merged] = rows[i];
+            rows[merged++].node = CLIENT_ANY_NODE;
             continue;
         }
         row->connections += rows[i].connections;
@@ -70,7 +70,7 @@ size_t client_rows_merge(struct client_row *rows, size_t count)
         add_traffic(&row->total, &rows[i].total);
         add_traffic(&row->rate, &rows[i].rate);
     }
-    return kept;
+    return merged;
 }
 
 static int compare_bytes(const struct mcomp_traffic *a, const struct mcomp_traffic *b)
@@ -109,12 +109,12 @@ static const struct table_column columns[COLUMNS] = {
     [COLUMN_LIBRARY] = {"LIBRARY", false, 9},
 };
 
-static void put_text(struct table_cell *cell, const char *text, int bytes, const char *without)
+static void put_text(struct table_cell *cell, const char *text, int bytes, const char *fallback)
 {
-    snprintf(cell->text, TABLE_CELL_BYTES, "%.*s", *text ? bytes : (int)strlen(without), *text ? text : without);
+    snprintf(cell->text, TABLE_CELL_BYTES, "%.*s", *text ? bytes : (int)strlen(fallback), *text ? text : fallback);
 }
 
-static void fill(struct table_cell *cells, const struct client_row *row)
+static void fill_cells(struct table_cell *cells, const struct client_row *row)
 {
     const struct mcomp_client *client = row->client;
     bool each = row->node != CLIENT_ANY_NODE;
@@ -146,7 +146,7 @@ bool client_rows_print(const struct cli *cli, const struct client_row *rows, siz
     struct table_cell *shown = NULL;
     for (; done < count && (shown = table_row(&table)) != NULL; done++) {
         struct table_cell cells[COLUMNS] = {0};
-        fill(cells, &rows[done]);
+        fill_cells(cells, &rows[done]);
         memcpy(shown, cells + first, table.column_count * sizeof *shown);
     }
     return cli_print_table(cli, &table, done == count);

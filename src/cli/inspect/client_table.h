@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Connections of clients, put together by program and sorted by what they move, as `mcomp clients` shows them. */
+/** The table of "mcomp clients": client connections, grouped by program and sorted by traffic. */
 #ifndef CLI_INSPECT_CLIENT_TABLE_H
 #define CLI_INSPECT_CLIENT_TABLE_H
 
@@ -8,24 +8,24 @@
 
 #define CLIENT_ANY_NODE UINT32_MAX
 
-/** One connection, or all those of a program. Zeroed but for the first two: nothing. */
+/** A table row for one connection, or for all connections of a program. */
 struct client_row {
-    const struct mcomp_client *client; /* borrowed: what all its connections have in common, and the address of the first */
-    uint32_t node;                     /* CLIENT_ANY_NODE: they are added up */
+    const struct mcomp_client *client; /* Borrowed. The row's first connection, for the shared fields and the address. */
+    uint32_t node;                     /* CLIENT_ANY_NODE in a merged row. */
     uint32_t connections, requests;
-    uint64_t connected_ms;             /* the longest */
+    uint64_t connected_ms;             /* Age of the oldest connection. */
     struct mcomp_traffic total, rate;
 };
 
 struct client_row client_row_of(const struct mcomp_client *client, uint32_t node);
 
-/** Add up the rows of the same user, program, process and machine. Returns how many are left. */
+/** Merges rows with the same user, program, process and host. Returns the new row count. */
 size_t client_rows_merge(struct client_row *rows, size_t count);
 
-/** Those that move most bytes now first; then those that have moved most. */
+/** Sorts rows by current throughput, then by total bytes, in descending order. */
 void client_rows_sort(struct client_row *rows, size_t count);
 
-/** false: out of memory, which is told. */
+/** Prints the rows as a table. If out of memory, reports it and returns false. */
 bool client_rows_print(const struct cli *cli, const struct client_row *rows, size_t count);
 
 #endif

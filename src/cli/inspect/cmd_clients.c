@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp clients: who reads and writes how much; and mcomp clients end, which closes connections. */
+/** mcomp clients, which shows traffic per client, and mcomp clients end, which closes connections. */
 #include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -12,11 +12,11 @@
 #include "cli/output/output.h"
 #include "cli/snapshot/snapshot.h"
 
-#define SESSIONS 256u    /* as many as a grid can have nodes */
-#define CLIENTS_STEP 256u
+#define SESSIONS 256u    /* The maximum number of nodes in a grid. */
+#define CLIENTS_PER_REQUEST 256u
 
 struct clients_settings {
-    const char *node; /* NULL: all */
+    const char *node; /* NULL for all nodes. */
     bool each;
 };
 
@@ -45,15 +45,15 @@ static const struct arg_spec end_operands[] = {
 
 /* ---- nodes ---- */
 
-/** One node, and what it is asked. */
-struct asked {
-    struct mcomp *grid; /* borrowed */
+/** A request to one node, and its result. */
+struct clients_query {
+    struct mcomp *grid; /* Borrowed. */
     uint32_t node, timeout_ms;
     enum mcomp_status status;
-    struct mcomp_error error;     /* if status is not OK */
-    struct mcomp_client *clients; /* owned */
+    struct mcomp_error error;     /* Valid if `status` is not OK. */
+    struct mcomp_client *clients; /* Owned. */
     size_t count;
-    const char *user, *address;   /* to end */
+    const char *user, *address;   /* Select the connections to close. */
     uint32_t ended;
 };
 
@@ -67,48 +67,48 @@ static enum cli_exit pick_node(const struct cli *cli, const char *node, uint32_t
     return code;
 }
 
-/** Ask all nodes, or the one of --node. Owns: on CLI_DONE the caller calls free_asked(). */
-static enum cli_exit ask(const struct cli *cli, struct mcomp *grid, const char *node, void *(*question)(void *), struct asked prototype,
-                         struct asked **asked, uint32_t *count)
+/** Runs `worker` in parallel for all nodes, or only for `node` if it is not NULL. On CLI_DONE, the caller must call free_queries(). */
+static enum cli_exit query_nodes(const struct cli *cli, struct mcomp *grid, const char *node, void *(*worker)(void *), struct clients_query prototype,
+                                 struct clients_query **query, uint32_t *count)
 {
     uint32_t first = 0;
     enum cli_exit code = node ? pick_node(cli, node, &first) : CLI_DONE;
     if (code != CLI_DONE)
         return code;
     *count = node ? 1 : mcomp_nodes(grid);
-    *asked = calloc(*count, sizeof **asked);
-    if (!*asked)
+    *query = calloc(*count, sizeof **query);
+    if (!*query)
         return cli_quit(cli, CLI_FAILED, "out of memory");
     for (uint32_t i = 0; i < *count; i++) {
-        (*asked)[i] = prototype;
-        (*asked)[i].grid = grid;
-        (*asked)[i].node = first + i;
-        (*asked)[i].timeout_ms = cli_timeout_ms(cli);
+        (*query)[i] = prototype;
+        (*query)[i].grid = grid;
+        (*query)[i].node = first + i;
+        (*query)[i].timeout_ms = cli_timeout_ms(cli);
     }
-    run_parallel(question, *asked, sizeof **asked, *count);
+    run_parallel(worker, *query, sizeof **query, *count);
     return CLI_DONE;
 }
 
-static void free_asked(struct asked *asked, uint32_t count)
+static void free_queries(struct clients_query *query, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        free(asked[i].clients);
-    free(asked);
+        free(query[i].clients);
+    free(query);
 }
 
-/** Say why nodes have not answered. A node that cannot be reached outweighs all else. */
-static enum cli_exit judge(const struct cli *cli, const struct asked *asked, uint32_t count)
+/** Reports each node's error and returns the exit code. CLI_UNREACHABLE takes precedence over other failures. */
+static enum cli_exit report_errors(const struct cli *cli, const struct clients_query *query, uint32_t count)
 {
     enum cli_exit code = CLI_DONE;
     for (uint32_t i = 0; i < count; i++) {
-        enum mcomp_status status = asked[i].status;
+        enum mcomp_status status = query[i].status;
         if (status == MCOMP_OK)
             continue;
         if (status == MCOMP_UNIMPLEMENTED)
             cli_message(cli, "node %" PRIu32 ": its server is of an earlier release, which does not know this command: upgrade it",
-                        asked[i].node);
+                        query[i].node);
         else
-            cli_message(cli, "%s", asked[i].error.text);
+            cli_message(cli, "%s", query[i].error.text);
         if (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
             code = CLI_UNREACHABLE;
         else if (code == CLI_DONE)
@@ -117,23 +117,23 @@ static enum cli_exit judge(const struct cli *cli, const struct asked *asked, uin
     return code;
 }
 
-/* ---- looking ---- */
+/* ---- listing connections ---- */
 
-static void *ask_clients(void *arg)
+static void *list_node_clients(void *arg)
 {
-    struct asked *asked = arg;
+    struct clients_query *query = arg;
     size_t more = 1;
     while (more > 0) {
-        struct mcomp_client *larger = realloc(asked->clients, (asked->count + CLIENTS_STEP) * sizeof *larger);
+        struct mcomp_client *larger = realloc(query->clients, (query->count + CLIENTS_PER_REQUEST) * sizeof *larger);
         if (!larger) {
-            asked->status = MCOMP_RESOURCE_EXHAUSTED;
-            snprintf(asked->error.text, sizeof asked->error.text, "out of memory");
+            query->status = MCOMP_RESOURCE_EXHAUSTED;
+            snprintf(query->error.text, sizeof query->error.text, "out of memory");
             return NULL;
         }
-        asked->clients = larger;
-        asked->status = mcomp_node_clients(asked->grid, asked->node, asked->count ? larger[asked->count - 1].connection : 0, larger + asked->count,
-                                           CLIENTS_STEP, &more, asked->timeout_ms, &asked->error);
-        asked->count += more;
+        query->clients = larger;
+        query->status = mcomp_node_clients(query->grid, query->node, query->count ? larger[query->count - 1].connection : 0, larger + query->count,
+                                           CLIENTS_PER_REQUEST, &more, query->timeout_ms, &query->error);
+        query->count += more;
     }
     return NULL;
 }
@@ -145,7 +145,7 @@ static json_t *traffic_json(const struct mcomp_traffic *traffic)
                      output_json_number(traffic->others));
 }
 
-/** A text, or null for what is not known. */
+/** Returns a JSON string, or JSON null if `text` is empty. */
 static json_t *text_json(const char *text)
 {
     return *text ? output_json_text(text) : json_null();
@@ -169,18 +169,18 @@ static enum cli_exit print_json(const struct cli *cli, const struct client_row *
     return cli_json_done(cli, output_json(document));
 }
 
-static enum cli_exit show(const struct cli *cli, const struct asked *asked, uint32_t nodes, bool each)
+static enum cli_exit print_clients(const struct cli *cli, const struct clients_query *query, uint32_t nodes, bool each)
 {
     size_t count = 0;
     for (uint32_t i = 0; i < nodes; i++)
-        count += asked[i].count;
+        count += query[i].count;
     struct client_row *rows = calloc(count + 1, sizeof *rows);
     if (!rows)
         return cli_quit(cli, CLI_FAILED, "out of memory");
     count = 0;
     for (uint32_t i = 0; i < nodes; i++)
-        for (size_t at = 0; at < asked[i].count; at++)
-            rows[count++] = client_row_of(&asked[i].clients[at], asked[i].node);
+        for (size_t at = 0; at < query[i].count; at++)
+            rows[count++] = client_row_of(&query[i].clients[at], query[i].node);
     if (!each && !cli->json)
         count = client_rows_merge(rows, count);
     client_rows_sort(rows, count);
@@ -196,23 +196,23 @@ static enum cli_exit show(const struct cli *cli, const struct asked *asked, uint
 static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct clients_settings *settings = opaque;
-    struct asked *asked;
+    struct clients_query *query;
     uint32_t count;
-    enum cli_exit code = ask(cli, grid, settings->node, ask_clients, (struct asked){0}, &asked, &count);
+    enum cli_exit code = query_nodes(cli, grid, settings->node, list_node_clients, (struct clients_query){0}, &query, &count);
     if (code != CLI_DONE)
         return code;
-    enum cli_exit printed = show(cli, asked, count, settings->each);
-    code = judge(cli, asked, count);
-    free_asked(asked, count);
+    enum cli_exit printed = print_clients(cli, query, count, settings->each);
+    code = report_errors(cli, query, count);
+    free_queries(query, count);
     return code == CLI_DONE ? printed : code;
 }
 
-/* ---- ending ---- */
+/* ---- closing connections ---- */
 
-static void *ask_end(void *arg)
+static void *close_node_clients(void *arg)
 {
-    struct asked *asked = arg;
-    asked->status = mcomp_node_end_clients(asked->grid, asked->node, asked->user, asked->address, &asked->ended, asked->timeout_ms, &asked->error);
+    struct clients_query *query = arg;
+    query->status = mcomp_node_end_clients(query->grid, query->node, query->user, query->address, &query->ended, query->timeout_ms, &query->error);
     return NULL;
 }
 
@@ -222,25 +222,25 @@ static bool is_address(const char *who)
     return strchr(who, ':') || inet_pton(AF_INET, who, &address) == 1;
 }
 
-/** "ana", "user/ana" and "user ana" are "user ana". user: room for who and "user ". */
-static void take_user(const char *who, char *user, size_t room)
+/** Normalizes "ana", "user/ana" and "user ana" to "user ana". `user` must have space for `who` plus the prefix "user ". */
+static void normalize_user(const char *who, char *user, size_t size)
 {
-    snprintf(user, room, "%s%s", strpbrk(who, "/ ") ? "" : "user ", who);
+    snprintf(user, size, "%s%s", strpbrk(who, "/ ") ? "" : "user ", who);
     char *slash = strchr(user, '/');
     if (slash)
         *slash = ' ';
 }
 
-static enum cli_exit print_ended(const struct cli *cli, const struct asked *asked, uint32_t count, const char *who)
+static enum cli_exit print_closed(const struct cli *cli, const struct clients_query *query, uint32_t count, const char *who)
 {
     uint64_t ended = 0;
     json_t *document = json_array();
     for (uint32_t i = 0; i < count; i++) {
-        ended += asked[i].ended;
-        if (asked[i].status == MCOMP_OK)
-            json_array_append_new(document, json_pack("{s:i, s:o}", "node", (int)asked[i].node, "ended", output_json_number(asked[i].ended)));
+        ended += query[i].ended;
+        if (query[i].status == MCOMP_OK)
+            json_array_append_new(document, json_pack("{s:i, s:o}", "node", (int)query[i].node, "ended", output_json_number(query[i].ended)));
         else
-            json_array_append_new(document, json_pack("{s:i, s:o}", "node", (int)asked[i].node, "error", cli_error_json(&asked[i].error)));
+            json_array_append_new(document, json_pack("{s:i, s:o}", "node", (int)query[i].node, "error", cli_error_json(&query[i].error)));
     }
     if (cli->json)
         return cli_json_done(cli, output_json(document));
@@ -254,21 +254,21 @@ static enum cli_exit run_end(const struct cli *cli, struct mcomp *grid, const vo
 {
     const struct end_settings *settings = opaque;
     char user[sizeof((struct mcomp_client *)0)->user];
-    struct asked prototype = {0}, *asked;
+    struct clients_query prototype = {0}, *query;
     uint32_t count;
     if (!settings->who[0] || strlen(settings->who) + sizeof "user " > sizeof user)
         return cli_quit(cli, CLI_USAGE, "WHO is neither a user nor an address: see 'mcomp clients'");
-    take_user(settings->who, user, sizeof user);
+    normalize_user(settings->who, user, sizeof user);
     if (is_address(settings->who))
         prototype.address = settings->who;
     else
         prototype.user = user;
-    enum cli_exit code = ask(cli, grid, settings->node, ask_end, prototype, &asked, &count);
+    enum cli_exit code = query_nodes(cli, grid, settings->node, close_node_clients, prototype, &query, &count);
     if (code != CLI_DONE)
         return code;
-    code = judge(cli, asked, count);
-    enum cli_exit printed = code == CLI_DONE || cli->json ? print_ended(cli, asked, count, settings->who) : CLI_DONE;
-    free_asked(asked, count);
+    code = report_errors(cli, query, count);
+    enum cli_exit printed = code == CLI_DONE || cli->json ? print_closed(cli, query, count, settings->who) : CLI_DONE;
+    free_queries(query, count);
     return code == CLI_DONE ? printed : code;
 }
 

@@ -9,10 +9,10 @@
 
 #include "cli/output/output.h"
 
-/** Somebody at one address. */
-struct seen {
-    const char *name, *address; /* borrowed */
-    int host_bytes;             /* of the address, without the port */
+/** The connections of one user from one host. */
+struct user_host {
+    const char *name, *address; /* Borrowed. */
+    int host_bytes;             /* Length of `address` without the port. */
     uint32_t connections;
 };
 
@@ -22,68 +22,68 @@ static int host_bytes(const char *address)
     return colon ? (int)(colon - address) : (int)strlen(address);
 }
 
-static int compare(const void *a, const void *b)
+static int compare_hosts(const void *a, const void *b)
 {
-    const struct seen *left = a, *right = b;
+    const struct user_host *left = a, *right = b;
     int order = strcmp(left->name, right->name);
     int bytes = left->host_bytes < right->host_bytes ? left->host_bytes : right->host_bytes;
     order = order ? order : strncmp(left->address, right->address, (size_t)bytes);
     return order ? order : left->host_bytes - right->host_bytes;
 }
 
-/** Sorted, and each once. Returns how many are left. */
-static size_t merge(struct seen *seen, size_t count)
+/** Sorts the entries and merges duplicates. Returns the new count. */
+static size_t merge_hosts(struct user_host *hosts, size_t count)
 {
-    size_t kept = 0;
+    size_t last = 0;
     if (count == 0)
         return 0;
-    qsort(seen, count, sizeof *seen, compare);
+    qsort(hosts, count, sizeof *hosts, compare_hosts);
     for (size_t i = 1; i < count; i++) {
-        if (compare(&seen[kept], &seen[i]) == 0)
-            seen[kept].connections++;
+        if (compare_hosts(&hosts[last], &hosts[i]) == 0)
+            hosts[last].connections++;
         else
-            seen[++kept] = seen[i];
+            hosts[++last] = hosts[i];
     }
-    return kept + 1;
+    return last + 1;
 }
 
-static void print_seen(const struct cli *cli, const struct seen *seen, size_t count)
+static void print_hosts(const struct cli *cli, const struct user_host *hosts, size_t count)
 {
     static const struct table_column columns[] = {{"USER", false, 0}, {"CONNS", true, 0}, {"FROM", false, 0}};
     struct table table = {.columns = columns, .column_count = sizeof columns / sizeof *columns};
     struct table_cell *row = NULL;
     for (size_t i = 0; i < count && (row = table_row(&table)); i++) {
-        snprintf(row[0].text, TABLE_CELL_BYTES, "%s", seen[i].name);
-        snprintf(row[1].text, TABLE_CELL_BYTES, "%" PRIu32, seen[i].connections);
-        snprintf(row[2].text, TABLE_CELL_BYTES, "%.*s", seen[i].host_bytes, seen[i].address);
+        snprintf(row[0].text, TABLE_CELL_BYTES, "%s", hosts[i].name);
+        snprintf(row[1].text, TABLE_CELL_BYTES, "%" PRIu32, hosts[i].connections);
+        snprintf(row[2].text, TABLE_CELL_BYTES, "%.*s", hosts[i].host_bytes, hosts[i].address);
     }
     if (row)
         table_print(&table, stdout, cli->out_terminal ? output_width(STDOUT_FILENO) : 0, cli->out_colour);
     table_free(&table);
 }
 
-void connected_users_print(const struct cli *cli, const struct connected_users *people)
+void connected_users_print(const struct cli *cli, const struct connected_users *users)
 {
     size_t total = 0, count = 0;
     uint32_t exposed = 0;
-    for (uint32_t i = 0; i < people->count; i++) {
-        total += people->nodes[i] ? people->nodes[i]->user_count : 0;
-        exposed += people->nodes[i] && people->nodes[i]->exposed;
+    for (uint32_t i = 0; i < users->count; i++) {
+        total += users->nodes[i] ? users->nodes[i]->user_count : 0;
+        exposed += users->nodes[i] && users->nodes[i]->exposed;
     }
     if (exposed)
         printf("no TLS: anyone who can connect to %s may read and change everything (mcomp cert --help)\n", exposed == 1 ? "the node" : "the nodes");
-    struct seen *seen = total ? calloc(total, sizeof *seen) : NULL;
-    if (!seen)
+    struct user_host *hosts = total ? calloc(total, sizeof *hosts) : NULL;
+    if (!hosts)
         return;
-    for (uint32_t i = 0; i < people->count; i++) {
-        const struct mcomp_security *node = people->nodes[i];
+    for (uint32_t i = 0; i < users->count; i++) {
+        const struct mcomp_security *node = users->nodes[i];
         for (uint32_t k = 0; node && k < node->user_count; k++) {
             const struct mcomp_user *user = &node->users[k];
-            seen[count++] = (struct seen){user->name, user->address, host_bytes(user->address), 1};
+            hosts[count++] = (struct user_host){user->name, user->address, host_bytes(user->address), 1};
         }
     }
-    print_seen(cli, seen, merge(seen, count));
-    free(seen);
+    print_hosts(cli, hosts, merge_hosts(hosts, count));
+    free(hosts);
 }
 
 void connected_users_add_json(json_t *object, const struct mcomp_security *security)

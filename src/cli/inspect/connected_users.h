@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** How safe nodes are, and who is connected to them, for `mcomp status`. */
+/** Shows the nodes' security state and connected users for `mcomp status`. */
 #ifndef CLI_INSPECT_CONNECTED_USERS_H
 #define CLI_INSPECT_CONNECTED_USERS_H
 
@@ -8,16 +8,17 @@
 #include "cli/cli.h"
 #include "mcomp_look.h"
 
-/** What nodes have said; those that did not answer are NULL. */
+/** The nodes' security reports. An element is NULL if its node did not respond. */
 struct connected_users {
-    const struct mcomp_security *const *nodes; /* borrowed */
+    const struct mcomp_security *const *nodes; /* Borrowed. */
     uint32_t count;
 };
 
-/** Who is connected, from where and how often, in one line for each; and what is not safe. Nothing of a grid that has no TLS and only local users. */
-void connected_users_print(const struct cli *cli, const struct connected_users *people);
+/** Prints the connection count per user and host, and warns about nodes that are exposed without TLS. Prints nothing for a grid that has no
+ *  TLS and only local users. */
+void connected_users_print(const struct cli *cli, const struct connected_users *users);
 
-/** Add what a node says to its object. */
+/** Adds a node's security state and users to its JSON object. */
 void connected_users_add_json(json_t *object, const struct mcomp_security *security);
 
 #endif

@@ -9,7 +9,7 @@
 uint32_t copies_percent(const struct mcomp_copy_state *primary, uint64_t segment_size)
 {
     uint64_t percent = segment_size ? (uint64_t)((double)primary->filled / (double)segment_size * 100) : 0;
-    return percent < 99 ? (uint32_t)percent : 99; /* with all of it, it is a backup */
+    return percent < 99 ? (uint32_t)percent : 99; /* At 100 % it would already be a backup. */
 }
 
 const char *copies_text(const struct mcomp_copy_state *state, uint64_t segment_size, char text[COPIES_TEXT_BYTES])

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What commands say about a node's two copies. */
+/** Formats a node's replication state for display. */
 #ifndef CLI_INSPECT_COPIES_H
 #define CLI_INSPECT_COPIES_H
 
@@ -10,22 +10,22 @@
 
 #define COPIES_TEXT_BYTES 32u
 
-/** "2/2"; "1/2"; "1/2, 43% filled" while the other copy is being filled; "-" if the node keeps one copy of each byte. */
+/** Formats the copy count as "2/2", "1/2", "1/2, 43% filled" during a resync, or "-" if the node is not replicated. */
 const char *copies_text(const struct mcomp_copy_state *state, uint64_t segment_size, char text[COPIES_TEXT_BYTES]);
 
-/** How much of the node's bytes the other copy has, as its primary says. */
+/** Returns the resync progress in percent, as reported by the primary. */
 uint32_t copies_percent(const struct mcomp_copy_state *primary, uint64_t segment_size);
 
-/** "primary" and so on. */
+/** Returns the name of a role, such as "primary". */
 const char *copies_role(enum mcomp_copy_role role);
 
-/** "home" or "second": the process that has told this. */
+/** Returns "home" or "second", depending on which process reported the state. */
 const char *copies_side(const struct mcomp_copy_state *state);
 
-/** The address of that process. */
+/** Returns the address of the process that reported the state. */
 const char *copies_address(const struct config *config, uint32_t node, const struct mcomp_copy_state *state);
 
-/** Nothing is added for a node with one copy. */
+/** Adds the replication state to a node's JSON object. Adds nothing if the node is not replicated. */
 void copies_add_json(json_t *object, const struct mcomp_copy_state *state);
 
 #endif

@@ -9,16 +9,16 @@
 
 #include "cli/output/output.h"
 
-#define MERGE_MIN 3u /* fewer similar findings are printed one by one */
+#define MERGE_MIN 3u /* Fewer similar findings than this are printed separately. */
 #define FINDING_BYTES (2 * ERR_TEXT_BYTES)
 
 struct finding {
     uint32_t node;
     enum grade grade;
     const char *check;
-    bool is_merged; /* an earlier finding stands for this one */
+    bool is_merged; /* Merged into an earlier finding. */
     char text[FINDING_BYTES];
-    char pattern[FINDING_BYTES]; /* the text without numbers and the node's host names */
+    char pattern[FINDING_BYTES]; /* `text` without numbers and host names, for comparison. */
 };
 
 const char *node_set_format(const struct node_set *set, char text[NODE_SET_TEXT_BYTES])

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The findings of `mcomp doctor`: collects them, merges those that many nodes have in common, and prints them. */
+/** Collects and prints the findings of `mcomp doctor`, merging those that many nodes share. */
 #ifndef CLI_INSPECT_FINDINGS_H
 #define CLI_INSPECT_FINDINGS_H
 
@@ -18,12 +18,12 @@ struct node_set {
 /** Formats a set as "node 3" or "nodes 0-4, 7". A list that does not fit ends with "...". Returns text. */
 const char *node_set_format(const struct node_set *set, char text[NODE_SET_TEXT_BYTES]);
 
-/** Set `config` and zero the other members. One thread. */
+/** A list of findings. To initialize it, set `config` and zero the other members. Not thread-safe. */
 struct findings {
-    const struct config *config; /* borrowed */
-    struct finding *items;       /* owned */
+    const struct config *config; /* Borrowed. */
+    struct finding *items;       /* Owned. */
     size_t count, capacity;
-    bool out_of_memory;          /* a finding is missing */
+    bool out_of_memory;          /* A finding was dropped because allocation failed. */
 };
 
 /** Adds a finding about one node, or about the whole grid if `node` is MCOMP_NO_NODE. `check` must outlive the findings. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Regions on a map. */
+/** Labels the heat map with region names. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,15 +13,15 @@ void heat_load_names(struct heat *heat, struct mcomp *grid, uint32_t timeout_ms)
     size_t count = 0;
     for (uint32_t i = 0; i < heat->part_count; i++) {
         if (heat->parts[i].node == mcomp_nodes(grid) - 1 && !heat->parts[i].known)
-            return; /* the names are there */
+            return; /* The region directory is on this unreachable node. */
     }
-    do { /* there may be more each time */
+    do { /* Retry if regions were added in the meantime. */
         heat->region_count = count;
         free(heat->regions);
         heat->regions = calloc(count + 1, sizeof *heat->regions);
         if (!heat->regions || mcomp_region_list(grid, heat->regions, heat->region_count, &count, timeout_ms, &ignored) != MCOMP_OK)
-            count = heat->region_count = 0;
-    } while (count > heat->region_count);
+        count = heat->region_count = 0;
+        } while (count > heat->region_count);
     heat->region_count = count;
 }
 
@@ -37,19 +37,19 @@ bool heat_region_cells(const struct heat *heat, const struct heat_part *part, co
     return true;
 }
 
-/** Put text at a column, or behind what is there already. */
-static void put_text(char *line, size_t room, uint32_t column, const char *mark, const char *text)
+/** Appends `mark` and `text` at `column`. If the line is already longer, appends a comma and `text` instead. */
+static void put_text(char *line, size_t size, uint32_t column, const char *mark, const char *text)
 {
     size_t used = strlen(line);
-    bool behind = used > column;
-    for (; used < column && used + 1 < room; used++)
+    bool overlaps = used > column;
+    for (; used < column && used + 1 < size; used++)
         line[used] = ' ';
-    if (used < room)
-        snprintf(line + used, room - used, "%s%s", behind ? "," : mark, text);
+    if (used < size)
+        snprintf(line + used, size - used, "%s%s", overlaps ? "," : mark, text);
 }
 
-/** Names that would leave the line at the right stand in front of their bar if there is room, or are cut. */
-static void turn_last(char *line, uint32_t columns)
+/** If the last label overflows the line, moves it to the left of its bar, or truncates it if there is no space there. */
+static void fit_last_label(char *line, uint32_t columns)
 {
     char *bar = strrchr(line, '|');
     size_t length = strlen(line);
@@ -66,25 +66,25 @@ static void turn_last(char *line, uint32_t columns)
     }
 }
 
-bool heat_row_names(const struct heat *heat, const struct heat_part *part, uint32_t row, uint32_t columns, char *line, size_t room)
+bool heat_row_names(const struct heat *heat, const struct heat_part *part, uint32_t row, uint32_t columns, char *line, size_t size)
 {
-    uint32_t end = UINT32_MAX; /* behind the region before */
-    memset(line, 0, room);
+    uint32_t end = UINT32_MAX; /* Column just past the previous region. */
+    memset(line, 0, size);
     for (size_t i = 0; i < heat->region_count; i++) {
         struct heat_span span;
         if (!heat_region_cells(heat, part, &heat->regions[i], &span))
             continue;
         bool begins = span.begins && span.first >= row && span.first < row + columns;
         if (end != UINT32_MAX && strlen(line) <= end && (!begins || span.first - row > end))
-            put_text(line, room, end, "|", "");
+            put_text(line, size, end, "|", "");
         end = UINT32_MAX;
         if (begins)
-            put_text(line, room, span.first - row, "|", heat->regions[i].name);
+            put_text(line, size, span.first - row, "|", heat->regions[i].name);
         if (span.ends && span.last >= row && span.last + 1 < row + columns)
             end = span.last + 1 - row;
     }
     if (end != UINT32_MAX && strlen(line) <= end)
-        put_text(line, room, end, "|", "");
-    turn_last(line, columns);
+        put_text(line, size, end, "|", "");
+    fit_last_label(line, columns);
     return line[0] != 0;
 }

@@ -3,13 +3,13 @@
 
 #include "cli/output/output.h"
 
-const char *journal_state_text(const struct mcomp_journal *journal, bool lax)
+const char *journal_state_text(const struct mcomp_journal *journal, bool is_async)
 {
     static const char *const texts[] = {[MCOMP_JOURNAL_STATE_NONE] = "-",
                                         [MCOMP_JOURNAL_STATE_FIRST] = "first copy",
                                         [MCOMP_JOURNAL_STATE_WHOLE] = "always",
                                         [MCOMP_JOURNAL_STATE_FAILS] = "failed"};
-    return lax && journal->state == MCOMP_JOURNAL_STATE_WHOLE ? journal->text[0] ? "late" : "1s" : texts[journal->state];
+    return is_async && journal->state == MCOMP_JOURNAL_STATE_WHOLE ? journal->text[0] ? "late" : "1s" : texts[journal->state];
 }
 
 void journal_state_add_json(json_t *object, const struct mcomp_journal *journal)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What commands say about a node's journal. */
+/** Formats a node's journal state for display. */
 #ifndef CLI_INSPECT_JOURNAL_STATE_H
 #define CLI_INSPECT_JOURNAL_STATE_H
 
@@ -9,10 +9,10 @@
 
 #include "mcomp_look.h"
 
-/** "always", "1s", "late", "first copy", "failed"; "-": there is none. lax: with journal = "1s". */
-const char *journal_state_text(const struct mcomp_journal *journal, bool lax);
+/** Returns "always", "1s", "late", "first copy", "failed", or "-" if there is no journal. Set `is_async` for journal = "1s". */
+const char *journal_state_text(const struct mcomp_journal *journal, bool is_async);
 
-/** Nothing is added for a node without a journal. */
+/** Adds the journal state to a node's JSON object. Adds nothing if the node has no journal. */
 void journal_state_add_json(json_t *object, const struct mcomp_journal *journal);
 
 #endif

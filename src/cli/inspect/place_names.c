@@ -13,7 +13,7 @@
 #include "core/structures/event_log.h"
 
 struct place_names {
-    const struct byte_view *view; /* borrowed */
+    const struct byte_view *view; /* Borrowed. */
     struct region_directory directory;
     uint8_t block[DICT_BLOCK_BYTES];
 };
@@ -48,17 +48,17 @@ void place_names_close(struct place_names *names)
     free(names);
 }
 
-/* ---- what is in a block ---- */
+/* ---- entries within a block ---- */
 
 struct search {
-    const uint8_t *at; /* in the block */
+    const uint8_t *at; /* The byte to describe, within the block. */
     const struct dict *dict;
     bool found;
-    char *text; /* PLACE_NAMES_BYTES, where something follows */
-    size_t room;
+    char *text; /* Output position, just past the region name. */
+    size_t size;
 };
 
-static void look_at_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry *entry)
+static void match_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry *entry)
 {
     struct search *search = arg;
     char key[64];
@@ -66,14 +66,14 @@ static void look_at_entry(void *arg, uint64_t hash UNUSED, const struct dict_ent
         return;
     search->found = true;
     if (search->dict->attempts) {
-        snprintf(search->text, search->room, ": job %" PRIu64, le64_get(entry->key));
+        snprintf(search->text, search->size, ": job %" PRIu64, le64_get(entry->key));
         return;
     }
     (void)text_show(key, sizeof key, (const char *)entry->key, entry->key_bytes);
-    snprintf(search->text, search->room, ": %s %s", search->at >= entry->value.data ? "value of" : search->at >= entry->key ? "key" : "entry of", key);
+    snprintf(search->text, search->size, ": %s %s", search->at >= entry->value.data ? "value of" : search->at >= entry->key ? "key" : "entry of", key);
 }
 
-static void look_at_events(struct search *search, const uint8_t *block)
+static void match_event(struct search *search, const uint8_t *block)
 {
     struct events_run run;
     struct event event;
@@ -85,28 +85,28 @@ static void look_at_events(struct search *search, const uint8_t *block)
         if (at <= search->at)
             continue;
         search->found = true;
-        snprintf(search->text, search->room, ": entry %" PRIu64, number);
+        snprintf(search->text, search->size, ": entry %" PRIu64, number);
         return;
     }
 }
 
-/** Tell what of a structure is at this offset of its region. False: nothing in particular. */
-static bool look_into(struct place_names *names, const struct mcomp_region_info *region, uint64_t offset, char *text, size_t room)
+/** Describes the entry, job or event at `offset` in a structure's region. Returns false if there is none. */
+static bool describe_structure_offset(struct place_names *names, const struct mcomp_region_info *region, uint64_t offset, char *text, size_t size)
 {
-    uint8_t head[DICT_HEAD_BYTES];
+    uint8_t header[DICT_HEAD_BYTES];
     struct dict dict;
     struct err err;
-    if (!region_is_for_structure(region->name) || region->bytes < sizeof head || byte_view_read(names->view, region->address, head, sizeof head, &err) ||
-        dict_read_head(head, region->bytes, &dict, &err) != MCOMP_OK || offset < dict.first || (offset - dict.first) / DICT_BLOCK_BYTES >= dict.used)
+    if (!region_is_for_structure(region->name) || region->bytes < sizeof header || byte_view_read(names->view, region->address, header, sizeof header, &err) ||
+        dict_read_head(header, region->bytes, &dict, &err) != MCOMP_OK || offset < dict.first || (offset - dict.first) / DICT_BLOCK_BYTES >= dict.used)
         return false;
     uint64_t at = (offset - dict.first) % DICT_BLOCK_BYTES;
-    struct search search = {.at = names->block + at, .dict = &dict, .text = text, .room = room};
+    struct search search = {.at = names->block + at, .dict = &dict, .text = text, .size = size};
     if (byte_view_read(names->view, region->address + offset - at, names->block, sizeof names->block, &err) != MCOMP_OK)
         return false;
     if (dict.is_log)
-        look_at_events(&search, names->block);
+        match_event(&search, names->block);
     else
-        (void)!dict_each(&dict, names->block, 0, look_at_entry, &search); /* also in a damaged block, as far as it can be read */
+        (void)!dict_each(&dict, names->block, 0, match_entry, &search); /* Search even a damaged block, as far as it is readable. */
     return search.found;
 }
 
@@ -120,7 +120,7 @@ const char *place_names_tell(struct place_names *names, uint64_t address, char t
             continue;
         size_t used = (size_t)snprintf(text, PLACE_NAMES_BYTES, "%s", region->name);
         uint64_t offset = address - region->address;
-        if (!look_into(names, region, offset, text + used, PLACE_NAMES_BYTES - used) && offset > 0)
+        if (!describe_structure_offset(names, region, offset, text + used, PLACE_NAMES_BYTES - used) && offset > 0)
             snprintf(text + used, PLACE_NAMES_BYTES - used, "+0x%" PRIx64, offset);
         break;
     }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What is at an address: a region, and the entry, job or event there. */
+/** Maps an address to its region, and to the entry, job or event stored there. */
 #ifndef CLI_INSPECT_PLACE_NAMES_H
 #define CLI_INSPECT_PLACE_NAMES_H
 
@@ -7,11 +7,12 @@
 
 struct place_names;
 
-/** Read the names of all regions. Owns: the caller calls place_names_close(). NULL: there are none, or they cannot be read. */
+/** Loads the region directory. Returns NULL if it is absent or unreadable. The caller must call place_names_close(). */
 struct place_names *place_names_open(const struct byte_view *view);
-void place_names_close(struct place_names *names); /* NULL is allowed */
+void place_names_close(struct place_names *names); /* Accepts NULL. */
 
-/** Fill text: "prices+0x40", "dict/sessions: value of ana", "" outside of all regions. names may be NULL. Returns text. */
+/** Describes an address, for example as "prices+0x40" or "dict/sessions: value of ana", or as "" if it is in no region. `names` may be
+ *  NULL. Returns `text`. */
 #define PLACE_NAMES_BYTES 200u
 const char *place_names_tell(struct place_names *names, uint64_t address, char text[PLACE_NAMES_BYTES]);
 

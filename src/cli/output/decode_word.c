@@ -16,7 +16,7 @@ uint64_t decode_integer(const uint8_t *bytes, size_t count)
     return word;
 }
 
-/** As a time since 1970, if it is one of this century in seconds, milliseconds, microseconds or nanoseconds. */
+/** Formats the value as a Unix time in s, ms, us or ns, whichever falls in this century. Returns "-" if none does. */
 static const char *time_text(uint64_t value, char text[64])
 {
     static const struct {

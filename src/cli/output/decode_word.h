@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What eight bytes may mean. */
+/** Interprets up to eight bytes as various data types. */
 #ifndef CLI_OUTPUT_DECODE_WORD_H
 #define CLI_OUTPUT_DECODE_WORD_H
 
@@ -9,10 +9,10 @@
 #define MEANING_LINES 5u
 #define MEANING_BYTES 200u
 
-/** Fill lines of text: integers of each width and both byte orders, floating point, times. count: bytes that are there, 1 … 8. */
+/** Formats the bytes as integers of each width and byte order, as floating point, and as timestamps. `count` is 1 to 8. */
 void decode_word(const uint8_t *bytes, size_t count, char lines[MEANING_LINES][MEANING_BYTES]);
 
-/** The first eight bytes as a little-endian number; fewer are padded with zeros. */
+/** Returns the first eight bytes as a little-endian integer, padded with zeros if there are fewer. */
 uint64_t decode_integer(const uint8_t *bytes, size_t count);
 
 #endif

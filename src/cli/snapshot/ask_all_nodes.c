@@ -37,7 +37,7 @@ void ask_each_node(struct asked_node *node, const struct config *config, const e
     for (uint32_t i = 0; i < config->nodes; i++)
         if (requests[i])
             query[count++] = (struct query){.target = &node[i], .config = config, .node = i, .request = *requests[i], .result = result,
-                                                  .timeout_ns = timeout_ns};
+                                            .timeout_ns = timeout_ns};
     run_parallel(query_node, query, sizeof *query, count);
 }
 

@@ -541,7 +541,7 @@ enum mcomp_status file_fetch(const struct cli *cli, const struct config *config,
                              struct fetched_file *file, struct err *err)
 {
     struct fetcher fetcher = {.cli = cli, .config = config, .timeout_ns = (uint64_t)cli_other_timeout_ms(cli, TIMEOUT_MS) * 1000000u, .file = file,
-                                .is_time = name[0] == '@'};
+                              .is_time = name[0] == '@'};
     enum mcomp_status status;
     *file = (struct fetched_file){.fd = -1};
     snapshot_ranges_add(&file->ranges, 0, UINT64_MAX);

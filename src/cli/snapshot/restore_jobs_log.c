@@ -345,12 +345,13 @@ static enum cli_exit install_region(struct restore *restore, const struct dict *
     if (code == CLI_DONE)
         code = check_successor(restore, header, &live);
     if (code == CLI_DONE && live.header_status == MCOMP_OK) /* An earlier run may have failed while catching up. */
-        code = check_status(restore, mcomp_write(grid, live.info.address + MOVED_AT, &nothing_moved, sizeof nothing_moved, timeout_ms(restore), &restore->error));
+        code = check_status(restore, mcomp_write(grid, live.info.address + MOVED_AT, &nothing_moved, sizeof nothing_moved, timeout_ms(restore),
+                                                 &restore->error));
     if (code == CLI_DONE && live.header_status == MCOMP_OK && restore->is_log)
         code = catch_up(restore, &live.info);
     if (code == CLI_DONE)
         code = check_status(restore, region_replace(grid, restore->region->name, restore->staging, restore->retired, &has_retired, timeout_ms(restore),
-                                             &restore->error));
+                                                    &restore->error));
     if (code != CLI_DONE)
         (void)!mcomp_region_drop(grid, restore->staging, timeout_ms(restore), &ignored);
     return code;

@@ -42,7 +42,7 @@ static enum cli_exit run_get(const struct cli *cli, struct mcomp *grid, const vo
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE) {
         code = report_key_result(cli, settings->name, settings->key, &error,
-                      mcomp_dict_get(dict, settings->key, strlen(settings->key), &value, cli_timeout_ms(cli), &error));
+                                 mcomp_dict_get(dict, settings->key, strlen(settings->key), &value, cli_timeout_ms(cli), &error));
     }
     if (code == CLI_DONE)
         code = value_print(cli, &value);
@@ -95,8 +95,8 @@ static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const vo
     enum cli_exit code = dictionary_open(cli, grid, settings->name, true, &dict);
     if (code == CLI_DONE) {
         code = report_key_result(cli, settings->name, settings->key, &error,
-                      mcomp_dict_put(dict, settings->key, strlen(settings->key), value, (settings->expire_ns + 999999u) / 1000000u,
-                                     settings->if_absent ? MCOMP_PUT_IF_ABSENT : MCOMP_PUT_ALWAYS, &before, cli_timeout_ms(cli), &error));
+                                 mcomp_dict_put(dict, settings->key, strlen(settings->key), value, (settings->expire_ns + 999999u) / 1000000u,
+                                                settings->if_absent ? MCOMP_PUT_IF_ABSENT : MCOMP_PUT_ALWAYS, &before, cli_timeout_ms(cli), &error));
     }
     if (code == CLI_DONE && cli->json)
         code = cli_json_done(cli, output_json(json_pack("{s:b}", "replaced", before.type != MCOMP_VALUE_NONE)));
@@ -141,7 +141,7 @@ static enum cli_exit run_add(const struct cli *cli, struct mcomp *grid, const vo
     enum cli_exit code = dictionary_open(cli, grid, settings->name, true, &dict);
     if (code == CLI_DONE) {
         code = report_key_result(cli, settings->name, settings->key, &error,
-                      mcomp_dict_add(dict, settings->key, strlen(settings->key), delta, 0, &sum, cli_timeout_ms(cli), &error));
+                                 mcomp_dict_add(dict, settings->key, strlen(settings->key), delta, 0, &sum, cli_timeout_ms(cli), &error));
     }
     if (code == CLI_DONE)
         code = value_print(cli, &sum);
@@ -172,7 +172,7 @@ static enum cli_exit run_remove(const struct cli *cli, struct mcomp *grid, const
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE) {
         code = report_key_result(cli, settings->name, settings->key, &error,
-                      mcomp_dict_remove(dict, settings->key, strlen(settings->key), NULL, cli_timeout_ms(cli), &error));
+                                 mcomp_dict_remove(dict, settings->key, strlen(settings->key), NULL, cli_timeout_ms(cli), &error));
     }
     if (code == CLI_DONE && cli->json)
         code = cli_json_done(cli, output_json(json_pack("{s:o}", "removed", output_json_text(settings->key))));

@@ -128,7 +128,7 @@ static enum cli_exit load_file(const struct cli *cli, struct mcomp *grid, const 
     if (!reader)
         return cli_quit(cli, CLI_FAILED, "out of memory");
     const struct entry_options form = {.format = entry_format_of(settings->format, settings->file), .by_name = settings->format == ENTRY_BY_NAME,
-                                    .header = settings->header, .verbatim = settings->verbatim, .type = settings->type};
+                                       .header = settings->header, .verbatim = settings->verbatim, .type = settings->type};
     enum mcomp_status status = entry_reader_open(reader, fd, &form, &err);
     enum cli_exit code = status == MCOMP_OK ? load_entries(&loader, grid, reader, length)
                                             : cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; nothing was stored", reader->line ? reader->line : 1, err.text);

@@ -98,7 +98,7 @@ static enum mcomp_status count_log(struct mcomp *grid, uint64_t address, const s
 
 /** Inspects one region. `timeout_ms` applies to short reads, and `count_timeout_ms` to the request that makes the node scan all entries. */
 static enum mcomp_status inspect_region(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *info, uint32_t timeout_ms,
-                              uint32_t count_timeout_ms, struct mcomp_error *error)
+                                        uint32_t count_timeout_ms, struct mcomp_error *error)
 {
     uint8_t header[DICT_CLOCK_END];
     struct dict_clock clock;
@@ -146,7 +146,8 @@ struct structure *structure_look_all(struct mcomp *grid, const struct mcomp_regi
             all[i].unread = structure_named(&regions[i]) == STRUCTURE_NONE ? MCOMP_OK : MCOMP_UNAVAILABLE;
             continue;
         }
-        enum mcomp_status status = inspect_region(grid, &regions[i], &all[i], timeout_ms < PROBE_TIMEOUT_MS ? timeout_ms : PROBE_TIMEOUT_MS, timeout_ms, &error);
+        uint32_t probe_ms = timeout_ms < PROBE_TIMEOUT_MS ? timeout_ms : PROBE_TIMEOUT_MS;
+        enum mcomp_status status = inspect_region(grid, &regions[i], &all[i], probe_ms, timeout_ms, &error);
         *is_down = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
         if (status != MCOMP_OK)
             all[i] = (struct structure){.unread = status};

@@ -37,7 +37,7 @@ static void report(struct checker *checker, enum structure_grade grade, enum str
 
 /** Warns if a nearly full dictionary or queue cannot grow in place. Caches and logs never need to grow. */
 static enum mcomp_status check_capacity(struct checker *checker, const struct region_directory *directory, const struct region_entry *entry,
-                                    const struct structure *structure, struct mcomp_error *error)
+                                        const struct structure *structure, struct mcomp_error *error)
 {
     const struct region_call call = {.grid = checker->grid, .timeout_ms = checker->timeout_ms, .error = error};
     unsigned percent = structure_percent(structure);
@@ -48,12 +48,12 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     bool is_spread = structure->parts > 1 || region_later_part(entry->info.name, NULL);
     if (status == MCOMP_OK && max_bytes < next_bytes && is_spread)
         report(checker, percent >= FULL_PERCENT ? STRUCTURE_BAD : STRUCTURE_HINT, structure->kind,
-             "%s, a part of a dictionary on several nodes, is %u %% full, and cannot grow where it is, so new keys are refused soon: make room behind it, or "
-             "create a larger dictionary (mcomp dict save, region drop, dict create, dict load)", entry->info.name, percent);
+               "%s, a part of a dictionary on several nodes, is %u %% full, and cannot grow where it is, so new keys are refused soon: make room behind it, or "
+               "create a larger dictionary (mcomp dict save, region drop, dict create, dict load)", entry->info.name, percent);
     else if (status == MCOMP_OK && max_bytes < next_bytes)
         report(checker, percent >= FULL_PERCENT ? STRUCTURE_BAD : STRUCTURE_HINT, structure->kind,
-             "%s is %u %% full, and cannot grow where it is, so new %s are refused soon: move it to a larger region (mcomp save, region drop, region "
-             "create, load)", entry->info.name, percent, structure->kind == STRUCTURE_QUEUE ? "jobs" : "keys");
+               "%s is %u %% full, and cannot grow where it is, so new %s are refused soon: move it to a larger region (mcomp save, region drop, region "
+               "create, load)", entry->info.name, percent, structure->kind == STRUCTURE_QUEUE ? "jobs" : "keys");
     return status;
 }
 
@@ -70,12 +70,12 @@ static enum mcomp_status check_jobs(struct checker *checker, const struct mcomp_
         return status == MCOMP_DATA_LOSS ? MCOMP_OK : status;
     if (opening.jobs.failed)
         report(checker, STRUCTURE_HINT, STRUCTURE_QUEUE, "%s has %" PRIu64 " failed jobs: 'mcomp jobs list %s' shows them, and 'mcomp jobs retry %s' lets them "
-             "begin anew", region->name, opening.jobs.failed, name, name);
+               "begin anew", region->name, opening.jobs.failed, name, name);
     return MCOMP_OK;
 }
 
 static enum mcomp_status check_region(struct checker *checker, const struct region_directory *directory, const struct region_entry *entry,
-                                   struct mcomp_error *error)
+                                      struct mcomp_error *error)
 {
     const struct mcomp_region_info *region = &entry->info;
     uint64_t segment = directory->segment_bytes;
@@ -85,8 +85,8 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     enum structure_kind category = structure.kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure.kind;
     if (status == MCOMP_OK && structure.is_other)
         report(checker, STRUCTURE_HINT, structure_named(region), "%s holds something else than its name says. If a program keeps its own data there, there is "
-             "nothing to do; if a later version of mcomp created it, upgrade this command; only if it was overwritten by mistake, " RESTORE_TEXT,
-             region->name, region->name);
+               "nothing to do; if a later version of mcomp created it, upgrade this command; only if it was overwritten by mistake, " RESTORE_TEXT,
+               region->name, region->name);
     if (status != MCOMP_OK || structure.kind == STRUCTURE_NONE)
         return status;
     if (!region_later_part(region->name, base_name))
@@ -95,12 +95,12 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
         report(checker, STRUCTURE_HINT, category, "%s is left from a dictionary that was dropped: run 'mcomp region drop %s'", region->name, region->name);
     if (region->address / segment != (region->address + region->bytes - 1) / segment) {
         report(checker, STRUCTURE_BAD, category, "%s extends to the next node, so all calls fail: move it to one node (mcomp save, region drop, region create "
-             "--node, load)", region->name);
+               "--node, load)", region->name);
         return MCOMP_OK;
     }
     if (structure.is_damaged) {
         report(checker, STRUCTURE_BAD, category, "%s is damaged at 0x%" PRIx64 ", since a program wrote over it: " RESTORE_TEXT,
-             region->name, structure.damaged_at, region->name);
+               region->name, structure.damaged_at, region->name);
         return MCOMP_OK;
     }
     status = check_capacity(checker, directory, entry, &structure, error);
