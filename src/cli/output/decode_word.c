@@ -17,7 +17,7 @@ uint64_t decode_integer(const uint8_t *bytes, size_t count)
 }
 
 /** Formats the value as a Unix time in s, ms, us or ns, whichever falls in this century. Returns "-" if none does. */
-static const char *time_text(uint64_t value, char text[64])
+static const char *format_time(uint64_t value, char text[64])
 {
     static const struct {
         uint64_t per_second;
@@ -51,5 +51,5 @@ void decode_word(const uint8_t *bytes, size_t count, char lines[MEANING_LINES][M
              (int32_t)big32);
     snprintf(lines[2], MEANING_BYTES, "64 bit  little %" PRIu64 "  %" PRId64 "  0x%" PRIx64, little, (int64_t)little, little);
     snprintf(lines[3], MEANING_BYTES, "        big    %" PRIu64 "  %" PRId64 "   float %g   double %g", big, (int64_t)big, (double)single, wide);
-    snprintf(lines[4], MEANING_BYTES, "time    32 bit %s   64 bit %s", time_text(little32, time32), time_text(little, time64));
+    snprintf(lines[4], MEANING_BYTES, "time    32 bit %s   64 bit %s", format_time(little32, time32), format_time(little, time64));
 }

@@ -14,15 +14,15 @@ struct slot {
     uint64_t hash;                 /* Hash of the key. */
     uint64_t number;
     struct mcomp_dict_entry entry; /* Its key and value point into `bytes`. */
-    char *bytes;                   /* owned */
+    char *bytes;                   /* Owned. */
     size_t capacity;
 };
 
 struct entry_sender {
     uint32_t timeout_ms;
     enum mcomp_put_condition condition;
-    struct mcomp_dict *dict;   /* borrowed */
-    struct mcomp_queue *queue; /* owned */
+    struct mcomp_dict *dict;   /* Borrowed. */
+    struct mcomp_queue *queue; /* Owned. */
     struct entry_sent sent;
     struct slot slots[ENTRY_SENDER_SLOTS];
 };
