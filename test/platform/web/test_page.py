@@ -168,6 +168,19 @@ class Page(unittest.TestCase):
         self.assertNotIn("dict/young", page.run(BODY))
         self.assertIn("No data for", page.run(BODY))
 
+    def test_restore_from_the_journal_lists_writes_outside_of_regions(self):
+        self.grid = self.enterContext(Journaled(segment_size="4MiB", snapd=True))
+        page = self.open("--write")
+        page.wait("document.getElementById('hint').textContent.includes('Click the line')", "the journal")
+        then = page.run("Date.now()") / 1000
+        idle(3)
+        self.grid.mcomp("write", "0x1000", "--text", "precious")
+        idle(2)  # the dialog compares with the grid of a second ago
+        self.search(page, time.strftime("@%H:%M:%S", time.gmtime(then + 1)))
+        page.run("document.getElementById('restore').click()")
+        page.wait("!document.querySelector('dialog').textContent.includes('Looking for')", "the losses")
+        self.assertIn("outside of regions8 B", page.run("document.querySelector('dialog').textContent"))
+
     def press(self, page, name):
         """A button of the panel."""
         page.wait(f"[...document.querySelectorAll('#body button')].some((one) => one.textContent === {name!r})", name)

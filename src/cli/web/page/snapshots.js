@@ -46,14 +46,15 @@ const download = (button, moment) => runFor(button, "Fetching …", async () => 
 
 /** What was written since then. @param {Moment} moment @returns {Promise<{name: string, text: string}[]>} */
 async function findLosses(moment) {
-  const pages = (/** @type {any} */ region) => ({ name: region.name, text: bytes(region.pages * 4096), pages: region.pages });
+  const losses = (/** @type {{name: string, pages: number}[]} */ regions, /** @type {number} */ outside_bytes) => [
+    ...regions.toSorted((a, b) => b.pages - a.pages).map(({ name, pages }) => ({ name, text: bytes(pages * 4096) })),
+    ...(outside_bytes ? [{ name: "outside of regions", text: bytes(outside_bytes) }] : [])];
   if (moment.round) {
     const { regions, unnamed_pages } = (await list("written", { since: String(moment.round) }, true)).items;
-    return [...regions.map(pages).toSorted((/** @type {any} */ a, /** @type {any} */ b) => b.pages - a.pages),
-      ...(unnamed_pages ? [{ name: "outside of regions", text: bytes(unnamed_pages * 4096) }] : [])];
+    return losses(regions, unnamed_pages * 4096);
   }
-  const recent = `@${(now() / 1000 - 1).toFixed(1)}`, { regions } = (await list("changes", { from: moment.file, to: recent }, true)).items;
-  return regions.map(pages).toSorted((/** @type {any} */ a, /** @type {any} */ b) => b.pages - a.pages);
+  const recent = `@${(now() / 1000 - 1).toFixed(1)}`, { regions, unnamed_bytes } = (await list("changes", { from: moment.file, to: recent }, true)).items;
+  return losses(regions, unnamed_bytes);
 }
 
 /** @param {any} parts @param {Moment} moment @param {string | undefined} region */
