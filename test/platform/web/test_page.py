@@ -97,6 +97,15 @@ class Page(unittest.TestCase):
         page.wait("document.querySelectorAll('#body tbody tr').length === 1", "the entry by its key")
         self.assertEqual(page.errors, [])
 
+    def test_keys_that_differ_in_spaces_look_different(self):
+        for key in ("a b", "a  b"):
+            self.grid.mcomp("dict", "put", "sessions", key, "1")
+        page = self.open()
+        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'dict/sessions')", "the region")
+        self.search(page, "dict/sessions")
+        page.wait("document.querySelectorAll('#body tbody tr').length === 2", "the entries")
+        self.assertCountEqual(page.run("[...document.querySelectorAll('#body td:first-child')].map((cell) => cell.innerText)"), ["a b", "a  b"])
+
     def test_a_failed_job_is_read_and_retried_through_a_proxy(self):
         with mcomp.Grid(self.grid.config) as grid:
             mails = grid.jobs("mails", attempts=1)
