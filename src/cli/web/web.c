@@ -129,9 +129,11 @@ static const char *header(struct MHD_Connection *connection, const char *name)
 /** Takes as long whatever the token is. */
 static bool is_our_token(const struct web *web, const char *token)
 {
-    unsigned differs = !token || strlen(token) != 2 * TOKEN_BYTES;
-    for (size_t i = 0; !differs && i < 2 * TOKEN_BYTES; i++)
-        differs |= (unsigned)(token[i] != web->token[i]) << 1;
+    if (!token || strlen(token) != 2 * TOKEN_BYTES)
+        return false;
+    volatile unsigned differs = 0;
+    for (size_t i = 0; i < 2 * TOKEN_BYTES; i++)
+        differs |= (unsigned)(token[i] ^ web->token[i]);
     return !differs;
 }
 
