@@ -46,7 +46,7 @@ function drawHex(parts, address) {
   fill(parts.numbers, ["Little-endian", ">Value"], rows);
 }
 
-/** @param {number} address @returns {import("./panel.js").View} */
+/** @param {number} address @returns {import("./text.js").View} */
 export function makeBytes(address) {
   const parts = { where: el("span"), hex: el("div", { className: "hex" }), numbers: table("Numbers") };
   return { nodes: [heading("256 bytes", parts.where), parts.hex, heading("From the chosen byte on"), parts.numbers], draw: () => { drawHex(parts, address); } };

@@ -25,7 +25,7 @@ export function sumTraffic(connections, nameOf, order) {
   return [...sums.values()].sort((a, b) => b[order] - a[order] || b.read + b.written - a.read - a.written || a.name.localeCompare(b.name));
 }
 
-/** @returns {import("./panel.js").View} */
+/** @returns {import("./text.js").View} */
 export function makeClients() {
   const caption = el("span"), programs = table("Programs"), more = el("p", { className: "muted small" }), expanded = new Set();
   let /** @type {any[] | null} */ connections = null, /** @type {"read" | "written"} */ order = "written";

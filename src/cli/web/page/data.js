@@ -9,7 +9,7 @@ import { READ_ONLY, bytes, clock, count, el, fill, heading, hex, setText, span, 
 
 const ROWS = 200;
 
-/** @typedef {import("./grid.js").Region} Region @typedef {import("./panel.js").View} View */
+/** @typedef {import("./grid.js").Region} Region @typedef {import("./text.js").View} View */
 /** What the tab asks of the panel.
  *  @typedef {{select: (region: Region | null) => void, showByte: (address: number) => void, reload: () => void}} Navigation */
 

@@ -76,7 +76,7 @@ function drawEvents(events_table, caption) {
     dateTime(event.from_ms), `${event.is_outage ? "▲ " : ""}${visible(event.text)}`, event.is_outage ? span((event.to_ms - event.from_ms) / 1000) : ""] })));
 }
 
-/** @returns {import("./panel.js").View} */
+/** @returns {import("./text.js").View} */
 export function makeOverview() {
   const [checked, minutes, up, newest, taken] = Array.from({ length: 5 }, () => el("span"));
   const findings = el("div"), charts = CHARTS.map(makeChart), nodes = table("Nodes"), events = table("Events"), snapshots = table("Snapshots");

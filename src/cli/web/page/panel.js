@@ -11,9 +11,7 @@ import { $, PAGE, clock, el, messageOf, setText, visible } from "./text.js";
 
 const RELOAD_MS = 2000, TYPING_MS = 120, SLOW_MS = 5000;
 
-/** The contents of a tab. `draw` updates them from what the page already knows. `load` fetches more, and may return a warning; its argument returns false
- *  once a later call has superseded it. `problem` returns an error that does not come from `load`.
- *  @typedef {{nodes: any[], draw?: () => void, load?: (isCurrent: () => boolean) => Promise<string | void>, problem?: () => string}} View */
+/** @typedef {import("./text.js").View} View */
 
 /** What is shown. */
 export const shown = {

@@ -114,7 +114,7 @@ const makeLogListing = (query) => ({
   },
 });
 
-/** @param {"dict" | "jobs" | "log"} kind @param {string} name @param {any} caption @param {() => void} reload @returns {import("./panel.js").View} */
+/** @param {"dict" | "jobs" | "log"} kind @param {string} name @param {any} caption @param {() => void} reload @returns {import("./text.js").View} */
 export function makeRows(kind, name, caption, reload) {
   const query = { kind, name, ...past() }, entries = table("Entries"), remark = el("p", { className: "muted small", role: "status" });
   const pager = makePager(reload, kind === "log" ? ["‹ Newer", "Older ›"] : ["‹ Previous", "Next ›"]);

@@ -64,6 +64,10 @@ export const messageOf = (error) => visible(/** @type {Error} */ (error).message
 /** A dictionary on several nodes has a region on each: dict/NAME, dict-1/NAME, … @param {string} region @returns {string} that of the whole */
 export const wholeName = (region) => region.replace(/^dict-\d+\//, "dict/");
 
+/** The contents of a tab. `draw` updates them from what the page already knows. `load` fetches more, and may return a warning; its argument returns false
+ *  once a later call has superseded it. `problem` returns an error that does not come from `load`.
+ *  @typedef {{nodes: any[], draw?: () => void, load?: (isCurrent: () => boolean) => Promise<string | void>, problem?: () => string}} View */
+
 /** @param {string} id @returns {any} */
 export const $ = (id) => document.getElementById(id);
 
