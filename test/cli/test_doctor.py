@@ -103,6 +103,11 @@ class Doctor(unittest.TestCase):
             self.assertEqual(state, "bad")
             self.assertRegex(text, "nodes 0, 2 cannot reach node 1: .*expired at")
 
+    def test_memory_of_an_unreachable_node_is_not_called_intact(self):
+        with Grid(nodes=2) as grid:
+            grid.kill(1)
+            self.assertEqual(self.findings(grid, time_out="5s")[1]["memory"], [("ok", "no node that answers has lost its own")])
+
     def test_nothing_is_said_of_what_nobody_has_answered(self):
         with Grid(nodes=2, start=False) as grid:
             code, found = self.findings(grid, time_out="300ms")
