@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Checks of the Host and Origin headers. They back up the token: they stop DNS rebinding and cross-site writes, but admit tunnels and reverse proxies. */
+/** Validation of the Host and Origin headers. In addition to the token, it blocks DNS rebinding and cross-site writes, but allows tunnels and reverse
+ *  proxies. */
 #ifndef CLI_WEB_ACCESS_H
 #define CLI_WEB_ACCESS_H
 
@@ -9,7 +10,7 @@
 
 #define ACCESS_URL_BYTES 400u
 
-/** The address at which a proxy offers the page. Both strings are empty if there is none. */
+/** The page's public URL behind a reverse proxy. Both strings are empty if there is no proxy. */
 struct public_url {
     char origin[ACCESS_URL_BYTES]; /* "https://example.org:8443", without a default port */
     char path[ACCESS_URL_BYTES];   /* "/grid", without a final slash */

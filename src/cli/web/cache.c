@@ -6,102 +6,102 @@
 
 #include "base/clock.h"
 
-void shelf_open(struct shelf *shelf, const struct shelf_calls *calls)
+void object_cache_open(struct object_cache *cache, const struct object_callbacks *callbacks)
 {
-    *shelf = (struct shelf){.calls = *calls};
-    pthread_mutex_init(&shelf->lock, NULL);
-    clock_cond_init(&shelf->news);
+    *cache = (struct object_cache){.callbacks = *callbacks};
+    pthread_mutex_init(&cache->lock, NULL);
+    clock_cond_init(&cache->updated);
 }
 
-void shelf_close(struct shelf *shelf)
+void object_cache_close(struct object_cache *cache)
 {
-    for (struct shelf_place *place = shelf->place; place < shelf->place + SHELF_PLACES; place++)
-        if (place->thing)
-            shelf->calls.end(place->thing);
-    pthread_cond_destroy(&shelf->news);
-    pthread_mutex_destroy(&shelf->lock);
+    for (struct object_slot *slot = cache->slot; slot < cache->slot + OBJECT_CACHE_SLOTS; slot++)
+        if (slot->object)
+            cache->callbacks.destroy(slot->object);
+    pthread_cond_destroy(&cache->updated);
+    pthread_mutex_destroy(&cache->lock);
 }
 
-/** The place of the key, or a free one, or that of the thing that was used the longest time ago. NULL: all are in use. */
-static struct shelf_place *find_locked(struct shelf *shelf, const char *key)
+/** Returns the key's slot, else a free slot, else the least recently used idle slot. Returns NULL if all slots are in use. */
+static struct object_slot *find_locked(struct object_cache *cache, const char *key)
 {
-    struct shelf_place *oldest = NULL;
-    for (struct shelf_place *place = shelf->place; place < shelf->place + SHELF_PLACES; place++) {
-        if (strcmp(place->key, key) == 0)
-            return place;
-        if (place->users == 0 && (!oldest || place->used_ns < oldest->used_ns))
-            oldest = place;
+    struct object_slot *oldest = NULL;
+    for (struct object_slot *slot = cache->slot; slot < cache->slot + OBJECT_CACHE_SLOTS; slot++) {
+        if (strcmp(slot->key, key) == 0)
+            return slot;
+        if (slot->refs == 0 && (!oldest || slot->used_ns < oldest->used_ns))
+            oldest = slot;
     }
     return oldest;
 }
 
-/** Make it without the lock, which others may need meanwhile. The place has a user, and so remains. */
-static enum mcomp_status make_locked(struct shelf *shelf, struct shelf_place *place, const char *key, struct err *err)
+/** Creates the key's object in `slot`, evicting the old one. Releases the lock meanwhile; a temporary reference reserves the slot. */
+static enum mcomp_status create_locked(struct object_cache *cache, struct object_slot *slot, const char *key, struct err *err)
 {
-    void *before = place->thing, *thing = NULL;
-    *place = (struct shelf_place){.users = 1};
-    snprintf(place->key, sizeof place->key, "%s", key);
-    pthread_mutex_unlock(&shelf->lock);
-    if (before)
-        shelf->calls.end(before);
-    enum mcomp_status code = shelf->calls.make(shelf->calls.arg, key, &thing, err);
-    pthread_mutex_lock(&shelf->lock);
-    place->users--;
-    place->thing = thing;
+    void *evicted = slot->object, *object = NULL;
+    *slot = (struct object_slot){.refs = 1};
+    snprintf(slot->key, sizeof slot->key, "%s", key);
+    pthread_mutex_unlock(&cache->lock);
+    if (evicted)
+        cache->callbacks.destroy(evicted);
+    enum mcomp_status code = cache->callbacks.create(cache->callbacks.arg, key, &object, err);
+    pthread_mutex_lock(&cache->lock);
+    slot->refs--;
+    slot->object = object;
     if (code != MCOMP_OK)
-        *place = (struct shelf_place){0};
-    pthread_cond_broadcast(&shelf->news);
+        *slot = (struct object_slot){0};
+    pthread_cond_broadcast(&cache->updated);
     return code;
 }
 
-enum mcomp_status shelf_enter(struct shelf *shelf, const char *key, void **thing, struct err *err)
+enum mcomp_status object_cache_acquire(struct object_cache *cache, const char *key, void **object, struct err *err)
 {
     enum mcomp_status code = MCOMP_OK;
-    *thing = NULL;
-    if (strlen(key) >= SHELF_KEY_BYTES)
+    *object = NULL;
+    if (strlen(key) >= OBJECT_KEY_BYTES)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the name is too long");
-    pthread_mutex_lock(&shelf->lock);
-    struct shelf_place *place = find_locked(shelf, key);
-    while (place && place->users && !place->thing) { /* another thread makes it */
-        (void)clock_cond_wait(&shelf->news, &shelf->lock, UINT64_MAX);
-        place = find_locked(shelf, key);
+    pthread_mutex_lock(&cache->lock);
+    struct object_slot *slot = find_locked(cache, key);
+    while (slot && slot->refs && !slot->object) { /* another thread is creating the object */
+        (void)clock_cond_wait(&cache->updated, &cache->lock, UINT64_MAX);
+        slot = find_locked(cache, key);
     }
-    if (!place)
-        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "%u other moments are being looked at: try again", SHELF_PLACES);
-    else if (strcmp(place->key, key) != 0)
-        code = make_locked(shelf, place, key, err);
+    if (!slot)
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "%u other moments are being looked at: try again", OBJECT_CACHE_SLOTS);
+    else if (strcmp(slot->key, key) != 0)
+        code = create_locked(cache, slot, key, err);
     if (code == MCOMP_OK) {
-        place->users++;
-        place->used_ns = clock_mono_ns();
-        *thing = place->thing;
+        slot->refs++;
+        slot->used_ns = clock_mono_ns();
+        *object = slot->object;
     }
-    pthread_mutex_unlock(&shelf->lock);
+    pthread_mutex_unlock(&cache->lock);
     return code;
 }
 
-void shelf_leave(struct shelf *shelf, const void *thing)
+void object_cache_release(struct object_cache *cache, const void *object)
 {
-    pthread_mutex_lock(&shelf->lock);
-    for (struct shelf_place *place = shelf->place; place < shelf->place + SHELF_PLACES; place++)
-        if (place->thing == thing)
-            place->users--;
-    pthread_mutex_unlock(&shelf->lock);
+    pthread_mutex_lock(&cache->lock);
+    for (struct object_slot *slot = cache->slot; slot < cache->slot + OBJECT_CACHE_SLOTS; slot++)
+        if (slot->object == object)
+            slot->refs--;
+    pthread_mutex_unlock(&cache->lock);
 }
 
-void shelf_tidy(struct shelf *shelf, uint64_t idle_ns)
+void object_cache_evict_idle(struct object_cache *cache, uint64_t idle_ns)
 {
-    void *idle[SHELF_PLACES] = {0};
+    void *idle[OBJECT_CACHE_SLOTS] = {0};
     uint64_t now_ns = clock_mono_ns();
-    pthread_mutex_lock(&shelf->lock);
-    for (unsigned i = 0; i < SHELF_PLACES; i++) {
-        struct shelf_place *place = &shelf->place[i];
-        if (place->thing && place->users == 0 && now_ns >= place->used_ns + idle_ns) {
-            idle[i] = place->thing;
-            *place = (struct shelf_place){0};
+    pthread_mutex_lock(&cache->lock);
+    for (unsigned i = 0; i < OBJECT_CACHE_SLOTS; i++) {
+        struct object_slot *slot = &cache->slot[i];
+        if (slot->object && slot->refs == 0 && now_ns >= slot->used_ns + idle_ns) {
+            idle[i] = slot->object;
+            *slot = (struct object_slot){0};
         }
     }
-    pthread_mutex_unlock(&shelf->lock);
-    for (unsigned i = 0; i < SHELF_PLACES; i++)
+    pthread_mutex_unlock(&cache->lock);
+    for (unsigned i = 0; i < OBJECT_CACHE_SLOTS; i++)
         if (idle[i])
-            shelf->calls.end(idle[i]);
+            cache->callbacks.destroy(idle[i]);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Things that take long to make, and that several pages use: each is made once, outside of the lock, and kept until its place is needed or it was idle. */
+/** A small LRU cache of reference-counted objects that are slow to create and shared by all browser tabs. Each object is created once, outside the lock, and
+ *  stays until it is evicted or has been idle too long. */
 #ifndef CLI_WEB_CACHE_H
 #define CLI_WEB_CACHE_H
 
@@ -10,40 +11,41 @@
 
 #include "base/err.h"
 
-#define SHELF_PLACES 8u
-#define SHELF_KEY_BYTES 600u
+#define OBJECT_CACHE_SLOTS 8u
+#define OBJECT_KEY_BYTES 600u
 
-struct shelf_calls {
-    /** Make the thing of this key. Any thread; several at a time. */
-    enum mcomp_status (*make)(void *arg, const char *key, void **thing, struct err *err);
-    void (*end)(void *thing);
+struct object_callbacks {
+    /** Creates the object for `key`. May run on several threads at once. */
+    enum mcomp_status (*create)(void *arg, const char *key, void **object, struct err *err);
+    void (*destroy)(void *object);
     void *arg; /* borrowed */
 };
 
-struct shelf_place {
-    char key[SHELF_KEY_BYTES]; /* "": the place is free */
-    void *thing;               /* owned; NULL: it is being made */
-    unsigned users;
+struct object_slot {
+    char key[OBJECT_KEY_BYTES]; /* empty if the slot is free */
+    void *object;               /* owned; NULL while it is being created */
+    unsigned refs;
     uint64_t used_ns;
 };
 
-/** Any thread. */
-struct shelf {
-    struct shelf_calls calls;
+/** The cache. Thread-safe. */
+struct object_cache {
+    struct object_callbacks callbacks;
     pthread_mutex_t lock;
-    pthread_cond_t news;
-    struct shelf_place place[SHELF_PLACES];
+    pthread_cond_t updated;
+    struct object_slot slot[OBJECT_CACHE_SLOTS];
 };
 
-void shelf_open(struct shelf *shelf, const struct shelf_calls *calls);
-/** Nothing may be in use. */
-void shelf_close(struct shelf *shelf);
+void object_cache_open(struct object_cache *cache, const struct object_callbacks *callbacks);
+/** Destroys the cache and its objects. No object may still be in use. */
+void object_cache_close(struct object_cache *cache);
 
-/** Owns: on OK the caller gives the thing back with shelf_leave(). Errors: those of make(); RESOURCE_EXHAUSTED: all places are in use. */
-MUST_CHECK enum mcomp_status shelf_enter(struct shelf *shelf, const char *key, void **thing, struct err *err);
-void shelf_leave(struct shelf *shelf, const void *thing);
+/** Returns the object for `key`, creating it if necessary. On success, the caller must call object_cache_release(). Errors: those of the create callback;
+ *  RESOURCE_EXHAUSTED if all slots are in use. */
+MUST_CHECK enum mcomp_status object_cache_acquire(struct object_cache *cache, const char *key, void **object, struct err *err);
+void object_cache_release(struct object_cache *cache, const void *object);
 
-/** End what has not been used for so long. */
-void shelf_tidy(struct shelf *shelf, uint64_t idle_ns);
+/** Destroys the objects that have been unused for at least `idle_ns`. */
+void object_cache_evict_idle(struct object_cache *cache, uint64_t idle_ns);
 
 #endif

@@ -11,25 +11,25 @@
 
 /* ---- counting ---- */
 
-static void note_page(struct changes *changes, uint64_t page)
+static void mark_page(struct changes *changes, uint64_t page)
 {
     uint64_t number = page / 64;
     if (changes->windows == 0 || changes->window[changes->windows - 1].number != number) {
-        if (changes->windows == changes->room) {
-            size_t room = changes->room ? 2 * changes->room : 1024;
-            struct change_window *larger = realloc(changes->window, room * sizeof *larger);
-            changes->is_short |= !larger;
+        if (changes->windows == changes->capacity) {
+            size_t capacity = changes->capacity ? 2 * changes->capacity : 1024;
+            struct change_window *larger = realloc(changes->window, capacity * sizeof *larger);
+            changes->out_of_memory |= !larger;
             if (!larger)
                 return;
             changes->window = larger;
-            changes->room = room;
+            changes->capacity = capacity;
         }
         changes->window[changes->windows++] = (struct change_window){.number = number};
     }
     changes->window[changes->windows - 1].pages |= UINT64_C(1) << page % 64;
 }
 
-/** Ranges come by address, and regions do not overlap. */
+/** Adds a changed range to the counters of the regions that it overlaps. Ranges must arrive in address order. */
 static void count_in_regions(struct changed_regions *regions, uint64_t from, uint64_t to)
 {
     while (regions->at < regions->count && regions->region[regions->at].to <= from)
@@ -37,26 +37,26 @@ static void count_in_regions(struct changed_regions *regions, uint64_t from, uin
     for (size_t i = regions->at; i < regions->count && regions->region[i].from < to; i++) {
         struct changed_region *region = &regions->region[i];
         uint64_t first = from > region->from ? from : region->from, end = to < region->to ? to : region->to;
-        uint64_t page = first / CHANGES_PAGE_BYTES, behind = (end - 1) / CHANGES_PAGE_BYTES + 1;
+        uint64_t page = first / CHANGES_PAGE_BYTES, end_page = (end - 1) / CHANGES_PAGE_BYTES + 1;
         page = page > region->next_page ? page : region->next_page;
         region->bytes += end - first;
-        region->pages += behind > page ? behind - page : 0;
-        region->next_page = behind;
+        region->pages += end_page > page ? end_page - page : 0;
+        region->next_page = end_page;
     }
 }
 
-/** For snapshot_diff(). */
-static void take_range(void *arg, uint64_t address, uint64_t length)
+/** snapshot_diff() callback: records one changed range. */
+static void record_range(void *arg, uint64_t address, uint64_t length)
 {
     struct changes *changes = arg;
     changes->bytes += length;
     for (uint64_t page = address / CHANGES_PAGE_BYTES; page <= (address + length - 1) / CHANGES_PAGE_BYTES; page++)
-        note_page(changes, page);
+        mark_page(changes, page);
     count_in_regions(&changes->before, address, address + length);
     count_in_regions(&changes->after, address, address + length);
 }
 
-/* ---- making ---- */
+/* ---- comparing snapshots ---- */
 
 static enum mcomp_status list_regions(struct mcomp *grid, struct changed_regions *regions, struct err *err)
 {
@@ -77,7 +77,7 @@ static enum mcomp_status list_regions(struct mcomp *grid, struct changed_regions
     return regions->region ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
 }
 
-static enum mcomp_status compare(const struct moment *from, const struct moment *to, struct changes *changes, struct err *err)
+static enum mcomp_status compare_moments(const struct moment *from, const struct moment *to, struct changes *changes, struct err *err)
 {
     struct snapshot_reader *left = NULL, *right = NULL;
     enum mcomp_status code = list_regions(from->grid, &changes->before, err);
@@ -88,23 +88,23 @@ static enum mcomp_status compare(const struct moment *from, const struct moment 
     if (code == MCOMP_OK)
         code = snapshot_reader_open(&right, to->path, err);
     if (code == MCOMP_OK)
-        code = snapshot_diff(left, right, take_range, changes, err);
+        code = snapshot_diff(left, right, record_range, changes, err);
     snapshot_reader_close(left);
     snapshot_reader_close(right);
-    return code == MCOMP_OK && changes->is_short ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory") : code;
+    return code == MCOMP_OK && changes->out_of_memory ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory") : code;
 }
 
-static void end(void *thing)
+static void destroy_changes(void *object)
 {
-    struct changes *changes = thing;
+    struct changes *changes = object;
     free(changes->window);
     free(changes->before.region);
     free(changes->after.region);
     free(changes);
 }
 
-/** For the shelf. key: both names, with a slash between them. */
-static enum mcomp_status make(void *arg, const char *key, void **thing, struct err *err)
+/** Cache callback: compares two moments. `key` is "FROM/TO". */
+static enum mcomp_status create_changes(void *arg, const char *key, void **object, struct err *err)
 {
     struct moments *moments = arg;
     struct moment *from, *to;
@@ -113,54 +113,54 @@ static enum mcomp_status make(void *arg, const char *key, void **thing, struct e
     if (!changes)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     snprintf(name, sizeof name, "%.*s", (int)strcspn(key, "/"), key);
-    enum mcomp_status code = moments_enter(moments, name, &from, err);
+    enum mcomp_status code = moments_acquire(moments, name, &from, err);
     if (code == MCOMP_OK) {
-        code = moments_enter(moments, strchr(key, '/') + 1, &to, err);
+        code = moments_acquire(moments, strchr(key, '/') + 1, &to, err);
         if (code == MCOMP_OK) {
-            code = compare(from, to, changes, err);
-            moments_leave(moments, to);
+            code = compare_moments(from, to, changes, err);
+            moments_release(moments, to);
         }
-        moments_leave(moments, from);
+        moments_release(moments, from);
     }
     if (code == MCOMP_OK)
-        *thing = changes;
+        *object = changes;
     else
-        end(changes);
+        destroy_changes(changes);
     return code;
 }
 
 void comparisons_open(struct comparisons *comparisons, struct moments *moments)
 {
     comparisons->moments = moments;
-    shelf_open(&comparisons->shelf, &(struct shelf_calls){.make = make, .end = end, .arg = moments});
+    object_cache_open(&comparisons->cache, &(struct object_callbacks){.create = create_changes, .destroy = destroy_changes, .arg = moments});
 }
 
 void comparisons_close(struct comparisons *comparisons)
 {
-    shelf_close(&comparisons->shelf);
+    object_cache_close(&comparisons->cache);
 }
 
-enum mcomp_status comparisons_enter(struct comparisons *comparisons, const char *from, const char *to, const struct changes **changes, struct err *err)
+enum mcomp_status comparisons_acquire(struct comparisons *comparisons, const char *from, const char *to, const struct changes **changes, struct err *err)
 {
-    char key[SHELF_KEY_BYTES];
-    void *thing = NULL;
+    char key[OBJECT_KEY_BYTES];
+    void *object = NULL;
     *changes = NULL;
     if (moment_check_name(from, err) != MCOMP_OK || moment_check_name(to, err) != MCOMP_OK)
         return MCOMP_INVALID_ARGUMENT;
     snprintf(key, sizeof key, "%s/%s", from, to);
-    enum mcomp_status code = shelf_enter(&comparisons->shelf, key, &thing, err);
-    *changes = thing;
+    enum mcomp_status code = object_cache_acquire(&comparisons->cache, key, &object, err);
+    *changes = object;
     return code;
 }
 
-void comparisons_leave(struct comparisons *comparisons, const struct changes *changes)
+void comparisons_release(struct comparisons *comparisons, const struct changes *changes)
 {
-    shelf_leave(&comparisons->shelf, changes);
+    object_cache_release(&comparisons->cache, changes);
 }
 
-/* ---- telling ---- */
+/* ---- queries ---- */
 
-/** The first window from this number on. */
+/** Returns the index of the first window whose number is at least `number`, searching from index `low`. */
 static size_t find_window(const struct changes *changes, uint64_t number, size_t low)
 {
     size_t high = changes->windows;
@@ -174,7 +174,7 @@ static size_t find_window(const struct changes *changes, uint64_t number, size_t
     return low;
 }
 
-uint64_t changes_pages(const struct changes *changes, uint64_t from, uint64_t to, size_t *hint)
+uint64_t changes_count_pages(const struct changes *changes, uint64_t from, uint64_t to, size_t *hint)
 {
     uint64_t first = from / CHANGES_PAGE_BYTES, end = to / CHANGES_PAGE_BYTES, pages = 0;
     *hint = find_window(changes, first / 64, *hint);
@@ -189,7 +189,7 @@ uint64_t changes_pages(const struct changes *changes, uint64_t from, uint64_t to
     return pages;
 }
 
-uint64_t changes_next(const struct changes *changes, uint64_t from, size_t *hint)
+uint64_t changes_next_page(const struct changes *changes, uint64_t from, size_t *hint)
 {
     uint64_t first = from / CHANGES_PAGE_BYTES;
     *hint = find_window(changes, first / 64, *hint);
@@ -201,35 +201,35 @@ uint64_t changes_next(const struct changes *changes, uint64_t from, size_t *hint
     return UINT64_MAX;
 }
 
-struct named {
+struct region_ref {
     const struct changed_region *region; /* borrowed */
 };
 
-static int by_name(const void *left, const void *right)
+static int compare_names(const void *left, const void *right)
 {
-    const struct named *a = left, *b = right;
+    const struct region_ref *a = left, *b = right;
     return strcmp(a->region->name, b->region->name);
 }
 
-/** The regions by name. The caller frees it; NULL: out of memory. */
-static struct named *sort_by_name(const struct changed_regions *regions)
+/** Returns the regions sorted by name, or NULL if out of memory. The caller frees the array. */
+static struct region_ref *sort_by_name(const struct changed_regions *regions)
 {
-    struct named *sorted = calloc(regions->count + 1, sizeof *sorted);
+    struct region_ref *sorted = calloc(regions->count + 1, sizeof *sorted);
     for (size_t i = 0; sorted && i < regions->count; i++)
         sorted[i].region = &regions->region[i];
     if (sorted)
-        qsort(sorted, regions->count, sizeof *sorted, by_name);
+        qsort(sorted, regions->count, sizeof *sorted, compare_names);
     return sorted;
 }
 
-/** NULL: there is none. */
-static const struct changed_region *find_name(const struct named *sorted, size_t count, const struct changed_region *region)
+/** Returns the element of `sorted` with the same name as `region`, or NULL. */
+static const struct changed_region *find_name(const struct region_ref *sorted, size_t count, const struct changed_region *region)
 {
-    const struct named wanted = {region}, *found = sorted ? bsearch(&wanted, sorted, count, sizeof *sorted, by_name) : NULL;
+    const struct region_ref key = {region}, *found = sorted ? bsearch(&key, sorted, count, sizeof *sorted, compare_names) : NULL;
     return found ? found->region : NULL;
 }
 
-static json_t *region_json(const struct changed_region *region, const char *state, const struct changed_region *usual)
+static json_t *region_to_json(const struct changed_region *region, const char *state, const struct changed_region *usual)
 {
     char address[24], length[24];
     snprintf(address, sizeof address, "%" PRIu64, region->from);
@@ -242,7 +242,7 @@ static json_t *region_json(const struct changed_region *region, const char *stat
 
 json_t *changes_json(const struct changes *changes, const struct changes *usual)
 {
-    struct named *before = sort_by_name(&changes->before), *after = sort_by_name(&changes->after), *earlier = usual ? sort_by_name(&usual->after) : NULL;
+    struct region_ref *before = sort_by_name(&changes->before), *after = sort_by_name(&changes->after), *earlier = usual ? sort_by_name(&usual->after) : NULL;
     json_t *list = json_array();
     uint64_t named = 0;
     for (size_t i = 0; i < changes->after.count; i++) {
@@ -250,11 +250,11 @@ json_t *changes_json(const struct changes *changes, const struct changes *usual)
         const char *state = find_name(before, changes->before.count, region) ? "there" : "new";
         named += region->bytes;
         if (region->bytes || state[0] == 'n')
-            json_array_append_new(list, region_json(region, state, earlier ? find_name(earlier, usual->after.count, region) : NULL));
+            json_array_append_new(list, region_to_json(region, state, earlier ? find_name(earlier, usual->after.count, region) : NULL));
     }
     for (size_t i = 0; i < changes->before.count; i++)
         if (!find_name(after, changes->after.count, &changes->before.region[i]))
-            json_array_append_new(list, region_json(&changes->before.region[i], "gone", NULL));
+            json_array_append_new(list, region_to_json(&changes->before.region[i], "gone", NULL));
     free(before);
     free(after);
     free(earlier);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What differs between two moments: by region, and by page for the map. */
+/** Differences between two moments (see moments.h), counted by region and, for the map, by page. */
 #ifndef CLI_WEB_CHANGES_H
 #define CLI_WEB_CHANGES_H
 
@@ -16,53 +16,55 @@
 #define CHANGES_WINDOW_BYTES (64u * CHANGES_PAGE_BYTES)
 
 struct change_window {
-    uint64_t number; /* from the beginning of the grid on */
-    uint64_t pages;  /* bit i: page i differs */
+    uint64_t number; /* grid address / CHANGES_WINDOW_BYTES */
+    uint64_t pages;  /* bitmap of the changed pages */
 };
 
 struct changed_region {
     char name[MCOMP_REGION_NAME_BYTES];
-    uint64_t from, to;     /* addresses */
-    uint64_t bytes, pages; /* that differ */
-    uint64_t next_page;    /* behind the last one that was counted */
+    uint64_t from, to;     /* address range, end exclusive */
+    uint64_t bytes, pages; /* number of changed bytes and pages */
+    uint64_t next_page;    /* the page after the last one counted */
 };
 
-/** Regions of one moment, by address. */
+/** The regions at one moment, sorted by address. */
 struct changed_regions {
     struct changed_region *region; /* owned */
-    size_t count, at;              /* at: the first one that ends behind what was counted last */
+    size_t count, at;              /* at: index of the first region that the next range can overlap */
 };
 
 struct changes {
-    struct change_window *window; /* owned; sorted; only those with a difference */
-    size_t windows, room;
+    struct change_window *window; /* owned; the windows that have changes, sorted by number */
+    size_t windows, capacity;
     struct changed_regions before, after;
     uint64_t bytes;
-    bool is_short; /* of memory */
+    bool out_of_memory;           /* an allocation failed, so the result is incomplete */
 };
 
-/** Owner: struct web. Any thread. */
+/** Cache of comparisons. Owned by struct web; thread-safe. */
 struct comparisons {
     struct moments *moments; /* borrowed */
-    struct shelf shelf;
+    struct object_cache cache;
 };
 
 void comparisons_open(struct comparisons *comparisons, struct moments *moments);
 void comparisons_close(struct comparisons *comparisons);
 
-/** What differs between the moments of these names. Reads both files, if no page has asked for the same before. Owns: on OK the caller gives it back with
- *  comparisons_leave(). Errors: as of moments_enter(); those of reading. */
-MUST_CHECK enum mcomp_status comparisons_enter(struct comparisons *comparisons, const char *from, const char *to, const struct changes **changes,
-                                               struct err *err);
-void comparisons_leave(struct comparisons *comparisons, const struct changes *changes);
+/** Returns the differences between the moments `from` and `to`. Reads both snapshot files unless the result is cached. On success, the caller must call
+ *  comparisons_release(). Errors: those of moments_acquire() and of reading the files. */
+MUST_CHECK enum mcomp_status comparisons_acquire(struct comparisons *comparisons, const char *from, const char *to, const struct changes **changes,
+                                                 struct err *err);
+void comparisons_release(struct comparisons *comparisons, const struct changes *changes);
 
-/** Number of pages in [from, to) that differ; both are multiples of a page. *hint: 0, or as the call before has left it, if that was for lower addresses. */
-uint64_t changes_pages(const struct changes *changes, uint64_t from, uint64_t to, size_t *hint);
+/** Returns the number of changed pages in [from, to), which must be page-aligned. `*hint` speeds up the search: start with 0, and reuse it only for
+ *  ascending addresses. */
+uint64_t changes_count_pages(const struct changes *changes, uint64_t from, uint64_t to, size_t *hint);
 
-/** Address of the first page from `from` on that differs; UINT64_MAX: there is none. hint: as above. */
-uint64_t changes_next(const struct changes *changes, uint64_t from, size_t *hint);
+/** Returns the address of the first changed page at or after `from`, or UINT64_MAX. `hint` is as for changes_count_pages(). */
+uint64_t changes_next_page(const struct changes *changes, uint64_t from, size_t *hint);
 
-/** {"regions": [...], "unnamed_bytes": N}. usual: of the time before, or NULL. The caller gives it back; NULL: out of memory. */
+/** Returns {"regions": [...], "unnamed_bytes": N, "has_usual": B}, or NULL if out of memory. `usual` has the changes of the preceding interval as a
+ *  baseline, and may be NULL. The caller owns the reference. */
 json_t *changes_json(const struct changes *changes, const struct changes *usual);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp web: the grid in a browser. */
+/** The `mcomp web` command, which shows the grid in a browser. */
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -41,7 +41,7 @@ static const struct arg_spec web_option_list[] = {
      .help = "let the page change something: try jobs again, take\nand restore snapshots"},
 };
 
-/** The whole of a small file. Owns: on OK the caller frees *text. */
+/** Reads a PEM file of up to PEM_BYTES_MAX bytes. On success, the caller frees *text. */
 static enum mcomp_status read_pem(const char *path, char **text, struct err *err)
 {
     int fd;
@@ -59,7 +59,7 @@ static enum mcomp_status read_pem(const char *path, char **text, struct err *err
     return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: this is no PEM file", path);
 }
 
-/** Implements web_find_journal_start for a struct config. */
+/** Implements web_find_journal_start. `arg` is a struct config. */
 static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns, struct err *err)
 {
     const struct config *config = arg;
@@ -73,11 +73,11 @@ static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns,
     uint64_t latest_ns = 0;
     bool all_have_one = true;
     for (uint32_t i = 0; code == MCOMP_OK && i < config->nodes; i++) {
-        uint64_t own_ns = asked[i].response ? asked[i].response->list->past_since_ns : 0;
+        uint64_t node_ns = asked[i].response ? asked[i].response->list->past_since_ns : 0;
         if (!asked[i].response)
             code = err_set(err, asked[i].err.code, "%s", asked[i].err.text);
-        all_have_one &= own_ns != 0;
-        latest_ns = own_ns > latest_ns ? own_ns : latest_ns;
+        all_have_one &= node_ns != 0;
+        latest_ns = node_ns > latest_ns ? node_ns : latest_ns;
     }
     *start_ns = all_have_one ? latest_ns : 0;
     asked_node_close(asked, config->nodes);
@@ -85,7 +85,7 @@ static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns,
     return code;
 }
 
-/** Tell the address, and wait for a signal, or until no program reads standard output any more. */
+/** Prints the URL, then waits until a signal arrives or the reader of standard output exits. */
 static enum cli_exit serve_until_stopped(const struct cli *cli, const struct web *web, struct interrupt *interrupt)
 {
     struct pollfd fds[] = {{.fd = interrupt->fd, .events = POLLIN}, {.fd = STDOUT_FILENO, .events = 0}};

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Commands of mcomp as the page's source of lists: each runs as a program of its own and prints JSON, which has the same meaning in every version. */
+/** Runs mcomp commands as child processes. Their JSON output is stable across versions, and supplies the lists that the page shows. */
 #ifndef CLI_WEB_COMMAND_H
 #define CLI_WEB_COMMAND_H
 
@@ -12,13 +12,13 @@
 
 #define COMMAND_WORDS_MAX 16u
 
-/** What to run: words[0] is the program, and NULL ends them. No shell sees them. */
-struct command_words {
+/** A NULL-terminated argument vector. word[0] is the program, which is run without a shell. */
+struct command_line {
     const char *word[COMMAND_WORDS_MAX + 1];
     unsigned count;
 };
 
-static inline void command_add(struct command_words *words, const char *word)
+static inline void command_add(struct command_line *words, const char *word)
 {
     MC_ASSERT(words->count < COMMAND_WORDS_MAX);
     words->word[words->count++] = word;
@@ -26,26 +26,27 @@ static inline void command_add(struct command_words *words, const char *word)
 }
 
 struct command_output {
-    char *text; /* owned by the caller; ends with a zero */
+    char *text;                   /* standard output, NUL-terminated; the caller frees it */
     size_t bytes;
-    bool is_cut; /* there was more, and the program was ended */
+    bool is_truncated;            /* the output exceeded the limit, and the child was terminated */
     int exit_code;
-    char problem[ERR_TEXT_BYTES]; /* what it wrote to standard error, without its last newline */
+    char problem[ERR_TEXT_BYTES]; /* standard error, without the final newline */
 };
 
-/** A program that runs, and whose standard output is read from fd. */
+/** A running child process. */
 struct command {
     pid_t pid;
-    int out, err; /* descriptors; owned */
+    int out, err; /* owned; read ends of the pipes for its standard output and error */
 };
 
-/** Owns: on OK the caller calls command_end(). Errors: those of the system. */
-MUST_CHECK enum mcomp_status command_start(struct command *command, const struct command_words *words, struct err *err);
+/** Starts a child process. On success, the caller must call command_wait(). Errors: system errors. */
+MUST_CHECK enum mcomp_status command_start(struct command *command, const struct command_line *words, struct err *err);
 
-/** Wait for it to end; now: end it, if it still runs. Returns its exit code, or -1 for a signal. */
-int command_end(struct command *command, bool now);
+/** Closes the pipes and waits for the child, first sending SIGTERM if `terminate` is set. Returns its exit code, or -1 if a signal killed it. */
+int command_wait(struct command *command, bool terminate);
 
-/** Run it until it ends, has printed `most` bytes or has taken timeout_ms. Errors: those of the system, DEADLINE_EXCEEDED. */
-MUST_CHECK enum mcomp_status command_run(const struct command_words *words, size_t most, uint32_t timeout_ms, struct command_output *output, struct err *err);
+/** Runs a command and collects its output. Terminates it after `max_bytes` of output or after `timeout_ms`. Errors: system errors, DEADLINE_EXCEEDED. */
+MUST_CHECK enum mcomp_status command_run(const struct command_line *words, size_t max_bytes, uint32_t timeout_ms, struct command_output *output,
+                                         struct err *err);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** One region at two moments, side by side: its bytes, or the entries of a dictionary. */
+/** Detailed differences of one region between two moments: byte ranges, or dictionary entries. */
 #ifndef CLI_WEB_DETAILS_H
 #define CLI_WEB_DETAILS_H
 
@@ -9,19 +9,20 @@
 
 #include "cli/web/changes.h"
 
-#define DETAILS_MAX 200u /* in one answer: what a person looks through */
+#define DETAILS_MAX 200u /* maximum number of differences of each kind in a response */
 
-struct two_moments {
+struct moment_pair {
     const struct moment *from, *to; /* borrowed */
-    const struct changes *changes;  /* borrowed; between them */
+    const struct changes *changes;  /* borrowed; the differences between the two */
 };
 
-/** The first places in [address, address + length) whose bytes differ: {"places": [{"address_str": N, "length": N, "before": HEX, "after": HEX}], "is_cut": B}.
- *  Each is within a page, and tells of 16 bytes at most. The caller gives *json back. Errors: those of mcomp_read(); OUT_OF_RANGE. */
-MUST_CHECK enum mcomp_status details_places(const struct two_moments *moments, uint64_t address, uint64_t length, json_t **json, struct err *err);
+/** Lists the first changed byte ranges in [address, address + length) as {"places": [{"address_str": N, "length": N, "before": HEX, "after": HEX}],
+ *  "is_truncated": B}. A range never crosses a page, and at most 16 of its bytes are included. The caller releases *json. Errors: those of mcomp_read();
+ *  OUT_OF_RANGE. */
+MUST_CHECK enum mcomp_status details_diff_bytes(const struct moment_pair *moments, uint64_t address, uint64_t length, json_t **json, struct err *err);
 
-/** Entries of a dictionary that differ: {"entries": [{"id": HEX, "key": TEXT, "before": TEXT or null, "after": TEXT or null}], "changed": N, "new": N,
- *  "gone": N, "same": N}, with the first of each kind. Values are cut. Errors: those of mcomp_dict_open() and mcomp_dict_scan(). */
-MUST_CHECK enum mcomp_status details_keys(const struct two_moments *moments, const char *name, json_t **json, struct err *err);
+/** Lists the first changed, deleted and added entries of a dictionary as {"entries": [{"id": HEX, "key": TEXT, "before": TEXT or null, "after": TEXT or
+ *  null}], "changed": N, "new": N, "gone": N, "same": N}. Long values are truncated. Errors: those of mcomp_dict_open() and mcomp_dict_scan(). */
+MUST_CHECK enum mcomp_status details_diff_keys(const struct moment_pair *moments, const char *name, json_t **json, struct err *err);
 
 #endif

@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-/* The assembler takes the file in. It is found in the folder that the build names. */
-#define FILE_IN_PROGRAM(name, file)                                                                    \
+/* Embeds a file with the assembler's .incbin directive. The build defines WEB_PAGE_FOLDER. */
+#define EMBED_FILE(name, file)                                                                         \
     __asm__(".section .rodata\n"                                                                       \
             ".global web_" #name "_begin, web_" #name "_end\n"                                         \
             "web_" #name "_begin: .incbin \"" WEB_PAGE_FOLDER "/" file "\"\n"                          \
@@ -12,26 +12,26 @@
             ".previous\n");                                                                            \
     extern const char web_##name##_begin[], web_##name##_end[];
 
-FILE_IN_PROGRAM(index, "index.html")
-FILE_IN_PROGRAM(style, "style.css")
-FILE_IN_PROGRAM(main, "main.js")
-FILE_IN_PROGRAM(grid, "grid.js")
-FILE_IN_PROGRAM(layout, "layout.js")
-FILE_IN_PROGRAM(changes, "changes.js")
-FILE_IN_PROGRAM(colours, "colours.js")
-FILE_IN_PROGRAM(map, "map.js")
-FILE_IN_PROGRAM(memory, "memory.js")
-FILE_IN_PROGRAM(panel, "panel.js")
-FILE_IN_PROGRAM(snapshots, "snapshots.js")
-FILE_IN_PROGRAM(text, "text.js")
-FILE_IN_PROGRAM(time, "time.js")
-FILE_IN_PROGRAM(bytes, "bytes.js")
-FILE_IN_PROGRAM(clients, "clients.js")
-FILE_IN_PROGRAM(data, "data.js")
-FILE_IN_PROGRAM(health, "health.js")
-FILE_IN_PROGRAM(history, "history.js")
-FILE_IN_PROGRAM(overview, "overview.js")
-FILE_IN_PROGRAM(rows, "rows.js")
+EMBED_FILE(index, "index.html")
+EMBED_FILE(style, "style.css")
+EMBED_FILE(main, "main.js")
+EMBED_FILE(grid, "grid.js")
+EMBED_FILE(layout, "layout.js")
+EMBED_FILE(changes, "changes.js")
+EMBED_FILE(colours, "colours.js")
+EMBED_FILE(map, "map.js")
+EMBED_FILE(memory, "memory.js")
+EMBED_FILE(panel, "panel.js")
+EMBED_FILE(snapshots, "snapshots.js")
+EMBED_FILE(text, "text.js")
+EMBED_FILE(time, "time.js")
+EMBED_FILE(bytes, "bytes.js")
+EMBED_FILE(clients, "clients.js")
+EMBED_FILE(data, "data.js")
+EMBED_FILE(health, "health.js")
+EMBED_FILE(history, "history.js")
+EMBED_FILE(overview, "overview.js")
+EMBED_FILE(rows, "rows.js")
 
 #define ENTRY(name, path, type) {path, type, web_##name##_begin, web_##name##_end}
 #define SCRIPT "text/javascript; charset=utf-8"

@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The files of the page, which are in the program. */
+/** The page's HTML, CSS and JavaScript files, embedded in the executable. */
 #ifndef CLI_WEB_FILES_H
 #define CLI_WEB_FILES_H
 
 #include <stddef.h>
 
 struct web_file {
-    const char *path, *type; /* "/map.js", "text/javascript" */
+    const char *path, *type; /* URL path and MIME type, such as "/map.js" and "text/javascript" */
     const char *text, *end;
 };
 
-/** NULL: there is none. */
+/** Returns the embedded file with this URL path, or NULL. */
 const struct web_file *web_file_find(const char *path);
 
 #endif

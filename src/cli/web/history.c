@@ -40,8 +40,8 @@ void history_add_event(struct history *history, const char *text)
     pthread_mutex_unlock(&history->lock);
 }
 
-/** Returns the nodes' operations per second, or NaN if the user may not see them. Describes the nodes that are not up in `outage`, which is empty if there are
- *  none. */
+/** Returns the nodes' total operations per second, or NaN if the user may not see them. Writes a description of the nodes that are down to `outage`, or an
+ *  empty string if all are up. */
 static double summarize_nodes(const json_t *nodes, char outage[HISTORY_TEXT_BYTES])
 {
     size_t down = 0, last = 0;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The grid's activity and events since `mcomp web` started, for the timeline. Times are monotonic; pages get them as ages. */
+/** The grid's activity and events since `mcomp web` started, for the timeline. Times are monotonic, and are sent to the browser as ages. */
 #ifndef CLI_WEB_HISTORY_H
 #define CLI_WEB_HISTORY_H
 
@@ -16,7 +16,7 @@
 #define HISTORY_TEXT_BYTES 96u
 
 struct history_slot {
-    uint32_t number; /* monotonic seconds / HISTORY_SLOT_S; identifies the lap of the ring */
+    uint32_t number;  /* monotonic seconds / HISTORY_SLOT_S; detects stale slots of the ring */
     uint32_t samples;
     float operations; /* sum of the samples' operations per second */
 };
@@ -27,20 +27,20 @@ struct history_event {
     char text[HISTORY_TEXT_BYTES];
 };
 
-/** Any thread. */
+/** Recorded activity and events. Thread-safe. */
 struct history {
     pthread_mutex_t lock;
     struct history_slot slot[HISTORY_SLOTS];
-    struct history_event event[HISTORY_EVENTS]; /* a ring */
-    uint64_t events;                            /* recorded so far */
+    struct history_event event[HISTORY_EVENTS]; /* ring buffer */
+    uint64_t events;                            /* number of events recorded so far */
     uint64_t outage;                            /* number of the current outage's event, counted from 1, or 0 if all nodes are up */
 };
 
-/** Initializes a history whose memory is zeroed. */
+/** Initializes the history, which must be zero-filled. */
 void history_open(struct history *history);
 void history_close(struct history *history);
 
-/** Records one document of `mcomp --json top`. Returns true if the state of the nodes has changed. */
+/** Records one sample from `mcomp --json top`. Returns true if an outage has started, changed or ended. */
 bool history_add_sample(struct history *history, const json_t *sample);
 
 /** Records an event without duration. */

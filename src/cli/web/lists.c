@@ -9,13 +9,13 @@
 
 #include "cli/web/command.h"
 
-#define LINES_BYTES_MAX 262144u /* of a list: what a person looks through */
-#define BYTES_MAX (64u << 20)   /* of one document */
+#define LINES_BYTES_MAX 262144u /* output limit for commands that print one document per line */
+#define BYTES_MAX (64u << 20)   /* output limit for commands that print a single document */
 #define TIMEOUT_MS 20000u
-#define CHANGE_TIMEOUT_MS 7200000u /* a large grid takes long to restore, and must not be left half-way */
-#define FAILURE "{\"error\"" /* with --json, commands print their errors so */
+#define CHANGE_TIMEOUT_MS 7200000u /* restoring a large grid is slow, and must not be interrupted */
+#define FAILURE "{\"error\"" /* start of an error document in --json output */
 
-static const struct list lists[] = {
+static const struct list_endpoint lists[] = {
     {.path = "/api/regions", .word = {"region", "list"}, .keep = " name address_str length_str type shape structure part_of ", .fresh_ms = 3000},
     {.path = "/api/doctor", .word = {"doctor"}, .fresh_ms = 10000},
     {.path = "/api/clients", .word = {"clients"}, .fresh_ms = 2000},
@@ -33,7 +33,7 @@ static const struct list lists[] = {
     {.path = "/api/restore-region", .word = {"snapshot", "restore"}, .flag = "--yes", .operand = {"at", "name"}, .changes = true},
 };
 
-const struct list *list_find(const char *path)
+const struct list_endpoint *list_find(const char *path)
 {
     for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
         if (strcmp(lists[i].path, path) == 0)
@@ -41,22 +41,22 @@ const struct list *list_find(const char *path)
     return NULL;
 }
 
-/** Leave out what the page does not need: hundreds of nodes say a megabyte. */
-static void thin(const struct list *list, struct command_output *output)
+/** Removes the JSON members that the page does not need. With hundreds of nodes, the full output is a megabyte. */
+static void filter_members(const struct list_endpoint *list, struct command_output *output)
 {
     json_t *json = json_loads(output->text, 0, NULL), *items = json_is_array(json) ? json : json_object_get(json, "regions"), *item, *member;
     const char *name;
-    char wanted[64];
+    char pattern[64];
     size_t i;
     void *next;
     json_array_foreach(items, i, item) {
         json_object_foreach_safe(item, next, name, member) {
-            snprintf(wanted, sizeof wanted, " %s ", name);
-            if (!strstr(list->keep, wanted))
+            snprintf(pattern, sizeof pattern, " %s ", name);
+            if (!strstr(list->keep, pattern))
                 json_object_del(item, name);
         }
     }
-    char *text = items ? json_dumps(json, JSON_COMPACT) : NULL; /* else it is an error */
+    char *text = items ? json_dumps(json, JSON_COMPACT) : NULL; /* an error document has no items, and stays unchanged */
     json_decref(json);
     if (!text)
         return;
@@ -65,68 +65,69 @@ static void thin(const struct list *list, struct command_output *output)
     output->bytes = strlen(text);
 }
 
-/** What to run. */
-struct running {
-    const struct list *list;
-    struct command_words words;
+/** An endpoint and the command line that was built for it. */
+struct invocation {
+    const struct list_endpoint *list;
+    struct command_line words;
 };
 
-/** For answers_get(). */
-static struct answer run(void *arg)
+/** response_cache_get() callback: runs the command, and converts its output to a response. */
+static struct web_response run_list_command(void *arg)
 {
-    const struct running *running = arg;
+    const struct invocation *invocation = arg;
     struct command_output output;
     struct err err;
-    const struct list *list = running->list;
-    if (command_run(&running->words, list->has_lines ? LINES_BYTES_MAX : BYTES_MAX, list->changes ? CHANGE_TIMEOUT_MS : TIMEOUT_MS, &output, &err) != MCOMP_OK)
-        return answer_from_error(504, err.text);
-    bool is_silent = !output.text || output.bytes == 0; /* `mcomp doctor` finds a fault, and prints what it has found */
-    if (is_silent && output.exit_code != 0) {
+    const struct list_endpoint *list = invocation->list;
+    uint32_t timeout_ms = list->changes ? CHANGE_TIMEOUT_MS : TIMEOUT_MS;
+    if (command_run(&invocation->words, list->has_lines ? LINES_BYTES_MAX : BYTES_MAX, timeout_ms, &output, &err) != MCOMP_OK)
+        return response_from_error(504, err.text);
+    bool is_empty = !output.text || output.bytes == 0; /* `mcomp doctor` can exit with 1 and still print valid findings */
+    if (is_empty && output.exit_code != 0) {
         free(output.text);
-        return answer_from_error(502, output.problem[0] ? output.problem : "mcomp has ended without a word");
+        return response_from_error(502, output.problem[0] ? output.problem : "mcomp has ended without a word");
     }
     if (list->keep)
-        thin(list, &output);
+        filter_members(list, &output);
     bool has_failed = output.exit_code != 0 && strncmp(output.text, FAILURE, sizeof FAILURE - 1) == 0;
-    struct answer answer = {.code = has_failed ? 502 : 200, .text = output.text, .bytes = output.bytes, .is_cut = output.is_cut};
-    if (!has_failed && output.exit_code != 0) /* `mcomp clients` prints what some nodes know, and reports the others on standard error */
-        snprintf(answer.warning, sizeof answer.warning, "%s", output.problem);
-    return answer;
+    struct web_response response = {.code = has_failed ? 502 : 200, .text = output.text, .bytes = output.bytes, .is_truncated = output.is_truncated};
+    if (!has_failed && output.exit_code != 0) /* `mcomp clients` prints partial results, and names unreachable nodes on standard error */
+        snprintf(response.warning, sizeof response.warning, "%s", output.problem);
+    return response;
 }
 
-/** All that the answer depends on. False: it is too long. */
-static bool make_key(const struct running *running, char key[ANSWER_KEY_BYTES])
+/** Builds the cache key from the command's arguments. Returns false if the key is too long. */
+static bool build_cache_key(const struct invocation *invocation, char key[RESPONSE_KEY_BYTES])
 {
     size_t used = 0;
-    for (unsigned i = 1; i < running->words.count && used < ANSWER_KEY_BYTES; i++)
-        used += (size_t)snprintf(key + used, ANSWER_KEY_BYTES - used, "%zu %s ", strlen(running->words.word[i]), running->words.word[i]);
-    return used < ANSWER_KEY_BYTES;
+    for (unsigned i = 1; i < invocation->words.count && used < RESPONSE_KEY_BYTES; i++)
+        used += (size_t)snprintf(key + used, RESPONSE_KEY_BYTES - used, "%zu %s ", strlen(invocation->words.word[i]), invocation->words.word[i]);
+    return used < RESPONSE_KEY_BYTES;
 }
 
-struct answer list_get(const struct list_source *source, const struct list *list, const char *const value[2])
+struct web_response list_get(const struct list_context *source, const struct list_endpoint *list, const char *const value[2])
 {
-    struct running running = {.list = list};
-    char key[ANSWER_KEY_BYTES];
-    command_add(&running.words, source->program);
-    command_add(&running.words, "--json");
-    command_add(&running.words, source->where[0]);
-    command_add(&running.words, source->where[1]);
+    struct invocation invocation = {.list = list};
+    char key[RESPONSE_KEY_BYTES];
+    command_add(&invocation.words, source->program);
+    command_add(&invocation.words, "--json");
+    command_add(&invocation.words, source->where[0]);
+    command_add(&invocation.words, source->where[1]);
     for (unsigned i = 0; i < 2 && list->word[i]; i++)
-        command_add(&running.words, list->word[i]);
+        command_add(&invocation.words, list->word[i]);
     if (list->flag)
-        command_add(&running.words, list->flag);
+        command_add(&invocation.words, list->flag);
     if (list->option) {
-        command_add(&running.words, list->option);
-        command_add(&running.words, value[1]);
+        command_add(&invocation.words, list->option);
+        command_add(&invocation.words, value[1]);
     }
-    command_add(&running.words, "--"); /* names and keys may begin with a dash */
+    command_add(&invocation.words, "--"); /* names and keys may start with a dash */
     for (unsigned i = 0; i < (list->option ? 1 : 2) && list->operand[i]; i++)
-        command_add(&running.words, value[i]);
-    if (list->changes || !make_key(&running, key)) {
-        struct answer answer = run(&running);
+        command_add(&invocation.words, value[i]);
+    if (list->changes || !build_cache_key(&invocation, key)) {
+        struct web_response response = run_list_command(&invocation);
         if (list->changes)
-            answers_forget(source->answers);
-        return answer;
+            response_cache_invalidate(source->responses);
+        return response;
     }
-    return answers_get(source->answers, key, list->fresh_ms, run, &running);
+    return response_cache_get(source->responses, key, list->fresh_ms, run_list_command, &invocation);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The lists of the page: which commands print them. */
+/** API endpoints that are implemented by running an mcomp command. */
 #ifndef CLI_WEB_LISTS_H
 #define CLI_WEB_LISTS_H
 
@@ -7,28 +7,28 @@
 
 #include "cli/web/responses.h"
 
-struct list {
-    const char *path;      /* "/api/jobs" */
-    const char *word[2];   /* of the command; the second may be NULL */
-    const char *option;    /* which has the last operand as its value; NULL: none */
-    const char *operand[2];/* arguments of the question that it needs, in this order; NULL: no more */
-    uint32_t fresh_ms;     /* how old an answer may be */
-    bool changes;          /* something: only with POST, and where the page may write */
-    const char *flag;      /* of the command; NULL: none */
-    bool has_lines;        /* a document on each line, so that a part of them makes sense */
-    const char *keep;      /* " NAME NAME ": members of each item that the page needs, of those of long lists; NULL: all */
+struct list_endpoint {
+    const char *path;       /* URL path, such as "/api/jobs" */
+    const char *word[2];    /* command and subcommand; the subcommand may be NULL */
+    const char *option;     /* option that takes the second operand as its value, or NULL */
+    const char *operand[2]; /* names of the required query parameters, in order; unused ones are NULL */
+    uint32_t fresh_ms;      /* how long a response is cached */
+    bool changes;           /* modifies the grid, so requires POST and --write */
+    const char *flag;       /* extra flag for the command, or NULL */
+    bool has_lines;         /* prints one document per line, so truncated output is still usable */
+    const char *keep;       /* JSON members to retain in each item, as " NAME NAME ", or NULL for all */
 };
 
-/** NULL: there is none. */
-const struct list *list_find(const char *path);
+/** Returns the endpoint with this URL path, or NULL. */
+const struct list_endpoint *list_find(const char *path);
 
-/** What runs the commands. */
-struct list_source {
-    struct answers *answers;
+/** The response cache, and how to invoke mcomp. */
+struct list_context {
+    struct response_cache *responses;
     const char *program, *const *where; /* as in struct web_options */
 };
 
-/** value: of the operands. The caller frees the answer's text. */
-struct answer list_get(const struct list_source *source, const struct list *list, const char *const value[2]);
+/** Runs the endpoint's command with the operands in `value`, or returns its cached response. The caller frees the response's text. */
+struct web_response list_get(const struct list_context *source, const struct list_endpoint *list, const char *const value[2]);
 
 #endif

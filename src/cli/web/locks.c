@@ -11,22 +11,22 @@
 #include "cli/web/regions.h"
 #include "mcomp_lock.h"
 
-#define LOCK_REGION_BYTES 64u /* of the region that mcomp_lock_find() makes for a name */
-#define HOLDERS_MAX 8u        /* of each, that are told */
+#define LOCK_REGION_BYTES 64u /* size of the region that mcomp_lock_find() creates for a named lock */
+#define HOLDERS_MAX 8u        /* holders reported per lock */
 #define FRESH_MS 1000u
 
 static json_t *holders_json(struct mcomp_lock_holder *holders, size_t count)
 {
     json_t *list = json_array();
     for (size_t i = 0; i < count; i++) {
-        text_make_utf8(holders[i].name, strlen(holders[i].name)); /* it is what the program says */
+        text_make_utf8(holders[i].name, strlen(holders[i].name)); /* clients choose this name freely */
         json_array_append_new(list, json_pack("{s:s, s:s, s:I}", "name", holders[i].name, "user", holders[i].user, "held_ms",
                                               (json_int_t)holders[i].held_ms));
     }
     return list;
 }
 
-/** Returns NULL if the region has never been a lock, as far as its node knows, or on an error, which is then in `error`. */
+/** Describes a lock as JSON. Returns NULL if the node has never seen the region used as a lock, or on failure, which sets `error`. */
 static json_t *lock_json(struct mcomp *grid, const struct mcomp_region_info *region, struct mcomp_error *error)
 {
     struct mcomp_lock_holder holders[HOLDERS_MAX];
@@ -39,38 +39,38 @@ static json_t *lock_json(struct mcomp *grid, const struct mcomp_region_info *reg
                      holders_json(holders, state.holders < HOLDERS_MAX ? state.holders : HOLDERS_MAX));
 }
 
-/** For answers_get(). */
-static struct answer make(void *arg)
+/** response_cache_get() callback: lists the grid's named locks. */
+static struct web_response list_locks(void *arg)
 {
     struct mcomp *grid = arg;
     struct mcomp_region_info *region;
     struct err err;
     struct mcomp_error error;
     size_t count;
-    uint64_t silent_node = UINT64_MAX; /* regions are sorted by address, so those of a node are adjacent */
+    uint64_t unreachable_node = UINT64_MAX; /* regions are sorted by address, so those of a node are adjacent */
     char warning[ERR_TEXT_BYTES] = "";
     if (regions_get(grid, &region, &count, &err) != MCOMP_OK)
-        return answer_from_error(502, err.text);
+        return response_from_error(502, err.text);
     json_t *json = json_array();
     for (size_t i = 0; i < count; i++) {
         uint64_t node = region[i].address / mcomp_segment_size(grid);
-        if (region[i].bytes != LOCK_REGION_BYTES || region[i].type[0] || node == silent_node)
+        if (region[i].bytes != LOCK_REGION_BYTES || region[i].type[0] || node == unreachable_node)
             continue;
         json_t *lock = lock_json(grid, &region[i], &error);
         if (lock)
             json_array_append_new(json, lock);
         if (error.status == MCOMP_UNAVAILABLE || error.status == MCOMP_DEADLINE_EXCEEDED)
-            silent_node = node;
+            unreachable_node = node;
         if (error.status != MCOMP_OK && !warning[0])
             snprintf(warning, sizeof warning, "%s", error.text);
     }
     free(region);
-    struct answer answer = answer_from_json(200, json);
-    memcpy(answer.warning, warning, sizeof warning);
-    return answer;
+    struct web_response response = response_from_json(200, json);
+    memcpy(response.warning, warning, sizeof warning);
+    return response;
 }
 
-struct answer locks_get(struct answers *answers, struct mcomp *grid)
+struct web_response locks_get(struct response_cache *responses, struct mcomp *grid)
 {
-    return answers_get(answers, "locks", FRESH_MS, make, grid);
+    return response_cache_get(responses, "locks", FRESH_MS, list_locks, grid);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What pages ask about memory: the colours of the map, and bytes. */
+/** API endpoints for the memory: the map's colours, and raw bytes. */
 #ifndef CLI_WEB_MEMORY_H
 #define CLI_WEB_MEMORY_H
 
@@ -8,23 +8,23 @@
 #include "cli/web/responses.h"
 #include "cli/web/tiles.h"
 
-#define MEMORY_PAGES_MAX 256u /* in one question */
+#define MEMORY_PAGES_MAX 256u /* per request */
 
-/** As the page asks; each may be NULL. */
-struct memory_squares {
-    const char *cell;  /* bytes of a square */
-    const char *tiles; /* "NODE:FIRST-LAST,NODE:FIRST", by node and number */
-    const char *by;    /* "time", "writes" or "changed" */
-    const char *since; /* a snapshot's round */
-    const char *after; /* with "time": show only writes from then on; seconds since 1970 */
-    const struct changes *changes; /* colour by these instead */
+/** Query parameters of /api/map. Each is NULL if absent. */
+struct map_params {
+    const char *cell;              /* cell size in bytes */
+    const char *tiles;             /* "NODE:FIRST-LAST,NODE:FIRST", sorted by node and tile number */
+    const char *by;                /* "time", "writes" or "changed" */
+    const char *since;             /* snapshot round that "changed" compares with */
+    const char *after;             /* for "time": ignore writes before this Unix time, in seconds */
+    const struct changes *changes; /* if set, colour by these differences and ignore `by` */
 };
 
-/** The answer is owned by the caller. Errors: INVALID_ARGUMENT. */
-MUST_CHECK enum mcomp_status memory_map(struct tiles *tiles, const struct memory_squares *asked, struct answer *answer, struct err *err);
+/** Returns one shade byte per cell of the requested tiles. The caller frees the response's text. Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status memory_get_map(struct tiles *tiles, const struct map_params *params, struct web_response *response, struct err *err);
 
-/** pages: "FIRST-LAST,FIRST", pages of 4096 bytes from the beginning of the grid on. For each the answer has a byte, 1 if the page could be read, and its
- *  bytes. */
-MUST_CHECK enum mcomp_status memory_bytes(struct mcomp *grid, const char *pages, struct answer *answer, struct err *err);
+/** Reads the 4096-byte pages whose numbers are listed in `pages` as "FIRST-LAST,FIRST". For each page, the response has a status byte (1 if it could be
+ *  read), followed by its contents. */
+MUST_CHECK enum mcomp_status memory_get_bytes(struct mcomp *grid, const char *pages, struct web_response *response, struct err *err);
 
 #endif

@@ -13,11 +13,11 @@
 #include "base/clock.h"
 #include "base/limits.h"
 
-#define READY_NS UINT64_C(600000000000) /* a large file may have to come from a node */
+#define READY_NS UINT64_C(600000000000) /* allows time to fetch a large snapshot from a node */
 #define LINE_BYTES 16384u
 
-/** Read the line in which `mcomp serve` says that it is ready. */
-static enum mcomp_status read_ready(const struct command *command, char line[LINE_BYTES], struct err *err)
+/** Reads the line that `mcomp serve` prints when it is ready. */
+static enum mcomp_status read_ready_line(const struct command *command, char line[LINE_BYTES], struct err *err)
 {
     uint64_t until_ns = clock_mono_ns() + READY_NS, now_ns;
     size_t used = 0;
@@ -44,37 +44,37 @@ static enum mcomp_status read_ready(const struct command *command, char line[LIN
 static enum mcomp_status wait_until_ready(struct moment *moment, struct err *err)
 {
     char line[LINE_BYTES];
-    enum mcomp_status code = read_ready(&moment->command, line, err);
+    enum mcomp_status code = read_ready_line(&moment->command, line, err);
     if (code != MCOMP_OK)
         return code;
     json_t *json = json_loads(line, 0, NULL);
     const char *path = json_string_value(json_object_get(json, "path")), *file = json_string_value(json_object_get(json, "file"));
-    const char *why = json_string_value(json_object_get(json_object_get(json, "error"), "text"));
+    const char *error_text = json_string_value(json_object_get(json_object_get(json, "error"), "text"));
     snprintf(moment->path, sizeof moment->path, "%s", path ? path : "");
     snprintf(moment->file, sizeof moment->file, "%s", file ? file : "");
     moment->time_ms = (uint64_t)(json_number_value(json_object_get(json_object_get(json, "header"), "cut_utc_ns")) / 1e6);
     if (!path)
-        code = err_set(err, MCOMP_UNAVAILABLE, "%s", why ? why : "mcomp serve did not say where its file is");
+        code = err_set(err, MCOMP_UNAVAILABLE, "%s", error_text ? error_text : "mcomp serve did not say where its file is");
     json_decref(json);
     return code;
 }
 
-static void end(void *thing)
+static void destroy_moment(void *object)
 {
-    struct moment *moment = thing;
+    struct moment *moment = object;
     mcomp_close(moment->grid);
-    (void)command_end(&moment->command, true);
+    (void)command_wait(&moment->command, true);
     (void)unlink(moment->config);
     free(moment);
 }
 
-static enum mcomp_status start(const struct moments *moments, struct moment *moment, const char *name, unsigned number, struct err *err)
+static enum mcomp_status start_server(const struct moments *moments, struct moment *moment, const char *name, unsigned number, struct err *err)
 {
-    struct command_words words = {0};
+    struct command_line words = {0};
     struct mcomp_error error;
     char listen[96];
-    snprintf(moment->config, sizeof moment->config, "%s/%u.cfg", moments->folder, number);
-    snprintf(listen, sizeof listen, "%s:%u", moments->folder, 1 + number % (UINT16_MAX / GRID_NODES_MAX) * GRID_NODES_MAX);
+    snprintf(moment->config, sizeof moment->config, "%s/%u.cfg", moments->directory, number);
+    snprintf(listen, sizeof listen, "%s:%u", moments->directory, 1 + number % (UINT16_MAX / GRID_NODES_MAX) * GRID_NODES_MAX);
     const char *const all[] = {moments->program, "--json", moments->where[0], moments->where[1], "serve", "--listen", listen,
                                "--write-config", moment->config, "--", name};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
@@ -86,20 +86,20 @@ static enum mcomp_status start(const struct moments *moments, struct moment *mom
     if (code == MCOMP_OK && mcomp_open(&moment->grid, moment->config, NULL, &error) != MCOMP_OK)
         code = err_set(err, error.status, "%s", error.text);
     if (code != MCOMP_OK)
-        (void)command_end(&moment->command, true);
+        (void)command_wait(&moment->command, true);
     return code;
 }
 
-/** For the shelf. */
-static enum mcomp_status make(void *arg, const char *name, void **thing, struct err *err)
+/** Cache callback: starts `mcomp serve` for the named moment. */
+static enum mcomp_status create_moment(void *arg, const char *name, void **object, struct err *err)
 {
     struct moments *moments = arg;
     struct moment *moment = calloc(1, sizeof *moment);
     if (!moment)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    enum mcomp_status code = start(moments, moment, name, atomic_fetch_add(&moments->count, 1), err);
+    enum mcomp_status code = start_server(moments, moment, name, atomic_fetch_add(&moments->count, 1), err);
     if (code == MCOMP_OK)
-        *thing = moment;
+        *object = moment;
     else
         free(moment);
     return code;
@@ -108,18 +108,19 @@ static enum mcomp_status make(void *arg, const char *name, void **thing, struct 
 enum mcomp_status moments_open(struct moments *moments, const char *program, const char *const *where, struct err *err)
 {
     *moments = (struct moments){.program = program, .where = where};
-    const char *folder = getenv("TMPDIR");
-    int n = snprintf(moments->folder, sizeof moments->folder, "%s/mcomp-web-XXXXXX", folder && folder[0] == '/' && strlen(folder) < 32 ? folder : "/tmp");
-    if (n < 0 || !mkdtemp(moments->folder)) /* no other user may enter it */
-        return err_sys(err, errno, "cannot make a folder in %s", folder ? folder : "/tmp");
-    shelf_open(&moments->shelf, &(struct shelf_calls){.make = make, .end = end, .arg = moments});
+    const char *directory = getenv("TMPDIR");
+    int n = snprintf(moments->directory, sizeof moments->directory, "%s/mcomp-web-XXXXXX",
+                     directory && directory[0] == '/' && strlen(directory) < 32 ? directory : "/tmp");
+    if (n < 0 || !mkdtemp(moments->directory)) /* created with mode 0700 */
+        return err_sys(err, errno, "cannot make a folder in %s", directory ? directory : "/tmp");
+    object_cache_open(&moments->cache, &(struct object_callbacks){.create = create_moment, .destroy = destroy_moment, .arg = moments});
     return MCOMP_OK;
 }
 
 void moments_close(struct moments *moments)
 {
-    shelf_close(&moments->shelf);
-    (void)rmdir(moments->folder);
+    object_cache_close(&moments->cache);
+    (void)rmdir(moments->directory);
 }
 
 enum mcomp_status moment_check_name(const char *name, struct err *err)
@@ -129,17 +130,17 @@ enum mcomp_status moment_check_name(const char *name, struct err *err)
     return err_set(err, MCOMP_INVALID_ARGUMENT, "at: use the name of a snapshot that the nodes have");
 }
 
-enum mcomp_status moments_enter(struct moments *moments, const char *name, struct moment **moment, struct err *err)
+enum mcomp_status moments_acquire(struct moments *moments, const char *name, struct moment **moment, struct err *err)
 {
-    void *thing = NULL;
+    void *object = NULL;
     enum mcomp_status code = moment_check_name(name, err);
     if (code == MCOMP_OK)
-        code = shelf_enter(&moments->shelf, name, &thing, err);
-    *moment = thing;
+        code = object_cache_acquire(&moments->cache, name, &object, err);
+    *moment = object;
     return code;
 }
 
-void moments_leave(struct moments *moments, const struct moment *moment)
+void moments_release(struct moments *moments, const struct moment *moment)
 {
-    shelf_leave(&moments->shelf, moment);
+    object_cache_release(&moments->cache, moment);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Moments of the past: snapshots, and times that the journals have. Each is served by `mcomp serve` as a grid of its own, so that lists and bytes come as from
- *  the grid itself. It listens in a folder that only this user may enter. */
+/** Access to past states of the grid. A moment is a snapshot, or a point in time that the journals cover.
+ *
+ *  Each moment is served by its own `mcomp serve` process, so it can be read like a live grid. The process listens on sockets in a private directory. */
 #ifndef CLI_WEB_MOMENTS_H
 #define CLI_WEB_MOMENTS_H
 
@@ -14,34 +15,34 @@
 #include "mcomp.h"
 
 #define MOMENT_NAME_BYTES 256u
-#define MOMENTS_IDLE_NS UINT64_C(300000000000) /* each is a process, and a file of the size of the snapshot */
+#define MOMENTS_IDLE_NS UINT64_C(300000000000) /* idle timeout; each moment costs a process and a snapshot file */
 
 struct moment {
-    char config[128];    /* path of its mcomp.cfg */
-    char path[PATH_MAX]; /* of its file, as long as the moment is there */
-    char file[MOMENT_NAME_BYTES]; /* what a copy of the file is called */
-    uint64_t time_ms;             /* of its data, since 1970; may be earlier than the time that was requested */
+    char config[128];             /* path of the mcomp.cfg for connecting to the moment */
+    char path[PATH_MAX];          /* snapshot file; valid while the moment exists */
+    char file[MOMENT_NAME_BYTES]; /* file name for downloads */
+    uint64_t time_ms;             /* Unix time of the data; may be earlier than the requested time */
     struct command command;
     struct mcomp *grid;
 };
 
-/** Owner: struct web. Any thread. */
+/** Cache of open moments. Owned by struct web; thread-safe. */
 struct moments {
     const char *program, *const *where; /* borrowed; as in struct web_options */
-    char folder[64];
-    atomic_uint count;                  /* of moments so far */
-    struct shelf shelf;
+    char directory[64];
+    atomic_uint count;                  /* number of moments opened so far */
+    struct object_cache cache;
 };
 
 MUST_CHECK enum mcomp_status moments_open(struct moments *moments, const char *program, const char *const *where, struct err *err);
 void moments_close(struct moments *moments);
 
-/** May a page ask for this name? It must not be the path of a file. Errors: INVALID_ARGUMENT. */
+/** Validates a moment's name from a request. Rejects file paths. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status moment_check_name(const char *name, struct err *err);
 
-/** The moment with the name of a snapshot, or of a time such as "@1797957850.5". It may have to be fetched from a node first. Owns: on OK the caller gives it
- *  back with moments_leave(). Errors: INVALID_ARGUMENT; UNAVAILABLE with what `mcomp serve` says; RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status moments_enter(struct moments *moments, const char *name, struct moment **moment, struct err *err);
-void moments_leave(struct moments *moments, const struct moment *moment);
+/** Opens a moment by snapshot name or by time, such as "@1797957850.5". Blocks if its data must be fetched from a node. On success, the caller must call
+ *  moments_release(). Errors: INVALID_ARGUMENT; UNAVAILABLE with the message of `mcomp serve`; RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status moments_acquire(struct moments *moments, const char *name, struct moment **moment, struct err *err);
+void moments_release(struct moments *moments, const struct moment *moment);
 
 #endif

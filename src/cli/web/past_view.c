@@ -11,13 +11,13 @@
 
 #define TICKET_NS UINT64_C(60000000000)
 
-/* ---- two moments ---- */
+/* ---- comparisons ---- */
 
-typedef enum mcomp_status past_make(const struct two_moments *moments, const struct past_question *question, json_t **json, struct err *err);
+typedef enum mcomp_status diff_function(const struct moment_pair *moments, const struct past_query *query, json_t **json, struct err *err);
 
-static bool take_number(const struct past_question *question, const char *name, uint64_t *number)
+static bool parse_parameter(const struct past_query *query, const char *name, uint64_t *number)
 {
-    const char *text = question->argument(question->arg, name);
+    const char *text = query->argument(query->arg, name);
     char *end;
     if (!text || text[0] < '0' || text[0] > '9')
         return false;
@@ -25,93 +25,94 @@ static bool take_number(const struct past_question *question, const char *name, 
     return *end == '\0';
 }
 
-static enum mcomp_status make_places(const struct two_moments *moments, const struct past_question *question, json_t **json, struct err *err)
+static enum mcomp_status diff_bytes(const struct moment_pair *moments, const struct past_query *query, json_t **json, struct err *err)
 {
     uint64_t address, length;
-    if (!take_number(question, "address", &address) || !take_number(question, "length", &length))
+    if (!parse_parameter(query, "address", &address) || !parse_parameter(query, "length", &length))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "address, length: use two numbers of bytes");
-    return details_places(moments, address, length, json, err);
+    return details_diff_bytes(moments, address, length, json, err);
 }
 
-static enum mcomp_status make_keys(const struct two_moments *moments, const struct past_question *question, json_t **json, struct err *err)
+static enum mcomp_status diff_keys(const struct moment_pair *moments, const struct past_query *query, json_t **json, struct err *err)
 {
-    const char *name = question->argument(question->arg, "name");
-    return name ? details_keys(moments, name, json, err) : err_set(err, MCOMP_INVALID_ARGUMENT, "name is missing, or is no text");
+    const char *name = query->argument(query->arg, "name");
+    return name ? details_diff_keys(moments, name, json, err) : err_set(err, MCOMP_INVALID_ARGUMENT, "name is missing, or is no text");
 }
 
 static const struct {
     const char *path;
-    past_make *make; /* NULL: the regions */
-} questions[] = {{"/api/changes", NULL}, {"/api/places", make_places}, {"/api/keys", make_keys}};
+    diff_function *diff; /* NULL for the list of changed regions */
+} endpoints[] = {{"/api/changes", NULL}, {"/api/places", diff_bytes}, {"/api/keys", diff_keys}};
 
-static size_t find(const char *path)
+static size_t find_endpoint(const char *path)
 {
     size_t i = 0;
-    while (i < sizeof questions / sizeof *questions && strcmp(questions[i].path, path) != 0)
+    while (i < sizeof endpoints / sizeof *endpoints && strcmp(endpoints[i].path, path) != 0)
         i++;
     return i;
 }
 
-bool past_has(const char *path)
+bool past_has_endpoint(const char *path)
 {
-    return find(path) < sizeof questions / sizeof *questions;
+    return find_endpoint(path) < sizeof endpoints / sizeof *endpoints;
 }
 
-static enum mcomp_status make_details(struct comparisons *comparisons, past_make *make_json, const char *from, const char *to,
-                                      const struct changes *changes, const struct past_question *question, json_t **json, struct err *err)
+static enum mcomp_status run_diff(struct comparisons *comparisons, diff_function *diff, const char *from, const char *to,
+                                  const struct changes *changes, const struct past_query *query, json_t **json, struct err *err)
 {
     struct moment *before, *after;
-    enum mcomp_status code = moments_enter(comparisons->moments, from, &before, err);
+    enum mcomp_status code = moments_acquire(comparisons->moments, from, &before, err);
     if (code != MCOMP_OK)
         return code;
-    code = moments_enter(comparisons->moments, to, &after, err);
+    code = moments_acquire(comparisons->moments, to, &after, err);
     if (code == MCOMP_OK) {
-        code = make_json(&(struct two_moments){before, after, changes}, question, json, err);
-        moments_leave(comparisons->moments, after);
+        code = diff(&(struct moment_pair){before, after, changes}, query, json, err);
+        moments_release(comparisons->moments, after);
     }
-    moments_leave(comparisons->moments, before);
+    moments_release(comparisons->moments, before);
     return code;
 }
 
-/** With what usually changes, if the moment `usual` can still be had. */
-static json_t *make_regions(struct comparisons *comparisons, const char *from, const struct changes *changes, const struct past_question *question)
+/** Lists the changed regions. Includes the changes from `usual` to `from` as a baseline, if that moment is still available. */
+static json_t *list_changed_regions(struct comparisons *comparisons, const char *from, const struct changes *changes, const struct past_query *query)
 {
-    const char *usual = question->argument(question->arg, "usual");
+    const char *usual = query->argument(query->arg, "usual");
     const struct changes *earlier = NULL;
     struct err err;
-    if (usual && comparisons_enter(comparisons, usual, from, &earlier, &err) != MCOMP_OK)
+    if (usual && comparisons_acquire(comparisons, usual, from, &earlier, &err) != MCOMP_OK)
         earlier = NULL;
     json_t *json = changes_json(changes, earlier);
     if (earlier)
-        comparisons_leave(comparisons, earlier);
+        comparisons_release(comparisons, earlier);
     return json;
 }
 
-enum mcomp_status past_get(struct comparisons *comparisons, const char *path, const struct past_question *question, struct answer *answer, struct err *err)
+enum mcomp_status past_handle_request(struct comparisons *comparisons, const char *path, const struct past_query *query,
+                                      struct web_response *response, struct err *err)
 {
-    const char *from = question->argument(question->arg, "from"), *to = question->argument(question->arg, "to");
+    const char *from = query->argument(query->arg, "from"), *to = query->argument(query->arg, "to");
     const struct changes *changes;
     json_t *json = NULL;
     if (!from || !to)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "from, to: use the names of two moments");
-    enum mcomp_status code = comparisons_enter(comparisons, from, to, &changes, err);
+    enum mcomp_status code = comparisons_acquire(comparisons, from, to, &changes, err);
     if (code != MCOMP_OK)
         return code;
-    past_make *make_json = questions[find(path)].make;
-    if (make_json)
-        code = make_details(comparisons, make_json, from, to, changes, question, &json, err);
+    diff_function *diff = endpoints[find_endpoint(path)].diff;
+    if (diff)
+        code = run_diff(comparisons, diff, from, to, changes, query, &json, err);
     else
-        json = make_regions(comparisons, from, changes, question);
-    comparisons_leave(comparisons, changes);
-    *answer = (struct answer){.code = 200, .text = code == MCOMP_OK && json ? json_dumps(json, JSON_COMPACT) : NULL};
-    answer->bytes = answer->text ? strlen(answer->text) : 0;
+        json = list_changed_regions(comparisons, from, changes, query);
+    comparisons_release(comparisons, changes);
+    *response = (struct web_response){.code = 200, .text = code == MCOMP_OK && json ? json_dumps(json, JSON_COMPACT) : NULL};
+    response->bytes = response->text ? strlen(response->text) : 0;
     json_decref(json);
-    return code == MCOMP_OK && !answer->text ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory") : code;
+    return code == MCOMP_OK && !response->text ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory") : code;
 }
 
-/* ---- files ---- */
+/* ---- download tickets ---- */
 
-void tickets_make(struct tickets *tickets, const char *name, char text[TICKET_BYTES])
+void tickets_issue(struct tickets *tickets, const char *name, char text[TICKET_BYTES])
 {
     uint8_t random[TICKET_BYTES / 2];
     MC_ASSERT(getrandom(random, sizeof random, 0) == (ssize_t)sizeof random);
@@ -125,7 +126,7 @@ void tickets_make(struct tickets *tickets, const char *name, char text[TICKET_BY
     pthread_mutex_unlock(&tickets->lock);
 }
 
-bool tickets_take(struct tickets *tickets, const char *text, char name[MOMENT_NAME_BYTES])
+bool tickets_redeem(struct tickets *tickets, const char *text, char name[MOMENT_NAME_BYTES])
 {
     bool found = false;
     pthread_mutex_lock(&tickets->lock);

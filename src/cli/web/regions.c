@@ -9,7 +9,7 @@
 #include "mcomp_look.h"
 
 #define TIMEOUT_MS 20000u
-#define ASK_BYTES_MAX (UINT64_C(1) << 30) /* of memory, so that short requests of others do not wait */
+#define MAP_REQUEST_BYTES_MAX (UINT64_C(1) << 30) /* memory covered by one request; bounds the delay for other clients */
 
 enum mcomp_status regions_get(struct mcomp *grid, struct mcomp_region_info **list, size_t *count, struct err *err)
 {
@@ -17,14 +17,14 @@ enum mcomp_status regions_get(struct mcomp *grid, struct mcomp_region_info **lis
     size_t total = 0;
     *list = NULL;
     enum mcomp_status code = mcomp_region_list(grid, NULL, 0, &total, TIMEOUT_MS, &error);
-    const size_t room = total;
+    const size_t capacity = total;
     if (code == MCOMP_OK) {
-        *list = calloc(room + 1, sizeof **list);
+        *list = calloc(capacity + 1, sizeof **list);
         if (!*list)
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        code = mcomp_region_list(grid, *list, room, &total, TIMEOUT_MS, &error);
+        code = mcomp_region_list(grid, *list, capacity, &total, TIMEOUT_MS, &error);
     }
-    *count = total < room ? total : room; /* others may have made some meanwhile */
+    *count = total < capacity ? total : capacity; /* regions may have been created between the two calls */
     if (code == MCOMP_OK)
         return code;
     free(*list);
@@ -32,16 +32,16 @@ enum mcomp_status regions_get(struct mcomp *grid, struct mcomp_region_info **lis
     return err_set(err, error.status, "%s", error.text);
 }
 
-/** Add up the pages of a range that were written to. Both ends are those of a page. */
+/** Adds to *pages the number of pages in [from, end) written since the snapshot `since_round`. The range must be page-aligned. */
 static enum mcomp_status count_written(struct mcomp *grid, uint64_t from, uint64_t end, uint32_t since_round, uint64_t *pages, struct err *err)
 {
-    const uint64_t of_node = mcomp_segment_size(grid);
+    const uint64_t node_bytes = mcomp_segment_size(grid);
     struct mcomp_error error;
     while (from < end) {
         struct mcomp_map_cell cell;
-        uint64_t length = of_node - from % of_node;
+        uint64_t length = node_bytes - from % node_bytes;
         length = length < end - from ? length : end - from;
-        length = length < ASK_BYTES_MAX ? length : ASK_BYTES_MAX;
+        length = length < MAP_REQUEST_BYTES_MAX ? length : MAP_REQUEST_BYTES_MAX;
         if (mcomp_map(grid, from, length, length, since_round, &cell, NULL, TIMEOUT_MS, &error) != MCOMP_OK)
             return err_set(err, error.status, "%s", error.text);
         *pages += cell.pages_changed;
@@ -67,7 +67,7 @@ static enum mcomp_status list_written(struct mcomp *grid, uint32_t since_round, 
     return code;
 }
 
-enum mcomp_status regions_written(struct mcomp *grid, uint32_t since_round, struct answer *answer, struct err *err)
+enum mcomp_status regions_count_written(struct mcomp *grid, uint32_t since_round, struct web_response *response, struct err *err)
 {
     uint64_t all = 0, named = 0;
     json_t *list = json_array();
@@ -75,8 +75,8 @@ enum mcomp_status regions_written(struct mcomp *grid, uint32_t since_round, stru
     if (code == MCOMP_OK)
         code = count_written(grid, 0, mcomp_size(grid), since_round, &all, err);
     json_t *json = json_pack("{s:o, s:I}", "regions", list, "unnamed_pages", (json_int_t)(all > named ? all - named : 0));
-    *answer = (struct answer){.code = 200, .text = code == MCOMP_OK && json ? json_dumps(json, JSON_COMPACT) : NULL};
-    answer->bytes = answer->text ? strlen(answer->text) : 0;
+    *response = (struct web_response){.code = 200, .text = code == MCOMP_OK && json ? json_dumps(json, JSON_COMPACT) : NULL};
+    response->bytes = response->text ? strlen(response->text) : 0;
     json_decref(json);
-    return code == MCOMP_OK && !answer->text ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory") : code;
+    return code == MCOMP_OK && !response->text ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory") : code;
 }

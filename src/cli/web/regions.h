@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Regions as the library has them, and what was written to each since a snapshot. */
+/** Lists the grid's regions, and the pages written in each since a snapshot. */
 #ifndef CLI_WEB_REGIONS_H
 #define CLI_WEB_REGIONS_H
 
@@ -9,11 +9,11 @@
 #include "cli/web/responses.h"
 #include "mcomp_region.h"
 
-/** By address. The caller frees *list, which is never NULL on OK. Errors: those of mcomp_region_list(). */
+/** Lists all regions, sorted by address. On success, *list is not NULL, and the caller frees it. Errors: those of mcomp_region_list(). */
 MUST_CHECK enum mcomp_status regions_get(struct mcomp *grid, struct mcomp_region_info **list, size_t *count, struct err *err);
 
-/** {"regions": [{"name": TEXT, "pages": N}], "unnamed_pages": N}: how many pages of each region were written to since the snapshot of this round, without those
- *  that have none. The caller frees the answer's text. Errors: those of mcomp_map(). */
-MUST_CHECK enum mcomp_status regions_written(struct mcomp *grid, uint32_t since_round, struct answer *answer, struct err *err);
+/** Counts the pages of each region written since the snapshot `since_round`, as {"regions": [{"name": TEXT, "pages": N}], "unnamed_pages": N}. Omits
+ *  unchanged regions. The caller frees the response's text. Errors: those of mcomp_map(). */
+MUST_CHECK enum mcomp_status regions_count_written(struct mcomp *grid, uint32_t since_round, struct web_response *response, struct err *err);
 
 #endif

@@ -8,47 +8,47 @@
 #include "base/clock.h"
 #include "base/text.h"
 
-#define REST 20u /* a slow answer is cached for this multiple of the time that it took, which limits the load on the nodes */
-#define REST_MAX_NS UINT64_C(10000000000)
+#define COST_FACTOR 20u /* a response is cached for this multiple of its build time, to limit the load on the nodes */
+#define LIFETIME_MAX_NS UINT64_C(10000000000)
 #define ERROR_NS UINT64_C(1000000000)
 
-struct answer answer_from_json(unsigned code, json_t *json)
+struct web_response response_from_json(unsigned code, json_t *json)
 {
-    struct answer answer = {.code = code, .text = json ? json_dumps(json, JSON_COMPACT) : NULL};
-    answer.bytes = answer.text ? strlen(answer.text) : 0;
+    struct web_response response = {.code = code, .text = json ? json_dumps(json, JSON_COMPACT) : NULL};
+    response.bytes = response.text ? strlen(response.text) : 0;
     json_decref(json);
-    return answer;
+    return response;
 }
 
-struct answer answer_from_error(unsigned code, const char *text)
+struct web_response response_from_error(unsigned code, const char *text)
 {
     char valid[2 * ERR_TEXT_BYTES];
     snprintf(valid, sizeof valid, "%s", text);
     text_make_utf8(valid, strlen(valid));
-    return answer_from_json(code, json_pack("{s:s}", "error", valid));
+    return response_from_json(code, json_pack("{s:s}", "error", valid));
 }
 
-void answers_open(struct answers *answers)
+void response_cache_open(struct response_cache *responses)
 {
-    *answers = (struct answers){0};
-    pthread_mutex_init(&answers->lock, NULL);
-    clock_cond_init(&answers->made);
+    *responses = (struct response_cache){0};
+    pthread_mutex_init(&responses->lock, NULL);
+    clock_cond_init(&responses->refreshed);
 }
 
-void answers_close(struct answers *answers)
+void response_cache_close(struct response_cache *responses)
 {
-    for (unsigned i = 0; i < ANSWERS_MAX; i++) {
-        if (answers->entry[i])
-            free(answers->entry[i]->answer.text);
-        free(answers->entry[i]);
+    for (unsigned i = 0; i < RESPONSE_CACHE_ENTRIES; i++) {
+        if (responses->entry[i])
+            free(responses->entry[i]->response.text);
+        free(responses->entry[i]);
     }
-    pthread_cond_destroy(&answers->made);
-    pthread_mutex_destroy(&answers->lock);
+    pthread_cond_destroy(&responses->refreshed);
+    pthread_mutex_destroy(&responses->lock);
 }
 
-static struct answer copy(const struct answer *from)
+static struct web_response copy_response(const struct web_response *from)
 {
-    struct answer to = *from;
+    struct web_response to = *from;
     to.text = malloc(from->bytes + 1);
     if (to.text && from->text)
         memcpy(to.text, from->text, from->bytes + 1);
@@ -57,80 +57,81 @@ static struct answer copy(const struct answer *from)
     return to;
 }
 
-/** The entry of the key, or an unused one, or the one that has not been asked for the longest time. NULL: all are being made, or out of memory. */
-static struct answers_entry *find(struct answers *answers, const char *key)
+/** Returns the key's entry, reusing a free or the least recently used one if needed. Returns NULL if all entries are being refreshed, or if out of memory. */
+static struct response_cache_entry *find_entry(struct response_cache *responses, const char *key)
 {
-    struct answers_entry **oldest = NULL;
-    for (unsigned i = 0; i < ANSWERS_MAX; i++) {
-        struct answers_entry *entry = answers->entry[i];
+    struct response_cache_entry **oldest = NULL;
+    for (unsigned i = 0; i < RESPONSE_CACHE_ENTRIES; i++) {
+        struct response_cache_entry *entry = responses->entry[i];
         if (entry && strcmp(entry->key, key) == 0)
             return entry;
-        bool is_free = !entry || !entry->is_being_made;
+        bool is_free = !entry || !entry->is_refreshing;
         if (is_free && (!oldest || (*oldest && (!entry || entry->used_ns < (*oldest)->used_ns))))
-            oldest = &answers->entry[i];
+            oldest = &responses->entry[i];
     }
     if (!oldest)
         return NULL;
     if (*oldest)
-        free((*oldest)->answer.text);
+        free((*oldest)->response.text);
     else
         *oldest = malloc(sizeof **oldest);
     if (!*oldest)
         return NULL;
-    **oldest = (struct answers_entry){0};
-    memcpy((*oldest)->key, key, strlen(key) + 1); /* answers_get() has looked at its length */
+    **oldest = (struct response_cache_entry){0};
+    memcpy((*oldest)->key, key, strlen(key) + 1); /* response_cache_get() has checked the length */
     return *oldest;
 }
 
-static bool is_fresh(const struct answers *answers, const struct answers_entry *entry, uint64_t now_ns, uint32_t fresh_ms)
+static bool is_fresh(const struct response_cache *responses, const struct response_cache_entry *entry, uint64_t now_ns, uint32_t fresh_ms)
 {
-    uint64_t rest_ns = entry->took_ns * REST < REST_MAX_NS ? entry->took_ns * REST : REST_MAX_NS, fresh_ns = (uint64_t)fresh_ms * 1000000;
-    bool is_complete = entry->answer.code == 200 && !entry->answer.warning[0];
-    uint64_t lifetime_ns = !is_complete ? ERROR_NS : rest_ns > fresh_ns ? rest_ns : fresh_ns;
-    return entry->made_ns && entry->generation == answers->generation && now_ns < entry->made_ns + lifetime_ns;
+    uint64_t backoff_ns = entry->duration_ns * COST_FACTOR < LIFETIME_MAX_NS ? entry->duration_ns * COST_FACTOR : LIFETIME_MAX_NS;
+    uint64_t fresh_ns = (uint64_t)fresh_ms * 1000000;
+    bool is_complete = entry->response.code == 200 && !entry->response.warning[0];
+    uint64_t lifetime_ns = !is_complete ? ERROR_NS : backoff_ns > fresh_ns ? backoff_ns : fresh_ns;
+    return entry->built_ns && entry->generation == responses->generation && now_ns < entry->built_ns + lifetime_ns;
 }
 
-static void renew(struct answers *answers, struct answers_entry *entry, answers_make *make, void *arg)
+static void refresh_entry(struct response_cache *responses, struct response_cache_entry *entry, response_builder *build, void *arg)
 {
-    entry->is_being_made = true;
-    entry->generation = answers->generation;
-    pthread_mutex_unlock(&answers->lock);
-    uint64_t begin_ns = clock_mono_ns();
-    struct answer answer = make(arg);
-    pthread_mutex_lock(&answers->lock);
-    free(entry->answer.text);
-    entry->answer = answer;
-    entry->made_ns = clock_mono_ns();
-    entry->took_ns = entry->made_ns - begin_ns;
-    entry->is_being_made = false;
-    pthread_cond_broadcast(&answers->made);
+    entry->is_refreshing = true;
+    entry->generation = responses->generation;
+    pthread_mutex_unlock(&responses->lock);
+    uint64_t start_ns = clock_mono_ns();
+    struct web_response response = build(arg);
+    pthread_mutex_lock(&responses->lock);
+    free(entry->response.text);
+    entry->response = response;
+    entry->built_ns = clock_mono_ns();
+    entry->duration_ns = entry->built_ns - start_ns;
+    entry->is_refreshing = false;
+    pthread_cond_broadcast(&responses->refreshed);
 }
 
-struct answer answers_get(struct answers *answers, const char *key, uint32_t fresh_ms, answers_make *make, void *arg)
+struct web_response response_cache_get(struct response_cache *responses, const char *key, uint32_t fresh_ms, response_builder *build, void *arg)
 {
-    if (strlen(key) >= ANSWER_KEY_BYTES)
-        return make(arg);
-    pthread_mutex_lock(&answers->lock);
-    struct answers_entry *entry = find(answers, key);
-    while (entry && entry->is_being_made) {
-        pthread_cond_wait(&answers->made, &answers->lock);
-        entry = find(answers, key); /* another key may have its place by now */
+    if (strlen(key) >= RESPONSE_KEY_BYTES)
+        return build(arg);
+    pthread_mutex_lock(&responses->lock);
+    struct response_cache_entry *entry = find_entry(responses, key);
+    while (entry && entry->is_refreshing) {
+        pthread_cond_wait(&responses->refreshed, &responses->lock);
+        entry = find_entry(responses, key); /* the entry may have been reused for another key */
     }
     if (!entry) {
-        pthread_mutex_unlock(&answers->lock);
-        return make(arg);
+        pthread_mutex_unlock(&responses->lock);
+        return build(arg);
     }
     entry->used_ns = clock_mono_ns();
-    if (!is_fresh(answers, entry, entry->used_ns, fresh_ms))
-        renew(answers, entry, make, arg);
-    struct answer answer = copy(&entry->answer);
-    pthread_mutex_unlock(&answers->lock);
-    return answer;
+    if (!is_fresh(responses, entry, entry->used_ns, fresh_ms))
+        refresh_entry(responses, entry, build, arg);
+    struct web_response response = copy_response(&entry->response);
+    pthread_mutex_unlock(&responses->lock);
+    return response;
 }
 
-void answers_forget(struct answers *answers)
+void response_cache_invalidate(struct response_cache *responses)
 {
-    pthread_mutex_lock(&answers->lock);
-    answers->generation++;
-    pthread_mutex_unlock(&answers->lock);
+    pthread_mutex_lock(&responses->lock);
+    responses->generation++;
+    pthread_mutex_unlock(&responses->lock);
 }

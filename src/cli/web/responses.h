@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Answers that all open pages share, so that the grid is asked once, however many pages there are. */
+/** HTTP responses, and a cache that shares them between browser tabs, so that the load on the grid does not grow with the number of tabs. */
 #ifndef CLI_WEB_RESPONSES_H
 #define CLI_WEB_RESPONSES_H
 
@@ -12,50 +12,50 @@
 
 #include "base/err.h"
 
-#define ANSWERS_MAX 64u
-#define ANSWER_KEY_BYTES 2300u /* a command with a name and a key of a dictionary */
+#define RESPONSE_CACHE_ENTRIES 64u
+#define RESPONSE_KEY_BYTES 2300u /* fits a command line with a dictionary's name and a key */
 
-struct answer {
-    unsigned code;       /* of HTTP */
-    char *text;          /* owned; NULL: out of memory */
+struct web_response {
+    unsigned code;                /* HTTP status */
+    char *text;                   /* body; owned; NULL if out of memory */
     size_t bytes;
-    bool is_cut;         /* there was more */
-    char warning[ERR_TEXT_BYTES]; /* why the answer is incomplete, or empty */
+    bool is_truncated;            /* the body was truncated */
+    char warning[ERR_TEXT_BYTES]; /* why the response is incomplete, or empty */
 };
 
-/** Serializes a document, and releases the reference to it. `json` may be NULL after an allocation failure. */
-struct answer answer_from_json(unsigned code, json_t *json);
+/** Builds a response from a JSON document, and releases the document. `json` may be NULL after an allocation failure. */
+struct web_response response_from_json(unsigned code, json_t *json);
 
-/** Returns {"error": TEXT}. */
-struct answer answer_from_error(unsigned code, const char *text);
+/** Builds a response with the body {"error": TEXT}. */
+struct web_response response_from_error(unsigned code, const char *text);
 
-struct answers_entry {
-    char key[ANSWER_KEY_BYTES];
-    struct answer answer;
-    uint64_t made_ns, used_ns, took_ns; /* made_ns 0: there is no answer yet */
-    uint64_t generation;                /* of the cache when work on the answer started */
-    bool is_being_made;
+struct response_cache_entry {
+    char key[RESPONSE_KEY_BYTES];
+    struct web_response response;
+    uint64_t built_ns, used_ns, duration_ns; /* built_ns is 0 until there is a response */
+    uint64_t generation;                     /* the cache's generation when the refresh started */
+    bool is_refreshing;
 };
 
-/** Owner: struct web. Any thread. */
-struct answers {
+/** The response cache. Owned by struct web; thread-safe. */
+struct response_cache {
     pthread_mutex_t lock;
-    pthread_cond_t made;
-    uint64_t generation; /* counts the calls of answers_forget() */
-    struct answers_entry *entry[ANSWERS_MAX]; /* owned; NULL: unused */
+    pthread_cond_t refreshed;
+    uint64_t generation;                                        /* incremented by response_cache_invalidate() */
+    struct response_cache_entry *entry[RESPONSE_CACHE_ENTRIES]; /* owned; NULL if unused */
 };
 
-void answers_open(struct answers *answers);
-void answers_close(struct answers *answers);
+void response_cache_open(struct response_cache *responses);
+void response_cache_close(struct response_cache *responses);
 
-/** Make an answer; it may take long. */
-typedef struct answer answers_make(void *arg);
+/** Callback that builds a response. It may block. */
+typedef struct web_response response_builder(void *arg);
 
-/** Returns a copy of the cached answer for this key; the caller frees its text. An expired answer is never returned: one caller renews it while the others
- *  wait. Answers expire after fresh_ms, slow ones after up to 10 s, and errors after a second. Keys that are too long are not cached. */
-struct answer answers_get(struct answers *answers, const char *key, uint32_t fresh_ms, answers_make *make, void *arg);
+/** Returns a copy of the cached response for `key`; the caller frees its text. If the response has expired, one caller rebuilds it while the others wait.
+ *  Responses expire after `fresh_ms`, slow ones after up to 10 s, and errors after a second. Keys that are too long bypass the cache. */
+struct web_response response_cache_get(struct response_cache *responses, const char *key, uint32_t fresh_ms, response_builder *build, void *arg);
 
-/** Expires all answers, including those in progress. Call it when the grid has changed. */
-void answers_forget(struct answers *answers);
+/** Expires all responses, including those being built. Call it when the grid has changed. */
+void response_cache_invalidate(struct response_cache *responses);
 
 #endif

@@ -14,11 +14,11 @@
 #define ROWS_MAX 100u
 #define TIMEOUT_MS 5000u
 #define KEY_BYTES_MAX 4096u
-#define SCAN_BYTES_MAX (16u << 20) /* of jobs that have not failed, for one page */
+#define SCAN_BYTES_MAX (16u << 20) /* bytes of non-failed jobs scanned for one page */
 #define JOB_OVERHEAD_BYTES 32u
 #define RANK_SHIFT 60 /* a job's sort key has the rank of its state above its number */
 
-/** A page that is being collected. */
+/** A page of rows under construction. */
 struct page {
     const struct rows_query *query;
     json_t *json, *rows; /* json owns rows */
@@ -104,12 +104,12 @@ static enum mcomp_status list_dict(struct page *page)
 enum { RANK_FAILED, RANK_TAKEN, RANK_WAITING, RANK_DELAYED, RANKS };
 static const char *const rank_names[RANKS] = {"failed", "taken", "waiting", "delayed"};
 
-/** Jobs come in no order, so a scan keeps those with the lowest sort keys. */
+/** State of a queue scan. Jobs arrive unordered, so the scan retains those with the lowest sort keys. */
 struct job_scan {
     struct page *page;
-    uint64_t key[ROWS_MAX + 1]; /* of the rows; one more than a page shows that there is a next page */
-    unsigned rank;              /* of the requested state, or RANKS for all */
-    uint64_t number;            /* of the requested job, or 0 for all */
+    uint64_t key[ROWS_MAX + 1]; /* sort keys of the rows; the extra one detects a next page */
+    unsigned rank;              /* rank of the requested state, or RANKS for all */
+    uint64_t number;            /* requested job number, or 0 for all */
     bool only_failed;
     uint64_t scanned, scanned_bytes;
 };
@@ -155,7 +155,7 @@ static int visit_job(void *arg, const struct mcomp_job *job)
     return 0;
 }
 
-/** Scans the failed jobs, which the node selects, and then the others if the page still has space. */
+/** Scans the failed jobs, which the node filters, and then the others if the page is not full. */
 static enum mcomp_status scan_jobs(struct job_scan *scan, struct mcomp_jobs *jobs)
 {
     struct page *page = scan->page;
@@ -259,14 +259,14 @@ static enum mcomp_status list_rows(struct page *page)
     return strcmp(kind, "log") == 0 ? list_log(page) : reject(page, "kind: use dict, jobs or log");
 }
 
-struct answer rows_get(void *arg)
+struct web_response rows_get(void *arg)
 {
     const struct rows_query *query = arg;
     struct page page = {.query = query, .json = json_pack("{s:[], s:n}", "rows", "next"), .value_limit = query->id ? SIZE_MAX : VALUES_PREVIEW_BYTES};
     page.rows = json_object_get(page.json, "rows");
     enum mcomp_status code = list_rows(&page);
     if (code == MCOMP_OK)
-        return answer_from_json(200, page.json);
+        return response_from_json(200, page.json);
     json_decref(page.json);
-    return answer_from_error(code == MCOMP_INVALID_ARGUMENT ? 400 : 502, page.error.text);
+    return response_from_error(code == MCOMP_INVALID_ARGUMENT ? 400 : 502, page.error.text);
 }

@@ -1,27 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The contents of dictionaries, job queues and event logs, one page of rows at a time. Values are shortened, so that long ones hide no rows. */
+/** Paginated contents of dictionaries, job queues and event logs. Values are truncated, so that long ones do not crowd out other rows. */
 #ifndef CLI_WEB_ROWS_H
 #define CLI_WEB_ROWS_H
 
 #include "cli/web/responses.h"
 #include "mcomp.h"
 
-/** The arguments of a request. Each is NULL if it is absent. */
+/** Query parameters of /api/rows. Each is NULL if absent. */
 struct rows_query {
     struct mcomp *grid;
     const char *kind;   /* "dict", "jobs" or "log" */
     const char *name;
     const char *cursor; /* "next" of the previous page */
-    const char *state;  /* of the jobs to list */
-    const char *id;     /* of a single row, whose value is then complete: a key in hexadecimal, or a number */
+    const char *state;  /* list only jobs in this state */
+    const char *id;     /* return only this row, untruncated: a key in hexadecimal, or a number */
 };
 
-/** Returns {"rows": [{"id": TEXT, "value": TEXT, ...}], "next": TEXT or null, ...} for a struct rows_query, or an error. Blocks. Suits answers_get().
+/** Returns {"rows": [{"id": TEXT, "value": TEXT, ...}], "next": TEXT or null, ...} for a struct rows_query, or an error. Blocks. Suits response_cache_get().
  *
  *  dict  in scan order. Rows have "key" and "left_ms".
  *  jobs  failed, taken, waiting, then delayed jobs, each by number. Rows have "state" and "attempts". "counts" has the number of jobs in each state. If the
  *        queue is too long to scan, "scanned" is the number of jobs that were considered besides the failed ones, which are always complete.
  *  log   newest first. Rows have "time_ms". "first" and "last" are the numbers of the log's entries. */
-struct answer rows_get(void *query);
+struct web_response rows_get(void *query);
 
 #endif

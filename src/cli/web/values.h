@@ -9,7 +9,7 @@
 
 #include "mcomp_dict.h"
 
-#define VALUES_PREVIEW_BYTES 300u /* of a key or value in a list */
+#define VALUES_PREVIEW_BYTES 300u /* bytes of a key or value shown in a list */
 
 /** Returns at most `limit` bytes as a JSON string, with an ellipsis if there are more. Bytes that are not UTF-8 become \xNN. */
 json_t *values_text(const void *data, size_t bytes, size_t limit);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What `mcomp top` says each second, kept for some minutes, so that a new page has charts at once. */
+/** Runs `mcomp top` and buffers its samples of the last minutes, so that a newly opened page can draw its charts at once. */
 #ifndef CLI_WEB_WATCHER_H
 #define CLI_WEB_WATCHER_H
 
@@ -13,34 +13,34 @@
 #include "cli/web/responses.h"
 
 #define WATCHER_LINES 300u          /* five minutes */
-#define WATCHER_BYTES (8u << 20)    /* of all lines: a grid of many nodes has long ones, and fewer of them */
+#define WATCHER_BYTES (8u << 20)    /* limit for all lines together; grids with many nodes retain fewer samples */
 
-/** Owner: struct web. */
+/** The thread that reads `mcomp top`, and its samples. Owned by struct web. */
 struct watcher {
     pthread_t thread;
-    const struct command_words *words; /* borrowed */
-    struct history *history;           /* borrowed; gets every line */
-    struct answers *answers;           /* borrowed; expire when a node goes down or comes back */
-    int stop[2];                       /* a pipe, which is closed to end the thread */
-    pthread_mutex_t lock;              /* for all below */
-    pthread_cond_t news;
-    char *line[WATCHER_LINES];         /* owned; without their newlines. Line n is at n % WATCHER_LINES */
-    uint64_t first, next;              /* numbers of the oldest one and of the next to come; from 1 on */
-    uint64_t newest_ns;                /* when the newest line arrived, monotonic */
+    const struct command_line *words; /* borrowed */
+    struct history *history;          /* borrowed; receives every sample */
+    struct response_cache *responses; /* borrowed; invalidated when a node goes down or comes back */
+    int stop[2];                      /* pipe; closing its write end stops the thread */
+    pthread_mutex_t lock;             /* protects the fields below */
+    pthread_cond_t updated;
+    char *line[WATCHER_LINES];        /* owned; ring buffer of samples, without newlines */
+    uint64_t first, next;             /* sequence numbers of the oldest and the next line, starting at 1 */
+    uint64_t newest_ns;               /* when the newest line arrived, monotonic */
     size_t bytes;
-    bool is_ending;
-    char problem[ERR_TEXT_BYTES];      /* why there are no new ones */
+    bool is_stopping;
+    char problem[ERR_TEXT_BYTES];     /* why no samples are arriving, or empty */
 };
 
-/** Begin to run the program, and run it again whenever it ends. */
-MUST_CHECK enum mcomp_status watcher_open(struct watcher *watcher, const struct command_words *words, struct history *history,
-                                          struct answers *answers, struct err *err);
-/** Let watcher_tell() return at once from now on: before the threads that call it are waited for. */
-void watcher_end_waits(struct watcher *watcher);
+/** Starts a thread that runs the command, and restarts it whenever it exits. */
+MUST_CHECK enum mcomp_status watcher_open(struct watcher *watcher, const struct command_line *words, struct history *history,
+                                          struct response_cache *responses, struct err *err);
+/** Makes current and future calls of watcher_poll() return at once. Call it before joining the threads that poll. */
+void watcher_cancel_polls(struct watcher *watcher);
 void watcher_close(struct watcher *watcher);
 
-/** {"next": N, "now_ms": N, "age_ms": N, "problem": TEXT, "seconds": [...]} with the lines from number `from` on, as soon as there is one, or after wait_ms.
- *  now_ms is this machine's wall clock, and age_ms the age of the newest line. The caller frees it; NULL: out of memory. */
-char *watcher_tell(struct watcher *watcher, uint64_t from, uint32_t wait_ms);
+/** Waits up to `wait_ms` for line number `from`, and returns all lines from there on as {"next": N, "now_ms": N, "age_ms": N, "problem": TEXT, "seconds":
+ *  [...]}. now_ms is this machine's wall clock, and age_ms the age of the newest line. The caller frees the text. Returns NULL if out of memory. */
+char *watcher_poll(struct watcher *watcher, uint64_t from, uint32_t wait_ms);
 
 #endif

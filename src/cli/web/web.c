@@ -28,110 +28,110 @@
 #include "cli/web/rows.h"
 #include "cli/web/watcher.h"
 
-#define CONNECTIONS_MAX 128u /* a page has up to six */
-#define LISTEN_WAITING 64
+#define CONNECTIONS_MAX 128u /* a browser opens up to six */
+#define LISTEN_BACKLOG 64
 #define IDLE_S 120u
 #define TOKEN_BYTES 16u
 #define TOKEN_HEADER "X-Mcomp-Token"
-#define WATCH_MS 15000u /* how long a page waits for the next second */
+#define WATCH_MS 15000u /* long-poll timeout of /api/seconds */
 #define ROWS_FRESH_MS 1000u
 #define JOURNAL_FRESH_MS 5000u
 #define JSON "application/json"
-#define FILES "/files/" /* before a ticket */
+#define FILES "/files/" /* URL prefix of downloads, followed by a ticket */
 
-/* Nothing but the page's own files, and no other site may show it in a frame. */
+/* Content Security Policy: the page may load only its own files, and may not be framed. */
 #define POLICY                                                                                                                                       \
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; "          \
     "frame-ancestors 'none'; require-trusted-types-for 'script'"
 
 struct web {
     struct web_options options;
-    struct command_words top;
+    struct command_line top;
     struct public_url url;
     struct history history;
     struct watcher watcher;
     struct tiles tiles;
-    struct answers answers;
+    struct response_cache responses;
     struct moments moments;
     struct comparisons comparisons;
     struct tickets tickets;
     struct MHD_Daemon *daemon;
-    int fd; /* listens */
+    int fd; /* listening socket */
     bool has_moments, has_watcher;
-    bool is_loopback, is_everywhere;
+    bool is_loopback, is_wildcard;
     char token[2 * TOKEN_BYTES + 1];
     char address[2 * ACCESS_URL_BYTES + 64];
 };
 
-/* ---- answers ---- */
+/* ---- sending responses ---- */
 
 /** Adds the header X-Mcomp-Warning. Its value is a JSON string, which keeps it on one line and in ASCII. */
-static void add_warning(struct MHD_Response *response, const char *warning)
+static void add_warning(struct MHD_Response *http_response, const char *warning)
 {
     char line[ERR_TEXT_BYTES];
     text_show(line, sizeof line, warning, strcspn(warning, "\n"));
     json_t *json = json_string(line);
     char *value = json_dumps(json, JSON_ENCODE_ANY | JSON_ENSURE_ASCII);
     if (value)
-        (void)MHD_add_response_header(response, "X-Mcomp-Warning", value);
+        (void)MHD_add_response_header(http_response, "X-Mcomp-Warning", value);
     free(value);
     json_decref(json);
 }
 
-static enum MHD_Result send_answer(struct MHD_Connection *connection, const struct answer *answer, const char *type, enum MHD_ResponseMemoryMode mode)
+static enum MHD_Result send_response(struct MHD_Connection *connection, const struct web_response *response, const char *type, enum MHD_ResponseMemoryMode mode)
 {
-    struct MHD_Response *response = answer->text ? MHD_create_response_from_buffer(answer->bytes, answer->text, mode) : NULL;
-    if (!response) {
+    struct MHD_Response *http_response = response->text ? MHD_create_response_from_buffer(response->bytes, response->text, mode) : NULL;
+    if (!http_response) {
         if (mode == MHD_RESPMEM_MUST_FREE)
-            free(answer->text);
+            free(response->text);
         return MHD_NO;
     }
-    (void)MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, type);
-    (void)MHD_add_response_header(response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
-    (void)MHD_add_response_header(response, "Content-Security-Policy", POLICY);
-    (void)MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");
-    (void)MHD_add_response_header(response, "Referrer-Policy", "no-referrer");
-    (void)MHD_add_response_header(response, "Cross-Origin-Resource-Policy", "same-origin");
-    if (answer->is_cut)
-        (void)MHD_add_response_header(response, "X-Mcomp-Cut", "1");
-    if (answer->warning[0])
-        add_warning(response, answer->warning);
-    enum MHD_Result result = MHD_queue_response(connection, answer->code, response);
-    MHD_destroy_response(response);
+    (void)MHD_add_response_header(http_response, MHD_HTTP_HEADER_CONTENT_TYPE, type);
+    (void)MHD_add_response_header(http_response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+    (void)MHD_add_response_header(http_response, "Content-Security-Policy", POLICY);
+    (void)MHD_add_response_header(http_response, "X-Content-Type-Options", "nosniff");
+    (void)MHD_add_response_header(http_response, "Referrer-Policy", "no-referrer");
+    (void)MHD_add_response_header(http_response, "Cross-Origin-Resource-Policy", "same-origin");
+    if (response->is_truncated)
+        (void)MHD_add_response_header(http_response, "X-Mcomp-Cut", "1");
+    if (response->warning[0])
+        add_warning(http_response, response->warning);
+    enum MHD_Result result = MHD_queue_response(connection, response->code, http_response);
+    MHD_destroy_response(http_response);
     return result;
 }
 
-/** Sends a JSON answer, and frees its text. */
-static enum MHD_Result send_json(struct MHD_Connection *connection, struct answer answer)
+/** Sends a JSON response, and frees its text. */
+static enum MHD_Result send_json(struct MHD_Connection *connection, struct web_response response)
 {
-    return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+    return send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE);
 }
 
-/** {"error": TEXT}. */
-static enum MHD_Result refuse(struct MHD_Connection *connection, unsigned code, const char *text)
+/** Sends {"error": TEXT} with the HTTP status `code`. */
+static enum MHD_Result send_error(struct MHD_Connection *connection, unsigned code, const char *text)
 {
-    return send_json(connection, answer_from_error(code, text));
+    return send_json(connection, response_from_error(code, text));
 }
 
-/** How a failure is told. */
-static enum MHD_Result refuse_err(struct MHD_Connection *connection, const struct err *err)
+/** Sends `err` with status 400 if the request was invalid, and 503 otherwise. */
+static enum MHD_Result send_failure(struct MHD_Connection *connection, const struct err *err)
 {
-    return refuse(connection, err->code == MCOMP_INVALID_ARGUMENT ? MHD_HTTP_BAD_REQUEST : MHD_HTTP_SERVICE_UNAVAILABLE, err->text);
+    return send_error(connection, err->code == MCOMP_INVALID_ARGUMENT ? MHD_HTTP_BAD_REQUEST : MHD_HTTP_SERVICE_UNAVAILABLE, err->text);
 }
 
-/* ---- which requests are answered ---- */
+/* ---- access control ---- */
 
-static const char *header(struct MHD_Connection *connection, const char *name)
+static const char *get_header(struct MHD_Connection *connection, const char *name)
 {
     return MHD_lookup_connection_value(connection, MHD_HEADER_KIND, name);
 }
 
-/** Takes as long whatever the token is. */
-static bool is_our_token(const struct web *web, const char *token)
+/** Returns true if `token` is correct. Compares the characters in constant time. */
+static bool is_valid_token(const struct web *web, const char *token)
 {
     if (!token || strlen(token) != 2 * TOKEN_BYTES)
         return false;
-    volatile unsigned differs = 0;
+    unsigned differs = 0;
     for (size_t i = 0; i < 2 * TOKEN_BYTES; i++)
         differs |= (unsigned)(token[i] ^ web->token[i]);
     return !differs;
@@ -139,9 +139,9 @@ static bool is_our_token(const struct web *web, const char *token)
 
 static bool is_same_origin(const struct web *web, struct MHD_Connection *connection)
 {
-    const struct origin_headers headers = {.fetch_site = header(connection, "Sec-Fetch-Site"), .origin = header(connection, MHD_HTTP_HEADER_ORIGIN),
-                                           .host = header(connection, MHD_HTTP_HEADER_HOST), .forwarded_host = header(connection, "X-Forwarded-Host"),
-                                           .page_host = header(connection, "X-Mcomp-Host")};
+    const struct origin_headers headers = {.fetch_site = get_header(connection, "Sec-Fetch-Site"), .origin = get_header(connection, MHD_HTTP_HEADER_ORIGIN),
+                                           .host = get_header(connection, MHD_HTTP_HEADER_HOST), .forwarded_host = get_header(connection, "X-Forwarded-Host"),
+                                           .page_host = get_header(connection, "X-Mcomp-Host")};
     return access_is_same_origin(&web->url, &headers);
 }
 
@@ -152,10 +152,10 @@ static const char *strip_prefix(const struct web *web, const char *path)
     return strncmp(path, web->url.path, bytes) == 0 && path[bytes] == '/' ? path + bytes : path;
 }
 
-/* ---- questions ---- */
+/* ---- API endpoints ---- */
 
-/** An argument of the address. NULL: it is absent, or no text. */
-static const char *argument(struct MHD_Connection *connection, const char *name)
+/** Returns a query parameter, or NULL if it is absent or contains a NUL. */
+static const char *get_parameter(struct MHD_Connection *connection, const char *name)
 {
     const char *text = NULL;
     size_t bytes = 0;
@@ -164,284 +164,285 @@ static const char *argument(struct MHD_Connection *connection, const char *name)
     return text;
 }
 
-static enum MHD_Result tell_grid(const struct web *web, struct MHD_Connection *connection)
+static enum MHD_Result handle_grid(const struct web *web, struct MHD_Connection *connection)
 {
     char size[32];
     snprintf(size, sizeof size, "%llu", (unsigned long long)mcomp_segment_size(web->options.grid));
     json_t *json = json_pack("{s:s, s:i, s:s, s:b, s:s}", "grid", web->options.grid_name, "nodes", (int)mcomp_nodes(web->options.grid), "segment_size", size,
                              "write", web->options.write, "version", MCOMP_VERSION);
-    return send_json(connection, answer_from_json(MHD_HTTP_OK, json));
+    return send_json(connection, response_from_json(MHD_HTTP_OK, json));
 }
 
-static enum MHD_Result tell_seconds(struct web *web, struct MHD_Connection *connection)
+static enum MHD_Result handle_seconds(struct web *web, struct MHD_Connection *connection)
 {
-    const char *from = argument(connection, "from");
-    shelf_tidy(&web->moments.shelf, MOMENTS_IDLE_NS);
-    struct answer answer = {.code = MHD_HTTP_OK, .text = watcher_tell(&web->watcher, from ? strtoull(from, NULL, 10) : 0, WATCH_MS)};
-    answer.bytes = answer.text ? strlen(answer.text) : 0;
-    return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+    const char *from = get_parameter(connection, "from");
+    object_cache_evict_idle(&web->moments.cache, MOMENTS_IDLE_NS);
+    struct web_response response = {.code = MHD_HTTP_OK, .text = watcher_poll(&web->watcher, from ? strtoull(from, NULL, 10) : 0, WATCH_MS)};
+    response.bytes = response.text ? strlen(response.text) : 0;
+    return send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE);
 }
 
-/** The moment that the page shows, or NULL for now. */
-static enum mcomp_status enter_moment(struct web *web, struct MHD_Connection *connection, struct moment **moment, struct err *err)
+/** Opens the moment named by the parameter `at`. Sets *moment to NULL if the request is for the live grid. */
+static enum mcomp_status acquire_moment(struct web *web, struct MHD_Connection *connection, struct moment **moment, struct err *err)
 {
-    const char *at = argument(connection, "at");
+    const char *at = get_parameter(connection, "at");
     *moment = NULL;
-    return at ? moments_enter(&web->moments, at, moment, err) : MCOMP_OK;
+    return at ? moments_acquire(&web->moments, at, moment, err) : MCOMP_OK;
 }
 
-static enum MHD_Result tell_list(struct web *web, struct MHD_Connection *connection, const struct list *list)
+static enum MHD_Result handle_list(struct web *web, struct MHD_Connection *connection, const struct list_endpoint *list)
 {
-    struct list_source source = {&web->answers, web->options.program, web->options.where};
+    struct list_context source = {&web->responses, web->options.program, web->options.where};
     const char *value[2] = {0};
     char text[64];
     struct moment *moment = NULL;
     struct err err;
     for (unsigned i = 0; i < 2 && list->operand[i]; i++) {
-        value[i] = argument(connection, list->operand[i]);
+        value[i] = get_parameter(connection, list->operand[i]);
         if (!value[i]) {
             snprintf(text, sizeof text, "%s is missing, or is no text", list->operand[i]);
-            return refuse(connection, MHD_HTTP_BAD_REQUEST, text);
+            return send_error(connection, MHD_HTTP_BAD_REQUEST, text);
         }
         if (strcmp(list->operand[i], "at") == 0 && moment_check_name(value[i], &err) != MCOMP_OK)
-            return refuse(connection, MHD_HTTP_BAD_REQUEST, err.text);
+            return send_error(connection, MHD_HTTP_BAD_REQUEST, err.text);
     }
     bool restores = list->operand[0] && strcmp(list->operand[0], "at") == 0;
-    if ((restores || !list->changes) && enter_moment(web, connection, &moment, &err) != MCOMP_OK)
-        return refuse_err(connection, &err);
-    const char *const there[] = {"--config", moment ? moment->config : NULL};
+    if ((restores || !list->changes) && acquire_moment(web, connection, &moment, &err) != MCOMP_OK)
+        return send_failure(connection, &err);
+    const char *const moment_args[] = {"--config", moment ? moment->config : NULL};
     if (restores)
-        value[0] = moment->path; /* what the page has shown, even if the nodes have dropped it by now */
+        value[0] = moment->path; /* restore the file that the page showed, even if the nodes have deleted the snapshot since */
     else if (moment)
-        source.where = there;
-    struct answer answer = list_get(&source, list, value);
-    if (restores && answer.code == MHD_HTTP_OK) {
+        source.where = moment_args;
+    struct web_response response = list_get(&source, list, value);
+    if (restores && response.code == MHD_HTTP_OK) {
         char event[HISTORY_TEXT_BYTES];
         snprintf(event, sizeof event, "%s restored", value[1] ? value[1] : "grid");
         history_add_event(&web->history, event);
     }
     if (moment)
-        moments_leave(&web->moments, moment);
-    return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+        moments_release(&web->moments, moment);
+    return send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE);
 }
 
-static enum MHD_Result tell_rows(struct web *web, struct MHD_Connection *connection)
+static enum MHD_Result handle_rows(struct web *web, struct MHD_Connection *connection)
 {
     struct moment *moment;
     struct err err;
-    char key[ANSWER_KEY_BYTES + 1]; /* answers_get() does not cache a key that fills this */
-    if (enter_moment(web, connection, &moment, &err) != MCOMP_OK)
-        return refuse_err(connection, &err);
-    struct rows_query query = {.grid = moment ? moment->grid : web->options.grid, .kind = argument(connection, "kind"), .name = argument(connection, "name"),
-                               .cursor = argument(connection, "cursor"), .state = argument(connection, "state"), .id = argument(connection, "id")};
+    char key[RESPONSE_KEY_BYTES + 1]; /* response_cache_get() does not cache a key that fills this */
+    if (acquire_moment(web, connection, &moment, &err) != MCOMP_OK)
+        return send_failure(connection, &err);
+    struct rows_query query = {.grid = moment ? moment->grid : web->options.grid, .kind = get_parameter(connection, "kind"),
+                               .name = get_parameter(connection, "name"), .cursor = get_parameter(connection, "cursor"),
+                               .state = get_parameter(connection, "state"), .id = get_parameter(connection, "id")};
     const char *const parts[] = {"rows", moment ? moment->config : NULL, query.kind, query.name, query.cursor, query.state};
     size_t used = 0;
     for (size_t i = 0; i < sizeof parts / sizeof *parts && used < sizeof key; i++)
         used += (size_t)snprintf(key + used, sizeof key - used, "%d %s ", parts[i] ? (int)strlen(parts[i]) : -1, parts[i] ? parts[i] : "");
-    struct answer answer = query.id ? rows_get(&query) : answers_get(&web->answers, key, ROWS_FRESH_MS, rows_get, &query);
+    struct web_response response = query.id ? rows_get(&query) : response_cache_get(&web->responses, key, ROWS_FRESH_MS, rows_get, &query);
     if (moment)
-        moments_leave(&web->moments, moment);
-    return send_json(connection, answer);
+        moments_release(&web->moments, moment);
+    return send_json(connection, response);
 }
 
 /** Sends {"time_ms": N}: the time of the data that a moment shows. */
-static enum MHD_Result tell_moment(struct web *web, struct MHD_Connection *connection)
+static enum MHD_Result handle_moment(struct web *web, struct MHD_Connection *connection)
 {
     struct moment *moment;
     struct err err;
-    if (enter_moment(web, connection, &moment, &err) != MCOMP_OK)
-        return refuse_err(connection, &err);
+    if (acquire_moment(web, connection, &moment, &err) != MCOMP_OK)
+        return send_failure(connection, &err);
     if (!moment)
-        return refuse(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is no text");
+        return send_error(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is no text");
     json_t *json = json_pack("{s:I}", "time_ms", (json_int_t)moment->time_ms);
-    moments_leave(&web->moments, moment);
-    return send_json(connection, answer_from_json(MHD_HTTP_OK, json));
+    moments_release(&web->moments, moment);
+    return send_json(connection, response_from_json(MHD_HTTP_OK, json));
 }
 
-/** For answers_get(): returns {"start_ms": N}, the oldest time that the journals can show, or 0. */
-static struct answer get_journal_start(void *arg)
+/** response_cache_get() callback: returns {"start_ms": N}, the oldest time that the journals cover, or 0. */
+static struct web_response get_journal_start(void *arg)
 {
     const struct web_options *options = arg;
     uint64_t start_ns;
     struct err err;
     if (options->find_journal_start(options->journal_arg, &start_ns, &err) != MCOMP_OK)
-        return answer_from_error(MHD_HTTP_BAD_GATEWAY, err.text);
-    return answer_from_json(MHD_HTTP_OK, json_pack("{s:I}", "start_ms", (json_int_t)((start_ns + 999999) / 1000000)));
+        return response_from_error(MHD_HTTP_BAD_GATEWAY, err.text);
+    return response_from_json(MHD_HTTP_OK, json_pack("{s:I}", "start_ms", (json_int_t)((start_ns + 999999) / 1000000)));
 }
 
-static enum MHD_Result tell_history(struct web *web, struct MHD_Connection *connection)
+static enum MHD_Result handle_history(struct web *web, struct MHD_Connection *connection)
 {
-    const char *text = argument(connection, "seconds");
+    const char *text = get_parameter(connection, "seconds");
     uint64_t seconds;
     struct err err;
     if (!text || units_parse_integer(text, &seconds, &err) != MCOMP_OK || seconds > UINT32_MAX)
-        return refuse(connection, MHD_HTTP_BAD_REQUEST, "seconds: use the length of the timeline");
-    return send_json(connection, answer_from_json(MHD_HTTP_OK, history_json(&web->history, (uint32_t)seconds)));
+        return send_error(connection, MHD_HTTP_BAD_REQUEST, "seconds: use the length of the timeline");
+    return send_json(connection, response_from_json(MHD_HTTP_OK, history_json(&web->history, (uint32_t)seconds)));
 }
 
-static enum mcomp_status get_bytes(struct web *web, struct MHD_Connection *connection, struct answer *answer, struct err *err)
+static enum mcomp_status get_bytes(struct web *web, struct MHD_Connection *connection, struct web_response *response, struct err *err)
 {
     struct moment *moment;
-    enum mcomp_status code = enter_moment(web, connection, &moment, err);
+    enum mcomp_status code = acquire_moment(web, connection, &moment, err);
     if (code != MCOMP_OK)
         return code;
-    code = memory_bytes(moment ? moment->grid : web->options.grid, argument(connection, "pages"), answer, err);
+    code = memory_get_bytes(moment ? moment->grid : web->options.grid, get_parameter(connection, "pages"), response, err);
     if (moment)
-        moments_leave(&web->moments, moment);
+        moments_release(&web->moments, moment);
     return code;
 }
 
-static enum mcomp_status get_map(struct web *web, struct MHD_Connection *connection, struct answer *answer, struct err *err)
+static enum mcomp_status get_map(struct web *web, struct MHD_Connection *connection, struct web_response *response, struct err *err)
 {
-    const char *from = argument(connection, "from"), *to = argument(connection, "to");
-    struct memory_squares asked = {.cell = argument(connection, "cell"), .tiles = argument(connection, "tiles"), .by = argument(connection, "by"),
-                                   .since = argument(connection, "since"), .after = argument(connection, "after")};
-    enum mcomp_status code = from && to ? comparisons_enter(&web->comparisons, from, to, &asked.changes, err) : MCOMP_OK;
+    const char *from = get_parameter(connection, "from"), *to = get_parameter(connection, "to");
+    struct map_params params = {.cell = get_parameter(connection, "cell"), .tiles = get_parameter(connection, "tiles"), .by = get_parameter(connection, "by"),
+                                   .since = get_parameter(connection, "since"), .after = get_parameter(connection, "after")};
+    enum mcomp_status code = from && to ? comparisons_acquire(&web->comparisons, from, to, &params.changes, err) : MCOMP_OK;
     if (code == MCOMP_OK)
-        code = memory_map(&web->tiles, &asked, answer, err);
-    if (asked.changes)
-        comparisons_leave(&web->comparisons, asked.changes);
+        code = memory_get_map(&web->tiles, &params, response, err);
+    if (params.changes)
+        comparisons_release(&web->comparisons, params.changes);
     return code;
 }
 
-static enum MHD_Result tell_memory(struct web *web, struct MHD_Connection *connection, bool is_map)
+static enum MHD_Result handle_memory(struct web *web, struct MHD_Connection *connection, bool is_map)
 {
-    struct answer answer;
+    struct web_response response;
     struct err err;
-    enum mcomp_status code = is_map ? get_map(web, connection, &answer, &err) : get_bytes(web, connection, &answer, &err);
-    return code == MCOMP_OK ? send_answer(connection, &answer, "application/octet-stream", MHD_RESPMEM_MUST_FREE) : refuse_err(connection, &err);
+    enum mcomp_status code = is_map ? get_map(web, connection, &response, &err) : get_bytes(web, connection, &response, &err);
+    return code == MCOMP_OK ? send_response(connection, &response, "application/octet-stream", MHD_RESPMEM_MUST_FREE) : send_failure(connection, &err);
 }
 
-/** For struct past_question. */
-static const char *find_argument(void *arg, const char *name)
+/** Implements past_get_parameter. `arg` is the connection. */
+static const char *lookup_parameter(void *arg, const char *name)
 {
-    return argument(arg, name);
+    return get_parameter(arg, name);
 }
 
-static enum MHD_Result tell_past(struct web *web, struct MHD_Connection *connection, const char *path)
+static enum MHD_Result handle_past(struct web *web, struct MHD_Connection *connection, const char *path)
 {
-    struct answer answer;
+    struct web_response response;
     struct err err;
-    enum mcomp_status code = past_get(&web->comparisons, path, &(struct past_question){find_argument, connection}, &answer, &err);
-    return code == MCOMP_OK ? send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE) : refuse_err(connection, &err);
+    enum mcomp_status code = past_handle_request(&web->comparisons, path, &(struct past_query){lookup_parameter, connection}, &response, &err);
+    return code == MCOMP_OK ? send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE) : send_failure(connection, &err);
 }
 
-static enum MHD_Result tell_locks(struct web *web, struct MHD_Connection *connection)
+static enum MHD_Result handle_locks(struct web *web, struct MHD_Connection *connection)
 {
-    struct answer answer = locks_get(&web->answers, web->options.grid);
-    return send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE);
+    struct web_response response = locks_get(&web->responses, web->options.grid);
+    return send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE);
 }
 
-static enum MHD_Result tell_written(const struct web *web, struct MHD_Connection *connection)
+static enum MHD_Result handle_written(const struct web *web, struct MHD_Connection *connection)
 {
-    const char *since = argument(connection, "since");
-    struct answer answer;
+    const char *since = get_parameter(connection, "since");
+    struct web_response response;
     struct err err;
     char *end;
     unsigned long round = since ? strtoul(since, &end, 10) : 0;
     if (!since || *end || round == 0 || round > UINT32_MAX)
-        return refuse(connection, MHD_HTTP_BAD_REQUEST, "since: use the number of a snapshot");
-    enum mcomp_status code = regions_written(web->options.grid, (uint32_t)round, &answer, &err);
-    return code == MCOMP_OK ? send_answer(connection, &answer, JSON, MHD_RESPMEM_MUST_FREE) : refuse_err(connection, &err);
+        return send_error(connection, MHD_HTTP_BAD_REQUEST, "since: use the number of a snapshot");
+    enum mcomp_status code = regions_count_written(web->options.grid, (uint32_t)round, &response, &err);
+    return code == MCOMP_OK ? send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE) : send_failure(connection, &err);
 }
 
-/* ---- files ---- */
+/* ---- downloads ---- */
 
-/** Get the file of a moment ready, and say where it can be fetched from. */
-static enum MHD_Result tell_ticket(struct web *web, struct MHD_Connection *connection)
+/** Prepares a moment's snapshot file, and sends a one-time download path. */
+static enum MHD_Result handle_ticket(struct web *web, struct MHD_Connection *connection)
 {
     struct moment *moment = NULL;
     struct err err;
     char ticket[TICKET_BYTES];
-    if (!argument(connection, "at"))
-        return refuse(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is no text");
-    if (enter_moment(web, connection, &moment, &err) != MCOMP_OK)
-        return refuse_err(connection, &err);
-    moments_leave(&web->moments, moment);
-    tickets_make(&web->tickets, argument(connection, "at"), ticket);
+    if (!get_parameter(connection, "at"))
+        return send_error(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is no text");
+    if (acquire_moment(web, connection, &moment, &err) != MCOMP_OK)
+        return send_failure(connection, &err);
+    moments_release(&web->moments, moment);
+    tickets_issue(&web->tickets, get_parameter(connection, "at"), ticket);
     json_t *json = json_pack("{s:s+}", "path", FILES, ticket);
-    return send_json(connection, answer_from_json(MHD_HTTP_OK, json));
+    return send_json(connection, response_from_json(MHD_HTTP_OK, json));
 }
 
-/** The file stays open, and so readable, when the moment ends. */
+/** Sends a moment's snapshot file. The open descriptor keeps it readable even if the moment is evicted. */
 static enum MHD_Result send_file(struct MHD_Connection *connection, const struct moment *moment)
 {
     char disposition[MOMENT_NAME_BYTES + 32];
     struct stat st;
     int fd = open(moment->path, O_RDONLY | O_CLOEXEC);
-    struct MHD_Response *response = fd >= 0 && fstat(fd, &st) == 0 ? MHD_create_response_from_fd64((uint64_t)st.st_size, fd) : NULL;
-    if (!response) {
+    struct MHD_Response *http_response = fd >= 0 && fstat(fd, &st) == 0 ? MHD_create_response_from_fd64((uint64_t)st.st_size, fd) : NULL;
+    if (!http_response) {
         if (fd >= 0)
             close(fd);
-        return refuse(connection, MHD_HTTP_SERVICE_UNAVAILABLE, "the file of this snapshot cannot be read: try again");
+        return send_error(connection, MHD_HTTP_SERVICE_UNAVAILABLE, "the file of this snapshot cannot be read: try again");
     }
     snprintf(disposition, sizeof disposition, "attachment; filename=\"%s\"", moment->file);
     for (char *c = strchr(disposition, '"') + 1; c[0] && c[1]; c++)
         if (*c < ' ' || *c == '"' || *c == '\\' || *c == 0x7f)
             *c = '_';
-    (void)MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, "application/octet-stream");
-    (void)MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_DISPOSITION, disposition);
-    (void)MHD_add_response_header(response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
-    (void)MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");
-    enum MHD_Result result = MHD_queue_response(connection, MHD_HTTP_OK, response);
-    MHD_destroy_response(response);
+    (void)MHD_add_response_header(http_response, MHD_HTTP_HEADER_CONTENT_TYPE, "application/octet-stream");
+    (void)MHD_add_response_header(http_response, MHD_HTTP_HEADER_CONTENT_DISPOSITION, disposition);
+    (void)MHD_add_response_header(http_response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+    (void)MHD_add_response_header(http_response, "X-Content-Type-Options", "nosniff");
+    enum MHD_Result result = MHD_queue_response(connection, MHD_HTTP_OK, http_response);
+    MHD_destroy_response(http_response);
     return result;
 }
 
-static enum MHD_Result tell_file(struct web *web, struct MHD_Connection *connection, const char *ticket)
+static enum MHD_Result handle_file(struct web *web, struct MHD_Connection *connection, const char *ticket)
 {
     char name[MOMENT_NAME_BYTES];
     struct moment *moment;
     struct err err;
-    if (!tickets_take(&web->tickets, ticket, name))
-        return refuse(connection, MHD_HTTP_NOT_FOUND, "this address was good once, and for a minute: download the snapshot from the page again");
-    if (moments_enter(&web->moments, name, &moment, &err) != MCOMP_OK)
-        return refuse_err(connection, &err);
+    if (!tickets_redeem(&web->tickets, ticket, name))
+        return send_error(connection, MHD_HTTP_NOT_FOUND, "this address was good once, and for a minute: download the snapshot from the page again");
+    if (moments_acquire(&web->moments, name, &moment, &err) != MCOMP_OK)
+        return send_failure(connection, &err);
     enum MHD_Result result = send_file(connection, moment);
-    moments_leave(&web->moments, moment);
+    moments_release(&web->moments, moment);
     return result;
 }
 
-static enum MHD_Result answer_question(struct web *web, struct MHD_Connection *connection, const char *path, bool is_post)
+static enum MHD_Result route_api_request(struct web *web, struct MHD_Connection *connection, const char *path, bool is_post)
 {
-    const struct list *list = list_find(path);
+    const struct list_endpoint *list = list_find(path);
     if (list && list->changes && !web->options.write)
-        return refuse(connection, MHD_HTTP_FORBIDDEN, "this page is read-only: 'mcomp web --write' lets it change something");
+        return send_error(connection, MHD_HTTP_FORBIDDEN, "this page is read-only: 'mcomp web --write' lets it change something");
     if (is_post != (list && list->changes))
-        return refuse(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET to read, and POST to change something");
+        return send_error(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET to read, and POST to change something");
     if (list)
-        return tell_list(web, connection, list);
+        return handle_list(web, connection, list);
     if (strcmp(path, "/api/grid") == 0)
-        return tell_grid(web, connection);
+        return handle_grid(web, connection);
     if (strcmp(path, "/api/seconds") == 0)
-        return tell_seconds(web, connection);
+        return handle_seconds(web, connection);
     if (strcmp(path, "/api/map") == 0 || strcmp(path, "/api/bytes") == 0)
-        return tell_memory(web, connection, strcmp(path, "/api/map") == 0);
+        return handle_memory(web, connection, strcmp(path, "/api/map") == 0);
     if (strcmp(path, "/api/rows") == 0)
-        return tell_rows(web, connection);
+        return handle_rows(web, connection);
     if (strcmp(path, "/api/moment") == 0)
-        return tell_moment(web, connection);
+        return handle_moment(web, connection);
     if (strcmp(path, "/api/journal") == 0)
-        return send_json(connection, answers_get(&web->answers, "journal", JOURNAL_FRESH_MS, get_journal_start, &web->options));
+        return send_json(connection, response_cache_get(&web->responses, "journal", JOURNAL_FRESH_MS, get_journal_start, &web->options));
     if (strcmp(path, "/api/history") == 0)
-        return tell_history(web, connection);
+        return handle_history(web, connection);
     if (strcmp(path, "/api/locks") == 0)
-        return tell_locks(web, connection);
+        return handle_locks(web, connection);
     if (strcmp(path, "/api/written") == 0)
-        return tell_written(web, connection);
+        return handle_written(web, connection);
     if (strcmp(path, "/api/ticket") == 0)
-        return tell_ticket(web, connection);
-    if (past_has(path))
-        return tell_past(web, connection, path);
-    return refuse(connection, MHD_HTTP_NOT_FOUND, "there is no such list");
+        return handle_ticket(web, connection);
+    if (past_has_endpoint(path))
+        return handle_past(web, connection, path);
+    return send_error(connection, MHD_HTTP_NOT_FOUND, "there is no such list");
 }
 
-static enum MHD_Result handle(void *arg, struct MHD_Connection *connection, const char *path, const char *method, const char *version UNUSED,
-                              const char *upload UNUSED, size_t *upload_bytes, void **state)
+static enum MHD_Result handle_request(void *arg, struct MHD_Connection *connection, const char *path, const char *method, const char *version UNUSED,
+                                      const char *upload UNUSED, size_t *upload_bytes, void **state)
 {
     static int seen;
     struct web *web = arg;
-    if (!*state) { /* the header is there; the answer comes behind the body, which means nothing */
+    if (!*state) { /* first call, after the headers; respond once the body has been discarded */
         *state = &seen;
         return MHD_YES;
     }
@@ -451,28 +452,28 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *connection, cons
     }
     path = strip_prefix(web, path);
     bool is_post = strcmp(method, MHD_HTTP_METHOD_POST) == 0, is_get = strcmp(method, MHD_HTTP_METHOD_GET) == 0 || strcmp(method, MHD_HTTP_METHOD_HEAD) == 0;
-    if (!web->is_everywhere && !access_allows_host(&web->url, web->options.listen.host, header(connection, MHD_HTTP_HEADER_HOST)))
-        return refuse(connection, MHD_HTTP_FORBIDDEN,
+    if (!web->is_wildcard && !access_allows_host(&web->url, web->options.listen.host, get_header(connection, MHD_HTTP_HEADER_HOST)))
+        return send_error(connection, MHD_HTTP_FORBIDDEN,
                       "unknown host name: use the address that mcomp web has printed, or start it with --url and the address that the browser shows");
     if (!is_post && !is_get)
-        return refuse(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET or POST");
+        return send_error(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET or POST");
     if (is_get && strncmp(path, FILES, sizeof FILES - 1) == 0)
-        return tell_file(web, connection, path + sizeof FILES - 1);
+        return handle_file(web, connection, path + sizeof FILES - 1);
     if (strncmp(path, "/api/", 5) != 0) {
         const struct web_file *file = is_get ? web_file_find(path) : NULL;
         if (!file)
-            return refuse(connection, MHD_HTTP_NOT_FOUND, "there is no such file");
-        const struct answer answer = {.code = MHD_HTTP_OK, .text = (char *)(uintptr_t)file->text, .bytes = (size_t)(file->end - file->text)};
-        return send_answer(connection, &answer, file->type, MHD_RESPMEM_PERSISTENT);
+            return send_error(connection, MHD_HTTP_NOT_FOUND, "there is no such file");
+        const struct web_response response = {.code = MHD_HTTP_OK, .text = (char *)(uintptr_t)file->text, .bytes = (size_t)(file->end - file->text)};
+        return send_response(connection, &response, file->type, MHD_RESPMEM_PERSISTENT);
     }
-    if (!is_our_token(web, header(connection, TOKEN_HEADER)))
-        return refuse(connection, MHD_HTTP_UNAUTHORIZED, "open the address that mcomp web has printed, including the token after #");
+    if (!is_valid_token(web, get_header(connection, TOKEN_HEADER)))
+        return send_error(connection, MHD_HTTP_UNAUTHORIZED, "open the address that mcomp web has printed, including the token after #");
     if (is_post && !is_same_origin(web, connection))
-        return refuse(connection, MHD_HTTP_FORBIDDEN, "only the page itself may change something");
-    return answer_question(web, connection, path, is_post);
+        return send_error(connection, MHD_HTTP_FORBIDDEN, "only the page itself may change something");
+    return route_api_request(web, connection, path, is_post);
 }
 
-/* ---- life ---- */
+/* ---- startup and shutdown ---- */
 
 static bool is_loopback(const struct sockaddr *address)
 {
@@ -481,15 +482,15 @@ static bool is_loopback(const struct sockaddr *address)
     return address->sa_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&((const struct sockaddr_in6 *)(const void *)address)->sin6_addr);
 }
 
-static bool is_any(const struct sockaddr *address)
+static bool is_wildcard_address(const struct sockaddr *address)
 {
     if (address->sa_family == AF_INET)
         return ((const struct sockaddr_in *)(const void *)address)->sin_addr.s_addr == INADDR_ANY;
     return address->sa_family == AF_INET6 && IN6_IS_ADDR_UNSPECIFIED(&((const struct sockaddr_in6 *)(const void *)address)->sin6_addr);
 }
 
-/** A socket that listens there. */
-static enum mcomp_status listen_at(struct web *web, int *fd, struct err *err)
+/** Creates the listening socket. Refuses a non-loopback address without TLS. */
+static enum mcomp_status open_listener(struct web *web, int *fd, struct err *err)
 {
     const struct config_endpoint *at = &web->options.listen;
     struct sockaddr_storage address;
@@ -501,13 +502,13 @@ static enum mcomp_status listen_at(struct web *web, int *fd, struct err *err)
     if (code != MCOMP_OK)
         return code;
     web->is_loopback = is_loopback(any);
-    web->is_everywhere = is_any(any);
+    web->is_wildcard = is_wildcard_address(any);
     if (!web->is_loopback && !web->options.certificate)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "%s can be reached from other machines, and that needs TLS: give a certificate with --cert and --key, or listen at 127.0.0.1 and use "
                        "'ssh -L %u:127.0.0.1:%u' from there", at->text, at->port, at->port);
     *fd = socket(address.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (*fd >= 0 && setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 && bind(*fd, any, bytes) == 0 && listen(*fd, LISTEN_WAITING) == 0)
+    if (*fd >= 0 && setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 && bind(*fd, any, bytes) == 0 && listen(*fd, LISTEN_BACKLOG) == 0)
         return MCOMP_OK;
     code = err_sys(err, errno, "cannot listen at %s", at->text);
     return code;
@@ -521,7 +522,7 @@ static enum mcomp_status start_daemon(struct web *web, struct err *err)
                                          {MHD_OPTION_HTTPS_MEM_KEY, 0, (char *)(uintptr_t)options->key},
                                          {MHD_OPTION_END, 0, NULL}}, none[] = {{MHD_OPTION_END, 0, NULL}};
     errno = 0;
-    web->daemon = MHD_start_daemon(flags, 0, NULL, NULL, handle, web, MHD_OPTION_LISTEN_SOCKET, web->fd, MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX,
+    web->daemon = MHD_start_daemon(flags, 0, NULL, NULL, handle_request, web, MHD_OPTION_LISTEN_SOCKET, web->fd, MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX,
                                    MHD_OPTION_CONNECTION_TIMEOUT, IDLE_S, MHD_OPTION_ARRAY, options->certificate ? tls : none, MHD_OPTION_END);
     if (web->daemon)
         return MCOMP_OK;
@@ -530,18 +531,18 @@ static enum mcomp_status start_daemon(struct web *web, struct err *err)
     return err_sys(err, errno ? errno : ENOMEM, "cannot start to serve pages");
 }
 
-static void make_token(struct web *web)
+static void generate_token(struct web *web)
 {
     uint8_t random[TOKEN_BYTES];
-    MC_ASSERT(getrandom(random, sizeof random, 0) == (ssize_t)sizeof random); /* so short a request never fails once the machine has started */
+    MC_ASSERT(getrandom(random, sizeof random, 0) == (ssize_t)sizeof random); /* short requests cannot fail once the entropy pool is ready */
     for (size_t i = 0; i < TOKEN_BYTES; i++)
         snprintf(web->token + 2 * i, 3, "%02x", random[i]);
 }
 
-static void make_address(struct web *web)
+static void format_address(struct web *web)
 {
     const struct web_options *options = &web->options;
-    const char *host = web->is_everywhere ? "localhost" : options->listen.host;
+    const char *host = web->is_wildcard ? "localhost" : options->listen.host;
     bool is_v6 = strchr(host, ':') != NULL;
     if (options->url)
         snprintf(web->address, sizeof web->address, "%s%s/#token=%s", web->url.origin, web->url.path, web->token);
@@ -550,32 +551,32 @@ static void make_address(struct web *web)
                  is_v6 ? "]" : "", options->listen.port, web->token);
 }
 
-/** Listen, and begin all that answers. What was begun is ended by release(). */
-static enum mcomp_status begin(struct web *web, struct err *err)
+/** Opens the socket and starts all components. After a failure, the caller cleans up with destroy_web(). */
+static enum mcomp_status start_components(struct web *web, struct err *err)
 {
     const struct web_options *options = &web->options;
     if (!tiles_open(&web->tiles, options->grid))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     enum mcomp_status code = options->url ? access_parse_url(&web->url, options->url, err) : MCOMP_OK;
     if (code == MCOMP_OK)
-        code = listen_at(web, &web->fd, err);
+        code = open_listener(web, &web->fd, err);
     if (code == MCOMP_OK)
         code = moments_open(&web->moments, options->program, web->options.where, err);
     web->has_moments = code == MCOMP_OK;
     if (web->has_moments)
         comparisons_open(&web->comparisons, &web->moments);
     if (code == MCOMP_OK)
-        code = watcher_open(&web->watcher, &web->top, &web->history, &web->answers, err);
+        code = watcher_open(&web->watcher, &web->top, &web->history, &web->responses, err);
     web->has_watcher = code == MCOMP_OK;
     return code == MCOMP_OK ? start_daemon(web, err) : code;
 }
 
-static void release(struct web *web)
+static void destroy_web(struct web *web)
 {
     if (web->has_watcher)
-        watcher_end_waits(&web->watcher);
+        watcher_cancel_polls(&web->watcher);
     if (web->daemon)
-        MHD_stop_daemon(web->daemon); /* it closes the socket */
+        MHD_stop_daemon(web->daemon); /* also closes the socket */
     else if (web->fd >= 0)
         close(web->fd);
     if (web->has_watcher)
@@ -586,7 +587,7 @@ static void release(struct web *web)
     }
     pthread_mutex_destroy(&web->tickets.lock);
     tiles_close(&web->tiles);
-    answers_close(&web->answers);
+    response_cache_close(&web->responses);
     history_close(&web->history);
     free(web);
 }
@@ -599,19 +600,19 @@ enum mcomp_status web_open(struct web **out, const struct web_options *options, 
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     web->options = *options;
     web->fd = -1;
-    make_token(web);
-    answers_open(&web->answers);
+    generate_token(web);
+    response_cache_open(&web->responses);
     history_open(&web->history);
     pthread_mutex_init(&web->tickets.lock, NULL);
     const char *const top[] = {options->program, "--json", options->where[0], options->where[1], "top"};
     for (size_t i = 0; i < sizeof top / sizeof *top; i++)
         command_add(&web->top, top[i]);
-    enum mcomp_status code = begin(web, err);
+    enum mcomp_status code = start_components(web, err);
     if (code != MCOMP_OK) {
-        release(web);
+        destroy_web(web);
         return code;
     }
-    make_address(web);
+    format_address(web);
     *out = web;
     return MCOMP_OK;
 }
@@ -624,5 +625,5 @@ const char *web_address(const struct web *web)
 void web_close(struct web *web)
 {
     if (web)
-        release(web);
+        destroy_web(web);
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** `mcomp web`: a page for browsers that shows a grid, and what it asks for.
+/** The HTTP server of `mcomp web`: serves the page and its API.
  *
- *  The page's files are in the program. Whatever they ask for needs a token, which is in the address that the command prints. So other pages of the same
- *  browser, and other users of the machine, get nothing. */
+ *  The page's files are embedded in the executable. Every API request needs the token from the URL that the command prints, so other sites in the browser
+ *  and other users of the machine have no access. */
 #ifndef CLI_WEB_WEB_H
 #define CLI_WEB_WEB_H
 
@@ -15,28 +15,28 @@
 
 struct web;
 
-/** Finds the oldest time that the journals of all nodes can show, in nanoseconds since 1970, or 0 if there is none. Blocks. Any thread.
- *  Errors: those of the first snapshot process that does not answer. */
+/** Finds the oldest time that the journals of all nodes cover, in nanoseconds since 1970, or 0 if there is none. Blocks; thread-safe. Errors: those of the
+ *  first snapshot process that does not respond. */
 typedef enum mcomp_status web_find_journal_start(const void *arg, uint64_t *start_ns, struct err *err);
 
 struct web_options {
-    struct mcomp *grid;          /* borrowed; has room for some calls at a time */
-    const char *program;         /* mcomp itself, which prints the lists */
-    const char *where[2];        /* how that finds the grid: "--config" and a path, or "--connect" and addresses */
+    struct mcomp *grid;            /* borrowed; must allow several concurrent calls */
+    const char *program;           /* path of the mcomp executable, for child processes */
+    const char *where[2];          /* arguments that select the grid: "--config" and a path, or "--connect" and addresses */
     const char *grid_name;
     struct config_endpoint listen;
-    const char *certificate, *key; /* PEM, for TLS; NULL: none */
-    const char *url;             /* at which a proxy offers the page, or NULL */
+    const char *certificate, *key; /* PEM text for TLS, or NULL */
+    const char *url;               /* public URL behind a reverse proxy, or NULL */
     web_find_journal_start *find_journal_start;
-    const void *journal_arg;     /* for find_journal_start; borrowed */
-    bool write;                  /* pages may change something */
+    const void *journal_arg;       /* for find_journal_start; borrowed */
+    bool write;                    /* allow requests that modify the grid */
 };
 
-/** Serve pages from now on. Owns: on OK the caller calls web_close(). Errors: INVALID_ARGUMENT the URL is malformed, ALREADY_EXISTS the port is
- *  in use, those of the system. */
+/** Starts the server. On success, the caller must call web_close(). Errors: INVALID_ARGUMENT if the URL is malformed; ALREADY_EXISTS if the port is in use;
+ *  system errors. */
 MUST_CHECK enum mcomp_status web_open(struct web **web, const struct web_options *options, struct err *err);
 
-/** The address to open, with the token. */
+/** Returns the page's URL, including the token. */
 const char *web_address(const struct web *web);
 
 void web_close(struct web *web);
