@@ -2,7 +2,7 @@
 /** Each byte has one place on the map, and each place one byte, whatever the grid. */
 import assert from "node:assert/strict";
 import {test} from "node:test";
-import {addressAt, arrange, around, eachSquare, place} from "../../../src/cli/web/page/layout.js";
+import {addressAt, arrange, boundingBox, eachSquare, positionOf} from "../../../src/cli/web/page/layout.js";
 
 const MIB = 1 << 20, GRIDS = [[1, MIB], [3, 64 * MIB], [3, 12 * MIB + 4096], [256, 16 * 1024 * MIB], [12, 2 ** 40], [1, 4096], [5, 3 * 4096]];
 
@@ -17,7 +17,7 @@ for (const [nodes, bytes] of GRIDS) {
     const lay = arrange(nodes, bytes, 1000, 700), total = nodes * bytes;
     test(`${nodes} nodes of ${bytes} bytes`, () => {
         for (const address of [0, 1, 255, total - 1, bytes - 1, ...Array.from({length: 3000}, () => random(total))]) {
-            const [x, y] = place(lay, address);
+            const [x, y] = positionOf(lay, address);
             assert.equal(addressAt(lay, x + 0.5, y + 0.5), address);
             assert.ok(x >= 0 && y >= 0 && x < lay.width && y < lay.height);
         }
@@ -28,7 +28,7 @@ for (const [nodes, bytes] of GRIDS) {
     test(`squares of ${nodes} nodes of ${bytes} bytes`, () => {
         const size = Math.max(4096, lay.square / 256), seen = [];
         eachSquare(lay, [0, 0, lay.width, lay.height], size, (address, x, y) => {
-            assert.deepEqual(place(lay, address), [x, y]);
+            assert.deepEqual(positionOf(lay, address), [x, y]);
             seen.push(address);
         });
         const each = lay.square < size ? lay.square : size;
@@ -40,9 +40,9 @@ for (const [nodes, bytes] of GRIDS) {
 test("a range lies in what is shown for it", () => {
     const lay = arrange(3, 64 * MIB, 1000, 700);
     for (let i = 0; i < 2000; i++) {
-        const from = random(3 * 64 * MIB - 5000), end = from + 1 + random(5000), [x, y, width, height] = around(lay, from, end);
+        const from = random(3 * 64 * MIB - 5000), end = from + 1 + random(5000), [x, y, width, height] = boundingBox(lay, from, end);
         for (const address of [from, end - 1, from + random(end - from)]) {
-            const [byte_x, byte_y] = place(lay, address);
+            const [byte_x, byte_y] = positionOf(lay, address);
             assert.ok(byte_x >= x && byte_x < x + width && byte_y >= y && byte_y < y + height, `${address} of ${from} to ${end}`);
         }
     }

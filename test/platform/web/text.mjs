@@ -3,24 +3,24 @@
 import assert from "node:assert/strict";
 import {test} from "node:test";
 import {sumTraffic} from "../../../src/cli/web/page/clients.js";
-import {bytes, count, span, visible, wholeName} from "../../../src/cli/web/page/text.js";
+import {bytes, count, formatSeconds, escapeText, baseName} from "../../../src/cli/web/page/text.js";
 
 test("what cannot be seen, or turns the text around, is escaped", () => {
-    assert.equal(visible("ana\u202e\n\u0000\u200b"), "ana\\u202e\\u000a\\u0000\\u200b");
-    assert.equal(visible("<b>größe</b>"), "<b>größe</b>");
-    assert.equal(visible("x".repeat(300), 10), `${"x".repeat(10)}…`);
+    assert.equal(escapeText("ana\u202e\n\u0000\u200b"), "ana\\u202e\\u000a\\u0000\\u200b");
+    assert.equal(escapeText("<b>größe</b>"), "<b>größe</b>");
+    assert.equal(escapeText("x".repeat(300), 10), `${"x".repeat(10)}…`);
 });
 
 test("regions of a dictionary on several nodes belong together", () => {
-    assert.equal(wholeName("dict-12/visitors"), "dict/visitors");
+    assert.equal(baseName("dict-12/visitors"), "dict/visitors");
     for (const name of ["dict/visitors", "dict-x/visitors", "jobs/dict-1/x", "dict-1"])
-        assert.equal(wholeName(name), name);
+        assert.equal(baseName(name), name);
 });
 
 test("numbers with units", () => {
     assert.deepEqual([0, 1023, 1024, 1536, 3 * 2 ** 40].map(bytes), ["0 B", "1023 B", "1 KiB", "1.50 KiB", "3 TiB"]);
     assert.deepEqual([7, 12345, 3.2e6].map(count), ["7", "12.3 k", "3.20 M"]);
-    assert.deepEqual([0.5, 59, 3599, 7260].map(span), ["under 1 s", "59 s", "59 min", "2 h 1 min"]);
+    assert.deepEqual([0.5, 59, 3599, 7260].map(formatSeconds), ["under 1 s", "59 s", "59 min", "2 h 1 min"]);
 });
 
 test("traffic is summed over the connections of a program", () => {

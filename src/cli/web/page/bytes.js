@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The Bytes tab: a hex dump around the selected byte, and the numbers that start there. */
-import { rowsOf } from "./changes.js";
+import { rowVersions } from "./changes.js";
 import { grid, regionAt } from "./grid.js";
 import { memory } from "./memory.js";
-import { PAGE, el, fill, heading, hex, setText, table, visible } from "./text.js";
+import { PAGE, el, fillTable, heading, hex, setText, table, escapeText } from "./text.js";
 
 /** @param {Uint8Array} page @param {number} at */
-function numbers(page, at) {
-  const view = new DataView(page.buffer, page.byteOffset, page.byteLength), room = PAGE - at;
+function decodeNumbers(page, at) {
+  const view = new DataView(page.buffer, page.byteOffset, page.byteLength), remaining = PAGE - at;
   const rows = [["unsigned, 1 byte", view.getUint8(at)]];
-  if (room >= 4)
+  if (remaining >= 4)
     rows.push(["4 bytes", `${view.getUint32(at, true)}, signed ${view.getInt32(at, true)}`], ["float", view.getFloat32(at, true).toPrecision(7)]);
-  if (room >= 8)
+  if (remaining >= 8)
     rows.push(["8 bytes", `${view.getBigUint64(at, true)}, signed ${view.getBigInt64(at, true)}`], ["double", view.getFloat64(at, true).toPrecision(15)]);
   return rows;
 }
@@ -20,15 +20,15 @@ function numbers(page, at) {
 function drawHex(parts, address) {
   const first = address - address % 256, page = memory.pages.get(Math.floor(first / PAGE)), region = grid.regions[regionAt(address)];
   const outside = grid.regions_ms ? ", no region" : "";
-  setText(parts.where, `${hex(address, grid.digits)}${region ? `, ${visible(region.name)} + ${address - region.at}` : outside}`);
+  setText(parts.where, `${hex(address, grid.digits)}${region ? `, ${escapeText(region.name)} + ${address - region.at}` : outside}`);
   if (!page?.known) {
     parts.hex.replaceChildren(page ? "The node does not answer, or you have no right to read this." : "…");
-    fill(parts.numbers, ["Little-endian", ">Value"], []);
+    fillTable(parts.numbers, ["Little-endian", ">Value"], []);
     return;
   }
   const now = performance.now(), /** @type {any[]} */ lines = [];
   for (let row = 0; row < 16; row++) {
-    const at = first % PAGE + row * 16, name = (first + row * 16).toString(16).padStart(4, "0").slice(-4), both = rowsOf(page, at);
+    const at = first % PAGE + row * 16, name = (first + row * 16).toString(16).padStart(4, "0").slice(-4), both = rowVersions(page, at);
     both.forEach((bytes_then, n) => {
       const is_before = n + 1 < both.length, line = [el("span", { className: "muted" }, is_before ? `${name} A` : both.length > 1 ? "     B" : `${name}  `)];
       let letters = "";
@@ -42,12 +42,12 @@ function drawHex(parts, address) {
     });
   }
   parts.hex.replaceChildren(...lines);
-  const rows = numbers(page.bytes, address % PAGE).map(([name, value]) => ({ key: String(name), cells: [name, String(value)] }));
-  fill(parts.numbers, ["Little-endian", ">Value"], rows);
+  const rows = decodeNumbers(page.bytes, address % PAGE).map(([name, value]) => ({ key: String(name), cells: [name, String(value)] }));
+  fillTable(parts.numbers, ["Little-endian", ">Value"], rows);
 }
 
 /** @param {number} address @returns {import("./text.js").View} */
-export function makeBytes(address) {
+export function createBytesTab(address) {
   const parts = { where: el("span"), hex: el("div", { className: "hex" }), numbers: table("Numbers") };
   return { nodes: [heading("256 bytes", parts.where), parts.hex, heading("From the chosen byte on"), parts.numbers], draw: () => { drawHex(parts, address); } };
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The Clients tab: traffic by program, summed over its processes and connections. */
-import { grid, list } from "./grid.js";
-import { bytes, count, el, fill, heading, plural, setText, table, visible } from "./text.js";
+import { grid, fetchJson } from "./grid.js";
+import { bytes, count, el, fillTable, heading, plural, setText, table, escapeText } from "./text.js";
 
 const ROWS = 200;
 
@@ -10,7 +10,7 @@ const programOf = ({ user, program }) => `${user ? `${user}, ` : ""}${program ??
 /** @param {any} connection */
 const processOf = ({ address, process_id }) => `${address?.replace(/:\d+$/, "") ?? "unknown"}${process_id ? `, pid ${process_id}` : ""}`;
 
-/** Sums the traffic of connections with the same name, and sorts the sums.
+/** Groups connections by name, sums their traffic, and sorts the groups.
  *  @param {any[]} connections @param {(connection: any) => string} nameOf @param {"read" | "written"} order */
 export function sumTraffic(connections, nameOf, order) {
   /** @type {Map<string, {name: string, connections: any[], read: number, written: number}>} */
@@ -26,7 +26,7 @@ export function sumTraffic(connections, nameOf, order) {
 }
 
 /** @returns {import("./text.js").View} */
-export function makeClients() {
+export function createClientsTab() {
   const caption = el("span"), programs = table("Programs"), more = el("p", { className: "muted small" }), expanded = new Set();
   let /** @type {any[] | null} */ connections = null, /** @type {"read" | "written"} */ order = "written";
   const cellsOf = (/** @type {ReturnType<typeof sumTraffic>[number]} */ sum) => [
@@ -41,19 +41,19 @@ export function makeClients() {
     const sums = sumTraffic(connections, programOf, order), rows = sums.flatMap((sum) => {
       const is_open = expanded.has(sum.name), go = () => { expanded[is_open ? "delete" : "add"](sum.name); draw(); };
       const processes = is_open ? sumTraffic(sum.connections, processOf, order) : [];
-      return [{ key: sum.name, cells: [{ text: `${is_open ? "▾" : "▸"} ${visible(sum.name)}`, go }, ...cellsOf(sum)] },
-        ...processes.map((one) => ({ key: `${sum.name}\n${one.name}`, cells: [`\u2003${visible(one.name)}`, ...cellsOf(one)] }))];
+      return [{ key: sum.name, cells: [{ text: `${is_open ? "▾" : "▸"} ${escapeText(sum.name)}`, go }, ...cellsOf(sum)] },
+        ...processes.map((one) => ({ key: `${sum.name}\n${one.name}`, cells: [`\u2003${escapeText(one.name)}`, ...cellsOf(one)] }))];
     });
     setText(caption, `${plural(sums.length, "program")}, ${plural(connections.length, "connection")}`);
     setText(more, rows.length > ROWS ? `These are the first ${ROWS} rows. mcomp clients prints all.` : "");
-    fill(programs, ["Program", ">Connections", ">Written", ">Read"], rows.slice(0, ROWS));
+    fillTable(programs, ["Program", ">Connections", ">Written", ">Read"], rows.slice(0, ROWS));
   };
   return {
     nodes: [heading(grid.moment ? "Clients, now" : "Clients", caption), el("div", { className: "seg", role: "radiogroup", ariaLabel: "Order" }, orders),
       programs, more],
     draw,
     load: async () => {
-      const { items, warning } = await list("clients", {}, true);
+      const { items, warning } = await fetchJson("clients", {}, true);
       if (warning && !items.length)
         throw new Error(warning);
       connections = items;

@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The Data tab: regions and locks, the contents of one region, or what differs between two moments. */
 import { fillChanges, fillRegion } from "./changes.js";
-import { grid, list } from "./grid.js";
-import { show } from "./map.js";
-import { makeRows } from "./rows.js";
-import { askRestore } from "./snapshots.js";
-import { READ_ONLY, bytes, clock, count, el, fill, heading, hex, setText, span, table, visible, wholeName } from "./text.js";
+import { grid, fetchJson } from "./grid.js";
+import { showRange } from "./map.js";
+import { createRowsView } from "./rows.js";
+import { confirmRestore } from "./snapshots.js";
+import { READ_ONLY, bytes, clock, count, el, fillTable, heading, hex, setText, formatSeconds, table, escapeText, baseName } from "./text.js";
 
 const ROWS = 200;
 
 /** @typedef {import("./grid.js").Region} Region @typedef {import("./text.js").View} View */
-/** What the tab asks of the panel.
+/** Callbacks that the panel gives to the tab.
  *  @typedef {{select: (region: Region | null) => void, showByte: (address: number) => void, reload: () => void}} Navigation */
 
-/** Returns the kind of structure that a region's name stands for, or null. The contents may be unreadable, or something else. @param {Region} region */
-const structureOf = ({ name, type }) => /** @type {"dict" | "jobs" | "log" | null} */ (type ? null : /^(dict|jobs|log)\//.exec(wholeName(name))?.[1] ?? null);
+/** Returns the kind of structure that the region's name implies, or null. The contents are not checked. @param {Region} region */
+const structureOf = ({ name, type }) => /** @type {"dict" | "jobs" | "log" | null} */ (type ? null : /^(dict|jobs|log)\//.exec(baseName(name))?.[1] ?? null);
 
 /** @param {Region} region */
 function kindOf(region) {
@@ -24,18 +24,18 @@ function kindOf(region) {
   return structureOf(region) ? "unknown" : "bytes";
 }
 
-/** Names of structures are those of their regions without what stands before the slash. @param {Region} region */
-const plainName = (region) => region.name.slice(region.name.indexOf("/") + 1);
+/** Returns a structure's name without the region's prefix, such as "dict/". @param {Region} region */
+const structureName = (region) => region.name.slice(region.name.indexOf("/") + 1);
 
 /** @param {Region} region @param {Navigation} navigation */
-function open(region, navigation) {
-  show(region.at, region.end);
+function openRegion(region, navigation) {
+  showRange(region.at, region.end);
   navigation.select(region);
 }
 
 /* ---- all regions ---- */
 
-/** A dictionary on several nodes is one, with what all its regions have. `entries` is NaN if any of them could not be read. */
+/** Lists the regions, merging the parts of a dictionary that spans several nodes. `entries` is NaN if any part could not be read. */
 function listRegions() {
   const all = new Map(grid.regions.map((region) => [region.name, { region, size: region.bytes, entries: Number(region.structure?.entries) }]));
   for (const [name, { region, size, entries }] of all) {
@@ -49,35 +49,35 @@ function listRegions() {
   return [...all.values()];
 }
 
-/** Locks with their holders, those with the most waiters first. @param {any} locks_table @param {any[]} locks */
+/** Draws the locks and their holders, sorted by number of waiters. @param {any} locks_table @param {any[]} locks */
 function drawLocks(locks_table, locks) {
-  fill(locks_table, ["Lock", "Held by", ">For", ">Waiting"], locks.toSorted((a, b) => b.waiting - a.waiting || b.total - a.total).map((lock) => {
-    const [first] = lock.holders, holder = (/** @type {any} */ one) => visible(one.user ? `${one.name}, ${one.user}` : one.name, 100);
+  fillTable(locks_table, ["Lock", "Held by", ">For", ">Waiting"], locks.toSorted((a, b) => b.waiting - a.waiting || b.total - a.total).map((lock) => {
+    const [first] = lock.holders, holder = (/** @type {any} */ one) => escapeText(one.user ? `${one.name}, ${one.user}` : one.name, 100);
     const more = lock.total > 1 ? ` and ${lock.total - 1} more` : "", all = lock.holders.map(holder).join("\n");
-    return { key: lock.name, cells: [{ text: visible(lock.name), title: lock.shared ? "shared" : "" },
+    return { key: lock.name, cells: [{ text: escapeText(lock.name), title: lock.shared ? "shared" : "" },
       first ? { text: `${holder(first)}${more}`, title: all } : lock.unclaimed ? "its holder is expected back" : "free",
-      first ? span(first.held_ms / 1000) : "", count(lock.waiting)] };
+      first ? formatSeconds(first.held_ms / 1000) : "", count(lock.waiting)] };
   }));
 }
 
 /** @param {Navigation} navigation @returns {View} */
-function makeRegionList(navigation) {
+function createRegionList(navigation) {
   let /** @type {any[]} */ locks = [], limit = ROWS;
   const hint = "Find a region", caption = el("span"), regions = table("Regions"), held = el("span"), locks_table = table("Locks");
   const search = el("input", { className: "search", placeholder: hint, ariaLabel: hint, spellcheck: false, autocomplete: "off", oninput: () => { draw(); } });
   const more = el("button", { type: "button", className: "do", hidden: true, onclick: () => { limit += ROWS; draw(); } }, "Show more");
   const locks_box = el("div", { className: "after", hidden: true }, heading("Locks", held), locks_table);
   const draw = () => {
-    const isWanted = (/** @type {{name: string}} */ { name }) => name.toLowerCase().includes(search.value.toLowerCase());
-    const all = listRegions(), found = all.filter(({ region }) => isWanted(region)), lock_names = new Set(locks.map((lock) => lock.name));
+    const matchesSearch = (/** @type {{name: string}} */ { name }) => name.toLowerCase().includes(search.value.toLowerCase());
+    const all = listRegions(), found = all.filter(({ region }) => matchesSearch(region)), lock_names = new Set(locks.map((lock) => lock.name));
     setText(caption, grid.regions_ms ? `${Math.min(limit, found.length)} of ${all.length}` : grid.regions_problem ? "unknown" : "loading …");
     more.hidden = found.length <= limit;
-    fill(regions, ["Region", "Kind", ">Entries", ">Size"], found.slice(0, limit).map(({ region, size, entries }) => ({ key: region.name, cells: [
-      { text: visible(region.name), go: () => { open(region, navigation); } }, lock_names.has(region.name) ? "lock" : kindOf(region),
+    fillTable(regions, ["Region", "Kind", ">Entries", ">Size"], found.slice(0, limit).map(({ region, size, entries }) => ({ key: region.name, cells: [
+      { text: escapeText(region.name), go: () => { openRegion(region, navigation); } }, lock_names.has(region.name) ? "lock" : kindOf(region),
       !structureOf(region) ? "" : Number.isNaN(entries) ? "?" : count(entries), bytes(size)] })));
     locks_box.hidden = locks.length === 0;
     setText(held, `${locks.filter((lock) => lock.total).length} held`);
-    drawLocks(locks_table, locks.filter(isWanted));
+    drawLocks(locks_table, locks.filter(matchesSearch));
   };
   return {
     nodes: [search, heading("Regions", caption), regions, more, locks_box],
@@ -86,7 +86,7 @@ function makeRegionList(navigation) {
     load: async () => {
       if (grid.moment)
         return "";
-      const { items, warning } = await list("locks", {}, true);
+      const { items, warning } = await fetchJson("locks", {}, true);
       locks = items;
       return warning && `Some locks may be missing: ${warning}`;
     },
@@ -98,47 +98,49 @@ function makeRegionList(navigation) {
 /** @param {string} label @param {Navigation} navigation */
 const backButton = (label, navigation) => el("p", {}, el("button", { className: "do", type: "button", onclick: () => { navigation.select(null); } }, label));
 
-/** To bring the open region back as it was: at the earlier one of two moments. @param {Region} region */
+/** Creates the button that restores the region to the shown moment, or to the earlier one of a comparison. Returns null in the live view.
+ *  @param {Region} region */
 function restoreButton(region) {
   const moment = grid.base ?? grid.moment;
   return moment ? el("p", {}, el("button", { className: "do", type: "button", disabled: !grid.write, title: grid.write ? "" : READ_ONLY,
-    onclick: () => { askRestore(moment, wholeName(region.name)); } }, `Bring it back as it was at ${clock(moment.ms)}`)) : null;
+    onclick: () => { confirmRestore(moment, baseName(region.name)); } }, `Bring it back as it was at ${clock(moment.ms)}`)) : null;
 }
 
 /** @param {Region} region @param {Navigation} navigation @returns {View} */
-function makeContents(region, navigation) {
+function createRegionView(region, navigation) {
   const caption = el("span"), place = el("p", { className: "muted small" }), structure = structureOf(region);
-  const rows = structure ? makeRows(structure, plainName(region), caption, navigation.reload) : null;
+  const rows = structure ? createRowsView(structure, structureName(region), caption, navigation.reload) : null;
   const draw = () => { // the region may have been selected at another moment, or have been dropped or moved since
     const current = grid.regions.find((one) => one.name === region.name);
     const absent = grid.regions_ms ? `There ${grid.moment ? "was no such region at this time" : "is no such region now"}.` : "";
     const advice = structure ? "" : ". These are bytes without a structure that mcomp knows: zoom in, or open Bytes.";
     setText(place, current ? `${kindOf(current)}, ${bytes(current.bytes)} at ${hex(current.at, grid.digits)}${advice}` : absent);
   };
-  return { nodes: [backButton("‹ All regions", navigation), heading(visible(region.name), caption), place, ...rows?.nodes ?? [], restoreButton(region)],
+  return { nodes: [backButton("‹ All regions", navigation), heading(escapeText(region.name), caption), place, ...rows?.nodes ?? [], restoreButton(region)],
     draw, load: rows?.load };
 }
 
-/* ---- two moments ---- */
+/* ---- comparison ---- */
 
 /** @param {Region | null} region @param {Navigation} navigation @returns {View} */
-function makeComparison(region, navigation) {
+function createComparison(region, navigation) {
   const parts = { found: el("span"), regions: table("Changed regions"), entries: table("What differs"),
-    say: el("p", { className: "muted small", role: "status" }) };
+    remark: el("p", { className: "muted small", role: "status" }) };
   if (region) {
-    return { nodes: [backButton("‹ All changes", navigation), heading(visible(region.name), parts.found), parts.entries, parts.say, restoreButton(region)],
-      load: () => fillRegion(parts, region, structureOf(region) === "dict" ? plainName(region) : null, navigation.showByte) };
+    return { nodes: [backButton("‹ All changes", navigation), heading(escapeText(region.name), parts.found), parts.entries, parts.remark,
+      restoreButton(region)],
+      load: () => fillRegion(parts, region, structureOf(region) === "dict" ? structureName(region) : null, navigation.showByte) };
   }
   const select = (/** @type {any} */ { name, address_str, length_str }) => {
     const at = Number(address_str), size = Number(length_str);
-    open({ name, at, end: at + size, bytes: size, structure: null, type: null, shape: null, part_of: null }, navigation);
+    openRegion({ name, at, end: at + size, bytes: size, structure: null, type: null, shape: null, part_of: null }, navigation);
   };
-  return { nodes: [heading("Changed", parts.found), parts.regions, parts.say], load: () => fillChanges(parts, select) };
+  return { nodes: [heading("Changed", parts.found), parts.regions, parts.remark], load: () => fillChanges(parts, select) };
 }
 
-/** @param {Region | null} region that is selected @param {Navigation} navigation @returns {View} */
-export function makeData(region, navigation) {
+/** Creates the Data tab. @param {Region | null} region the selected region @param {Navigation} navigation @returns {View} */
+export function createDataTab(region, navigation) {
   if (grid.base)
-    return makeComparison(region, navigation);
-  return region ? makeContents(region, navigation) : makeRegionList(navigation);
+    return createComparison(region, navigation);
+  return region ? createRegionView(region, navigation) : createRegionList(navigation);
 }

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What the page knows of the grid, and how it asks for more. Hidden pages ask for nothing. */
-import { dateTime, messageOf } from "./text.js";
+/** The shared state of the page, and the API client that updates it. Polling pauses while the browser tab is hidden. */
+import { dateTime, errorText } from "./text.js";
 
-const SECONDS_KEPT = 300, LIVE_MS = 10000, RETRY_MS = 2000;
-const OLDER_MS = 3000; // a moment whose data is this much older than its time gets a warning
+const MAX_SAMPLES = 300, LIVE_MS = 10000, RETRY_MS = 2000;
+const STALE_MOMENT_MS = 3000; // warn if a moment's data is this much older than the requested time
 const tokenKey = () => `token ${location.pathname}`; // a proxy may offer several grids under different paths
 
-/** Moves the token from the address to the tab's storage, so that it survives a reload. Returns false if the address has none. */
+/** Moves the token from the URL to session storage, so that it survives a reload. Returns false if the URL has no token. */
 function storeToken() {
   const here = new URLSearchParams(location.hash.slice(1)), token = here.get("token");
   if (token) {
@@ -17,14 +17,14 @@ function storeToken() {
   return Boolean(token);
 }
 
-/** Takes the token of this address, and of any that is pasted later: a browser loads nothing if only the part after # changes. */
-export function followToken() {
+/** Stores the URL's token, and reloads the page if a new one is pasted: browsers do not reload when only the fragment changes. */
+export function initToken() {
   storeToken();
   globalThis.addEventListener("hashchange", () => { if (storeToken()) location.reload(); });
 }
 
 /** Sends a request to `mcomp web`. The path is relative, for proxies. @param {string} path @param {Record<string, string>} [values] @param {string} [method] */
-async function ask(path, values = {}, method = "GET") {
+async function request(path, values = {}, method = "GET") {
   const query = new URLSearchParams(values).toString();
   const headers = { "X-Mcomp-Token": sessionStorage.getItem(tokenKey()) ?? "", "X-Mcomp-Host": location.host };
   const response = await fetch(`api/${path}${query ? `?${query}` : ""}`, { method, headers, cache: "no-store" }).catch(() => null);
@@ -37,75 +37,77 @@ async function ask(path, values = {}, method = "GET") {
     method === "POST" ? "The change may still have been made, or be in progress." : "Does it still run?"}`);
 }
 
-/** Fetches a document, as it was at the moment that the page shows. `warning` says why it is incomplete, or is empty.
+/** Fetches a JSON document for the shown moment, or for the live grid if `always_now` is set. `warning` is nonempty if it is incomplete.
  *  @param {string} path @param {Record<string, string>} [values] @param {boolean} [always_now] @returns {Promise<{items: any, warning: string}>} */
-export async function list(path, values = {}, always_now = false) {
-  const response = await ask(path, always_now ? values : { ...values, ...past() });
+export async function fetchJson(path, values = {}, always_now = false) {
+  const response = await request(path, always_now ? values : { ...values, ...momentParams() });
   return { items: await response.json(), warning: JSON.parse(response.headers.get("X-Mcomp-Warning") ?? '""') };
 }
 
-/** Change something. @param {string} path @param {Record<string, string>} [values] */
-export const change = async (path, values) => { await ask(path, values, "POST"); };
+/** Sends a POST request that modifies the grid. @param {string} path @param {Record<string, string>} [values] */
+export const post = async (path, values) => { await request(path, values, "POST"); };
 
 /** @param {string} path @param {Record<string, string>} values */
-export const binary = async (path, values) => new Uint8Array(await (await ask(path, values)).arrayBuffer());
+export const fetchBinary = async (path, values) => new Uint8Array(await (await request(path, values)).arrayBuffer());
 
 /** @typedef {{name: string, at: number, end: number, bytes: number, structure: any, type: string | null, shape: any, part_of: string | null}} Region */
-/** round 0: no snapshot, but a time that the journals have. bytes: of the file. @typedef {{file: string, round: number, ms: number, bytes?: number}} Moment */
+/** A snapshot, or a point in time that the journals cover (`round` is then 0). `bytes` is the size of the snapshot file.
+ *  @typedef {{file: string, round: number, ms: number, bytes?: number}} Moment */
 
-/** What is known. */
+/** The page's current knowledge of the grid, and the selected moments. */
 export const grid = {
   name: "", nodes: 0, node_bytes: 0, total: 0, digits: 8, write: false, version: "",
-  /** @type {Region[]} by address */
+  /** @type {Region[]} sorted by address */
   regions: [],
-  /** When `regions` was fetched, or 0 if the regions of the moment that is shown are unknown. */
+  /** When `regions` was fetched, or 0 if the shown moment's regions are unknown. */
   regions_ms: 0,
-  /** Why the last attempt to fetch them failed, or empty. */
+  /** Error from the last attempt to fetch the regions, or empty. */
   regions_problem: "",
-  /** @type {any[]} what `mcomp top` said in each of the last seconds */
+  /** @type {any[]} recent samples from `mcomp top`, one per second */
   seconds: [],
-  /** @type {Map<string, string>} messages for the banner, by source. Only its source removes a message */
+  /** @type {Map<string, string>} banner messages by source; each source clears only its own */
   problems: new Map(),
-  /** @type {number} when the last second came, ms since 1970, or 0 */
-  heard: 0,
-  /** What the page shows; null: now. @type {Moment | null} */
+  /** @type {number} Unix time of the newest sample in ms, or 0 */
+  last_sample_ms: 0,
+  /** The moment shown, or null for the live grid. @type {Moment | null} */
   moment: null,
-  /** True if that moment cannot be read. */
+  /** True if the shown moment cannot be read. */
   is_moment_missing: false,
-  /** An earlier moment, with which that one is compared. @type {Moment | null} */
+  /** The earlier moment of a comparison. @type {Moment | null} */
   base: null,
-  /** What changes from this one to `base` is the usual. @type {Moment | null} */
+  /** Start of the baseline interval, which ends at `base` and shows how much usually changes. @type {Moment | null} */
   usual: null,
-  /** Of the newest snapshot. */
+  /** Round number of the newest snapshot, or 0. */
   newest_round: 0,
 };
 
-let clock_offset_ms = 0, heard_at = -Infinity; // heard_at is by performance.now()
+let clock_offset_ms = 0, last_sample_at = -Infinity; // last_sample_at is on the performance.now() clock
 
 /** Returns the time on the machine of `mcomp web`, in ms since 1970. The browser's clock may differ from the grid's. */
 export const now = () => Date.now() + clock_offset_ms;
 
 /** Returns true if the last element of `grid.seconds` describes the present. */
-export const isLive = () => !grid.problems.has("seconds") && performance.now() - heard_at < LIVE_MS;
+export const isLive = () => !grid.problems.has("seconds") && performance.now() - last_sample_at < LIVE_MS;
 
 /** Returns the numbers of the nodes that were not serving requests in the last second. @returns {number[]} */
 export const nodesDown = () => (grid.seconds.at(-1)?.nodes ?? []).filter((/** @type {any} */ node) => node.state !== "up").map(
   (/** @type {any} */ node) => node.node);
 
-/** What to ask with for the moment that the page shows. @returns {Record<string, string>} */
-export const past = () => (grid.moment ? { at: grid.moment.file } : {});
+/** Returns the query parameters that select the shown moment. @returns {Record<string, string>} */
+export const momentParams = () => (grid.moment ? { at: grid.moment.file } : {});
 
 /** @type {Set<(what: string) => void>} called with "seconds", "regions", "moment", "problem", or "tick" once a second */
 const listeners = new Set();
 /** @param {(what: string) => void} listener */
 export const listen = (listener) => { listeners.add(listener); };
 /** @param {string} what */
-const tell = (what) => { for (const listener of listeners) listener(what); };
+const notify = (what) => { for (const listener of listeners) listener(what); };
 
-/** The two moments that are compared; else nothing. @returns {Record<string, string>} */
-export const between = () => (grid.base && grid.moment ? { from: grid.base.file, to: grid.moment.file } : {});
+/** Returns the query parameters that select the compared moments, or none. @returns {Record<string, string>} */
+export const comparisonParams = () => (grid.base && grid.moment ? { from: grid.base.file, to: grid.moment.file } : {});
 
-/** Show another moment, or compare two. @param {Moment | null} moment @param {Moment | null} base @param {Moment | null} usual */
+/** Selects the moment to show and, optionally, the one to compare it with.
+ *  @param {Moment | null} moment @param {Moment | null} base @param {Moment | null} usual */
 export function setMoments(moment, base, usual) {
   if (moment !== grid.moment) {
     Object.assign(grid, { regions: [], regions_ms: 0, regions_problem: "", is_moment_missing: false });
@@ -113,26 +115,27 @@ export function setMoments(moment, base, usual) {
   }
   grid.problems.delete("memory");
   Object.assign(grid, { moment, base, usual });
-  tell("regions");
-  tell("moment");
-  void askRegions();
+  notify("regions");
+  notify("moment");
+  void loadRegions();
 }
 
 /** Returns a warning if a moment's data is much older than its time. Throws if the moment cannot be read. @param {Moment} moment */
 async function checkMoment(moment) {
-  const { time_ms } = (await list("moment", { at: moment.file }, true)).items;
-  return moment.ms - time_ms > OLDER_MS ? `This is the grid at ${dateTime(time_ms)}, the last moment before ${dateTime(moment.ms)} that the journal has.` : "";
+  const { time_ms } = (await fetchJson("moment", { at: moment.file }, true)).items;
+  return moment.ms - time_ms > STALE_MOMENT_MS ?
+    `This is the grid at ${dateTime(time_ms)}, the last moment before ${dateTime(moment.ms)} that the journal has.` : "";
 }
 
-async function askRegions() {
+async function loadRegions() {
   const { moment } = grid;
   let warning = "", problem = "", is_missing = moment !== null, regions = null;
   try {
     warning = moment ? await checkMoment(moment) : "";
     is_missing = false;
-    regions = (await list("regions", moment ? { at: moment.file } : {}, true)).items.regions;
+    regions = (await fetchJson("regions", moment ? { at: moment.file } : {}, true)).items.regions;
   } catch (error) {
-    problem = `${moment && is_missing ? `No data for ${dateTime(moment.ms)}` : "The regions cannot be listed"}: ${messageOf(error)}`;
+    problem = `${moment && is_missing ? `No data for ${dateTime(moment.ms)}` : "The regions cannot be listed"}: ${errorText(error)}`;
   }
   if (moment !== grid.moment)
     return;
@@ -146,10 +149,10 @@ async function askRegions() {
   }
   Object.assign(grid, { regions_problem: problem, is_moment_missing: is_missing });
   setProblem("moment", is_missing ? problem : warning);
-  tell("regions");
+  notify("regions");
 }
 
-/** Shows a message in the banner, or removes that of this source. @param {string} source @param {string} problem empty: none */
+/** Sets a source's message in the banner. @param {string} source @param {string} problem empty to clear the message */
 export function setProblem(source, problem) {
   if ((grid.problems.get(source) ?? "") === problem)
     return;
@@ -157,33 +160,34 @@ export function setProblem(source, problem) {
     grid.problems.set(source, problem);
   else
     grid.problems.delete(source);
-  tell("problem");
+  notify("problem");
 }
 
 /** @param {number} ms */
-export const rest = (ms) => new Promise((done) => { setTimeout(done, ms); });
+export const sleep = (ms) => new Promise((done) => { setTimeout(done, ms); });
 
-/** Until the page is visible. */
-export const seen = () => new Promise((done) => {
+/** Resolves when the browser tab is visible. */
+export const whenVisible = () => new Promise((done) => {
   if (!document.hidden)
     return done(undefined);
-  const look = () => { if (!document.hidden) { document.removeEventListener("visibilitychange", look); done(undefined); } };
-  document.addEventListener("visibilitychange", look);
+  const onChange = () => { if (!document.hidden) { document.removeEventListener("visibilitychange", onChange); done(undefined); } };
+  document.addEventListener("visibilitychange", onChange);
 });
 
-/** Calls work() repeatedly while the page is visible. An error stays in the banner until the same work succeeds. Returns a function that ends a pause.
- *  @param {string} source for setProblem() @param {() => Promise<number>} work returns how many ms to pause */
+/** Calls work() repeatedly while the page is visible. An error stays in the banner until work() succeeds. Returns a function that cuts the current pause
+ *  short.
+ *  @param {string} source for setProblem() @param {() => Promise<number>} work returns the next pause in ms */
 export function repeat(source, work) {
   let wake = () => {};
   void (async () => {
     for (;;) {
-      await seen();
+      await whenVisible();
       let ms = RETRY_MS;
       try {
         ms = await work();
         setProblem(source, "");
       } catch (error) {
-        setProblem(source, messageOf(error));
+        setProblem(source, errorText(error));
       }
       await new Promise((done) => {
         wake = () => { done(undefined); };
@@ -194,8 +198,8 @@ export function repeat(source, work) {
   return () => { wake(); };
 }
 
-export async function open() {
-  const about = await (await ask("grid")).json();
+export async function loadGridInfo() {
+  const about = await (await request("grid")).json();
   grid.name = about.grid;
   grid.nodes = about.nodes;
   grid.node_bytes = Number(about.segment_size);
@@ -205,41 +209,41 @@ export async function open() {
   grid.version = about.version;
 }
 
-/** Keep asking for what changes each second, and for regions. */
-export function follow() {
+/** Starts polling for samples and regions. */
+export function pollGrid() {
   let next = 0;
   repeat("seconds", async () => {
-    const news = await (await ask("seconds", { from: String(next) })).json();
-    clock_offset_ms = news.now_ms - Date.now();
-    if (news.problem)
-      throw new Error(news.problem);
-    next = news.next;
-    for (const node of news.seconds.flatMap((/** @type {any} */ second) => second.nodes))
-      node.operations = node.operations_per_s + node.transactions_per_s; // also changes of dictionaries, queues and logs
-    if (news.seconds.length) {
-      grid.seconds = [...grid.seconds, ...news.seconds].slice(-SECONDS_KEPT);
-      grid.heard = news.now_ms - news.age_ms;
-      heard_at = performance.now() - news.age_ms;
-      tell("seconds");
+    const update = await (await request("seconds", { from: String(next) })).json();
+    clock_offset_ms = update.now_ms - Date.now();
+    if (update.problem)
+      throw new Error(update.problem);
+    next = update.next;
+    for (const node of update.seconds.flatMap((/** @type {any} */ second) => second.nodes))
+      node.operations = node.operations_per_s + node.transactions_per_s; // transactions include changes to dictionaries, queues and logs
+    if (update.seconds.length) {
+      grid.seconds = [...grid.seconds, ...update.seconds].slice(-MAX_SAMPLES);
+      grid.last_sample_ms = update.now_ms - update.age_ms;
+      last_sample_at = performance.now() - update.age_ms;
+      notify("seconds");
     }
     return 50;
   });
   repeat("regions", async () => {
-    await askRegions();
+    await loadRegions();
     return 4000;
   });
-  setInterval(() => { if (!document.hidden) tell("tick"); }, 1000);
+  setInterval(() => { if (!document.hidden) notify("tick"); }, 1000);
 }
 
-/** The last answer of regionAt(), which is that for all addresses from `at` to `end`. @type {{of: Region[] | null, at: number, end: number, index: number}} */
-const near = { of: null, at: 0, end: 0, index: -1 };
+/** Cache for regionAt(): `index` is the result for all addresses in [at, end). @type {{of: Region[] | null, at: number, end: number, index: number}} */
+const last_lookup = { of: null, at: 0, end: 0, index: -1 };
 
-/** Index of the region with this address, or -1. Quick when addresses come in their order. @param {number} address */
+/** Returns the index of the region that contains the address, or -1. Fast for ascending addresses. @param {number} address */
 export function regionAt(address) {
   const { regions } = grid;
-  if (near.of === regions && address >= near.at && address < near.end)
-    return near.index;
-  let low = 0, high = regions.length; // the first one that ends behind the address
+  if (last_lookup.of === regions && address >= last_lookup.at && address < last_lookup.end)
+    return last_lookup.index;
+  let low = 0, high = regions.length; // binary search for the first region that ends after the address
   while (low < high) {
     const middle = low + high >> 1;
     if (regions[middle].end <= address)
@@ -248,9 +252,9 @@ export function regionAt(address) {
       high = middle;
   }
   const found = regions[low], is_in = found !== undefined && found.at <= address;
-  near.of = regions;
-  near.index = is_in ? low : -1;
-  near.at = is_in ? found.at : address;
-  near.end = is_in ? found.end : found?.at ?? Infinity;
-  return near.index;
+  last_lookup.of = regions;
+  last_lookup.index = is_in ? low : -1;
+  last_lookup.at = is_in ? found.at : address;
+  last_lookup.end = is_in ? found.end : found?.at ?? Infinity;
+  return last_lookup.index;
 }

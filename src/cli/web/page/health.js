@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The grid's health: the indicator in the header, and the findings of `mcomp doctor`. Nothing is green unless it is known to be well now. */
-import { grid, isLive, list, listen, nodesDown, now, repeat } from "./grid.js";
-import { $, clock, el, messageOf, plural, setText, visible } from "./text.js";
+/** The grid's health: the indicator in the header, and the findings of `mcomp doctor`. The indicator is green only if current data shows no problem. */
+import { grid, isLive, fetchJson, listen, nodesDown, now, repeat } from "./grid.js";
+import { $, clock, el, errorText, plural, setText, escapeText } from "./text.js";
 
 const INTERVAL_MS = 15000, RETRY_MS = 3000, EXPIRY_MS = 60000;
 
@@ -15,7 +15,7 @@ const openFindings = () => (doctor.findings ?? []).filter((finding) => finding.s
 function summarize() {
   const down = nodesDown().length, open = openFindings(), bad = open.filter((finding) => finding.state !== "hint").length;
   if (!isLive())
-    return grid.heard || grid.problems.size ? ["bad", "▲ no data"] : ["muted", "checking …"];
+    return grid.last_sample_ms || grid.problems.size ? ["bad", "▲ no data"] : ["muted", "checking …"];
   if (down)
     return ["bad", `▲ ${down === grid.nodes && down > 1 ? "all nodes" : plural(down, "node")} down`];
   if (!doctor.findings)
@@ -32,7 +32,7 @@ function drawIndicator() {
   setText($("health"), text);
 }
 
-/** Shows the findings that need attention, problems first. @param {any} box @param {any} caption for the time of the run */
+/** Shows the findings that need attention, problems first. @param {any} box @param {any} caption receives the time of the run */
 export function drawFindings(box, caption) {
   const { findings, error } = doctor, open = openFindings().toSorted((a, b) => Number(a.state === "hint") - Number(b.state === "hint"));
   const nothing = error ? `Not checked: ${error}` : !findings ? "Checking …" :
@@ -43,21 +43,21 @@ export function drawFindings(box, caption) {
     return;
   box.drawn = key;
   box.replaceChildren(...open.map(({ state, check, text }) => el("div", { className: `check ${state === "hint" ? "" : "bad"}` }, el("b", {}, state),
-    el("span", {}, el("strong", {}, `${visible(check)}: `), visible(text, 2000)))), open.length ? "" : el("p", { className: "muted" }, nothing));
+    el("span", {}, el("strong", {}, `${escapeText(check)}: `), escapeText(text, 2000)))), open.length ? "" : el("p", { className: "muted" }, nothing));
 }
 
 /** Runs `mcomp doctor` periodically, and at once when a node goes down or comes back. */
-export function followHealth() {
+export function pollHealth() {
   let outage = "";
   const wake = repeat("doctor", async () => {
     const outage_before = outage;
     try {
-      const { items } = await list("doctor", {}, true);
+      const { items } = await fetchJson("doctor", {}, true);
       if (outage !== outage_before)
         return 0;
       Object.assign(doctor, { findings: items, error: "", ms: now() });
     } catch (error) {
-      Object.assign(doctor, { findings: null, error: messageOf(error) });
+      Object.assign(doctor, { findings: null, error: errorText(error) });
     }
     drawIndicator();
     return doctor.findings ? INTERVAL_MS : RETRY_MS;

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/** What the timeline shows behind its handles: activity, events, and the part that the journals cover. */
-import { list, now, repeat } from "./grid.js";
-import { messageOf, plural, visible } from "./text.js";
+/** The timeline's background: activity, events, and the interval that the journals cover. */
+import { fetchJson, now, repeat } from "./grid.js";
+import { errorText, plural, escapeText } from "./text.js";
 
-const START_GAP_MS = 10000; // nodes that start within this time make one event
+const START_GAP_MS = 10000; // node starts within this interval are merged into one event
 
 /** @typedef {{text: string, is_outage: boolean, from_ms: number, to_ms: number}} GridEvent */
 
@@ -14,13 +14,13 @@ let recorded = [];
 /** @type {GridEvent[]} */
 let starts = [];
 
-/** `start_ms` is the oldest time that the journals can show, or 0 if there is none or it is unknown. `problem` is the reason why it is unknown. */
+/** `start_ms` is the oldest time that the journals cover, or 0 if there is none or it is unknown. `problem` has the reason if it is unknown. */
 export const journal = { start_ms: 0, problem: "" };
 
 /** Returns all known events, newest first. */
 export const listEvents = () => [...recorded, ...starts].sort((a, b) => b.from_ms - a.from_ms);
 
-/** Turns the nodes' uptimes into events. These reach back before the start of `mcomp web`. @param {any[]} statuses */
+/** Derives start events from the nodes' uptimes. They may predate `mcomp web`. @param {any[]} statuses */
 function findStarts(statuses) {
   /** @type {{ms: number, nodes: number[]}[]} */
   const groups = [];
@@ -33,26 +33,27 @@ function findStarts(statuses) {
   }
   return groups.map(({ ms, nodes }) => {
     const text = `${nodes.length > 1 ? plural(nodes.length, "node") : `node ${nodes[0]}`} started`;
-    const from_ms = starts.find((event) => event.text === text && Math.abs(event.from_ms - ms) < START_GAP_MS)?.from_ms ?? ms; // replies differ in age
+    // Reuse the known time of the event, since cached responses vary in age.
+    const from_ms = starts.find((event) => event.text === text && Math.abs(event.from_ms - ms) < START_GAP_MS)?.from_ms ?? ms;
     return { text, is_outage: false, from_ms, to_ms: from_ms };
   });
 }
 
 /** Keeps the history current. Returns a function that refreshes the activity at once.
  *  @param {() => number} oldest returns the time at the left end of the timeline @param {() => void} changed */
-export function followHistory(oldest, changed) {
+export function pollHistory(oldest, changed) {
   repeat("journal", async () => {
     try {
-      Object.assign(journal, { start_ms: (await list("journal", {}, true)).items.start_ms, problem: "" });
+      Object.assign(journal, { start_ms: (await fetchJson("journal", {}, true)).items.start_ms, problem: "" });
     } catch (error) {
-      Object.assign(journal, { start_ms: 0, problem: messageOf(error) });
+      Object.assign(journal, { start_ms: 0, problem: errorText(error) });
     }
     changed();
-    starts = findStarts((await list("status", {}, true).catch(() => ({ items: [] }))).items);
+    starts = findStarts((await fetchJson("status", {}, true).catch(() => ({ items: [] }))).items);
     return 5000;
   });
   return repeat("history", async () => {
-    const { items } = await list("history", { seconds: String(Math.ceil((now() - oldest()) / 1000)) }, true), ms = now();
+    const { items } = await fetchJson("history", { seconds: String(Math.ceil((now() - oldest()) / 1000)) }, true), ms = now();
     activity = { end_ms: ms + items.end_ms, step_ms: items.step_ms, values: items.activity };
     recorded = items.events.map((/** @type {any} */ event) => (
       { text: event.text, is_outage: event.outage, from_ms: ms - event.from_age_ms, to_ms: ms - event.to_age_ms }));
@@ -103,7 +104,7 @@ function drawEvents({ context, css, left, right, top, bottom, xOf }) {
   }
   context.textAlign = "left";
   for (const { from_ms, colour, text } of marks) {
-    const label = visible(text, 40), wide = context.measureText(label).width, x = Math.max(left, xOf(from_ms));
+    const label = escapeText(text, 40), wide = context.measureText(label).width, x = Math.max(left, xOf(from_ms));
     const at = [x + 9, x - 9 - wide].find((from) => from >= left && from + wide <= right && taken.every(([a, b]) => from + wide < a || from > b));
     if (at === undefined)
       continue;

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Where each byte of the grid lies on the map: squares in squares.
+/** Maps grid addresses to coordinates in a layout of nested squares.
  *
- *  A node is a number of large squares, which follow each other like words on a page. Each hexadecimal digit of an address chooses one of 4 × 4 squares in the
- *  square before, in the order of reading. The last two digits are 16 × 16 bytes, so that text runs from left to right. All lengths are in sides of a byte. */
+ *  Each node is a sequence of large squares, wrapped into rows. Each hexadecimal digit of an address selects one of 4 × 4 subsquares, in row-major order.
+ *  The last two digits select one of 16 × 16 bytes, so that text reads from left to right. The unit of length is the side of one byte's square. */
 
 /** @typedef {{nodes: number, node_bytes: number, square: number, side: number, squares: number, columns: number, rows: number, node_columns: number,
  *             width: number, height: number, node_width: number, node_height: number, gap: number, head: number, scale: number}} Layout */
 
-/** Arrange the nodes, and the squares of each, so that a byte is as large as it can be.
- *  @param {number} nodes @param {number} node_bytes @param {number} width of the screen @param {number} height @returns {Layout} */
+/** Arranges the nodes and their squares to fill a viewport of `width` × `height` pixels at the largest scale.
+ *  @param {number} nodes @param {number} node_bytes @param {number} width @param {number} height @returns {Layout} */
 export function arrange(nodes, node_bytes, width, height) {
   let square = 256;
   while (square * 256 <= node_bytes)
@@ -20,8 +20,8 @@ export function arrange(nodes, node_bytes, width, height) {
     const node_rows = Math.ceil(nodes / node_columns);
     for (let columns = 1; columns <= squares; columns++) {
       const rows = Math.ceil(squares / columns);
-      const room_x = width - 2 * edge - (node_columns - 1) * gap, room_y = height - 2 * edge - node_rows * head;
-      const px = Math.min(room_x / (node_columns * columns), room_y / (node_rows * rows));
+      const free_x = width - 2 * edge - (node_columns - 1) * gap, free_y = height - 2 * edge - node_rows * head;
+      const px = Math.min(free_x / (node_columns * columns), free_y / (node_rows * rows));
       const score = px * (squares % columns ? 0.93 : 1);
       if (score > best.score)
         best = { score, px, node_columns, columns };
@@ -41,9 +41,8 @@ export const nodeAt = (lay, node) => [
   node % lay.node_columns * (lay.node_width + lay.gap), Math.floor(node / lay.node_columns) * (lay.node_height + lay.head) + lay.head,
 ];
 
-/** Place of a byte, or of the square that begins there. @param {Layout} lay @param {number} address
- *  @returns {[number, number]} */
-export function place(lay, address) {
+/** Returns the map coordinates of the byte at `address`. @param {Layout} lay @param {number} address @returns {[number, number]} */
+export function positionOf(lay, address) {
   const node = Math.min(lay.nodes - 1, Math.floor(address / lay.node_bytes)), offset = address - node * lay.node_bytes;
   const number = Math.floor(offset / lay.square), [node_x, node_y] = nodeAt(lay, node);
   let rest = offset % lay.square, x = rest % 16, y = Math.floor(rest / 16) % 16;
@@ -55,7 +54,7 @@ export function place(lay, address) {
   return [node_x + number % lay.columns * lay.side + x, node_y + Math.floor(number / lay.columns) * lay.side + y];
 }
 
-/** The reverse; -1: there is no memory. @param {Layout} lay @param {number} x @param {number} y */
+/** Returns the address at the given map coordinates, or -1 if there is no memory there. @param {Layout} lay @param {number} x @param {number} y */
 export function addressAt(lay, x, y) {
   const column = Math.floor(x / (lay.node_width + lay.gap)), row = Math.floor(y / (lay.node_height + lay.head)), node = row * lay.node_columns + column;
   if (column < 0 || column >= lay.node_columns || row < 0 || node >= lay.nodes)
@@ -73,8 +72,9 @@ export function addressAt(lay, x, y) {
   return number < lay.squares && offset < lay.node_bytes ? node * lay.node_bytes + offset : -1;
 }
 
-/** The smallest square, or row of squares, around a range: x, y, width, height. @param {Layout} lay @param {number} from @param {number} end */
-export function around(lay, from, end) {
+/** Returns [x, y, width, height] of the smallest square, or block of squares, that encloses an address range.
+ *  @param {Layout} lay @param {number} from @param {number} end */
+export function boundingBox(lay, from, end) {
   const last = end - 1, first_node = Math.floor(from / lay.node_bytes), last_node = Math.floor(last / lay.node_bytes);
   const [x, y] = nodeAt(lay, first_node), [last_x, last_y] = nodeAt(lay, last_node);
   if (first_node !== last_node)
@@ -89,15 +89,15 @@ export function around(lay, from, end) {
   while (Math.floor((from - base) / size) !== Math.floor((last - base) / size))
     size *= 16;
   const side = Math.sqrt(size);
-  return [...place(lay, base + Math.floor((from - base) / size) * size), side, side];
+  return [...positionOf(lay, base + Math.floor((from - base) / size) * size), side, side];
 }
 
-/** Call visit(address, size, x, y, side) for each square of `size` bytes that has a part in the view, by address.
- *  @param {Layout} lay @param {number[]} view left, top, right, bottom @param {number} size
- *  @param {(address: number, x: number, y: number, side: number) => void} visit */
+/** Calls visit() for each square of `size` bytes that intersects the view, in address order.
+ *  @param {Layout} lay @param {number[]} view left, top, right, bottom @param {number} size @param {(address: number, x: number, y: number, side: number) =>
+ *  void} visit */
 export function eachSquare(lay, [left, top, right, bottom], size, visit) {
   /** @param {number} address @param {number} bytes @param {number} side @param {number} x @param {number} y @param {number} end */
-  const open = (address, bytes, side, x, y, end) => {
+  const descend = (address, bytes, side, x, y, end) => {
     if (address >= end || x >= right || y >= bottom || x + side <= left || y + side <= top)
       return;
     if (bytes <= size) {
@@ -106,13 +106,13 @@ export function eachSquare(lay, [left, top, right, bottom], size, visit) {
     }
     const across = bytes === 256 ? 16 : 4, part = bytes === 256 ? 1 : bytes / 16, step = side / across;
     for (let i = 0; i < across * across; i++)
-      open(address + i * part, part, step, x + i % across * step, y + Math.floor(i / across) * step, end);
+      descend(address + i * part, part, step, x + i % across * step, y + Math.floor(i / across) * step, end);
   };
   for (let node = 0; node < lay.nodes; node++) {
     const [x, y] = nodeAt(lay, node), base = node * lay.node_bytes;
     if (x >= right || y >= bottom || x + lay.node_width <= left || y + lay.node_height <= top)
       continue;
     for (let i = 0; i < lay.squares; i++)
-      open(base + i * lay.square, lay.square, lay.side, x + i % lay.columns * lay.side, y + Math.floor(i / lay.columns) * lay.side, base + lay.node_bytes);
+      descend(base + i * lay.square, lay.square, lay.side, x + i % lay.columns * lay.side, y + Math.floor(i / lay.columns) * lay.side, base + lay.node_bytes);
   }
 }

@@ -1,37 +1,37 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The page of `mcomp web`: puts the map, the panel and the keys together. */
-import { follow, followToken, grid, isLive, listen, open, regionAt, rest, setProblem } from "./grid.js";
-import { followHealth } from "./health.js";
-import { calls, describe, isAll, kinds, middle, move, openMap, ramp, recolour, redraw, show, showAll, showsBytes, showsUnknown, squareBytes, under,
-  zoom } from "./map.js";
-import { askSoon, colouredBy, followMemory, memory } from "./memory.js";
-import { drawPanel, openPanel, openTab, renew, shown } from "./panel.js";
-import { $, bytes, dateTime, el, hex, messageOf, setText, visible } from "./text.js";
-import { drawActions, openSnapshots } from "./snapshots.js";
-import { drawTime, goTo, openTime, timeCalls } from "./time.js";
+/** The page's entry point: connects the map, the panel and the timeline, and handles keyboard and pointer input. */
+import { pollGrid, initToken, grid, isLive, listen, loadGridInfo, regionAt, sleep, setProblem } from "./grid.js";
+import { pollHealth } from "./health.js";
+import { addressAtScreen, centreAddress, describeAddress, initMap, isZoomedOut, kinds, mapCallbacks, pan, ramp, recolour, redraw, showAll, showRange,
+  showsBytes, showsUnknown, squareBytes, zoom } from "./map.js";
+import { pollSoon, colouredBy, pollMemory, memory } from "./memory.js";
+import { drawPanel, initPanel, openTab, rebuildPanel, shown } from "./panel.js";
+import { $, bytes, dateTime, el, hex, errorText, setText, escapeText } from "./text.js";
+import { drawActions, initSnapshots } from "./snapshots.js";
+import { drawTime, goTo, initTimeline, timelineCallbacks } from "./time.js";
 
 const MODES = { time: "Last write", writes: "Writes", changed: "Changes" };
 const TYPING_MS = 1200, CLICK_PX = 5, RECONNECT_MS = 3000;
 
-/* ---- around the map ---- */
+/* ---- breadcrumbs and legend ---- */
 
 function drawCrumbs() {
-  const at = middle(), steps = [{ name: `All ${bytes(grid.total)}`, go: showAll }];
-  if (!isAll() && at >= 0) {
+  const at = centreAddress(), steps = [{ name: `All ${bytes(grid.total)}`, go: showAll }];
+  if (!isZoomedOut() && at >= 0) {
     const node = Math.floor(at / grid.node_bytes), region = grid.regions[regionAt(at)];
-    steps.push({ name: `node ${node}`, go: () => { show(node * grid.node_bytes, (node + 1) * grid.node_bytes); } });
+    steps.push({ name: `node ${node}`, go: () => { showRange(node * grid.node_bytes, (node + 1) * grid.node_bytes); } });
     if (region)
-      steps.push({ name: visible(region.name, 40), go: () => { show(region.at, region.end); } });
+      steps.push({ name: escapeText(region.name, 40), go: () => { showRange(region.at, region.end); } });
   }
   const text = steps.map((step) => step.name).join("|"), crumbs = $("crumbs");
-  if (crumbs.told === text)
+  if (crumbs.drawn === text)
     return;
-  crumbs.told = text;
+  crumbs.drawn = text;
   crumbs.replaceChildren(...steps.flatMap((step, i) => [
     i ? el("span", { className: "muted" }, "›") : "", el("button", { type: "button", onclick: step.go }, step.name)]));
 }
 
-/** @param {string} colour @param {string} text @param {string} [name] of the class */
+/** @param {string} colour @param {string} text @param {string} [name] CSS class */
 function swatch(colour, text, name = "") {
   const square = el("i", { className: "swatch" });
   square.style.background = colour;
@@ -42,9 +42,9 @@ function drawLegend() {
   const legend = $("legend"), by = colouredBy(), is_dark = document.documentElement.hasAttribute("data-dark");
   const text = [grid.moment !== null, grid.base !== null, showsBytes() || `${by}${squareBytes()}`, is_dark, grid.newest_round > 0, showsUnknown()];
   const unknown = showsUnknown() ? el("span", {}, el("i", { className: "swatch hatched" }), grid.is_moment_missing ? "no data" : "no answer or no right") : "";
-  if (legend.told === text.join())
+  if (legend.drawn === text.join())
     return;
-  legend.told = text.join();
+  legend.drawn = text.join();
   if (showsBytes()) {
     legend.replaceChildren(unknown, swatch("var(--never)", "zero", "wide"), ...kinds().map(([name, colour]) => swatch(colour, name, "wide")),
       swatch("var(--lit)", grid.base ? "another one before" : grid.moment ? "something else now" : "just changed"));
@@ -67,82 +67,82 @@ function drawLegend() {
 
 /** @param {string} by */
 function colourBy(by) {
-  memory.wanted.by = by;
+  memory.requested.by = by;
   for (const button of $("modes").children)
     button.setAttribute("aria-checked", String(button.dataset.by === by));
-  askSoon();
+  pollSoon();
   redraw();
   drawLegend();
 }
 
-calls.moved = () => {
+mapCallbacks.moved = () => {
   drawCrumbs();
   drawLegend();
   $("modes").hidden = showsBytes() || grid.moment !== null;
 };
-calls.drawn = drawLegend;
+mapCallbacks.drawn = drawLegend;
 
-/* ---- going somewhere ---- */
+/* ---- search ---- */
 
 const ADVICE = "Click for the bytes. Type an address to go there.";
 
 /** @param {number} address */
-function choose(address) {
+function selectByte(address) {
   shown.address = address;
   openTab("bytes");
-  $("say").textContent = describe(address);
+  $("say").textContent = describeAddress(address);
 }
 
-/** Say why a search has led nowhere. Narrow screens show this line only then. @param {string} why empty: the search has not failed */
-function tellMiss(why) {
-  $("hover").classList.toggle("miss", Boolean(why));
-  $("hover").textContent = why || ADVICE;
-  if (why)
-    $("say").textContent = why;
+/** Shows why a search failed. On narrow screens, the line is visible only then. @param {string} reason empty to clear the message */
+function showSearchError(reason) {
+  $("hover").classList.toggle("miss", Boolean(reason));
+  $("hover").textContent = reason || ADVICE;
+  if (reason)
+    $("say").textContent = reason;
 }
 
-/** An address, or the name of a region, or the beginning of one. @param {string} text */
-function find(text) {
-  const wanted = text.trim(), number = /^(0x)?[0-9a-f]+$/i.test(wanted) ? parseInt(wanted, 16) : NaN;
-  const region = grid.regions.find((one) => one.name === wanted) ?? (Number.isNaN(number) || !/^0x/i.test(wanted) ?
-    grid.regions.find((one) => one.name.toLowerCase().includes(wanted.toLowerCase())) : undefined);
-  tellMiss("");
-  if (!wanted || (wanted.startsWith("@") && goTo(wanted.slice(1).trim())))
+/** Goes to an address, a time such as "@16:44", or a region whose name contains the text. @param {string} text */
+function search(text) {
+  const requested = text.trim(), number = /^(0x)?[0-9a-f]+$/i.test(requested) ? parseInt(requested, 16) : NaN;
+  const region = grid.regions.find((one) => one.name === requested) ?? (Number.isNaN(number) || !/^0x/i.test(requested) ?
+    grid.regions.find((one) => one.name.toLowerCase().includes(requested.toLowerCase())) : undefined);
+  showSearchError("");
+  if (!requested || (requested.startsWith("@") && goTo(requested.slice(1).trim())))
     return;
   if (region) {
     shown.region = region;
-    show(region.at, region.end);
+    showRange(region.at, region.end);
     openTab("data");
   } else if (number < grid.total) {
-    show(number - number % 256, number - number % 256 + 256);
-    choose(number);
-  } else if (wanted.startsWith("@")) {
-    tellMiss("Write a time as @16:44:10 or @-5min. It must be in the past.");
+    showRange(number - number % 256, number - number % 256 + 256);
+    selectByte(number);
+  } else if (requested.startsWith("@")) {
+    showSearchError("Write a time as @16:44:10 or @-5min. It must be in the past.");
   } else if (!grid.regions_ms) {
-    tellMiss(grid.regions_problem || `There is no region with ${visible(wanted, 60)} so far: the list is still being loaded.`);
+    showSearchError(grid.regions_problem || `There is no region with ${escapeText(requested, 60)} so far: the list is still being loaded.`);
   } else {
-    tellMiss(`There is no region with ${visible(wanted, 60)}, and no such address.`);
+    showSearchError(`There is no region with ${escapeText(requested, 60)}, and no such address.`);
   }
 }
 
-/* ---- keys ---- */
+/* ---- keyboard ---- */
 
 let typed = "", /** @type {any} */ typing = null;
 
-/** Each digit zooms into one of 16 squares. @param {string} digit */
-function type(digit) {
-  const room = grid.digits - typed.length - 1, next = parseInt(`${typed}${digit}` || "0", 16) * 16 ** room;
+/** Appends a digit to the address being typed, and zooms into the square that it selects. @param {string} digit */
+function typeDigit(digit) {
+  const digits_left = grid.digits - typed.length - 1, next = parseInt(`${typed}${digit}` || "0", 16) * 16 ** digits_left;
   if (next >= grid.total)
     return;
   typed += digit;
   const box = $("typed");
   box.hidden = false;
   box.textContent = `0x${typed}${"·".repeat(grid.digits - typed.length)}`;
-  const size = Math.max(256, 16 ** room), end = Math.min(grid.total, next + size);
-  show(next, end);
+  const size = Math.max(256, 16 ** digits_left), end = Math.min(grid.total, next + size);
+  showRange(next, end);
   clearTimeout(typing);
   if (typed.length === grid.digits) {
-    choose(next);
+    selectByte(next);
     typed = "";
   }
   typing = setTimeout(() => {
@@ -158,7 +158,7 @@ function onKey(event) {
   const step = 120, ways = { ArrowLeft: [-step, 0], ArrowRight: [step, 0], ArrowUp: [0, -step], ArrowDown: [0, step] };
   const way = ways[/** @type {keyof typeof ways} */ (event.key)];
   if (way)
-    move(way[0], way[1]);
+    pan(way[0], way[1]);
   else if (event.key === "+" || event.key === "=")
     zoom(2);
   else if (event.key === "-")
@@ -167,22 +167,22 @@ function onKey(event) {
     zoom(0.25);
   else if (event.key === "Home")
     showAll();
-  else if (event.key === "Enter" && middle() >= 0)
-    choose(middle());
+  else if (event.key === "Enter" && centreAddress() >= 0)
+    selectByte(centreAddress());
   else if (event.key === "m") {
     const names = Object.keys(MODES);
-    colourBy(names[(names.indexOf(memory.wanted.by) + 1) % names.length]);
+    colourBy(names[(names.indexOf(memory.requested.by) + 1) % names.length]);
   } else if (/^[0-9a-f]$/.test(event.key))
-    type(event.key);
+    typeDigit(event.key);
   else
     return;
   event.preventDefault();
-  $("say").textContent = describe(middle());
+  $("say").textContent = describeAddress(centreAddress());
 }
 
 /* ---- pointer ---- */
 
-function followPointer() {
+function initPointer() {
   const map = $("map"), /** @type {Map<number, {x: number, y: number}>} */ fingers = new Map();
   let way = 0, apart = 0;
   const at = (/** @type {PointerEvent | WheelEvent} */ event) => {
@@ -198,7 +198,7 @@ function followPointer() {
   map.addEventListener("pointermove", (/** @type {PointerEvent} */ event) => {
     const now = at(event), before = fingers.get(event.pointerId);
     if (!before) {
-      $("hover").textContent = describe(under(now.x, now.y)) || ADVICE;
+      $("hover").textContent = describeAddress(addressAtScreen(now.x, now.y)) || ADVICE;
       return;
     }
     fingers.set(event.pointerId, now);
@@ -212,14 +212,14 @@ function followPointer() {
     }
     way += Math.hypot(now.x - before.x, now.y - before.y);
     if (way >= CLICK_PX)
-      move(before.x - now.x, before.y - now.y);
+      pan(before.x - now.x, before.y - now.y);
   });
   const end = (/** @type {PointerEvent} */ event) => {
     const place = fingers.get(event.pointerId);
     fingers.delete(event.pointerId);
-    const address = place && event.type === "pointerup" && way < CLICK_PX ? under(place.x, place.y) : -1;
+    const address = place && event.type === "pointerup" && way < CLICK_PX ? addressAtScreen(place.x, place.y) : -1;
     if (address >= 0)
-      choose(address);
+      selectByte(address);
   };
   map.addEventListener("pointerup", end);
   map.addEventListener("pointercancel", end);
@@ -234,7 +234,7 @@ function followPointer() {
   }, { passive: false });
 }
 
-/* ---- life ---- */
+/* ---- startup and updates ---- */
 
 /** @param {string} theme */
 function setTheme(theme) {
@@ -242,17 +242,17 @@ function setTheme(theme) {
   document.documentElement.toggleAttribute("data-dark", dark);
 }
 
-/** Shows all current problems in the banner. One that an action has caused stays until it is dismissed. */
+/** Shows all current problems in the banner. An error from a user's action stays until it is dismissed. */
 function drawProblems() {
-  const messages = new Set(grid.problems.values()), is_stale = grid.heard > 0 && !isLive();
+  const messages = new Set(grid.problems.values()), is_stale = grid.last_sample_ms > 0 && !isLive();
   if (is_stale)
-    messages.add(`${grid.problems.has("seconds") ? "" : "No updates arrive. "}Shown is what was known at ${dateTime(grid.heard)}.`);
+    messages.add(`${grid.problems.has("seconds") ? "" : "No updates arrive. "}Shown is what was known at ${dateTime(grid.last_sample_ms)}.`);
   $("banner").hidden = messages.size === 0;
   $("dismiss").hidden = !grid.problems.has("action");
   setText($("problem"), messages.size ? `▲ ${[...messages].join(" ")}` : "");
 }
 
-/** @param {string} what has changed */
+/** Redraws the page after a state change. @param {string} what the event name, as passed to listeners */
 function update(what) {
   if (what === "regions") {
     const names = grid.regions.map((region) => region.name), places = $("places");
@@ -265,8 +265,8 @@ function update(what) {
     memory.pages.clear();
     drawActions();
     recolour();
-    calls.moved();
-    renew();
+    mapCallbacks.moved();
+    rebuildPanel();
   }
   drawPanel();
   drawProblems();
@@ -274,28 +274,28 @@ function update(what) {
     redraw();
 }
 
-/** Waits until `mcomp web` answers. */
+/** Retries until `mcomp web` responds. */
 async function connect() {
   for (;;) {
     try {
-      await open();
+      await loadGridInfo();
       setProblem("connect", "");
       return;
     } catch (error) {
-      setProblem("connect", messageOf(error));
+      setProblem("connect", errorText(error));
     } finally {
       drawProblems();
     }
-    await rest(RECONNECT_MS);
+    await sleep(RECONNECT_MS);
   }
 }
 
-async function begin() {
+async function main() {
   setTheme(localStorage.getItem("theme") ?? "");
-  followToken();
+  initToken();
   await connect();
-  document.title = `${visible(grid.name, 60)} · mcomp`;
-  $("grid").textContent = visible(grid.name, 60);
+  document.title = `${escapeText(grid.name, 60)} · mcomp`;
+  $("grid").textContent = escapeText(grid.name, 60);
   $("rights").textContent = grid.write ? "may write" : "read-only";
   $("rights").title = grid.write ? "" : "mcomp web --write lets the page change something";
   $("modes").append(...Object.entries(MODES).map(([by, name]) => {
@@ -309,16 +309,16 @@ async function begin() {
     if (shown.tab === "bytes")
       drawPanel();
   };
-  openMap();
+  initMap();
   colourBy("time");
-  openPanel();
-  followPointer();
-  follow();
-  followHealth();
-  followMemory();
-  openTime();
-  openSnapshots();
-  timeCalls.compared = () => { shown.region = null; openTab("data"); };
+  initPanel();
+  initPointer();
+  pollGrid();
+  pollHealth();
+  pollMemory();
+  initTimeline();
+  initSnapshots();
+  timelineCallbacks.compared = () => { shown.region = null; openTab("data"); };
   $("map").addEventListener("keydown", onKey);
   document.addEventListener("keydown", (event) => {
     if (event.key === "/" && !(event.target instanceof HTMLInputElement)) {
@@ -326,7 +326,7 @@ async function begin() {
       $("search").focus();
     }
   });
-  $("find").onsubmit = (/** @type {Event} */ event) => { event.preventDefault(); find($("search").value); };
+  $("find").onsubmit = (/** @type {Event} */ event) => { event.preventDefault(); search($("search").value); };
   $("in").onclick = () => { zoom(2); };
   $("out").onclick = () => { zoom(0.5); };
   $("all").onclick = showAll;
@@ -338,10 +338,10 @@ async function begin() {
     recolour();
     drawLegend();
     drawTime();
-    renew();
+    rebuildPanel();
   };
   $("hover").textContent = ADVICE;
-  $("say").textContent = `${visible(grid.name)}: ${grid.nodes} nodes, ${bytes(grid.total)}, from ${hex(0, grid.digits)}`;
+  $("say").textContent = `${escapeText(grid.name)}: ${grid.nodes} nodes, ${bytes(grid.total)}, from ${hex(0, grid.digits)}`;
 }
 
-void begin();
+void main();

@@ -1,44 +1,44 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The map: draws the memory in view, moves and zooms. */
+/** The map: draws the visible memory on a canvas, and implements panning and zooming. */
 import { NEVER, OUTSIDE, UNKNOWN, readColours } from "./colours.js";
 import { grid, isLive, regionAt } from "./grid.js";
-import { addressAt, arrange, around, eachSquare, nodeAt, place } from "./layout.js";
-import { askSoon, memory, question } from "./memory.js";
-import { $, PAGE, bytes, count, hex, visible } from "./text.js";
+import { addressAt, arrange, boundingBox, eachSquare, nodeAt, positionOf } from "./layout.js";
+import { pollSoon, memory, tileKey } from "./memory.js";
+import { $, PAGE, bytes, count, hex, escapeText } from "./text.js";
 
-const SIDE_MOST = 52, BYTES_FROM = 2, TEXT_FROM = 15, LETTERS_FROM = 26, RULERS_FROM = 22; // pixels for a byte
-const LABEL_HIGH = 16, LABEL_FROM = 12, LABEL_WIDE = 110; // pixels: a region gets a name from LABEL_FROM on, and that may overhang up to LABEL_WIDE
-const SQUARE_LEAST = 2.2, SQUARES_MOST = 120000, PAGES_MOST = 250, FLIGHT_MS = 350, FADE_MS = 200;
+const MAX_SIDE = 52, BYTES_FROM = 2, TEXT_FROM = 15, LETTERS_FROM = 26, RULERS_FROM = 22; // zoom levels, in pixels per byte
+const LABEL_HEIGHT = 16, LABEL_MIN_RUN = 12, LABEL_WIDTH = 110; // pixels; regions at least LABEL_MIN_RUN wide get a label, which may overhang up to LABEL_WIDTH
+const MIN_SQUARE = 2.2, MAX_SQUARES = 120000, MAX_PAGES = 250, ANIMATION_MS = 350, FADE_MS = 200;
 
 /** @type {HTMLCanvasElement} */ let canvas;
 /** @type {CanvasRenderingContext2D} */ let context;
 /** @type {ImageData} */ let image;
 /** @type {Uint32Array} */ let pixels;
-/** @type {Uint16Array} of which region each pixel is: its index + 1 */ let owners;
+/** @type {Uint16Array} each pixel's region index + 1, or 0 */ let owners;
 /** @type {import("./layout.js").Layout} */ let lay;
 /** @type {import("./colours.js").Colours} */ let colours;
-/** @type {any} */ let flight = null;
+/** @type {any} */ let animation = null;
 let width = 0, height = 0, dpr = 1, is_dirty = true, has_hatching = false;
 
-/** x, y: the middle of the screen on the map. side: pixels of a byte. */
+/** The viewport: `x` and `y` are the map coordinates of its centre, and `side` is the zoom in pixels per byte. */
 export const view = { x: 0, y: 0, side: 1 };
 /** @type {{moved: () => void, drawn: () => void}} */
-export const calls = { moved: () => {}, drawn: () => {} };
+export const mapCallbacks = { moved: () => {}, drawn: () => {} };
 
-/* ---- places ---- */
+/* ---- viewport ---- */
 
 const allView = () => ({ x: lay.width / 2, y: lay.height / 2 + lay.head / 4, side: lay.scale });
-export const isAll = () => view.side <= lay.scale * 1.3;
+export const isZoomedOut = () => view.side <= lay.scale * 1.3;
 /** @param {number} x @param {number} y */
 const toScreen = (x, y) => [(x - view.x) * view.side + width / 2, (y - view.y) * view.side + height / 2];
-/** Address at a place of the screen; -1: none. @param {number} x @param {number} y */
-export const under = (x, y) => addressAt(lay, (x - width / 2) / view.side + view.x, (y - height / 2) / view.side + view.y);
-/** In the middle. */
-export const middle = () => under(width / 2, height / 2);
+/** Returns the address at a screen position, or -1. @param {number} x @param {number} y */
+export const addressAtScreen = (x, y) => addressAt(lay, (x - width / 2) / view.side + view.x, (y - height / 2) / view.side + view.y);
+/** Returns the address at the centre of the viewport, or -1. */
+export const centreAddress = () => addressAtScreen(width / 2, height / 2);
 
-/** Keep memory in view. @param {{x: number, y: number, side: number}} to */
-function inside(to) {
-  const side = Math.max(lay.scale, Math.min(SIDE_MOST, to.side)), edge = (side >= RULERS_FROM ? 100 : 24) / side; // there are rulers beside bytes
+/** Limits a viewport's zoom and position, so that memory stays in view. @param {{x: number, y: number, side: number}} to */
+function clampView(to) {
+  const side = Math.max(lay.scale, Math.min(MAX_SIDE, to.side)), edge = (side >= RULERS_FROM ? 100 : 24) / side; // leaves space for the rulers
   const half_x = width / side / 2 - edge, half_y = height / side / 2 - edge;
   const clamp = (/** @type {number} */ at, /** @type {number} */ low, /** @type {number} */ high, /** @type {number} */ all) =>
     (low > high ? all : Math.max(low, Math.min(high, at)));
@@ -46,91 +46,91 @@ function inside(to) {
 }
 
 /** @param {{x: number, y: number, side: number}} to @param {boolean} [at_once] */
-export function fly(to, at_once = false) {
-  const end = inside(to);
-  flight = at_once || matchMedia("(prefers-reduced-motion: reduce)").matches ? null : { from: { ...view }, to: end, start: performance.now() };
-  if (!flight)
+export function animateTo(to, at_once = false) {
+  const end = clampView(to);
+  animation = at_once || matchMedia("(prefers-reduced-motion: reduce)").matches ? null : { from: { ...view }, to: end, start: performance.now() };
+  if (!animation)
     Object.assign(view, end);
-  moved();
+  onViewChange();
 }
 
-/** Show all of a range. @param {number} from @param {number} end */
-export function show(from, end) {
-  const [x, y, wide, high] = around(lay, from, end);
-  fly({ x: x + wide / 2, y: y + high / 2, side: Math.min(width / wide, height / high) * 0.9 });
+/** Zooms to fit an address range. @param {number} from @param {number} end */
+export function showRange(from, end) {
+  const [x, y, wide, high] = boundingBox(lay, from, end);
+  animateTo({ x: x + wide / 2, y: y + high / 2, side: Math.min(width / wide, height / high) * 0.9 });
 }
-export const showAll = () => { fly(allView()); };
+export const showAll = () => { animateTo(allView()); };
 
-/** Around a point of the screen. @param {number} factor @param {number} [x] @param {number} [y] */
+/** Zooms around a screen position, by default the centre. @param {number} factor @param {number} [x] @param {number} [y] */
 export function zoom(factor, x = width / 2, y = height / 2) {
-  const side = Math.max(lay.scale, Math.min(SIDE_MOST, view.side * factor)), shift = 1 / view.side - 1 / side;
-  fly({ x: view.x + (x - width / 2) * shift, y: view.y + (y - height / 2) * shift, side }, true);
+  const side = Math.max(lay.scale, Math.min(MAX_SIDE, view.side * factor)), shift = 1 / view.side - 1 / side;
+  animateTo({ x: view.x + (x - width / 2) * shift, y: view.y + (y - height / 2) * shift, side }, true);
 }
 /** @param {number} x pixels @param {number} y */
-export const move = (x, y) => { fly({ x: view.x + x / view.side, y: view.y + y / view.side, side: view.side }, true); };
+export const pan = (x, y) => { animateTo({ x: view.x + x / view.side, y: view.y + y / view.side, side: view.side }, true); };
 
-/** One fixed point of the screen stays where it is. */
-function step() {
-  const { from, to, start } = flight, share = Math.min(1, (performance.now() - start) / FLIGHT_MS), eased = share * share * (3 - 2 * share);
+/** Advances the zoom animation, keeping one screen position fixed. */
+function stepAnimation() {
+  const { from, to, start } = animation, share = Math.min(1, (performance.now() - start) / ANIMATION_MS), eased = share * share * (3 - 2 * share);
   view.side = from.side * (to.side / from.side) ** eased;
   const same = Math.abs(to.side / from.side - 1) < 0.02, way = same ? eased : (1 / from.side - 1 / view.side) / (1 / from.side - 1 / to.side);
   view.x = from.x + (to.x - from.x) * way;
   view.y = from.y + (to.y - from.y) * way;
   if (share === 1)
-    flight = null;
+    animation = null;
 }
 
-/* ---- what is in view ---- */
+/* ---- visible range ---- */
 
-const edges = () => [view.x - width / 2 / view.side, view.y - height / 2 / view.side, view.x + width / 2 / view.side, view.y + height / 2 / view.side];
+const viewBounds = () => [view.x - width / 2 / view.side, view.y - height / 2 / view.side, view.x + width / 2 / view.side, view.y + height / 2 / view.side];
 export const showsBytes = () => view.side >= BYTES_FROM;
 /** Returns true if the last frame had hatched squares, whose state is unknown. */
 export const showsUnknown = () => has_hatching;
 
-/** Bytes of a square of the map: the smallest that can be seen. */
+/** Returns the number of bytes per map cell: the smallest size that is visible at this zoom. */
 export function squareBytes() {
   let size = PAGE;
   const in_view = Math.min(grid.total, width * height / view.side / view.side);
-  while (size * 16 <= lay.square && (Math.sqrt(size) * view.side * dpr < SQUARE_LEAST || in_view / size > SQUARES_MOST))
+  while (size * 16 <= lay.square && (Math.sqrt(size) * view.side * dpr < MIN_SQUARE || in_view / size > MAX_SQUARES))
     size *= 16;
   return size;
 }
 
-/** Say what is needed to draw this. */
-function moved() {
+/** Updates the set of tiles or pages to fetch after the viewport has changed. */
+function onViewChange() {
   is_dirty = true;
-  const { wanted } = memory, size = squareBytes();
-  wanted.cell = size;
-  wanted.pages = [];
-  wanted.tiles = new Map();
+  const { requested } = memory, size = squareBytes();
+  requested.cell = size;
+  requested.pages = [];
+  requested.tiles = new Map();
   if (showsBytes()) {
-    eachSquare(lay, edges(), PAGE, (address) => { if (wanted.pages.length < PAGES_MOST) wanted.pages.push(address / PAGE); });
-    if (wanted.pages.some((page) => !memory.pages.has(page)))
-      askSoon();
+    eachSquare(lay, viewBounds(), PAGE, (address) => { if (requested.pages.length < MAX_PAGES) requested.pages.push(address / PAGE); });
+    if (requested.pages.some((page) => !memory.pages.has(page)))
+      pollSoon();
   } else {
     let is_new = false;
-    eachSquare(lay, edges(), Math.min(size * 256, lay.square), (address) => {
+    eachSquare(lay, viewBounds(), Math.min(size * 256, lay.square), (address) => {
       const node = Math.floor(address / grid.node_bytes), number = Math.floor((address - node * grid.node_bytes) / size / 256);
-      const numbers = wanted.tiles.get(node);
+      const numbers = requested.tiles.get(node);
       if (!numbers)
-        wanted.tiles.set(node, [number]);
+        requested.tiles.set(node, [number]);
       else if (numbers.at(-1) !== number && !numbers.includes(number))
         numbers.push(number);
-      is_new ||= !memory.tiles.has(`${question()}/${node}:${number}`);
+      is_new ||= !memory.tiles.has(`${tileKey()}/${node}:${number}`);
     });
     if (is_new)
-      askSoon();
+      pollSoon();
   }
-  calls.moved();
+  mapCallbacks.moved();
 }
 
 /* ---- drawing ---- */
 
-/** Called for each square, up to some hundred thousand times for a picture.
- *  @param {number} x @param {number} y @param {number} side in the map @param {number} colour @param {number} owner @param {boolean} [hatched] */
+/** Fills one square of the pixel buffer. Hot path: it runs over 100,000 times per frame.
+ *  @param {number} x @param {number} y @param {number} side in map units @param {number} colour @param {number} owner @param {boolean} [hatched] */
 function fillSquare(x, y, side, colour, owner, hatched = false) {
   const scale = view.side * dpr, left = width / 2 * dpr - view.x * scale, top = height / 2 * dpr - view.y * scale, wide = image.width;
-  const x0 = Math.max(0, Math.round(x * scale + left)), x1 = Math.min(wide, Math.round((x + side) * scale + left)); // shared edges are rounded in the same way
+  const x0 = Math.max(0, Math.round(x * scale + left)), x1 = Math.min(wide, Math.round((x + side) * scale + left)); // adjacent squares round their edge alike
   const y0 = Math.max(0, Math.round(y * scale + top)), y1 = Math.min(image.height, Math.round((y + side) * scale + top));
   has_hatching ||= hatched;
   for (let row = y0; row < y1; row++) {
@@ -146,13 +146,13 @@ function fillSquare(x, y, side, colour, owner, hatched = false) {
 }
 
 function drawSquares() {
-  const size = squareBytes(), key = question(), of_tile = size * 256;
-  let from = 0, end = 0, /** @type {Uint8Array | undefined} */ tile; // of addresses
-  eachSquare(lay, edges(), size, (address, x, y, side) => {
+  const size = squareBytes(), key = tileKey(), tile_bytes = size * 256;
+  let from = 0, end = 0, /** @type {Uint8Array | undefined} */ tile; // the current tile and its address range
+  eachSquare(lay, viewBounds(), size, (address, x, y, side) => {
     if (address < from || address >= end) {
-      const node = Math.floor(address / grid.node_bytes), base = node * grid.node_bytes, number = Math.floor((address - base) / of_tile);
-      from = base + number * of_tile;
-      end = Math.min(from + of_tile, base + grid.node_bytes);
+      const node = Math.floor(address / grid.node_bytes), base = node * grid.node_bytes, number = Math.floor((address - base) / tile_bytes);
+      from = base + number * tile_bytes;
+      end = Math.min(from + tile_bytes, base + grid.node_bytes);
       tile = memory.tiles.get(`${key}/${node}:${number}`);
     }
     const shade = grid.is_moment_missing ? UNKNOWN : tile ? tile[(address - from) / size] : NEVER, owner = regionAt(address) + 1;
@@ -171,7 +171,7 @@ const colourOf = (value, is_number) => {
 function drawBytes() {
   const now = performance.now(), gap = view.side >= 8 ? 1 / view.side : 0;
   let number = -1, /** @type {ReturnType<typeof memory.pages.get>} */ page;
-  eachSquare(lay, edges(), 1, (address, x, y) => {
+  eachSquare(lay, viewBounds(), 1, (address, x, y) => {
     const offset = address % PAGE, owner = regionAt(address);
     if ((address - offset) / PAGE !== number) {
       number = (address - offset) / PAGE;
@@ -183,7 +183,7 @@ function drawBytes() {
   });
 }
 
-/** Lines where another region begins. */
+/** Draws the borders between regions. */
 function drawEdges() {
   const { width: wide, height: high } = image;
   for (let i = wide + 1; i < wide * high; i++) {
@@ -198,7 +198,7 @@ function drawText() {
   const small = Math.max(9, Math.min(17, view.side * 0.5) * 0.7), now = performance.now();
   context.textAlign = "center";
   context.textBaseline = "middle";
-  eachSquare(lay, edges(), 1, (address, x, y) => {
+  eachSquare(lay, viewBounds(), 1, (address, x, y) => {
     const page = memory.pages.get(Math.floor(address / PAGE)), offset = address % PAGE;
     if (!page?.known)
       return;
@@ -215,12 +215,12 @@ function drawText() {
   });
 }
 
-/** The 256 bytes in the middle, with the addresses of their rows and columns. */
+/** Outlines the 256 bytes at the centre, and labels their rows and columns with addresses. */
 function drawRulers() {
-  const address = middle();
+  const address = centreAddress();
   if (view.side < RULERS_FROM || address < 0)
     return;
-  const first = address - address % 256, [x, y] = toScreen(...place(lay, first)), side = 16 * view.side;
+  const first = address - address % 256, [x, y] = toScreen(...positionOf(lay, first)), side = 16 * view.side;
   context.strokeStyle = colours.css.accent;
   context.lineWidth = 1.5;
   context.strokeRect(x - 1, y - 1, side + 1, side + 1);
@@ -241,51 +241,51 @@ function drawRulers() {
   }
 }
 
-/** Finds where each region in view can have its name: the highest of its widest rows of pixels, as far as the name needs the width.
- *  @param {(owner: number) => number} widthOf the name @returns {Map<number, {x: number, y: number, wide: number}>} by owner, in CSS pixels */
-function findLabelSpots(widthOf) {
-  const spots = new Map(), { width: wide, height: high } = image, step = Math.round(3 * dpr);
-  for (let y = 0; y < high - LABEL_HIGH * dpr; y += step) {
+/** Finds a label position for each visible region: the topmost pixel run that fits the name, or else the widest run.
+ *  @param {(owner: number) => number} widthOf returns a name's width @returns {Map<number, {x: number, y: number, wide: number}>} by owner, in CSS pixels */
+function findLabelPositions(widthOf) {
+  const positions = new Map(), { width: wide, height: high } = image, step = Math.round(3 * dpr);
+  for (let y = 0; y < high - LABEL_HEIGHT * dpr; y += step) {
     for (let x = 0, end = 1; x < wide; x = end++) {
       const owner = owners[y * wide + x];
       while (end < wide && owners[y * wide + end] === owner)
         end++;
-      const run = owner && end - x >= LABEL_FROM * dpr ? Math.min((end - x) / dpr, widthOf(owner)) : 0;
-      if (run > (spots.get(owner)?.wide ?? 0) + 1)
-        spots.set(owner, { x: x / dpr, y: y / dpr, wide: run });
+      const run = owner && end - x >= LABEL_MIN_RUN * dpr ? Math.min((end - x) / dpr, widthOf(owner)) : 0;
+      if (run > (positions.get(owner)?.wide ?? 0) + 1)
+        positions.set(owner, { x: x / dpr, y: y / dpr, wide: run });
     }
   }
-  return spots;
+  return positions;
 }
 
-/** Labels regions, the largest first. A name that would cover another one is left out. */
+/** Labels the regions, largest first. Skips labels that would overlap. */
 function drawRegionNames() {
   context.font = `600 ${width < 500 ? 10 : 12}px ${colours.css.sans}`;
   context.textAlign = "left";
   context.textBaseline = "middle";
   const widths = new Map(), measure = (/** @type {string} */ text) => context.measureText(text).width + 8, /** @type {number[][]} */ taken = [];
   const widthOf = (/** @type {number} */ owner) => widths.get(owner) ?? widths.set(owner, measure(grid.regions[owner - 1].name) + 4).get(owner);
-  for (const [owner, spot] of [...findLabelSpots(widthOf)].sort(([a], [b]) => grid.regions[b - 1].bytes - grid.regions[a - 1].bytes)) {
-    let text = visible(grid.regions[owner - 1].name);
-    while (measure(text) > Math.max(spot.wide, LABEL_WIDE))
+  for (const [owner, position] of [...findLabelPositions(widthOf)].sort(([a], [b]) => grid.regions[b - 1].bytes - grid.regions[a - 1].bytes)) {
+    let text = escapeText(grid.regions[owner - 1].name);
+    while (measure(text) > Math.max(position.wide, LABEL_WIDTH))
       text = `${text.slice(0, -2)}…`;
-    const wide = measure(text), x = Math.min(spot.x + 2, width - wide), y = spot.y + 1;
-    if (taken.some(([left, top, right]) => x < right && x + wide > left && Math.abs(y - top) < LABEL_HIGH))
+    const wide = measure(text), x = Math.min(position.x + 2, width - wide), y = position.y + 1;
+    if (taken.some(([left, top, right]) => x < right && x + wide > left && Math.abs(y - top) < LABEL_HEIGHT))
       continue;
     taken.push([x, y, x + wide]);
     context.globalAlpha = 0.92;
     context.fillStyle = colours.css.surface;
     context.beginPath();
-    context.roundRect(x, y, wide, LABEL_HIGH, 4);
+    context.roundRect(x, y, wide, LABEL_HEIGHT, 4);
     context.fill();
     context.globalAlpha = 1;
     context.fillStyle = colours.css.ink;
-    context.fillText(text, x + 4, y + LABEL_HIGH / 2 + 0.5);
+    context.fillText(text, x + 4, y + LABEL_HEIGHT / 2 + 0.5);
   }
 }
 
 function drawNodeNames() {
-  if (lay.nodes > 12 && isAll())
+  if (lay.nodes > 12 && isZoomedOut())
     return;
   const load = isLive() && !grid.moment ? grid.seconds.at(-1).nodes : [];
   context.textBaseline = "alphabetic";
@@ -300,7 +300,7 @@ function drawNodeNames() {
     context.fillText(`node ${node}`, x, y - 8);
     context.font = `12px ${colours.css.sans}`;
     context.textAlign = "right";
-    const is_up = !state || state.state === "up", reason = state?.state === "restoring" ? "not serving" : state?.state; // or its memory is lost
+    const is_up = !state || state.state === "up", reason = state?.state === "restoring" ? "not serving" : state?.state; // "restoring" also covers lost memory
     context.fillStyle = is_up ? colours.css.muted : colours.css.bad;
     if (state && (!is_up || (wide > 130 && !state.partial)))
       context.fillText(is_up ? `${count(state.operations)} ops/s` : `▲ ${wide > 150 ? reason : ""}`, x + wide, y - 8);
@@ -308,9 +308,9 @@ function drawNodeNames() {
 }
 
 function draw() {
-  if (flight) {
-    step();
-    moved();
+  if (animation) {
+    stepAnimation();
+    onViewChange();
   }
   if (!is_dirty)
     return;
@@ -331,20 +331,20 @@ function draw() {
   if (!showsBytes())
     drawRegionNames();
   drawNodeNames();
-  calls.drawn();
+  mapCallbacks.drawn();
 }
 
-/* ---- life ---- */
+/* ---- setup ---- */
 
 export const redraw = () => { is_dirty = true; };
 export const recolour = () => { colours = readColours(); is_dirty = true; };
-/** The scale from little to much, for the legend. */
+/** Returns the colour ramp from low to high, for the legend. */
 export const ramp = () => colours.ramp;
-/** Colours of bytes, by what they are. */
+/** Returns the colour for each kind of byte, for the legend. */
 export const kinds = () => Object.entries(colours.kinds);
 
 export function resize() {
-  const box = $("stage").getBoundingClientRect(), was_all = !lay || isAll(), at = lay && !was_all ? middle() : -1;
+  const box = $("stage").getBoundingClientRect(), was_all = !lay || isZoomedOut(), at = lay && !was_all ? centreAddress() : -1;
   dpr = Math.min(2, devicePixelRatio || 1);
   width = Math.max(50, box.width);
   height = Math.max(50, box.height);
@@ -355,15 +355,15 @@ export function resize() {
   owners = new Uint16Array(pixels.length);
   lay = arrange(grid.nodes, grid.node_bytes, width, height);
   if (was_all || at < 0) {
-    fly(allView(), true);
+    animateTo(allView(), true);
   } else {
-    const [x, y] = place(lay, at);
-    fly({ x, y, side: view.side }, true);
+    const [x, y] = positionOf(lay, at);
+    animateTo({ x, y, side: view.side }, true);
   }
-  draw(); // at once: to set the size has emptied it
+  draw(); // resizing cleared the canvas, so do not wait for the next frame
 }
 
-export function openMap() {
+export function initMap() {
   canvas = $("map");
   const found = canvas.getContext("2d", { alpha: false });
   if (!found)
@@ -376,7 +376,7 @@ export function openMap() {
   const frame = () => {
     const now = performance.now();
     if (showsBytes() && faded < memory.lit_until && now > faded + FADE_MS) {
-      is_dirty = true; // what has changed is lit for a while
+      is_dirty = true; // redraw until the highlights on changed bytes have expired
       faded = now;
     }
     draw();
@@ -385,8 +385,8 @@ export function openMap() {
   requestAnimationFrame(frame);
 }
 
-/** What is at an address, for people. @param {number} address */
-export function describe(address) {
+/** Describes an address for the status line: its node and its offset in a region. @param {number} address */
+export function describeAddress(address) {
   if (address < 0)
     return "";
   const region = grid.regions[regionAt(address)], node = Math.floor(address / grid.node_bytes);

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Colours and bytes of the squares in view: asked for once a second, and kept, so that moving and zooming draws what is there already. */
-import { between, binary, grid, past, repeat } from "./grid.js";
+/** Polls the colours and bytes of the visible memory, and caches them so that panning and zooming can draw at once. */
+import { comparisonParams, fetchBinary, grid, momentParams, repeat } from "./grid.js";
 import { PAGE } from "./text.js";
 
-const TILE = 256, TILES_KEPT = 2000, PAGES_KEPT = 600, LIT_MS = 1500;
+const TILE = 256, MAX_TILES = 2000, MAX_PAGES = 600, LIT_MS = 1500;
 
-/** Numbers as "0-3,7". @param {number[]} sorted */
-function ranges(sorted) {
+/** Collapses sorted numbers into ranges, such as ["0-3", "7"]. @param {number[]} sorted */
+function toRanges(sorted) {
   const found = [];
   for (let i = 0, first = 0; i < sorted.length; i++) {
     if (i + 1 < sorted.length && sorted[i + 1] === sorted[i] + 1)
@@ -17,68 +17,68 @@ function ranges(sorted) {
   return found;
 }
 
-/** Forget what was seen first. @param {Map<any, any>} kept @param {number} most */
-function forget(kept, most) {
-  for (const key of kept.keys()) {
-    if (kept.size <= most)
+/** Evicts the oldest entries until the cache has at most `limit`. @param {Map<any, any>} cache @param {number} limit */
+function evictOldest(cache, limit) {
+  for (const key of cache.keys()) {
+    if (cache.size <= limit)
       return;
-    kept.delete(key);
+    cache.delete(key);
   }
 }
 
 export const memory = {
-  /** Shades of 256 squares each, by the question and "NODE:NUMBER". @type {Map<string, Uint8Array>} */
+  /** The 256 shades of each tile, keyed by tileKey() and "NODE:NUMBER". @type {Map<string, Uint8Array>} */
   tiles: new Map(),
-  /** By number. other: the bytes of the earlier moment, when two are compared.
+  /** Page contents by page number. In a comparison, `other` has the bytes of the earlier moment.
    *  @type {Map<number, {bytes: Uint8Array, lit: Float64Array, known: boolean, other?: Uint8Array}>} */
   pages: new Map(),
-  /** What to ask for: set by the map. */
-  /** @type {{by: string, cell: number, tiles: Map<number, number[]>, pages: number[]}} tiles: numbers, by node */
-  wanted: { by: "time", cell: PAGE, tiles: new Map(), pages: [] },
-  /** @type {() => void} something has come */
+  /** The tiles and pages to fetch. Set by the map. */
+  /** @type {{by: string, cell: number, tiles: Map<number, number[]>, pages: number[]}} `tiles` has the tile numbers of each node */
+  requested: { by: "time", cell: PAGE, tiles: new Map(), pages: [] },
+  /** @type {() => void} called when new data has arrived */
   changed: () => {},
   /** @type {number | null} the page that the Bytes tab shows, which need not be in view */
   selected_page: null,
   lit_until: 0,
 };
 
-/** What squares are coloured by. For a past moment it is what was written since; for two moments, what differs. */
-export const colouredBy = () => (grid.base ? "between" : grid.moment ? grid.moment.round ? "changed" : "time" : memory.wanted.by);
+/** Returns the colouring mode. A past moment is coloured by later writes, and a comparison by the differences. */
+export const colouredBy = () => (grid.base ? "between" : grid.moment ? grid.moment.round ? "changed" : "time" : memory.requested.by);
 
-/** Returns the arguments that select the colours. @returns {Record<string, string>} */
+/** Returns the query parameters that select the colouring. @returns {Record<string, string>} */
 function colouring() {
   const { moment } = grid, by = colouredBy();
   if (by === "between")
-    return between();
+    return comparisonParams();
   if (by === "changed")
     return { by, since: String(moment?.round ?? grid.newest_round) };
   return moment ? { by, after: String(Math.max(0, Math.floor(moment.ms / 1000))) } : { by };
 }
-/** Which question its tiles answer. */
-export const question = () => `${Object.values(colouring()).join()}/${memory.wanted.cell}`;
+/** Returns the prefix of cache keys for the current colouring and cell size. */
+export const tileKey = () => `${Object.values(colouring()).join()}/${memory.requested.cell}`;
 
-async function askTiles() {
-  const { cell, tiles } = memory.wanted, key = question(), names = [], runs = [];
+async function fetchTiles() {
+  const { cell, tiles } = memory.requested, key = tileKey(), names = [], runs = [];
   for (const [node, numbers] of [...tiles].sort((a, b) => a[0] - b[0])) {
     const sorted = numbers.toSorted((a, b) => a - b);
     names.push(...sorted.map((number) => `${key}/${node}:${number}`));
-    runs.push(...ranges(sorted).map((range) => `${node}:${range}`));
+    runs.push(...toRanges(sorted).map((range) => `${node}:${range}`));
   }
   if (!names.length)
     return;
   if (grid.base && names.every((name) => memory.tiles.has(name)))
-    return; // the past does not change
-  const shades = await binary("map", { cell: String(cell), tiles: runs.join(","), ...colouring() });
+    return; // past data never changes
+  const shades = await fetchBinary("map", { cell: String(cell), tiles: runs.join(","), ...colouring() });
   names.forEach((name, i) => {
     memory.tiles.delete(name);
     memory.tiles.set(name, shades.subarray(i * TILE, (i + 1) * TILE));
   });
-  forget(memory.tiles, TILES_KEPT);
+  evictOldest(memory.tiles, MAX_TILES);
   memory.changed();
 }
 
 /** @param {number} number @param {Uint8Array} bytes @param {boolean} known */
-function take(number, bytes, known) {
+function storePage(number, bytes, known) {
   const before = memory.pages.get(number), until = performance.now() + LIT_MS, lit = before ? before.lit : new Float64Array(PAGE);
   if (before?.known && known) {
     for (let i = 0; i < PAGE; i++) {
@@ -90,8 +90,9 @@ function take(number, bytes, known) {
   memory.pages.set(number, { bytes, lit, known });
 }
 
-/** In the past, bytes that are others now are lit, or those that differ between both moments. @param {number} number @param {Uint8Array} other */
-function compare(number, other) {
+/** Highlights the bytes of a past page that differ from `other`, which is the live page or that of the earlier moment.
+ *  @param {number} number @param {Uint8Array} other */
+function highlightDifferences(number, other) {
   const page = memory.pages.get(number);
   if (!page)
     return;
@@ -100,42 +101,42 @@ function compare(number, other) {
     page.lit[i] = page.bytes[i] === other[i] ? 0 : Infinity;
 }
 
-async function askPages() {
-  const pages = [...new Set([...memory.wanted.pages, memory.selected_page ?? []].flat())].sort((a, b) => a - b);
+async function fetchPages() {
+  const pages = [...new Set([...memory.requested.pages, memory.selected_page ?? []].flat())].sort((a, b) => a - b);
   if (!pages.length)
     return;
-  const { moment, base } = grid, values = { pages: ranges(pages).join(",") };
+  const { moment, base } = grid, values = { pages: toRanges(pages).join(",") };
   if (base && pages.every((page) => memory.pages.get(page)?.other))
     return;
-  const [found, other] = await Promise.all([binary("bytes", { ...values, ...past() }),
-    moment ? binary("bytes", base ? { ...values, at: base.file } : values) : null]);
+  const [found, other] = await Promise.all([fetchBinary("bytes", { ...values, ...momentParams() }),
+    moment ? fetchBinary("bytes", base ? { ...values, at: base.file } : values) : null]);
   if (moment !== grid.moment || base !== grid.base)
     return;
   pages.forEach((number, i) => {
     const from = i * (PAGE + 1) + 1, end = from + PAGE;
-    take(number, found.subarray(from, end), found[from - 1] === 1);
+    storePage(number, found.subarray(from, end), found[from - 1] === 1);
     if (other && other[from - 1] === 1)
-      compare(number, other.subarray(from, end));
+      highlightDifferences(number, other.subarray(from, end));
   });
-  forget(memory.pages, PAGES_KEPT);
+  evictOldest(memory.pages, MAX_PAGES);
   memory.changed();
 }
 
-/** @type {(() => void) | null} ends the rest before the next question */
-let hurry = null;
-/** The view shows something else now: ask soon. */
-export const askSoon = () => { hurry?.(); };
+/** @type {(() => void) | null} shortens the current pause between polls */
+let wake = null;
+/** Schedules an early poll because the view has changed. */
+export const pollSoon = () => { wake?.(); };
 
-/** Keep asking for what is in view. */
-export function followMemory() {
+/** Starts polling for the visible memory. */
+export function pollMemory() {
   repeat("memory", async () => {
     const { moment } = grid;
     if (!grid.is_moment_missing)
-      await Promise.all([askTiles(), askPages()]).catch((error) => { if (moment === grid.moment && !grid.is_moment_missing) throw error; });
-    const ms = memory.wanted.pages.length ? memory.wanted.pages.length > 16 ? 500 : 250 : 1000;
+      await Promise.all([fetchTiles(), fetchPages()]).catch((error) => { if (moment === grid.moment && !grid.is_moment_missing) throw error; });
+    const ms = memory.requested.pages.length ? memory.requested.pages.length > 16 ? 500 : 250 : 1000;
     await new Promise((done) => {
       const timer = setTimeout(done, ms);
-      hurry = () => { clearTimeout(timer); setTimeout(done, 60); hurry = null; };
+      wake = () => { clearTimeout(timer); setTimeout(done, 60); wake = null; };
     });
     return 0;
   });

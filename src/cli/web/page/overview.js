@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The Overview tab: findings, load, nodes, events and snapshots. It always describes the present. */
-import { grid, isLive, list } from "./grid.js";
+import { grid, isLive, fetchJson } from "./grid.js";
 import { drawFindings } from "./health.js";
 import { listEvents } from "./history.js";
-import { show } from "./map.js";
-import { fillSnapshots, takeButton } from "./snapshots.js";
-import { bytes, count, dateTime, duration, el, fill, heading, setText, span, table, visible } from "./text.js";
+import { showRange } from "./map.js";
+import { fillSnapshots, snapshotButton } from "./snapshots.js";
+import { bytes, count, dateTime, formatNanoseconds, el, fillTable, heading, setText, formatSeconds, table, escapeText } from "./text.js";
 
 const SVG = "http://www.w3.org/2000/svg", NODES = 20, EVENTS = 10;
 
@@ -16,18 +16,18 @@ const byteRate = (n) => `${bytes(n)}/s`;
 const CHARTS = [
   { name: "Operations", of: (/** @type {any} */ second) => total(second, "operations"), text: (/** @type {number} */ n) => `${count(n)}/s` },
   { name: "Latency p99", of: (/** @type {any} */ second) => Math.max(0, ...second.nodes.map((/** @type {any} */ node) => node.p99_ns)),
-    text: (/** @type {number} */ ns) => (ns ? duration(ns) : "–") }, // 0: there were no requests
+    text: (/** @type {number} */ ns) => (ns ? formatNanoseconds(ns) : "–") }, // 0 means that there were no requests
   { name: "Into the grid", of: (/** @type {any} */ second) => total(second, "bytes_in_per_s"), text: byteRate },
   { name: "Out of it", of: (/** @type {any} */ second) => total(second, "bytes_out_per_s"), text: byteRate },
 ];
-/** Columns that only some grids have. */
+/** Columns that are shown only if the grid uses the feature. */
 const OPTIONAL = [{ name: "Copies", field: "copies" }, { name: "Journal", field: "journal" }];
 
 /** Returns true if the user lacks the right to see the nodes' counters, which are then zero. */
-const isHidden = () => Boolean(grid.seconds.at(-1)?.nodes.some((/** @type {any} */ node) => node.partial));
+const lacksMonitorRight = () => Boolean(grid.seconds.at(-1)?.nodes.some((/** @type {any} */ node) => node.partial));
 
 /** @param {typeof CHARTS[number]} kind */
-function makeChart({ name, of, text }) {
+function createChart({ name, of, text }) {
   const svg = document.createElementNS(SVG, "svg"), area = document.createElementNS(SVG, "path"), line = document.createElementNS(SVG, "path");
   svg.setAttribute("viewBox", "0 0 100 44");
   svg.setAttribute("preserveAspectRatio", "none");
@@ -39,7 +39,7 @@ function makeChart({ name, of, text }) {
   const draw = () => {
     const values = grid.seconds.map(of), most = Math.max(...values, 1e-9), last = values.length - 1;
     const step = 100 / Math.max(59, last), x = (/** @type {number} */ i) => (100 - (last - i) * step).toFixed(2);
-    const points = isHidden() ? "" : values.map((n, i) => `${x(i)} ${(43 - n / most * 41).toFixed(2)}`).join("L");
+    const points = lacksMonitorRight() ? "" : values.map((n, i) => `${x(i)} ${(43 - n / most * 41).toFixed(2)}`).join("L");
     const is_known = isLive() && grid.seconds[last].nodes.some((/** @type {any} */ node) => node.state === "up" && !node.partial);
     line.setAttribute("d", points ? `M${points}` : "");
     area.setAttribute("d", points ? `M${x(0)} 44L${points}L100 44Z` : "");
@@ -57,29 +57,30 @@ function drawNodes(nodes_table, caption, statuses) {
   const nodes = up.length > NODES ? [...down, ...busiest] : all.toSorted((/** @type {any} */ a, /** @type {any} */ b) => Number(isUp(a)) - Number(isUp(b)));
   setText(caption, isLive() ? `${up.length} of ${grid.nodes} up${up.length > NODES ? `; the busiest ${NODES} of those` : ""}` : "unknown");
   const heads = ["Node", ">Operations", ">p99", ">Connections", ...optional.map(({ name }) => `>${name}`)];
-  fill(nodes_table, heads, nodes.map((/** @type {any} */ node) => {
+  fillTable(nodes_table, heads, nodes.map((/** @type {any} */ node) => {
     const status = statuses[node.node], state = status?.state === "lost" && !isUp(node) ? "lost its memory" : node.state;
     const is_up = isLive() && isUp(node), load = is_up && !node.partial ?
-      [`${count(node.operations)}/s`, node.p99_ns ? duration(node.p99_ns) : "–", count(node.connections)] :
+      [`${count(node.operations)}/s`, node.p99_ns ? formatNanoseconds(node.p99_ns) : "–", count(node.connections)] :
       [is_up ? "up" : isLive() ? `▲ ${state}` : "unknown", "–", "–"];
-    const values = [...load, ...optional.map(({ field }) => (is_up ? visible(String(status?.[field] ?? "–")) : "–"))];
-    const go = () => { show(node.node * grid.node_bytes, (node.node + 1) * grid.node_bytes); };
+    const values = [...load, ...optional.map(({ field }) => (is_up ? escapeText(String(status?.[field] ?? "–")) : "–"))];
+    const go = () => { showRange(node.node * grid.node_bytes, (node.node + 1) * grid.node_bytes); };
     return { key: String(node.node), cells: [{ text: `node ${node.node}`, go }, ...values] };
   }));
 }
 
-/** The events of the timeline, as text. @param {any} events_table @param {any} caption */
+/** Lists the timeline's events in a table. @param {any} events_table @param {any} caption */
 function drawEvents(events_table, caption) {
   const all = listEvents();
   setText(caption, all.length > EVENTS ? `the newest ${EVENTS} of ${all.length}` : "");
-  fill(events_table, ["Time", "Event", ">For"], all.slice(0, EVENTS).map((event, i) => ({ key: String(i), cells: [
-    dateTime(event.from_ms), `${event.is_outage ? "▲ " : ""}${visible(event.text)}`, event.is_outage ? span((event.to_ms - event.from_ms) / 1000) : ""] })));
+  fillTable(events_table, ["Time", "Event", ">For"], all.slice(0, EVENTS).map((event, i) => ({ key: String(i), cells: [
+    dateTime(event.from_ms), `${event.is_outage ? "▲ " : ""}${escapeText(event.text)}`,
+    event.is_outage ? formatSeconds((event.to_ms - event.from_ms) / 1000) : ""] })));
 }
 
 /** @returns {import("./text.js").View} */
-export function makeOverview() {
+export function createOverviewTab() {
   const [checked, minutes, up, newest, taken] = Array.from({ length: 5 }, () => el("span"));
-  const findings = el("div"), charts = CHARTS.map(makeChart), nodes = table("Nodes"), events = table("Events"), snapshots = table("Snapshots");
+  const findings = el("div"), charts = CHARTS.map(createChart), nodes = table("Nodes"), events = table("Events"), snapshots = table("Snapshots");
   const snapshots_problem = el("p", { className: "muted small" }), suffix = grid.moment ? ", now" : "";
   let /** @type {any[]} */ statuses = [];
   const draw = () => {
@@ -89,14 +90,14 @@ export function makeOverview() {
     drawNodes(nodes, up, statuses);
     drawEvents(events, newest);
     fillSnapshots(snapshots, taken, snapshots_problem);
-    setText(minutes, isHidden() ? "not shown: needs the right monitor" : `${Math.ceil(grid.seconds.length / 60)} min`);
+    setText(minutes, lacksMonitorRight() ? "not shown: needs the right monitor" : `${Math.ceil(grid.seconds.length / 60)} min`);
   };
   return {
     nodes: [
       heading(`To do${suffix}`, checked), findings, heading(`Work${suffix}`, minutes), el("div", { className: "charts" }, charts.map(({ node }) => node)),
-      heading(`Nodes${suffix}`, up), nodes, heading("Snapshots", taken), snapshots_problem, snapshots, takeButton(), heading("Events", newest), events,
+      heading(`Nodes${suffix}`, up), nodes, heading("Snapshots", taken), snapshots_problem, snapshots, snapshotButton(), heading("Events", newest), events,
     ],
     draw,
-    load: async () => { statuses = (await list("status", {}, true)).items; },
+    load: async () => { statuses = (await fetchJson("status", {}, true)).items; },
   };
 }

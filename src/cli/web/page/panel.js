@@ -1,69 +1,70 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The panel next to the map. It shows one tab, reloads it periodically, and says when its contents are incomplete or out of date. */
-import { makeBytes } from "./bytes.js";
-import { makeClients } from "./clients.js";
-import { makeData } from "./data.js";
-import { grid, now, rest, seen } from "./grid.js";
-import { show } from "./map.js";
-import { askSoon, memory } from "./memory.js";
-import { makeOverview } from "./overview.js";
-import { $, PAGE, clock, el, messageOf, setText, visible } from "./text.js";
+/** The panel next to the map. It shows one tab, reloads it periodically, and warns when its contents are incomplete or stale. */
+import { createBytesTab } from "./bytes.js";
+import { createClientsTab } from "./clients.js";
+import { createDataTab } from "./data.js";
+import { grid, now, sleep, whenVisible } from "./grid.js";
+import { showRange } from "./map.js";
+import { pollSoon, memory } from "./memory.js";
+import { createOverviewTab } from "./overview.js";
+import { $, PAGE, clock, el, errorText, setText, escapeText } from "./text.js";
 
 const RELOAD_MS = 2000, TYPING_MS = 120, SLOW_MS = 5000;
 
 /** @typedef {import("./text.js").View} View */
 
-/** What is shown. */
+/** The panel's selection. */
 export const shown = {
   tab: "overview",
-  /** @type {import("./grid.js").Region | null} opened in Data */ region: null,
-  /** The byte that was clicked. */ address: 0,
+  /** @type {import("./grid.js").Region | null} the region open in the Data tab */ region: null,
+  /** The address shown in the Bytes tab. */ address: 0,
 };
 
 /** @type {import("./data.js").Navigation} */
 const navigation = {
-  select: (region) => { shown.region = region; renew(); },
+  select: (region) => { shown.region = region; rebuildPanel(); },
   showByte: (address) => {
     shown.address = address;
-    show(address - address % 256, address - address % 256 + 256);
+    showRange(address - address % 256, address - address % 256 + 256);
     openTab("bytes");
   },
   reload: () => { void reload(); },
 };
 
-/** @type {Record<string, {label: string, make: () => View}>} */
+/** @type {Record<string, {label: string, create: () => View}>} */
 const TABS = {
-  overview: { label: "Overview", make: makeOverview },
-  data: { label: "Data", make: () => makeData(shown.region, navigation) },
-  bytes: { label: "Bytes", make: () => makeBytes(shown.address) },
-  clients: { label: "Clients", make: makeClients },
+  overview: { label: "Overview", create: createOverviewTab },
+  data: { label: "Data", create: () => createDataTab(shown.region, navigation) },
+  bytes: { label: "Bytes", create: () => createBytesTab(shown.address) },
+  clients: { label: "Clients", create: createClientsTab },
 };
 
-/** The open tab. `loaded_ms` is the time of its last successful load, and `loading_ms` the start of the one in progress; both are 0 if there is none.
+/** Creates the state of an open tab. `loaded_ms` is the time of its last successful load, and `loading_ms` the start of the load in progress; each is 0 if
+ *  there is none.
  *  @param {View} view */
-const track = (view) => ({ view, notice: el("p", { className: "notice", role: "status" }), error: "", warning: "", loaded_ms: 0, loading_ms: 0 });
-let current = track({ nodes: [] }), loads = 0;
+const createTabState = (view) => ({ view, notice: el("p", { className: "notice", role: "status" }), error: "", warning: "", loaded_ms: 0, loading_ms: 0 });
+let current = createTabState({ nodes: [] }), loads = 0;
 
-/** Updates the open tab from what the page knows. */
+/** Redraws the open tab without fetching. */
 export function drawPanel() {
   const { view, notice, error, warning, loaded_ms, loading_ms } = current;
   const failure = error || (loading_ms && now() - loading_ms > SLOW_MS ? "Waiting for a response." : "");
   const text = view.problem?.() || (failure ? `${failure}${loaded_ms ? ` Shown is what was known at ${clock(loaded_ms)}.` : ""}` : warning);
-  setText(notice, text && `▲ ${visible(text, 1000)}`);
+  setText(notice, text && `▲ ${escapeText(text, 1000)}`);
   view.draw?.();
 }
 
 async function reload() {
   const number = ++loads, tab = current, isCurrent = () => number === loads;
   tab.loading_ms = now();
-  await rest(TYPING_MS);
+  await sleep(TYPING_MS);
   if (!isCurrent())
     return;
   let error = "", warning = "";
   try {
     warning = await tab.view.load?.(isCurrent) ?? "";
   } catch (failure) {
-    error = messageOf(failure);
+    error = errorText(failure);
   }
   if (!isCurrent())
     return;
@@ -72,16 +73,16 @@ async function reload() {
 }
 
 /** Rebuilds the open tab. */
-export function renew() {
+export function rebuildPanel() {
   const body = $("body");
-  current = track(TABS[shown.tab].make());
+  current = createTabState(TABS[shown.tab].create());
   body.replaceChildren(current.notice, ...current.view.nodes.filter(Boolean));
   body.scrollTop = 0;
   body.ariaLabel = TABS[shown.tab].label;
   for (const button of $("tabs").children)
     button.setAttribute("aria-selected", String(button.dataset.tab === shown.tab));
   memory.selected_page = shown.tab === "bytes" && shown.address < grid.total ? Math.floor(shown.address / PAGE) : null;
-  askSoon();
+  pollSoon();
   drawPanel();
   void reload();
 }
@@ -89,21 +90,21 @@ export function renew() {
 /** @param {string} tab */
 export function openTab(tab) {
   shown.tab = tab;
-  renew();
+  rebuildPanel();
 }
 
-export function openPanel() {
+export function initPanel() {
   $("tabs").append(...Object.entries(TABS).map(([tab, { label }]) => {
     const button = el("button", { type: "button", role: "tab", onclick: () => { openTab(tab); } }, label);
     button.dataset.tab = tab;
     return button;
   }));
   $("health").onclick = () => { openTab("overview"); };
-  renew();
+  rebuildPanel();
   void (async () => {
     for (;;) {
-      await rest(RELOAD_MS);
-      await seen();
+      await sleep(RELOAD_MS);
+      await whenVisible();
       if (!current.loading_ms)
         void reload();
     }

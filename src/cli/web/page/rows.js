@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The contents of a dictionary, a job queue or an event log, page by page. */
-import { change, grid, list, past } from "./grid.js";
-import { READ_ONLY, dateTime, el, fill, messageOf, setText, span, table, visible } from "./text.js";
+import { post, grid, fetchJson, momentParams } from "./grid.js";
+import { READ_ONLY, dateTime, el, fillTable, errorText, setText, formatSeconds, table, escapeText } from "./text.js";
 
 const STATES = ["failed", "taken", "waiting", "delayed"];
 
@@ -13,24 +13,24 @@ async function showValue(title, query) {
   document.body.append(dialog);
   dialog.showModal();
   try {
-    const [row] = (await list("rows", query, true)).items.rows;
+    const [row] = (await fetchJson("rows", query, true)).items.rows;
     if (!row)
       throw new Error("It is no longer there.");
     if ("key" in row)
-      setText(dialog.firstChild, visible(row.key, Infinity));
-    setText(text, row.value.split("\n").map((/** @type {string} */ line) => visible(line, Infinity)).join("\n"));
+      setText(dialog.firstChild, escapeText(row.key, Infinity));
+    setText(text, row.value.split("\n").map((/** @type {string} */ line) => escapeText(line, Infinity)).join("\n"));
   } catch (error) {
-    text.replaceWith(el("p", { className: "notice", role: "alert" }, `▲ ${messageOf(error)}`));
+    text.replaceWith(el("p", { className: "notice", role: "alert" }, `▲ ${errorText(error)}`));
   }
 }
 
-/** Returns a table cell with the start of a value. It opens the complete value.
+/** Returns a table cell that previews a value, and opens the complete value when clicked.
  *  @param {string} preview @param {string} title @param {Record<string, string>} query */
-export const valueCell = (preview, title, query) => ({ text: visible(preview, 310), expand: () => { void showValue(title, query); } });
+export const valueCell = (preview, title, query) => ({ text: escapeText(preview, 310), expand: () => { void showValue(title, query); } });
 
-/** The buttons that turn pages. @param {() => void} reload @param {string[]} labels */
-function makePager(reload, labels) {
-  /** @type {string[]} the cursors of the pages after the first, up to the current one */
+/** Creates the buttons for the previous and next page. @param {() => void} reload @param {string[]} labels */
+function createPager(reload, labels) {
+  /** @type {string[]} cursors of the pages from the second to the current one */
   const cursors = [];
   let /** @type {string | null} */ next = null;
   const turn = (/** @type {() => void} */ step) => () => { step(); next = null; reload(); };
@@ -52,12 +52,13 @@ function makePager(reload, labels) {
   };
 }
 
-/** What differs between the kinds of structures. `filter` returns more arguments for the request. `draw` shows a page, and returns its caption and a remark.
- *  @typedef {{controls: any[], filter: () => Record<string, string>, draw: (page: any, entries: any) => [string, string]}} Listing
- *  @typedef {(query: Record<string, string>, restart: () => void, reload: () => void) => Listing} MakeListing */
+/** The part of a listing that depends on the kind of structure. `filter` returns extra query parameters. `draw` shows a page, and returns its caption and a
+ *  remark.
+ *  @typedef {{controls: any[], filter: () => Record<string, string>, draw: (page: any, entries: any) => [string, string]}} Listing @typedef {(query:
+ *  Record<string, string>, restart: () => void, reload: () => void) => Listing} ListingFactory */
 
-/** @type {MakeListing} */
-function makeDictListing(query, restart) {
+/** @type {ListingFactory} */
+function createDictListing(query, restart) {
   const hint = "Find a key by its exact name";
   const search = el("input", { className: "search", placeholder: hint, ariaLabel: hint, spellcheck: false, autocomplete: "off", oninput: restart });
   const hexOf = (/** @type {string} */ key) => [...new globalThis.TextEncoder().encode(key)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
@@ -65,22 +66,22 @@ function makeDictListing(query, restart) {
     controls: [search],
     filter: () => /** @type {Record<string, string>} */ (search.value ? { id: hexOf(search.value) } : {}),
     draw: ({ rows, next }, entries) => {
-      fill(entries, ["Key", "Value", ">Ends in"], rows.map((/** @type {any} */ row) => ({ key: row.id, cells: [
-        visible(row.key), valueCell(row.value, visible(row.key), { ...query, id: row.id }), row.left_ms ? span(row.left_ms / 1000) : ""] })));
+      fillTable(entries, ["Key", "Value", ">Ends in"], rows.map((/** @type {any} */ row) => ({ key: row.id, cells: [
+        escapeText(row.key), valueCell(row.value, escapeText(row.key), { ...query, id: row.id }), row.left_ms ? formatSeconds(row.left_ms / 1000) : ""] })));
       return [`${rows.length} shown${next ? ", more follow" : ""}`, search.value && !rows.length ? "There is no such key." : ""];
     },
   };
 }
 
-/** @type {MakeListing} */
-function makeJobListing(query, restart, reload) {
+/** @type {ListingFactory} */
+function createJobListing(query, restart, reload) {
   let state = "";
   const result = el("p", { className: "notice", role: "alert" });
   const buttons = ["", ...STATES].map((value) => el("button", { type: "button", role: "radio", value, ariaChecked: String(!value),
     onclick: () => { state = value; restart(); } }, value || "all"));
   const retry = async (/** @type {string} */ number) => {
     setText(result, "");
-    await change("retry", { name: query.name, number }).catch((error) => { setText(result, `▲ Job ${number}: ${messageOf(error)}`); });
+    await post("retry", { name: query.name, number }).catch((error) => { setText(result, `▲ Job ${number}: ${errorText(error)}`); });
     reload();
   };
   return {
@@ -91,7 +92,7 @@ function makeJobListing(query, restart, reload) {
         button.setAttribute("aria-checked", String(button.value === state));
         setText(button, button.value ? `${counts[button.value].toLocaleString("en")} ${button.value}` : "all");
       }
-      fill(entries, [">Job", "State", ">Tried", "Value", ""], rows.map((/** @type {any} */ job) => ({ key: job.id, cells: [
+      fillTable(entries, [">Job", "State", ">Tried", "Value", ""], rows.map((/** @type {any} */ job) => ({ key: job.id, cells: [
         job.id, job.state, String(job.attempts), valueCell(job.value, `Job ${job.id}`, { ...query, id: job.id }),
         job.state !== "failed" ? "" : { text: "Retry", disabled: !grid.write || grid.moment !== null, title: grid.write ? "" : READ_ONLY,
           go: () => { void retry(job.id); } }] })));
@@ -102,27 +103,27 @@ function makeJobListing(query, restart, reload) {
   };
 }
 
-/** @type {MakeListing} */
-const makeLogListing = (query) => ({
+/** @type {ListingFactory} */
+const createLogListing = (query) => ({
   controls: [],
   filter: () => ({}),
   draw: ({ rows, first, last }, entries) => {
     const is_empty = BigInt(last) < BigInt(first);
-    fill(entries, [">Number", "Time", "Value"], rows.map((/** @type {any} */ row) => ({ key: row.id, cells: [
+    fillTable(entries, [">Number", "Time", "Value"], rows.map((/** @type {any} */ row) => ({ key: row.id, cells: [
       row.id, { text: dateTime(row.time_ms), title: new Date(row.time_ms).toJSON() }, valueCell(row.value, `Entry ${row.id}`, { ...query, id: row.id })] })));
     return [is_empty ? "empty" : `${first} to ${last}, the newest first`, is_empty || rows.length ? "" : "The entries of this page have been overwritten."];
   },
 });
 
 /** @param {"dict" | "jobs" | "log"} kind @param {string} name @param {any} caption @param {() => void} reload @returns {import("./text.js").View} */
-export function makeRows(kind, name, caption, reload) {
-  const query = { kind, name, ...past() }, entries = table("Entries"), remark = el("p", { className: "muted small", role: "status" });
-  const pager = makePager(reload, kind === "log" ? ["‹ Newer", "Older ›"] : ["‹ Previous", "Next ›"]);
-  const listing = { dict: makeDictListing, jobs: makeJobListing, log: makeLogListing }[kind](query, () => { pager.reset(); reload(); }, reload);
+export function createRowsView(kind, name, caption, reload) {
+  const query = { kind, name, ...momentParams() }, entries = table("Entries"), remark = el("p", { className: "muted small", role: "status" });
+  const pager = createPager(reload, kind === "log" ? ["‹ Newer", "Older ›"] : ["‹ Previous", "Next ›"]);
+  const listing = { dict: createDictListing, jobs: createJobListing, log: createLogListing }[kind](query, () => { pager.reset(); reload(); }, reload);
   return {
     nodes: [...listing.controls, remark, pager.node, entries],
     load: async (isCurrent) => {
-      const { items: page } = await list("rows", { ...query, ...listing.filter(), ...pager.query() }, true);
+      const { items: page } = await fetchJson("rows", { ...query, ...listing.filter(), ...pager.query() }, true);
       if (!isCurrent())
         return;
       const [title, text] = listing.draw(page, entries);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Numbers and bytes as text for people, and elements of the page. */
+/** Helpers for formatting numbers and text, and for building DOM elements. */
 
 export const KIB = 1024, MIB = KIB * KIB, GIB = KIB * MIB, TIB = KIB * GIB, PAGE = 4096;
 export const READ_ONLY = "This page is read-only: start it with mcomp web --write";
@@ -21,14 +21,14 @@ export function count(n) {
 }
 
 /** @param {number} ns */
-export function duration(ns) {
+export function formatNanoseconds(ns) {
   if (ns >= 1e9)
     return `${(ns / 1e9).toPrecision(3)} s`;
   return ns >= 1e6 ? `${(ns / 1e6).toPrecision(3)} ms` : `${Math.round(ns / 1e3)} µs`;
 }
 
 /** @param {number} seconds */
-export function span(seconds) {
+export function formatSeconds(seconds) {
   if (seconds < 1)
     return "under 1 s";
   if (seconds < 60)
@@ -51,18 +51,17 @@ export const plural = (n, noun) => `${n} ${noun}${n === 1 ? "" : "s"}`;
 /** @param {number} address @param {number} [digits] */
 export const hex = (address, digits = 8) => `0x${address.toString(16).padStart(digits, "0")}`;
 
-/** Text of users, with what cannot be seen, or changes the direction of what follows, as escapes.
- *  @param {string} text @param {number} [most] characters */
-export function visible(text, most = 200) {
-  const cut = text.length > most ? `${text.slice(0, most)}…` : text;
+/** Truncates untrusted text, and escapes invisible and bidirectional control characters. @param {string} text @param {number} [limit] in characters */
+export function escapeText(text, limit = 200) {
+  const cut = text.length > limit ? `${text.slice(0, limit)}…` : text;
   return cut.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (c) => `\\u${(c.codePointAt(0) ?? 0).toString(16).padStart(4, "0")}`);
 }
 
-/** Returns an error's message, escaped, and with a full stop. @param {unknown} error */
-export const messageOf = (error) => visible(/** @type {Error} */ (error).message, 1000).replace(/(?<![.?…])$/, ".");
+/** Returns an error's message, escaped and ending with a full stop. @param {unknown} error */
+export const errorText = (error) => escapeText(/** @type {Error} */ (error).message, 1000).replace(/(?<![.?…])$/, ".");
 
-/** A dictionary on several nodes has a region on each: dict/NAME, dict-1/NAME, … @param {string} region @returns {string} that of the whole */
-export const wholeName = (region) => region.replace(/^dict-\d+\//, "dict/");
+/** Maps the parts of a multi-node dictionary (dict-1/NAME, dict-2/NAME, …) to dict/NAME. Other names are unchanged. @param {string} region @returns {string} */
+export const baseName = (region) => region.replace(/^dict-\d+\//, "dict/");
 
 /** The contents of a tab. `draw` updates them from what the page already knows. `load` fetches more, and may return a warning; its argument returns false
  *  once a later call has superseded it. `problem` returns an error that does not come from `load`.
@@ -71,48 +70,47 @@ export const wholeName = (region) => region.replace(/^dict-\d+\//, "dict/");
 /** @param {string} id @returns {any} */
 export const $ = (id) => document.getElementById(id);
 
-/** Make an element. Strings become text nodes, so that nothing which comes from memory is ever markup.
- *  @param {string} tag @param {Record<string, any>} [props] properties, or attributes where the element has no such property
- *  @param {...any} kids @returns {any} */
-export function el(tag, props = {}, ...kids) {
-  const made = document.createElement(tag);
+/** Creates an element. Strings become text nodes, so data from the grid is never parsed as markup.
+ *  @param {string} tag @param {Record<string, any>} [props] set as attributes if the element has no such property @param {...any} children @returns {any} */
+export function el(tag, props = {}, ...children) {
+  const element = document.createElement(tag);
   for (const [name, value] of Object.entries(props)) {
-    if (name in made)
-      /** @type {any} */ (made)[name] = value;
+    if (name in element)
+      /** @type {any} */ (element)[name] = value;
     else
-      made.setAttribute(name, value);
+      element.setAttribute(name, value);
   }
-  made.append(...kids.flat().filter((kid) => kid !== null && kid !== undefined && kid !== false));
-  return made;
+  element.append(...children.flat().filter((child) => child !== null && child !== undefined && child !== false));
+  return element;
 }
 
-/** @param {string} title @param {any} [caption] an element at the right */
+/** @param {string} title @param {any} [caption] an element shown on the right */
 export const heading = (title, caption) => el("h2", {}, title, caption);
 /** @param {string} label */
 export const table = (label) => el("table", { ariaLabel: label });
 
-/** Set a text only if it is another one: focus, selection and screen readers stay as they are. @param {any} element @param {string} text */
+/** Sets an element's text only if it differs, to avoid disturbing focus, selection and screen readers. @param {any} element @param {string} text */
 export const setText = (element, text) => { if (element && element.textContent !== text) element.textContent = text; };
 
-/** A table whose cells keep their place: only text that has changed is set again.
- *  @param {any} table @param {string[]} heads "text" to the left, ">text" to the right @param {{key: string, cells: any[]}[]} rows a cell is text, or {text,
- *  go} for a button, {text, expand} for a value that can be opened, or {text, title} */
-export function fill(table, heads, rows) {
-  if (table.heads !== heads.join("|")) {
-    table.heads = heads.join("|");
-    table.replaceChildren(el("thead", {}, el("tr", {}, heads.map((head) => el("th", { className: head[0] === ">" ? "num" : "", scope: "col" },
-      head.replace(/^>/, "") || el("span", { className: "hidden" }, "Action"))))), el("tbody"));
+/** Updates a table in place, changing only the cells that differ. A header that starts with ">" is right-aligned. A cell is a string, {text, title}, {text,
+ *  go} for a button, or {text, expand} for a value that can be opened.
+ *  @param {any} table @param {string[]} headers @param {{key: string, cells: any[]}[]} rows */
+export function fillTable(table, headers, rows) {
+  if (table.heads !== headers.join("|")) {
+    table.heads = headers.join("|");
+    table.replaceChildren(el("thead", {}, el("tr", {}, headers.map((header) => el("th", { className: header[0] === ">" ? "num" : "", scope: "col" },
+      header.replace(/^>/, "") || el("span", { className: "hidden" }, "Action"))))), el("tbody"));
   }
-  const body = table.tBodies[0], kept = new Map([...body.rows].map((row) => [row.dataset.key, row]));
+  const body = table.tBodies[0], old_rows = new Map([...body.rows].map((row) => [row.dataset.key, row]));
   rows.forEach(({ key, cells }, i) => {
-    const row = kept.get(key) ?? el("tr");
-    kept.delete(key);
+    const row = old_rows.get(key) ?? el("tr");
+    old_rows.delete(key);
     row.dataset.key = key;
-    cells.forEach((cell, n) => setCell(row.cells[n] ?? row.appendChild(el("td", { className: heads[n][0] === ">" ? "num" : "" })), cell));
+    cells.forEach((cell, n) => setCell(row.cells[n] ?? row.appendChild(el("td", { className: headers[n][0] === ">" ? "num" : "" })), cell));
     if (body.rows[i] !== row)
       body.insertBefore(row, body.rows[i] ?? null);
   });
-  for (const row of kept.values())
+  for (const row of old_rows.values())
     row.remove();
 }
 

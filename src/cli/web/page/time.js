@@ -1,34 +1,35 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The line of time: back to a snapshot, or to any second that the journals have, and the whole page shows the grid as it was. A second handle compares. */
-import { grid, isLive, list, listen, nodesDown, now, repeat, setMoments } from "./grid.js";
-import { drawHistory, followHistory, journal } from "./history.js";
-import { $, clock, dateTime, el, messageOf, plural, setText, span } from "./text.js";
+/** The timeline. Its handle selects a snapshot, or any time that the journals cover, for the whole page. A second handle selects a moment to compare with. */
+import { grid, isLive, fetchJson, listen, nodesDown, now, repeat, setMoments } from "./grid.js";
+import { drawHistory, pollHistory, journal } from "./history.js";
+import { $, clock, dateTime, el, errorText, plural, setText, formatSeconds } from "./text.js";
 
 const KEY = "◆ snapshot \u2002▲ event \u2002height: operations";
-const HOURS = [1 / 6, 1, 6, 24, 168], EDGE = 16, REACH = 160, NEAR = 8, DAY_MS = 86400000, REST_MS = 250, COMPARED_MS = 60000;
+const HOURS = [1 / 6, 1, 6, 24, 168], EDGE = 16, REACH = 160, NEAR = 8, DAY_MS = 86400000, DEBOUNCE_MS = 250, COMPARED_MS = 60000;
 const NICE_MS = [60, 300, 600, 1800, 3600, 10800, 21600, 43200, 86400].map((seconds) => seconds * 1000);
 
 /** @typedef {import("./grid.js").Moment} Moment */
-/** @type {Moment[]} snapshots that the nodes have, the oldest first */
+/** @type {Moment[]} the nodes' snapshots, oldest first */
 let moments = [];
-let hours = 1, until = 0; // 0: now; else the line stands still while the past is shown
+let hours = 1, until = 0; // `until` freezes the right end while the past is shown; 0 follows the clock
 /** Returns true if each second since `journal.start_ms` can be shown. */
 const hasJournal = () => journal.start_ms > 0;
 
-/** Where the handles are. The page follows when they rest: each moment costs a file. `to` null: now. `from`: what it is compared with.
+/** The handles' positions: `to` is the shown moment (null for now), and `from` the one to compare with. Moves are debounced, since each moment costs a file
+ *  on the server.
  *  @type {{to: Moment | null, from: Moment | null}} */
-const aim = { to: null, from: null };
+const handles = { to: null, from: null };
 /** @type {any} */
-let resting = null;
+let debounce = null;
 
-export const timeCalls = { compared: () => {} };
-/** The snapshots, for their list. `problem` says why they are unknown, or that some are damaged. */
+export const timelineCallbacks = { compared: () => {} };
+/** State of the snapshot list. `problem` explains why the list is unknown or incomplete. */
 export const snapshots = { newest_first: /** @type {Moment[]} */ ([]), is_known: false, problem: "" };
 
-const line = () => /** @type {HTMLCanvasElement} */ ($("line"));
+const lineCanvas = () => /** @type {HTMLCanvasElement} */ ($("line"));
 const end = () => until || now();
 /** @param {number} ms */
-const placeOf = (ms) => EDGE + (1 - (end() - ms) / (hours * 3600000)) * (line().clientWidth - 2 * EDGE);
+const timeToX = (ms) => EDGE + (1 - (end() - ms) / (hours * 3600000)) * (lineCanvas().clientWidth - 2 * EDGE);
 
 /* ---- drawing ---- */
 
@@ -38,7 +39,7 @@ function drawScale(context, css, wide, bottom) {
   context.fillStyle = css("strong");
   context.fillRect(EDGE, bottom, wide - 2 * EDGE, 1);
   for (let ms = Math.ceil((end() - length - shift) / gap) * gap + shift; ms <= end(); ms += gap) {
-    const x = placeOf(ms);
+    const x = timeToX(ms);
     if (x < 30 || x > wide - 30)
       continue;
     context.fillStyle = css("strong");
@@ -51,7 +52,7 @@ function drawScale(context, css, wide, bottom) {
 /** @param {CanvasRenderingContext2D} context @param {(name: string) => string} css @param {number} bottom @param {Moment | null} moment
  *  @param {string} letter */
 function drawHandle(context, css, bottom, moment, letter) {
-  const x = Math.max(EDGE, placeOf(moment?.ms ?? end()));
+  const x = Math.max(EDGE, timeToX(moment?.ms ?? end()));
   context.fillStyle = css(moment ? "accent" : isLive() && !nodesDown().length ? "ok" : "bad");
   if (letter)
     context.fillRect(x - 0.75, bottom - 22, 1.5, 22);
@@ -64,7 +65,8 @@ function drawHandle(context, css, bottom, moment, letter) {
 }
 
 function drawLine() {
-  const canvas = line(), wide = canvas.clientWidth, high = canvas.clientHeight, dpr = Math.min(2, devicePixelRatio || 1), context = canvas.getContext("2d");
+  const canvas = lineCanvas(), wide = canvas.clientWidth, high = canvas.clientHeight, dpr = Math.min(2, devicePixelRatio || 1);
+  const context = canvas.getContext("2d");
   const style = getComputedStyle(document.documentElement), css = (/** @type {string} */ name) => style.getPropertyValue(`--${name}`).trim();
   if (!context)
     return;
@@ -74,17 +76,17 @@ function drawLine() {
   context.font = `11px ${css("sans")}`;
   context.textAlign = "center";
   const bottom = high - 18;
-  if (aim.from && aim.to) {
-    const x = placeOf(aim.from.ms);
+  if (handles.from && handles.to) {
+    const x = timeToX(handles.from.ms);
     context.globalAlpha = 0.16;
     context.fillStyle = css("accent");
-    context.fillRect(x, bottom - 22, placeOf(aim.to.ms) - x, 22);
+    context.fillRect(x, bottom - 22, timeToX(handles.to.ms) - x, 22);
     context.globalAlpha = 1;
   }
   drawScale(context, css, wide, bottom);
-  drawHistory({ context, css, left: EDGE, right: wide - EDGE, top: 14, bottom, xOf: placeOf });
+  drawHistory({ context, css, left: EDGE, right: wide - EDGE, top: 14, bottom, xOf: timeToX });
   for (const moment of moments) {
-    const x = placeOf(moment.ms), size = moment.file === aim.to?.file && !aim.from ? 8 : 5;
+    const x = timeToX(moment.ms), size = moment.file === handles.to?.file && !handles.from ? 8 : 5;
     if (x < EDGE)
       continue;
     context.fillStyle = css("accent");
@@ -95,14 +97,14 @@ function drawLine() {
     context.lineTo(x - size, bottom);
     context.fill();
   }
-  if (aim.from)
-    drawHandle(context, css, bottom, aim.from, "A");
-  if (aim.from || !aim.to?.round)
-    drawHandle(context, css, bottom, aim.to, aim.from ? "B" : "");
+  if (handles.from)
+    drawHandle(context, css, bottom, handles.from, "A");
+  if (handles.from || !handles.to?.round)
+    drawHandle(context, css, bottom, handles.to, handles.from ? "B" : "");
 }
 
-/** As a slider, for screen readers. @param {any} handle @param {Moment | null} moment @param {string} text */
-function tellPlace(handle, moment, text) {
+/** Updates a handle's ARIA slider attributes for screen readers. @param {any} handle @param {Moment | null} moment @param {string} text */
+function updateSlider(handle, moment, text) {
   const values = { "aria-valuetext": text, "aria-valuemin": "0", "aria-valuemax": String(hasJournal() ? hours * 3600 : moments.length),
     "aria-valuenow": String(hasJournal() ? Math.max(0, Math.round(hours * 3600 - (end() - (moment?.ms ?? end())) / 1000)) :
       moment ? Math.max(0, moments.findIndex((one) => one.file === moment.file)) : moments.length) };
@@ -113,8 +115,9 @@ function tellPlace(handle, moment, text) {
 }
 
 function drawClock() {
-  const { to, from } = aim, ago = (/** @type {Moment} */ moment) => `${span((now() - moment.ms) / 1000)} ago`, down = nodesDown().length;
-  const trouble = !isLive() ? grid.heard ? "▲ Not live" : "Connecting" : down === grid.nodes ? "▲ Grid down" : down ? `▲ ${plural(down, "node")} down` : "";
+  const { to, from } = handles, ago = (/** @type {Moment} */ moment) => `${formatSeconds((now() - moment.ms) / 1000)} ago`, down = nodesDown().length;
+  const trouble = !isLive() ? grid.last_sample_ms ? "▲ Not live" : "Connecting" :
+    down === grid.nodes ? "▲ Grid down" : down ? `▲ ${plural(down, "node")} down` : "";
   const advice = hasJournal() ? "Click the line, or type @16:44:10, to go back." : moments.length ? "Click a snapshot to go back." : "";
   setText($("clock"), from && to ? `${dateTime(from.ms)} → ${dateTime(to.ms)}` : to ? `${dateTime(to.ms)}, ${ago(to)}` : clock(now()));
   setText($("hint"), `${advice} \u2002${KEY}`);
@@ -124,79 +127,80 @@ function drawClock() {
   setText($("compare"), from ? "End comparison" : "Compare");
   $("compare").disabled = !from && !hasJournal() && moments.length < 2;
   $("compare").title = $("compare").disabled ? journal.problem || "There have to be two snapshots, or a journal" : "";
-  tellPlace($("line"), to, to ? `${clock(to.ms)}, ${ago(to)}` : "now");
+  updateSlider($("line"), to, to ? `${clock(to.ms)}, ${ago(to)}` : "now");
   $("before").hidden = !from;
   if (from) {
-    tellPlace($("before"), from, `${clock(from.ms)}, ${ago(from)}`);
-    $("before").style.left = `${Math.max(EDGE, placeOf(from.ms)) - 12}px`;
+    updateSlider($("before"), from, `${clock(from.ms)}, ${ago(from)}`);
+    $("before").style.left = `${Math.max(EDGE, timeToX(from.ms)) - 12}px`;
   }
 }
 
 export const drawTime = () => { drawLine(); drawClock(); };
 
-/* ---- going somewhere ---- */
+/* ---- navigation ---- */
 
-/** What usually changes, changes in about as much time before `from`. @param {Moment} from @param {Moment} to */
-function usualOf(from, to) {
+/** Returns the start of the baseline for a comparison: an interval of about the same length that ends at `from`. @param {Moment} from @param {Moment} to */
+function baselineOf(from, to) {
   const ms = from.ms - (to.ms - from.ms), earlier = moments.filter((one) => one.ms < from.ms);
   return hasJournal() && ms >= journal.start_ms ? momentAt(ms) : earlier.toSorted((a, b) => Math.abs(a.ms - ms) - Math.abs(b.ms - ms))[0] ?? null;
 }
 
-/** Let the page show what the handles say. */
-function follow() {
-  clearTimeout(resting);
-  let { to, from } = aim;
+/** Switches the page to the moments that the handles select. */
+function applyHandles() {
+  clearTimeout(debounce);
+  let { to, from } = handles;
   if (from && to && from.ms > to.ms)
     [from, to] = [to, from];
-  Object.assign(aim, { to, from });
+  Object.assign(handles, { to, from });
   until = to ? until || now() : 0;
   if (to?.file !== grid.moment?.file || from?.file !== grid.base?.file) {
     document.documentElement.toggleAttribute("data-past", to !== null);
-    setMoments(to, from, from && to ? usualOf(from, to) : null);
+    setMoments(to, from, from && to ? baselineOf(from, to) : null);
   }
   drawTime();
 }
 
-/** Move a handle. The page follows at once, or when it has rested.
- *  @param {Moment | null | undefined} moment @param {boolean} [at_once] @param {boolean} [before] the one to compare with */
-function go(moment, at_once = true, before = false) {
+/** Moves a handle, and updates the page at once or after the debounce delay.
+ *  @param {Moment | null | undefined} moment @param {boolean} [at_once] @param {boolean} [before] move the comparison handle */
+function moveHandle(moment, at_once = true, before = false) {
   if (before)
-    aim.from = moment ?? aim.from;
-  else if (moment || !aim.from)
-    aim.to = moment ?? null;
-  until = aim.to ? until || now() : 0;
+    handles.from = moment ?? handles.from;
+  else if (moment || !handles.from)
+    handles.to = moment ?? null;
+  until = handles.to ? until || now() : 0;
   drawTime();
-  clearTimeout(resting);
+  clearTimeout(debounce);
   if (at_once)
-    follow();
+    applyHandles();
   else
-    resting = setTimeout(follow, REST_MS);
+    debounce = setTimeout(applyHandles, DEBOUNCE_MS);
 }
 
-/** Back to now, and no comparison. */
+/** Returns to the live view, and ends any comparison. */
 export function goToNow() {
-  aim.from = null;
-  go(null);
+  handles.from = null;
+  moveHandle(null);
 }
-/** Show a snapshot. @param {Moment} moment */
-export const goToMoment = (moment) => { aim.from = null; go(moment); };
+/** Shows a snapshot, and ends any comparison. @param {Moment} moment */
+export const goToMoment = (moment) => { handles.from = null; moveHandle(moment); };
 
-/** A moment that the journals may have. @param {number} ms @returns {Moment} */
+/** Returns the moment for a time, which the journals may or may not cover. @param {number} ms @returns {Moment} */
 const momentAt = (ms) => ({ file: `@${(ms / 1000).toFixed(1)}`, round: 0, ms });
 
-/** Returns the moment nearest to a time among those that the journals have. Its name is rounded to 0.1 s. @param {number} ms */
+/** Returns the moment nearest to `ms` that the journals cover. Its name is rounded to 0.1 s. @param {number} ms */
 const journalMoment = (ms) => momentAt(Math.max(journal.start_ms + 100, Math.min(now() - 1000, ms)));
 
-/** What is meant by a place of the line: now at its end, a snapshot near it, or the moment itself, if there are journals. @param {number} x
- *  @param {Moment | null} otherwise */
-function meant(x, otherwise) {
-  const by = moments.toSorted((a, b) => Math.abs(placeOf(a.ms) - x) - Math.abs(placeOf(b.ms) - x))[0], reach = hasJournal() ? NEAR : REACH;
-  const to_now = aim.from ? Infinity : Math.abs(placeOf(now()) - x);
-  if (by && Math.abs(placeOf(by.ms) - x) < Math.min(to_now, reach))
+/** Returns the moment at position `x` of the timeline: a nearby snapshot, null (now) near the right end, the exact time if there are journals, or else
+ *  `otherwise`.
+ *  @param {number} x @param {Moment | null} otherwise */
+function momentAtX(x, otherwise) {
+  const by = moments.toSorted((a, b) => Math.abs(timeToX(a.ms) - x) - Math.abs(timeToX(b.ms) - x))[0], reach = hasJournal() ? NEAR : REACH;
+  const to_now = handles.from ? Infinity : Math.abs(timeToX(now()) - x);
+  if (by && Math.abs(timeToX(by.ms) - x) < Math.min(to_now, reach))
     return by;
   if (to_now < (hasJournal() ? NEAR : REACH))
     return null;
-  const share = Math.max(0, Math.min(1, (x - EDGE) / (line().clientWidth - 2 * EDGE)));
+  const share = Math.max(0, Math.min(1, (x - EDGE) / (lineCanvas().clientWidth - 2 * EDGE)));
   return hasJournal() ? journalMoment(end() - (1 - share) * hours * 3600000) : otherwise;
 }
 
@@ -218,79 +222,80 @@ export function goTo(text) {
   if (text === "now")
     goToNow();
   else if (is_past)
-    go(momentAt(ms));
+    moveHandle(momentAt(ms));
   return text === "now" || is_past;
 }
 
-/** Keys move a handle by seconds where there are journals, else from snapshot to snapshot. @param {KeyboardEvent} event @param {boolean} before */
+/** Moves a handle with the keyboard: by seconds if there are journals, else between snapshots. @param {KeyboardEvent} event @param {boolean} before */
 function onKey(event, before) {
-  const way = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageUp: -10, PageDown: 10 }[event.key], at = before ? aim.from : aim.to;
+  const way = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageUp: -10, PageDown: 10 }[event.key], at = before ? handles.from : handles.to;
   const ms = at?.ms ?? now();
   if (event.key === "End" && !before)
     goToNow();
   else if (way && hasJournal()) {
     const next = ms + way * (Math.abs(way) > 1 || event.shiftKey ? 60000 : 1000);
-    go(next < now() - 500 ? journalMoment(next) : aim.from ? at : null, false, before);
+    moveHandle(next < now() - 500 ? journalMoment(next) : handles.from ? at : null, false, before);
   } else if (way) {
     const earlier = moments.filter((one) => one.ms < ms), later = moments.filter((one) => one.ms > ms), far = Math.abs(way) > 1 ? 5 : 1;
-    go(way < 0 ? earlier.at(-far) ?? moments[0] : later[far - 1] ?? (aim.from ? at : null), false, before); // behind the last one is now
+    moveHandle(way < 0 ? earlier.at(-far) ?? moments[0] : later[far - 1] ?? (handles.from ? at : null), false, before); // after the last snapshot comes now
   } else
     return;
   event.preventDefault();
 }
 
-/** Begin with the last snapshot before what is shown, or with a minute. */
-function compare() {
-  if (aim.from) {
-    aim.from = null;
-    follow();
+/** Toggles comparison. It starts from the previous snapshot or, without one, from a minute earlier. */
+function toggleComparison() {
+  if (handles.from) {
+    handles.from = null;
+    applyHandles();
     return;
   }
-  const to = aim.to ?? (hasJournal() ? momentAt(now() - 1000) : moments.at(-1)), from = to && moments.findLast((one) => one.ms < to.ms);
+  const to = handles.to ?? (hasJournal() ? momentAt(now() - 1000) : moments.at(-1)), from = to && moments.findLast((one) => one.ms < to.ms);
   if (!to)
     return;
-  aim.to = to;
-  aim.from = from ?? (hasJournal() ? journalMoment(to.ms - COMPARED_MS) : moments.find((one) => one.ms > to.ms) ?? null);
-  follow();
-  timeCalls.compared();
+  handles.to = to;
+  handles.from = from ?? (hasJournal() ? journalMoment(to.ms - COMPARED_MS) : moments.find((one) => one.ms > to.ms) ?? null);
+  applyHandles();
+  timelineCallbacks.compared();
 }
 
 /** Fetches the list of snapshots. The nodes send it newest first, by round. */
-export async function look() {
+export async function loadSnapshots() {
   try {
-    const { items } = await list("snapshots", {}, true), valid = items.filter((/** @type {any} */ one) => one.sound), damaged = items.length - valid.length;
+    const { items } = await fetchJson("snapshots", {}, true), valid = items.filter((/** @type {any} */ one) => one.sound);
+    const damaged = items.length - valid.length;
     const problem = damaged ? `▲ ${plural(damaged, "damaged file")} not shown: see mcomp snapshot list.` : "";
     Object.assign(snapshots, { is_known: true, problem: problem || (journal.problem && `Some may be missing: ${journal.problem}`), newest_first: valid.map(
       (/** @type {any} */ one) => ({ file: one.file, round: one.round, bytes: one.bytes, ms: Number(one.header.cut_utc_ns_str) / 1e6 })) });
   } catch (error) {
-    Object.assign(snapshots, { is_known: false, problem: `They cannot be listed: ${messageOf(error)}`, newest_first: [] });
+    Object.assign(snapshots, { is_known: false, problem: `They cannot be listed: ${errorText(error)}`, newest_first: [] });
   }
   moments = snapshots.newest_first.toSorted((a, b) => a.ms - b.ms);
   grid.newest_round = snapshots.newest_first[0]?.round ?? 0;
   drawTime();
 }
 
-function followPointer() {
-  const canvas = line();
+function initPointer() {
+  const canvas = lineCanvas();
   let is_down = false, moves_before = false;
   const place = (/** @type {PointerEvent} */ event) => event.clientX - canvas.getBoundingClientRect().left;
-  const follows = (/** @type {PointerEvent} */ event) => {
-    go(meant(place(event), moves_before ? aim.from : aim.to), false, moves_before);
+  const drag = (/** @type {PointerEvent} */ event) => {
+    moveHandle(momentAtX(place(event), moves_before ? handles.from : handles.to), false, moves_before);
   };
   canvas.addEventListener("pointerdown", (event) => {
-    const { from, to } = aim, x = place(event);
+    const { from, to } = handles, x = place(event);
     is_down = true;
-    moves_before = Boolean(from && to && Math.abs(placeOf(from.ms) - x) < Math.abs(placeOf(to.ms) - x));
+    moves_before = Boolean(from && to && Math.abs(timeToX(from.ms) - x) < Math.abs(timeToX(to.ms) - x));
     canvas.setPointerCapture(event.pointerId);
-    follows(event);
+    drag(event);
   });
-  canvas.addEventListener("pointermove", (event) => { if (is_down) follows(event); });
-  canvas.addEventListener("pointerup", () => { is_down = false; follow(); });
+  canvas.addEventListener("pointermove", (event) => { if (is_down) drag(event); });
+  canvas.addEventListener("pointerup", () => { is_down = false; applyHandles(); });
   canvas.addEventListener("pointercancel", () => { is_down = false; });
 }
 
 /** @param {() => void} changed */
-function makeHours(changed) {
+function createRangeButtons(changed) {
   /** @param {number} value @param {any} button */
   const choose = (value, button) => {
     hours = value;
@@ -304,17 +309,17 @@ function makeHours(changed) {
   value < 1 ? `${Math.round(value * 60)} min` : value < 24 ? `${value} h` : `${value / 24} d`)));
 }
 
-export function openTime() {
-  followPointer();
-  makeHours(followHistory(() => end() - hours * 3600000, drawTime));
-  line().addEventListener("keydown", (event) => { onKey(event, false); });
+export function initTimeline() {
+  initPointer();
+  createRangeButtons(pollHistory(() => end() - hours * 3600000, drawTime));
+  lineCanvas().addEventListener("keydown", (event) => { onKey(event, false); });
   $("before").addEventListener("keydown", (/** @type {KeyboardEvent} */ event) => { onKey(event, true); });
   $("live").onclick = goToNow;
-  $("compare").onclick = compare;
-  new ResizeObserver(drawTime).observe(line());
+  $("compare").onclick = toggleComparison;
+  new ResizeObserver(drawTime).observe(lineCanvas());
   listen(drawTime);
   repeat("snapshots", async () => {
-    await look();
+    await loadSnapshots();
     return snapshots.is_known ? 10000 : 4000;
   });
 }
