@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** How entries lie in a block of a dictionary. Private to structures/.
+/** Layout of a dictionary's block. Private to structures/.
  *
  *      0      struct block_header
- *      64     the first entry of each of 1,024 chains, 2 bytes each. The low ten bits of the hash of a key are its chain
+ *      64     the first entry of each of 1,024 chains, 2 bytes each. The low ten bits of a key's hash select its chain
  *      2,112  entries: struct entry_header, key, value; at multiples of 16 bytes
  *
- *  Places of entries are counted in units of 16 bytes; 0: none. */
+ *  Positions of entries are in units of 16 bytes, and 0 means no entry. */
 #ifndef CORE_STRUCTURES_DICT_BLOCK_H
 #define CORE_STRUCTURES_DICT_BLOCK_H
 
