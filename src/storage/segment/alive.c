@@ -7,16 +7,16 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-/* The kernel walks the list of a thread that ends, and looks for a futex at a fixed distance from each entry. All that it follows is in this process's own
- * memory, so whoever may write to the word cannot lead it astray. The C library uses such a list for robust mutexes, of which mcomp has none; it gets its own
- * back. */
+/* When a thread exits, the kernel walks its robust list and expects a futex at a fixed offset from each entry. The list is in private memory, so a process
+ * with write access to the futex cannot corrupt it. The C library uses the list only for robust mutexes, which mcomp does not have; its list is restored
+ * when we unregister. */
 static struct {
-    pthread_mutex_t lock; /* guards the rest */
+    pthread_mutex_t lock; /* protects the fields below */
     struct robust_list_head head;
     struct robust_list entry;
-    struct robust_list_head *former;
-    _Atomic uint32_t *word; /* NULL: none */
-    pid_t process, thread;  /* that began; a child that was forked has begun nothing */
+    struct robust_list_head *saved_head;
+    _Atomic uint32_t *word; /* the registered futex, or NULL */
+    pid_t process, thread;  /* the registering process and thread; a forked child is not registered */
 } alive = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 void alive_begin(_Atomic uint32_t *word)
@@ -24,7 +24,7 @@ void alive_begin(_Atomic uint32_t *word)
     size_t bytes;
     pthread_mutex_lock(&alive.lock);
     atomic_store(word, 0);
-    if ((!alive.word || alive.process != getpid()) && syscall(SYS_get_robust_list, 0, &alive.former, &bytes) == 0) {
+    if ((!alive.word || alive.process != getpid()) && syscall(SYS_get_robust_list, 0, &alive.saved_head, &bytes) == 0) {
         alive.entry.next = &alive.head.list;
         alive.head.list.next = &alive.entry;
         alive.head.futex_offset = (long)((uintptr_t)word - (uintptr_t)&alive.entry);
@@ -46,7 +46,7 @@ void alive_end(_Atomic uint32_t *word)
         atomic_store(word, 0);
         alive.head.list.next = &alive.head.list;
         if (alive.thread == gettid())
-            (void)syscall(SYS_set_robust_list, alive.former, sizeof *alive.former);
+            (void)syscall(SYS_set_robust_list, alive.saved_head, sizeof *alive.saved_head);
         alive.word = NULL;
     }
     pthread_mutex_unlock(&alive.lock);

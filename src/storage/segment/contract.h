@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What holds before and after each operation on a segment, whoever calls it and however it is done. Private to segment/.
+/** Preconditions and postconditions of segment operations. Private to segment/.
  *
- *  Release builds assert what costs a few instructions. Debug and sanitizer builds (MC_DEBUG) assert all of it. */
+ *  Release builds check only the cheap ones. Debug and sanitizer builds (MC_DEBUG) check all of them. */
 #ifndef STORAGE_SEGMENT_CONTRACT_H
 #define STORAGE_SEGMENT_CONTRACT_H
 
@@ -10,33 +10,33 @@
 #include "storage/segment/internal.h"
 #include "storage/segment/redo.h"
 
-/** What costs too much for release builds. */
+/** Asserts a condition that is too expensive to check in release builds. */
 #define CONTRACT(cond) MC_ASSERT(!MC_DEBUG || (cond))
 
-/** Ranges that the calling thread holds still (segment_hold_try). Who sleeps on a semaphore holds none, or might wait for itself. */
+/** Number of ranges that this thread has locked with segment_hold_try. It must be 0 before sleeping on a semaphore, to avoid self-deadlock. */
 extern _Thread_local uint32_t contract_held;
 
-/** Before an operation. */
+/** Asserts that an operation's range is inside the segment. */
 static ALWAYS_INLINE void contract_begin(const struct segment *segment, uint64_t offset, uint64_t length)
 {
     MC_ASSERT(offset <= segment->size && length <= segment->size - offset);
 }
 
-/** After an operation: only who does not wait finds a semaphore taken. */
+/** Asserts that only a non-blocking operation returns BUSY. Returns `outcome`. */
 static ALWAYS_INLINE enum segment_outcome contract_end(enum segment_outcome outcome, bool wait)
 {
     MC_ASSERT(outcome != SEGMENT_BUSY || !wait);
     return outcome;
 }
 
-/** The writer is outside the gate, and its redo record has nothing that is to be done: its last operation is over, and no other thread uses it. */
+/** Returns true if the writer slot is idle: it is outside the gate and has no pending redo record. */
 static inline bool contract_writer_rests(const struct segment *segment, uint32_t writer)
 {
     return atomic_load_explicit(&segment->gate.pass[writer].count, memory_order_relaxed) % 2 == 0 &&
            atomic_load_explicit(&redo_of(segment, writer)->valid, memory_order_relaxed) == REDO_INVALID;
 }
 
-/** The same around an operation that may change bytes. */
+/** Like contract_begin(), for operations that may write. Also asserts that the writer slot is idle. */
 static ALWAYS_INLINE void contract_begin_change(const struct segment *segment, uint32_t writer, uint64_t offset, uint64_t length)
 {
     contract_begin(segment, offset, length);
@@ -51,7 +51,7 @@ static ALWAYS_INLINE enum segment_outcome contract_end_change(const struct segme
 
 /* ---- operations on lanes ---- */
 
-/** The caller has the session's lock. */
+/** Returns true if the session is locked, presumably by the caller. */
 static inline bool contract_has_session(struct segment *segment, const struct lane_id *id)
 {
     return id->session < segment->sessions.count && pthread_mutex_trylock(&segment->sessions.session[id->session].lock) == EBUSY;

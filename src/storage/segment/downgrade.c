@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The way back to servers of release 0.1. Their format has the same places, so only the header's fixed part changes. */
+/** Downgrades a segment for release 0.1 servers. The offsets are the same in both formats, so only the fixed header changes. */
 #include <errno.h>
 #include <inttypes.h>
 #include <sys/mman.h>
 
 #include "storage/segment/internal.h"
 
-/* Is a transaction prepared, or being committed, whose writes are in the annex? The former release knows of none. */
-static bool needs_annex(const struct layout_header *header, uint8_t *base)
+/* Returns true if a prepared or committing transaction has writes in the overflow area, which release 0.1 does not support. */
+static bool uses_overflow(const struct layout_header *header, uint8_t *base)
 {
     const struct layout_section *section = layout_section(header->fixed.section, header->fixed.section_count, LAYOUT_TRANSACTIONS);
     struct layout_session *table = (void *)(base + section->offset);
@@ -26,7 +26,7 @@ static enum mcomp_status downgrade(const struct object *object, const struct lay
         return err_sys(err, errno, "map %" PRIu64 " bytes of shared memory %s", bytes, object->name);
     enum mcomp_status code = MCOMP_OK;
     struct layout_header *header = (void *)base;
-    if (needs_annex(header, base)) {
+    if (uses_overflow(header, base)) {
         code = err_set(err, MCOMP_FAILED_PRECONDITION,
                        "a long transaction is in progress in segment %s, which version 0.1 cannot finish: start the server again, wait until "
                        "\"mcomp txn list\" shows none, and stop it", object->name);
@@ -44,7 +44,7 @@ enum mcomp_status segment_downgrade(const struct segment_options *options, struc
     struct layout_header peeked;
     struct object object;
     uint64_t object_bytes;
-    plan.writers = 1; /* these two are not compared */
+    plan.writers = 1; /* layout_check() does not compare these two */
     plan.redo_bytes = PAGE_BYTES;
     enum mcomp_status code = object_open(&object, options->grid, options->node, false, offsetof(struct layout_header, owner_pid), err);
     if (code == MCOMP_NOT_FOUND)

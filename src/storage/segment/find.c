@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What there is of a node's memory, for who does not know yet whether to take it over. */
+/** Inspects a node's segment without opening it, so that the caller can decide whether to take it over. */
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/mman.h>
@@ -8,7 +8,7 @@
 
 #include "storage/segment/internal.h"
 
-static enum mcomp_status look(int fd, const char *name, struct segment_found *found, struct err *err)
+static enum mcomp_status inspect_header(int fd, const char *name, struct segment_found *found, struct err *err)
 {
     struct layout_header header = {0};
     struct stat st;
@@ -47,7 +47,7 @@ enum mcomp_status segment_find(const char *grid, uint32_t node, struct segment_f
     int fd = shm_open(name, O_RDONLY | O_CLOEXEC, 0);
     if (fd < 0)
         return errno == ENOENT ? MCOMP_OK : object_error(name, errno, "open shared memory", err);
-    enum mcomp_status code = look(fd, name, found, err);
+    enum mcomp_status code = inspect_header(fd, name, found, err);
     close(fd);
     return code;
 }

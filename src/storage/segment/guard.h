@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Copies out of mapped memory that its owner may take away at any instant. A plain read of what is gone ends the process (SIGBUS). */
+/** Safe reads from mapped memory that its owner may truncate at any time. A plain read would then kill the process with SIGBUS. */
 #ifndef STORAGE_SEGMENT_GUARD_H
 #define STORAGE_SEGMENT_GUARD_H
 
 #include <stdbool.h>
 #include <stddef.h>
 
-/** Before the first guard_copy_out(), and again if somebody else has taken SIGBUS since: that signal comes here from now on. What has another cause goes on
- *  to whoever had it before. Any thread. */
+/** Installs the SIGBUS handler. Call it before the first guard_copy_out(), and again if another handler was installed since. Unrelated SIGBUS signals go to
+ *  the previous handler. Thread-safe. */
 void guard_start(void);
 
-/** As copy_out() of copy.h. false: some of it is gone, and `to` holds anything. Any thread. */
+/** Like copy_out() in copy.h, but returns false if part of the source no longer exists; `to` is then undefined. Thread-safe. */
 bool guard_copy_out(void *to, const void *shared, size_t bytes);
 
 #endif

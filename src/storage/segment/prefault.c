@@ -16,14 +16,14 @@
 #include "storage/segment/guard.h"
 #include "storage/segment/layout.h"
 
-#define AROUND_BYTES (64u << 10)            /* one use of a page maps its neighbours, too */
-#define LOOK_BYTES (UINT64_C(2) << 20)      /* from one look at whether to go on to the next */
-#define MEMORY_BYTES (UINT64_C(1) << 30)    /* … and at whether there is memory for page tables: 2 MiB for so much */
-#define MARGIN_BYTES (UINT64_C(16) << 20)   /* of memory that stays free */
-#define STEP_BYTES (UINT64_C(64) << 20)     /* what one thread of several takes on at once */
+#define AROUND_BYTES (64u << 10)            /* the kernel's fault-around size */
+#define CHECK_BYTES (UINT64_C(2) << 20)      /* interval between checks for a stop request */
+#define MEMORY_BYTES (UINT64_C(1) << 30)    /* interval between checks of free memory; needs 2 MiB of page tables */
+#define MARGIN_BYTES (UINT64_C(16) << 20)   /* memory to leave free */
+#define STEP_BYTES (UINT64_C(64) << 20)     /* unit of work for one thread */
 #define THREADS_MAX 16u
 
-/* ---- behind the back of those who use it ---- */
+/* ---- background prefaulting ---- */
 
 struct prefault {
     const uint8_t *base;
@@ -33,16 +33,16 @@ struct prefault {
     atomic_bool stop;
 };
 
-/** An object without a name is gone: to use its pages would give them memory again, which nobody would miss. */
-static bool may_go_on(const struct prefault *prefault, uint64_t at)
+/** Returns false if the thread should stop. That includes an unlinked object: touching its pages would allocate memory for nothing. */
+static bool should_continue(const struct prefault *prefault, uint64_t at)
 {
     struct stat st;
     return !atomic_load_explicit(&prefault->stop, memory_order_relaxed) && fstat(prefault->fd, &st) == 0 && st.st_nlink > 0 &&
            (at % MEMORY_BYTES != 0 || memory_free_now().bytes > MARGIN_BYTES);
 }
 
-/* By using them: madvise() would do the same, but hold a lock meanwhile that all threads need who get memory, on a thread that may have to wait long for the
- * processor. */
+/* Touches the pages instead of calling madvise(). That would hold a lock needed by every allocating thread, while this low-priority thread may wait long for
+ * a CPU. */
 static void *prefault_main(void *arg)
 {
     const struct prefault *prefault = arg;
@@ -50,22 +50,22 @@ static void *prefault_main(void *arg)
     (void)pthread_setname_np(pthread_self(), "prefault");
     priority_low();
     for (uint64_t at = 0; at < prefault->bytes; at += AROUND_BYTES)
-        if ((at % LOOK_BYTES == 0 && !may_go_on(prefault, at)) || !guard_copy_out(&byte, prefault->base + at, sizeof byte))
+        if ((at % CHECK_BYTES == 0 && !should_continue(prefault, at)) || !guard_copy_out(&byte, prefault->base + at, sizeof byte))
             break;
     return NULL;
 }
 
 struct prefault *prefault_start(const uint8_t *base, uint64_t bytes, int fd)
 {
-    sigset_t before;
+    sigset_t old_mask;
     struct prefault *prefault = malloc(sizeof *prefault);
     if (!prefault)
         return NULL;
     *prefault = (struct prefault){.base = base, .bytes = bytes, .fd = fd};
     guard_start();
-    signals_block(&before);
+    signals_block(&old_mask);
     int rc = pthread_create(&prefault->thread, NULL, prefault_main, prefault);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    pthread_sigmask(SIG_SETMASK, &old_mask, NULL);
     if (rc == 0)
         return prefault;
     free(prefault);
@@ -81,15 +81,15 @@ void prefault_stop(struct prefault *prefault)
     free(prefault);
 }
 
-/* ---- on all processors ---- */
+/* ---- parallel madvise ---- */
 
-struct advice {
+struct madvise_job {
     uint8_t *base;
     uint64_t bytes;
-    int advice;        /* of madvise(2) */
-    uint64_t until_ns; /* monotonic */
+    int advice;        /* argument for madvise(2) */
+    uint64_t until_ns; /* deadline on the monotonic clock */
     _Atomic uint64_t next;
-    atomic_bool ends;  /* before all is done */
+    atomic_bool aborted;  /* stopped before completion */
 };
 
 bool prefault_may_ask_for_huge_pages(void)
@@ -97,23 +97,23 @@ bool prefault_may_ask_for_huge_pages(void)
     return madvise(NULL, 0, MADV_COLLAPSE) == 0;
 }
 
-/** Have the kernel make [at, at + bytes) of huge pages. /dev/shm is usually mounted without them. Then this advice is the only way, and it needs a small page
- *  in each. What it leaves out gets small pages. */
+/** Asks the kernel to back [at, at + bytes) with huge pages. /dev/shm is usually mounted without them, which leaves only MADV_COLLAPSE, and that needs one
+ *  small page allocated in each huge page. Anything not collapsed gets small pages. */
 static void collapse(uint8_t *at, uint64_t bytes)
 {
-    uint64_t whole = bytes / LAYOUT_HUGE_BYTES * LAYOUT_HUGE_BYTES;
-    for (uint64_t i = 0; i < whole; i += LAYOUT_HUGE_BYTES)
+    uint64_t aligned = bytes / LAYOUT_HUGE_BYTES * LAYOUT_HUGE_BYTES;
+    for (uint64_t i = 0; i < aligned; i += LAYOUT_HUGE_BYTES)
         if (madvise(at + i, PAGE_BYTES, MADV_POPULATE_WRITE) != 0)
             return;
-    if (whole > 0)
-        (void)madvise(at, whole, MADV_COLLAPSE);
+    if (aligned > 0)
+        (void)madvise(at, aligned, MADV_COLLAPSE);
 }
 
 static void *advise_main(void *arg)
 {
-    struct advice *work = arg;
+    struct madvise_job *work = arg;
     uint64_t at;
-    while (!atomic_load(&work->ends) && (at = atomic_fetch_add(&work->next, STEP_BYTES)) < work->bytes) {
+    while (!atomic_load(&work->aborted) && (at = atomic_fetch_add(&work->next, STEP_BYTES)) < work->bytes) {
         uint64_t left = work->bytes - at, step = left < STEP_BYTES ? left : STEP_BYTES;
         int rc;
         if (work->advice == MADV_POPULATE_WRITE)
@@ -122,34 +122,34 @@ static void *advise_main(void *arg)
             rc = madvise(work->base + at, step, work->advice);
         while (rc != 0 && errno == EINTR);
         if (rc != 0 || signals_ask_to_end() || clock_mono_ns() > work->until_ns)
-            atomic_store(&work->ends, true);
+            atomic_store(&work->aborted, true);
     }
     return NULL;
 }
 
-/** False: it ended before all was done. */
-static bool advise(struct advice *work)
+/** Runs madvise() over the range on several threads. Returns false if it stopped early. */
+static bool advise(struct madvise_job *work)
 {
     pthread_t thread[THREADS_MAX];
     uint64_t steps = (work->bytes + STEP_BYTES - 1) / STEP_BYTES;
-    long processors = sysconf(_SC_NPROCESSORS_ONLN);
+    long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     unsigned count = 0;
-    while (count < THREADS_MAX && count + 1 < steps && (long)count + 1 < processors && pthread_create(&thread[count], NULL, advise_main, work) == 0)
+    while (count < THREADS_MAX && count + 1 < steps && (long)count + 1 < cpus && pthread_create(&thread[count], NULL, advise_main, work) == 0)
         count++;
     (void)advise_main(work);
     while (count > 0)
         pthread_join(thread[--count], NULL);
-    return !atomic_load(&work->ends);
+    return !atomic_load(&work->aborted);
 }
 
 bool prefault_allocate(uint8_t *base, uint64_t bytes)
 {
-    struct advice work = {.base = base, .bytes = bytes, .advice = MADV_POPULATE_WRITE, .until_ns = UINT64_MAX};
+    struct madvise_job work = {.base = base, .bytes = bytes, .advice = MADV_POPULATE_WRITE, .until_ns = UINT64_MAX};
     return advise(&work);
 }
 
 void prefault_forget(uint8_t *base, uint64_t bytes, uint32_t most_ms)
 {
-    struct advice work = {.base = base, .bytes = bytes, .advice = MADV_DONTNEED, .until_ns = clock_mono_ns() + most_ms * UINT64_C(1000000)};
+    struct madvise_job work = {.base = base, .bytes = bytes, .advice = MADV_DONTNEED, .until_ns = clock_mono_ns() + most_ms * UINT64_C(1000000)};
     (void)advise(&work);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Page tables of large mappings. The kernel fills them one page after another, and empties them so: what takes a moment for 1 GiB takes half a minute for 256.
- *  So nothing that a client waits for waits for all pages. */
+/** Page table management for large mappings. The kernel populates and tears down page tables one page at a time, which is quick for 1 GiB but takes half a
+ *  minute for 256 GiB. These functions keep that work out of the clients' way. */
 #ifndef STORAGE_SEGMENT_PREFAULT_H
 #define STORAGE_SEGMENT_PREFAULT_H
 
@@ -14,20 +14,20 @@
 
 struct prefault; /* opaque */
 
-/** Have a thread of low priority map the pages of a mapping that begins at `base`, so that few operations have to wait for it. All of them have memory. fd: of
- *  its object, borrowed until prefault_stop(); the thread ends when that loses its name. NULL: there is no thread, and each page is mapped when it is used. */
+/** Starts a low-priority thread that prefaults a mapping, whose pages must all be allocated. `fd` is the mapped object, borrowed until prefault_stop(); the
+ *  thread exits if the object is unlinked. Returns NULL if the thread cannot start, in which case pages fault in on first use. */
 struct prefault *prefault_start(const uint8_t *base, uint64_t bytes, int fd);
-/** Before the mapping ends. NULL is allowed. */
+/** Stops and frees the prefault thread. Call it before unmapping. Accepts NULL. */
 void prefault_stop(struct prefault *prefault);
 
-/** Does the kernel make huge pages of shared memory for a process that asks for them, whatever the mount says? It may still have none to give. */
+/** Returns true if the kernel supports MADV_COLLAPSE, which requests huge pages regardless of mount options. The request may still fail. */
 bool prefault_may_ask_for_huge_pages(void);
 
-/** Map pages that have no memory yet, and so allocate it, on all processors: in huge pages, where the kernel has them. base: a multiple of their size. False:
- *  not all of them got it, or the process was asked to end. */
+/** Allocates and maps pages on all CPUs, using huge pages where available. `base` must be aligned to a huge page. Returns false if allocation failed or the
+ *  process received a termination signal. */
 bool prefault_allocate(uint8_t *base, uint64_t bytes);
 
-/** Forget where the pages are, while they are in use: each is mapped again when it is used, and munmap() has less to do. For at most `most_ms`. */
+/** Drops page table entries for up to `most_ms`, to speed up a later munmap(). The mapping stays usable: pages fault back in on access. */
 void prefault_forget(uint8_t *base, uint64_t bytes, uint32_t most_ms);
 
 #endif

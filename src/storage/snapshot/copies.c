@@ -13,8 +13,8 @@ void copies_init(struct copies *copies, uint32_t self, uint32_t nodes, uint32_t 
     copies->wanted = files - 1 < nodes - 1 ? files - 1 : nodes - 1;
 }
 
-/** The same file as it was known before. NULL: it is new. */
-static const struct copies_file *find(const struct copies_file *files, uint32_t count, const char *name)
+/** Returns the entry with the given name, or NULL. */
+static const struct copies_file *find_file(const struct copies_file *files, uint32_t count, const char *name)
 {
     for (uint32_t i = 0; i < count; i++)
         if (strcmp(files[i].name, name) == 0)
@@ -28,14 +28,14 @@ void copies_see(struct copies *copies, const struct snapshot_entry *entries, siz
     uint32_t known = copies->files;
     copies->file = before == copies->room[0] ? copies->room[1] : copies->room[0];
     copies->files = 0;
-    if (now_ns >= copies->trusted_until_ns) { /* a node may have lost its disk since */
+    if (now_ns >= copies->trusted_until_ns) { /* forget cached results: a node may have lost its disk */
         known = 0;
         copies->trusted_until_ns = now_ns + COPIES_TRUST_NS;
     }
     for (size_t i = 0; i < count && copies->files < COPIES_FILES_MAX; i++) {
         if (!entries[i].sound)
             continue;
-        const struct copies_file *same = find(before, known, entries[i].name);
+        const struct copies_file *same = find_file(before, known, entries[i].name);
         struct copies_file *file = &copies->file[copies->files++];
         if (same) {
             *file = *same;
@@ -46,14 +46,14 @@ void copies_see(struct copies *copies, const struct snapshot_entry *entries, siz
     }
 }
 
-/** The nodes in the order in which they are asked. */
-static uint32_t nth(const struct copies *copies, uint32_t i)
+/** Returns the i-th node in the order in which copies are offered. */
+static uint32_t nth_node(const struct copies *copies, uint32_t i)
 {
     return (copies->self + i) % copies->nodes;
 }
 
-/** Could the node have the file, if not now then later? */
-static bool may_have(const struct copies *copies, const struct copies_file *file, uint32_t node)
+/** Returns true if the file needs more copies and the node could still accept one. */
+static bool could_accept(const struct copies *copies, const struct copies_file *file, uint32_t node)
 {
     return !file->gone && file->kept < copies->wanted && !file->asked[node] && !copies->node[node].of_no_use;
 }
@@ -61,10 +61,10 @@ static bool may_have(const struct copies *copies, const struct copies_file *file
 bool copies_next(const struct copies *copies, uint64_t now_ns, uint32_t *file, uint32_t *node)
 {
     for (uint32_t f = 0; f < copies->files; f++) {
-        const struct copies_file *is = &copies->file[f];
-        for (uint32_t i = 1; i < copies->nodes && !is->gone && is->kept < copies->wanted; i++) {
-            uint32_t to = nth(copies, i);
-            if (is->asked[to] || now_ns < copies->node[to].until_ns)
+        const struct copies_file *entry = &copies->file[f];
+        for (uint32_t i = 1; i < copies->nodes && !entry->gone && entry->kept < copies->wanted; i++) {
+            uint32_t to = nth_node(copies, i);
+            if (entry->asked[to] || now_ns < copies->node[to].until_ns)
                 continue;
             *file = f;
             *node = to;
@@ -107,7 +107,7 @@ uint64_t copies_next_ns(const struct copies *copies, uint64_t now_ns)
     for (uint32_t f = 0; f < copies->files; f++) {
         const struct copies_file *file = &copies->file[f];
         for (uint32_t i = 1; i < copies->nodes && !file->gone && file->kept < copies->wanted; i++) {
-            uint32_t to = nth(copies, i);
+            uint32_t to = nth_node(copies, i);
             uint64_t at_ns = copies->node[to].until_ns > now_ns ? copies->node[to].until_ns : now_ns;
             if (!file->asked[to] && at_ns < next_ns)
                 next_ns = at_ns;
@@ -122,7 +122,7 @@ uint32_t copies_missing(const struct copies *copies)
     for (uint32_t f = 0; f < copies->files; f++) {
         bool possible = false;
         for (uint32_t i = 1; i < copies->nodes && !possible; i++)
-            possible = may_have(copies, &copies->file[f], nth(copies, i));
+            possible = could_accept(copies, &copies->file[f], nth_node(copies, i));
         missing += possible;
     }
     return missing;

@@ -7,8 +7,8 @@
 #define HOUR_NS 3600000000000ull
 #define DAY_NS (24 * HOUR_NS)
 
-/** Does a newer file stay for the same period? */
-static bool is_taken(const struct snapshot_entry *entries, const uint8_t *reasons, size_t i, uint64_t period_ns, uint8_t reason)
+/** Returns true if a newer file is already kept for the same period. */
+static bool is_period_covered(const struct snapshot_entry *entries, const uint8_t *reasons, size_t i, uint64_t period_ns, uint8_t reason)
 {
     uint64_t period = entries[i].cut_utc_ns / period_ns;
     while (i-- > 0)
@@ -17,11 +17,11 @@ static bool is_taken(const struct snapshot_entry *entries, const uint8_t *reason
     return false;
 }
 
-/** The last file of each of the last periods that have one. */
+/** Keeps the last file in each of the latest `periods` periods that have one. */
 static void choose_periods(const struct snapshot_entry *entries, size_t count, uint8_t *reasons, uint64_t period_ns, uint32_t periods, uint8_t reason)
 {
     for (size_t i = 0; i < count && periods > 0; i++) {
-        if (!entries[i].sound || is_taken(entries, reasons, i, period_ns, reason))
+        if (!entries[i].sound || is_period_covered(entries, reasons, i, period_ns, reason))
             continue;
         reasons[i] |= reason;
         periods--;
@@ -42,7 +42,7 @@ static void choose_losses(const struct snapshot_entry *entries, size_t count, ui
     }
 }
 
-/** How many newer files stay that the same user asked for. There are few of these. */
+/** Counts the newer retained files that the same user requested. Such files are rare, so a linear scan will do. */
 static uint32_t count_newer(const struct snapshot_entry *entries, const uint8_t *reasons, size_t i)
 {
     uint32_t count = 0;

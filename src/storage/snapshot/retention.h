@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Which snapshots a folder keeps. Pure.
+/** Snapshot retention policy: selects the files to keep in a directory. Performs no I/O.
  *
- *  The clock on the wall is never asked how old a file is: files are counted from the newest round on, and the time of their cuts only tells which of them are
- *  of the same hour or day. So a clock that jumps removes nothing, and it makes no difference how often the choice is made, nor what was removed by earlier
- *  ones. */
+ *  The policy never reads the wall clock. It counts files from the newest round backwards, and uses their cut times only to group them by hour or day. So a
+ *  clock jump deletes nothing, and the result does not depend on how often the policy runs or on what earlier runs deleted. */
 #ifndef STORAGE_SNAPSHOT_RETENTION_H
 #define STORAGE_SNAPSHOT_RETENTION_H
 
@@ -12,16 +11,16 @@
 
 #include "storage/snapshot/file.h"
 
-/** Why a file stays; 0: it goes. */
+/** Reasons for keeping a snapshot file. A file with none is deleted. */
 enum retention_reason {
-    RETENTION_NEWEST = 1,  /* one of the newest `keep` of the schedule and administrators, or of one user: nobody pushes out what others need */
-    RETENTION_HOURLY = 2,  /* the last of its hour (UTC), one of the last `hourly` that have a file */
-    RETENTION_DAILY = 4,   /* the same for days */
-    RETENTION_LOSS = 8,    /* the newest from before a loss of memory that the newest file tells of (losses.h) */
-    RETENTION_DAMAGED = 16 /* for people to decide; such files do not count */
+    RETENTION_NEWEST = 1,  /* among the newest `keep`; counted per user, and jointly for the schedule and administrators */
+    RETENTION_HOURLY = 2,  /* the last file of its UTC hour, for the latest `hourly` hours that have one */
+    RETENTION_DAILY = 4,   /* the last file of its UTC day, for the latest `daily` days that have one */
+    RETENTION_LOSS = 8,    /* the last file before a memory loss listed in the newest file (losses.h) */
+    RETENTION_DAMAGED = 16 /* left for the operator; does not count toward any limit */
 };
 
-/** Say of each of the files, the newest first, why it stays: reasons[i] is a set of enum retention_reason. */
+/** Sets reasons[i] to the enum retention_reason flags for entries[i]. The entries must be sorted newest first. */
 void retention_choose(const struct retention *retention, const struct snapshot_entry *entries, size_t count, uint8_t *reasons);
 
 #endif

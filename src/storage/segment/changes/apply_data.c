@@ -32,8 +32,8 @@ static void copy_field(const struct change_range *range, const uint8_t *from, ui
         memcpy(field, from + (place - range->place), bytes);
 }
 
-/** What of the range is data. */
-static void store(void *arg, const struct change_range *range, const uint8_t *from)
+/** Applies a range if it is in the data section, and tracks the header's restore fields. */
+static void apply_range(void *arg, const struct change_range *range, const uint8_t *from)
 {
     struct segment_past *past = arg;
     uint64_t offset = range->place - past->data_place;
@@ -52,11 +52,11 @@ static void store(void *arg, const struct change_range *range, const uint8_t *fr
 
 enum mcomp_status segment_past_apply(struct segment_past *past, const uint8_t *records, size_t bytes, struct err *err)
 {
-    return record_ranges_take(records, bytes, store, past, err);
+    return record_ranges_take(records, bytes, apply_range, past, err);
 }
 
 bool segment_past_is_whole(const struct segment_past *past)
 {
-    /* A node that has gone back to a mark waits for the others in the state COMPLETE, with exactly the data of that mark. */
+    /* A node that has rolled back to a mark waits for the other nodes in state COMPLETE, with exactly the data of that mark. */
     return past->restoring == SEGMENT_RESTORE_NONE || (past->restoring == SEGMENT_RESTORE_COMPLETE && past->restore_file == SEGMENT_RESTORE_JOURNAL);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The data of a segment as it was: what the records of its changes (changes.h) leave in ordinary memory. There are no sessions, locks or counters, and nothing
- *  has to be finished: each record has all bytes that its operation or transaction stores. */
+/** Rebuilds a segment's past data in ordinary memory by applying change records (changes.h). Sessions, locks and counters are ignored. No recovery step is
+ *  needed, because each record contains every byte that its operation or transaction stores. */
 #ifndef STORAGE_SEGMENT_CHANGES_APPLY_DATA_H
 #define STORAGE_SEGMENT_CHANGES_APPLY_DATA_H
 
@@ -13,9 +13,9 @@
 
 #define SEGMENT_PAST_PART_BYTES (256u << 10)
 
-/** One thread. */
+/** Replay state for one segment. Not thread-safe. */
 struct segment_past {
-    uint64_t size; /* k, bytes */
+    uint64_t size; /* segment size in bytes */
     uint32_t node, nodes;
     /* Returns the memory for the SEGMENT_PAST_PART_BYTES with this index, which starts as zeros, or NULL to skip them. It is called only for parts that a
      * record writes to. The caller sets both members before the first record. */
@@ -26,13 +26,14 @@ struct segment_past {
     uint64_t restore_file;
 };
 
-/** shape: of the segment whose records come (segment_get_shape). Errors: DATA_LOSS, it makes no sense; UNIMPLEMENTED, a later version made it. */
+/** Initializes `past` for records of a segment with the given shape (see segment_get_shape). Errors: DATA_LOSS if the shape is corrupt; UNIMPLEMENTED if a
+ *  later version wrote it. */
 MUST_CHECK enum mcomp_status segment_past_begin(struct segment_past *past, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err);
 
-/** Apply whole records, at a multiple of 8 bytes. Errors: DATA_LOSS, one makes no sense. */
+/** Applies complete records, which must be 8-byte aligned. Errors: DATA_LOSS if a record is malformed. */
 MUST_CHECK enum mcomp_status segment_past_apply(struct segment_past *past, const uint8_t *records, size_t bytes, struct err *err);
 
-/** Is this data that could be served? It is not while a restore replaces it. */
+/** Returns true if the data is consistent and could be served, that is, unless a restore is replacing it. */
 bool segment_past_is_whole(const struct segment_past *past);
 
 #endif

@@ -30,7 +30,7 @@ static void set_key(struct fill_words *words, uint64_t key)
     words->key = key;
 }
 
-/* The hash NH of UMAC (J. Black et al., 1999) with words of 64 bits: one multiplication for 16 bytes. */
+/* UMAC's NH hash (J. Black et al., 1999) with 64-bit words: one multiplication per 16 bytes. */
 static unsigned __int128 add_bytes(unsigned __int128 sum, const uint8_t *bytes, uint64_t length, const uint64_t *word)
 {
     for (uint64_t at = 0; at < length; at += 16, word += 2) {
@@ -43,8 +43,8 @@ static unsigned __int128 add_bytes(unsigned __int128 sum, const uint8_t *bytes, 
 
 static uint64_t stripe_length(const struct segment *segment, uint32_t stripe)
 {
-    uint64_t rest = segment->size - (uint64_t)stripe * STRIPE_BYTES;
-    return rest < STRIPE_BYTES ? rest : STRIPE_BYTES;
+    uint64_t remaining = segment->size - (uint64_t)stripe * STRIPE_BYTES;
+    return remaining < STRIPE_BYTES ? remaining : STRIPE_BYTES;
 }
 
 struct stripe_sum fill_sum(const struct segment *segment, uint32_t stripe, uint64_t key, struct fill_words *words)
@@ -57,7 +57,7 @@ struct stripe_sum fill_sum(const struct segment *segment, uint32_t stripe, uint6
     return (struct stripe_sum){key, {(uint64_t)sum, (uint64_t)(sum >> 64)}};
 }
 
-/* ---- the copy ---- */
+/* ---- receiving side ---- */
 
 #define BITS 64u
 
@@ -71,8 +71,8 @@ bool fill_copy_make(struct segment *segment)
 void fill_compare(struct segment *segment, uint32_t stripe, const struct stripe_sum *sum)
 {
     struct fill_copy *copy = segment->fill_copy;
-    struct stripe_sum own = fill_sum(segment, stripe, sum->key, &copy->words);
-    if (memcmp(&own, sum, sizeof own) == 0)
+    struct stripe_sum local = fill_sum(segment, stripe, sum->key, &copy->words);
+    if (memcmp(&local, sum, sizeof local) == 0)
         return;
     copy->differs[stripe / BITS] |= UINT64_C(1) << stripe % BITS;
     copy->found = true;
@@ -91,7 +91,7 @@ uint32_t segment_take_differing(struct segment *segment, uint32_t *stripes, uint
     return found;
 }
 
-/* ---- the side that records ---- */
+/* ---- recording side ---- */
 
 uint32_t segment_stripes(const struct segment *segment)
 {
@@ -105,11 +105,11 @@ void segment_fill_begin(struct segment *segment)
     atomic_store(&segment->recorder->filling, true);
     recording_header(segment->recorder);
     struct changes *changes = recording_take_rest(segment->recorder, RECORDING_BESIDE_BYTES);
-    recording_annex_given(changes, 0, (uint64_t)segment->sessions.overflow.pages * PAGE_BYTES); /* what is there now comes with its session */
+    recording_annex_given(changes, 0, (uint64_t)segment->sessions.overflow.pages * PAGE_BYTES); /* live overflow records are resent with their sessions */
     recording_end(changes, RECORDING_BESIDE_BYTES);
 }
 
-/* Like a reader, who excludes writers of the stripe: they come before the record, and are in it, or after it, and make records from then on. */
+/* Records a stripe's checksum (if `words` is set) or data under a read permit. Earlier writes are included in this record; later writes append their own. */
 static void record_stripe(struct segment *segment, uint32_t stripe, uint64_t key, struct fill_words *words)
 {
     uint64_t length = stripe_length(segment, stripe), room = words ? RECORDING_BESIDE_BYTES : recording_range_bytes(length);
@@ -123,7 +123,7 @@ static void record_stripe(struct segment *segment, uint32_t stripe, uint64_t key
         recording_sum(changes, stripe, &sum);
     } else {
         recording_range(changes, (uint64_t)stripe * STRIPE_BYTES, length);
-        if (changes->journaled) /* it has all of it now, and no writer is there */
+        if (changes->journaled) /* the journal now has the entire stripe, and writers are excluded */
             atomic_store_explicit(&segment->stripes[stripe].recorded, segment_changes_end(segment), memory_order_relaxed);
     }
     semaphore_read_release(&segment->stripes[stripe]);
@@ -164,7 +164,7 @@ void segment_fill_stripe(struct segment *segment, uint32_t stripe)
     record_stripe(segment, stripe, 0, NULL);
 }
 
-/* A part of a body, which an earlier server may have made longer than there is room for at once. */
+/* Records part of a lane body in pieces, since an earlier server may have written a body larger than one reservation. */
 static void record_part(struct segment *segment, const struct lane_place *part)
 {
     for (uint64_t at = 0; at < part->bytes; at += RECORDING_BESIDE_BYTES / 2) {
@@ -191,7 +191,7 @@ static void record_lane(struct segment *segment, struct layout_lane *lane)
     recording_end(changes, RECORDING_BESIDE_BYTES);
 }
 
-/* All that a session has. Its lock keeps it as it is. */
+/* Records a session and its lanes under the session lock. */
 static void record_session(struct segment *segment, uint32_t number)
 {
     struct sessions *sessions = &segment->sessions;

@@ -1,31 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Checksums of stripes, for both sides of a filling (changes.h). Private to segment/. */
+/** Stripe checksums, used by both sides of a resync (changes.h). Private to segment/. */
 #ifndef STORAGE_SEGMENT_CHANGES_FILL_H
 #define STORAGE_SEGMENT_CHANGES_FILL_H
 
 #include "storage/segment/changes/recording.h"
 #include "storage/segment/internal.h"
 
-/** Numbers that a key stands for, one for each word of a stripe and its counters. Zeroed: of no key. */
+/** Expanded checksum key: one value per 64-bit word of a stripe and its counters. A zeroed struct has no key. */
 struct fill_words {
     uint64_t key;
     uint64_t word[(STRIPE_BYTES + STRIPE_BYTES / PAGE_BYTES * sizeof(struct layout_writes)) / sizeof(uint64_t)];
 };
 
-/** What a copy keeps while it is filled. */
+/** Resync state on the receiving side. */
 struct fill_copy {
     struct fill_words words;
-    bool found;         /* there may be bits in differs */
-    uint64_t differs[]; /* a bit for each stripe that is not as the sum said, and was not asked for yet */
+    bool found;         /* `differs` may have bits set */
+    uint64_t differs[]; /* bitmap of mismatched stripes that have not been requested yet */
 };
 
-/** Of an open segment; owned by it from then on. False: out of memory. */
+/** Allocates the segment's resync state, if it has none yet. The segment owns it. Returns false if out of memory. */
 MUST_CHECK bool fill_copy_make(struct segment *segment);
 
-/** Compare a stripe with its sum, and note if it differs. */
+/** Compares a stripe with the given checksum, and records a mismatch. */
 void fill_compare(struct segment *segment, uint32_t stripe, const struct stripe_sum *sum);
 
-/** What a stripe looks like now. Its permits are held, or nobody else uses the segment. */
+/** Returns the stripe's current checksum. The caller must hold its permits or have exclusive use of the segment. */
 struct stripe_sum fill_sum(const struct segment *segment, uint32_t stripe, uint64_t key, struct fill_words *words);
 
 #endif

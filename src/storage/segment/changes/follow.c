@@ -10,7 +10,7 @@
 #include "storage/segment/copy.h"
 #include "storage/segment/redo.h"
 
-/* ---- what a record may change ---- */
+/* ---- validation ---- */
 
 static bool is_inside(uint64_t place, uint64_t bytes, uint64_t start, uint64_t length)
 {
@@ -25,7 +25,7 @@ static bool is_allowed(const struct segment *segment, const struct change_range 
     if (range->place & CHANGE_COMPARE)
         return (range->place & ~CHANGE_COMPARE) < segment_stripes(segment) && range->length == sizeof(struct stripe_sum);
     if (range->place & CHANGE_IN_ANNEX)
-        return range->place & CHANGE_ZEROS ? place % PAGE_BYTES == 0 : range->length > 0; /* the rest overflow_follow() knows */
+        return range->place & CHANGE_ZEROS ? place % PAGE_BYTES == 0 : range->length > 0; /* overflow_follow() checks the bounds */
     if (range->place & CHANGE_ZEROS)
         return false;
     for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
@@ -39,7 +39,7 @@ static bool is_allowed(const struct segment *segment, const struct change_range 
     return false;
 }
 
-/* The length of a record that makes sense; 0: it does not. */
+/* Validates a record. Returns its length, or 0 if it is malformed. */
 static uint64_t check_record(const struct segment *segment, const uint8_t *at, uint64_t bytes)
 {
     const struct change_record *record = (const void *)at;
@@ -55,7 +55,7 @@ static uint64_t check_record(const struct segment *segment, const uint8_t *at, u
         if (follow > room || !is_allowed(segment, range))
             return 0;
         if (!(range->place & (CHANGE_IN_ANNEX | CHANGE_ZEROS | CHANGE_COMPARE)))
-            __builtin_prefetch(segment->object.base + range->place, 1); /* it is stored soon */
+            __builtin_prefetch(segment->object.base + range->place, 1); /* about to be written */
         room -= follow;
     }
     return length;
@@ -63,8 +63,8 @@ static uint64_t check_record(const struct segment *segment, const uint8_t *at, u
 
 /* ---- storing ---- */
 
-/* Get memory for what a record needs beside the segment. False: there is none. */
-static bool get_memory(struct segment *segment, const struct change_record *record)
+/* Allocates the memory that a record needs outside the segment. Returns false if out of memory. */
+static bool allocate_for_record(struct segment *segment, const struct change_record *record)
 {
     for (uint32_t i = 0; i < record->range_count; i++) {
         const struct change_range *range = &record->range[i];
@@ -77,7 +77,7 @@ static bool get_memory(struct segment *segment, const struct change_record *reco
     return true;
 }
 
-static void store(struct segment *segment, const struct change_record *record)
+static void store_record(struct segment *segment, const struct change_record *record)
 {
     const uint8_t *from = (const uint8_t *)(record->range + record->range_count);
     for (uint32_t i = 0; i < record->range_count; i++) {
@@ -102,13 +102,13 @@ static void store(struct segment *segment, const struct change_record *record)
     }
 }
 
-/* Store all records of a valid redo record, and how far they go. Done again it changes nothing more. */
-static void store_all(struct segment *segment, struct follow_record *follow)
+/* Applies all records in a valid redo record and stores their end position. Idempotent. */
+static void store_batch(struct segment *segment, struct follow_record *follow)
 {
     struct layout_copy *copy = &segment->header->copy;
     for (uint64_t at = 0; at < follow->bytes;) {
         const struct change_record *record = (const void *)(follow->records + at);
-        store(segment, record);
+        store_record(segment, record);
         at += atomic_load_explicit(&record->bytes, memory_order_relaxed);
     }
     atomic_store(&copy->reign, follow->reign);
@@ -124,11 +124,11 @@ uint64_t segment_applied(const struct segment *segment, uint64_t *reign)
     return atomic_load(&segment->header->copy.record);
 }
 
-static void follow(struct segment *segment, uint64_t reign, uint64_t first, bool filling)
+static void start_following(struct segment *segment, uint64_t reign, uint64_t first, bool filling)
 {
     struct layout_copy *copy = &segment->header->copy;
     MC_ASSERT(reign != 0);
-    atomic_store(&copy->reign, 0); /* killed in between, it follows nobody */
+    atomic_store(&copy->reign, 0); /* after a crash here, the copy follows no primary */
     atomic_store(&copy->filling, filling);
     atomic_store(&copy->record, first);
     atomic_store(&copy->reign, reign);
@@ -136,12 +136,12 @@ static void follow(struct segment *segment, uint64_t reign, uint64_t first, bool
 
 void segment_follow(struct segment *segment, uint64_t reign, uint64_t first)
 {
-    follow(segment, reign, first, true);
+    start_following(segment, reign, first, true);
 }
 
 void segment_follow_equal(struct segment *segment, uint64_t reign)
 {
-    follow(segment, reign, 0, false);
+    start_following(segment, reign, 0, false);
 }
 
 uint64_t segment_copy_of(const struct segment *segment)
@@ -154,44 +154,44 @@ bool segment_is_filling(const struct segment *segment)
     return atomic_load(&segment->header->copy.filling);
 }
 
-/* Apply as many whole records as the redo record has room for; *done is their bytes. */
-static enum mcomp_status apply_some(struct segment *segment, uint64_t reign, uint64_t first, const uint8_t *records, size_t bytes, size_t *done,
+/* Applies as many complete records as fit into the redo record, and sets *done to their total size. */
+static enum mcomp_status apply_batch(struct segment *segment, uint64_t reign, uint64_t first, const uint8_t *records, size_t bytes, size_t *done,
                                     struct err *err)
 {
     struct follow_record *follow = (void *)redo_of(segment, 0);
     uint64_t room = segment->redo_stride - sizeof *follow, length;
     for (*done = 0; *done < bytes; *done += length) {
         length = check_record(segment, records + *done, bytes - *done);
-        bool sound = length > 0 && length <= room, fits = sound && *done + length <= room;
-        if (fits && get_memory(segment, (const void *)(records + *done)))
+        bool valid = length > 0 && length <= room, fits = valid && *done + length <= room;
+        if (fits && allocate_for_record(segment, (const void *)(records + *done)))
             continue;
-        if (*done > 0) /* those before it first */
+        if (*done > 0) /* apply the preceding records first */
             break;
         if (fits)
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "no memory for the long record of a transaction");
         return err_set(err, MCOMP_DATA_LOSS, "the record of changes at %" PRIu64 " makes no sense for this segment", first);
     }
-    copy_compiler_barrier(); /* the last ones' end comes first */
+    copy_compiler_barrier(); /* the previous batch must be invalidated before it is overwritten */
     memcpy(follow->records, records, *done);
     follow->bytes = (uint32_t)*done;
     follow->reign = reign;
     follow->end = first + *done;
     atomic_store_explicit(&follow->valid, REDO_VALID_FOLLOWED, memory_order_release);
-    store_all(segment, follow);
+    store_batch(segment, follow);
     return MCOMP_OK;
 }
 
-/* The same for a segment that is made from a journal, and can only be removed until all is there: nothing has to be finished after a crash. */
-static enum mcomp_status apply_at_once(struct segment *segment, uint64_t first, const uint8_t *records, size_t bytes, struct err *err)
+/* Applies records without a redo record. Used for journal replay, where a crash discards the segment and so needs no recovery. */
+static enum mcomp_status apply_without_redo(struct segment *segment, uint64_t first, const uint8_t *records, size_t bytes, struct err *err)
 {
     struct layout_copy *copy = &segment->header->copy;
     for (uint64_t at = 0, length; at < bytes; at += length) {
         length = check_record(segment, records + at, bytes - at);
         if (length == 0)
             return err_set(err, MCOMP_DATA_LOSS, "the record of changes at %" PRIu64 " makes no sense for this segment", first + at);
-        if (!get_memory(segment, (const void *)(records + at)))
+        if (!allocate_for_record(segment, (const void *)(records + at)))
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "no memory for the long record of a transaction");
-        store(segment, (const void *)(records + at));
+        store_record(segment, (const void *)(records + at));
         atomic_store_explicit(&copy->record, first + at + length, memory_order_relaxed);
     }
     return MCOMP_OK;
@@ -213,10 +213,10 @@ enum mcomp_status segment_apply(struct segment *segment, uint64_t reign, uint64_
         bytes -= length;
     }
     if (atomic_load(&segment->header->needs) & LAYOUT_NEEDS_REPLAY)
-        return apply_at_once(segment, first, records, bytes, err);
+        return apply_without_redo(segment, first, records, bytes, err);
     enum mcomp_status code = MCOMP_OK;
     for (size_t done; code == MCOMP_OK && bytes > 0; records += done, first += done, bytes -= done)
-        code = apply_some(segment, reign, first, records, bytes, &done, err);
+        code = apply_batch(segment, reign, first, records, bytes, &done, err);
     return code;
 }
 
@@ -226,13 +226,13 @@ enum mcomp_status follow_finish(struct segment *segment, struct err *err)
     uint64_t room = layout_redo_section(segment->header)->element_bytes - sizeof *follow;
     if (atomic_load_explicit(&follow->valid, memory_order_acquire) != REDO_VALID_FOLLOWED)
         return MCOMP_OK;
-    bool sound = follow->bytes <= room;
-    for (uint64_t at = 0, length; sound && at < follow->bytes; at += length) {
+    bool valid = follow->bytes <= room;
+    for (uint64_t at = 0, length; valid && at < follow->bytes; at += length) {
         length = check_record(segment, follow->records + at, follow->bytes - at);
-        sound = length > 0 && get_memory(segment, (const void *)(follow->records + at));
+        valid = length > 0 && allocate_for_record(segment, (const void *)(follow->records + at));
     }
-    if (!sound)
+    if (!valid)
         return err_set(err, MCOMP_DATA_LOSS, "the records that the last process was applying are damaged; delete this copy, and let it be filled again");
-    store_all(segment, follow);
+    store_batch(segment, follow);
     return MCOMP_OK;
 }

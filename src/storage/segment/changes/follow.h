@@ -1,24 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Applying records of changes (changes.h). Private to segment/.
+/** Applies change records (changes.h). Private to segment/.
  *
- *  A redo record holds the records that are being applied, as they came. While it is valid they may be stored in part, and storing all of them again finishes
- *  them. The place where the next record begins is stored with them. */
+ *  Records are first copied verbatim into a redo record, together with their end position. While the redo record is valid they may be partly applied;
+ *  applying them all again completes them. */
 #ifndef STORAGE_SEGMENT_CHANGES_FOLLOW_H
 #define STORAGE_SEGMENT_CHANGES_FOLLOW_H
 
 #include "storage/segment/internal.h"
 
-/** In place of a redo_record; valid is the same word. */
+/** The redo slot's layout on a backup. It overlays struct redo_record, with `valid` at the same offset. */
 struct follow_record {
     _Atomic uint32_t valid; /* REDO_INVALID or REDO_VALID_FOLLOWED */
     uint32_t bytes;
     uint64_t reign;
-    uint64_t end; /* where the record behind these begins */
+    uint64_t end; /* log position after these records */
     uint8_t records[];
 };
 _Static_assert(sizeof(struct follow_record) == 24, "format");
 
-/** Finish what a killed process was applying. For segment_open, before anything else is looked at but the header. Errors: DATA_LOSS. */
+/** Finishes applying the records that a killed process left. segment_open calls it before reading anything but the header. Errors: DATA_LOSS. */
 MUST_CHECK enum mcomp_status follow_finish(struct segment *segment, struct err *err);
 
 #endif

@@ -21,7 +21,7 @@ void segment_journal_set_last(struct segment *segment, uint64_t last)
     atomic_store(&segment->header->copy.log_last, last);
 }
 
-/* A record has its position before the stripe's sequence is even again, and no reader takes what it saw while that was odd. */
+/* A record gets its position before the stripe's sequence turns even again, and readers discard what they read while it was odd. */
 uint64_t segment_journal_seen(const struct segment *segment, uint64_t offset, uint64_t length)
 {
     uint64_t seen = 0;
@@ -32,8 +32,8 @@ uint64_t segment_journal_seen(const struct segment *segment, uint64_t offset, ui
     return seen;
 }
 
-/* Records begin at this position. */
-static void begin_at(struct segment *segment, uint64_t position)
+/* Sets the position at which the empty log starts. */
+static void set_start_position(struct segment *segment, uint64_t position)
 {
     struct changes *changes = segment->recorder;
     MC_ASSERT(atomic_load(&changes->state) == RECORDING_OFF && atomic_load(&changes->end) == atomic_load(&changes->begin));
@@ -45,27 +45,27 @@ static void begin_at(struct segment *segment, uint64_t position)
 void segment_journal_begin(struct segment *segment, uint64_t id)
 {
     struct layout_header *header = segment->header;
-    atomic_store(&header->copy.log_id, 0); /* killed in between, it has none */
+    atomic_store(&header->copy.log_id, 0); /* after a crash here, the segment has no journal */
     atomic_store(&header->copy.log_last, 0);
     for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++)
         atomic_store_explicit(&segment->stripes[stripe].recorded, 0, memory_order_relaxed);
     atomic_fetch_or(&header->needs, LAYOUT_NEEDS_JOURNAL);
     atomic_store(&header->copy.log_id, id);
-    begin_at(segment, 0);
+    set_start_position(segment, 0);
 }
 
 uint32_t segment_journal_resume(struct segment *segment, uint64_t position)
 {
-    uint32_t lacking = 0;
+    uint32_t missing = 0;
     for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++) {
         _Atomic uint64_t *recorded = &segment->stripes[stripe].recorded;
         if (atomic_load_explicit(recorded, memory_order_relaxed) <= position)
             continue;
-        atomic_store_explicit(recorded, LAYOUT_LACKING, memory_order_relaxed); /* before there are new records at such positions */
-        lacking++;
+        atomic_store_explicit(recorded, LAYOUT_LACKING, memory_order_relaxed); /* before new records reuse these positions */
+        missing++;
     }
-    begin_at(segment, position);
-    return lacking;
+    set_start_position(segment, position);
+    return missing;
 }
 
 void segment_journal_end(struct segment *segment)
@@ -86,7 +86,7 @@ void segment_journal_lacks_all(struct segment *segment)
     journaled_note_lacking(segment, 0, segment->size);
 }
 
-/* What is being stored is in stripes whose sequences are odd, but for transactions that were only just decided. */
+/* Marks interrupted writes as missing from the journal: stripes with an odd sequence, and the ranges of committing transactions. */
 void journaled_note_unfinished(struct segment *segment)
 {
     struct sessions *sessions = &segment->sessions;
@@ -118,9 +118,9 @@ bool segment_journal_fill(struct segment *segment, uint32_t stripe)
 
 bool segment_journal_fill_base(struct segment *segment, uint32_t stripe)
 {
-    uint64_t offset = (uint64_t)stripe * STRIPE_BYTES, rest = segment->size - offset;
+    uint64_t offset = (uint64_t)stripe * STRIPE_BYTES, remaining = segment->size - offset;
     struct segment_writes writes;
-    segment_get_writes(segment, offset, rest < STRIPE_BYTES ? rest : STRIPE_BYTES, 0, &writes);
+    segment_get_writes(segment, offset, remaining < STRIPE_BYTES ? remaining : STRIPE_BYTES, 0, &writes);
     if (writes.written > 0)
         segment_fill_stripe(segment, stripe);
     return writes.written > 0;
@@ -141,17 +141,17 @@ void segment_replay_begin(struct segment *segment, uint64_t position)
 void segment_replay_lacks(struct segment *segment)
 {
     struct layout_header *header = segment->header;
-    atomic_store(&header->copy.bytes_id, 0); /* its own, which is new */
+    atomic_store(&header->copy.bytes_id, 0); /* use the segment's own, new id */
     atomic_fetch_add(&header->transaction_generation, UINT64_C(1) << 32);
 }
 
-static void raise(_Atomic uint64_t *at, uint64_t least)
+static void raise_to(_Atomic uint64_t *at, uint64_t least)
 {
     if (atomic_load(at) < least)
         atomic_store(at, least);
 }
 
-/** What of a range of a skipped record matters all the same: its stripes, and numbers that must not be given out twice. */
+/** Processes a range of a skipped record: marks its stripes as missing, and advances counters whose values must not be reused. */
 static void skip_range(void *arg, const struct change_range *range, const uint8_t *from)
 {
     struct segment *segment = arg;
@@ -160,7 +160,7 @@ static void skip_range(void *arg, const struct change_range *range, const uint8_
     if (range->place == offsetof(struct layout_header, transaction_generation) && range->length == sizeof(uint64_t)) {
         uint64_t generation;
         memcpy(&generation, from, sizeof generation);
-        raise(&header->transaction_generation, generation);
+        raise_to(&header->transaction_generation, generation);
     } else if (range->place == change_fields[CHANGE_ROUND].offset && range->length == sizeof(uint32_t)) {
         uint32_t round;
         memcpy(&round, from, sizeof round);
@@ -210,17 +210,17 @@ void segment_get_shape(const struct segment *segment, uint8_t shape[SEGMENT_SHAP
 
 enum mcomp_status segment_check_shape(const struct segment *segment, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err)
 {
-    const struct layout_fixed *own = &segment->header->fixed;
+    const struct layout_fixed *local = &segment->header->fixed;
     struct layout_fixed other;
     memcpy(&other, shape, sizeof other);
     other.grid[sizeof other.grid - 1] = 0;
-    if (strcmp(other.grid, own->grid) != 0 || other.node != own->node)
+    if (strcmp(other.grid, local->grid) != 0 || other.node != local->node)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "it is the journal of node %" PRIu32 " of grid \"%s\"", other.node, other.grid);
-    if (other.nodes != own->nodes || other.size != own->size)
+    if (other.nodes != local->nodes || other.size != local->size)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "it was made with segment_size = %" PRIu64 " and nodes = %" PRIu32 ", and mcomp.cfg says %" PRIu64 " and %" PRIu32 ": set them again",
-                       other.size, other.nodes, own->size, own->nodes);
-    if (other.section_count != own->section_count || memcmp(other.section, own->section, sizeof own->section) != 0)
+                       other.size, other.nodes, local->size, local->nodes);
+    if (other.section_count != local->section_count || memcmp(other.section, local->section, sizeof local->section) != 0)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "it was written by a version of mcomp that places data differently: start that version");
     return MCOMP_OK;
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A segment whose changes all go to a journal on disk, from which it can be made again.
+/** Support for journaling all changes of a segment to disk, and for rebuilding the segment from the journal.
  *
- *  The records (changes.h) of a killed server that were not in the journal yet are lost, but the changes are in the segment. So each stripe has the position
- *  behind its last record. The next server finds by it which stripes the journal lacks, and records them as they are then. */
+ *  When a server is killed, change records (changes.h) not yet in the journal are lost, although the changes are in the segment. Each stripe therefore
+ *  stores the end position of its last record. The next server uses it to find the stripes that the journal is missing, and records their current contents. */
 #ifndef STORAGE_SEGMENT_CHANGES_JOURNALED_H
 #define STORAGE_SEGMENT_CHANGES_JOURNALED_H
 
@@ -14,68 +14,69 @@
 
 struct segment;
 
-/** Kept in the segment for the next server. Any thread. */
+/** Journal identity and progress, stored in the segment for the next server. Its accessors are thread-safe. */
 struct segment_journal {
-    uint64_t id;   /* of the journal that has all changes; 0: there is none */
-    uint64_t last; /* offset of its last block that is on the disk; 0: there is none */
+    uint64_t id;   /* id of the journal that has all changes, or 0 if none */
+    uint64_t last; /* offset of the journal's last durable block, or 0 if none */
 };
 
 struct segment_journal segment_journal_get(const struct segment *segment);
 void segment_journal_set_last(struct segment *segment, uint64_t last);
 
-/** Whoever has read this range has seen nothing of the records from the returned position on. UINT64_MAX: perhaps something that has no record yet. After the
- *  read; any thread. The segment has a journal. */
+/** Returns the log position up to which the journal must be durable to cover a read of this range, or UINT64_MAX if the read may have seen unrecorded data.
+ *  Call it after the read. The segment must have a journal. Thread-safe. */
 uint64_t segment_journal_seen(const struct segment *segment, uint64_t offset, uint64_t length);
 
-/* For the next two the segment is not in use yet, and segment_changes_open() was called: records begin at this position. */
+/* The next two functions set the log's starting position. Call them after segment_changes_open() and before the segment is in use. */
 
-/** This journal is new: it is to get all changes from now on. It has nothing yet, so it needs a base. */
+/** Attaches a new, empty journal, which receives all changes from now on. It still needs a base. */
 void segment_journal_begin(struct segment *segment, uint64_t id);
 
-/** The journal has all records before `position`. Returns how many stripes it lacks. */
+/** Resumes a journal that has all records before `position`. Returns the number of stripes it is missing. */
 uint32_t segment_journal_resume(struct segment *segment, uint64_t position);
 
-/** All is about to be written without records. If there is a journal, it lacks that. */
+/** Marks every stripe as missing from the journal, if there is one. Call it before overwriting the segment without recording. */
 void segment_journal_lacks_all(struct segment *segment);
 
-/** There is no journal any more. */
+/** Detaches the journal from the segment. */
 void segment_journal_end(struct segment *segment);
 
-/* ---- filling the journal ----
- * One thread, while others change the segment and all changes are recorded. As in changes.h, segment_fill_sessions() is to follow. */
+/* ---- bringing the journal up to date ----
+ * Call these from one thread while all changes are being recorded; writers may run concurrently. Then call segment_fill_sessions(), as in changes.h. */
 
-/** Record the stripe if the journal lacks it. Until then, writes to it do not hide that. Returns whether it did. */
+/** Records the stripe if the journal is missing it, and returns true if so. Writes to the stripe do not clear its missing state. */
 bool segment_journal_fill(struct segment *segment, uint32_t stripe);
 
-/** Record the stripe for a new base, if it was ever written to. Returns whether it was. */
+/** Records the stripe for a new base if it was ever written, and returns true if so. */
 bool segment_journal_fill_base(struct segment *segment, uint32_t stripe);
 
-/** Record what the header says of the data. */
+/** Records the header fields that describe the data. */
 void segment_journal_fill_header(struct segment *segment);
 
-/* ---- making a segment from a journal ----
- * Open a new one with segment_options.follow and `replay`, apply all records from the base on (segment_apply() with this reign), end, close, and open it like
- * any segment that a killed server has left. Until the end it can only be removed: segment_found.replaying. */
+/* ---- rebuilding a segment from a journal ----
+ * Create a segment with segment_options.follow and `replay`, and apply all records from the base on with segment_apply() and SEGMENT_REPLAY_REIGN. Then call
+ * segment_replay_end(), close the segment, and reopen it as if after a crash. An unfinished replay (segment_found.replaying) can only be removed. */
 
 #define SEGMENT_REPLAY_REIGN 1u
 void segment_replay_begin(struct segment *segment, uint64_t position);
-/** The journal lacks something that clients were told. So this is other data for them, and no session gets a generation that one may have had. */
+/** Declares that the journal lost acknowledged changes. Gives the data a new identity, and skips session generations that may have been issued. */
 void segment_replay_lacks(struct segment *segment);
-/** The memory is to stay as it was at this mark (a time, not 0), while the journal has more. Call it for all records behind the last one that was applied, at a
- *  multiple of 8 bytes: the stripes that they change are to be recorded again. Records from before do no harm. Errors: DATA_LOSS, one makes no sense. */
+/** Skips records when rolling back to a mark, flagging the stripes they change to be recorded again. Pass all records after the last applied one, 8-byte
+ *  aligned; earlier records are harmless. Errors: DATA_LOSS if a record is malformed. */
 MUST_CHECK enum mcomp_status segment_replay_skip(struct segment *segment, const uint8_t *records, size_t bytes, struct err *err);
-/** Then, before segment_replay_end(): the segment is like one that a restore has completed, so it waits until the whole grid is there. The restore's id is the
- *  time of the mark. Its round is the last snapshot round before the mark, and segment_max_round() is the last one in the whole journal. */
+/** Puts the segment into the state of a completed restore, so that it waits for the rest of the grid. Call it between segment_replay_skip() and
+ *  segment_replay_end(). The restore's id is the mark's time (nonzero), and its round is the last snapshot round before the mark. segment_max_round() is the
+ *  last round in the entire journal. */
 void segment_replay_wait(struct segment *segment, uint64_t time_ns);
-#define SEGMENT_RESTORE_JOURNAL 1u /* segment_restore.file of such a restore */
-/** All is there: from now on, the segment has this journal. */
+#define SEGMENT_RESTORE_JOURNAL 1u /* segment_restore.file after a rollback to a mark */
+/** Completes the replay and attaches the journal to the segment. */
 void segment_replay_end(struct segment *segment, const struct segment_journal *journal);
 
-/** The fixed part of a segment's header, which tells what places in records mean. */
+/** Size of a segment's shape: the fixed part of its header, which defines what offsets in records refer to. */
 #define SEGMENT_SHAPE_BYTES 512u
 void segment_get_shape(const struct segment *segment, uint8_t shape[SEGMENT_SHAPE_BYTES]);
 
-/** Do records that were made for a segment of this shape fit this one? Errors: FAILED_PRECONDITION, which tells the difference. */
+/** Checks that records written for a segment of the given shape fit this segment. Errors: FAILED_PRECONDITION, with the difference in the message. */
 MUST_CHECK enum mcomp_status segment_check_shape(const struct segment *segment, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What records of changes (changes.h) store in the segment's own memory, for readers that need no segment. Private to segment/. */
+/** Iterates over the ranges in change records (changes.h) without needing an open segment. Private to segment/. */
 #ifndef STORAGE_SEGMENT_CHANGES_RECORD_RANGES_H
 #define STORAGE_SEGMENT_CHANGES_RECORD_RANGES_H
 
@@ -9,9 +9,9 @@
 #include "base/err.h"
 #include "storage/segment/changes/recording.h"
 
-/** Call take() for each range of whole records, at a multiple of 8 bytes, in their order; from: its bytes. Ranges of the annex, and checksums, are left out.
- *  Errors: DATA_LOSS, a record makes no sense: those before it were taken. */
+/** Calls `visit` for each range in order, with `from` pointing to its data. Skips overflow ranges and checksums. The records must be complete and 8-byte
+ *  aligned. Errors: DATA_LOSS if a record is malformed; the ranges before it have been visited. */
 typedef void record_taker(void *arg, const struct change_range *range, const uint8_t *from);
-MUST_CHECK enum mcomp_status record_ranges_take(const uint8_t *records, size_t bytes, record_taker *take, void *arg, struct err *err);
+MUST_CHECK enum mcomp_status record_ranges_take(const uint8_t *records, size_t bytes, record_taker *visit, void *arg, struct err *err);
 
 #endif

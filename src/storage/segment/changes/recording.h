@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** How operations record what they change (changes.h). Private to segment/; all of it costs nothing but the look at a pointer where nobody records.
+/** The interface through which operations append to the change log (changes.h). Private to segment/. While recording is off, each call costs one pointer
+ *  test.
  *
- *      recording_begin  before the gate, and before any permit is taken
- *      … recording_…    when all is stored, with the permits and the session's lock held
+ *      recording_begin  before entering the gate or acquiring any permit
+ *      recording_...    after all stores, with the permits and the session lock held
  *      recording_end
  *
- *  All of them may be given NULL: nobody records.
+ *  All of these accept NULL, which means that recording is off.
  *
- *  What another may reuse once it is given back (units, pages of the annex, a session) is given back after the record that says that it is not in use. */
+ *  Free a reusable resource (units, overflow pages, a session) only after appending the record that marks it unused. */
 #ifndef STORAGE_SEGMENT_CHANGES_RECORDING_H
 #define STORAGE_SEGMENT_CHANGES_RECORDING_H
 
@@ -23,30 +24,30 @@ struct segment;
 struct sessions;
 struct lane_body;
 
-/** Bytes of the segment that are now so. They follow one behind the other after the ranges. */
+/** A modified range of the segment. The data of all ranges follows the record's range array, in order. */
 struct change_range {
-    uint64_t place; /* offset in the segment's object, or in the annex: with CHANGE_IN_ANNEX; with CHANGE_ZEROS all are zero and do not follow */
+    uint64_t place; /* offset in the segment object, or in the overflow area with CHANGE_IN_ANNEX; with CHANGE_ZEROS, zeroed and no data follows */
     uint64_t length;
 };
 #define CHANGE_IN_ANNEX (UINT64_C(1) << 63)
 #define CHANGE_ZEROS (UINT64_C(1) << 62)
-#define CHANGE_COMPARE (UINT64_C(1) << 61) /* place is the number of a stripe, and what follows a struct stripe_sum: nothing changes */
+#define CHANGE_COMPARE (UINT64_C(1) << 61) /* `place` is a stripe number and the data is a struct stripe_sum; modifies nothing */
 
-/** What a stripe of the data and its pages' counters look like. Stripes that differ have the same sum once in 2^64 times, whoever chose their bytes, since the
- *  key is random. */
+/** Keyed checksum of a stripe's data and page counters. Since the key is random, different stripes collide with probability 2^-64, even for adversarial
+ *  data. */
 struct stripe_sum {
     uint64_t key;
     uint64_t sum[2];
 };
 
 struct change_record {
-    _Atomic uint32_t bytes; /* of the record, a multiple of 8; stored last: 0, it is not there yet */
+    _Atomic uint32_t bytes; /* record size, a multiple of 8; stored last, so 0 means incomplete */
     uint32_t range_count;
     struct change_range range[];
 };
 _Static_assert(sizeof(struct change_record) == 8 && sizeof(struct change_range) == 16, "format: records go to other processes as they are");
 
-/** Parts of the header page that records may change: what belongs to the bytes, and not to the process that serves them. */
+/** A header field that records may modify. These fields describe the data, not the process that serves it. */
 struct change_field {
     uint32_t offset, bytes;
 };
@@ -54,49 +55,50 @@ enum { CHANGE_CUT, CHANGE_ROUND, CHANGE_RESTORE, CHANGE_OWNER, CHANGE_FILLING, C
 extern const struct change_field change_fields[CHANGE_FIELDS];
 
 enum recording_state {
-    RECORDING_OFF,     /* there is no record, and nobody waits for room */
-    RECORDING_BEGINS,  /* there is none yet, but who begins an operation takes room for some */
+    RECORDING_OFF,     /* no records are appended, and no operation waits for space */
+    RECORDING_BEGINS,  /* new operations reserve space, but append nothing yet */
     RECORDING_ON,
-    RECORDING_COUNTED  /* for good: as OFF, but they still have positions */
+    RECORDING_COUNTED  /* permanently off, but changes still advance the log position */
 };
 
-/** A ring of records. It is mapped twice, one behind the other, so that each record is in one piece. What is free is zero. */
+/** The change log: a ring of records, mapped twice back to back so that every record is contiguous. Free space is zeroed. */
 struct changes {
     struct segment *segment; /* borrowed */
-    uint64_t data_place, writes_place; /* of the bytes, and of the pages' counters */
-    uint8_t *ring;           /* mapping of 2 * ring_bytes: own, or borrowed */
+    uint64_t data_place, writes_place; /* offsets of the data and of the page counters in the segment object */
+    uint8_t *ring;           /* mapping of 2 * ring_bytes, owned or borrowed */
     uint64_t ring_bytes;
-    struct changes_ring own; /* owned; none: it is borrowed */
-    uint64_t room;           /* what operations may take of it, all together */
-    pthread_mutex_t lock;    /* held by those who take room, or wait for it; last of all */
+    struct changes_ring own; /* the ring if owned; zeroed if borrowed */
+    uint64_t room;           /* capacity in bytes available to operations */
+    pthread_mutex_t lock;    /* held to reserve space or wait for it; last in the lock order */
     pthread_cond_t changed;
-    _Alignas(64) _Atomic uint64_t end;   /* where the next record begins; modulo ring_bytes that is its place */
-    _Alignas(64) _Atomic uint64_t taken; /* room of operations under way */
-    _Atomic uint64_t begin;              /* records before it were dropped */
-    _Atomic uint64_t lap;                /* a multiple of ring_bytes, as a rule the last one before `end` */
+    _Alignas(64) _Atomic uint64_t end;   /* position of the next record; its ring offset is end % ring_bytes */
+    _Alignas(64) _Atomic uint64_t taken; /* bytes reserved by operations in progress */
+    _Atomic uint64_t begin;              /* position of the oldest retained record */
+    _Atomic uint64_t lap;                /* cached multiple of ring_bytes, usually the last one before `end` */
     _Atomic uint32_t waiting;
-    _Atomic uint32_t held_up;            /* of these, who does not fill the copy */
+    _Atomic uint32_t held_up;            /* number of waiters other than the resync thread */
     _Atomic enum recording_state state;
-    _Atomic bool filling;                /* the copy is not whole yet */
-    _Atomic bool all;                    /* segment_changes_need_all() */
-    _Atomic bool held;                   /* segment_changes_hold() */
-    bool journaled;                      /* stripes tell where their records end: journaled.h */
-    _Atomic uint8_t *followed;           /* owned; of each stripe, while `filling`: 1, the copy has its bytes or its checksum. Set with its permits held */
+    _Atomic bool filling;                /* the copy is being resynced */
+    _Atomic bool all;                    /* set by segment_changes_need_all() */
+    _Atomic bool held;                   /* set by segment_changes_hold() */
+    bool journaled;                      /* stripes store the end position of their last record (journaled.h) */
+    _Atomic uint8_t *followed;           /* owned; per stripe during a resync: 1 if the copy has its data or checksum; set under its permits */
 };
 
 void recording_free(struct changes *changes);
 
-/** More than an operation records beside its bytes: ranges, counters, a lane, locks and participants. */
+/** Upper bound on what an operation records besides its data: ranges, counters, a lane, locks and participants. */
 #define RECORDING_BESIDE_BYTES (256u << 10)
 
-/** Take room for up to `most` bytes of records. False: there is none, and the caller does not wait. *changes is NULL afterwards if nobody records any more. */
+/** Reserves log space for up to `most` bytes. Returns false if the log is full and `wait` is false. Sets *changes to NULL if recording has stopped. */
 bool recording_take(struct changes **changes, uint64_t most, bool wait);
 static inline bool recording_begin(struct changes **changes, uint64_t most, bool wait)
 {
     return __builtin_expect(!*changes, 1) || recording_take(changes, most, wait);
 }
 
-/** The same for who fills a copy: writers have at least half of the room for themselves, but not for long. Waits. Returns changes, or NULL. */
+/** Reserves log space for a resync, blocking if necessary. Briefly leaves at least half of the log to writers. Returns `changes`, or NULL if recording is
+ *  off. */
 struct changes *recording_take_rest(struct changes *changes, uint64_t most);
 
 void recording_give(struct changes *changes, uint64_t most);
@@ -106,13 +108,13 @@ static inline void recording_end(struct changes *changes, uint64_t most)
         recording_give(changes, most);
 }
 
-/** Room for the record of a write of one range. */
+/** Returns the log space needed to record a write of `length` bytes. */
 static inline uint64_t recording_range_bytes(uint64_t length)
 {
     return length + length / PAGE_BYTES * sizeof(struct layout_writes) + 128;
 }
 
-/** Does a receiver have to know of a change there? Else the copy gets these stripes later, as they are then. All their permits are held. */
+/** Returns true if a change to this range must be recorded, or false if the resync will send its stripes later. The caller must hold their permits. */
 static inline bool recording_is_due(const struct changes *changes, uint64_t offset, uint64_t length)
 {
     bool due = !atomic_load_explicit(&changes->filling, memory_order_relaxed) || atomic_load_explicit(&changes->all, memory_order_relaxed);
@@ -121,7 +123,7 @@ static inline bool recording_is_due(const struct changes *changes, uint64_t offs
     return due;
 }
 
-/** The bytes of a range, and its pages' counters. */
+/** Records the data of a range and its page counters. */
 void recording_put_range(struct changes *changes, uint64_t offset, uint64_t length);
 static inline void recording_range(struct changes *changes, uint64_t offset, uint64_t length)
 {
@@ -129,8 +131,8 @@ static inline void recording_range(struct changes *changes, uint64_t offset, uin
         recording_put_range(changes, offset, length);
 }
 
-/** The same for all ranges of a filled redo record (NULL: none), together with the first lane_bytes bytes of a lane. body: it is new, and comes first; NULL: it
- *  is not, or there is none. */
+/** Records all ranges of `redo` (which may be NULL) together with the first `lane_bytes` bytes of a lane. If the lane has a new body, pass it as `body` and
+ *  it is recorded first; otherwise pass NULL. */
 void recording_put_lane(struct changes *changes, const struct redo_record *redo, struct layout_lane *lane, uint64_t lane_bytes, const struct lane_body *body);
 static inline void recording_lane(struct changes *changes, const struct redo_record *redo, struct layout_lane *lane, uint64_t lane_bytes,
                                   const struct lane_body *body)
@@ -138,22 +140,22 @@ static inline void recording_lane(struct changes *changes, const struct redo_rec
     if (__builtin_expect(changes != NULL, 0))
         recording_put_lane(changes, redo, lane, lane_bytes, body);
 }
-#define RECORDING_WORD 8u  /* of a lane: its word */
-#define RECORDING_HEAD 40u /* all before the body */
+#define RECORDING_WORD 8u  /* size of a lane's state word */
+#define RECORDING_HEAD 40u /* size of a lane's header, up to the body */
 
-/** A few bytes anywhere in the section of transactions, or in the annex. */
+/** Records bytes in the transaction section or the overflow area. */
 void recording_bytes(struct changes *changes, const void *bytes, uint64_t count);
 
-/** What a stripe looks like. Its permits are held. */
+/** Records a stripe's checksum. The caller must hold its permits. */
 void recording_sum(struct changes *changes, uint32_t stripe, const struct stripe_sum *sum);
 
-/** The annex has these bytes no more. */
+/** Records that a range of the overflow area was freed. */
 void recording_annex_given(struct changes *changes, uint64_t offset, uint64_t bytes);
 
-/** A session has another client, or none. Takes its room itself. */
+/** Records that a session was opened or closed. Reserves its own log space. */
 void recording_session(struct changes *changes, const struct layout_session *session);
 
-/** Something of the header page has changed. Takes its room itself. */
+/** Records the header fields after one has changed. Reserves its own log space. */
 void recording_header(struct changes *changes);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Commits and aborts. transaction.c has the order in which things are stored. */
+/* Commit and abort. See transaction.c for the order of the stores. */
 #include "storage/segment/txn/decide.h"
 
 #include "storage/segment/changes/changes.h"
@@ -22,9 +22,9 @@ void decide_against(struct segment *segment, const struct lane_id *id, enum lane
     view->sequence = id->sequence;
 }
 
-/* The decision is carried out. The agent of a frozen segment waits until there is none left that is not: it stores `closed` and then loads the number, we
- * change the number and then load `closed`, all of it in one order (seq_cst), so that one of us sees the other. */
-static void decided(struct segment *segment, uint64_t number)
+/* Marks a decision as applied, and wakes the snapshot agent if it was the last one pending at a closed gate. The agent stores `closed` and then loads the
+ * count; we update the count and then load `closed`. Both use seq_cst, so at least one sees the other's store. */
+static void finish_decision(struct segment *segment, uint64_t number)
 {
     if (sessions_note_decided(&segment->sessions, number) == 0 && atomic_load_explicit(&segment->gate.closed, memory_order_seq_cst))
         gate_call(&segment->gate);
@@ -48,13 +48,13 @@ void segment_set_unlocked(struct segment *segment, segment_unlocked unlocked, vo
     segment->unlocked_arg = arg;
 }
 
-static void tell_unlocked(const struct segment *segment, const struct lane_body *body)
+static void notify_unlocked(const struct segment *segment, const struct lane_body *body)
 {
     if (segment->unlocked)
         segment->unlocked(segment->unlocked_arg, body->locks, body->lock_count);
 }
 
-/* The body of a prepared transaction, whose session is locked. */
+/* Returns the lane of a prepared transaction and fills *body. Its session must be locked. */
 static struct layout_lane *prepared_lane(struct segment *segment, const struct lane_id *id, struct lane_body *body)
 {
     struct layout_lane *lane = lane_at(&segment->sessions, decide_lane_of(segment, id));
@@ -69,7 +69,7 @@ static enum segment_outcome commit(struct segment *segment, uint32_t writer, con
     struct lane_body body;
     struct layout_lane *lane = prepared_lane(segment, id, &body);
     MC_ASSERT(writer < segment->writers);
-    /* Inside the gate, since other threads wait until no slot of a preserved page is in use. */
+    /* Enter the gate, because other threads rely on it to wait until no preserved-page slot is in use. */
     uint32_t ticket = gate_enter_decided(&segment->gate, writer);
     if (!lines_take_stripes(segment->stripes, body.locks, body.lock_count, !wait)) {
         gate_leave(&segment->gate, writer, ticket);
@@ -85,13 +85,13 @@ static enum segment_outcome commit(struct segment *segment, uint32_t writer, con
     lines_end(segment->stripes, body.locks, body.lock_count, -1);
     lines_give_stripes(segment->stripes, body.locks, body.lock_count);
     gate_leave(&segment->gate, writer, ticket);
-    decided(segment, decide_lane_of(segment, id));
-    tell_unlocked(segment, &body);
+    finish_decision(segment, decide_lane_of(segment, id));
+    notify_unlocked(segment, &body);
     lane_body_shrink(&segment->sessions, lane, &body);
     return SEGMENT_DONE;
 }
 
-static uint64_t prepared_room(struct segment *segment, const struct lane_id *id)
+static uint64_t commit_log_bytes(struct segment *segment, const struct lane_id *id)
 {
     struct lane_body body;
     (void)prepared_lane(segment, id, &body);
@@ -103,7 +103,7 @@ enum segment_outcome segment_commit(struct segment *segment, uint32_t writer, co
     CONTRACT(contract_writer_rests(segment, writer));
     CONTRACT(contract_has_session(segment, id));
     struct changes *changes = segment->changes;
-    uint64_t room = changes ? prepared_room(segment, id) : 0;
+    uint64_t room = changes ? commit_log_bytes(segment, id) : 0;
     if (!recording_begin(&changes, room, wait))
         return SEGMENT_BUSY;
     enum segment_outcome outcome = commit(segment, writer, id, wait);
@@ -112,7 +112,7 @@ enum segment_outcome segment_commit(struct segment *segment, uint32_t writer, co
     return contract_end_change(segment, writer, outcome, wait);
 }
 
-static enum segment_outcome abort_it(struct segment *segment, const struct lane_id *id, enum lane_reason reason, bool wait)
+static enum segment_outcome abort_transaction(struct segment *segment, const struct lane_id *id, enum lane_reason reason, bool wait)
 {
     uint64_t number = decide_lane_of(segment, id);
     if (lane_sequence(lane_get(lane_at(&segment->sessions, number))) != id->sequence) {
@@ -130,9 +130,9 @@ static enum segment_outcome abort_it(struct segment *segment, const struct lane_
     lines_unlock(&segment->lines, body.locks, body.lock_count);
     lines_end(segment->stripes, body.locks, body.lock_count, -1);
     lines_give_stripes(segment->stripes, body.locks, body.lock_count);
-    tell_unlocked(segment, &body);
+    notify_unlocked(segment, &body);
     lane_body_free(&segment->sessions, &body);
-    decided(segment, number);
+    finish_decision(segment, number);
     return SEGMENT_DONE;
 }
 
@@ -142,7 +142,7 @@ enum segment_outcome segment_abort(struct segment *segment, const struct lane_id
     struct changes *changes = segment->changes;
     if (!recording_begin(&changes, RECORDING_BESIDE_BYTES, wait))
         return SEGMENT_BUSY;
-    enum segment_outcome outcome = abort_it(segment, id, reason, wait);
+    enum segment_outcome outcome = abort_transaction(segment, id, reason, wait);
     recording_end(changes, RECORDING_BESIDE_BYTES);
     CONTRACT(outcome != SEGMENT_DONE || contract_lane_says(segment, id, LANE_ABORTED));
     return contract_end(outcome, wait);

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Outcomes of transactions in their records. Private to segment/. */
+/** Stores transaction outcomes in their lanes. Private to segment/. */
 #ifndef STORAGE_SEGMENT_TXN_DECIDE_H
 #define STORAGE_SEGMENT_TXN_DECIDE_H
 
 #include "storage/segment/internal.h"
 
-/** The lane of a transaction whose session is locked. */
+/** Returns the lane index of a transaction. Its session must be locked. */
 static inline uint64_t decide_lane_of(const struct segment *segment, const struct lane_id *id)
 {
     MC_ASSERT(id->session < segment->sessions.count && id->lane < LANES && id->generation != 0);
@@ -13,7 +13,7 @@ static inline uint64_t decide_lane_of(const struct segment *segment, const struc
     return (uint64_t)id->session * LANES + id->lane;
 }
 
-/** A new transaction is aborted: tell the caller, and have it in the record if there is one (id is not NULL). */
+/** Aborts a new transaction. Fills *view with the outcome, and also stores it in the lane unless `id` is NULL. */
 void decide_against(struct segment *segment, const struct lane_id *id, enum lane_reason reason, uint32_t failed_compare, struct lane_view *view);
 
 #endif

@@ -28,10 +28,10 @@ bool segment_short_begin(struct segment_short *change, struct segment *segment, 
     return false;
 }
 
-/* Fill the record. It is not valid yet. */
-static void fill(struct redo_record *redo, const struct step_store *stores, uint32_t count)
+/* Fills the redo record without marking it valid. */
+static void fill_redo(struct redo_record *redo, const struct step_store *stores, uint32_t count)
 {
-    copy_compiler_barrier(); /* the end of what the record was used for before comes first */
+    copy_compiler_barrier(); /* the previous record must be invalidated before it is overwritten */
     redo->range_count = count;
     uint8_t *data = redo_data(redo), *to = data;
     for (uint32_t i = 0; i < count; i++) {
@@ -54,7 +54,7 @@ void segment_short_store(const struct segment_short *change, const struct lane_i
     for (uint32_t i = 0; i < count; i++)
         MC_ASSERT(&segment->stripes[stores[i].offset >> STRIPE_SHIFT] == change->stripe && stores[i].offset % STRIPE_BYTES + stores[i].length <= STRIPE_BYTES);
     CONTRACT(contract_has_session(segment, id));
-    fill(redo, stores, count);
+    fill_redo(redo, stores, count);
     lane_begin(&segment->sessions, lane, id->sequence);
     lane_put_body(&segment->sessions, lane, &body);
     memcpy(body.answer, answer, SHORT_ANSWER_BYTES);

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The short way of segment_execute() for a step that stores in one stripe and is on record in a lane, as most steps on dictionaries do.
+/** Fast path of segment_execute() for a step that writes to one stripe and stores its outcome in a lane, as most dictionary steps do.
  *
- *      if (!segment_short_begin(&change, …))   look at the bytes, and work the change out
- *      segment_short_store(&change, …)         or not
- *      segment_short_end(&change)
+ *      if (segment_short_begin(&change, ...)) {    then read the data and compute the change
+ *          segment_short_store(&change, ...);      optional
+ *          segment_short_end(&change);
+ *      }
  *
- *  What it stores, and in which order, is the same. It knows nothing of what is rare: where changes are recorded or the gate is closed, where another thread
- *  has the stripe, and where a transaction has locked a line of it, nothing begins, and the caller uses segment_execute(). */
+ *  It performs the same stores in the same order, but handles no rare cases. If changes are being recorded, the gate is closed, another thread holds the
+ *  stripe, or a transaction has locked one of its lines, segment_short_begin() fails and the caller must use segment_execute(). */
 #ifndef STORAGE_SEGMENT_TXN_FAST_STEP_H
 #define STORAGE_SEGMENT_TXN_FAST_STEP_H
 
@@ -16,18 +17,18 @@
 
 struct stripe;
 
-/** A change under way. The calling thread must not sleep meanwhile, nor begin another operation. */
+/** A fast step in progress. Until it ends, the calling thread must not sleep or start another operation. */
 struct segment_short {
     struct segment *segment;
     struct stripe *stripe;
     uint32_t writer, ticket;
 };
 
-/** Hold the stripe of `offset` still. False: see above. The bytes are those of segment_look(). */
+/** Locks the stripe that contains `offset`. Returns false if the fast path does not apply. Read the data with segment_look(). */
 MUST_CHECK bool segment_short_begin(struct segment_short *change, struct segment *segment, uint32_t writer, uint64_t offset);
 
-/** Store all, and commit the transaction `id`, whose session is locked and which is the next one of its lane. The answer is put on record; it has up to
- *  SHORT_ANSWER_BYTES. At most once. The stores lie in the stripe, and none overlaps another. */
+/** Performs the stores, commits transaction `id`, and saves a reply of SHORT_ANSWER_BYTES in its lane. Call it at most once per step. The session must be
+ *  locked, and `id` must be next in its lane. The stores must be inside the stripe and must not overlap. */
 #define SHORT_ANSWER_BYTES 64u
 void segment_short_store(const struct segment_short *change, const struct lane_id *id, const struct step_store *stores, uint32_t count,
                          const uint8_t answer[SHORT_ANSWER_BYTES]);

@@ -11,10 +11,10 @@
 #include <unistd.h>
 
 #define BITS 64u
-#define RECORDS_AT_ONCE 4u                   /* of the largest, that there is memory for */
-#define BYTES_MOST_MIN (UINT64_C(64) << 20)  /* … and no fewer bytes than this */
-#define SPACE_PART 16u                       /* addresses cost nothing, and so many times more of them keep small records out of the way of large ones */
-#define MARGIN_BYTES (UINT64_C(16) << 20)    /* of memory that the machine keeps free */
+#define RECORDS_AT_ONCE 4u                   /* the memory limit holds this many maximum-size records */
+#define MIN_LIMIT_BYTES (UINT64_C(64) << 20)  /* lower bound on the memory limit */
+#define ADDRESS_SPACE_FACTOR 16u                       /* address space as a multiple of the memory limit, to avoid fragmentation */
+#define MARGIN_BYTES (UINT64_C(16) << 20)    /* system memory to leave free */
 
 static uint32_t pages_for(uint64_t bytes)
 {
@@ -28,7 +28,7 @@ static bool is_used(const struct overflow *overflow, uint32_t page)
     return overflow->used[page / BITS] >> page % BITS & 1u;
 }
 
-static void mark(struct overflow *overflow, uint32_t first, uint32_t count, bool used)
+static void mark_pages(struct overflow *overflow, uint32_t first, uint32_t count, bool used)
 {
     for (uint32_t page = first; page < first + count; page++) {
         uint64_t bit = UINT64_C(1) << page % BITS;
@@ -37,7 +37,7 @@ static void mark(struct overflow *overflow, uint32_t first, uint32_t count, bool
     overflow->pages_used += used ? count : 0 - count;
 }
 
-static uint32_t find(const struct overflow *overflow, uint32_t count)
+static uint32_t find_free_run(const struct overflow *overflow, uint32_t count)
 {
     uint32_t run = 0;
     for (uint32_t page = 0; page < overflow->pages && run < count; page++) {
@@ -53,10 +53,10 @@ static void drop_memory(const struct overflow *overflow, uint32_t first, uint32_
     int rc;
     do
         rc = fallocate(overflow->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)first * PAGE_BYTES, (off_t)count * PAGE_BYTES);
-    while (rc != 0 && errno == EINTR); /* where it fails otherwise the memory stays with us until the end */
+    while (rc != 0 && errno == EINTR); /* after any other error, the memory just stays allocated */
 }
 
-static bool get_memory(const struct overflow *overflow, uint32_t first, uint32_t count)
+static bool allocate_memory(const struct overflow *overflow, uint32_t first, uint32_t count)
 {
     int failed;
     if (!object_has_room(overflow->fd, (uint64_t)count * PAGE_BYTES, MARGIN_BYTES))
@@ -71,7 +71,7 @@ static bool get_memory(const struct overflow *overflow, uint32_t first, uint32_t
 
 /* ---- the object ---- */
 
-/* Open or make it, and map all addresses that there can be. The lock is held, or nobody else uses it. */
+/* Opens or creates the object and maps all of it. Requires the lock, or exclusive use of the area. */
 static enum mcomp_status open_object(struct overflow *overflow, bool create, struct err *err)
 {
     struct stat st;
@@ -93,8 +93,8 @@ static enum mcomp_status open_object(struct overflow *overflow, bool create, str
     return MCOMP_OK;
 }
 
-/* An object of a server with a larger max_message has more pages. */
-static void see_size(struct overflow *overflow)
+/* Grows `pages` to the size of an existing object, which a server with a larger max_message may have created. */
+static void adopt_existing_size(struct overflow *overflow)
 {
     struct stat st;
     int fd = shm_open(overflow->name, O_RDONLY, 0);
@@ -106,17 +106,17 @@ static void see_size(struct overflow *overflow)
 
 enum mcomp_status overflow_open(struct overflow *overflow, const char *grid, uint32_t node, uint64_t record_bytes, bool fresh, struct err *err)
 {
-    uint64_t most = RECORDS_AT_ONCE * record_bytes;
+    uint64_t limit = RECORDS_AT_ONCE * record_bytes;
     object_name(overflow->name, grid, node, OBJECT_RECORDS);
     pthread_mutex_init(&overflow->lock, NULL);
     overflow->fd = -1;
-    overflow->pages_most = pages_for(most > BYTES_MOST_MIN ? most : BYTES_MOST_MIN);
-    overflow->pages = overflow->pages_most * SPACE_PART;
+    overflow->pages_most = pages_for(limit > MIN_LIMIT_BYTES ? limit : MIN_LIMIT_BYTES);
+    overflow->pages = overflow->pages_most * ADDRESS_SPACE_FACTOR;
     overflow->settled = fresh;
     if (fresh)
         shm_unlink(overflow->name);
     else
-        see_size(overflow);
+        adopt_existing_size(overflow);
     overflow->used = calloc((overflow->pages + BITS - 1) / BITS, sizeof *overflow->used);
     if (!overflow->used)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for what is known of %s", overflow->name);
@@ -145,28 +145,28 @@ void overflow_remove(const char *grid, uint32_t node)
     shm_unlink(name);
 }
 
-/* ---- room ---- */
+/* ---- allocation ---- */
 
 uint32_t overflow_take(struct overflow *overflow, uint64_t bytes)
 {
     struct err err;
     uint32_t count = pages_for(bytes), page = ANNEX_NONE;
     pthread_mutex_lock(&overflow->lock);
-    bool there = overflow->base || (overflow->fd < 0 && open_object(overflow, true, &err) == MCOMP_OK);
-    if (there && count <= overflow->pages_most && overflow->pages_used <= overflow->pages_most - count)
-        page = find(overflow, count);
+    bool is_open = overflow->base || (overflow->fd < 0 && open_object(overflow, true, &err) == MCOMP_OK);
+    if (is_open && count <= overflow->pages_most && overflow->pages_used <= overflow->pages_most - count)
+        page = find_free_run(overflow, count);
     if (page != ANNEX_NONE)
-        mark(overflow, page, count, true);
+        mark_pages(overflow, page, count, true);
     pthread_mutex_unlock(&overflow->lock);
-    if (page == ANNEX_NONE || get_memory(overflow, page, count))
+    if (page == ANNEX_NONE || allocate_memory(overflow, page, count))
         return page;
     pthread_mutex_lock(&overflow->lock);
-    mark(overflow, page, count, false);
+    mark_pages(overflow, page, count, false);
     pthread_mutex_unlock(&overflow->lock);
     return ANNEX_NONE;
 }
 
-static bool has_place(const struct overflow *overflow, uint64_t offset, uint64_t bytes)
+static bool is_in_bounds(const struct overflow *overflow, uint64_t offset, uint64_t bytes)
 {
     uint64_t all = (uint64_t)overflow->pages * PAGE_BYTES;
     return offset <= all && bytes <= all - offset;
@@ -175,16 +175,16 @@ static bool has_place(const struct overflow *overflow, uint64_t offset, uint64_t
 uint8_t *overflow_follow(struct overflow *overflow, uint64_t offset, uint64_t bytes)
 {
     struct err err;
-    overflow->settled = false; /* which pages are in use is known when the segment is opened again */
-    if (!has_place(overflow, offset, bytes) || (!overflow->base && (overflow->fd >= 0 || open_object(overflow, true, &err) != MCOMP_OK)) || !overflow->base)
+    overflow->settled = false; /* page usage is unknown until the segment is reopened */
+    if (!is_in_bounds(overflow, offset, bytes) || (!overflow->base && (overflow->fd >= 0 || open_object(overflow, true, &err) != MCOMP_OK)) || !overflow->base)
         return NULL;
     uint32_t first = (uint32_t)(offset / PAGE_BYTES);
-    return get_memory(overflow, first, pages_for(offset + bytes) - first) ? overflow->base + offset : NULL;
+    return allocate_memory(overflow, first, pages_for(offset + bytes) - first) ? overflow->base + offset : NULL;
 }
 
 void overflow_follow_given(struct overflow *overflow, uint64_t offset, uint64_t bytes)
 {
-    if (overflow->base && has_place(overflow, offset, bytes))
+    if (overflow->base && is_in_bounds(overflow, offset, bytes))
         drop_memory(overflow, (uint32_t)(offset / PAGE_BYTES), pages_for(bytes));
 }
 
@@ -196,7 +196,7 @@ bool overflow_claim(struct overflow *overflow, uint32_t page, uint64_t bytes)
     for (uint32_t i = 0; i < count; i++)
         if (is_used(overflow, page + i))
             return false;
-    mark(overflow, page, count, true);
+    mark_pages(overflow, page, count, true);
     return true;
 }
 
@@ -205,9 +205,9 @@ void overflow_give(struct overflow *overflow, uint32_t page, uint64_t bytes, uin
     uint32_t kept = pages_for(keep), count = pages_for(bytes) - kept;
     if (count == 0)
         return;
-    drop_memory(overflow, page + kept, count); /* before somebody else gets them */
+    drop_memory(overflow, page + kept, count); /* before another thread can allocate the pages */
     pthread_mutex_lock(&overflow->lock);
-    mark(overflow, page + kept, count, false);
+    mark_pages(overflow, page + kept, count, false);
     pthread_mutex_unlock(&overflow->lock);
 }
 
