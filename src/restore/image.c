@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/** What kept bytes from being read: then the file is damaged, and not just the directory. */
+/** Context for region_source callbacks. `status` distinguishes a damaged file from a damaged region directory. */
 struct source {
     struct snapshot_reader *reader;
     enum mcomp_status status;
@@ -18,7 +18,7 @@ static enum mcomp_status read_bytes(void *self, uint64_t address, void *bytes, s
     return source->status;
 }
 
-/** As region_source.find_used. Reads only what the file has. */
+/** Implements region_source.find_used. Reads only the windows that the file stores. */
 static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint64_t *at, struct err *err)
 {
     struct source *source = self;
@@ -44,7 +44,7 @@ static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint6
     return status;
 }
 
-static struct region_source source_of(struct source *source)
+static struct region_source as_region_source(struct source *source)
 {
     return (struct region_source){.grid_bytes = snapshot_reader_grid_bytes(source->reader),
                                   .segment_bytes = snapshot_reader_header(source->reader)->segment_size, .atomic_bytes = UINT64_MAX, .read = read_bytes,
@@ -58,7 +58,7 @@ enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader
     if (!header || (header->segment_size == segment_size && header->nodes == nodes))
         return MCOMP_OK;
     struct source source = {.reader = reader};
-    const struct region_source old = source_of(&source);
+    const struct region_source old = as_region_source(&source);
     enum mcomp_status status = region_move_plan(&image->move, &old, segment_size * nodes, segment_size, err);
     if (status == MCOMP_OK && image->move.left[0])
         snprintf(image->problem, sizeof image->problem, "the region %s cannot be used: it has to be on one node, and fits on none of them",
@@ -76,12 +76,12 @@ void image_close(struct image *image)
     region_move_free(&image->move);
 }
 
-static enum mcomp_status apply(const struct image *image, uint64_t address, uint64_t length, uint8_t *buf, struct err *err)
+static enum mcomp_status apply_moves(const struct image *image, uint64_t address, uint64_t length, uint8_t *buf, struct err *err)
 {
     struct source source = {.reader = image->reader};
     if (!image->move.end)
         return MCOMP_OK;
-    const struct region_source old = source_of(&source);
+    const struct region_source old = as_region_source(&source);
     return region_move_apply(&image->move, &old, address, length, buf, err);
 }
 
@@ -92,6 +92,6 @@ enum mcomp_status image_read(struct image *image, uint64_t address, uint64_t len
     memset(buf + stored, 0, length - stored);
     enum mcomp_status status = stored ? snapshot_reader_read(image->reader, address, stored, buf, err) : MCOMP_OK;
     if (status == MCOMP_OK)
-        status = apply(image, address, length, buf, err);
+        status = apply_moves(image, address, length, buf, err);
     return status;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What a grid gets from a snapshot: its bytes, and zeros behind them. If the grid has another shape since, core/regions/move.h tells what else changes. */
+/** The data that a snapshot restores into a grid: its contents, padded with zeros. If the grid's shape has changed, regions move (core/regions/move.h). */
 #ifndef RESTORE_IMAGE_H
 #define RESTORE_IMAGE_H
 
@@ -7,18 +7,19 @@
 #include "core/regions/move.h"
 #include "storage/snapshot/file.h"
 
-/** Belongs to one thread. */
+/** A snapshot as seen by the target grid. Not thread-safe. */
 struct image {
-    struct snapshot_reader *reader; /* borrowed; NULL: all bytes are zero */
+    struct snapshot_reader *reader; /* borrowed; NULL for an all-zero image */
     struct region_move move;
-    char problem[ERR_TEXT_BYTES];   /* what is wrong with regions in the new shape; empty: nothing */
+    char problem[ERR_TEXT_BYTES];   /* describes regions that are unusable in the new shape, or is empty */
 };
 
-/** reader: its array fits into the grid. Errors: RESOURCE_EXHAUSTED; DATA_LOSS: the file is damaged. The caller calls image_close() in any case. */
+/** Opens the image of a snapshot, which must fit into the grid. Call image_close() even on failure. Errors: RESOURCE_EXHAUSTED; DATA_LOSS if the file is
+ *  damaged. */
 MUST_CHECK enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader, uint64_t segment_size, uint32_t nodes, struct err *err);
 void image_close(struct image *image);
 
-/** [address, address + length) of the grid. Errors: as snapshot_reader_read(). */
+/** Reads the grid range [address, address + length) into `buf`. Errors: see snapshot_reader_read(). */
 MUST_CHECK enum mcomp_status image_read(struct image *image, uint64_t address, uint64_t length, uint8_t *buf, struct err *err);
 
 #endif

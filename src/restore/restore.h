@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A snapshot file into a grid that runs: all nodes side by side, in bounded memory. For a person's command, and for servers that lost their memory. */
+/** Restores a snapshot file into a running grid, to all nodes in parallel and in bounded memory. Used by the CLI and by servers that lost their memory. */
 #ifndef RESTORE_RESTORE_H
 #define RESTORE_RESTORE_H
 
@@ -10,50 +10,50 @@
 #include "mcomp_recover.h"
 #include "storage/snapshot/file.h"
 
-/** How the grid stands to a snapshot file. */
+/** Whether a restore starts from scratch or finishes an earlier one. */
 enum restore_standing {
-    RESTORE_ANEW,  /* all of it is to be done */
-    RESTORE_FINISH /* an earlier run with this file has brought each node all its bytes, and some wait to be told to serve them */
+    RESTORE_ANEW,  /* restore everything */
+    RESTORE_FINISH /* an earlier run sent this file to every node, but some nodes still await the order to serve */
 };
 
 struct restore_plan {
     struct mcomp *grid;             /* borrowed */
-    struct snapshot_reader *reader; /* borrowed; its array fits into the grid. NULL: all bytes become zero */
-    const bool *only;               /* borrowed; by node: it is about these alone. NULL: about all */
-    bool lost;                      /* only nodes that do not serve their bytes take part: one that does ends the restore */
-    bool (*may_change)(void *arg, struct err *err); /* asked once all nodes take part, before the first byte changes; NULL: they may. False: err tells why */
-    uint32_t timeout_ms;            /* of each step */
-    int stop_fd;                    /* readable when there may be a reason to stop */
-    bool (*stopped)(void *arg);     /* there is one */
-    void (*progress)(void *arg, uint64_t done); /* bytes that are stored; NULL: of no interest */
+    struct snapshot_reader *reader; /* borrowed; must fit into the grid. NULL restores zeros */
+    const bool *only;               /* borrowed; per node, true to restore it. NULL restores all nodes */
+    bool lost;                      /* abort if a selected node still serves its data */
+    bool (*may_change)(void *arg, struct err *err); /* optional; called after all nodes join, before any change; false aborts with err */
+    uint32_t timeout_ms;            /* per request */
+    int stop_fd;                    /* becomes readable when stopped() should be checked */
+    bool (*stopped)(void *arg);     /* returns true to cancel the restore */
+    void (*progress)(void *arg, uint64_t done); /* optional; `done` is the number of bytes restored */
     void *arg;
 };
 
-/** What became of the grid. */
+/** The state in which a restore left the grid. */
 enum restore_effect {
-    RESTORE_UNTOUCHED, /* every byte is as before, and every node as willing to serve */
-    RESTORE_HALF,      /* nodes refuse requests until a restore comes to its end */
+    RESTORE_UNTOUCHED, /* data and availability are unchanged */
+    RESTORE_HALF,      /* nodes refuse requests until a restore completes */
     RESTORE_DONE
 };
 
 struct restore_result {
     enum restore_effect effect;
-    uint32_t serving;       /* HALF: nodes that serve the snapshot's bytes already */
-    uint64_t stored_bytes;  /* that were sent */
-    uint64_t zeroed_bytes;  /* that were made zero without being sent */
+    uint32_t serving;       /* with RESTORE_HALF: number of nodes already serving the snapshot */
+    uint64_t stored_bytes;  /* bytes sent */
+    uint64_t zeroed_bytes;  /* bytes zeroed without being sent */
     uint64_t elapsed_ns;
-    struct mcomp_error error; /* unless DONE; CANCELLED: stopped */
-    bool file_bad;          /* the error is that the file cannot be read, or is damaged */
-    char regions_problem[ERR_TEXT_BYTES]; /* what is wrong with regions in a grid of another shape; empty: nothing */
+    struct mcomp_error error; /* set unless RESTORE_DONE; CANCELLED if stopped */
+    bool file_bad;          /* the error was caused by an unreadable or damaged file */
+    char regions_problem[ERR_TEXT_BYTES]; /* describes regions that are unusable in the grid's new shape, or is empty */
 };
 
-/** Ask all nodes. *id: of the restore to be finished. Errors: a node cannot be reached, or what else keeps it from answering; *error tells. */
-MUST_CHECK enum mcomp_status restore_look(const struct restore_plan *plan, enum restore_standing *standing, uint64_t *id, struct mcomp_error *error);
+/** Queries all nodes for an interrupted restore of this file that only needs finishing, and sets *id to its id. Fails if any node does not respond. */
+MUST_CHECK enum mcomp_status restore_look(const struct restore_plan *plan, enum restore_standing *mode, uint64_t *id, struct mcomp_error *error);
 
-/** Read all that the file holds, and change nothing. Errors: DATA_LOSS, those of read(2), CANCELLED. */
+/** Reads and verifies the entire file without changing the grid. Errors: DATA_LOSS, CANCELLED, and those of read(2). */
 MUST_CHECK enum mcomp_status restore_verify(const struct restore_plan *plan, struct err *err);
 
-/** Do it. Blocks. With FINISH, id is that of restore_look. */
-void restore_run(const struct restore_plan *plan, enum restore_standing standing, uint64_t id, struct restore_result *result);
+/** Runs the restore, blocking until it ends. With RESTORE_FINISH, pass the id from restore_look(). */
+void restore_run(const struct restore_plan *plan, enum restore_standing mode, uint64_t id, struct restore_result *result);
 
 #endif

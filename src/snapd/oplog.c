@@ -24,7 +24,7 @@ const char *peer_text(int fd, char text[PEER_TEXT_BYTES])
 
 void oplog_note(const struct config *config, const struct channel *channel, const char *op, const char *file, enum mcomp_status status)
 {
-    static atomic_bool failing; /* told once, until a line can be written again */
+    static atomic_bool failing; /* suppresses repeated error messages until a write succeeds */
     char client[PEER_TEXT_BYTES], who[IDENTITY_TEXT_BYTES] = "";
     struct err err;
     if (!config->oplog.file[0])

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The snapshot process's lines in the operation log: clients that come, and files that they fetch. docs/operations.md */
+/** The snapshot process's entries in the operation log: client connections and file downloads. See docs/operations.md. */
 #ifndef SNAPD_OPLOG_H
 #define SNAPD_OPLOG_H
 
@@ -9,12 +9,11 @@
 
 #define PEER_TEXT_BYTES 96u
 
-/** "10.0.0.7:51234", or "?:?". Returns text. */
+/** Formats the socket's peer address as "10.0.0.7:51234", or "?:?" if unknown. Returns `text`. */
 const char *peer_text(int fd, char text[PEER_TEXT_BYTES]);
 
-/** Write a line, if the grid has an operation log. file: of which snapshot; NULL: of none. Any thread; blocks for one short write, as the process's own log
- *  does.
- *  A line that cannot be written is told in that log. */
+/** Appends an entry to the operation log, if one is configured. `file` names the snapshot, or is NULL. Write errors go to the process log. Thread-safe;
+ *  blocks for one short write. */
 void oplog_note(const struct config *config, const struct channel *channel, const char *op, const char *file, enum mcomp_status status);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The inside of the files thread: files.c has the loop and reads files, offer.c has other nodes copy them, fetch.c copies theirs. */
+/** Internals of the files thread. files.c runs the loop and reads files, offer.c asks other nodes to copy this node's files, and fetch.c copies theirs. */
 #ifndef SNAPD_FILES_COPYING_H
 #define SNAPD_FILES_COPYING_H
 
@@ -17,61 +17,61 @@
 #include "storage/snapshot/copies.h"
 #include "storage/snapshot/file.h"
 
-#define COPYING_SILENCE_NS 60000000000ull /* a node that says nothing for so long is given up; its disk may be slow, and its processor busy */
+#define COPYING_SILENCE_NS 60000000000ull /* response timeout; generous, since the peer may have a slow disk or a busy CPU */
 
-/** A file that is being read for others. It can be read to its end when retention has removed it meanwhile. */
-struct reading {
-    struct snapshot_reader *reader; /* owned; NULL: none */
+/** The file currently open for other nodes and clients. It stays readable even if retention deletes it. */
+struct open_file {
+    struct snapshot_reader *reader; /* owned; NULL if no file is open */
     char name[SNAPSHOT_NAME_BYTES];
     uint64_t used_ns;
 };
 
-/** A copy that another node is to make. */
+/** The leader's request that another node copy a file. */
 struct offer {
-    bool under_way;
+    bool in_progress;
     uint32_t file, node;
-    uint64_t bytes, inode, changed_ns; /* of the file, as message Copy has them */
-    uint64_t id;     /* of the question without answer; 0: none */
-    uint64_t due_ns; /* to ask again, or to wait no longer */
-    bool failed;     /* the last one did, which was logged */
+    uint64_t bytes, inode, changed_ns; /* the file's size, inode and mtime, for the Copy message */
+    uint64_t id;     /* id of the outstanding request, or 0 */
+    uint64_t due_ns; /* time of the next poll, or the response deadline */
+    bool failed;     /* the last offer failed, and the failure was logged */
 };
 
-/** A copy that this node makes. */
+/** A file that this node is copying from another node. */
 struct fetch {
-    Mcomp__Snapshot__V1__Request *request; /* owned; the Copy that asked for it; NULL: none */
-    struct snapshot_writer *writer;        /* owned; NULL: it has failed */
-    uint64_t address;                      /* to go on from */
-    uint64_t id;                           /* of the PullFile without answer; 0: none */
-    uint64_t heard_ns;                     /* when that was asked */
-    uint64_t wanted_ns;                    /* when the leader last asked for it */
-    struct err err;                        /* why it stands still, until that was told; code OK: it does not */
+    Mcomp__Snapshot__V1__Request *request; /* owned; the Copy request that started the fetch, or NULL if idle */
+    struct snapshot_writer *writer;        /* owned; NULL after a failure */
+    uint64_t address;                      /* next address to request */
+    uint64_t id;                           /* id of the outstanding PullFile, or 0 */
+    uint64_t sent_ns;                     /* when that PullFile was sent */
+    uint64_t requested_ns;                    /* when the leader last requested this copy */
+    struct err err;                        /* error not yet reported to the leader; code MCOMP_OK if none */
 };
 
-/** Owner: the thread, but for what other threads may touch. */
+/** State of the files thread. Other threads may only use the inbox and the atomic fields. */
 struct files {
     struct snapd *snapd;         /* borrowed */
     const struct config *config; /* borrowed */
     pthread_t thread;
     struct inbox inbox;
-    _Atomic bool leads, look; /* set by others */
+    _Atomic bool leads, rescan; /* set by other threads: this node is the leader; the directory needs a rescan */
     struct ev_loop *loop;     /* owned */
     ev_timer due;
     struct dialler dialler;
     uint64_t last_id;
-    struct reading reading;
+    struct open_file open_file;
     struct offer offer;
     struct fetch fetch;
     struct copies copies;
     struct past *past;        /* owned */
 };
 
-/** Have the file open for reading: *reader is borrowed until the next call. Errors: those of opening it; NOT_FOUND. */
+/** Opens a snapshot file, or reuses the open one. *reader is borrowed until the next call. Errors: NOT_FOUND, and those of snapshot_reader_open(). */
 MUST_CHECK enum mcomp_status files_open(struct files *files, const char *name, struct snapshot_reader **reader, struct err *err);
 
-/** DIRECTORY/NAME, to be freed. NULL: out of memory. */
+/** Returns DIRECTORY/NAME, which the caller must free, or NULL if out of memory. */
 char *files_path(const struct files *files, const char *name);
 
-/** Send a request to another node, with an id of its own that is returned; 0: out of memory. */
+/** Sends a request to another node. Returns its newly assigned id, or 0 if out of memory. */
 uint64_t files_ask(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Request *request);
 
 /* ---- offer.c ---- */
@@ -79,18 +79,18 @@ uint64_t files_ask(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Requ
 void offer_on_time(struct files *files, uint64_t now_ns);
 uint64_t offer_next_ns(const struct files *files, uint64_t now_ns);
 void offer_on_answer(struct files *files, const struct exchange_response *response, uint64_t now_ns);
-/** The node that has been asked is lost. */
+/** Handles the loss of the connection to the offer's target node. */
 void offer_on_lost(struct files *files, const struct err *err, uint64_t now_ns);
 
 /* ---- fetch.c ---- */
 
-/** Answer a COPY. */
+/** Handles a Copy request and sets the task's reply. */
 void fetch_on_copy(struct files *files, struct task *task, uint64_t now_ns);
 void fetch_on_answer(struct files *files, const struct exchange_response *response, uint64_t now_ns);
 void fetch_on_lost(struct files *files, const struct err *err);
 void fetch_on_time(struct files *files, uint64_t now_ns);
 uint64_t fetch_next_ns(const struct files *files);
-/** Remove what there is of the copy. */
+/** Discards any partial copy and resets the fetch. */
 void fetch_end(struct fetch *fetch);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The other side of copies: this node makes one, chunk by chunk, with the same writer that writes snapshots. So it has a temporary name until it is whole,
- *  each chunk is checked, and a crash leaves nothing that would not be swept. */
+/** The receiving side of snapshot copies. It pulls a file chunk by chunk into the regular snapshot writer. So the file has a temporary name until it is
+ *  complete, every chunk is verified, and anything left by a crash is cleaned up. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -28,18 +28,18 @@ void fetch_end(struct fetch *fetch)
     *fetch = (struct fetch){0};
 }
 
-/** It cannot be made; the leader will be told. */
-static void fail(struct fetch *fetch, const struct err *err)
+/** Discards the partial copy, and saves the error for the leader's next request. */
+static void fail_fetch(struct fetch *fetch, const struct err *err)
 {
     snapshot_writer_discard(fetch->writer);
     fetch->writer = NULL;
     fetch->err = *err;
 }
 
-/* ---- may it be made? ---- */
+/* ---- admission ---- */
 
-/** Would retention keep the file if it was here, too? Adds it to the entries. */
-static enum mcomp_status judge(const struct config *config, struct snapshot_entry **list, size_t count, const Copy *copy, Outcome *outcome, struct err *err)
+/** Adds the offered file to *list and runs retention. Sets *outcome to COPYING if the file would be kept, else to UNWANTED. */
+static enum mcomp_status check_retention(const struct config *config, struct snapshot_entry **list, size_t count, const Copy *copy, Outcome *outcome, struct err *err)
 {
     struct retention retention = files_retention(config);
     struct snapshot_entry *entries = realloc(*list, (count + 1) * sizeof *entries);
@@ -63,8 +63,8 @@ static enum mcomp_status judge(const struct config *config, struct snapshot_entr
     return MCOMP_OK;
 }
 
-/** What there is of this file here. *outcome: COPYING if nothing is. */
-static enum mcomp_status look_for(const struct files *files, const Copy *copy, Outcome *outcome, struct err *err)
+/** Sets *outcome according to whether this node already has or wants the file. COPYING means that it should be fetched. */
+static enum mcomp_status classify_offer(const struct files *files, const Copy *copy, Outcome *outcome, struct err *err)
 {
     struct snapshot_entry *entries;
     size_t count;
@@ -83,88 +83,88 @@ static enum mcomp_status look_for(const struct files *files, const Copy *copy, O
             code = err_set(err, MCOMP_FAILED_PRECONDITION, "a damaged file has its name: %s", entries[i].problem);
     }
     if (code == MCOMP_OK && *outcome == COPYING)
-        code = judge(files->config, &entries, count, copy, outcome, err);
+        code = check_retention(files->config, &entries, count, copy, outcome, err);
     free(entries);
     return code;
 }
 
-/** There must be room for the copy and for as much again, so that this node can still take a snapshot if it comes to lead. */
-static enum mcomp_status check_room(const struct files *files, const Copy *copy, struct err *err)
+/** Requires free space of twice the file's size, so that this node can still take a snapshot if it becomes the leader. */
+static enum mcomp_status check_free_space(const struct files *files, const Copy *copy, struct err *err)
 {
     struct statvfs disk;
     char bytes[UNITS_TEXT_BYTES], left[UNITS_TEXT_BYTES];
     const char *directory = files->config->snapshot.directory;
     if (statvfs(directory, &disk) != 0)
         return err_sys(err, errno, "%s", directory);
-    uint64_t room = (uint64_t)disk.f_bavail * disk.f_frsize;
-    if (room / 2 >= copy->bytes)
+    uint64_t free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
+    if (free_bytes / 2 >= copy->bytes)
         return MCOMP_OK;
     return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the disk of %s has %s left: a copy of %s needs twice the size of the file", directory,
-                   units_format_bytes(room, left), units_format_bytes(copy->bytes, bytes));
+                   units_format_bytes(free_bytes, left), units_format_bytes(copy->bytes, bytes));
 }
 
-/* ---- making it ---- */
+/* ---- transfer ---- */
 
-static void pull(struct files *files, uint64_t now_ns)
+static void request_chunks(struct files *files, uint64_t now_ns)
 {
     struct fetch *fetch = &files->fetch;
-    Mcomp__Snapshot__V1__PullFile ask = MCOMP__SNAPSHOT__V1__PULL_FILE__INIT;
+    Mcomp__Snapshot__V1__PullFile params = MCOMP__SNAPSHOT__V1__PULL_FILE__INIT;
     Mcomp__Snapshot__V1__Request request = MCOMP__SNAPSHOT__V1__REQUEST__INIT;
-    ask.name = fetch->request->copy->name;
-    ask.address = fetch->address;
+    params.name = fetch->request->copy->name;
+    params.address = fetch->address;
     request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE;
-    request.pull_file = &ask;
-    fetch->heard_ns = now_ns;
+    request.pull_file = &params;
+    fetch->sent_ns = now_ns;
     fetch->id = files_ask(files, fetch->request->copy->node, &request);
     if (!fetch->id)
         err_set(&fetch->err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
 }
 
-/** Begin with the file. The task's request is the fetch's from here on. */
-static enum mcomp_status begin(struct files *files, struct task *task, uint64_t now_ns, struct err *err)
+/** Starts fetching the file. Takes ownership of the task's request. */
+static enum mcomp_status start_fetch(struct files *files, struct task *task, uint64_t now_ns, struct err *err)
 {
     struct fetch *fetch = &files->fetch;
     const Copy *copy = task->request->copy;
     fetch_end(fetch);
     fetch->request = task->request;
-    fetch->wanted_ns = now_ns;
+    fetch->requested_ns = now_ns;
     task->request = NULL;
     enum mcomp_status code = snapshot_writer_open(&fetch->writer, files->config->snapshot.directory, copy->name, copy->header->segment_size,
                                                   copy->header->nodes, err);
     if (code == MCOMP_OK)
-        code = check_room(files, copy, err);
+        code = check_free_space(files, copy, err);
     if (code != MCOMP_OK)
         return code;
-    pull(files, now_ns);
+    request_chunks(files, now_ns);
     return MCOMP_OK;
 }
 
-/** What is to be said to a Copy. */
-static enum mcomp_status take_copy(struct files *files, struct task *task, uint64_t now_ns, Outcome *outcome, struct err *err)
+/** Starts or continues the fetch for a Copy request, and determines the response. */
+static enum mcomp_status handle_copy(struct files *files, struct task *task, uint64_t now_ns, Outcome *outcome, struct err *err)
 {
     struct fetch *fetch = &files->fetch;
-    const Copy *copy = task->request->copy, *own = fetch->request ? fetch->request->copy : NULL;
+    const Copy *copy = task->request->copy, *current = fetch->request ? fetch->request->copy : NULL;
     enum mcomp_status code;
     *outcome = COPYING;
-    if (!own || own->node != copy->node || strcmp(own->name, copy->name) != 0) {
-        if (fetch->writer && now_ns < fetch->wanted_ns + COPYING_SILENCE_NS)
-            return err_set(err, MCOMP_ABORTED, "it is making a copy of %s", own->name);
-        code = look_for(files, copy, outcome, err);
+    if (!current || current->node != copy->node || strcmp(current->name, copy->name) != 0) {
+        if (fetch->writer && now_ns < fetch->requested_ns + COPYING_SILENCE_NS)
+            return err_set(err, MCOMP_ABORTED, "it is making a copy of %s", current->name);
+        code = classify_offer(files, copy, outcome, err);
         if (code == MCOMP_OK && *outcome == COPYING)
-            code = begin(files, task, now_ns, err);
+            code = start_fetch(files, task, now_ns, err);
         if (code != MCOMP_OK)
             fetch_end(fetch);
         return code;
     }
-    fetch->wanted_ns = now_ns;
+    fetch->requested_ns = now_ns;
     code = fetch->err.code;
-    if (code != MCOMP_OK) { /* told once; where something is left of the copy, the next request goes on with it */
+    if (code != MCOMP_OK) { /* report the error once; the next request resumes a partial copy, if there is one */
         *err = fetch->err;
         fetch->err.code = MCOMP_OK;
         if (!fetch->writer)
             fetch_end(fetch);
     } else if (!fetch->id) {
-        pull(files, now_ns);
+        request_chunks(files, now_ns);
     }
     return code;
 }
@@ -174,7 +174,7 @@ void fetch_on_copy(struct files *files, struct task *task, uint64_t now_ns)
     struct err err;
     Mcomp__Snapshot__V1__CopyResult result = MCOMP__SNAPSHOT__V1__COPY_RESULT__INIT;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
-    enum mcomp_status code = take_copy(files, task, now_ns, &result.outcome, &err);
+    enum mcomp_status code = handle_copy(files, task, now_ns, &result.outcome, &err);
     if (code != MCOMP_OK) {
         task_answer(task, code, err.text);
         return;
@@ -184,8 +184,8 @@ void fetch_on_copy(struct files *files, struct task *task, uint64_t now_ns)
     task->reply = exchange_result(task->id, &response);
 }
 
-/** All chunks are here. */
-static enum mcomp_status finish(struct files *files, struct err *err)
+/** Commits the copy after the last chunk has arrived, and applies retention. */
+static enum mcomp_status commit_copy(struct files *files, struct err *err)
 {
     struct fetch *fetch = &files->fetch;
     const Copy *copy = fetch->request->copy;
@@ -220,32 +220,32 @@ void fetch_on_answer(struct files *files, const struct exchange_response *respon
     for (uint32_t i = 0; code == MCOMP_OK && i < part.chunks; i++)
         code = snapshot_writer_put(fetch->writer, &part.chunk[i], &err);
     if (code == MCOMP_OK && part.complete)
-        code = finish(files, &err);
+        code = commit_copy(files, &err);
     else if (code == MCOMP_OK) {
         fetch->address = part.next_offset;
-        pull(files, now_ns);
+        request_chunks(files, now_ns);
     }
     if (code != MCOMP_OK)
-        fail(fetch, &err);
+        fail_fetch(fetch, &err);
 }
 
 void fetch_on_lost(struct files *files, const struct err *err)
 {
     files->fetch.id = 0;
-    files->fetch.err = *err; /* what is there stays: the leader asks again */
+    files->fetch.err = *err; /* keep the partial copy, since the leader will retry */
 }
 
-/* ---- time ---- */
+/* ---- timeouts ---- */
 
 void fetch_on_time(struct files *files, uint64_t now_ns)
 {
     struct fetch *fetch = &files->fetch;
     struct err err;
-    if (fetch->id && now_ns >= fetch->heard_ns + COPYING_SILENCE_NS) {
+    if (fetch->id && now_ns >= fetch->sent_ns + COPYING_SILENCE_NS) {
         err_set(&err, MCOMP_DEADLINE_EXCEEDED, "it does not answer");
-        dialler_drop(&files->dialler, fetch->request->copy->node, &err); /* which ends in fetch_on_lost */
+        dialler_drop(&files->dialler, fetch->request->copy->node, &err); /* calls fetch_on_lost */
     }
-    if (fetch->request && !fetch->id && now_ns >= fetch->wanted_ns + COPYING_SILENCE_NS)
+    if (fetch->request && !fetch->id && now_ns >= fetch->requested_ns + COPYING_SILENCE_NS)
         fetch_end(fetch);
 }
 
@@ -254,5 +254,5 @@ uint64_t fetch_next_ns(const struct files *files)
     const struct fetch *fetch = &files->fetch;
     if (!fetch->request)
         return UINT64_MAX;
-    return (fetch->id ? fetch->heard_ns : fetch->wanted_ns) + COPYING_SILENCE_NS;
+    return (fetch->id ? fetch->sent_ns : fetch->requested_ns) + COPYING_SILENCE_NS;
 }

@@ -12,9 +12,9 @@
 #include "base/log.h"
 #include "snapd/files/copying.h"
 
-#define IDLE_NS 60000000000ull /* a file that nobody reads any more is closed */
+#define IDLE_NS 60000000000ull /* idle time after which the open file is closed */
 #define NICE 10
-#define BEST_EFFORT_LAST (2 << 13 | 7) /* of ioprio_set(2): class best effort, the last level */
+#define BEST_EFFORT_LAST (2 << 13 | 7) /* for ioprio_set(2): best-effort class, lowest priority */
 
 /* ---- files ---- */
 
@@ -24,30 +24,30 @@ char *files_path(const struct files *files, const char *name)
     return asprintf(&path, "%s/%s", files->config->snapshot.directory, name) < 0 ? NULL : path;
 }
 
-static void close_reading(struct reading *reading)
+static void close_file(struct open_file *open_file)
 {
-    snapshot_reader_close(reading->reader);
-    reading->reader = NULL;
+    snapshot_reader_close(open_file->reader);
+    open_file->reader = NULL;
 }
 
 enum mcomp_status files_open(struct files *files, const char *name, struct snapshot_reader **reader, struct err *err)
 {
-    struct reading *reading = &files->reading;
-    reading->used_ns = clock_mono_ns();
-    if (!reading->reader || strcmp(reading->name, name) != 0) {
-        close_reading(reading);
+    struct open_file *open_file = &files->open_file;
+    open_file->used_ns = clock_mono_ns();
+    if (!open_file->reader || strcmp(open_file->name, name) != 0) {
+        close_file(open_file);
         char *path = files_path(files, name);
         if (!path)
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        enum mcomp_status code = snapshot_reader_open(&reading->reader, path, err);
+        enum mcomp_status code = snapshot_reader_open(&open_file->reader, path, err);
         free(path);
         if (code != MCOMP_OK) {
-            reading->reader = NULL;
+            open_file->reader = NULL;
             return code;
         }
-        snprintf(reading->name, sizeof reading->name, "%s", name);
+        snprintf(open_file->name, sizeof open_file->name, "%s", name);
     }
-    *reader = reading->reader;
+    *reader = open_file->reader;
     return MCOMP_OK;
 }
 
@@ -65,17 +65,17 @@ enum mcomp_status files_retain(const struct config *config, struct err *err)
 /* ---- requests ---- */
 
 /** Advances *address to the next window that has a chunk and overlaps the ranges, or to UINT64_MAX. Reads only the index. */
-static enum mcomp_status find_wanted_window(struct snapshot_reader *reader, const struct snapshot_ranges *ranges, uint64_t *address, struct err *err)
+static enum mcomp_status find_requested_window(struct snapshot_reader *reader, const struct snapshot_ranges *ranges, uint64_t *address, struct err *err)
 {
     for (;;) {
-        uint64_t wanted = snapshot_ranges_next(ranges, *address);
-        enum mcomp_status code = snapshot_reader_next(reader, wanted, address, err);
-        if (code != MCOMP_OK || *address <= wanted || *address == UINT64_MAX)
+        uint64_t start = snapshot_ranges_next(ranges, *address);
+        enum mcomp_status code = snapshot_reader_next(reader, start, address, err);
+        if (code != MCOMP_OK || *address <= start || *address == UINT64_MAX)
             return code;
     }
 }
 
-/** Put the next chunks into reply, up to one that is damaged. Errors: the first one is, as of snapshot_reader_chunk. */
+/** Appends the next chunks to `reply`, stopping before a damaged one. Fails, like snapshot_reader_chunk(), only if the first chunk is damaged. */
 static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct snapshot_ranges *ranges, struct outgoing *reply, struct exchange_pull *pull,
                                     struct err *err)
 {
@@ -85,7 +85,7 @@ static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct
     for (uint32_t i = 0; i < EXCHANGE_PULL_CHUNKS; i++) {
         Mcomp__Snapshot__V1__Chunk chunk;
         uint64_t window = pull->next_offset;
-        code = find_wanted_window(reader, ranges, &window, err);
+        code = find_requested_window(reader, ranges, &window, err);
         if (code == MCOMP_OK)
             code = snapshot_reader_chunk(reader, window, &chunk, &found, err);
         if (code != MCOMP_OK && i == 0)
@@ -101,8 +101,8 @@ static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct
     return MCOMP_OK;
 }
 
-/** Who writes the same file needs its header whole; that in a list is not. */
-static struct outgoing *answer_header(struct snapshot_reader *reader, uint64_t id)
+/** Builds a reply with the file's full header. A client needs it to write an identical file; listings contain only part of it. */
+static struct outgoing *build_header_reply(struct snapshot_reader *reader, uint64_t id)
 {
     Mcomp__Snapshot__V1__Header header = *snapshot_reader_header(reader);
     Mcomp__Snapshot__V1__PullResult pull = MCOMP__SNAPSHOT__V1__PULL_RESULT__INIT;
@@ -114,17 +114,17 @@ static struct outgoing *answer_header(struct snapshot_reader *reader, uint64_t i
     return exchange_result(id, &response);
 }
 
-static void answer_pull(struct files *files, struct task *task)
+static void handle_pull(struct files *files, struct task *task)
 {
-    const Mcomp__Snapshot__V1__PullFile *ask = task->request->pull_file;
-    struct exchange_pull pull = {.next_offset = ask->address};
+    const Mcomp__Snapshot__V1__PullFile *params = task->request->pull_file;
+    struct exchange_pull pull = {.next_offset = params->address};
     struct snapshot_reader *reader;
     struct snapshot_ranges ranges;
     struct err err;
-    (void)snapshot_ranges_of_pull(ask, &ranges); /* checked when the request arrived */
-    enum mcomp_status code = files_open(files, ask->name, &reader, &err);
-    if (code == MCOMP_OK && ask->header) {
-        task->reply = answer_header(reader, task->id);
+    (void)snapshot_ranges_of_pull(params, &ranges); /* checked when the request arrived */
+    enum mcomp_status code = files_open(files, params->name, &reader, &err);
+    if (code == MCOMP_OK && params->header) {
+        task->reply = build_header_reply(reader, task->id);
         return;
     }
     struct outgoing *reply = code == MCOMP_OK ? exchange_pull_begin(EXCHANGE_PULL_CHUNKS) : NULL;
@@ -133,7 +133,7 @@ static void answer_pull(struct files *files, struct task *task)
     if (code == MCOMP_OK)
         code = put_chunks(reader, &ranges, reply, &pull, &err);
     if (code != MCOMP_OK) {
-        close_reading(&files->reading); /* a damaged file may be replaced by an intact copy before the next request */
+        close_file(&files->open_file); /* a damaged file may be replaced by an intact copy before the next request */
         free(reply);
         task_answer(task, code, err.text);
         return;
@@ -142,18 +142,18 @@ static void answer_pull(struct files *files, struct task *task)
     task->reply = reply;
 }
 
-static void answer_newest(struct files *files, struct task *task)
+static void handle_newest(struct files *files, struct task *task)
 {
     struct snapshot_entry *entries = NULL;
     size_t count = 0;
     struct err err;
     if (snapshot_list(files->config->snapshot.directory, files->config->grid, &entries, &count, &err) != MCOMP_OK)
-        count = 0; /* directory_problem says why */
+        count = 0; /* the reply reports the error in directory_problem */
     task->reply = board_answer(&files->snapd->board, task->id, entries, count);
     free(entries);
 }
 
-/* ---- the other nodes ---- */
+/* ---- peer connections ---- */
 
 uint64_t files_ask(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Request *request)
 {
@@ -166,7 +166,7 @@ uint64_t files_ask(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Requ
     return ++files->last_id;
 }
 
-static void settle_soon(struct files *files)
+static void schedule_work(struct files *files)
 {
     ev_feed_event(files->loop, &files->due, EV_TIMER);
 }
@@ -177,58 +177,58 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     struct exchange_response response;
     struct err err;
     uint64_t now_ns = clock_mono_ns();
-    bool sound = exchange_response_decode(&response, body, bytes);
-    if (sound && dialler_is_greeting(&files->dialler, node)) {
+    bool valid = exchange_response_decode(&response, body, bytes);
+    if (valid && dialler_is_greeting(&files->dialler, node)) {
         if (exchange_check_greeting(node, &response, &err) == MCOMP_OK)
             dialler_accept(&files->dialler, node);
         else
             dialler_refuse(&files->dialler, node, &err);
-    } else if (sound && response.id != 0 && response.id == files->offer.id) {
+    } else if (valid && response.id != 0 && response.id == files->offer.id) {
         offer_on_answer(files, &response, now_ns);
-    } else if (sound && response.id != 0 && response.id == files->fetch.id) {
+    } else if (valid && response.id != 0 && response.id == files->fetch.id) {
         fetch_on_answer(files, &response, now_ns);
     } else {
         err_set(&err, MCOMP_INTERNAL, "unexpected response");
         dialler_refuse(&files->dialler, node, &err);
     }
-    settle_soon(files);
+    schedule_work(files);
 }
 
 static void lost_cb(void *arg, uint32_t node, const struct err *err)
 {
     struct files *files = arg;
-    if (files->offer.under_way && files->offer.node == node)
+    if (files->offer.in_progress && files->offer.node == node)
         offer_on_lost(files, err, clock_mono_ns());
     if (files->fetch.id && files->fetch.request->copy->node == node)
         fetch_on_lost(files, err);
-    settle_soon(files);
+    schedule_work(files);
 }
 
-static struct outgoing *greet(void *arg, uint32_t node UNUSED)
+static struct outgoing *build_hello(void *arg, uint32_t node UNUSED)
 {
     return exchange_greeting(((const struct files *)arg)->config->grid);
 }
 
 /* ---- the loop ---- */
 
-static uint64_t earliest(uint64_t a, uint64_t b)
+static uint64_t min_ns(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
 }
 
-/** Whatever is due is done. Every event ends here. */
+/** Runs all work that is due and rearms the timer. Every event triggers this callback. */
 static void due_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct files *files = watcher->data;
     uint64_t now_ns = clock_mono_ns();
-    if (files->reading.reader && now_ns >= files->reading.used_ns + IDLE_NS)
-        close_reading(&files->reading);
+    if (files->open_file.reader && now_ns >= files->open_file.used_ns + IDLE_NS)
+        close_file(&files->open_file);
     fetch_on_time(files, now_ns);
     offer_on_time(files, now_ns);
     past_on_time(files->past, now_ns);
-    uint64_t next_ns = earliest(earliest(offer_next_ns(files, now_ns), fetch_next_ns(files)), past_next_ns(files->past));
-    if (files->reading.reader)
-        next_ns = earliest(next_ns, files->reading.used_ns + IDLE_NS);
+    uint64_t next_ns = min_ns(min_ns(offer_next_ns(files, now_ns), fetch_next_ns(files)), past_next_ns(files->past));
+    if (files->open_file.reader)
+        next_ns = min_ns(next_ns, files->open_file.used_ns + IDLE_NS);
     if (next_ns == UINT64_MAX) {
         ev_timer_stop(loop, watcher);
         return;
@@ -252,23 +252,23 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
         if (task->op == TASK_COPY)
             fetch_on_copy(files, task, clock_mono_ns());
         else if (task->op == TASK_PULL_FILE)
-            answer_pull(files, task);
+            handle_pull(files, task);
         else
-            answer_newest(files, task);
+            handle_newest(files, task);
         snapd_return(files->snapd, task);
     }
     if (stop)
         ev_break(loop, EVBREAK_ALL);
-    settle_soon(files);
+    schedule_work(files);
 }
 
 static void *files_main(void *arg)
 {
     struct files *files = arg;
-    /* Both are the calling thread's alone, and nobody is refused less than he has. */
+    /* Both calls affect only this thread, and lowering a priority needs no privilege. */
     (void)setpriority(PRIO_PROCESS, 0, NICE);
     (void)syscall(SYS_ioprio_set, 1, 0, BEST_EFFORT_LAST);
-    settle_soon(files);
+    schedule_work(files);
     ev_run(files->loop, 0);
     return NULL;
 }
@@ -283,17 +283,17 @@ void files_put(struct files *files, struct task *task)
 void files_look(struct files *files, bool leads)
 {
     atomic_store(&files->leads, leads);
-    atomic_store(&files->look, true);
+    atomic_store(&files->rescan, true);
     inbox_wake(&files->inbox);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void destroy(struct files *files)
 {
     past_free(files->past);
     fetch_end(&files->fetch);
-    close_reading(&files->reading);
+    close_file(&files->open_file);
     dialler_close(&files->dialler);
     inbox_close(&files->inbox);
     ev_loop_destroy(files->loop);
@@ -319,7 +319,7 @@ enum mcomp_status files_start(struct files **out, struct snapd *snapd, struct er
     files->due.data = files;
     files->past = past_make(snapd, &files->inbox);
     copies_init(&files->copies, snapd->node, config->nodes, config->snapshot.copies);
-    struct dialler_calls calls = {.greet = greet, .frame = frame_cb, .lost = lost_cb, .arg = files};
+    struct dialler_calls calls = {.greet = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = files};
     enum mcomp_status code = dialler_open(&files->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, EXCHANGE_FRAME_BYTES_MAX, &calls, err);
     if (code == MCOMP_OK && !files->past)
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");

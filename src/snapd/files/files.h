@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The thread that looks after this node's folder of snapshots, in the background: it has other nodes copy the files that this one has written, copies theirs,
- *  and reads files for both. Rounds do not wait for it. */
+/** The background thread that manages this node's snapshot directory. It replicates local files to other nodes, fetches theirs, and serves file contents.
+ *  Snapshot rounds never wait for it. */
 #ifndef SNAPD_FILES_FILES_H
 #define SNAPD_FILES_FILES_H
 
@@ -14,21 +14,21 @@ struct files;
 struct snapd;
 struct task;
 
-/** Start the thread. snapd is borrowed. Errors: RESOURCE_EXHAUSTED, those of pthread_create(3). */
+/** Starts the thread. `snapd` is borrowed. Errors: RESOURCE_EXHAUSTED, and those of pthread_create(3). */
 MUST_CHECK enum mcomp_status files_start(struct files **files, struct snapd *snapd, struct err *err);
 
-/** End the thread, and a copy that is being made. NULL is allowed. */
+/** Stops the thread and discards any copy in progress. Accepts NULL. */
 void files_stop(struct files *files);
 
-/** A COPY, PULL_FILE or NEWEST to be answered. Any thread. */
+/** Queues a COPY, PULL_FILE or NEWEST task. Thread-safe. */
 void files_put(struct files *files, struct task *task);
 
-/** There may be a new file; leads: whether this node is to see to copies. Any thread. */
+/** Requests a rescan of the directory for new files. Set `leads` if this node is responsible for replicating them. Thread-safe. */
 void files_look(struct files *files, bool leads);
 
-/** Which files this node keeps. */
+/** Returns the configured retention policy. */
 struct retention files_retention(const struct config *config);
-/** Remove the others. Errors: as of snapshot_retain. */
+/** Deletes the snapshot files that the retention policy does not keep. Errors: see snapshot_retain(). */
 MUST_CHECK enum mcomp_status files_retain(const struct config *config, struct err *err);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The leader's side of copies: what storage/snapshot/copies.h decides is asked of the nodes. */
+/** The leader's side of snapshot copies: sends the Copy requests that storage/snapshot/copies.h schedules. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -10,77 +10,77 @@
 #include "base/log.h"
 #include "snapd/files/copying.h"
 
-#define AGAIN_NS 500000000u /* how often a node is asked how far its copy is */
+#define POLL_NS 500000000u /* interval for polling a copy's progress */
 
 typedef Mcomp__Snapshot__V1__CopyResult CopyResult;
 
-static const char *name_of(const struct files *files)
+static const char *offered_name(const struct files *files)
 {
     return files->copies.file[files->offer.file].name;
 }
 
-static void log_end(struct files *files, enum copies_outcome outcome, const struct err *err)
+static void log_outcome(struct files *files, enum copies_outcome outcome, const struct err *err)
 {
     struct offer *offer = &files->offer;
     char keys[64];
     snprintf(keys, sizeof keys, "node=%" PRIu32, offer->node);
     if (outcome == COPIES_KEPT) {
-        log_line(offer->failed ? LOG_INFO : LOG_DEBUG, "copy", "done", keys, "%s is on that node, too", name_of(files));
+        log_line(offer->failed ? LOG_INFO : LOG_DEBUG, "copy", "done", keys, "%s is on that node, too", offered_name(files));
         offer->failed = false;
-    } else if (outcome == COPIES_FAILED || (outcome == COPIES_GONE && err->code != MCOMP_NOT_FOUND)) { /* retention may have removed it */
-        log_line(offer->failed ? LOG_DEBUG : LOG_WARN, "copy", "failed", keys, "no copy of %s: %s", name_of(files), err->text);
+    } else if (outcome == COPIES_FAILED || (outcome == COPIES_GONE && err->code != MCOMP_NOT_FOUND)) { /* NOT_FOUND is normal after retention */
+        log_line(offer->failed ? LOG_DEBUG : LOG_WARN, "copy", "failed", keys, "no copy of %s: %s", offered_name(files), err->text);
         offer->failed = true;
     }
 }
 
-/** err: unless it went well. */
-static void end(struct files *files, enum copies_outcome outcome, const struct err *err, uint64_t now_ns)
+/** Ends the offer with the given outcome. `err` is required for failures, and otherwise NULL. */
+static void finish_offer(struct files *files, enum copies_outcome outcome, const struct err *err, uint64_t now_ns)
 {
     struct offer *offer = &files->offer;
-    log_end(files, outcome, err);
-    offer->under_way = false;
+    log_outcome(files, outcome, err);
+    offer->in_progress = false;
     offer->id = 0;
     copies_on_end(&files->copies, offer->file, offer->node, outcome, now_ns);
     board_post_copies(&files->snapd->board, copies_missing(&files->copies), offer->failed && err ? err->text : "");
 }
 
-/** Errors: NOT_FOUND it has been removed; those of stat(2). */
-static enum mcomp_status begin(struct files *files, struct err *err)
+/** Starts an offer by reading the file's metadata. Errors: NOT_FOUND if the file was deleted, and those of stat(2). */
+static enum mcomp_status start_offer(struct files *files, struct err *err)
 {
     struct offer *offer = &files->offer;
     struct stat st;
-    char *path = files_path(files, name_of(files));
+    char *path = files_path(files, offered_name(files));
     if (!path)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     enum mcomp_status code = stat(path, &st) == 0 ? MCOMP_OK : err_path(err, errno, path, "%s", path);
     free(path);
     if (code != MCOMP_OK)
         return code;
-    offer->under_way = true;
+    offer->in_progress = true;
     offer->bytes = (uint64_t)st.st_size;
     offer->inode = st.st_ino;
     offer->changed_ns = (uint64_t)st.st_mtim.tv_sec * 1000000000u + (uint64_t)st.st_mtim.tv_nsec;
     return MCOMP_OK;
 }
 
-/** Ask the node to make the copy, or how far it is. A file that retention removes meanwhile is open still. */
-static void ask(struct files *files, uint64_t now_ns)
+/** Sends the Copy request, which starts the copy or polls its progress. The file stays open even if retention deletes it. */
+static void send_offer(struct files *files, uint64_t now_ns)
 {
     struct offer *offer = &files->offer;
     struct snapshot_reader *reader;
     struct err err;
-    enum mcomp_status code = offer->under_way ? MCOMP_OK : begin(files, &err);
+    enum mcomp_status code = offer->in_progress ? MCOMP_OK : start_offer(files, &err);
     if (code == MCOMP_OK)
-        code = files_open(files, name_of(files), &reader, &err);
+        code = files_open(files, offered_name(files), &reader, &err);
     if (code != MCOMP_OK) {
-        end(files, code == MCOMP_RESOURCE_EXHAUSTED ? COPIES_FAILED : COPIES_GONE, &err, now_ns);
+        finish_offer(files, code == MCOMP_RESOURCE_EXHAUSTED ? COPIES_FAILED : COPIES_GONE, &err, now_ns);
         return;
     }
     Mcomp__Snapshot__V1__Header header = *snapshot_reader_header(reader);
     header.padding = (ProtobufCBinaryData){0};
     Mcomp__Snapshot__V1__Copy copy = MCOMP__SNAPSHOT__V1__COPY__INIT;
     copy.node = files->snapd->node;
-    copy.name = (char *)name_of(files);
+    copy.name = (char *)offered_name(files);
     copy.bytes = offer->bytes;
     copy.header = &header;
     copy.inode = offer->inode;
@@ -89,10 +89,10 @@ static void ask(struct files *files, uint64_t now_ns)
     request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_COPY;
     request.copy = &copy;
     offer->id = files_ask(files, offer->node, &request);
-    offer->due_ns = now_ns + (offer->id ? COPYING_SILENCE_NS : AGAIN_NS);
+    offer->due_ns = now_ns + (offer->id ? COPYING_SILENCE_NS : POLL_NS);
 }
 
-static void look(struct files *files, uint64_t now_ns)
+static void scan_directory(struct files *files, uint64_t now_ns)
 {
     struct snapshot_entry *entries = NULL;
     size_t count = 0;
@@ -108,28 +108,28 @@ void offer_on_time(struct files *files, uint64_t now_ns)
     struct offer *offer = &files->offer;
     bool leads = atomic_load(&files->leads) && files->copies.wanted > 0;
     struct err err;
-    if (offer->under_way && now_ns < offer->due_ns)
+    if (offer->in_progress && now_ns < offer->due_ns)
         return;
     if (offer->id) {
         err_set(&err, MCOMP_DEADLINE_EXCEEDED, "it does not answer");
-        dialler_drop(&files->dialler, offer->node, &err); /* which ends in offer_on_lost */
+        dialler_drop(&files->dialler, offer->node, &err); /* calls offer_on_lost */
         return;
     }
-    if (!offer->under_way) {
-        if (atomic_exchange(&files->look, false)) {
+    if (!offer->in_progress) {
+        if (atomic_exchange(&files->rescan, false)) {
             if (leads)
-                look(files, now_ns);
+                scan_directory(files, now_ns);
             board_post_copies(&files->snapd->board, leads ? copies_missing(&files->copies) : 0, leads ? NULL : "");
         }
         if (!leads || !copies_next(&files->copies, now_ns, &offer->file, &offer->node))
             return;
     }
-    ask(files, now_ns);
+    send_offer(files, now_ns);
 }
 
 uint64_t offer_next_ns(const struct files *files, uint64_t now_ns)
 {
-    if (files->offer.under_way)
+    if (files->offer.in_progress)
         return files->offer.due_ns;
     return atomic_load(&files->leads) && files->copies.wanted > 0 ? copies_next_ns(&files->copies, now_ns) : UINT64_MAX;
 }
@@ -139,7 +139,7 @@ void offer_on_answer(struct files *files, const struct exchange_response *respon
     struct err err;
     files->offer.id = 0;
     if (response->status == MCOMP_UNIMPLEMENTED) {
-        end(files, COPIES_UNABLE, NULL, now_ns);
+        finish_offer(files, COPIES_UNABLE, NULL, now_ns);
         return;
     }
     CopyResult *result = NULL;
@@ -150,21 +150,21 @@ void offer_on_answer(struct files *files, const struct exchange_response *respon
     else
         err_set(&err, MCOMP_INTERNAL, "its answer does not match the request");
     if (!result) {
-        end(files, response->status == MCOMP_DATA_LOSS ? COPIES_GONE : COPIES_FAILED, &err, now_ns);
+        finish_offer(files, response->status == MCOMP_DATA_LOSS ? COPIES_GONE : COPIES_FAILED, &err, now_ns);
         return;
     }
     if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_COPYING)
-        files->offer.due_ns = now_ns + AGAIN_NS;
+        files->offer.due_ns = now_ns + POLL_NS;
     else if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_KEPT)
-        end(files, COPIES_KEPT, NULL, now_ns);
+        finish_offer(files, COPIES_KEPT, NULL, now_ns);
     else if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_SHARED)
-        end(files, COPIES_SHARED, NULL, now_ns);
+        finish_offer(files, COPIES_SHARED, NULL, now_ns);
     else
-        end(files, COPIES_UNWANTED, NULL, now_ns);
+        finish_offer(files, COPIES_UNWANTED, NULL, now_ns);
     mcomp__snapshot__v1__copy_result__free_unpacked(result, NULL);
 }
 
 void offer_on_lost(struct files *files, const struct err *err, uint64_t now_ns)
 {
-    end(files, COPIES_FAILED, err, now_ns);
+    finish_offer(files, COPIES_FAILED, err, now_ns);
 }

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
-static void take_settings(struct journal_source *source, const struct config *config)
+static void copy_settings(struct journal_source *source, const struct config *config)
 {
     source->mode = config->journal.mode;
     snprintf(source->directory, sizeof source->directory, "%s", config->journal.directory);
@@ -14,11 +14,11 @@ enum mcomp_status journal_source_find(struct journal_source *source, const struc
 {
     struct config current;
     struct stat st;
-    take_settings(source, config);
+    copy_settings(source, config);
     journal_name(source->name, config->grid, node);
     if (stat(config->path, &st) == 0 && S_ISREG(st.st_mode) && config_load(&current, config->path, NULL, err) == MCOMP_OK) { /* a pipe would block */
         if (current.journal.mode != CONFIG_JOURNAL_OFF)
-            take_settings(source, &current);
+            copy_settings(source, &current);
         config_free(&current);
     }
     if (source->mode != CONFIG_JOURNAL_OFF)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Where the snapshot process finds the journal of its node. */
+/** Locates the node's journal for the snapshot process. */
 #ifndef SNAPD_PAST_JOURNAL_SOURCE_H
 #define SNAPD_PAST_JOURNAL_SOURCE_H
 

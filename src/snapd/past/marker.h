@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Marks, about one each second: moments that the journals of all nodes have in common. The leader has all nodes hold their writers, and when the last one
- *  does, each notes the moment and goes on. If a node is missing, there is no mark. On the director's loop.
+/** Creates marks: consistent points in the journals of all nodes, about one per second. The leader tells every node to pause its writers. Once all have,
+ *  each node records the mark and resumes. No mark is created while a node is missing. Runs on the director's event loop.
  *
- *  A mark is identified by its steady time (base/steady_clock.h), which is greater than that of every mark that any node has. So marks keep their order when
- *  the wall clock is stepped, and when a node with another clock takes the lead.
+ *  A mark is identified by its steady time (base/steady_clock.h), which exceeds that of every earlier mark on any node. Marks therefore stay ordered when
+ *  the wall clock is stepped, or when a node with a different clock becomes the leader.
  *
- *  After a failure, the leader probes all servers once a second without holding writers, and makes the next mark as soon as all respond. */
+ *  After a failure, the leader probes all servers once a second without pausing writers, and creates the next mark as soon as all respond. */
 #ifndef SNAPD_PAST_MARKER_H
 #define SNAPD_PAST_MARKER_H
 
@@ -23,30 +23,30 @@ struct snapd;
 
 enum marker_phase { MARKER_IDLE, MARKER_PROBING, MARKER_HOLDING, MARKER_NOTING };
 
-/** Owner: the director. */
+/** State of the mark protocol, owned by the director. */
 struct marker {
     const struct snapd *snapd; /* borrowed */
     struct peers *peers; /* borrowed */
-    uint32_t nodes;      /* 0: this grid needs none */
+    uint32_t nodes;      /* number of nodes, or 0 if this grid needs no marks */
     enum marker_phase phase;
-    uint64_t mark;       /* the number of the last one */
-    uint64_t began_ns;   /* of the phase */
-    uint64_t next_ns;    /* when the next one is due, monotonic */
-    int64_t repaid_ns;   /* monotonic time by which writers have had their share for all holds so far */
-    uint32_t failures;   /* since the last one that worked */
-    uint32_t waits;      /* for so many answers */
-    uint64_t longest_ns; /* that a node was held */
+    uint64_t mark;       /* id of the latest mark */
+    uint64_t began_ns;   /* start of the current phase */
+    uint64_t next_ns;    /* monotonic time at which the next mark is due */
+    int64_t repaid_ns;   /* monotonic time at which all pauses so far fit the SHARE budget */
+    uint32_t failures;   /* consecutive failed attempts */
+    uint32_t pending;      /* outstanding responses */
+    uint64_t longest_ns; /* longest pause of any node for this mark */
     struct steady_clock clock;
-    uint64_t own_time_ns; /* steady time of the last mark that this process made, or 0 */
-    uint64_t newest_time_ns, newest_shift_ns; /* of the newest mark that a node has reported */
+    uint64_t own_time_ns; /* steady time of the last mark that this process created, or 0 */
+    uint64_t newest_time_ns, newest_shift_ns; /* time and clock shift of the newest mark that any node reported */
     bool answered[GRID_NODES_MAX];
-    bool failed;         /* as far as it was logged */
+    bool failed;         /* a failure has been logged since the last success */
 };
 
 void marker_init(struct marker *marker, const struct snapd *snapd, struct peers *peers);
 
-/** may: this node leads, and no snapshot holds the writers. */
-void marker_on_time(struct marker *marker, bool may, uint64_t now_ns);
+/** Starts a mark if one is due, and handles timeouts. Set `may_start` if this node is the leader and no snapshot is pausing the writers. */
+void marker_on_time(struct marker *marker, bool may_start, uint64_t now_ns);
 uint64_t marker_next_ns(const struct marker *marker, uint64_t now_ns);
 
 /** Returns true while a mark is in progress. */

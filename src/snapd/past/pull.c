@@ -10,19 +10,19 @@
 #include "storage/journal/journal.h"
 #include "storage/snapshot/file.h"
 
-#define IDLE_NS UINT64_C(60000000000)  /* data that no client reads any more is dropped */
-#define PATIENCE_NS UINT64_C(5000000000) /* the same if a request waits for that of another time */
-#define ANSWER_NS UINT64_C(1000000000) /* so long a client waits for an answer */
+#define IDLE_NS UINT64_C(60000000000)  /* idle time after which the cached data is dropped */
+#define CONTENDED_IDLE_NS UINT64_C(5000000000) /* shorter idle limit while a request for another time is waiting */
+#define PROGRESS_NS UINT64_C(1000000000) /* delay before a waiting client gets a progress response */
 #define WRITTEN_BY "mcomp-snapd " MCOMP_VERSION
 
 struct past {
     struct snapd *snapd;   /* borrowed */
     struct inbox *inbox;   /* borrowed */
-    struct replay *replay; /* owned; NULL: none */
-    bool read;             /* to its end */
+    struct rebuild *rebuild; /* owned; the cached or running rebuild, or NULL */
+    bool fully_read;             /* a client has read the data to its end */
     uint64_t used_ns;
-    struct task_list waiting; /* for it, or for another one */
-    uint64_t answer_ns;       /* when they are to get an answer; UINT64_MAX: no request waits */
+    struct task_list waiting; /* requests waiting for this rebuild or a later one */
+    uint64_t progress_ns;       /* when waiting requests get a progress response; UINT64_MAX if none are waiting */
     struct chunk_builder builder;
 };
 
@@ -36,15 +36,15 @@ uint64_t past_since_ns(const struct snapd *snapd)
     return journal_get_past(source.directory, source.name, snapd->config->nodes > 1, snapd_grid_utc_ns(snapd), &since_ns, &ignored) == MCOMP_OK ? since_ns : 0;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
-static void drop(struct past *past)
+static void drop_cache(struct past *past)
 {
-    replay_free(past->replay);
-    past->replay = NULL;
+    rebuild_free(past->rebuild);
+    past->rebuild = NULL;
 }
 
-static struct outgoing *answer_percent(uint64_t id, uint32_t percent)
+static struct outgoing *build_progress_reply(uint64_t id, uint32_t percent)
 {
     Mcomp__Snapshot__V1__PullResult pull = MCOMP__SNAPSHOT__V1__PULL_RESULT__INIT;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
@@ -54,7 +54,7 @@ static struct outgoing *answer_percent(uint64_t id, uint32_t percent)
     return exchange_result(id, &response);
 }
 
-static struct outgoing *answer_header(const struct past *past, uint64_t time_ns, uint64_t id)
+static struct outgoing *build_header_reply(const struct past *past, uint64_t time_ns, uint64_t id)
 {
     Mcomp__Snapshot__V1__Header header = MCOMP__SNAPSHOT__V1__HEADER__INIT;
     Mcomp__Snapshot__V1__PullResult pull = MCOMP__SNAPSHOT__V1__PULL_RESULT__INIT;
@@ -64,8 +64,8 @@ static struct outgoing *answer_header(const struct past *past, uint64_t time_ns,
     header.nodes = past->snapd->config->nodes;
     header.page_bytes = SNAPSHOT_PAGE_BYTES;
     header.chunk_bytes = SNAPSHOT_CHUNK_BYTES;
-    header.cut_utc_ns = replay_time_ns(past->replay, time_ns);
-    header.pages_stored = replay_pages(past->replay);
+    header.cut_utc_ns = rebuild_time_ns(past->rebuild, time_ns);
+    header.pages_stored = rebuild_pages(past->rebuild);
     header.written_by = (char *)WRITTEN_BY;
     pull.header = &header;
     response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL;
@@ -89,7 +89,7 @@ static void put_window(struct past *past, const uint8_t *window, uint64_t addres
     }
 }
 
-static struct outgoing *answer_part(struct past *past, const struct window_store *store, const struct snapshot_ranges *ranges, uint64_t address, uint64_t id)
+static struct outgoing *build_data_reply(struct past *past, const struct window_store *store, const struct snapshot_ranges *ranges, uint64_t address, uint64_t id)
 {
     struct outgoing *reply = exchange_pull_begin(EXCHANGE_PULL_CHUNKS);
     uint64_t size = past->snapd->config->segment_size, base = size * past->snapd->node, offset = address > base ? address - base : 0;
@@ -102,53 +102,53 @@ static struct outgoing *answer_part(struct past *past, const struct window_store
             put_window(past, window, base + offset, reply, &chunks);
     }
     bool complete = offset >= size || !snapshot_ranges_overlap(ranges, base + offset, base + size);
-    if (snapshot_ranges_contain_all(ranges, replay_ranges(past->replay))) /* otherwise the replay was started for another client */
-        past->read = complete;
+    if (snapshot_ranges_contain_all(ranges, rebuild_ranges(past->rebuild))) /* otherwise the rebuild was started for another client */
+        past->fully_read = complete;
     exchange_pull_end(reply, id, &(struct exchange_pull){.next_offset = base + (complete ? size : offset), .complete = complete});
     return reply;
 }
 
-/** The time that the task wants is at hand, or cannot be had. */
-static void answer(struct past *past, struct task *task, uint64_t time_ns, const struct snapshot_ranges *ranges)
+/** Replies to the task with the result of the finished rebuild, or with its error. */
+static void reply_with_result(struct past *past, struct task *task, uint64_t time_ns, const struct snapshot_ranges *ranges)
 {
-    const Mcomp__Snapshot__V1__PullFile *ask = task->request->pull_file;
+    const Mcomp__Snapshot__V1__PullFile *params = task->request->pull_file;
     const struct window_store *store;
     struct err err;
-    if (replay_result(past->replay, &store, &err) == MCOMP_OK) {
-        task->reply = ask->header ? answer_header(past, time_ns, task->id) : answer_part(past, store, ranges, ask->address, task->id);
+    if (rebuild_result(past->rebuild, &store, &err) == MCOMP_OK) {
+        task->reply = params->header ? build_header_reply(past, time_ns, task->id) : build_data_reply(past, store, ranges, params->address, task->id);
     } else {
         task_answer(task, err.code, err.text);
-        drop(past); /* it may work the next time */
+        drop_cache(past); /* do not cache a failure */
     }
     snapd_return(past->snapd, task);
 }
 
-/* ---- which time ---- */
+/* ---- cache ---- */
 
 static void ended_cb(void *arg)
 {
     inbox_wake(((struct past *)arg)->inbox);
 }
 
-/** Returns whether the data of this time is at hand, or is known to be impossible. Otherwise it is being made, or will be. */
-static bool have(struct past *past, struct timeline_query query, const struct snapshot_ranges *ranges, uint64_t now_ns, uint32_t *percent, struct err *err)
+/** Starts a rebuild for the query if needed and possible. Returns true if it has finished or could not be started, and false if the request must wait. */
+static bool ensure_rebuild(struct past *past, struct timeline_query query, const struct snapshot_ranges *ranges, uint64_t now_ns, uint32_t *percent, struct err *err)
 {
     *percent = 1;
-    if (past->replay && !(replay_is_for(past->replay, query) && snapshot_ranges_contain_all(replay_ranges(past->replay), ranges))) {
-        bool is_ready = replay_has_ended(past->replay, percent);
-        if (now_ns < past->used_ns + PATIENCE_NS && !(is_ready && past->read))
+    if (past->rebuild && !(rebuild_matches(past->rebuild, query) && snapshot_ranges_contain_all(rebuild_ranges(past->rebuild), ranges))) {
+        bool is_ready = rebuild_is_done(past->rebuild, percent);
+        if (now_ns < past->used_ns + CONTENDED_IDLE_NS && !(is_ready && past->fully_read))
             return false;
-        drop(past);
+        drop_cache(past);
     }
     past->used_ns = now_ns;
-    if (past->replay)
-        return replay_has_ended(past->replay, percent);
-    past->read = false;
-    return replay_start(&past->replay, past->snapd, query, ranges, ended_cb, past, err) != MCOMP_OK;
+    if (past->rebuild)
+        return rebuild_is_done(past->rebuild, percent);
+    past->fully_read = false;
+    return rebuild_start(&past->rebuild, past->snapd, query, ranges, ended_cb, past, err) != MCOMP_OK;
 }
 
-/** Answer the task, or return false. */
-static bool serve(struct past *past, struct task *task, uint64_t now_ns, bool now)
+/** Replies to the task if its data is ready, or with the progress if `must_reply` is set. Returns false if the task must keep waiting. */
+static bool try_reply(struct past *past, struct task *task, uint64_t now_ns, bool must_reply)
 {
     uint64_t time_ns;
     uint32_t percent;
@@ -157,62 +157,62 @@ static bool serve(struct past *past, struct task *task, uint64_t now_ns, bool no
     (void)snapshot_is_time(task->request->pull_file->name, &time_ns);
     (void)snapshot_ranges_of_pull(task->request->pull_file, &ranges);
     const struct timeline_query query = {.utc_ns = time_ns, .relative = task->request->pull_file->relative};
-    bool ready = have(past, query, &ranges, now_ns, &percent, &err);
-    if (ready && past->replay) {
-        answer(past, task, time_ns, &ranges);
+    bool ready = ensure_rebuild(past, query, &ranges, now_ns, &percent, &err);
+    if (ready && past->rebuild) {
+        reply_with_result(past, task, time_ns, &ranges);
         return true;
     }
-    if (!ready && !now)
+    if (!ready && !must_reply)
         return false;
     if (ready)
         task_answer(task, err.code, err.text);
     else
-        task->reply = answer_percent(task->id, percent);
+        task->reply = build_progress_reply(task->id, percent);
     snapd_return(past->snapd, task);
     return true;
 }
 
 void past_on_pull(struct past *past, struct task *task, uint64_t now_ns)
 {
-    if (!serve(past, task, now_ns, false)) {
-        past->answer_ns = past->waiting.first ? past->answer_ns : now_ns + ANSWER_NS;
+    if (!try_reply(past, task, now_ns, false)) {
+        past->progress_ns = past->waiting.first ? past->progress_ns : now_ns + PROGRESS_NS;
         task_list_put(&past->waiting, task);
     }
 }
 
-/* ---- time ---- */
+/* ---- timers ---- */
 
 void past_on_time(struct past *past, uint64_t now_ns)
 {
     struct task_list waiting = past->waiting;
-    bool now = now_ns >= past->answer_ns;
+    bool must_reply = now_ns >= past->progress_ns;
     past->waiting = (struct task_list){0};
     for (struct task *task; (task = task_list_take(&waiting));)
-        if (!serve(past, task, now_ns, now))
+        if (!try_reply(past, task, now_ns, must_reply))
             task_list_put(&past->waiting, task);
     if (!past->waiting.first)
-        past->answer_ns = UINT64_MAX;
-    if (past->replay && now_ns >= past->used_ns + IDLE_NS)
-        drop(past);
+        past->progress_ns = UINT64_MAX;
+    if (past->rebuild && now_ns >= past->used_ns + IDLE_NS)
+        drop_cache(past);
 }
 
 uint64_t past_next_ns(const struct past *past)
 {
-    uint64_t idle_ns = past->replay ? past->used_ns + IDLE_NS : UINT64_MAX;
-    return past->answer_ns < idle_ns ? past->answer_ns : idle_ns;
+    uint64_t idle_ns = past->rebuild ? past->used_ns + IDLE_NS : UINT64_MAX;
+    return past->progress_ns < idle_ns ? past->progress_ns : idle_ns;
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 struct past *past_make(struct snapd *snapd, struct inbox *inbox)
 {
     struct past *past = calloc(1, sizeof *past);
-    struct err ignored; /* a builder that does not compress needs nothing */
+    struct err ignored; /* cannot fail without compression */
     if (!past)
         return NULL;
     past->snapd = snapd;
     past->inbox = inbox;
-    past->answer_ns = UINT64_MAX;
+    past->progress_ns = UINT64_MAX;
     (void)!chunk_builder_init(&past->builder, false, &ignored);
     return past;
 }
@@ -221,7 +221,7 @@ void past_free(struct past *past)
 {
     if (!past)
         return;
-    drop(past);
+    drop_cache(past);
     for (struct task *task; (task = task_list_take(&past->waiting));)
         task_free(task);
     chunk_builder_close(&past->builder);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Answers to PullFile that name a time and not a file: the data of this node as it was then. One time is kept at hand, until it was read to its end and
- *  another is wanted, or no client has read from it for a while. While it is made, clients get an answer about once a second, and ask again.
- *  All but past_since_ns() is the files thread's. */
+/** Serves PullFile requests that name a time instead of a file, with this node's data as of that time. One rebuilt state is cached. It is dropped when it
+ *  has been read completely and another time is requested, or when it has been idle for a while. During a rebuild, clients get progress responses and retry.
+ *  Except for past_since_ns(), call these functions only on the files thread. */
 #ifndef SNAPD_PAST_PULL_H
 #define SNAPD_PAST_PULL_H
 
@@ -11,15 +11,15 @@
 
 struct past;
 
-/** Since when there is data of the past, in ns since 1970; 0: there is none. Reads a little of the journal. Any thread. */
+/** Returns the earliest time that can be rebuilt, in ns since 1970, or 0 if there is none. Reads a small part of the journal. Thread-safe. */
 uint64_t past_since_ns(const struct snapd *snapd);
 
-/** snapd and the thread's inbox are borrowed. NULL: out of memory. */
+/** Creates the cache. `snapd` and the thread's `inbox` are borrowed. Returns NULL if out of memory. */
 struct past *past_make(struct snapd *snapd, struct inbox *inbox);
-/** What waits is dropped. NULL is allowed. */
+/** Frees the cache and discards waiting requests. Accepts NULL. */
 void past_free(struct past *past);
 
-/** Takes the task, and returns it with its answer now or later. */
+/** Takes ownership of a PullFile task, and returns it with its reply, either now or later. */
 void past_on_pull(struct past *past, struct task *task, uint64_t now_ns);
 
 void past_on_time(struct past *past, uint64_t now_ns);

@@ -17,12 +17,12 @@
 #include "storage/segment/changes/apply_data.h"
 #include "storage/snapshot/chunk.h"
 
-#define LAG_NS UINT64_C(1000000000) /* journal = "1s": what was said before is on the disk after that */
-#define MARK_LAG_NS (JOURNAL_MARK_NS + LAG_NS) /* the same for marks, which grids of several nodes need */
+#define LAG_NS UINT64_C(1000000000) /* with journal = "1s", acknowledged changes reach the disk within this time */
+#define MARK_LAG_NS (JOURNAL_MARK_NS + LAG_NS) /* marks, which multi-node grids need, reach the disk within this time */
 
 _Static_assert(SEGMENT_PAST_PART_BYTES == SNAPSHOT_CHUNK_BYTES, "a chunk for each part");
 
-struct replay {
+struct rebuild {
     const struct snapd *snapd;   /* borrowed */
     const struct config *config; /* borrowed */
     uint32_t node;
@@ -31,21 +31,21 @@ struct replay {
     void (*ended_cb)(void *arg);
     void *arg;
     pthread_t thread;
-    pthread_mutex_t lock; /* guards: stop */
+    pthread_mutex_t lock; /* protects `stop` */
     pthread_cond_t changed;
     bool stop;
     _Atomic uint32_t percent;
     _Atomic bool ended;
-    /* The thread's until it has ended. */
+    /* The fields below belong to the thread until `ended` is set. */
     struct journal_source source;
-    struct journal_time time; /* of the query */
-    struct journal_mark mark; /* nothing has changed between its times */
-    uint64_t restore_ns;      /* if the data is in the middle of a restore: the time of the block at which that began */
+    struct journal_time time; /* the query, resolved against the journal */
+    struct journal_mark mark; /* an interval in which the data did not change */
+    uint64_t restore_ns;      /* if the data is in the middle of a restore, the time of the block that started it */
     uint64_t last_block_ns;   /* time of the last block that was applied */
     struct segment_past past;
     struct window_store *store; /* owned */
     uint64_t pages;
-    struct err err; /* code MCOMP_OK: there is none */
+    struct err err; /* code is MCOMP_OK on success */
 };
 
 /* ---- memory ---- */
@@ -55,38 +55,38 @@ static uint8_t *get_part(void *store, uint64_t index)
     return window_store_get(store, index);
 }
 
-static enum mcomp_status get_memory(struct replay *replay, struct err *err)
+static enum mcomp_status open_store(struct rebuild *rebuild, struct err *err)
 {
-    const struct config *config = replay->config;
-    enum mcomp_status code = window_store_open(&replay->store, config->snapshot.directory, config->segment_size * replay->node, config->segment_size,
-                                               &replay->ranges, err);
-    replay->past.get_part = get_part;
-    replay->past.arg = replay->store;
+    const struct config *config = rebuild->config;
+    enum mcomp_status code = window_store_open(&rebuild->store, config->snapshot.directory, config->segment_size * rebuild->node, config->segment_size,
+                                               &rebuild->ranges, err);
+    rebuild->past.get_part = get_part;
+    rebuild->past.arg = rebuild->store;
     return code;
 }
 
 /* ---- the thread ---- */
 
-/** Returns false if the thread is to stop. */
-static bool wait_for(struct replay *replay, uint64_t duration_ns)
+/** Sleeps for `duration_ns`, which may be 0. Returns false if the thread has been told to stop. */
+static bool sleep_unless_stopped(struct rebuild *rebuild, uint64_t duration_ns)
 {
     uint64_t until_ns = duration_ns ? clock_mono_ns() + duration_ns : 0;
-    pthread_mutex_lock(&replay->lock);
-    for (bool waits = duration_ns > 0; waits && !replay->stop;)
-        waits = clock_cond_wait(&replay->changed, &replay->lock, until_ns);
-    bool goes_on = !replay->stop;
-    pthread_mutex_unlock(&replay->lock);
-    return goes_on;
+    pthread_mutex_lock(&rebuild->lock);
+    for (bool waits = duration_ns > 0; waits && !rebuild->stop;)
+        waits = clock_cond_wait(&rebuild->changed, &rebuild->lock, until_ns);
+    bool proceed = !rebuild->stop;
+    pthread_mutex_unlock(&rebuild->lock);
+    return proceed;
 }
 
-static void note_progress(struct replay *replay, uint64_t first_ns, uint64_t now_ns)
+static void update_progress(struct rebuild *rebuild, uint64_t first_ns, uint64_t now_ns)
 {
-    uint64_t all_ns = replay->time.steady_ns > first_ns ? replay->time.steady_ns - first_ns : 1, done_ns = now_ns > first_ns ? now_ns - first_ns : 0;
+    uint64_t all_ns = rebuild->time.steady_ns > first_ns ? rebuild->time.steady_ns - first_ns : 1, done_ns = now_ns > first_ns ? now_ns - first_ns : 0;
     uint32_t percent = (uint32_t)((double)done_ns * 100 / (double)all_ns);
-    atomic_store(&replay->percent, percent < 1 ? 1 : percent > 99 ? 99 : percent);
+    atomic_store(&rebuild->percent, percent < 1 ? 1 : percent > 99 ? 99 : percent);
 }
 
-static enum mcomp_status apply_all(struct replay *replay, struct journal *journal, struct err *err)
+static enum mcomp_status apply_all(struct rebuild *rebuild, struct journal *journal, struct err *err)
 {
     struct journal_block block;
     uint64_t first_ns = 0;
@@ -95,219 +95,219 @@ static enum mcomp_status apply_all(struct replay *replay, struct journal *journa
         if (code != MCOMP_OK || end)
             return code;
         first_ns = first_ns ? first_ns : block.time_ns;
-        replay->last_block_ns = block.time_ns;
-        note_progress(replay, first_ns, block.time_ns);
-        if (segment_past_is_whole(&replay->past))
-            replay->restore_ns = block.time_ns;
-        code = segment_past_apply(&replay->past, block.records, block.bytes, err);
+        rebuild->last_block_ns = block.time_ns;
+        update_progress(rebuild, first_ns, block.time_ns);
+        if (segment_past_is_whole(&rebuild->past))
+            rebuild->restore_ns = block.time_ns;
+        code = segment_past_apply(&rebuild->past, block.records, block.bytes, err);
         if (code == MCOMP_OK)
-            code = window_store_check(replay->store, err);
+            code = window_store_check(rebuild->store, err);
         if (code != MCOMP_OK)
             return code;
-        if (!wait_for(replay, 0))
+        if (!sleep_unless_stopped(rebuild, 0))
             return err_set(err, MCOMP_CANCELLED, "the snapshot process ends");
     }
 }
 
-static void free_memory(struct replay *replay)
+static void close_store(struct rebuild *rebuild)
 {
-    window_store_close(replay->store);
-    replay->store = NULL;
-    replay->past = (struct segment_past){0};
+    window_store_close(rebuild->store);
+    rebuild->store = NULL;
+    rebuild->past = (struct segment_past){0};
 }
 
-static enum mcomp_status refuse_future(const struct replay *replay, struct err *err)
+static enum mcomp_status refuse_future(const struct rebuild *rebuild, struct err *err)
 {
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "this time has not come yet, by the clock of node %" PRIu32, replay->node);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "this time has not come yet, by the clock of node %" PRIu32, rebuild->node);
 }
 
-/** Opens the journal at the moment of the query. *is_final is false if a better mark may still be on its way to the file. */
-static enum mcomp_status open_moment(struct replay *replay, struct journal **journal, bool *is_final, struct err *err)
+/** Opens the journal at the queried time. Clears *is_final if a closer mark may not have been written yet. */
+static enum mcomp_status open_at_time(struct rebuild *rebuild, struct journal **journal, bool *is_final, struct err *err)
 {
-    const struct journal_source *source = &replay->source;
-    const struct journal_time *time = &replay->time;
-    bool by_marks = replay->config->nodes > 1;
+    const struct journal_source *source = &rebuild->source;
+    const struct journal_time *time = &rebuild->time;
+    bool by_marks = rebuild->config->nodes > 1;
     *is_final = true;
-    enum mcomp_status code = journal_find_time(source->directory, source->name, by_marks, snapd_grid_utc_ns(replay->snapd), replay->query, &replay->time, err);
+    enum mcomp_status code = journal_find_time(source->directory, source->name, by_marks, snapd_grid_utc_ns(rebuild->snapd), rebuild->query, &rebuild->time, err);
     if (code != MCOMP_OK)
         return code == MCOMP_NOT_FOUND ? err_wrap(err, code, "the snapshot process needs access to the server's journal") : code;
-    replay->mark = (struct journal_mark){time->steady_ns, time->steady_ns, 0};
+    rebuild->mark = (struct journal_mark){time->steady_ns, time->steady_ns, 0};
     if (!by_marks)
-        return time->is_future ? refuse_future(replay, err) : journal_open_past(journal, source->directory, source->name, time->steady_ns, err);
-    code = journal_open_mark(journal, source->directory, source->name, time->steady_ns, &replay->mark, is_final, err);
-    if (code == MCOMP_OK && time->is_future && replay->mark.last_ns + MARK_LAG_NS < time->steady_ns) { /* nor by the clock of the leader */
+        return time->is_future ? refuse_future(rebuild, err) : journal_open_past(journal, source->directory, source->name, time->steady_ns, err);
+    code = journal_open_mark(journal, source->directory, source->name, time->steady_ns, &rebuild->mark, is_final, err);
+    if (code == MCOMP_OK && time->is_future && rebuild->mark.last_ns + MARK_LAG_NS < time->steady_ns) { /* also in the future for the leader */
         journal_close(*journal);
-        return refuse_future(replay, err);
+        return refuse_future(rebuild, err);
     }
     return code;
 }
 
 /** Waits for the journal. A relative time was computed from the wall clock, so a step of that clock meanwhile would change its meaning. */
-static enum mcomp_status wait_for_journal(struct replay *replay, uint64_t duration_ns, struct err *err)
+static enum mcomp_status wait_for_journal(struct rebuild *rebuild, uint64_t duration_ns, struct err *err)
 {
     struct steady_clock clock;
     (void)steady_clock_start(&clock, 0, 0);
-    if (!wait_for(replay, duration_ns))
+    if (!sleep_unless_stopped(rebuild, duration_ns))
         return err_set(err, MCOMP_CANCELLED, "the snapshot process ends");
     (void)steady_clock_read(&clock, 0);
-    if (replay->query.relative && clock.shift_ns != 0)
-        return err_set(err, MCOMP_OUT_OF_RANGE, "the clock of node %" PRIu32 " was stepped just now: run the command again", replay->node);
+    if (rebuild->query.relative && clock.shift_ns != 0)
+        return err_set(err, MCOMP_OUT_OF_RANGE, "the clock of node %" PRIu32 " was stepped just now: run the command again", rebuild->node);
     return MCOMP_OK;
 }
 
-/** As open_moment(), once all that belongs to a recent moment is in the file. */
-static enum mcomp_status await_moment(struct replay *replay, struct journal **journal, struct err *err)
+/** Like open_at_time(), but first waits until the journal file covers a recent time. */
+static enum mcomp_status await_time(struct rebuild *rebuild, struct journal **journal, struct err *err)
 {
-    uint64_t lag_ns = replay->config->nodes > 1 ? MARK_LAG_NS : replay->source.mode == CONFIG_JOURNAL_1S ? LAG_NS : 0;
-    int64_t ahead_ns = (int64_t)(replay->query.utc_ns - clock_utc_ns());
+    uint64_t lag_ns = rebuild->config->nodes > 1 ? MARK_LAG_NS : rebuild->source.mode == CONFIG_JOURNAL_1S ? LAG_NS : 0;
+    int64_t ahead_ns = (int64_t)(rebuild->query.utc_ns - clock_utc_ns());
     bool is_recent = ahead_ns > -(int64_t)lag_ns && ahead_ns <= (int64_t)TIMELINE_AHEAD_NS, is_final;
-    enum mcomp_status code = wait_for_journal(replay, is_recent ? lag_ns + (uint64_t)ahead_ns : 0, err);
+    enum mcomp_status code = wait_for_journal(rebuild, is_recent ? lag_ns + (uint64_t)ahead_ns : 0, err);
     if (code == MCOMP_OK)
-        code = open_moment(replay, journal, &is_final, err);
-    /* The moment may be recent by the clock of the leader, or the mark that tells of a clock step may still be on its way. */
-    bool awaits_marks = replay->config->nodes > 1 && (replay->time.just_stepped || (code == MCOMP_OK && !is_final));
+        code = open_at_time(rebuild, journal, &is_final, err);
+    /* The time may be recent by the leader's clock, or the mark that reports a clock step may not have been written yet. */
+    bool awaits_marks = rebuild->config->nodes > 1 && (rebuild->time.just_stepped || (code == MCOMP_OK && !is_final));
     if (is_recent || !awaits_marks)
         return code;
     if (code == MCOMP_OK)
         journal_close(*journal);
-    code = wait_for_journal(replay, lag_ns, err);
-    return code == MCOMP_OK ? open_moment(replay, journal, &is_final, err) : code;
+    code = wait_for_journal(rebuild, lag_ns, err);
+    return code == MCOMP_OK ? open_at_time(rebuild, journal, &is_final, err) : code;
 }
 
-/** Builds the data from an open journal, and closes that. */
-static enum mcomp_status build(struct replay *replay, struct journal *journal, struct err *err)
+/** Builds the data from an open journal, then closes the journal. */
+static enum mcomp_status apply_journal(struct rebuild *rebuild, struct journal *journal, struct err *err)
 {
-    const struct config *config = replay->config;
-    free_memory(replay);
-    enum mcomp_status code = segment_past_begin(&replay->past, journal_facts(journal)->segment, err);
-    if (code == MCOMP_OK && (replay->past.size != config->segment_size || replay->past.nodes != config->nodes))
+    const struct config *config = rebuild->config;
+    close_store(rebuild);
+    enum mcomp_status code = segment_past_begin(&rebuild->past, journal_facts(journal)->segment, err);
+    if (code == MCOMP_OK && (rebuild->past.size != config->segment_size || rebuild->past.nodes != config->nodes))
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "the journal is of a grid with another segment_size or number of nodes");
     if (code == MCOMP_OK)
-        code = get_memory(replay, err);
+        code = open_store(rebuild, err);
     if (code == MCOMP_OK)
-        code = apply_all(replay, journal, err);
-    /* Only a running server vouches that nothing has changed since the last block. Otherwise the file may be an old copy. */
-    if (code == MCOMP_OK && config->nodes == 1 && !journal_has_later_block(journal) && replay->last_block_ns < replay->mark.last_ns &&
-        !segment_is_served(config->grid, replay->node))
-        replay->mark = (struct journal_mark){replay->last_block_ns, replay->last_block_ns, 0};
+        code = apply_all(rebuild, journal, err);
+    /* Only a running server guarantees that nothing has changed since the last block. Otherwise the file may be an old copy. */
+    if (code == MCOMP_OK && config->nodes == 1 && !journal_has_later_block(journal) && rebuild->last_block_ns < rebuild->mark.last_ns &&
+        !segment_is_served(config->grid, rebuild->node))
+        rebuild->mark = (struct journal_mark){rebuild->last_block_ns, rebuild->last_block_ns, 0};
     journal_close(journal);
     return code;
 }
 
-static enum mcomp_status make(struct replay *replay, struct err *err)
+static enum mcomp_status run_rebuild(struct rebuild *rebuild, struct err *err)
 {
     struct journal *journal;
-    enum mcomp_status code = journal_source_find(&replay->source, replay->config, replay->node, err);
+    enum mcomp_status code = journal_source_find(&rebuild->source, rebuild->config, rebuild->node, err);
     if (code == MCOMP_OK)
-        code = await_moment(replay, &journal, err);
+        code = await_time(rebuild, &journal, err);
     if (code == MCOMP_OK)
-        code = build(replay, journal, err);
-    /* A time during a restore shows the last moment before it, as the marks of several nodes do. */
-    while (code == MCOMP_OK && !segment_past_is_whole(&replay->past)) {
-        replay->mark = (struct journal_mark){replay->restore_ns - 1, replay->restore_ns - 1, 0};
-        if (replay->config->nodes > 1 || journal_open_past(&journal, replay->source.directory, replay->source.name, replay->mark.last_ns, err) != MCOMP_OK)
+        code = apply_journal(rebuild, journal, err);
+    /* A time during a restore resolves to the last point before the restore, as it does with marks. */
+    while (code == MCOMP_OK && !segment_past_is_whole(&rebuild->past)) {
+        rebuild->mark = (struct journal_mark){rebuild->restore_ns - 1, rebuild->restore_ns - 1, 0};
+        if (rebuild->config->nodes > 1 || journal_open_past(&journal, rebuild->source.directory, rebuild->source.name, rebuild->mark.last_ns, err) != MCOMP_OK)
             return err_set(err, MCOMP_FAILED_PRECONDITION, "at that time the node had no data that it could serve: it had lost its memory, or a restore was "
                            "under way");
-        code = build(replay, journal, err);
+        code = apply_journal(rebuild, journal, err);
     }
     if (code == MCOMP_OK)
-        replay->pages = window_store_count_pages(replay->store);
+        rebuild->pages = window_store_count_pages(rebuild->store);
     if (code == MCOMP_DATA_LOSS)
         err_append(err, ". Choose another time: 'mcomp snapshot list' shows from when on all can be read");
     return code;
 }
 
-static void *replay_main(void *arg)
+static void *rebuild_main(void *arg)
 {
-    struct replay *replay = arg;
+    struct rebuild *rebuild = arg;
     (void)pthread_setname_np(pthread_self(), "replay");
     priority_low();
-    if (make(replay, &replay->err) == MCOMP_OK)
-        replay->err.code = MCOMP_OK;
-    atomic_store(&replay->ended, true);
-    replay->ended_cb(replay->arg);
+    if (run_rebuild(rebuild, &rebuild->err) == MCOMP_OK)
+        rebuild->err.code = MCOMP_OK;
+    atomic_store(&rebuild->ended, true);
+    rebuild->ended_cb(rebuild->arg);
     return NULL;
 }
 
-/* ---- called by others ---- */
+/* ---- public functions ---- */
 
-bool replay_is_for(const struct replay *replay, struct timeline_query query)
+bool rebuild_matches(const struct rebuild *rebuild, struct timeline_query query)
 {
-    if (replay->query.utc_ns == query.utc_ns && replay->query.relative == query.relative)
+    if (rebuild->query.utc_ns == query.utc_ns && rebuild->query.relative == query.relative)
         return true;
-    if (!atomic_load(&replay->ended) || replay->err.code != MCOMP_OK || replay->time.has_steps)
+    if (!atomic_load(&rebuild->ended) || rebuild->err.code != MCOMP_OK || rebuild->time.has_steps)
         return false;
-    uint64_t steady_ns = query.utc_ns + replay->time.shift_ns;
-    return replay->mark.first_ns <= steady_ns && steady_ns <= replay->mark.last_ns;
+    uint64_t steady_ns = query.utc_ns + rebuild->time.shift_ns;
+    return rebuild->mark.first_ns <= steady_ns && steady_ns <= rebuild->mark.last_ns;
 }
 
-uint64_t replay_time_ns(const struct replay *replay, uint64_t time_ns)
+uint64_t rebuild_time_ns(const struct rebuild *rebuild, uint64_t time_ns)
 {
-    uint64_t last_ns = replay->mark.last_ns - replay->time.shift_ns;
+    uint64_t last_ns = rebuild->mark.last_ns - rebuild->time.shift_ns;
     return time_ns < last_ns ? time_ns : last_ns;
 }
 
-bool replay_has_ended(const struct replay *replay, uint32_t *percent)
+bool rebuild_is_done(const struct rebuild *rebuild, uint32_t *percent)
 {
-    *percent = atomic_load(&replay->percent);
-    return atomic_load(&replay->ended);
+    *percent = atomic_load(&rebuild->percent);
+    return atomic_load(&rebuild->ended);
 }
 
-enum mcomp_status replay_result(const struct replay *replay, const struct window_store **store, struct err *err)
+enum mcomp_status rebuild_result(const struct rebuild *rebuild, const struct window_store **store, struct err *err)
 {
-    *store = replay->store;
-    if (replay->err.code != MCOMP_OK)
-        *err = replay->err;
-    return replay->err.code;
+    *store = rebuild->store;
+    if (rebuild->err.code != MCOMP_OK)
+        *err = rebuild->err;
+    return rebuild->err.code;
 }
 
-uint64_t replay_pages(const struct replay *replay)
+uint64_t rebuild_pages(const struct rebuild *rebuild)
 {
-    return replay->pages;
+    return rebuild->pages;
 }
 
-const struct snapshot_ranges *replay_ranges(const struct replay *replay)
+const struct snapshot_ranges *rebuild_ranges(const struct rebuild *rebuild)
 {
-    return &replay->ranges;
+    return &rebuild->ranges;
 }
 
-enum mcomp_status replay_start(struct replay **out, const struct snapd *snapd, struct timeline_query query,
+enum mcomp_status rebuild_start(struct rebuild **out, const struct snapd *snapd, struct timeline_query query,
                                const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg, struct err *err)
 {
-    struct replay *replay = calloc(1, sizeof *replay);
+    struct rebuild *rebuild = calloc(1, sizeof *rebuild);
     *out = NULL;
-    if (!replay)
+    if (!rebuild)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    replay->snapd = snapd;
-    replay->config = snapd->config;
-    replay->node = snapd->node;
-    replay->query = query;
-    replay->ranges = *ranges;
-    replay->ended_cb = ended;
-    replay->arg = arg;
-    atomic_store(&replay->percent, 1);
-    pthread_mutex_init(&replay->lock, NULL);
-    clock_cond_init(&replay->changed);
-    int rc = pthread_create(&replay->thread, NULL, replay_main, replay);
+    rebuild->snapd = snapd;
+    rebuild->config = snapd->config;
+    rebuild->node = snapd->node;
+    rebuild->query = query;
+    rebuild->ranges = *ranges;
+    rebuild->ended_cb = ended;
+    rebuild->arg = arg;
+    atomic_store(&rebuild->percent, 1);
+    pthread_mutex_init(&rebuild->lock, NULL);
+    clock_cond_init(&rebuild->changed);
+    int rc = pthread_create(&rebuild->thread, NULL, rebuild_main, rebuild);
     if (rc != 0) {
-        free(replay);
+        free(rebuild);
         return err_thread(err, rc, "start the thread that makes earlier data");
     }
-    *out = replay;
+    *out = rebuild;
     return MCOMP_OK;
 }
 
-void replay_free(struct replay *replay)
+void rebuild_free(struct rebuild *rebuild)
 {
-    if (!replay)
+    if (!rebuild)
         return;
-    pthread_mutex_lock(&replay->lock);
-    replay->stop = true;
-    pthread_cond_signal(&replay->changed);
-    pthread_mutex_unlock(&replay->lock);
-    pthread_join(replay->thread, NULL);
-    free_memory(replay);
-    pthread_cond_destroy(&replay->changed);
-    pthread_mutex_destroy(&replay->lock);
-    free(replay);
+    pthread_mutex_lock(&rebuild->lock);
+    rebuild->stop = true;
+    pthread_cond_signal(&rebuild->changed);
+    pthread_mutex_unlock(&rebuild->lock);
+    pthread_join(rebuild->thread, NULL);
+    close_store(rebuild);
+    pthread_cond_destroy(&rebuild->changed);
+    pthread_mutex_destroy(&rebuild->lock);
+    free(rebuild);
 }

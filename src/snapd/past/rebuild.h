@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Rebuilds this node's data, or some ranges of it, as it was at a time. A thread of low priority applies the journal to a window_store in the snapshot
- *  directory. */
+/** Rebuilds this node's data, or ranges of it, as of a past time. A low-priority thread applies the journal to a window_store in the snapshot directory. */
 #ifndef SNAPD_PAST_REBUILD_H
 #define SNAPD_PAST_REBUILD_H
 
@@ -11,35 +10,35 @@
 #include "snapd/past/window_store.h"
 #include "storage/journal/timeline.h"
 
-struct replay;
+struct rebuild;
 struct snapd;
 
-/** Starts a replay of the windows that overlap `ranges`, which is copied. `snapd` is borrowed. The thread calls `ended` when it has finished.
- *  Errors: RESOURCE_EXHAUSTED, those of pthread_create(3). */
-MUST_CHECK enum mcomp_status replay_start(struct replay **replay, const struct snapd *snapd, struct timeline_query query,
+/** Starts rebuilding the windows that overlap `ranges`, which is copied. `snapd` is borrowed. The thread calls `ended` when it has finished. Errors:
+ *  RESOURCE_EXHAUSTED, and those of pthread_create(3). */
+MUST_CHECK enum mcomp_status rebuild_start(struct rebuild **rebuild, const struct snapd *snapd, struct timeline_query query,
                                           const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg, struct err *err);
 
-/** Returns the ranges that were given to replay_start(). */
-const struct snapshot_ranges *replay_ranges(const struct replay *replay);
+/** Returns the ranges that were given to rebuild_start(). */
+const struct snapshot_ranges *rebuild_ranges(const struct rebuild *rebuild);
 
-/** Also one that is under way. NULL is allowed. */
-void replay_free(struct replay *replay);
+/** Frees the rebuild, cancelling it if it is still running. Accepts NULL. */
+void rebuild_free(struct rebuild *rebuild);
 
-/** Is it for this time? If it has ended, it may be for others, too, between which nothing has changed. */
-bool replay_is_for(const struct replay *replay, struct timeline_query query);
+/** Returns true if the rebuild satisfies the query. A finished rebuild also matches other times at which the data was identical. */
+bool rebuild_matches(const struct rebuild *rebuild, struct timeline_query query);
 
-/** Has the thread ended? Otherwise *percent says how far it is, from 1 to 99. */
-bool replay_has_ended(const struct replay *replay, uint32_t *percent);
+/** Returns true if the thread has finished. Otherwise sets *percent to its progress, from 1 to 99. */
+bool rebuild_is_done(const struct rebuild *rebuild, uint32_t *percent);
 
-/** It has ended. Errors: FAILED_PRECONDITION there is no journal, or the node had no data at that time; INVALID_ARGUMENT the time is in the future;
- *  RESOURCE_EXHAUSTED the disk is full; those of journal_find_time() and journal_open_past(). */
-MUST_CHECK enum mcomp_status replay_result(const struct replay *replay, const struct window_store **store, struct err *err);
+/** Sets *store to the result of a finished rebuild. Errors: FAILED_PRECONDITION if there is no journal or the node had no data at that time;
+ *  INVALID_ARGUMENT if the time is in the future; RESOURCE_EXHAUSTED if the disk is full; those of journal_find_time() and journal_open_past(). */
+MUST_CHECK enum mcomp_status rebuild_result(const struct rebuild *rebuild, const struct window_store **store, struct err *err);
 
-/** Of the result: the moment that it shows to clients that asked for this time. With several nodes, it is one that their journals have in common if all say
- *  the same; otherwise, ask all of them for the earliest that one has said. */
-uint64_t replay_time_ns(const struct replay *replay, uint64_t time_ns);
+/** Returns the effective time of the result for a client that requested `time_ns`. If all nodes report the same time, their results are consistent.
+ *  Otherwise the client should repeat the request with the earliest time reported. */
+uint64_t rebuild_time_ns(const struct rebuild *rebuild, uint64_t time_ns);
 
-/** Of the result: pages that are not all zero. */
-uint64_t replay_pages(const struct replay *replay);
+/** Returns the number of nonzero pages in the result. */
+uint64_t rebuild_pages(const struct rebuild *rebuild);
 
 #endif

@@ -13,17 +13,17 @@
 #include "base/units.h"
 #include "storage/snapshot/chunk.h"
 
-#define NOT_WANTED UINT32_MAX
+#define NOT_REQUESTED UINT32_MAX
 #define NOT_WRITTEN (UINT32_MAX - 1)
 
 struct window_store {
     const char *directory; /* borrowed */
     int fd;
-    uint8_t *mapping;      /* with room for all wanted windows; the file backs the first `used` of them */
+    uint8_t *mapping;      /* large enough for all requested windows; the file backs the first `used` */
     uint64_t mapped_bytes;
     uint32_t used;
-    int sys_errno;         /* of the allocation that failed, or 0 */
-    uint32_t slot[];       /* for each window of the segment: its position in the mapping, NOT_WANTED or NOT_WRITTEN */
+    int sys_errno;         /* errno of the failed allocation, or 0 */
+    uint32_t slot[];       /* for each window of the segment: its position in the mapping, NOT_REQUESTED or NOT_WRITTEN */
 };
 
 static enum mcomp_status map_file(struct window_store *store, struct err *err)
@@ -46,7 +46,7 @@ static enum mcomp_status map_file(struct window_store *store, struct err *err)
     return MCOMP_OK;
 }
 
-enum mcomp_status window_store_open(struct window_store **out, const char *directory, uint64_t base, uint64_t size, const struct snapshot_ranges *wanted,
+enum mcomp_status window_store_open(struct window_store **out, const char *directory, uint64_t base, uint64_t size, const struct snapshot_ranges *ranges,
                                     struct err *err)
 {
     uint64_t windows = (size + SNAPSHOT_CHUNK_BYTES - 1) / SNAPSHOT_CHUNK_BYTES;
@@ -58,9 +58,9 @@ enum mcomp_status window_store_open(struct window_store **out, const char *direc
     store->fd = -1;
     for (uint64_t i = 0; i < windows; i++) {
         uint64_t start = base + i * SNAPSHOT_CHUNK_BYTES;
-        bool is_wanted = snapshot_ranges_overlap(wanted, start, start + chunk_window_bytes(size, start));
-        store->slot[i] = is_wanted ? NOT_WRITTEN : NOT_WANTED;
-        store->mapped_bytes += is_wanted ? SNAPSHOT_CHUNK_BYTES : 0;
+        bool requested = snapshot_ranges_overlap(ranges, start, start + chunk_window_bytes(size, start));
+        store->slot[i] = requested ? NOT_WRITTEN : NOT_REQUESTED;
+        store->mapped_bytes += requested ? SNAPSHOT_CHUNK_BYTES : 0;
     }
     enum mcomp_status code = store->mapped_bytes ? map_file(store, err) : MCOMP_OK;
     if (code == MCOMP_OK)

@@ -4,8 +4,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define SERVER_PART 8u /* a server that takes this part of a processor, or more, has work */
-#define IDLE_PART 4u   /* where this part of all processors is idle, nobody waits for one */
+#define SERVER_PART 8u /* the server is busy if it uses at least 1/SERVER_PART of a CPU */
+#define IDLE_PART 4u   /* there is no contention if at least 1/IDLE_PART of all CPU time is idle */
 
 void yield_begin(struct yield *yield, uint64_t interval_ns)
 {
@@ -14,8 +14,8 @@ void yield_begin(struct yield *yield, uint64_t interval_ns)
     yield->rested_ns = 0;
 }
 
-/** false: the kernel does not say. */
-static bool read_processors(struct yield_use *use)
+/** Reads the system's CPU times from /proc/stat. Returns false on failure. */
+static bool read_cpu_times(struct yield_use *use)
 {
     uint64_t user, nice, system, idle, disk, interrupt, soft, stolen;
     FILE *file = fopen("/proc/stat", "re");
@@ -36,7 +36,7 @@ void yield_look(struct yield *yield, uint64_t now_ns, uint64_t server_ns)
     struct yield_use use = {.now_ns = now_ns, .server_ns = server_ns};
     if (now_ns < yield->seen.now_ns + YIELD_LOOK_NS)
         return;
-    if (!read_processors(&use))
+    if (!read_cpu_times(&use))
         use.server_ns = 0;
     yield_note(yield, &use);
 }
@@ -45,18 +45,19 @@ void yield_note(struct yield *yield, const struct yield_use *use)
 {
     const struct yield_use *seen = &yield->seen;
     bool comparable = seen->server_ns && use->server_ns >= seen->server_ns && use->now_ns < seen->now_ns + 10 * YIELD_LOOK_NS;
-    bool works = comparable && (use->server_ns - seen->server_ns) * SERVER_PART >= use->now_ns - seen->now_ns;
-    yield->busy = works && (use->idle - seen->idle) * IDLE_PART < use->all - seen->all;
+    bool server_busy = comparable && (use->server_ns - seen->server_ns) * SERVER_PART >= use->now_ns - seen->now_ns;
+    yield->busy = server_busy && (use->idle - seen->idle) * IDLE_PART < use->all - seen->all;
     yield->seen = *use;
 }
 
-/** So far a smaller part of preserve_limit is used than of the segment is captured. The rest of it lasts then: fewer and fewer pages need a copy. */
-static bool has_room(const struct yield_progress *progress)
+/** Returns true if the used fraction of preserve_limit is at most the captured fraction of the segment. The rest then suffices, since ever fewer pages need
+ *  preserving. */
+static bool has_preserve_space(const struct yield_progress *progress)
 {
     return progress->limit >= progress->size || (double)progress->preserved * (double)progress->size <= (double)progress->position * (double)progress->limit;
 }
 
-/** Most pages are preserved at the beginning: later on, more and more have been captured, or preserved already. */
+/** The threshold is quadratic because most pages are preserved early. Later writes mostly hit pages that are already captured or preserved. */
 bool yield_has_to_hurry(const struct yield_progress *progress)
 {
     double left = 1 - (double)progress->position / (double)progress->size;
@@ -65,14 +66,14 @@ bool yield_has_to_hurry(const struct yield_progress *progress)
 
 uint64_t yield_rest_ns(struct yield *yield, const struct yield_progress *progress)
 {
-    uint64_t may_ns = (progress->elapsed_ns - yield->rested_ns) * YIELD_PART;
-    if (may_ns > yield->all_ns)
-        may_ns = yield->all_ns;
-    if (!yield->busy || !has_room(progress) || may_ns < yield->rested_ns + YIELD_REST_NS_MIN)
+    uint64_t budget_ns = (progress->elapsed_ns - yield->rested_ns) * YIELD_PART;
+    if (budget_ns > yield->all_ns)
+        budget_ns = yield->all_ns;
+    if (!yield->busy || !has_preserve_space(progress) || budget_ns < yield->rested_ns + YIELD_REST_NS_MIN)
         return 0;
-    uint64_t rest_ns = may_ns - yield->rested_ns;
-    if (rest_ns > YIELD_REST_NS_MAX)
-        rest_ns = YIELD_REST_NS_MAX;
-    yield->rested_ns += rest_ns;
-    return rest_ns;
+    uint64_t pause_ns = budget_ns - yield->rested_ns;
+    if (pause_ns > YIELD_REST_NS_MAX)
+        pause_ns = YIELD_REST_NS_MAX;
+    yield->rested_ns += pause_ns;
+    return pause_ns;
 }

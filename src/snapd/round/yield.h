@@ -1,57 +1,57 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** When a capture rests, to leave the processors to its node's server: while the server works and no processor is idle. A nice value does less: it counts
- *  only among the threads of a session or a control group. And when a capture does without that nice value, too.
+/** Decides when a capture pauses to leave CPU time to the node's server, namely while the server is busy and no CPU is idle. A nice value alone is not
+ *  enough, because it only applies within a session or control group. Also decides when a capture must give up its nice value.
  *
- *  Somebody may wait for the snapshot. So there are bounds to how long a capture rests, and it does not where it might use up preserve_limit. */
+ *  A user may be waiting for the snapshot, so the total pause is bounded. A capture never pauses if that could exhaust preserve_limit. */
 #ifndef SNAPD_ROUND_YIELD_H
 #define SNAPD_ROUND_YIELD_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define YIELD_LOOK_NS 100000000ull    /* between two looks at who uses the processors; the server tells its part twice as often */
-#define YIELD_REST_NS_MIN 5000000ull  /* at once: to stop and go on costs, too */
+#define YIELD_LOOK_NS 100000000ull    /* CPU sampling interval; the server publishes its usage twice as often */
+#define YIELD_REST_NS_MIN 5000000ull  /* shortest pause that is worth its overhead */
 #define YIELD_REST_NS_MAX 50000000ull
-#define YIELD_PART 2u                 /* in all at most so many times what the capture takes without, */
-#define YIELD_ALL_NS_MAX 5000000000ull /* and this; */
-#define YIELD_INTERVAL_PART 4u        /* and at most this part of the interval between snapshots */
+#define YIELD_PART 2u                 /* total pause is at most this multiple of the capture's running time */
+#define YIELD_ALL_NS_MAX 5000000000ull /* absolute limit on the total pause */
+#define YIELD_INTERVAL_PART 4u        /* total pause is at most the snapshot interval divided by this */
 
-/** Times that only grow; what counts is how much they did between two looks. */
+/** A sample of cumulative CPU times. Only the differences between samples matter. */
 struct yield_use {
     uint64_t now_ns;
-    uint64_t server_ns; /* processor time of the server; 0: unknown, as is a server that does nothing */
-    uint64_t idle, all; /* time of all processors, in ticks */
+    uint64_t server_ns; /* the server's CPU time; 0 if unknown, which counts as idle */
+    uint64_t idle, all; /* idle and total time of all CPUs, in ticks */
 };
 
 struct yield {
-    struct yield_use seen; /* at the last look */
-    bool busy;             /* as it was found then */
-    uint64_t rested_ns;    /* in this capture */
-    uint64_t all_ns;       /* as long as it may */
+    struct yield_use seen; /* the latest sample */
+    bool busy;             /* that sample showed CPU contention */
+    uint64_t rested_ns;    /* total pause in this capture */
+    uint64_t all_ns;       /* limit on the total pause */
 };
 
-/** How far a capture is. */
+/** Progress of a capture. */
 struct yield_progress {
     uint64_t elapsed_ns;       /* since the cut */
-    uint64_t position, size;   /* bytes of the segment: captured, and all */
-    uint64_t preserved, limit; /* bytes of preserved pages: used, and preserve_limit */
+    uint64_t position, size;   /* bytes captured, and the segment size */
+    uint64_t preserved, limit; /* bytes of preserved pages, and preserve_limit */
 };
 
-/** A capture begins. interval_ns: between snapshots; 0: they are taken on request. */
+/** Resets the pause budget for a new capture. `interval_ns` is the snapshot interval, or 0 if snapshots are taken only on request. */
 void yield_begin(struct yield *yield, uint64_t interval_ns);
 
-/** Look at who uses the processors, if it is time to. server_ns: as in yield_use. */
+/** Samples CPU usage if a sample is due. `server_ns` is the server's CPU time, or 0 if unknown. */
 void yield_look(struct yield *yield, uint64_t now_ns, uint64_t server_ns);
 
-/* ---- pure ---- */
+/* ---- policy, without I/O ---- */
 
-/** Take what a look has found. */
+/** Updates the contention state from a new sample. */
 void yield_note(struct yield *yield, const struct yield_use *use);
 
-/** Will preserve_limit run out before the capture is through, if writers go on like this? Then who captures or collects has to hurry. */
+/** Returns true if preserve_limit will run out before the capture finishes, at the current write rate. Capture and collection must then speed up. */
 bool yield_has_to_hurry(const struct yield_progress *progress);
 
-/** How long to rest now; the caller does. */
+/** Returns how long the caller should pause now, and charges that to the budget. */
 uint64_t yield_rest_ns(struct yield *yield, const struct yield_progress *progress);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A change that is worked out while the bytes stand still, such as a step on a dictionary. It is executed as a transaction (struct segment_items). */
+/** A step is a change that is computed while its data is locked, such as a dictionary operation. It runs as a transaction (struct segment_items). */
 #ifndef STORAGE_SEGMENT_TXN_STEP_H
 #define STORAGE_SEGMENT_TXN_STEP_H
 
@@ -9,44 +9,44 @@
 #define STEP_SPANS_MAX 4u
 #define STEP_STORES_MAX 5u
 
-/** In lane_view.failed_compare: the rest is the refusal of a step, and not the number of a compare. */
+/** Flag in lane_view.failed_compare: the other bits are a step's refusal code instead of a compare index. */
 #define STEP_REFUSAL (UINT32_C(1) << 31)
 
 enum step_says {
-    STEP_DONE,    /* store what there is to be stored, and record the answer */
-    STEP_REFUSED, /* store nothing, and record `refusal` with STEP_REFUSAL; if it has that bit already, without: then it is the number of a compare */
-    STEP_NOTHING, /* neither store nor record anything: the caller has to do something else first */
-    STEP_BUSY     /* only for segment_prepare: another transaction is in the way. Record that */
+    STEP_DONE,    /* perform the stores and save the reply */
+    STEP_REFUSED, /* store nothing; save `refusal` with STEP_REFUSAL toggled, so a value that already has the flag becomes a compare index */
+    STEP_NOTHING, /* store and save nothing; the caller must do something else first */
+    STEP_BUSY     /* segment_prepare only: save a conflict with another transaction */
 };
 
-/** Offsets count from the segment's first byte. */
+/** A step and its results. Offsets are relative to the start of the segment. */
 struct segment_step {
     struct step_span {
-        uint64_t offset, length; /* not empty */
-        bool write;              /* stores may lie in it. They need not fill it */
-    } span[STEP_SPANS_MAX];      /* all that run() looks at. They do not overlap */
+        uint64_t offset, length; /* length is nonzero */
+        bool write;              /* the step may store to any part of this span */
+    } span[STEP_SPANS_MAX];      /* everything that run() reads; the spans must not overlap */
     uint32_t span_count;
-    uint32_t answer_bytes;       /* room for segment_items.answer, all of which is recorded */
-    uint64_t store_bytes;        /* the most that run() wants to have stored */
-    /** Look at the bytes of the segment, and fill in the rest. Must not wait, nor begin another operation. */
+    uint32_t answer_bytes;       /* size of segment_items.answer, all of which is saved */
+    uint64_t store_bytes;        /* upper bound on the bytes that run() stores */
+    /** Reads the segment's data and fills in the output fields. Must not block or start another operation. */
     enum step_says (*run)(struct segment_step *step, const uint8_t *bytes);
-    void *arg;                   /* the caller's own */
-    /* out */
+    void *arg;                   /* caller's context */
+    /* Outputs of run(). */
     struct step_store {
         uint64_t offset, length;
         const void *data;        /* borrowed until the transaction is done */
-    } store[STEP_STORES_MAX];    /* none overlaps another */
+    } store[STEP_STORES_MAX];    /* must not overlap */
     uint32_t store_count;
-    uint32_t kept_count;         /* only for segment_prepare: spans in step_wide.kept */
+    uint32_t kept_count;         /* segment_prepare only: number of spans in step_wide.kept */
     uint32_t refusal;
 };
 
-/** Room for the spans and stores of a step with many. Their numbers are in the step. */
+/** External arrays for a step with many spans and stores. The counts are in struct segment_step. */
 struct step_wide {
-    const struct step_span *span; /* up to MULTI_RANGES_MAX. Those with `write` overlap nothing of each other */
-    struct step_store *store;     /* filled by run(): up to MULTI_RANGES_MAX, each in a span with `write` */
-    const struct step_span *kept; /* only for segment_prepare, filled by run(): up to MULTI_RANGES_MAX, parts of the spans. They stay locked until the decision:
-                                     with `write` against all others, and all stores lie in these; else against changes */
+    const struct step_span *span; /* up to MULTI_RANGES_MAX; write spans must not overlap each other */
+    struct step_store *store;     /* filled by run(); up to MULTI_RANGES_MAX, each inside a write span */
+    const struct step_span *kept; /* segment_prepare only, filled by run(): up to MULTI_RANGES_MAX subranges that stay locked until the decision.
+                                     Write spans are locked exclusively and contain all stores; the others only exclude writers. */
 };
 
 #endif

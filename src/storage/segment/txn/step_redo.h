@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** From the stores of a step to its redo record. Private to segment/. */
+/** Builds the redo record for a step's stores. Private to segment/. */
 #ifndef STORAGE_SEGMENT_TXN_STEP_REDO_H
 #define STORAGE_SEGMENT_TXN_STEP_REDO_H
 
@@ -8,16 +8,16 @@
 #include "storage/segment/redo.h"
 #include "storage/segment/txn/step.h"
 
-/** Was the place of a store locked? */
+/** Returns true if the store is inside one of the write spans. */
 static inline bool step_may_store(const struct step_span *span, uint32_t span_count, const struct step_store *store)
 {
-    for (const struct step_span *behind = span + span_count; span < behind; span++)
+    for (const struct step_span *end = span + span_count; span < end; span++)
         if (span->write && store->offset >= span->offset && store->offset + store->length <= span->offset + span->length)
             return true;
     return false;
 }
 
-/** wide: NULL, or where the spans and stores are. */
+/** Copies the step's stores into `redo`. If `wide` is not NULL, it supplies the spans and stores. */
 static inline void step_fill_redo(const struct segment_step *step, const struct step_wide *wide, struct redo_record *redo)
 {
     const struct step_store *store = wide ? wide->store : step->store;
