@@ -419,7 +419,8 @@ static bool fill_slots(struct restore *restore)
         }
     }
     for (uint32_t node = 0; node < restore->nodes; node++)
-        any |= restore->lanes[node].phase != LANE_COMPLETE && (restore->lanes[node].phase != LANE_SENDING || restore->lanes[node].at < restore->lanes[node].end);
+        any |= restore->lanes[node].phase != LANE_COMPLETE &&
+               (restore->lanes[node].phase != LANE_SENDING || restore->lanes[node].at < restore->lanes[node].end);
     return any;
 }
 

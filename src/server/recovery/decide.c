@@ -3,10 +3,10 @@
 
 #include <stddef.h>
 
-#define APART_NS UINT64_C(10000000000) /* of changes that all would lose: a node was down while others went on, and only a person can tell what counts */
+#define MAX_ROLLBACK_NS UINT64_C(10000000000) /* a rollback that loses more than this needs the operator: a node was down while others continued */
 
-/** The node with the newest snapshot that can be used, the first of them if several have it; count: there is none. */
-static uint32_t holder_of(const struct decide_node *nodes, uint32_t count)
+/** Returns the first node with the newest usable snapshot, or `count` if there is none. */
+static uint32_t find_holder(const struct decide_node *nodes, uint32_t count)
 {
     uint32_t holder = count;
     for (uint32_t i = 0; i < count; i++)
@@ -15,16 +15,16 @@ static uint32_t holder_of(const struct decide_node *nodes, uint32_t count)
     return holder;
 }
 
-/** The first node for which it holds; count: for none. */
-static uint32_t first(const struct decide_node *nodes, uint32_t count, bool (*holds)(const struct decide_node *node))
+/** Returns the first node that satisfies the predicate, or `count` if none does. */
+static uint32_t find_node(const struct decide_node *nodes, uint32_t count, bool (*predicate)(const struct decide_node *node))
 {
     uint32_t i = 0;
-    while (i < count && !holds(&nodes[i]))
+    while (i < count && !predicate(&nodes[i]))
         i++;
     return i;
 }
 
-static bool is_silent(const struct decide_node *node)
+static bool is_unresponsive(const struct decide_node *node)
 {
     return !node->answered;
 }
@@ -59,8 +59,8 @@ static bool has_problem(const struct decide_node *node)
     return node->saved_problem;
 }
 
-/** A node is told to serve only after all are complete: so where each is complete or serves the same restore, all were. */
-static bool is_through(const struct decide_node *nodes, uint32_t count)
+/** Returns true if all nodes completed the same restore. Serving nodes count, since they are told to serve only after all are complete. */
+static bool all_completed(const struct decide_node *nodes, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
         if (nodes[i].bytes == DECIDE_PART || nodes[i].restore_id == 0 || nodes[i].restore_id != nodes[0].restore_id)
@@ -68,35 +68,35 @@ static bool is_through(const struct decide_node *nodes, uint32_t count)
     return true;
 }
 
-/** `step` if this is the node that acts, else it watches that one. */
-static struct decision act(enum decide_step step, uint32_t actor, uint32_t self)
+/** Returns `step` if this node is the actor, and DECIDE_WATCH otherwise. */
+static struct decision assign_step(enum decide_step step, uint32_t actor, uint32_t self)
 {
     return (struct decision){actor == self ? step : DECIDE_WATCH, actor, 0};
 }
 
-/** What there is to come back with: all nodes have told of their snapshots. */
-static struct decision choose(const struct decide_node *nodes, uint32_t count)
+/** Chooses the snapshot to recover from. All nodes must have reported their snapshots. */
+static struct decision choose_snapshot(const struct decide_node *nodes, uint32_t count)
 {
     uint32_t found;
-    if ((found = first(nodes, count, misses_process)) < count)
+    if ((found = find_node(nodes, count, misses_process)) < count)
         return (struct decision){DECIDE_MISSING, found, 0};
-    if ((found = holder_of(nodes, count)) < count)
+    if ((found = find_holder(nodes, count)) < count)
         return (struct decision){DECIDE_RESTORE, found, 0};
-    if ((found = first(nodes, count, has_problem)) < count)
+    if ((found = find_node(nodes, count, has_problem)) < count)
         return (struct decision){DECIDE_STUCK, found, 0};
     return (struct decision){DECIDE_ZEROS, 0, 0};
 }
 
-/** What choose() says, for this node. */
-static struct decision act_as(struct decision decision, uint32_t self)
+/** Converts a result of choose_snapshot() into this node's step. */
+static struct decision step_for_self(struct decision decision, uint32_t self)
 {
-    return decision.step == DECIDE_STUCK || decision.step == DECIDE_MISSING ? decision : act(decision.step, decision.node, self);
+    return decision.step == DECIDE_STUCK || decision.step == DECIDE_MISSING ? decision : assign_step(decision.step, decision.node, self);
 }
 
 struct decision decide_for_lost(const struct decide_node *nodes, uint32_t count)
 {
-    uint32_t silent = first(nodes, count, is_silent);
-    return silent < count ? (struct decision){DECIDE_WAIT, silent, 0} : choose(nodes, count);
+    uint32_t unreachable_node = find_node(nodes, count, is_unresponsive);
+    return unreachable_node < count ? (struct decision){DECIDE_WAIT, unreachable_node, 0} : choose_snapshot(nodes, count);
 }
 
 bool decide_is_unchanged(const struct decide_node *node, uint32_t round)
@@ -106,8 +106,8 @@ bool decide_is_unchanged(const struct decide_node *node, uint32_t round)
 
 bool decide_unchanged(const struct decide_node *nodes, uint32_t count, uint32_t *holder)
 {
-    *holder = holder_of(nodes, count);
-    if (*holder == count || first(nodes, count, misses_process) < count)
+    *holder = find_holder(nodes, count);
+    if (*holder == count || find_node(nodes, count, misses_process) < count)
         return false;
     for (uint32_t i = 0; i < count; i++)
         if (!(nodes[i].lost && nodes[i].answered && is_unserved(&nodes[i])) && !decide_is_unchanged(&nodes[i], nodes[*holder].saved_round))
@@ -122,7 +122,7 @@ static bool has_journal(const struct decide_node *node)
     return node->has_journal;
 }
 
-/** The newest mark of the node that shows this moment. A node that has come back shows one. NULL: none does. */
+/** Returns the node's newest mark that covers `time_ns`, or NULL. A node that has already rolled back to that time also matches. */
 static const struct decide_mark *find_mark(const struct decide_node *node, uint64_t time_ns)
 {
     static const struct decide_mark itself;
@@ -134,7 +134,7 @@ static const struct decide_mark *find_mark(const struct decide_node *node, uint6
     return NULL;
 }
 
-/** Do all nodes have it? *later_ns: of changes that are lost by going back there, at most on one node. */
+/** Returns true if every node has a mark covering `time_ns`. Sets *later_ns to the longest span of changes that a node would lose by rolling back. */
 static bool is_common(const struct decide_node *nodes, uint32_t count, uint64_t time_ns, uint64_t *later_ns)
 {
     *later_ns = 0;
@@ -147,8 +147,8 @@ static bool is_common(const struct decide_node *nodes, uint32_t count, uint64_t 
     return true;
 }
 
-/** The newest moment that all have; 0: there is none. Each journal has marks in the same order, whatever the clocks say. So the newest common one is in the
- *  first of this node's, from the newest on, that has any; and it is the end of some node's mark, since all go on to later ones. */
+/** Returns the newest time that all nodes' marks cover, or 0. All journals order marks alike, regardless of clocks. So the result is in the newest mark of
+ *  `with` that contains any common time, and it is the end of some node's mark. */
 static uint64_t find_common(const struct decide_node *nodes, uint32_t count, const struct decide_node *with, uint64_t *later_ns)
 {
     for (uint32_t m = 0; m < with->mark_count; m++) {
@@ -167,39 +167,40 @@ static uint64_t find_common(const struct decide_node *nodes, uint32_t count, con
     return 0;
 }
 
-/** Do all nodes have journals that had only just begun? Then there may have been no mark yet, and little is lost without them. */
-static bool are_new(const struct decide_node *nodes, uint32_t count)
+/** Returns true if all journals were only just started. They may have no mark yet, and discarding them loses little. */
+static bool journals_are_new(const struct decide_node *nodes, uint32_t count)
 {
     uint32_t i = 0;
-    while (i < count && nodes[i].has_journal && nodes[i].journal_ns < APART_NS)
+    while (i < count && nodes[i].has_journal && nodes[i].journal_ns < MAX_ROLLBACK_NS)
         i++;
     return i == count;
 }
 
-/** All nodes lost their memory, and the one with this number can have it from its journal. */
-static struct decision choose_moment(const struct decide_node *nodes, uint32_t count, uint32_t with, uint32_t self)
+/** Chooses the mark to roll back to after all nodes lost their memory. Node `with` has a journal. */
+static struct decision choose_mark(const struct decide_node *nodes, uint32_t count, uint32_t with, uint32_t self)
 {
     uint64_t later_ns = 0, time_ns = find_common(nodes, count, &nodes[with], &later_ns);
     uint32_t actor = 0;
-    if (!time_ns && are_new(nodes, count))
-        return act_as(choose(nodes, count), self);
-    if (!time_ns || later_ns > APART_NS)
+    if (!time_ns && journals_are_new(nodes, count))
+        return step_for_self(choose_snapshot(nodes, count), self);
+    if (!time_ns || later_ns > MAX_ROLLBACK_NS)
         return (struct decision){DECIDE_APART, with, 0};
     while (decide_is_marked(&nodes[actor], time_ns))
         actor++;
-    struct decision decision = act(DECIDE_MARK, actor, self);
+    struct decision decision = assign_step(DECIDE_MARK, actor, self);
     decision.time_ns = time_ns;
     return decision;
 }
 
-/** All nodes have the data of one restore, or of one mark. If a snapshot was taken between that mark and the power cut, and no node serves yet, the snapshot is
- *  restored on top of the mark, so the journals and their past are kept. A round that the journals never saw belongs to other data, as before a reset. */
-static struct decision finish(const struct decide_node *nodes, uint32_t count, uint32_t self)
+/** Decides the last step once all nodes hold the data of one restore or mark. If a snapshot was taken between that mark and the power cut, and no node is
+ *  serving yet, it is restored on top of the mark, which preserves the journals' history. A round that the journals never saw belongs to other data, for
+ *  example from before a reset. */
+static struct decision choose_final_step(const struct decide_node *nodes, uint32_t count, uint32_t self)
 {
-    uint32_t holder = holder_of(nodes, count), round = holder < count ? nodes[holder].saved_round : 0, i = 0;
+    uint32_t holder = find_holder(nodes, count), round = holder < count ? nodes[holder].saved_round : 0, i = 0;
     while (i < count && nodes[i].mark_round < round && round <= nodes[i].journal_round)
         i++;
-    return i == count ? act(DECIDE_RESTORE, holder, self) : act(DECIDE_FINISH, first(nodes, count, is_unserved), self);
+    return i == count ? assign_step(DECIDE_RESTORE, holder, self) : assign_step(DECIDE_FINISH, find_node(nodes, count, is_unserved), self);
 }
 
 struct decision decide(const struct decide_node *nodes, uint32_t count, uint32_t self)
@@ -207,17 +208,17 @@ struct decision decide(const struct decide_node *nodes, uint32_t count, uint32_t
     uint32_t found;
     if (nodes[self].answered && is_served(&nodes[self]))
         return (struct decision){DECIDE_REST, self, 0};
-    if ((found = first(nodes, count, is_silent)) < count)
+    if ((found = find_node(nodes, count, is_unresponsive)) < count)
         return (struct decision){DECIDE_WAIT, found, 0};
-    if ((found = first(nodes, count, is_restoring)) < count)
+    if ((found = find_node(nodes, count, is_restoring)) < count)
         return (struct decision){DECIDE_WATCH, found, 0};
-    if (first(nodes, count, is_lost) == count)
+    if (find_node(nodes, count, is_lost) == count)
         return (struct decision){DECIDE_BY_HAND, self, 0};
-    if (is_through(nodes, count))
-        return finish(nodes, count, self);
-    if ((found = first(nodes, count, is_served)) < count)
+    if (all_completed(nodes, count))
+        return choose_final_step(nodes, count, self);
+    if ((found = find_node(nodes, count, is_served)) < count)
         return (struct decision){DECIDE_ASK, found, 0};
-    if ((found = first(nodes, count, has_journal)) < count)
-        return choose_moment(nodes, count, found, self);
-    return act_as(choose(nodes, count), self);
+    if ((found = find_node(nodes, count, has_journal)) < count)
+        return choose_mark(nodes, count, found, self);
+    return step_for_self(choose_snapshot(nodes, count), self);
 }

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What a node does that does not serve its bytes, when some node has lost its memory: decided from what all nodes say, without I/O, clock or thread.
+/** Recovery policy: decides what a non-serving node does after some node has lost its memory. It is a pure function of all nodes' reports.
  *
- *  Each such node asks the same question again and again, and each finds the same answer when it has heard the same: so one of them acts and the others wait.
- *  Where they have heard different things, two may act. Nodes then refuse one of the two, since a restore has one client at a time; and since both use an order
- *  that a node obeys only as long as it serves nothing (restore_lost), nothing that is served is ever overwritten. */
+ *  Every such node polls the others repeatedly. Given the same reports they reach the same decision, so one acts and the rest wait. Given different reports,
+ *  two may act. That is safe: a node accepts only one restore at a time, and it accepts a recovery restore (restore_lost) only while it is not serving.
+ *  Served data is therefore never overwritten. */
 #ifndef SERVER_RECOVERY_DECIDE_H
 #define SERVER_RECOVERY_DECIDE_H
 
@@ -11,77 +11,77 @@
 #include <stdint.h>
 
 enum decide_bytes {
-    DECIDE_SERVED,  /* also by a node that is closed for a restore which has changed nothing */
-    DECIDE_PART,    /* nothing that may be served */
-    DECIDE_COMPLETE /* all are those of restore_id, and not served yet */
+    DECIDE_SERVED,  /* serving, or closed for a restore that has changed nothing yet */
+    DECIDE_PART,    /* no servable data */
+    DECIDE_COMPLETE /* has all data of restore_id, but does not serve it yet */
 };
 
-/** Between these two moments, nothing changed on a node, and at both, all nodes were held at once. The times never go back (snapd/past/marker.h). */
+/** An interval between two marks in which a node's data did not change. Mark times never decrease (snapd/past/marker.h). */
 struct decide_mark {
     uint64_t first_ns, last_ns;
-    uint64_t later_ns; /* for so long, the node's journal has changes behind it */
+    uint64_t later_ns; /* time span of the changes that follow in the node's journal */
 };
 #define DECIDE_MARKS 16u
 
-/** What is known of a node. */
+/** One node's recovery state, as reported by that node. */
 struct decide_node {
     bool answered;
-    bool lost;           /* its memory is gone, and its bytes have not been replaced */
-    bool restoring;      /* a restore is under way, and its client is there */
-    bool misses_process; /* its other process, which may have newer snapshots, does not answer */
-    bool saved_problem;  /* there are snapshots in its folder that cannot be used, or the folder cannot be read */
+    bool lost;           /* the node lost its memory and has not been restored */
+    bool restoring;      /* a restore is in progress, and its client is connected */
+    bool misses_process; /* the node's other process, which may have newer snapshots, is not responding */
+    bool saved_problem;  /* the snapshot directory is unreadable or has unusable snapshots */
     enum decide_bytes bytes;
-    uint64_t restore_id; /* of the restore that the bytes come from; 0: none */
-    uint32_t saved_round; /* of its newest snapshot that can be used; 0: none */
-    uint32_t mark_round;   /* if it is back at a mark and does not serve yet: the last snapshot round before the mark; else 0 */
-    uint32_t journal_round; /* at the same time: the last snapshot round in its whole journal; else 0 */
-    bool has_journal;      /* its memory is lost, and can be made from its journal as of these moments, the newest first */
-    uint64_t journal_ns;   /* for so long, there are changes in that */
+    uint64_t restore_id; /* the restore that produced the node's data, or 0 */
+    uint32_t saved_round; /* round of the node's newest usable snapshot, or 0 */
+    uint32_t mark_round;   /* if rolled back to a mark and not serving yet, the last snapshot round before the mark; else 0 */
+    uint32_t journal_round; /* in the same state, the last snapshot round in the entire journal; else 0 */
+    bool has_journal;      /* the lost memory can be rebuilt from the journal at the marks below, newest first */
+    uint64_t journal_ns;   /* time span of the changes in the journal */
     uint32_t mark_count;
     struct decide_mark mark[DECIDE_MARKS];
-    uint32_t unchanged_since; /* round of the snapshot whose bytes it serves, since nothing was written behind that; 0: something was, or it cannot tell */
+    uint32_t unchanged_since; /* round of the snapshot that the served data still equals; 0 if modified since, or unknown */
 };
 
 enum decide_step {
-    DECIDE_REST,    /* this node serves its bytes */
-    DECIDE_WAIT,    /* for `node`, which does not answer */
-    DECIDE_MISSING, /* for the other process of `node`, which may have the newest snapshot */
-    DECIDE_WATCH,   /* `node` is being restored, or is the one that acts */
-    DECIDE_ASK,     /* `node` serves its bytes: if they have changed, only a person can choose between two moments. See decide_unchanged() */
-    DECIDE_BY_HAND, /* no memory was lost: a restore by hand was interrupted, and whoever began it ends it */
-    DECIDE_STUCK,   /* all is lost, there are snapshots at `node`, and none can be used: a person has to look */
-    DECIDE_FINISH,  /* all nodes have all bytes of one restore: tell those to serve that do not yet */
-    DECIDE_APART,   /* all is lost, and the journals have no moment in common that is recent enough: a person has to choose */
-    DECIDE_MARK,    /* this node has all come back from their journals, as of the newest moment that all have: time_ns */
-    DECIDE_RESTORE, /* this node restores its newest snapshot to all */
-    DECIDE_ZEROS    /* there never was a snapshot: this node lets all begin with zeros */
+    DECIDE_REST,    /* nothing to do: this node is serving */
+    DECIDE_WAIT,    /* wait for `node`, which is not responding */
+    DECIDE_MISSING, /* wait for the other process of `node`, which may have the newest snapshot */
+    DECIDE_WATCH,   /* wait while `node` is being restored or runs the recovery */
+    DECIDE_ASK,     /* `node` is serving; the operator must choose, unless decide_unchanged() holds */
+    DECIDE_BY_HAND, /* no memory was lost; the operator must rerun an interrupted manual restore */
+    DECIDE_STUCK,   /* all memory is lost and no snapshot on `node` is usable; needs the operator */
+    DECIDE_FINISH,  /* all nodes completed the same restore; tell the remaining ones to serve */
+    DECIDE_APART,   /* all memory is lost and the journals share no recent mark; needs the operator */
+    DECIDE_MARK,    /* this node rolls all nodes back to time_ns, their newest common mark */
+    DECIDE_RESTORE, /* this node restores its newest snapshot to all nodes */
+    DECIDE_ZEROS    /* no snapshot ever existed; this node starts all nodes empty */
 };
 
 struct decision {
     enum decide_step step;
     uint32_t node;
-    uint64_t time_ns; /* MARK */
+    uint64_t time_ns; /* the mark's time, for DECIDE_MARK */
 };
 
-/** Is this node as it was at that moment? */
+/** Returns true if the node has already rolled back to the mark at `time_ns`. */
 static inline bool decide_is_marked(const struct decide_node *node, uint64_t time_ns)
 {
     return node->answered && !node->has_journal && node->bytes == DECIDE_COMPLETE && node->restore_id == time_ns;
 }
 
-/** nodes: count of them, this one (self) among them. */
+/** Returns the next step for node `self`, given the reports of all `count` nodes, including its own. */
 struct decision decide(const struct decide_node *nodes, uint32_t count, uint32_t self);
 
-/** What lost nodes get where a setting says that others may keep their bytes: the snapshot of `node` (RESTORE), or ZEROS if there never was one. WAIT for
- *  `node`, which does not answer, or MISSING, for one of its processes: they may have one. STUCK: a person has to look. */
+/** Chooses the data for the lost nodes when the configuration lets the other nodes keep theirs. Returns RESTORE with the node that has the snapshot, ZEROS
+ *  if there never was one, WAIT or MISSING if an unresponsive node or process may have one, or STUCK if the operator is needed. */
 struct decision decide_for_lost(const struct decide_node *nodes, uint32_t count);
 
-/** Whether the node serves the bytes of the snapshot of this round, and no others. */
+/** Returns true if the node serves exactly the data of the snapshot of `round`. */
 bool decide_is_unchanged(const struct decide_node *node, uint32_t round);
 
-/** With ASK: whether the nodes that serve have all changed nothing since the newest snapshot. Then the grid is as of one moment when the lost nodes have their
- *  part of it, and there is nothing to choose. *holder: the node that has it. While the lost ones get their part, this may end: so whoever brings it asks
- *  again after they are kept from being served by others. */
+/** Refines DECIDE_ASK. Returns true if no serving node has changed since the newest snapshot, and sets *holder to the node that has it. Restoring only the
+ *  lost nodes then yields a consistent grid without an operator's choice. The result can go stale, so the restorer must recheck it after it has claimed the
+ *  lost nodes. */
 bool decide_unchanged(const struct decide_node *nodes, uint32_t count, uint32_t *holder);
 
 #endif

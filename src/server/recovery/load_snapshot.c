@@ -12,11 +12,11 @@
 #include "restore/image.h"
 #include "storage/snapshot/file.h"
 
-#define PIECE_BYTES (1u << 20) /* read and written at a time; smaller where max_message is */
-#define VERIFY_BYTES (UINT64_C(64) << 20) /* of addresses, between two checks for signals */
-#define WRITER 0u              /* the redo record used: no other thread runs yet */
+#define PIECE_BYTES (1u << 20) /* bytes per read and write, unless max_message is smaller */
+#define VERIFY_BYTES (UINT64_C(64) << 20) /* address range verified between checks for signals */
+#define WRITER 0u              /* writer slot to use; no other thread is running yet */
 
-/** The whole segment becomes the node's part of the image. */
+/** Overwrites the entire segment with the node's part of the image. */
 static enum mcomp_status load_all(struct segment *segment, const struct config *config, uint32_t node, struct image *image, struct err *err)
 {
     uint64_t k = config->segment_size;
@@ -68,7 +68,7 @@ enum mcomp_status load_snapshot(struct segment *segment, const struct config *co
     if (code != MCOMP_OK)
         return err_wrap(err, code, "restore from %s", path);
     segment_restored(segment);
-    /* Behind it: killed in between, the next server does it again, and no client has written yet. */
+    /* Set last: after a crash before this point, the next server repeats the restore, and no client has written yet. */
     segment_set_start_file(segment, snapshot_identity_of_copies(snapshot_reader_identity(reader)));
     char keys[96];
     snprintf(keys, sizeof keys, "round=%" PRIu32 " bytes=%" PRIu64 " duration_ns=%" PRIu64, round, config->segment_size, clock_mono_ns() - begin_ns);

@@ -7,7 +7,7 @@
 
 #define ABANDONED "a restore has abandoned the earlier snapshots"
 
-static const char *name_of(const char *path)
+static const char *base_name(const char *path)
 {
     const char *slash = strrchr(path, '/');
     return slash ? slash + 1 : path;
@@ -15,7 +15,7 @@ static const char *name_of(const char *path)
 
 void saved_add_bad(struct saved_bad *bad, const char *path)
 {
-    snprintf(bad->name[bad->count++ % SAVED_BAD_MAX], SNAPSHOT_NAME_BYTES, "%s", name_of(path));
+    snprintf(bad->name[bad->count++ % SAVED_BAD_MAX], SNAPSHOT_NAME_BYTES, "%s", base_name(path));
 }
 
 static bool is_bad(const struct saved_bad *bad, const char *name)
@@ -26,8 +26,8 @@ static bool is_bad(const struct saved_bad *bad, const char *name)
     return false;
 }
 
-/** Take the file if it can be used, and is wanted; else saved->problem says why not. */
-static void take(const struct config *config, const struct snapshot_entry *entry, const struct note_back *back, struct saved *saved)
+/** Selects the file if it is usable and was not abandoned. Otherwise stores the reason in saved->problem. */
+static void try_snapshot(const struct config *config, const struct snapshot_entry *entry, const struct note_back *back, struct local_snapshot *saved)
 {
     struct snapshot_reader *reader;
     struct err err;
@@ -48,17 +48,17 @@ static void take(const struct config *config, const struct snapshot_entry *entry
     saved->cut_ns = entry->cut_utc_ns;
 }
 
-void saved_find(const struct config *config, const struct saved_bad *bad, const struct note_back *back, struct saved *saved)
+void saved_find(const struct config *config, const struct saved_bad *bad, const struct note_back *back, struct local_snapshot *saved)
 {
     struct snapshot_entry *entries;
     size_t count;
     struct err err;
-    *saved = (struct saved){0};
+    *saved = (struct local_snapshot){0};
     if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &err) != MCOMP_OK) {
         snprintf(saved->problem, sizeof saved->problem, "%s", err.text);
         return;
     }
-    for (size_t i = 0; i < count; i++) { /* the newest round comes first */
+    for (size_t i = 0; i < count; i++) { /* sorted by round, newest first */
         if (!entries[i].sound || entries[i].segment_size != config->segment_size || entries[i].nodes != config->nodes)
             continue;
         saved->history_ns = entries[i].cut_utc_ns;
@@ -77,7 +77,7 @@ void saved_find(const struct config *config, const struct saved_bad *bad, const 
         else if (!entries[i].sound)
             snprintf(saved->problem, sizeof saved->problem, "%.150s: %.300s", entries[i].name, entries[i].problem);
         else
-            take(config, &entries[i], back, saved);
+            try_snapshot(config, &entries[i], back, saved);
     }
     if (!saved->round) {
         saved->path[0] = 0;

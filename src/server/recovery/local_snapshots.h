@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The newest snapshot in this machine's folder that the grid can come back with. */
+/** Finds the newest local snapshot that the grid can be recovered from. */
 #ifndef SERVER_RECOVERY_LOCAL_SNAPSHOTS_H
 #define SERVER_RECOVERY_LOCAL_SNAPSHOTS_H
 
@@ -13,26 +13,26 @@
 #define SAVED_PATH_BYTES (CONFIG_PATH_BYTES + SNAPSHOT_NAME_BYTES)
 #define SAVED_BAD_MAX 64u
 
-/** Files that turned out to be damaged when they were read. Owner: whoever reads them. All zero: none. */
+/** Snapshot files that were found to be damaged while reading. Owned by the reader. A zeroed struct is an empty list. */
 struct saved_bad {
     char name[SAVED_BAD_MAX][SNAPSHOT_NAME_BYTES];
-    size_t count; /* of all that were found; the last SAVED_BAD_MAX are there */
+    size_t count; /* total number added; only the last SAVED_BAD_MAX names are kept */
 };
 
 void saved_add_bad(struct saved_bad *bad, const char *path);
 
-struct saved {
-    uint32_t round;    /* 0: there is none */
-    uint64_t cut_ns;   /* since 1970 */
+struct local_snapshot {
+    uint32_t round;    /* 0 if there is no usable snapshot */
+    uint64_t cut_ns;   /* cut time in ns since 1970 */
     uint64_t identity; /* snapshot_reader_identity() */
     char path[SAVED_PATH_BYTES];
-    char problem[ERR_TEXT_BYTES]; /* why other, newer files are of no use, or the folder cannot be read; empty: neither */
-    uint64_t history_ns; /* time of the oldest sound file that is of the grid in its present shape, so that each node had bytes then; if all files are damaged,
-                          * of the oldest of them; 0: there is none */
+    char problem[ERR_TEXT_BYTES]; /* why newer files are unusable or the directory is unreadable, or empty */
+    uint64_t history_ns; /* time of the oldest valid file with the grid's current shape, which proves that every node had data; if all files
+                          * are damaged, the time of the oldest; 0 if there is none */
     uint32_t history_round; /* round of that file */
 };
 
-/** Newest by number of round: no clock decides. back: what somebody has gone back to. Blocking file I/O; any thread. */
-void saved_find(const struct config *config, const struct saved_bad *bad, const struct note_back *back, struct saved *saved);
+/** Finds the usable snapshot with the highest round, skipping files in `bad` and those abandoned by the rollback `back`. Blocks on file I/O. Thread-safe. */
+void saved_find(const struct config *config, const struct saved_bad *bad, const struct note_back *back, struct local_snapshot *saved);
 
 #endif

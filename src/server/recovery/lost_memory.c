@@ -12,25 +12,25 @@ static bool snapshot_cb(void *arg, bool now)
     return state_note_had_snapshot(&lost->note, now);
 }
 
-static struct note_back back_cb(void *arg)
+static struct note_back get_rollback_cb(void *arg)
 {
     struct lost_memory *lost = arg;
     return state_note_back(&lost->note);
 }
 
-static void learn_back_cb(void *arg, const struct note_back *back)
+static void merge_rollback_cb(void *arg, const struct note_back *back)
 {
     struct lost_memory *lost = arg;
     state_note_learn_back(&lost->note, back);
 }
 
-static enum mcomp_status come_back_cb(void *arg, struct err *err)
+static enum mcomp_status replay_journal_cb(void *arg, struct err *err)
 {
     struct lost_memory *lost = arg;
     return journal_recovery_decide(&lost->journal, 0, err);
 }
 
-static uint64_t settle_cb(void *arg)
+static uint64_t recheck_cb(void *arg)
 {
     return first_start_settle(arg);
 }
@@ -43,10 +43,10 @@ enum mcomp_status lost_memory_open(struct lost_memory *lost, const struct config
                                              .second = second,
                                              .listen_at = listen_at,
                                              .had_snapshot = snapshot_cb,
-                                             .back = back_cb,
-                                             .learn_back = learn_back_cb,
-                                             .come_back = come_back_cb,
-                                             .settle = settle_cb,
+                                             .back = get_rollback_cb,
+                                             .learn_back = merge_rollback_cb,
+                                             .come_back = replay_journal_cb,
+                                             .settle = recheck_cb,
                                              .arg = lost};
     *lost = (struct lost_memory){.config = config, .node = node};
     state_note_open(&lost->note, config, node | (second ? NOTE_SECOND : 0));
@@ -64,7 +64,7 @@ void lost_memory_close(struct lost_memory *lost)
     lost->recovery = NULL;
 }
 
-static void tell_journal(const struct journal_recovery *back, Mcomp__V1__RecoverResult *result, struct lost_memory_texts *texts)
+static void fill_journal_fields(const struct journal_recovery *back, Mcomp__V1__RecoverResult *result, struct lost_memory_texts *texts)
 {
     result->has_journal = back->waits;
     result->journal_ns = back->waits ? back->age_ns : 0;
@@ -79,26 +79,26 @@ static void tell_journal(const struct journal_recovery *back, Mcomp__V1__Recover
     }
 }
 
-enum mcomp_status lost_memory_answer(struct lost_memory *lost, const Mcomp__V1__Recover *question, Mcomp__V1__RecoverResult *result,
+enum mcomp_status lost_memory_answer(struct lost_memory *lost, const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result,
                                      struct lost_memory_texts *texts, struct err *err)
 {
     enum mcomp_status code = MCOMP_OK;
-    if (question->back_round)
-        state_note_learn_back(&lost->note, &(struct note_back){question->back_file, question->back_round});
-    if (question->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_MARK)
-        code = journal_recovery_decide(&lost->journal, question->saved_file, err);
-    else if (question->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL && !lost->journal.waits)
+    if (request->back_round)
+        state_note_learn_back(&lost->note, &(struct note_back){request->back_file, request->back_round});
+    if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_MARK)
+        code = journal_recovery_decide(&lost->journal, request->saved_file, err);
+    else if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL && !lost->journal.waits)
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "this node has no journal to come back from, or has come back");
-    else if (question->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED)
-        code = recovery_order(lost->recovery, (enum mcomp_recover_choice)question->choice, question->saved_file, err);
+    else if (request->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED)
+        code = recovery_order(lost->recovery, (enum mcomp_recover_choice)request->choice, request->saved_file, err);
     if (code != MCOMP_OK)
         return code;
     texts->found = (struct recovery_found){0};
-    if (question->look)
+    if (request->look)
         recovery_find(lost->recovery, &texts->found);
     recovery_get_work(lost->recovery, &texts->work);
-    tell_journal(&lost->journal, result, texts);
-    const struct saved *saved = &texts->found.saved;
+    fill_journal_fields(&lost->journal, result, texts);
+    const struct local_snapshot *saved = &texts->found.saved;
     struct note_back back = state_note_back(&lost->note);
     result->working = texts->work.working;
     result->failure = texts->work.failure;
@@ -107,7 +107,7 @@ enum mcomp_status lost_memory_answer(struct lost_memory *lost, const Mcomp__V1__
     result->saved_round = saved->round;
     result->saved_cut_ns = saved->cut_ns;
     result->saved_file = saved->identity;
-    text_show(texts->saved_problem, sizeof texts->saved_problem, saved->problem, strlen(saved->problem)); /* it names files and folders */
+    text_show(texts->saved_problem, sizeof texts->saved_problem, saved->problem, strlen(saved->problem)); /* may contain arbitrary paths */
     result->saved_problem = texts->saved_problem;
     result->missing = texts->found.missing;
     result->history_ns = saved->history_ns;

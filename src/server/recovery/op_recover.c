@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Recover: what the node knows of lost memory, and what it is told to do about it. */
+/** The Recover request, which reports the node's recovery state and accepts the operator's choice. */
 #include "server/request/execute.h"
 
 #include <string.h>
@@ -9,8 +9,8 @@
 #include "server/recovery/lost_memory.h"
 #include "storage/segment/changes/journaled.h"
 
-#define MARK_BYTES 40u /* of an encoded JournalMark */
-#define TEXTS_BYTES (sizeof(struct recovery_work) + sizeof(struct recovery_found) - sizeof(struct saved) + 3 * ERR_TEXT_BYTES + JOURNAL_MARKED * MARK_BYTES)
+#define MARK_BYTES 40u /* maximum size of an encoded JournalMark */
+#define TEXTS_BYTES (sizeof(struct recovery_work) + sizeof(struct recovery_found) - sizeof(struct local_snapshot) + 3 * ERR_TEXT_BYTES + JOURNAL_MARKED * MARK_BYTES)
 
 uint64_t size_recover_reply(const struct wire_request *request UNUSED)
 {
@@ -38,7 +38,7 @@ enum executed run_recover(const struct executor *with, const struct wire_request
     result.restoring = restore_gate_is_alive(node->gate);
     result.unchanged_since = request->full->recover->look ? segment_unchanged_since(node->segment) : 0;
     oplog_problem(node->oplog, oplog);
-    text_show(oplog_shown, sizeof oplog_shown, oplog, strlen(oplog)); /* it names the file */
+    text_show(oplog_shown, sizeof oplog_shown, oplog, strlen(oplog)); /* may contain an arbitrary path */
     result.oplog_problem = oplog_shown;
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RECOVER, &result);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The steps of a restore: its client's side of restore_gate.h. */
+/** Request handlers for the steps of a restore. The state machine is in restore_gate.h. */
 #include <inttypes.h>
 
 #include "base/clock.h"
@@ -15,21 +15,21 @@ enum executed run_restore_begin(const struct executor *with, const struct wire_r
 {
     const struct node *node = with->node;
     const Mcomp__V1__RestoreBegin *begin = request->full->restore_begin;
-    struct segment_restore wanted = {.id = begin->restore_id, .file = begin->file, .round = begin->round};
+    struct segment_restore params = {.id = begin->restore_id, .file = begin->file, .round = begin->round};
     bool lost = request->full->op_case == MCOMP__V1__REQUEST__OP_RESTORE_LOST;
     Mcomp__V1__RestoreBeginResult result = MCOMP__V1__RESTORE_BEGIN_RESULT__INIT;
     struct err err;
-    enum mcomp_status code = restore_gate_begin(node->gate, &wanted, lost, &err);
+    enum mcomp_status code = restore_gate_begin(node->gate, &params, lost, &err);
     if (code != MCOMP_OK)
         return reply_fail(node, request, reply, code, err.text);
-    recovery_wake(node->lost->recovery); /* this restore may never come to its end */
+    recovery_wake(node->lost->recovery); /* watch the restore, in case its client abandons it */
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_BEGIN, &result);
 }
 
 enum executed run_restore_data(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
-    uint64_t offset = request->length + request->desired ? request->address - node->base : 0; /* nothing may lie anywhere */
+    uint64_t offset = request->length + request->desired ? request->address - node->base : 0; /* an empty request may have any address */
     Mcomp__V1__RestoreDataResult result = MCOMP__V1__RESTORE_DATA_RESULT__INIT;
     enum mcomp_status code;
     struct err err;
@@ -42,7 +42,7 @@ enum executed run_restore_data(const struct executor *with, const struct wire_re
         return reply_fail(node, request, reply, code, err.text);
     if (busy)
         return EXECUTED_WORKER;
-    waiting_unlocked_all(node->waiting); /* the first of them has ended all sessions, and with them all transactions */
+    waiting_unlocked_all(node->waiting); /* the first RestoreData closed all sessions and their transactions */
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_DATA, &result);
 }
 
@@ -55,49 +55,49 @@ enum executed run_new_region_epoch(const struct executor *with, const struct wir
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH, &result);
 }
 
-/** Later snapshots get higher numbers than this one, which may be on another machine's disk. A number of another grid must not use up those that are left. */
-static void know_round(const struct node *node, uint32_t round)
+/** Makes later snapshots use rounds above `round`. Ignores very high rounds, which may come from another grid and would exhaust the counter. */
+static void raise_round(const struct node *node, uint32_t round)
 {
     if (round_counter(round) < ROUND_COUNTER_MAX / 2)
         segment_raise_max_round(node->segment, round);
 }
 
-/** The node is about to serve what a restore has brought. If that came from the journals, all nodes have the same moment now, whatever happens next. If not, a
- *  journal that still waits is of no use any more. */
-static enum mcomp_status settle_journal(const struct node *node, const struct segment_restore *restore, struct err *err)
+/** Updates the journal before the node serves restored data. After a rollback to a mark, repeats that mark, so that all nodes keep a common one. After any
+ *  other restore, abandons a journal that is still waiting for a decision. */
+static enum mcomp_status update_journal(const struct node *node, const struct segment_restore *restore, struct err *err)
 {
     if (node->lost->journal.waits)
         return journal_recovery_give_up(&node->lost->journal, node->config, node->number, err);
     if (restore->file != SEGMENT_RESTORE_JOURNAL || !node->journal)
         return MCOMP_OK;
-    if (!feed_wait(node->feed)) /* the journal has to have taken back what followed that moment */
+    if (!feed_wait(node->feed)) /* the rollback must be durable first */
         return err_set(err, MCOMP_UNAVAILABLE, "the server stops");
     journal_writer_repeat_mark(node->journal, restore->id);
     return MCOMP_OK;
 }
 
-/** The whole grid has its bytes: this node serves its own. */
-static enum mcomp_status serve(const struct node *node, uint32_t writer, uint64_t id, struct err *err)
+/** Starts serving the restored data, once all nodes are complete. */
+static enum mcomp_status start_serving(const struct node *node, uint32_t writer, uint64_t id, struct err *err)
 {
     struct segment_restore restore;
-    bool by_hand = false, lost = segment_lost_s(node->segment) != 0;
+    bool manual = false, lost = segment_lost_s(node->segment) != 0;
     if (segment_restore_get(node->segment, &restore) == SEGMENT_RESTORE_COMPLETE && restore.id == id) {
-        enum mcomp_status settled = settle_journal(node, &restore, err);
-        if (settled != MCOMP_OK)
-            return settled;
+        enum mcomp_status journal_code = update_journal(node, &restore, err);
+        if (journal_code != MCOMP_OK)
+            return journal_code;
         lock_service_restored(node->locks, writer);
-        know_round(node, restore.round);
+        raise_round(node, restore.round);
     }
-    enum mcomp_status code = restore_gate_serve(node->gate, id, &by_hand, &restore, err);
+    enum mcomp_status code = restore_gate_serve(node->gate, id, &manual, &restore, err);
     if (code != MCOMP_OK)
         return code;
     if (lost) {
-        know_round(node, round_number_behind_gap(segment_max_round(node->segment)));
+        raise_round(node, round_number_behind_gap(segment_max_round(node->segment)));
         node->lost->returned_moment_ns = restore.file == SEGMENT_RESTORE_JOURNAL && node->journal ? journal_writer_mark_utc(node->journal, restore.id) : 0;
         node->lost->returned_ns = restore.file ? clock_utc_ns() : 0;
     }
-    if (by_hand) { /* in a round of its own: each time has another number */
-        know_round(node, round_number_after(segment_max_round(node->segment), 0));
+    if (manual) { /* use a new round, so that each rollback has a distinct number */
+        raise_round(node, round_number_after(segment_max_round(node->segment), 0));
         state_note_went_back(&node->lost->note, restore.file, segment_max_round(node->segment));
     }
     state_note_compare_back(&node->lost->note, node->segment);
@@ -111,10 +111,10 @@ enum executed run_restore_end(const struct executor *with, const struct wire_req
     bool complete = request->full->restore_end->phase == MCOMP__V1__RESTORE_END__PHASE__PHASE_COMPLETE;
     Mcomp__V1__RestoreEndResult result = MCOMP__V1__RESTORE_END_RESULT__INIT;
     struct err err;
-    enum mcomp_status code = complete ? restore_gate_complete(node->gate, request->operand, &err) : serve(node, with->writer, request->operand, &err);
+    enum mcomp_status code = complete ? restore_gate_complete(node->gate, request->operand, &err) : start_serving(node, with->writer, request->operand, &err);
     if (code != MCOMP_OK)
         return reply_fail(node, request, reply, code, err.text);
-    if (node->journal && !feed_wait(node->feed)) /* also with journal = "1s": without this step, the journal has a node that does not serve */
+    if (node->journal && !feed_wait(node->feed)) /* wait even with journal = "1s", or a replay could yield a non-serving node */
         return reply_fail(node, request, reply, MCOMP_UNAVAILABLE, "the server stops");
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_END, &result);
 }

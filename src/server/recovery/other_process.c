@@ -7,8 +7,8 @@
 #include "server/recovery/survey.h"
 
 #define CONTACT_TIMEOUT_MS 1000u
-#define LOOK_TIMEOUT_MS 5000u /* its disk may be slow */
-#define SILENT_MAX 10u        /* answers that may be missing in a row while it works */
+#define SCAN_TIMEOUT_MS 5000u /* allows for a slow disk */
+#define FAILED_POLLS_MAX 10u        /* consecutive polls that may fail during a restore */
 
 void other_process_describe(const struct other_process *other, char *text, size_t bytes)
 {
@@ -16,48 +16,48 @@ void other_process_describe(const struct other_process *other, char *text, size_
     snprintf(text, bytes, "the %s process at %s", other->second ? "home" : "second", other->second ? node->address.text : node->second_address.text);
 }
 
-enum mcomp_status other_process_look(const struct other_process *other, const struct note_back *back, struct mcomp_recovery *said, struct mcomp_error *error)
+enum mcomp_status other_process_look(const struct other_process *other, const struct note_back *back, struct mcomp_recovery *report, struct mcomp_error *error)
 {
     struct mcomp *grid;
-    enum mcomp_status status = asking_connect_other(&grid, other->config, other->self, other->second, error);
-    if (status == MCOMP_OK) /* is it there? */
-        status = mcomp_node_recovery(grid, other->self, 0, said, CONTACT_TIMEOUT_MS, error);
+    enum mcomp_status status = survey_connect_other(&grid, other->config, other->self, other->second, error);
+    if (status == MCOMP_OK) /* quick liveness check */
+        status = mcomp_node_recovery(grid, other->self, 0, report, CONTACT_TIMEOUT_MS, error);
     if (status == MCOMP_OK)
-        status = mcomp_node_recovery_back(grid, other->self, back->file, (uint32_t)back->round, said, LOOK_TIMEOUT_MS, error);
+        status = mcomp_node_recovery_back(grid, other->self, back->file, (uint32_t)back->round, report, SCAN_TIMEOUT_MS, error);
     mcomp_close(grid);
     return status;
 }
 
-/** Until it is done, or has been silent for long. */
-static enum mcomp_status await(struct mcomp *grid, uint32_t self, bool (*pause)(void *arg, const char *doing), void *arg, struct mcomp_error *error)
+/** Polls until the other process has finished, or has failed to respond too often. */
+static enum mcomp_status await_restore(struct mcomp *grid, uint32_t self, bool (*pause)(void *arg, const char *progress), void *arg, struct mcomp_error *error)
 {
-    struct mcomp_recovery said = {.working = 1};
+    struct mcomp_recovery report = {.working = 1};
     enum mcomp_status status = MCOMP_OK;
-    for (uint32_t silent = 0; said.working && silent < SILENT_MAX;) {
-        status = mcomp_node_recovery(grid, self, 0, &said, CONTACT_TIMEOUT_MS, error);
-        silent = status == MCOMP_OK ? 0 : silent + 1;
-        said.working = said.working || status != MCOMP_OK;
-        if (!pause(arg, status == MCOMP_OK ? said.doing : "")) {
+    for (uint32_t failures = 0; report.working && failures < FAILED_POLLS_MAX;) {
+        status = mcomp_node_recovery(grid, self, 0, &report, CONTACT_TIMEOUT_MS, error);
+        failures = status == MCOMP_OK ? 0 : failures + 1;
+        report.working = report.working || status != MCOMP_OK;
+        if (!pause(arg, status == MCOMP_OK ? report.doing : "")) {
             *error = (struct mcomp_error){.status = MCOMP_CANCELLED, .node = MCOMP_NO_NODE, .text = "interrupted"};
             return MCOMP_CANCELLED;
         }
     }
-    if (status != MCOMP_OK || !said.failure[0])
+    if (status != MCOMP_OK || !report.failure[0])
         return status;
     *error = (struct mcomp_error){.status = MCOMP_UNAVAILABLE, .node = self};
-    snprintf(error->text, sizeof error->text, "%s", said.failure);
+    snprintf(error->text, sizeof error->text, "%s", report.failure);
     return error->status;
 }
 
 enum mcomp_status other_process_restore(const struct other_process *other, enum mcomp_recover_choice choice, uint64_t saved_file,
-                                        bool (*pause)(void *arg, const char *doing), void *arg, struct mcomp_error *error)
+                                        bool (*pause)(void *arg, const char *progress), void *arg, struct mcomp_error *error)
 {
     struct mcomp *grid;
-    enum mcomp_status status = asking_connect_other(&grid, other->config, other->self, other->second, error);
+    enum mcomp_status status = survey_connect_other(&grid, other->config, other->self, other->second, error);
     if (status == MCOMP_OK)
-        status = mcomp_node_recover(grid, other->self, choice, saved_file, LOOK_TIMEOUT_MS, error);
+        status = mcomp_node_recover(grid, other->self, choice, saved_file, SCAN_TIMEOUT_MS, error);
     if (status == MCOMP_OK)
-        status = await(grid, other->self, pause, arg, error);
+        status = await_restore(grid, other->self, pause, arg, error);
     mcomp_close(grid);
     return status;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The other process of a node with two copies: its machine may have the newest snapshot. All calls block, for about a second if it does not answer. */
+/** Queries the other process of a replicated node, whose machine may have the newest snapshot. Calls block, for about a second if it does not respond. */
 #ifndef SERVER_RECOVERY_OTHER_PROCESS_H
 #define SERVER_RECOVERY_OTHER_PROCESS_H
 
@@ -10,7 +10,7 @@
 #include "mcomp_recover.h"
 #include "server/recovery/state_file.h"
 
-/** Of node `self`, seen from its second process (second) or its home process. */
+/** Identifies the other process of node `self`. `second` is true if the caller is the second process, and false if it is the home process. */
 struct other_process {
     const struct config *config; /* borrowed */
     uint32_t self;
@@ -22,16 +22,16 @@ static inline bool other_process_exists(const struct other_process *other)
     return other->config->copies > 1 && other->config->node[other->self].second_address.port != 0;
 }
 
-/** "the home process at HOST:PORT" */
+/** Formats a description for messages, such as "the home process at HOST:PORT". */
 void other_process_describe(const struct other_process *other, char *text, size_t bytes);
 
-/** What it has in its folder; it learns to what somebody went back. Errors: as mcomp_node_recovery(). */
-MUST_CHECK enum mcomp_status other_process_look(const struct other_process *other, const struct note_back *back, struct mcomp_recovery *said,
+/** Queries the other process's snapshots, and informs it of the rollback `back`. Errors: see mcomp_node_recovery(). */
+MUST_CHECK enum mcomp_status other_process_look(const struct other_process *other, const struct note_back *back, struct mcomp_recovery *report,
                                                 struct mcomp_error *error);
 
-/** Have it carry out a choice with its newest snapshot, and wait until that is done. pause: waits for a moment, and returns whether to go on; doing: what the
- *  process does. Errors: also UNAVAILABLE: it has failed, and error tells why; CANCELLED. */
+/** Has the other process run a recovery choice with its newest snapshot, and waits for the result. `pause` receives its progress text, sleeps briefly, and
+ *  returns false to cancel. Errors include UNAVAILABLE if the recovery failed, with the reason in *error, and CANCELLED. */
 MUST_CHECK enum mcomp_status other_process_restore(const struct other_process *other, enum mcomp_recover_choice choice, uint64_t saved_file,
-                                                   bool (*pause)(void *arg, const char *doing), void *arg, struct mcomp_error *error);
+                                                   bool (*pause)(void *arg, const char *progress), void *arg, struct mcomp_error *error);
 
 #endif

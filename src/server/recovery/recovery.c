@@ -21,47 +21,47 @@
 #include "server/recovery/other_process.h"
 #include "server/recovery/survey.h"
 
-#define PAUSE_NS UINT64_C(300000000)       /* between two looks at the others */
-#define PAUSE_OF_NODE_NS UINT64_C(20000000) /* longer by this for each node, since each may be looking at each */
-#define SNAPSHOT_PAUSE_NS UINT64_C(60000000000) /* between two looks for the first snapshot */
-#define LOOK_PAUSE_NS UINT64_C(5000000000)  /* between two looks whether others have changed anything, for which they read folders */
+#define PAUSE_NS UINT64_C(300000000)       /* base interval for polling the other nodes */
+#define PAUSE_PER_NODE_NS UINT64_C(20000000) /* added per node, since every node may poll every other */
+#define SNAPSHOT_PAUSE_NS UINT64_C(60000000000) /* interval for checking for the first snapshot */
+#define CHECK_PAUSE_NS UINT64_C(5000000000)  /* interval for checking others for changes, which scans their directories */
 #define STEP_TIMEOUT_MS 20000u
-#define WATCH_MS 100 /* from one look at what the node's other process does to the next */
+#define WATCH_MS 100 /* interval for polling the node's other process */
 
 struct order {
-    enum mcomp_recover_choice choice; /* 0: none */
+    enum mcomp_recover_choice choice; /* 0 if none */
     uint64_t saved_file;
 };
 
 struct recovery {
     struct recovery_options options;
     struct other_process other;
-    pthread_mutex_t serving;       /* held while a function of the server runs; guards: */
-    struct recovery_server server; /* all zero: this process does not serve the node */
+    pthread_mutex_t serving;       /* protects `server`; held during its callbacks */
+    struct recovery_server server; /* zeroed unless this process serves the node */
     pthread_t thread;
     bool started;
-    int stop_fd; /* readable from recovery_stop() on */
+    int stop_fd; /* readable after recovery_stop() */
     _Atomic bool stopping;
-    pthread_mutex_t lock;   /* guards what follows */
-    pthread_cond_t changed; /* monotonic clock */
+    pthread_mutex_t lock;   /* protects the fields below */
+    pthread_cond_t changed; /* uses the monotonic clock */
     bool woken;
-    struct order order;     /* being carried out, or about to be */
-    struct order next;      /* a person's, made while order was UNCHANGED */
+    struct order order;     /* the running or pending order */
+    struct order next;      /* an operator's order queued after an automatic UNCHANGED order */
     struct saved_bad bad;
-    char failure[RECOVERY_TEXT_BYTES]; /* of the last order */
+    char failure[RECOVERY_TEXT_BYTES]; /* why the last order failed */
     char doing[RECOVERY_TEXT_BYTES];
-    /* the thread's own */
-    uint64_t settle_ns; /* until options.settle is to be called again; 0: it is not */
-    char said[RECOVERY_TEXT_BYTES];
-    uint64_t total; /* bytes that the restore under way is about */
-    const char *what; /* it does */
+    /* The fields below are private to the thread. */
+    uint64_t settle_ns; /* delay until the next call of options.settle, or 0 for none */
+    char last_logged[RECOVERY_TEXT_BYTES];
+    uint64_t total; /* size of the running restore in bytes */
+    const char *what; /* description of the running restore */
     const struct restore_plan *plan;
-    uint64_t look_ns; /* when to look again whether others have changed anything, monotonic */
-    bool unchanged;   /* they had not at the last look */
-    bool is_at_mark;  /* at the last look, the node was back at a mark and did not serve yet */
+    uint64_t check_ns; /* monotonic time of the next check for changes on other nodes */
+    bool unchanged;   /* the last check found no changes */
+    bool is_at_mark;  /* at the last poll, the node had rolled back to a mark and was not serving yet */
 };
 
-/* ---- telling ---- */
+/* ---- status ---- */
 
 static bool is_closed(struct recovery *recovery)
 {
@@ -79,8 +79,8 @@ static bool is_serving(struct recovery *recovery)
     return serving;
 }
 
-/** Keep it for those who ask. */
-static void show(struct recovery *recovery, const char *text)
+/** Publishes the status text for Recover requests and error messages. */
+static void publish_status(struct recovery *recovery, const char *text)
 {
     pthread_mutex_lock(&recovery->lock);
     snprintf(recovery->doing, sizeof recovery->doing, "%s", text);
@@ -91,29 +91,29 @@ static void show(struct recovery *recovery, const char *text)
     pthread_mutex_unlock(&recovery->serving);
 }
 
-static void say(struct recovery *recovery, const char *format, ...) PRINTF_LIKE(2, 3);
-static void say(struct recovery *recovery, const char *format, ...)
+static void log_status(struct recovery *recovery, const char *format, ...) PRINTF_LIKE(2, 3);
+static void log_status(struct recovery *recovery, const char *format, ...)
 {
-    char whole[2 * ERR_TEXT_BYTES], text[RECOVERY_TEXT_BYTES];
+    char full[2 * ERR_TEXT_BYTES], text[RECOVERY_TEXT_BYTES];
     va_list args;
     va_start(args, format);
-    vsnprintf(whole, sizeof whole, format, args);
+    vsnprintf(full, sizeof full, format, args);
     va_end(args);
-    text_show(text, sizeof text, whole, strlen(whole)); /* clients get it, so it is cut between characters */
-    if (strcmp(text, recovery->said) == 0)
+    text_show(text, sizeof text, full, strlen(full)); /* clients see it, so truncate at a character boundary */
+    if (strcmp(text, recovery->last_logged) == 0)
         return;
-    snprintf(recovery->said, sizeof recovery->said, "%s", text);
-    show(recovery, text);
+    snprintf(recovery->last_logged, sizeof recovery->last_logged, "%s", text);
+    publish_status(recovery, text);
     if (text[0])
         log_line(LOG_INFO, "recover", "look", "", "%s", text);
 }
 
-/* ---- looking for snapshots ---- */
+/* ---- finding snapshots ---- */
 
-/** The newest in this machine's folder. */
-static void find_own(struct recovery *recovery, struct recovery_found *found)
+/** Finds the newest usable snapshot in this machine's directory. */
+static void find_local(struct recovery *recovery, struct recovery_found *found)
 {
-    struct saved *saved = &found->saved;
+    struct local_snapshot *saved = &found->saved;
     pthread_mutex_lock(&recovery->lock);
     struct saved_bad bad = recovery->bad;
     pthread_mutex_unlock(&recovery->lock);
@@ -139,19 +139,19 @@ static void show_progress(void *arg, uint64_t done)
     char text[RECOVERY_TEXT_BYTES];
     uint64_t percent = recovery->total ? done / (recovery->total / 100 + 1) : 0;
     snprintf(text, sizeof text, "%s: %" PRIu64 " %%", recovery->what, percent);
-    show(recovery, text);
+    publish_status(recovery, text);
 }
 
-static void note_failure(struct recovery *recovery, const char *why)
+static void set_failure(struct recovery *recovery, const char *reason)
 {
     pthread_mutex_lock(&recovery->lock);
-    text_show(recovery->failure, sizeof recovery->failure, why, strlen(why));
+    text_show(recovery->failure, sizeof recovery->failure, reason, strlen(reason));
     pthread_mutex_unlock(&recovery->lock);
 }
 
-/** If the node with the directory of regions is among those that get an older one, others have to know: clients use regions there that it may not have.
- *  only: by node; NULL: all get one. */
-static void doubt_regions(struct mcomp *grid, const bool *only)
+/** Invalidates the other nodes' cached regions if a partial restore includes the last node, whose region directory may then lack regions that clients use.
+ *  `only` selects the nodes to restore, or is NULL for all. */
+static void invalidate_regions(struct mcomp *grid, const bool *only)
 {
     uint32_t count = mcomp_nodes(grid);
     struct mcomp_error error;
@@ -162,29 +162,29 @@ static void doubt_regions(struct mcomp *grid, const bool *only)
             log_line(LOG_WARN, "recover", "regions", "", "clients may go on to use regions that are gone, until they reconnect: %s", error.text);
 }
 
-/** Whether the nodes that are not restored serve the bytes of the snapshot. */
+/** Returns true if all nodes outside the restore still serve exactly the snapshot's data. */
 static bool others_are_unchanged(void *arg, struct err *err)
 {
     struct recovery *recovery = arg;
     const struct restore_plan *plan = recovery->plan;
-    struct asking asking;
+    struct survey survey;
     uint32_t node = 0;
-    if (!asking_open(&asking, plan->grid)) {
+    if (!survey_open(&survey, plan->grid)) {
         err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
         return false;
     }
-    asking_all(&asking, true, &recovery->stopping);
-    while (node < asking.count && (plan->only[node] || decide_is_unchanged(&asking.nodes[node], snapshot_reader_header(plan->reader)->round)))
+    survey_query_all(&survey, true, &recovery->stopping);
+    while (node < survey.count && (plan->only[node] || decide_is_unchanged(&survey.nodes[node], snapshot_reader_header(plan->reader)->round)))
         node++;
-    bool unchanged = node == asking.count;
-    asking_close(&asking);
+    bool unchanged = node == survey.count;
+    survey_close(&survey);
     if (!unchanged)
         err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " may have changed since the snapshot", node);
     return unchanged;
 }
 
-/** Run a plan, of which grid, only, lost and may_change are set. saved: the file, or NULL for zeros. Returns whether it is done. */
-static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const struct saved *saved, enum restore_standing standing, uint64_t id)
+/** Runs a restore of `saved`, or of zeros if that is NULL. The caller sets the plan's grid, only, lost and may_change. Returns true on success. */
+static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const struct local_snapshot *saved, enum restore_standing mode, uint64_t id)
 {
     struct restore_result result = {0};
     struct err err;
@@ -202,8 +202,8 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     if (status == MCOMP_OK && saved && (!plan->lost || recovery->is_at_mark || has_journal)) /* data in memory or in a journal is at stake */
         status = restore_verify(plan, &err);
     if (status == MCOMP_OK) {
-        doubt_regions(plan->grid, plan->only);
-        restore_run(plan, standing, id, &result);
+        invalidate_regions(plan->grid, plan->only);
+        restore_run(plan, mode, id, &result);
     }
     snapshot_reader_close(plan->reader);
     plan->reader = NULL;
@@ -218,57 +218,57 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
             log_line(LOG_WARN, "recover", "regions", "", "%s", result.regions_problem);
         snprintf(keys, sizeof keys, "duration_ns=%" PRIu64, result.elapsed_ns);
         log_line(LOG_WARN, "recover", "done", keys, "%s", recovery->what);
-        say(recovery, "%s", "");
+        log_status(recovery, "%s", "");
         return true;
     }
-    const char *why = status != MCOMP_OK ? err.text : result.error.text;
-    log_line(LOG_WARN, "recover", "fail", "", "%s: %s", recovery->what, why);
-    say(recovery, "%s: that failed: %s", recovery->what, why);
-    note_failure(recovery, why);
+    const char *reason = status != MCOMP_OK ? err.text : result.error.text;
+    log_line(LOG_WARN, "recover", "fail", "", "%s: %s", recovery->what, reason);
+    log_status(recovery, "%s: that failed: %s", recovery->what, reason);
+    set_failure(recovery, reason);
     return false;
 }
 
-/** Wait for a moment, while the node's other process restores a snapshot. */
-static bool watch_other(void *arg, const char *doing)
+/** Publishes the other process's progress and sleeps briefly. Returns false if this thread should stop. */
+static bool watch_other_process(void *arg, const char *doing)
 {
     struct recovery *recovery = arg;
     struct pollfd stop = {.fd = recovery->stop_fd, .events = POLLIN};
     if (doing[0])
-        show(recovery, doing);
+        publish_status(recovery, doing);
     (void)poll(&stop, 1, WATCH_MS);
     return !is_stopped(recovery);
 }
 
-/** The snapshot is in the folder of the node's other process. */
-static void delegate(struct recovery *recovery, enum mcomp_recover_choice choice, const struct recovery_found *found)
+/** Delegates the restore to the node's other process, which has the snapshot. */
+static void delegate_restore(struct recovery *recovery, enum mcomp_recover_choice choice, const struct recovery_found *found)
 {
     struct mcomp_error error;
-    char who[RECOVERY_TEXT_BYTES];
-    other_process_describe(&recovery->other, who, sizeof who);
-    log_line(LOG_WARN, "recover", "begin", "", "%s; %s has it", recovery->what, who);
-    if (other_process_restore(&recovery->other, choice, found->saved.identity, watch_other, recovery, &error) == MCOMP_OK) {
+    char peer[RECOVERY_TEXT_BYTES];
+    other_process_describe(&recovery->other, peer, sizeof peer);
+    log_line(LOG_WARN, "recover", "begin", "", "%s; %s has it", recovery->what, peer);
+    if (other_process_restore(&recovery->other, choice, found->saved.identity, watch_other_process, recovery, &error) == MCOMP_OK) {
         log_line(LOG_WARN, "recover", "done", "", "%s", recovery->what);
-        say(recovery, "%s", "");
+        log_status(recovery, "%s", "");
         return;
     }
-    log_line(LOG_WARN, "recover", "fail", "", "%s, by %s: %s", recovery->what, who, error.text);
-    say(recovery, "%s, by %s: that failed: %s", recovery->what, who, error.text);
-    note_failure(recovery, error.text);
+    log_line(LOG_WARN, "recover", "fail", "", "%s, by %s: %s", recovery->what, peer, error.text);
+    log_status(recovery, "%s, by %s: that failed: %s", recovery->what, peer, error.text);
+    set_failure(recovery, error.text);
 }
 
-static const char *describe(char text[RECOVERY_TEXT_BYTES], const char *who, const struct saved *saved)
+static const char *describe_restore(char text[RECOVERY_TEXT_BYTES], const char *peer, const struct local_snapshot *saved)
 {
     char when[CLOCK_TEXT_BYTES];
     if (saved)
-        snprintf(text, RECOVERY_TEXT_BYTES, "%s the snapshot of %s", who, clock_format_utc(saved->cut_ns, when));
+        snprintf(text, RECOVERY_TEXT_BYTES, "%s the snapshot of %s", peer, clock_format_utc(saved->cut_ns, when));
     else
-        snprintf(text, RECOVERY_TEXT_BYTES, "%s zeros", who);
+        snprintf(text, RECOVERY_TEXT_BYTES, "%s zeros", peer);
     return text;
 }
 
-/* ---- coming back without a person ---- */
+/* ---- automatic recovery ---- */
 
-/** All nodes have lost their bytes. */
+/** Restores all nodes after all of them lost their memory. */
 static void restore_all(struct recovery *recovery, struct mcomp *grid, bool from_snapshot)
 {
     struct restore_plan plan = {.grid = grid, .lost = true};
@@ -277,12 +277,12 @@ static void restore_all(struct recovery *recovery, struct mcomp *grid, bool from
     if (from_snapshot)
         recovery_find(recovery, &found);
     if (from_snapshot && !found.saved.round)
-        return; /* it went, or was found damaged: look again */
+        return; /* the file was deleted or found damaged; retry at the next poll */
     recovery->total = mcomp_size(grid);
-    recovery->what = describe(what, from_snapshot ? "all nodes lost their memory, and get" : "all nodes lost their memory, have no snapshot, and get",
+    recovery->what = describe_restore(what, from_snapshot ? "all nodes lost their memory, and get" : "all nodes lost their memory, have no snapshot, and get",
                               from_snapshot ? &found.saved : NULL);
     if (from_snapshot && found.elsewhere) {
-        delegate(recovery, MCOMP_RECOVER_ALL, &found);
+        delegate_restore(recovery, MCOMP_RECOVER_ALL, &found);
         return;
     }
     log_line(LOG_WARN, "recover", "begin", "", "%s", recovery->what);
@@ -296,61 +296,62 @@ static void finish_all(struct recovery *recovery, struct mcomp *grid, uint64_t i
     (void)run_plan(recovery, &plan, NULL, RESTORE_FINISH, id);
 }
 
-/** All nodes lost their memory, and have this moment in their journals. Those that are not asked now, or do not hear it, are asked after the next look. */
-static void go_back_to_mark(struct recovery *recovery, struct mcomp *grid, const struct asking *asking, uint64_t time_ns)
+/** Tells all nodes to roll back to their common mark at `time_ns`. Nodes that fail to do so are told again after the next poll. */
+static void roll_back_to_mark(struct recovery *recovery, struct mcomp *grid, const struct survey *survey, uint64_t time_ns)
 {
     struct mcomp_error error;
     bool all = true;
-    for (uint32_t node = 0; node < asking->count; node++) {
-        if (decide_is_marked(&asking->nodes[node], time_ns) ||
+    for (uint32_t node = 0; node < survey->count; node++) {
+        if (decide_is_marked(&survey->nodes[node], time_ns) ||
             mcomp_node_recover(grid, node, MCOMP_RECOVER_MARK, time_ns, STEP_TIMEOUT_MS, &error) == MCOMP_OK)
             continue;
-        say(recovery, "all nodes are to come back from their journals, but node %" PRIu32 " does not: %s", node, error.text);
+        log_status(recovery, "all nodes are to come back from their journals, but node %" PRIu32 " does not: %s", node, error.text);
         all = false;
     }
     if (all)
-        say(recovery, "all nodes lost their memory, and come back from their journals, to the newest mark that all have");
+        log_status(recovery, "all nodes lost their memory, and come back from their journals, to the newest mark that all have");
 }
 
-static void obey(struct recovery *recovery, struct mcomp *grid, const struct asking *asking, struct decision decision)
+static void apply_decision(struct recovery *recovery, struct mcomp *grid, const struct survey *survey, struct decision decision)
 {
     uint32_t self = recovery->options.node;
     switch (decision.step) {
     case DECIDE_REST:
-        say(recovery, "%s", "");
+        log_status(recovery, "%s", "");
         break;
     case DECIDE_WAIT:
-        if (asking->error.status == MCOMP_UNAVAILABLE || asking->error.status == MCOMP_DEADLINE_EXCEEDED)
-            say(recovery, "it waits for node %" PRIu32 " (%s), which does not answer", decision.node, mcomp_node_address(grid, decision.node));
+        if (survey->error.status == MCOMP_UNAVAILABLE || survey->error.status == MCOMP_DEADLINE_EXCEEDED)
+            log_status(recovery, "it waits for node %" PRIu32 " (%s), which does not answer", decision.node, mcomp_node_address(grid, decision.node));
         else
-            say(recovery, "it waits for node %" PRIu32 ": %s", decision.node, asking->error.text);
+            log_status(recovery, "it waits for node %" PRIu32 ": %s", decision.node, survey->error.text);
         break;
     case DECIDE_MISSING:
-        say(recovery, "it waits for %s, whose machine may have a newer snapshot: start it, or run 'mcomp recover' if it will not come back",
-            asking->missing[decision.node]);
+        log_status(recovery, "it waits for %s, whose machine may have a newer snapshot: start it, or run 'mcomp recover' if it will not come back",
+                   survey->missing[decision.node]);
         break;
     case DECIDE_WATCH:
-        say(recovery, "node %" PRIu32 " %s", decision.node, asking->nodes[decision.node].restoring ? "is being restored" : "is about to restore all nodes");
+        log_status(recovery, "node %" PRIu32 " %s", decision.node,
+                   survey->nodes[decision.node].restoring ? "is being restored" : "is about to restore all nodes");
         break;
     case DECIDE_ASK:
-        say(recovery, "node %" PRIu32 " has its data, so you must decide: run 'mcomp recover'", decision.node);
+        log_status(recovery, "node %" PRIu32 " has its data, so you must decide: run 'mcomp recover'", decision.node);
         break;
     case DECIDE_BY_HAND:
-        say(recovery, "the restore that was interrupted has to be run again");
+        log_status(recovery, "the restore that was interrupted has to be run again");
         break;
     case DECIDE_STUCK:
-        say(recovery, "all nodes lost their memory, and no snapshot of node %" PRIu32 " can be used (%s): repair them, or run 'mcomp recover'",
-            decision.node, asking->problem);
+        log_status(recovery, "all nodes lost their memory, and no snapshot of node %" PRIu32 " can be used (%s): repair them, or run 'mcomp recover'",
+                   decision.node, survey->problem);
         break;
     case DECIDE_APART:
-        say(recovery, "all nodes lost their memory, and their journals have no moment of the last seconds in common, as when a node was down before or lost "
-            "its journal. You must decide: run 'mcomp recover'");
+        log_status(recovery, "all nodes lost their memory, and their journals have no moment of the last seconds in common, as when a node was down "
+                   "before or lost its journal. You must decide: run 'mcomp recover'");
         break;
     case DECIDE_MARK:
-        go_back_to_mark(recovery, grid, asking, decision.time_ns);
+        roll_back_to_mark(recovery, grid, survey, decision.time_ns);
         break;
     case DECIDE_FINISH:
-        finish_all(recovery, grid, asking->nodes[self].restore_id);
+        finish_all(recovery, grid, survey->nodes[self].restore_id);
         break;
     case DECIDE_RESTORE:
     case DECIDE_ZEROS:
@@ -359,66 +360,66 @@ static void obey(struct recovery *recovery, struct mcomp *grid, const struct ask
     }
 }
 
-/** The setting on_loss decides for the lost nodes, of which the first one acts. False: it does not. */
-static bool obey_setting(struct recovery *recovery, struct mcomp *grid, struct asking *asking)
+/** Applies on_loss = "snapshot", which the first lost node executes. Returns false if the setting does not resolve the loss. */
+static bool apply_loss_policy(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
 {
     struct mcomp_error error;
     uint32_t first = 0;
     if (recovery->options.config->on_loss != CONFIG_ON_LOSS_SNAPSHOT)
         return false;
-    while (!asking->nodes[first].lost)
+    while (!survey->nodes[first].lost)
         first++;
     if (first != recovery->options.node)
         return true;
-    asking_all(asking, true, &recovery->stopping);
-    struct decision decision = decide_for_lost(asking->nodes, asking->count);
+    survey_query_all(survey, true, &recovery->stopping);
+    struct decision decision = decide_for_lost(survey->nodes, survey->count);
     if (decision.step == DECIDE_STUCK)
         return false;
     if (decision.step == DECIDE_WAIT || decision.step == DECIDE_MISSING) {
-        obey(recovery, grid, asking, decision);
+        apply_decision(recovery, grid, survey, decision);
         return true;
     }
     bool found = decision.step == DECIDE_RESTORE;
     uint32_t actor = found ? decision.node : first;
     enum mcomp_recover_choice choice = found ? MCOMP_RECOVER_SNAPSHOT : MCOMP_RECOVER_EMPTY;
-    if (mcomp_node_recover(grid, actor, choice, found ? asking->saved_file[actor] : 0, STEP_TIMEOUT_MS, &error) == MCOMP_OK)
-        say(recovery, "on_loss = \"snapshot\": node %" PRIu32 " brings the lost nodes their bytes", actor);
+    if (mcomp_node_recover(grid, actor, choice, found ? survey->saved_file[actor] : 0, STEP_TIMEOUT_MS, &error) == MCOMP_OK)
+        log_status(recovery, "on_loss = \"snapshot\": node %" PRIu32 " brings the lost nodes their bytes", actor);
     else
-        say(recovery, "on_loss = \"snapshot\": %s", error.text);
+        log_status(recovery, "on_loss = \"snapshot\": %s", error.text);
     return true;
 }
 
 /** Returns true if a node serves data. Nodes that serve the restore or mark `except_id` do not count, unless that is 0. */
-static bool is_any_served(const struct asking *asking, uint64_t except_id)
+static bool is_any_served(const struct survey *survey, uint64_t except_id)
 {
-    for (uint32_t i = 0; i < asking->count; i++)
-        if (asking->nodes[i].answered && asking->nodes[i].bytes == DECIDE_SERVED && (!except_id || asking->nodes[i].restore_id != except_id))
+    for (uint32_t i = 0; i < survey->count; i++)
+        if (survey->nodes[i].answered && survey->nodes[i].bytes == DECIDE_SERVED && (!except_id || survey->nodes[i].restore_id != except_id))
             return true;
     return false;
 }
 
-/** on_loss = "journal": other nodes went on, so this one gets all that its journal has. False: it has none, or no other node serves its bytes. */
-static bool return_alone(struct recovery *recovery, struct mcomp *grid, struct asking *asking)
+/** Applies on_loss = "journal": replays this node's entire journal. Returns false if it has none, no other node is serving, or the request fails. */
+static bool try_journal_replay(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
 {
     struct mcomp_error error;
     uint32_t self = recovery->options.node;
-    asking_each(asking, &recovery->stopping);
-    if (!asking->nodes[self].has_journal || !is_any_served(asking, 0))
+    survey_query_each(survey, &recovery->stopping);
+    if (!survey->nodes[self].has_journal || !is_any_served(survey, 0))
         return false;
-    say(recovery, "on_loss = \"journal\": another node has its data, so this one comes back with all that its journal has");
+    log_status(recovery, "on_loss = \"journal\": another node has its data, so this one comes back with all that its journal has");
     return mcomp_node_recover(grid, self, MCOMP_RECOVER_JOURNAL, 0, STEP_TIMEOUT_MS, &error) == MCOMP_OK;
 }
 
-/** on_loss = "empty": this node begins with zeros, whatever others have. With a journal, only if one has its data: otherwise they all come back. */
-static void begin_empty(struct recovery *recovery, struct mcomp *grid, struct asking *asking)
+/** Applies on_loss = "empty": starts this node with zeros. With a journal, does so only if another node is serving; otherwise all recover together. */
+static void start_empty(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
 {
     struct restore_plan plan = {.grid = grid, .lost = true};
-    bool *only = calloc(asking->count, sizeof *only);
-    const struct decide_node *own = &asking->nodes[recovery->options.node];
-    bool lost = only && asking_one(asking, recovery->options.node) && own->lost;
-    if (lost && (own->has_journal || (own->restore_id && recovery->options.config->journal.mode == CONFIG_JOURNAL_1S))) { /* or it is on its way back */
-        asking_each(asking, &recovery->stopping);
-        lost = is_any_served(asking, own->restore_id);
+    bool *only = calloc(survey->count, sizeof *only);
+    const struct decide_node *local = &survey->nodes[recovery->options.node];
+    bool lost = only && survey_query_node(survey, recovery->options.node) && local->lost;
+    if (lost && (local->has_journal || (local->restore_id && recovery->options.config->journal.mode == CONFIG_JOURNAL_1S))) { /* or is already rolling back */
+        survey_query_each(survey, &recovery->stopping);
+        lost = is_any_served(survey, local->restore_id);
     }
     if (lost) {
         only[recovery->options.node] = true;
@@ -430,90 +431,90 @@ static void begin_empty(struct recovery *recovery, struct mcomp *grid, struct as
     free(only);
 }
 
-/** If the others have changed nothing since the newest snapshot, the lost nodes get their part of it. False: a person has to decide. */
-static bool return_unasked(struct recovery *recovery, struct mcomp *grid, struct asking *asking)
+/** Restores the lost nodes from the newest snapshot if the other nodes have not changed since. Returns false if the operator must decide. */
+static bool try_auto_restore(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
 {
-    struct mcomp_recovery said = {0};
+    struct mcomp_recovery report = {0};
     struct mcomp_error error;
     uint32_t holder;
-    if (recovery->options.config->on_loss != CONFIG_ON_LOSS_ASK || asking->nodes[recovery->options.node].has_journal)
+    if (recovery->options.config->on_loss != CONFIG_ON_LOSS_ASK || survey->nodes[recovery->options.node].has_journal)
         return false;
-    if (clock_mono_ns() < recovery->look_ns)
+    if (clock_mono_ns() < recovery->check_ns)
         return recovery->unchanged;
-    asking_all(asking, true, &recovery->stopping);
-    bool unchanged = decide_unchanged(asking->nodes, asking->count, &holder);
-    if (unchanged && recovery->unchanged && mcomp_node_recovery(grid, holder, 0, &said, STEP_TIMEOUT_MS, &error) != MCOMP_OK)
-        said.failure[0] = 0; /* else it tells of the last time, which the next order clears */
+    survey_query_all(survey, true, &recovery->stopping);
+    bool unchanged = decide_unchanged(survey->nodes, survey->count, &holder);
+    if (unchanged && recovery->unchanged && mcomp_node_recovery(grid, holder, 0, &report, STEP_TIMEOUT_MS, &error) != MCOMP_OK)
+        report.failure[0] = 0; /* otherwise it has the last attempt's error, which the next order clears */
     recovery->unchanged = unchanged &&
-                          mcomp_node_recover(grid, holder, MCOMP_RECOVER_UNCHANGED, asking->saved_file[holder], STEP_TIMEOUT_MS, &error) == MCOMP_OK;
-    recovery->look_ns = clock_mono_ns() + LOOK_PAUSE_NS;
-    if (recovery->unchanged && said.failure[0])
-        say(recovery, "node %" PRIu32 " tries again to restore its part of the newest snapshot; solve the problem or run 'mcomp recover': %s", holder,
-            said.failure);
+                          mcomp_node_recover(grid, holder, MCOMP_RECOVER_UNCHANGED, survey->saved_file[holder], STEP_TIMEOUT_MS, &error) == MCOMP_OK;
+    recovery->check_ns = clock_mono_ns() + CHECK_PAUSE_NS;
+    if (recovery->unchanged && report.failure[0])
+        log_status(recovery, "node %" PRIu32 " tries again to restore its part of the newest snapshot; solve the problem or run 'mcomp recover': %s", holder,
+                   report.failure);
     else if (recovery->unchanged)
-        say(recovery, "no other node has changed since the newest snapshot, so node %" PRIu32 " brings this node's part of it; what was written here after it "
-            "is gone", holder);
+        log_status(recovery, "no other node has changed since the newest snapshot, so node %" PRIu32 " brings this node's part of it; what was written "
+                   "here after it is gone", holder);
     return recovery->unchanged;
 }
 
-static void look_around(struct recovery *recovery, struct mcomp *grid)
+static void poll_and_decide(struct recovery *recovery, struct mcomp *grid)
 {
-    struct asking asking;
-    if (!asking_open(&asking, grid)) {
-        say(recovery, "the node is out of memory");
+    struct survey survey;
+    if (!survey_open(&survey, grid)) {
+        log_status(recovery, "the node is out of memory");
         return;
     }
     if (recovery->options.config->on_loss == CONFIG_ON_LOSS_EMPTY)
-        begin_empty(recovery, grid, &asking);
-    if (recovery->options.config->on_loss == CONFIG_ON_LOSS_JOURNAL && return_alone(recovery, grid, &asking)) {
-        asking_close(&asking);
+        start_empty(recovery, grid, &survey);
+    if (recovery->options.config->on_loss == CONFIG_ON_LOSS_JOURNAL && try_journal_replay(recovery, grid, &survey)) {
+        survey_close(&survey);
         return;
     }
-    asking.back = recovery->options.back(recovery->options.arg);
-    asking_all(&asking, false, &recovery->stopping);
-    recovery->options.learn_back(recovery->options.arg, &asking.back);
-    struct decision decision = decide(asking.nodes, asking.count, recovery->options.node);
-    bool chooses = decision.step == DECIDE_ZEROS || (decision.step == DECIDE_FINISH && asking.nodes[decision.node].journal_round);
-    if (chooses || (decision.step == DECIDE_WATCH && !asking.nodes[decision.node].restoring)) {
-        asking_all(&asking, true, &recovery->stopping); /* all is lost: what is there to come back with? */
-        decision = decide(asking.nodes, asking.count, recovery->options.node);
+    survey.back = recovery->options.back(recovery->options.arg);
+    survey_query_all(&survey, false, &recovery->stopping);
+    recovery->options.learn_back(recovery->options.arg, &survey.back);
+    struct decision decision = decide(survey.nodes, survey.count, recovery->options.node);
+    bool chooses = decision.step == DECIDE_ZEROS || (decision.step == DECIDE_FINISH && survey.nodes[decision.node].journal_round);
+    if (chooses || (decision.step == DECIDE_WATCH && !survey.nodes[decision.node].restoring)) {
+        survey_query_all(&survey, true, &recovery->stopping); /* all memory is lost, so query the snapshots too */
+        decision = decide(survey.nodes, survey.count, recovery->options.node);
     }
-    recovery->is_at_mark = asking.nodes[recovery->options.node].journal_round != 0;
-    bool returns = decision.step == DECIDE_ASK && (obey_setting(recovery, grid, &asking) || return_unasked(recovery, grid, &asking));
-    if (!is_stopped(recovery) && !returns)
-        obey(recovery, grid, &asking, decision);
-    asking_close(&asking);
+    recovery->is_at_mark = survey.nodes[recovery->options.node].journal_round != 0;
+    bool handled = decision.step == DECIDE_ASK && (apply_loss_policy(recovery, grid, &survey) || try_auto_restore(recovery, grid, &survey));
+    if (!is_stopped(recovery) && !handled)
+        apply_decision(recovery, grid, &survey, decision);
+    survey_close(&survey);
 }
 
-/* ---- what people choose ---- */
+/* ---- operator's choices ---- */
 
-/** Nodes that do not serve their bytes; memory: since they lost them, and not because somebody's restore was interrupted. Returns how many. *silent:
- *  the first node that does not answer; the number of nodes: all do. */
-static uint32_t find_lost(struct recovery *recovery, struct mcomp *grid, bool memory, bool *lost, uint32_t *silent)
+/** Flags the non-serving nodes in `lost` and returns their count. If `memory` is set, ignores nodes that only have an interrupted restore. Sets
+ *  *unreachable_node to the first node that does not respond, or to the node count. */
+static uint32_t find_lost(struct recovery *recovery, struct mcomp *grid, bool memory, bool *lost, uint32_t *unreachable_node)
 {
-    struct asking asking;
+    struct survey survey;
     uint32_t count = 0;
-    *silent = mcomp_nodes(grid);
-    if (!asking_open(&asking, grid))
+    *unreachable_node = mcomp_nodes(grid);
+    if (!survey_open(&survey, grid))
         return 0;
-    asking_each(&asking, &recovery->stopping);
-    for (uint32_t i = 0; i < asking.count; i++) {
-        lost[i] = asking.nodes[i].answered && asking.nodes[i].bytes != DECIDE_SERVED && (asking.nodes[i].lost || !memory);
+    survey_query_each(&survey, &recovery->stopping);
+    for (uint32_t i = 0; i < survey.count; i++) {
+        lost[i] = survey.nodes[i].answered && survey.nodes[i].bytes != DECIDE_SERVED && (survey.nodes[i].lost || !memory);
         count += lost[i];
-        *silent = !asking.nodes[i].answered && i < *silent ? i : *silent;
+        *unreachable_node = !survey.nodes[i].answered && i < *unreachable_node ? i : *unreachable_node;
     }
-    asking_close(&asking);
+    survey_close(&survey);
     return count;
 }
 
-/** The node that asked for help may be one that this one does not reach, such as a new machine whose address it does not know. */
-static void note_silent(struct recovery *recovery, struct mcomp *grid, uint32_t node)
+/** Fails the order because a node is unreachable. It may be the lost node itself, on a new machine whose address this node does not know. */
+static void fail_unreachable(struct recovery *recovery, struct mcomp *grid, uint32_t node)
 {
-    char why[ERR_TEXT_BYTES];
-    snprintf(why, sizeof why, "node %" PRIu32 " does not reach node %" PRIu32 " at %s: check the network, and this address in its mcomp.cfg",
+    char reason[ERR_TEXT_BYTES];
+    snprintf(reason, sizeof reason, "node %" PRIu32 " does not reach node %" PRIu32 " at %s: check the network, and this address in its mcomp.cfg",
              recovery->options.node, node, mcomp_node_address(grid, node));
-    log_line(LOG_WARN, "recover", "fail", "", "%s", why);
-    note_failure(recovery, why);
+    log_line(LOG_WARN, "recover", "fail", "", "%s", reason);
+    set_failure(recovery, reason);
 }
 
 static const char *describe_choice(enum mcomp_recover_choice choice)
@@ -530,85 +531,85 @@ static const char *describe_choice(enum mcomp_recover_choice choice)
     }
 }
 
-/** *found: the snapshot that the choice is about, unless it is about none. */
-static void carry_out(struct recovery *recovery, struct mcomp *grid, const struct order *order, const struct recovery_found *found)
+/** Runs the restore for an order. `found` is its snapshot, or NULL to restore zeros. */
+static void restore_for_order(struct recovery *recovery, struct mcomp *grid, const struct order *order, const struct recovery_found *found)
 {
     struct restore_plan plan = {.grid = grid, .lost = order->choice != MCOMP_RECOVER_REWIND};
     char what[RECOVERY_TEXT_BYTES];
     bool all = order->choice == MCOMP_RECOVER_REWIND || order->choice == MCOMP_RECOVER_ALL;
     bool unchanged = order->choice == MCOMP_RECOVER_UNCHANGED;
     bool *only = calloc(mcomp_nodes(grid), sizeof *only);
-    uint32_t silent = 0, lost = only ? find_lost(recovery, grid, unchanged, only, &silent) : 0;
+    uint32_t unreachable_node = 0, lost = only ? find_lost(recovery, grid, unchanged, only, &unreachable_node) : 0;
     if (!only)
-        note_failure(recovery, "the node is out of memory");
+        set_failure(recovery, "the node is out of memory");
     plan.only = all ? NULL : only;
     plan.may_change = unchanged ? others_are_unchanged : NULL;
     recovery->total = all ? mcomp_size(grid) : lost * mcomp_segment_size(grid);
-    recovery->what = describe(what, describe_choice(order->choice), found ? &found->saved : NULL);
+    recovery->what = describe_restore(what, describe_choice(order->choice), found ? &found->saved : NULL);
     if (only && (all || lost > 0)) {
         log_line(LOG_WARN, "recover", "begin", "", "%s%s", recovery->what, unchanged ? "; what was written to them after it is gone" : "");
         (void)run_plan(recovery, &plan, found ? &found->saved : NULL, RESTORE_ANEW, 0);
-    } else if (only && silent < mcomp_nodes(grid)) {
-        note_silent(recovery, grid, silent);
+    } else if (only && unreachable_node < mcomp_nodes(grid)) {
+        fail_unreachable(recovery, grid, unreachable_node);
     }
     free(only);
 }
 
-/** Others go on, and this node gets all that its journal has, which may be older than what they know of. */
-static void come_back_alone(struct recovery *recovery, struct mcomp *grid)
+/** Replays this node's entire journal while the other nodes keep running. Its data may then be older than theirs. */
+static void replay_own_journal(struct recovery *recovery, struct mcomp *grid)
 {
     struct err err;
     bool *only = calloc(mcomp_nodes(grid), sizeof *only);
-    uint32_t silent;
-    if (only && find_lost(recovery, grid, false, only, &silent) > 0)
-        doubt_regions(grid, only);
+    uint32_t unreachable_node;
+    if (only && find_lost(recovery, grid, false, only, &unreachable_node) > 0)
+        invalidate_regions(grid, only);
     free(only);
     if (recovery->options.come_back(recovery->options.arg, &err) != MCOMP_OK)
-        note_failure(recovery, err.text);
+        set_failure(recovery, err.text);
 }
 
-static void obey_order(struct recovery *recovery, struct mcomp *grid, const struct order *order)
+static void execute_order(struct recovery *recovery, struct mcomp *grid, const struct order *order)
 {
     struct recovery_found found;
     if (order->choice == MCOMP_RECOVER_JOURNAL) {
-        come_back_alone(recovery, grid);
+        replay_own_journal(recovery, grid);
         return;
     }
     if (order->choice == MCOMP_RECOVER_EMPTY) {
-        carry_out(recovery, grid, order, NULL);
+        restore_for_order(recovery, grid, order, NULL);
         return;
     }
     recovery_find(recovery, &found);
     if (!found.saved.round || found.saved.identity != order->saved_file) {
-        note_failure(recovery, "the snapshot is gone, or there is a newer one by now: look again");
+        set_failure(recovery, "the snapshot is gone, or there is a newer one by now: look again");
     } else if (found.elsewhere) {
         recovery->what = "as chosen, nodes are restored from a snapshot";
-        delegate(recovery, order->choice, &found);
+        delegate_restore(recovery, order->choice, &found);
     } else {
-        carry_out(recovery, grid, order, &found);
+        restore_for_order(recovery, grid, order, &found);
     }
 }
 
 /* ---- the thread ---- */
 
-/** A folder that is empty when all is lost may only not be mounted yet: so it is kept in mind that there was a snapshot. */
-static void note_snapshots(struct recovery *recovery)
+/** Records that a snapshot exists, so that an empty directory after a reboot can be recognized as an unmounted disk. */
+static void remember_snapshots(struct recovery *recovery)
 {
     struct recovery_found found;
     if (!recovery->options.had_snapshot(recovery->options.arg, false))
-        find_own(recovery, &found);
+        find_local(recovery, &found);
 }
 
-/** Wait until there is something to do. False: the end. */
+/** Waits for an order, a wakeup or the next poll. Returns false if the thread should stop. */
 static bool wait_for_work(struct recovery *recovery, uint64_t pause_ns, struct order *order)
 {
-    bool knows = recovery->options.had_snapshot(recovery->options.arg, false);
+    bool had_snapshot = recovery->options.had_snapshot(recovery->options.arg, false);
     bool closed = is_closed(recovery);
     uint64_t until_ns = clock_mono_ns() + (closed ? pause_ns : recovery->settle_ns ? recovery->settle_ns : SNAPSHOT_PAUSE_NS);
     pthread_mutex_lock(&recovery->lock);
     while (!is_stopped(recovery) && !recovery->order.choice && !recovery->woken) {
-        bool rests = !closed && knows && !recovery->settle_ns;
-        if (!clock_cond_wait(&recovery->changed, &recovery->lock, rests ? UINT64_MAX : until_ns))
+        bool idle = !closed && had_snapshot && !recovery->settle_ns;
+        if (!clock_cond_wait(&recovery->changed, &recovery->lock, idle ? UINT64_MAX : until_ns))
             break;
     }
     recovery->woken = false;
@@ -617,8 +618,8 @@ static bool wait_for_work(struct recovery *recovery, uint64_t pause_ns, struct o
     return !is_stopped(recovery);
 }
 
-/** An order has been carried out. */
-static void begin_next(struct recovery *recovery)
+/** Completes the current order and promotes the queued one, if any. */
+static void advance_order(struct recovery *recovery)
 {
     pthread_mutex_lock(&recovery->lock);
     recovery->order = recovery->next;
@@ -628,7 +629,7 @@ static void begin_next(struct recovery *recovery)
     pthread_mutex_unlock(&recovery->lock);
 }
 
-static void *run(void *arg)
+static void *recovery_main(void *arg)
 {
     struct recovery *recovery = arg;
     const struct recovery_options *options = &recovery->options;
@@ -638,28 +639,28 @@ static void *run(void *arg)
     while (wait_for_work(recovery, pause_ns, &order)) {
         struct mcomp_error error;
         struct mcomp *grid;
-        pause_ns = PAUSE_NS + PAUSE_OF_NODE_NS * options->config->nodes;
+        pause_ns = PAUSE_NS + PAUSE_PER_NODE_NS * options->config->nodes;
         if (!order.choice && !is_closed(recovery)) {
-            note_snapshots(recovery);
+            remember_snapshots(recovery);
             recovery->settle_ns = is_serving(recovery) ? options->settle(options->arg) : 0;
             continue;
         }
-        if (asking_connect(&grid, options->config, options->node, options->second, options->listen_at, &error) != MCOMP_OK) {
-            say(recovery, "it cannot ask the other nodes: %s", error.text);
+        if (survey_connect(&grid, options->config, options->node, options->second, options->listen_at, &error) != MCOMP_OK) {
+            log_status(recovery, "it cannot ask the other nodes: %s", error.text);
         } else if (order.choice) {
-            obey_order(recovery, grid, &order);
+            execute_order(recovery, grid, &order);
         } else {
-            look_around(recovery, grid);
+            poll_and_decide(recovery, grid);
         }
         mcomp_close(grid);
         if (!order.choice)
             continue;
-        begin_next(recovery);
+        advance_order(recovery);
     }
     return NULL;
 }
 
-/* ---- what others call ---- */
+/* ---- public functions ---- */
 
 enum mcomp_status recovery_start(struct recovery **out, const struct recovery_options *options, struct err *err)
 {
@@ -673,7 +674,7 @@ enum mcomp_status recovery_start(struct recovery **out, const struct recovery_op
     pthread_mutex_init(&recovery->lock, NULL);
     clock_cond_init(&recovery->changed);
     recovery->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    int reason = recovery->stop_fd < 0 ? errno : pthread_create(&recovery->thread, NULL, run, recovery);
+    int reason = recovery->stop_fd < 0 ? errno : pthread_create(&recovery->thread, NULL, recovery_main, recovery);
     recovery->started = reason == 0;
     if (reason == 0) {
         *out = recovery;
@@ -740,28 +741,28 @@ bool recovery_lose(struct recovery *recovery, bool *lost)
 
 void recovery_find(struct recovery *recovery, struct recovery_found *found)
 {
-    struct mcomp_recovery said;
+    struct mcomp_recovery report;
     struct mcomp_error error;
-    find_own(recovery, found);
+    find_local(recovery, found);
     if (!other_process_exists(&recovery->other) || !is_serving(recovery))
         return;
     struct note_back back = recovery->options.back(recovery->options.arg);
-    if (other_process_look(&recovery->other, &back, &said, &error) != MCOMP_OK) {
+    if (other_process_look(&recovery->other, &back, &report, &error) != MCOMP_OK) {
         other_process_describe(&recovery->other, found->missing, sizeof found->missing);
         return;
     }
-    struct saved *saved = &found->saved;
-    struct saved oldest = *saved;
-    if (!saved->history_ns || (said.history_round && said.history_round < saved->history_round))
-        oldest = (struct saved){.history_ns = said.history_ns, .history_round = said.history_round};
-    if (said.saved_round > saved->round) {
+    struct local_snapshot *saved = &found->saved;
+    struct local_snapshot oldest = *saved;
+    if (!saved->history_ns || (report.history_round && report.history_round < saved->history_round))
+        oldest = (struct local_snapshot){.history_ns = report.history_ns, .history_round = report.history_round};
+    if (report.saved_round > saved->round) {
         found->elsewhere = true;
-        *saved = (struct saved){.round = said.saved_round, .cut_ns = said.saved_cut_ns, .identity = said.saved_file};
+        *saved = (struct local_snapshot){.round = report.saved_round, .cut_ns = report.saved_cut_ns, .identity = report.saved_file};
     }
     saved->history_ns = oldest.history_ns;
     saved->history_round = oldest.history_round;
     if (!saved->problem[0])
-        snprintf(saved->problem, sizeof saved->problem, "%s", said.saved_problem);
+        snprintf(saved->problem, sizeof saved->problem, "%s", report.saved_problem);
 }
 
 enum mcomp_status recovery_order(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t saved_file, struct err *err)
@@ -776,8 +777,8 @@ enum mcomp_status recovery_order(struct recovery *recovery, enum mcomp_recover_c
                            recovery->options.node);
     }
     pthread_mutex_lock(&recovery->lock);
-    bool unasked = recovery->order.choice == MCOMP_RECOVER_UNCHANGED && choice != MCOMP_RECOVER_UNCHANGED;
-    struct order *order = unasked ? &recovery->next : &recovery->order;
+    bool is_automatic = recovery->order.choice == MCOMP_RECOVER_UNCHANGED && choice != MCOMP_RECOVER_UNCHANGED;
+    struct order *order = is_automatic ? &recovery->next : &recovery->order;
     bool same = order->choice == choice && order->saved_file == saved_file, free_now = !order->choice;
     if (free_now) {
         *order = (struct order){choice, saved_file};

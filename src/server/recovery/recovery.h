@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** How a grid comes back from lost memory: each server process has a thread that asks the other nodes what they have, acts as decide.h says, and carries out
- *  what people choose.
+/** The recovery thread. Each server process has one. After a memory loss it polls the other nodes, follows the policy in decide.h, and executes the
+ *  operator's choices. It talks to all nodes as a client, including its own server.
  *
- *  While the node serves its bytes, the thread sleeps. So it does in a process that does not serve its node, where it only restores the snapshots in its own
- *  machine's folder if the node's other process asks for that. It talks to all nodes as a client does, its own server included. */
+ *  The thread sleeps while the node is serving. In a backup process it only restores local snapshots at the request of the node's other process. */
 #ifndef SERVER_RECOVERY_RECOVERY_H
 #define SERVER_RECOVERY_RECOVERY_H
 
@@ -15,79 +14,78 @@
 #include "mcomp_recover.h"
 #include "server/recovery/local_snapshots.h"
 
-struct recovery; /* opaque; any thread */
+struct recovery; /* opaque; thread-safe */
 
 struct recovery_options {
     const struct config *config;             /* borrowed */
     uint32_t node;
     bool second;                             /* this is the node's second process */
-    const struct config_endpoint *listen_at; /* borrowed; where this node's server can be reached, whatever others call it */
-    /** There is a snapshot in the folder: keep in the note that there was. Returns whether there ever was one; look: there is one now. */
+    const struct config_endpoint *listen_at; /* borrowed; the local listen address, which may differ from the advertised one */
+    /** Returns true if the snapshot directory ever held a snapshot. If `now` is set, records that it holds one. */
     bool (*had_snapshot)(void *arg, bool now);
-    /** What somebody has taken the node back to, by the note. */
+    /** Returns the last rollback recorded in the state file. */
     struct note_back (*back)(void *arg);
-    /** Another node was taken back, and that may have been later. */
+    /** Records a rollback reported by another node, if it is later than the known one. */
     void (*learn_back)(void *arg, const struct note_back *back);
-    /** The node waits for a decision about its journal: it is to come back with all that is in it. Errors: FAILED_PRECONDITION it does not wait. NULL: it never
-     *  does. */
+    /** Tells a node that awaits a decision about its journal to replay all of it. Errors: FAILED_PRECONDITION if it is not waiting. May be NULL if it never
+     *  waits. */
     enum mcomp_status (*come_back)(void *arg, struct err *err);
-    /** The node may have begun with zeros that stand for lost bytes: look, while it serves. Returns after how many nanoseconds to look again; 0: never. */
+    /** Checks, while the node is serving, whether an empty start hid lost data. Returns the delay until the next check in ns, or 0 for none. */
     uint64_t (*settle)(void *arg);
     void *arg;
 };
 
 struct restore_gate;
 
-/** The server of this process, while it serves the node. */
+/** Callbacks into this process's server, valid while it serves the node. */
 struct recovery_server {
-    /** Whether the node does not serve its bytes now. Never waits. */
+    /** Returns true if the node currently refuses data requests. Never blocks. */
     bool (*is_closed)(const struct restore_gate *gate);
-    /** What the node does about lost memory, or waits for; for people. */
+    /** Publishes a human-readable recovery status. */
     void (*say)(struct restore_gate *gate, const char *text);
-    /** As restore_gate_lose(). */
+    /** See restore_gate_lose(). */
     bool (*lose)(struct restore_gate *gate, bool *lost);
-    struct restore_gate *gate; /* borrowed; only the server knows what it is */
+    struct restore_gate *gate; /* borrowed; opaque to this module */
 };
 
-/** Errors: RESOURCE_EXHAUSTED. */
+/** Starts the recovery thread. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status recovery_start(struct recovery **recovery, const struct recovery_options *options, struct err *err);
-/** Ends what is under way, and the thread: within about a second, or ten while a node looks for its snapshots. The other calls go on working. NULL is
- *  allowed. */
+/** Cancels any work and stops the thread. Takes about a second, or ten if a node is scanning its snapshots. The other functions remain usable. Accepts NULL. */
 void recovery_stop(struct recovery *recovery);
-/** After recovery_stop(). No other call may be running. NULL is allowed. */
+/** Frees the recovery state. Call recovery_stop() first; no other call may be in progress. Accepts NULL. */
 void recovery_free(struct recovery *recovery);
 
-/** This process serves the node from now on. NULL: not any more; then none of the functions is running, or called again. */
+/** Attaches the server when this process starts serving the node. Pass NULL to detach it; on return, no callback is running or will run. */
 void recovery_serve(struct recovery *recovery, const struct recovery_server *server);
 
-/** The node turns out to have lost its memory: as restore_gate_lose(). False also if this process does not serve the node. */
+/** Reports a late discovery of lost memory; see restore_gate_lose(). Also returns false if this process does not serve the node. */
 MUST_CHECK bool recovery_lose(struct recovery *recovery, bool *lost);
 
-/** The node may have been closed: look. */
+/** Wakes the thread to check whether the node has been closed. */
 void recovery_wake(struct recovery *recovery);
 
-/** Begin to carry out a choice, with the newest snapshot of recovery_find(). OK also if it is being carried out already.
- *  Errors: FAILED_PRECONDITION that snapshot is not saved_file, or another choice is being carried out. Blocks like recovery_find(). */
+/** Starts executing a recovery choice with the snapshot from recovery_find(), and blocks like that function. Succeeds if the same choice is already running.
+ *  Errors: FAILED_PRECONDITION if that snapshot is not `saved_file`, or another choice is running. */
 MUST_CHECK enum mcomp_status recovery_order(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t saved_file, struct err *err);
 
 #define RECOVERY_TEXT_BYTES 256u
 
 struct recovery_work {
-    bool working;                      /* a choice is being carried out */
-    char doing[RECOVERY_TEXT_BYTES];   /* what the thread does, or waits for */
-    char failure[RECOVERY_TEXT_BYTES]; /* why the last choice was not carried out; empty: it was, or there was none */
+    bool working;                      /* a recovery choice is being executed */
+    char doing[RECOVERY_TEXT_BYTES];   /* human-readable status of the thread */
+    char failure[RECOVERY_TEXT_BYTES]; /* why the last choice failed, or empty */
 };
 void recovery_get_work(struct recovery *recovery, struct recovery_work *work);
 
-/** The newest snapshot to come back with, without those that turned out to be damaged. */
+/** The newest snapshot available for recovery, excluding files found to be damaged. */
 struct recovery_found {
-    struct saved saved;
-    bool elsewhere;    /* it is in the folder of the node's other process: saved.path is empty */
-    char missing[160]; /* that process, if it does not answer */
+    struct local_snapshot saved;
+    bool elsewhere;    /* the node's other process has the file; saved.path is empty */
+    char missing[160]; /* describes the other process if it does not respond; else empty */
 };
 
-/** Of a process that serves the node: in the folders of both. Of another one: in its own. Blocks on file I/O, and for some seconds if the other process is slow
- *  to answer. */
+/** Finds the newest usable snapshot. The process that serves the node also queries the other process. Blocks on file I/O, and for several seconds if the
+ *  other process is slow. */
 void recovery_find(struct recovery *recovery, struct recovery_found *found);
 
 #endif

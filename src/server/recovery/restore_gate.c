@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests pass a gate (storage/segment/gate.h), which is closed as long as the node is: so whoever has found it closed and drained knows that no request is
- * touching the bytes, and that none will. All else is under one mutex. What is inside the gate never takes it, so that the gate may be waited for
- * with the mutex held. */
+/* Requests pass through a gate (storage/segment/gate.h). Once it is closed and drained, no request is touching the data or can start to. One mutex protects
+ * everything else. Code inside the gate never takes that mutex, so it is safe to drain the gate while holding it. */
 #include "server/recovery/restore_gate.h"
 
 #include <inttypes.h>
@@ -16,28 +15,28 @@
 #include "storage/segment/futex.h"
 #include "storage/segment/gate.h"
 
-#define SILENT_NS UINT64_C(60000000000) /* a restore that nothing was heard of for so long gives way to another, though its connection is open */
+#define IDLE_TIMEOUT_NS UINT64_C(60000000000) /* idle time after which another restore may take over, even if the connection is open */
 #define WORD_PAGES 64u
 
-/** What ends a restore that did not come to its end. */
-#define WAY_OUT "run \"mcomp snapshot restore FILE\" again, or start this node with \"mcompd --restore=FILE\", or delete its bytes (\"mcompd --reset\")"
+/** Advice for resolving an interrupted restore. */
+#define RESTORE_ADVICE "run \"mcomp snapshot restore FILE\" again, or start this node with \"mcompd --restore=FILE\", or delete its bytes (\"mcompd --reset\")"
 
 struct restore_gate {
     struct segment *segment; /* borrowed */
-    uint64_t pages;          /* of the segment */
+    uint64_t pages;          /* segment size in pages */
     struct gate gate;
-    _Atomic uint32_t calls;  /* futex: somebody left the closed gate */
-    pthread_mutex_t lock;    /* guards what follows, and the gate's closing, draining and opening */
-    pthread_cond_t idle;     /* storing has become 0 */
-    struct segment_restore session; /* id 0: none */
-    bool lost;               /* the session: it brings bytes in place of lost ones */
-    bool changed;            /* the session: a byte may have been changed, and the segment says so */
-    uint64_t used_ns;        /* the session: monotonic; when it was last heard of */
-    uint64_t *stored;        /* the session: owned; bit of each page that it has stored */
+    _Atomic uint32_t calls;  /* futex, signalled when a request leaves the closed gate */
+    pthread_mutex_t lock;    /* protects the fields below, and closing, draining and opening the gate */
+    pthread_cond_t idle;     /* signalled when `storing` drops to 0 */
+    struct segment_restore session; /* the current restore; id 0 if none */
+    bool lost;               /* the session replaces lost memory */
+    bool changed;            /* the session may have modified data, and the segment records that */
+    uint64_t used_ns;        /* monotonic time of the session's last activity */
+    uint64_t *stored;        /* owned; bitmap of the pages that the session has stored */
     uint64_t stored_pages;
-    uint32_t storing;        /* calls of restore_gate_store between their two looks at the session */
+    uint32_t storing;        /* restore_gate_store() calls that are writing without the lock */
     LIST_HEAD(, restore_gate_claim) claims;
-    char said[RESTORING_SAID_BYTES];
+    char status[RESTORING_SAID_BYTES];
 };
 
 enum mcomp_status restore_gate_open(struct restore_gate **out, struct segment *segment, uint32_t writers, struct err *err)
@@ -73,7 +72,7 @@ void restore_gate_close(struct restore_gate *gate)
     free(gate);
 }
 
-/* ---- requests that touch the bytes ---- */
+/* ---- data requests ---- */
 
 uint32_t restore_gate_enter(struct restore_gate *gate, uint32_t writer)
 {
@@ -112,7 +111,7 @@ static bool is_alive_locked(const struct restore_gate *gate)
 {
     uint64_t now_ns = clock_mono_ns();
     return gate->session.id && is_claimed_locked(gate, gate->session.id) &&
-           (now_ns < gate->used_ns || now_ns - gate->used_ns < SILENT_NS);
+           (now_ns < gate->used_ns || now_ns - gate->used_ns < IDLE_TIMEOUT_NS);
 }
 
 static void log_restore(const struct restore_gate *gate, const char *op, const char *what)
@@ -129,8 +128,8 @@ static void forget_session_locked(struct restore_gate *gate)
     gate->stored = NULL;
 }
 
-/** The session ends without having changed anything: the node is what it was before it. */
-static void give_up_locked(struct restore_gate *gate)
+/** Ends a session that has changed nothing, returning the node to its earlier state. */
+static void abandon_locked(struct restore_gate *gate)
 {
     struct segment_restore last;
     log_restore(gate, "given_up", "the client disconnected before any change");
@@ -161,25 +160,25 @@ void restore_gate_unclaim(struct restore_gate *gate, struct restore_gate_claim *
     claim->id = 0;
     LIST_REMOVE(claim, link);
     if (gate->session.id == id && !gate->changed && !is_claimed_locked(gate, id))
-        give_up_locked(gate);
+        abandon_locked(gate);
     pthread_mutex_unlock(&gate->lock);
 }
 
-/* ---- beginning ---- */
+/* ---- starting a restore ---- */
 
-/** Whether the restore may begin now. */
-static enum mcomp_status may_begin_locked(const struct restore_gate *gate, const struct segment_restore *wanted, bool lost, struct err *err)
+/** Returns an error if the restore cannot start now. */
+static enum mcomp_status check_begin_locked(const struct restore_gate *gate, const struct segment_restore *params, bool lost, struct err *err)
 {
     struct segment_restore last;
     bool live;
     enum segment_restore_state state = segment_restore_get(gate->segment, &last);
-    if (!is_claimed_locked(gate, wanted->id))
+    if (!is_claimed_locked(gate, params->id))
         return err_set(err, MCOMP_UNAVAILABLE, "the client disconnected");
     if (lost && state == SEGMENT_RESTORE_NONE)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the node is serving its data: it has lost nothing");
-    if (last.id == wanted->id && state != SEGMENT_RESTORE_PART)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "restore %016" PRIx64 " is already complete here: a new one needs its own restore_id", wanted->id);
-    if (gate->session.id != wanted->id && is_alive_locked(gate))
+    if (last.id == params->id && state != SEGMENT_RESTORE_PART)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "restore %016" PRIx64 " is already complete here: a new one needs its own restore_id", params->id);
+    if (gate->session.id != params->id && is_alive_locked(gate))
         return err_set(err, MCOMP_UNAVAILABLE, "another restore is in progress, of the snapshot of round %08" PRIx32 ": wait until it completes, or stop it",
                        gate->session.round);
     uint32_t round = segment_last_cut(gate->segment, &live);
@@ -199,7 +198,7 @@ static void wait_drained_locked(struct restore_gate *gate)
     }
 }
 
-static enum mcomp_status begin_locked(struct restore_gate *gate, const struct segment_restore *wanted, struct err *err)
+static enum mcomp_status begin_locked(struct restore_gate *gate, const struct segment_restore *params, struct err *err)
 {
     uint64_t words = (gate->pages - 1) / WORD_PAGES + 1;
     if (!gate->stored)
@@ -207,7 +206,7 @@ static enum mcomp_status begin_locked(struct restore_gate *gate, const struct se
     if (!gate->stored)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a restore");
     memset(gate->stored, 0, words * sizeof *gate->stored);
-    gate->session = *wanted;
+    gate->session = *params;
     gate->changed = false;
     gate->stored_pages = 0;
     gate->used_ns = clock_mono_ns();
@@ -218,16 +217,16 @@ static enum mcomp_status begin_locked(struct restore_gate *gate, const struct se
     return MCOMP_OK;
 }
 
-enum mcomp_status restore_gate_begin(struct restore_gate *gate, const struct segment_restore *wanted, bool lost, struct err *err)
+enum mcomp_status restore_gate_begin(struct restore_gate *gate, const struct segment_restore *params, bool lost, struct err *err)
 {
     pthread_mutex_lock(&gate->lock);
-    enum mcomp_status code = may_begin_locked(gate, wanted, lost, err);
-    while (code == MCOMP_OK && gate->session.id != wanted->id && gate->storing > 0) { /* of the one that is taken over */
+    enum mcomp_status code = check_begin_locked(gate, params, lost, err);
+    while (code == MCOMP_OK && gate->session.id != params->id && gate->storing > 0) { /* wait for the replaced session's stores */
         pthread_cond_wait(&gate->idle, &gate->lock);
-        code = may_begin_locked(gate, wanted, lost, err);
+        code = check_begin_locked(gate, params, lost, err);
     }
-    if (code == MCOMP_OK && gate->session.id != wanted->id)
-        code = begin_locked(gate, wanted, err);
+    if (code == MCOMP_OK && gate->session.id != params->id)
+        code = begin_locked(gate, params, err);
     if (code == MCOMP_OK)
         gate->lost = lost;
     pthread_mutex_unlock(&gate->lock);
@@ -239,8 +238,8 @@ bool restore_gate_lose(struct restore_gate *gate, bool *lost)
     bool live;
     pthread_mutex_lock(&gate->lock);
     (void)segment_last_cut(gate->segment, &live);
-    bool may = !restore_gate_is_closed(gate) && !live && !segment_is_frozen(gate->segment);
-    if (may) {
+    bool allowed = !restore_gate_is_closed(gate) && !live && !segment_is_frozen(gate->segment);
+    if (allowed) {
         gate_close(&gate->gate);
         wait_drained_locked(gate);
         *lost = segment_lose(gate->segment);
@@ -248,7 +247,7 @@ bool restore_gate_lose(struct restore_gate *gate, bool *lost)
             gate_open(&gate->gate);
     }
     pthread_mutex_unlock(&gate->lock);
-    return may;
+    return allowed;
 }
 
 /* ---- data ---- */
@@ -259,8 +258,8 @@ static enum mcomp_status no_such_restore(uint64_t id, struct err *err)
                    "restore %016" PRIx64 " is not in progress here: it was not started, has ended, or the server has been restarted since", id);
 }
 
-/** Whether the session is this restore's, and still takes data. */
-static bool takes_data_locked(const struct restore_gate *gate, uint64_t id)
+/** Returns true if `id` is the current session and it still accepts data. */
+static bool accepts_data_locked(const struct restore_gate *gate, uint64_t id)
 {
     struct segment_restore last;
     if (!id || gate->session.id != id)
@@ -268,7 +267,7 @@ static bool takes_data_locked(const struct restore_gate *gate, uint64_t id)
     return !(gate->changed && segment_restore_get(gate->segment, &last) != SEGMENT_RESTORE_PART);
 }
 
-static void note_stored_locked(struct restore_gate *gate, uint64_t offset, uint64_t bytes)
+static void mark_stored_locked(struct restore_gate *gate, uint64_t offset, uint64_t bytes)
 {
     uint64_t end = (offset + bytes) / PAGE_BYTES;
     for (uint64_t page = offset / PAGE_BYTES; page < end;) {
@@ -286,7 +285,7 @@ enum mcomp_status restore_gate_store(struct restore_gate *gate, uint64_t id, uin
 {
     *busy = false;
     pthread_mutex_lock(&gate->lock);
-    if (!takes_data_locked(gate, id)) {
+    if (!accepts_data_locked(gate, id)) {
         pthread_mutex_unlock(&gate->lock);
         return no_such_restore(id, err);
     }
@@ -299,24 +298,24 @@ enum mcomp_status restore_gate_store(struct restore_gate *gate, uint64_t id, uin
     *busy = !segment_restore_write(gate->segment, offset, length, data, zero_bytes, try);
     pthread_mutex_lock(&gate->lock);
     if (!*busy)
-        note_stored_locked(gate, offset, length + zero_bytes); /* still the same session: it is not taken over while storing > 0 */
+        mark_stored_locked(gate, offset, length + zero_bytes); /* the session cannot be replaced while storing > 0 */
     if (--gate->storing == 0)
         pthread_cond_broadcast(&gate->idle);
     pthread_mutex_unlock(&gate->lock);
     return MCOMP_OK;
 }
 
-/* ---- the end ---- */
+/* ---- finishing a restore ---- */
 
 static enum mcomp_status complete_locked(struct restore_gate *gate, uint64_t id, struct err *err)
 {
     struct segment_restore last;
     enum segment_restore_state state = segment_restore_get(gate->segment, &last);
-    if (last.id == id && state != SEGMENT_RESTORE_PART) { /* said before */
+    if (last.id == id && state != SEGMENT_RESTORE_PART) { /* repeated request */
         gate->used_ns = clock_mono_ns();
         return MCOMP_OK;
     }
-    if (!takes_data_locked(gate, id))
+    if (!accepts_data_locked(gate, id))
         return no_such_restore(id, err);
     if (gate->stored_pages != gate->pages || gate->storing > 0)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "%" PRIu64 " of %" PRIu64 " pages of this node were not sent, or are still on their way",
@@ -335,20 +334,20 @@ enum mcomp_status restore_gate_complete(struct restore_gate *gate, uint64_t id, 
     return code;
 }
 
-static enum mcomp_status serve_locked(struct restore_gate *gate, uint64_t id, bool *by_hand, struct segment_restore *restore, struct err *err)
+static enum mcomp_status serve_locked(struct restore_gate *gate, uint64_t id, bool *manual, struct segment_restore *restore, struct err *err)
 {
     struct segment_restore last;
-    *by_hand = false;
+    *manual = false;
     enum segment_restore_state state = segment_restore_get(gate->segment, &last);
     bool other = gate->session.id && gate->session.id != id;
     if (last.id != id || state == SEGMENT_RESTORE_PART || other)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "restore %016" PRIx64 " is not complete here", id);
     if (state == SEGMENT_RESTORE_NONE)
-        return MCOMP_OK; /* said before */
-    /* A restore that a former server began is taken for one of lost memory if the memory was. */
-    *by_hand = gate->session.id ? !gate->lost : segment_lost_s(gate->segment) == 0;
+        return MCOMP_OK; /* repeated request */
+    /* If an earlier server process started the restore, assume that it is a recovery exactly if memory was lost. */
+    *manual = gate->session.id ? !gate->lost : segment_lost_s(gate->segment) == 0;
     *restore = last;
-    gate->session = last; /* of a former server perhaps */
+    gate->session = last; /* may be from an earlier server process */
     segment_renew_region_epoch(gate->segment);
     segment_restored(gate->segment);
     log_restore(gate, "serve", "the data of the snapshot is served");
@@ -357,15 +356,15 @@ static enum mcomp_status serve_locked(struct restore_gate *gate, uint64_t id, bo
     return MCOMP_OK;
 }
 
-enum mcomp_status restore_gate_serve(struct restore_gate *gate, uint64_t id, bool *by_hand, struct segment_restore *restore, struct err *err)
+enum mcomp_status restore_gate_serve(struct restore_gate *gate, uint64_t id, bool *manual, struct segment_restore *restore, struct err *err)
 {
     pthread_mutex_lock(&gate->lock);
-    enum mcomp_status code = serve_locked(gate, id, by_hand, restore, err);
+    enum mcomp_status code = serve_locked(gate, id, manual, restore, err);
     pthread_mutex_unlock(&gate->lock);
     return code;
 }
 
-/* ---- what others see ---- */
+/* ---- status ---- */
 
 bool restore_gate_is_alive(struct restore_gate *gate)
 {
@@ -378,26 +377,26 @@ bool restore_gate_is_alive(struct restore_gate *gate)
 void restore_gate_say(struct restore_gate *gate, const char *text)
 {
     pthread_mutex_lock(&gate->lock);
-    snprintf(gate->said, sizeof gate->said, "%s", text);
+    snprintf(gate->status, sizeof gate->status, "%s", text);
     pthread_mutex_unlock(&gate->lock);
 }
 
 const char *restore_gate_said(struct restore_gate *gate, char text[RESTORING_SAID_BYTES])
 {
     pthread_mutex_lock(&gate->lock);
-    memcpy(text, gate->said, RESTORING_SAID_BYTES);
+    memcpy(text, gate->status, RESTORING_SAID_BYTES);
     pthread_mutex_unlock(&gate->lock);
     return text;
 }
 
-/** The memory is gone, and nothing has come in its place. */
-static const char *lost_text(struct restore_gate *gate, uint32_t lost_s, char text[RESTORING_TEXT_BYTES])
+/** Formats the reason for a node that lost its memory and has not been restored. */
+static const char *format_lost_reason(struct restore_gate *gate, uint32_t lost_s, char text[RESTORING_TEXT_BYTES])
 {
-    char when[CLOCK_TEXT_BYTES], said[RESTORING_SAID_BYTES];
-    restore_gate_said(gate, said);
+    char when[CLOCK_TEXT_BYTES], status[RESTORING_SAID_BYTES];
+    restore_gate_said(gate, status);
     snprintf(text, RESTORING_TEXT_BYTES, "the node lost its memory (a reboot, or /dev/shm was emptied; found at %s) and refuses requests until its "
              "data is restored: %s",
-             clock_format_utc((uint64_t)lost_s * 1000000000u, when), said[0] ? said : "it will ask the other nodes what they have");
+             clock_format_utc((uint64_t)lost_s * 1000000000u, when), status[0] ? status : "it will ask the other nodes what they have");
     return text;
 }
 
@@ -411,15 +410,15 @@ const char *restore_gate_text(struct restore_gate *gate, char text[RESTORING_TEX
     enum segment_restore_state state = segment_restore_get(gate->segment, &last);
     pthread_mutex_unlock(&gate->lock);
     if (lost_s && !alive)
-        return lost_text(gate, lost_s, text);
+        return format_lost_reason(gate, lost_s, text);
     if (alive)
         snprintf(text, RESTORING_TEXT_BYTES, "the node is being restored from the snapshot of round %08" PRIx32 ", and serves when that is done; if it is "
-                 "interrupted, " WAY_OUT, round);
+                 "interrupted, " RESTORE_ADVICE, round);
     else if (state == SEGMENT_RESTORE_COMPLETE)
         snprintf(text, RESTORING_TEXT_BYTES, "a restore was interrupted when this node had all of its bytes: run \"mcomp snapshot restore\" with the same "
                  "file again, which finishes it, or start this node with \"mcompd --restore=FILE\", or delete its bytes (\"mcompd --reset\")");
     else if (state == SEGMENT_RESTORE_PART)
-        snprintf(text, RESTORING_TEXT_BYTES, "the restore of a snapshot was not completed, so the node refuses requests: " WAY_OUT);
+        snprintf(text, RESTORING_TEXT_BYTES, "the restore of a snapshot was not completed, so the node refuses requests: " RESTORE_ADVICE);
     else
         snprintf(text, RESTORING_TEXT_BYTES, "a restore of the node began or ended just now");
     return text;

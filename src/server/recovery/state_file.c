@@ -15,23 +15,23 @@
 #include "base/durable_file.h"
 #include "base/file_permissions.h"
 
-#define NOTE_BYTES_MAX 4096u /* later versions may say more */
+#define FILE_BYTES_MAX 4096u /* leaves space for fields of later versions */
 #define FIRST_LINE "mcomp memory 1\n"
-#define RESET "reset" /* the other file's name ends so */
+#define RESET "reset" /* suffix of the reset marker file */
 #define SHAPE_BYTES 80u
 #define LAST_LINE "crc32c "
 #define LAST_LINE_BYTES (sizeof LAST_LINE - 1 + 8 + 1)
 
-static const char *path_of(char path[NOTE_PATH_BYTES], const char *folder, const char *grid, uint32_t node, const char *what)
+static const char *format_path(char path[NOTE_PATH_BYTES], const char *dir, const char *grid, uint32_t node, const char *suffix)
 {
-    int bytes = snprintf(path, NOTE_PATH_BYTES, "%s/%s.%" PRIu32 "%s.%s", folder, grid, node & ~NOTE_SECOND, node & NOTE_SECOND ? ".second" : "", what);
+    int bytes = snprintf(path, NOTE_PATH_BYTES, "%s/%s.%" PRIu32 "%s.%s", dir, grid, node & ~NOTE_SECOND, node & NOTE_SECOND ? ".second" : "", suffix);
     MC_ASSERT(bytes > 0 && (size_t)bytes < NOTE_PATH_BYTES);
     return path;
 }
 
-const char *note_path(char path[NOTE_PATH_BYTES], const char *folder, const char *grid, uint32_t node)
+const char *note_path(char path[NOTE_PATH_BYTES], const char *dir, const char *grid, uint32_t node)
 {
-    return path_of(path, folder, grid, node, "memory");
+    return format_path(path, dir, grid, node, "memory");
 }
 
 /* ---- reading ---- */
@@ -45,7 +45,7 @@ const char *note_path(char path[NOTE_PATH_BYTES], const char *folder, const char
 #define LOCKS "\nlocks "
 #define JOURNAL_POSITION "\njournal_position "
 
-static void take_lines(struct note *note, const char *text)
+static void parse_fields(struct note *note, const char *text)
 {
     const char *at = strstr(text, SEGMENT);
     note->segment_id = at ? strtoull(at + sizeof SEGMENT - 1, NULL, 16) : 0;
@@ -77,8 +77,8 @@ static void take_lines(struct note *note, const char *text)
     }
 }
 
-/** text: all of the file, with a NUL behind. */
-static bool take_note(struct note *note, const char *text, size_t bytes)
+/** Validates and parses a state file. `text` is its entire contents, NUL-terminated. */
+static bool parse_file(struct note *note, const char *text, size_t bytes)
 {
     char expected[LAST_LINE_BYTES + 1];
     if (bytes < sizeof FIRST_LINE - 1 + LAST_LINE_BYTES || strlen(text) != bytes || strncmp(text, FIRST_LINE, sizeof FIRST_LINE - 1) != 0)
@@ -87,16 +87,16 @@ static bool take_note(struct note *note, const char *text, size_t bytes)
     snprintf(expected, sizeof expected, LAST_LINE "%08" PRIx32 "\n", crc32c(0, text, body));
     if (strcmp(text + body, expected) != 0)
         return false;
-    take_lines(note, text);
+    parse_fields(note, text);
     return true;
 }
 
-enum note_found note_read(const char *folder, const char *grid, uint32_t node, struct note *note, struct err *err)
+enum note_found note_read(const char *dir, const char *grid, uint32_t node, struct note *note, struct err *err)
 {
-    char path[NOTE_PATH_BYTES], text[NOTE_BYTES_MAX + 1];
+    char path[NOTE_PATH_BYTES], text[FILE_BYTES_MAX + 1];
     struct stat st;
     *note = (struct note){0};
-    note_path(path, folder, grid, node);
+    note_path(path, dir, grid, node);
     if (lstat(path, &st) != 0) {
         if (errno == ENOENT || errno == ENOTDIR)
             return NOTE_NONE;
@@ -104,7 +104,7 @@ enum note_found note_read(const char *folder, const char *grid, uint32_t node, s
         return NOTE_UNKNOWN;
     }
     int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    ssize_t bytes = fd < 0 ? -1 : read(fd, text, NOTE_BYTES_MAX);
+    ssize_t bytes = fd < 0 ? -1 : read(fd, text, FILE_BYTES_MAX);
     if (bytes < 0)
         err_path(err, errno, path, "cannot read %s", path);
     if (fd >= 0)
@@ -112,7 +112,7 @@ enum note_found note_read(const char *folder, const char *grid, uint32_t node, s
     if (bytes < 0)
         return NOTE_DAMAGED;
     text[bytes] = 0;
-    if (take_note(note, text, (size_t)bytes))
+    if (parse_file(note, text, (size_t)bytes))
         return NOTE_WHOLE;
     err_set(err, MCOMP_DATA_LOSS, "%s is damaged, or of a later version", path);
     return NOTE_DAMAGED;
@@ -120,7 +120,7 @@ enum note_found note_read(const char *folder, const char *grid, uint32_t node, s
 
 /* ---- writing ---- */
 
-enum mcomp_status note_write(const char *folder, const char *grid, uint32_t node, const struct note *note, struct err *err)
+enum mcomp_status note_write(const char *dir, const char *grid, uint32_t node, const struct note *note, struct err *err)
 {
     char path[NOTE_PATH_BYTES], text[1024];
     int body = snprintf(text, sizeof text, FIRST_LINE "segment %016" PRIx64 "%s", note->segment_id, note->snapshots ? SNAPSHOTS : "\n");
@@ -137,31 +137,31 @@ enum mcomp_status note_write(const char *folder, const char *grid, uint32_t node
     for (size_t i = 0; i < NOTE_STARTS_MAX && note->start[i].file; i++)
         body += snprintf(text + body, sizeof text - (size_t)body, "started_with %016" PRIx64 " %016" PRIx64 "\n", note->start[i].file, note->start[i].path);
     int end = snprintf(text + body, sizeof text - (size_t)body, LAST_LINE "%08" PRIx32 "\n", crc32c(0, text, (size_t)body));
-    note_path(path, folder, grid, node);
-    enum mcomp_status code = durable_file_write(folder, strrchr(path, '/') + 1, text, (size_t)body + (size_t)end, err);
+    note_path(path, dir, grid, node);
+    enum mcomp_status code = durable_file_write(dir, strrchr(path, '/') + 1, text, (size_t)body + (size_t)end, err);
     if (code == MCOMP_OK)
-        (void)unlink(path_of(path, folder, grid, node, RESET)); /* beside a note it says nothing */
+        (void)unlink(format_path(path, dir, grid, node, RESET)); /* the state file supersedes the reset marker */
     return code;
 }
 
-void note_preserve_damaged(const char *folder, const char *grid, uint32_t node)
+void note_preserve_damaged(const char *dir, const char *grid, uint32_t node)
 {
     char path[NOTE_PATH_BYTES], second[NOTE_PATH_BYTES];
-    (void)unlink(path_of(second, folder, grid, node, "memory.damaged"));
-    (void)!link(note_path(path, folder, grid, node), second);
+    (void)unlink(format_path(second, dir, grid, node, "memory.damaged"));
+    (void)!link(note_path(path, dir, grid, node), second);
 }
 
-enum mcomp_status note_remove(const char *folder, const char *grid, uint32_t node, struct err *err)
+enum mcomp_status note_remove(const char *dir, const char *grid, uint32_t node, struct err *err)
 {
     char path[NOTE_PATH_BYTES];
-    note_path(path, folder, grid, node);
+    note_path(path, dir, grid, node);
     if (unlink(path) == 0)
-        return durable_file_sync_folder(folder) ? MCOMP_OK : err_path(err, errno, folder, "cannot write to %s", folder);
+        return durable_file_sync_folder(dir) ? MCOMP_OK : err_path(err, errno, dir, "cannot write to %s", dir);
     return errno == ENOENT || errno == ENOTDIR ? MCOMP_OK : err_path(err, errno, path, "cannot remove %s", path);
 }
 
-/** A node of a grid of another shape is another one. Returns how many bytes. */
-static size_t put_shape(char text[SHAPE_BYTES], const struct config *config)
+/** Formats the grid's shape, since a reset applies only to the same shape. Returns the length. */
+static size_t format_shape(char text[SHAPE_BYTES], const struct config *config)
 {
     return (size_t)snprintf(text, SHAPE_BYTES, "segment_size %" PRIu64 "\nnodes %" PRIu32 "\n", config->segment_size, config->nodes);
 }
@@ -171,15 +171,15 @@ enum mcomp_status note_set_reset(const struct config *config, uint32_t node, str
     char path[NOTE_PATH_BYTES], text[SHAPE_BYTES];
     if (access(config->state, F_OK) != 0)
         return MCOMP_OK;
-    path_of(path, config->state, config->grid, node, RESET);
-    return durable_file_write(config->state, strrchr(path, '/') + 1, text, put_shape(text, config), err);
+    format_path(path, config->state, config->grid, node, RESET);
+    return durable_file_write(config->state, strrchr(path, '/') + 1, text, format_shape(text, config), err);
 }
 
 bool note_was_reset(const struct config *config, uint32_t node)
 {
     char path[NOTE_PATH_BYTES], text[SHAPE_BYTES], found[SHAPE_BYTES];
-    size_t bytes = put_shape(text, config);
-    int fd = open(path_of(path, config->state, config->grid, node, RESET), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    size_t bytes = format_shape(text, config);
+    int fd = open(format_path(path, config->state, config->grid, node, RESET), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     bool same = fd >= 0 && read(fd, found, sizeof found) == (ssize_t)bytes && memcmp(found, text, bytes) == 0;
     if (fd >= 0)
         close(fd);

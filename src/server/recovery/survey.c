@@ -11,14 +11,14 @@
 
 #include "mcomp_look.h"
 
-#define ANSWER_TIMEOUT_MS 1000u
-#define LOOK_TIMEOUT_MS 10000u /* for an answer that the node looks through its snapshots for */
+#define REPLY_TIMEOUT_MS 1000u
+#define SCAN_TIMEOUT_MS 10000u /* for queries that scan the snapshot directory */
 #define CLIENT_NAME "mcompd/" MCOMP_VERSION
 
 /* ---- connecting ---- */
 
-/** Where this node reaches itself: a server that listens at all addresses does so at this one, too. */
-static const char *own_host(const struct config_endpoint *listen_at)
+/** Returns the host at which this process reaches itself. A wildcard listen address maps to loopback. */
+static const char *local_host(const struct config_endpoint *listen_at)
 {
     if (strcmp(listen_at->host, "0.0.0.0") == 0)
         return "127.0.0.1";
@@ -31,31 +31,31 @@ static void put_endpoint(FILE *out, const char *key, const char *host, uint16_t 
     fprintf(out, " %s = \"%s%s%s:%" PRIu16 "\"", key, v6 ? "[" : "", host, v6 ? "]" : "", port);
 }
 
-/** Whether this process would say of another one that it is there itself. */
-static bool is_there(const struct config_endpoint *endpoint, const struct config_endpoint *listen_at)
+/** Returns true if `endpoint` equals the address at which this process reaches itself. */
+static bool is_local_endpoint(const struct config_endpoint *endpoint, const struct config_endpoint *listen_at)
 {
-    return endpoint->port == listen_at->port && strcmp(endpoint->host, own_host(listen_at)) == 0;
+    return endpoint->port == listen_at->port && strcmp(endpoint->host, local_host(listen_at)) == 0;
 }
 
-/** What a client needs of the configuration. */
+/** Writes the part of the configuration that a client needs. */
 static void put_config(FILE *out, const struct config *config, uint32_t self, bool second, const struct config_endpoint *listen_at)
 {
-    bool taken = false; /* another process has that address, seen from elsewhere */
+    bool taken = false; /* the configuration gives our local address to another process */
     for (uint32_t i = 0; i < config->nodes; i++)
-        taken = taken || ((i != self || second) && is_there(&config->node[i].address, listen_at)) ||
-                ((i != self || !second) && is_there(&config->node[i].second_address, listen_at));
+        taken = taken || ((i != self || second) && is_local_endpoint(&config->node[i].address, listen_at)) ||
+                ((i != self || !second) && is_local_endpoint(&config->node[i].second_address, listen_at));
     fprintf(out, "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\nserver { max_message = %" PRIu64 " }\n", config->grid, config->segment_size,
             config->nodes, config->server.max_message);
     if (config->security.on)
-        fputs("security { }\n", out); /* the process's environment names the files */
+        fputs("security { }\n", out); /* the credential files come from the environment */
     for (uint32_t i = 0; i < config->nodes; i++) {
         const struct config_node *node = &config->node[i];
-        bool own = i == self && !taken, home = own && !second;
+        bool is_self = i == self && !taken, home = is_self && !second;
         fprintf(out, "node %" PRIu32 " {", i);
-        put_endpoint(out, "address", home ? own_host(listen_at) : node->address.host, home ? listen_at->port : node->address.port);
+        put_endpoint(out, "address", home ? local_host(listen_at) : node->address.host, home ? listen_at->port : node->address.port);
         if (node->second_address.port)
-            put_endpoint(out, "second_address", own && second ? own_host(listen_at) : node->second_address.host,
-                         own && second ? listen_at->port : node->second_address.port);
+            put_endpoint(out, "second_address", is_self && second ? local_host(listen_at) : node->second_address.host,
+                         is_self && second ? listen_at->port : node->second_address.port);
         fputs(" }\n", out);
     }
 }
@@ -70,11 +70,11 @@ static enum mcomp_status fail_file(struct mcomp_error *error, int reason)
     return error->status;
 }
 
-/** Open the grid that put_config() describes, or of each node the process `side` alone: 0 its home process, 1 its second one; -1: the grid. */
+/** Opens a client with the configuration from put_config(). `side` selects the home processes (0), the second processes (1), or normal routing (-1). */
 static enum mcomp_status connect_to(struct mcomp **grid, int side, const struct config *config, uint32_t self, bool second,
                                     const struct config_endpoint *listen_at, struct mcomp_error *error)
 {
-    const struct mcomp_options options = {.client_name = CLIENT_NAME, .timeout_ms = ANSWER_TIMEOUT_MS, .connect_timeout_ms = ANSWER_TIMEOUT_MS};
+    const struct mcomp_options options = {.client_name = CLIENT_NAME, .timeout_ms = REPLY_TIMEOUT_MS, .connect_timeout_ms = REPLY_TIMEOUT_MS};
     char path[64];
     *grid = NULL;
     int fd = memfd_create("mcomp.cfg", MFD_CLOEXEC);
@@ -97,43 +97,43 @@ static enum mcomp_status connect_to(struct mcomp **grid, int side, const struct 
     return status;
 }
 
-enum mcomp_status asking_connect(struct mcomp **grid, const struct config *config, uint32_t self, bool second, const struct config_endpoint *listen_at,
+enum mcomp_status survey_connect(struct mcomp **grid, const struct config *config, uint32_t self, bool second, const struct config_endpoint *listen_at,
                                  struct mcomp_error *error)
 {
     return connect_to(grid, -1, config, self, second, listen_at, error);
 }
 
-enum mcomp_status asking_connect_other(struct mcomp **grid, const struct config *config, uint32_t self, bool second, struct mcomp_error *error)
+enum mcomp_status survey_connect_other(struct mcomp **grid, const struct config *config, uint32_t self, bool second, struct mcomp_error *error)
 {
     const struct config_node *node = &config->node[self];
     return connect_to(grid, !second, config, self, second, second ? &node->second_address : &node->address, error);
 }
 
-/* ---- asking ---- */
+/* ---- queries ---- */
 
-bool asking_open(struct asking *asking, struct mcomp *grid)
+bool survey_open(struct survey *survey, struct mcomp *grid)
 {
-    *asking = (struct asking){.grid = grid, .count = mcomp_nodes(grid)};
-    asking->nodes = calloc(asking->count, sizeof *asking->nodes);
-    asking->saved_file = calloc(asking->count, sizeof *asking->saved_file);
-    asking->missing = calloc(asking->count, sizeof *asking->missing);
-    if (asking->nodes && asking->saved_file && asking->missing)
+    *survey = (struct survey){.grid = grid, .count = mcomp_nodes(grid)};
+    survey->nodes = calloc(survey->count, sizeof *survey->nodes);
+    survey->saved_file = calloc(survey->count, sizeof *survey->saved_file);
+    survey->missing = calloc(survey->count, sizeof *survey->missing);
+    if (survey->nodes && survey->saved_file && survey->missing)
         return true;
-    asking_close(asking);
+    survey_close(survey);
     return false;
 }
 
-void asking_close(struct asking *asking)
+void survey_close(struct survey *survey)
 {
-    free(asking->nodes);
-    free(asking->saved_file);
-    free(asking->missing);
-    asking->nodes = NULL;
-    asking->saved_file = NULL;
-    asking->missing = NULL;
+    free(survey->nodes);
+    free(survey->saved_file);
+    free(survey->missing);
+    survey->nodes = NULL;
+    survey->saved_file = NULL;
+    survey->missing = NULL;
 }
 
-static enum decide_bytes bytes_of(enum mcomp_restore_state state)
+static enum decide_bytes to_data_state(enum mcomp_restore_state state)
 {
     switch (state) {
     case MCOMP_RESTORE_STATE_NONE:
@@ -146,92 +146,92 @@ static enum decide_bytes bytes_of(enum mcomp_restore_state state)
     }
 }
 
-static void note_problem(struct asking *asking, const char *problem)
+static void set_problem(struct survey *survey, const char *problem)
 {
-    if (problem[0] && !asking->problem[0])
-        snprintf(asking->problem, sizeof asking->problem, "%s", problem);
+    if (problem[0] && !survey->problem[0])
+        snprintf(survey->problem, sizeof survey->problem, "%s", problem);
 }
 
-/** A server of the first release knows nothing of lost memory, and does not report its snapshots: it may have some. */
-static enum mcomp_status ask_old(struct asking *asking, uint32_t node, bool look)
+/** Queries a release 0.1 server. It does not detect lost memory or report its snapshots, so assume that it may have some. */
+static enum mcomp_status query_old_server(struct survey *survey, uint32_t node, bool scan)
 {
-    struct mcomp_node_status said;
-    enum mcomp_status status = mcomp_node_status(asking->grid, node, &said, ANSWER_TIMEOUT_MS, &asking->error);
+    struct mcomp_node_status report;
+    enum mcomp_status status = mcomp_node_status(survey->grid, node, &report, REPLY_TIMEOUT_MS, &survey->error);
     if (status == MCOMP_OK)
-        asking->nodes[node] = (struct decide_node){.answered = true,
-                                                   .restoring = said.restore_state == MCOMP_RESTORE_STATE_BEGUN,
-                                                   .saved_problem = look,
-                                                   .bytes = bytes_of(said.restore_state),
-                                                   .restore_id = said.restore_id};
-    if (status == MCOMP_OK && look)
-        note_problem(asking, "a server of an earlier version does not report its snapshots: upgrade it");
+        survey->nodes[node] = (struct decide_node){.answered = true,
+                                                   .restoring = report.restore_state == MCOMP_RESTORE_STATE_BEGUN,
+                                                   .saved_problem = scan,
+                                                   .bytes = to_data_state(report.restore_state),
+                                                   .restore_id = report.restore_id};
+    if (status == MCOMP_OK && scan)
+        set_problem(survey, "a server of an earlier version does not report its snapshots: upgrade it");
     return status;
 }
 
-/** What it can come back to from its journal. false: it does not answer any more. */
-static bool ask_marks(struct asking *asking, uint32_t node)
+/** Fetches the marks that the node can roll back to. Returns false if it does not respond. */
+static bool query_marks(struct survey *survey, uint32_t node)
 {
     struct mcomp_journal_mark marks[DECIDE_MARKS];
-    struct decide_node *to = &asking->nodes[node];
+    struct decide_node *to = &survey->nodes[node];
     size_t count = DECIDE_MARKS;
-    if (mcomp_node_marks(asking->grid, node, marks, &count, ANSWER_TIMEOUT_MS, &asking->error) != MCOMP_OK)
+    if (mcomp_node_marks(survey->grid, node, marks, &count, REPLY_TIMEOUT_MS, &survey->error) != MCOMP_OK)
         return false;
     for (to->mark_count = 0; to->mark_count < count; to->mark_count++)
         to->mark[to->mark_count] = (struct decide_mark){marks[to->mark_count].first_ns, marks[to->mark_count].last_ns, marks[to->mark_count].later_ns};
     return true;
 }
 
-static bool ask(struct asking *asking, uint32_t node, bool look)
+static bool query_node(struct survey *survey, uint32_t node, bool scan)
 {
-    struct mcomp_recovery said;
-    asking->nodes[node] = (struct decide_node){0};
+    struct mcomp_recovery report;
+    survey->nodes[node] = (struct decide_node){0};
     enum mcomp_status status =
-        look ? mcomp_node_recovery_back(asking->grid, node, asking->back.file, (uint32_t)asking->back.round, &said, LOOK_TIMEOUT_MS, &asking->error)
-             : mcomp_node_recovery(asking->grid, node, 0, &said, ANSWER_TIMEOUT_MS, &asking->error);
+        scan ? mcomp_node_recovery_back(survey->grid, node, survey->back.file, (uint32_t)survey->back.round, &report, SCAN_TIMEOUT_MS, &survey->error)
+             : mcomp_node_recovery(survey->grid, node, 0, &report, REPLY_TIMEOUT_MS, &survey->error);
     if (status == MCOMP_UNIMPLEMENTED)
-        return ask_old(asking, node, look) == MCOMP_OK;
+        return query_old_server(survey, node, scan) == MCOMP_OK;
     if (status != MCOMP_OK)
         return false;
-    asking->nodes[node] = (struct decide_node){.answered = true,
-                                               .lost = said.lost_ns != 0,
-                                               .restoring = said.restoring,
-                                               .misses_process = said.missing[0] != 0,
-                                               .saved_problem = said.saved_problem[0] != 0,
-                                               .bytes = bytes_of(said.restore_state),
-                                               .restore_id = said.restore_id,
-                                               .saved_round = said.saved_round,
-                                               .mark_round = said.mark_round,
-                                               .journal_round = said.journal_round,
-                                               .has_journal = said.has_journal != 0,
-                                               .journal_ns = said.journal_ns,
-                                               .unchanged_since = said.unchanged_since};
-    asking->saved_file[node] = said.saved_file;
-    memcpy(asking->missing[node], said.missing, sizeof said.missing);
-    if (said.back_round > asking->back.round)
-        asking->back = (struct note_back){said.back_file, said.back_round};
-    note_problem(asking, said.saved_problem);
-    if (said.has_journal && !ask_marks(asking, node)) {
-        asking->nodes[node] = (struct decide_node){0};
+    survey->nodes[node] = (struct decide_node){.answered = true,
+                                               .lost = report.lost_ns != 0,
+                                               .restoring = report.restoring,
+                                               .misses_process = report.missing[0] != 0,
+                                               .saved_problem = report.saved_problem[0] != 0,
+                                               .bytes = to_data_state(report.restore_state),
+                                               .restore_id = report.restore_id,
+                                               .saved_round = report.saved_round,
+                                               .mark_round = report.mark_round,
+                                               .journal_round = report.journal_round,
+                                               .has_journal = report.has_journal != 0,
+                                               .journal_ns = report.journal_ns,
+                                               .unchanged_since = report.unchanged_since};
+    survey->saved_file[node] = report.saved_file;
+    memcpy(survey->missing[node], report.missing, sizeof report.missing);
+    if (report.back_round > survey->back.round)
+        survey->back = (struct note_back){report.back_file, report.back_round};
+    set_problem(survey, report.saved_problem);
+    if (report.has_journal && !query_marks(survey, node)) {
+        survey->nodes[node] = (struct decide_node){0};
         return false;
     }
     return true;
 }
 
-bool asking_one(struct asking *asking, uint32_t node)
+bool survey_query_node(struct survey *survey, uint32_t node)
 {
-    return ask(asking, node, false);
+    return query_node(survey, node, false);
 }
 
-void asking_all(struct asking *asking, bool look, const _Atomic bool *stop)
+void survey_query_all(struct survey *survey, bool scan, const _Atomic bool *stop)
 {
-    memset(asking->nodes, 0, asking->count * sizeof *asking->nodes);
-    for (uint32_t i = 0; i < asking->count && !atomic_load(stop); i++)
-        if (!ask(asking, i, look))
+    memset(survey->nodes, 0, survey->count * sizeof *survey->nodes);
+    for (uint32_t i = 0; i < survey->count && !atomic_load(stop); i++)
+        if (!query_node(survey, i, scan))
             return;
 }
 
-void asking_each(struct asking *asking, const _Atomic bool *stop)
+void survey_query_each(struct survey *survey, const _Atomic bool *stop)
 {
-    for (uint32_t i = 0; i < asking->count && !atomic_load(stop); i++)
-        (void)ask(asking, i, false);
+    for (uint32_t i = 0; i < survey->count && !atomic_load(stop); i++)
+        (void)query_node(survey, i, false);
 }

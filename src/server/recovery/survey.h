@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What all nodes say of their memory, for decide.h. Belongs to one thread. */
+/** Collects the recovery state of all nodes, as input for decide.h. Not thread-safe. */
 #ifndef SERVER_RECOVERY_SURVEY_H
 #define SERVER_RECOVERY_SURVEY_H
 
@@ -12,39 +12,38 @@
 #include "server/recovery/decide.h"
 #include "server/recovery/state_file.h"
 
-/** A client of the grid as the server's configuration has it, whatever became of the file since. The process, of node `self`, reaches itself where it listens;
- *  second: it is the node's second one.
- *  Owns: the caller gives *grid back with mcomp_close(); NULL on failure. */
-MUST_CHECK enum mcomp_status asking_connect(struct mcomp **grid, const struct config *config, uint32_t self, bool second,
+/** Connects to the grid using the server's loaded configuration, regardless of later edits to the file. The calling process reaches itself at `listen_at`;
+ *  `second` is true if it is the second process of node `self`. The caller must close *grid with mcomp_close(). On failure *grid is NULL. */
+MUST_CHECK enum mcomp_status survey_connect(struct mcomp **grid, const struct config *config, uint32_t self, bool second,
                                             const struct config_endpoint *listen_at, struct mcomp_error *error);
 
-/** The same for the node's other process alone, whatever that does for the node now: mcomp_node_recovery() and what goes with it, of node `self` only.
- *  Errors: also NOT_FOUND: the node has none. */
-MUST_CHECK enum mcomp_status asking_connect_other(struct mcomp **grid, const struct config *config, uint32_t self, bool second, struct mcomp_error *error);
+/** Like survey_connect(), but connects to the node's other process, whatever its role. Use the handle only for recovery calls to node `self`. Errors include
+ *  NOT_FOUND if the node has no other process. */
+MUST_CHECK enum mcomp_status survey_connect_other(struct mcomp **grid, const struct config *config, uint32_t self, bool second, struct mcomp_error *error);
 
-struct asking {
+struct survey {
     struct mcomp *grid;        /* borrowed */
     struct decide_node *nodes; /* owned */
-    uint64_t *saved_file;      /* owned; by node */
-    char (*missing)[sizeof ((struct mcomp_recovery *)NULL)->missing]; /* owned; by node */
-    struct note_back back;     /* the last time that somebody took a node back, as far as they tell: each that is asked for its snapshots learns it */
+    uint64_t *saved_file;      /* owned; identity of each node's newest snapshot */
+    char (*missing)[sizeof ((struct mcomp_recovery *)NULL)->missing]; /* owned; each node's unresponsive process, if any */
+    struct note_back back;     /* the latest rollback reported so far; sent with every snapshot query */
     uint32_t count;
-    struct mcomp_error error;  /* of the last node that did not answer */
-    char problem[MCOMP_RECOVERY_TEXT_BYTES]; /* of the first node whose snapshots cannot be used */
+    struct mcomp_error error;  /* error from the last node that did not respond */
+    char problem[MCOMP_RECOVERY_TEXT_BYTES]; /* the first reported problem with a node's snapshots */
 };
 
-/** false: no memory. */
-bool asking_open(struct asking *asking, struct mcomp *grid);
-void asking_close(struct asking *asking);
+/** Initializes a survey of the grid. Returns false if out of memory. */
+bool survey_open(struct survey *survey, struct mcomp *grid);
+void survey_close(struct survey *survey);
 
-/** Ask one node after the other, up to the first that does not answer: the others then count as silent, too. look: also for their newest snapshots. Blocks, for
- *  a second where a node is silent, and for ten with `look`; ends early when *stop is set. */
-void asking_all(struct asking *asking, bool look, const _Atomic bool *stop);
+/** Queries the nodes in order, and stops at the first that does not respond; the rest then count as unresponsive. If `scan` is set, also queries their
+ *  newest snapshots. An unresponsive node blocks the call for a second, or ten with `scan`. Returns early if *stop is set. */
+void survey_query_all(struct survey *survey, bool scan, const _Atomic bool *stop);
 
-/** Ask this node alone. false: it does not answer. */
-bool asking_one(struct asking *asking, uint32_t node);
+/** Queries one node. Returns false if it does not respond. */
+bool survey_query_node(struct survey *survey, uint32_t node);
 
-/** The same as asking_all(), but go on behind a node that does not answer. */
-void asking_each(struct asking *asking, const _Atomic bool *stop);
+/** Queries all nodes without their snapshots, continuing past nodes that do not respond. */
+void survey_query_each(struct survey *survey, const _Atomic bool *stop);
 
 #endif

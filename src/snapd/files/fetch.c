@@ -39,7 +39,8 @@ static void fail_fetch(struct fetch *fetch, const struct err *err)
 /* ---- admission ---- */
 
 /** Adds the offered file to *list and runs retention. Sets *outcome to COPYING if the file would be kept, else to UNWANTED. */
-static enum mcomp_status check_retention(const struct config *config, struct snapshot_entry **list, size_t count, const Copy *copy, Outcome *outcome, struct err *err)
+static enum mcomp_status check_retention(const struct config *config, struct snapshot_entry **list, size_t count, const Copy *copy, Outcome *outcome,
+                                         struct err *err)
 {
     struct retention retention = files_retention(config);
     struct snapshot_entry *entries = realloc(*list, (count + 1) * sizeof *entries);

@@ -317,7 +317,7 @@ enum mcomp_status files_start(struct files **out, struct snapd *snapd, struct er
     inbox_open(&files->inbox, loop, wake_cb, files);
     ev_init(&files->due, due_cb);
     files->due.data = files;
-    files->past = past_make(snapd, &files->inbox);
+    files->past = past_create(snapd, &files->inbox);
     copies_init(&files->copies, snapd->node, config->nodes, config->snapshot.copies);
     struct dialler_calls calls = {.greet = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = files};
     enum mcomp_status code = dialler_open(&files->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, EXCHANGE_FRAME_BYTES_MAX, &calls, err);

@@ -38,7 +38,7 @@ static bool has_journal(const struct snapd *snapd)
 }
 
 /** A probe is a RELEASE for a mark that holds nothing: it reaches the server, and has no effect there. */
-static uint32_t phase_step(enum marker_phase phase)
+static uint32_t step_of(enum marker_phase phase)
 {
     return phase == MARKER_PROBING ? RELEASE : phase == MARKER_HOLDING ? HOLD : NOTE;
 }
@@ -60,7 +60,7 @@ static void enter_phase(struct marker *marker, enum marker_phase phase, struct p
     marker->began_ns = now_ns;
     marker->pending = marker->nodes;
     memset(marker->answered, 0, sizeof marker->answered);
-    call.step = phase_step(phase);
+    call.step = step_of(phase);
     send_all(marker, call);
 }
 
@@ -180,7 +180,7 @@ static bool process_result(struct marker *marker, const struct exchange_response
 
 void marker_on_answer(struct marker *marker, uint32_t node, const struct peer_call *call, const struct exchange_response *response, uint64_t now_ns)
 {
-    if (call->op != PEER_MARK || marker->phase == MARKER_IDLE || call->mark != marker->mark || call->step != phase_step(marker->phase) || marker->answered[node])
+    if (call->op != PEER_MARK || marker->phase == MARKER_IDLE || call->mark != marker->mark || call->step != step_of(marker->phase) || marker->answered[node])
         return;
     if (!process_result(marker, response)) {
         abort_mark(marker, node, "it is busy, has no journal, or runs an older version", now_ns);

@@ -89,7 +89,8 @@ static void put_window(struct past *past, const uint8_t *window, uint64_t addres
     }
 }
 
-static struct outgoing *build_data_reply(struct past *past, const struct window_store *store, const struct snapshot_ranges *ranges, uint64_t address, uint64_t id)
+static struct outgoing *build_data_reply(struct past *past, const struct window_store *store, const struct snapshot_ranges *ranges, uint64_t address,
+                                         uint64_t id)
 {
     struct outgoing *reply = exchange_pull_begin(EXCHANGE_PULL_CHUNKS);
     uint64_t size = past->snapd->config->segment_size, base = size * past->snapd->node, offset = address > base ? address - base : 0;
@@ -131,7 +132,8 @@ static void ended_cb(void *arg)
 }
 
 /** Starts a rebuild for the query if needed and possible. Returns true if it has finished or could not be started, and false if the request must wait. */
-static bool ensure_rebuild(struct past *past, struct timeline_query query, const struct snapshot_ranges *ranges, uint64_t now_ns, uint32_t *percent, struct err *err)
+static bool ensure_rebuild(struct past *past, struct timeline_query query, const struct snapshot_ranges *ranges, uint64_t now_ns, uint32_t *percent,
+                           struct err *err)
 {
     *percent = 1;
     if (past->rebuild && !(rebuild_matches(past->rebuild, query) && snapshot_ranges_contain_all(rebuild_ranges(past->rebuild), ranges))) {
@@ -204,7 +206,7 @@ uint64_t past_next_ns(const struct past *past)
 
 /* ---- lifecycle ---- */
 
-struct past *past_make(struct snapd *snapd, struct inbox *inbox)
+struct past *past_create(struct snapd *snapd, struct inbox *inbox)
 {
     struct past *past = calloc(1, sizeof *past);
     struct err ignored; /* cannot fail without compression */

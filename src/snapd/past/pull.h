@@ -15,7 +15,7 @@ struct past;
 uint64_t past_since_ns(const struct snapd *snapd);
 
 /** Creates the cache. `snapd` and the thread's `inbox` are borrowed. Returns NULL if out of memory. */
-struct past *past_make(struct snapd *snapd, struct inbox *inbox);
+struct past *past_create(struct snapd *snapd, struct inbox *inbox);
 /** Frees the cache and discards waiting requests. Accepts NULL. */
 void past_free(struct past *past);
 

@@ -128,7 +128,8 @@ static enum mcomp_status open_at_time(struct rebuild *rebuild, struct journal **
     const struct journal_time *time = &rebuild->time;
     bool by_marks = rebuild->config->nodes > 1;
     *is_final = true;
-    enum mcomp_status code = journal_find_time(source->directory, source->name, by_marks, snapd_grid_utc_ns(rebuild->snapd), rebuild->query, &rebuild->time, err);
+    enum mcomp_status code = journal_find_time(source->directory, source->name, by_marks, snapd_grid_utc_ns(rebuild->snapd), rebuild->query,
+                                               &rebuild->time, err);
     if (code != MCOMP_OK)
         return code == MCOMP_NOT_FOUND ? err_wrap(err, code, "the snapshot process needs access to the server's journal") : code;
     rebuild->mark = (struct journal_mark){time->steady_ns, time->steady_ns, 0};

@@ -17,8 +17,8 @@ MUST_CHECK enum mcomp_status window_store_open(struct window_store **store, cons
 /** Frees the store and its file. Accepts NULL. */
 void window_store_close(struct window_store *store);
 
-/** Returns the memory of the segment's window with this index, which starts as zeros. Returns NULL if the window was not requested, or if the disk is full, which
- *  window_store_check() then reports. */
+/** Returns the memory of the segment's window with this index, which starts as zeros. Returns NULL if the window was not requested, or if the disk is full,
+ *  which window_store_check() then reports. */
 uint8_t *window_store_get(struct window_store *store, uint64_t index);
 
 /** Returns an error if window_store_get() failed to allocate a requested window. */

@@ -119,8 +119,8 @@ struct changes *recording_take_rest(struct changes *changes, uint64_t max_bytes)
     return changes;
 }
 
-/* Reserves space for a few small records, using the slack so that it rarely blocks: the caller may be a thread that others depend on. Returns `changes`, or NULL if recording
- * is off. */
+/* Reserves space for a few small records, using the slack so that it rarely blocks: the caller may be a thread that others depend on.
+ * Returns `changes`, or NULL if recording is off. */
 static struct changes *reserve_small(struct changes *changes)
 {
     if (changes)

@@ -64,7 +64,7 @@ static void what_was_chosen_is_known_by_its_copies(void **state)
     struct config config = {.grid = GRID, .segment_size = K, .nodes = NODES};
     struct array array = array_make(K, NODES);
     struct saved_bad bad = {0};
-    struct saved saved;
+    struct local_snapshot saved;
     fill_random(array.bytes, array_size(&array), 1);
     snapshot_name(wanted, GRID, FIXTURE_ROUND, FIXTURE_UTC_NS);
     snapshot_name(unwanted, GRID, FIXTURE_ROUND + 1, FIXTURE_UTC_NS);

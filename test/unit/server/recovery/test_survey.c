@@ -20,23 +20,23 @@ static void a_look_for_snapshots_may_take_longer_and_earlier_versions_tell_nothi
     struct fake_grid fake;
     struct mcomp *grid;
     struct mcomp_error error;
-    struct asking asking;
+    struct survey asking;
     (void)state;
     assert_true(fake_grid_open(&fake, 1, 1 << 20, ""));
     fake_server_script(fake.servers[0], steps, sizeof steps / sizeof *steps);
     assert_int_equal(mcomp_open(&grid, fake.config_path, NULL, &error), MCOMP_OK);
-    assert_true(asking_open(&asking, grid));
+    assert_true(survey_open(&asking, grid));
 
-    asking_all(&asking, false, &stop);
+    survey_query_all(&asking, false, &stop);
     assert_true(asking.nodes[0].answered && !asking.nodes[0].saved_problem);
-    asking_all(&asking, true, &stop);
+    survey_query_all(&asking, true, &stop);
     assert_true(asking.nodes[0].answered && asking.nodes[0].saved_problem); /* it may have some */
     struct fake_seen quick = fake_server_seen(fake.servers[0], 0), look = fake_server_seen(fake.servers[0], 2);
     assert_int_equal(quick.op, WIRE_OP_RECOVER);
     assert_int_equal(look.op, WIRE_OP_RECOVER);
     assert_true(look.timeout_ms >= 5 * quick.timeout_ms); /* a disk may be slow, and have many files */
 
-    asking_close(&asking);
+    survey_close(&asking);
     mcomp_close(grid);
     fake_grid_close(&fake);
 }
@@ -50,11 +50,11 @@ static void each_of_two_processes_finds_the_other(void **state)
     struct mcomp *grid;
     struct mcomp_error error;
     (void)state;
-    assert_int_equal(asking_connect(&grid, &config, 0, false, &listen_at, &error), MCOMP_OK);
+    assert_int_equal(survey_connect(&grid, &config, 0, false, &listen_at, &error), MCOMP_OK);
     assert_string_equal(route_text(grid, 0, PROCESS_HOME), "127.0.0.1:7200");
     assert_string_equal(route_text(grid, 0, PROCESS_SECOND), "192.0.2.2:7110");
     mcomp_close(grid);
-    assert_int_equal(asking_connect(&grid, &config, 0, true, &listen_at, &error), MCOMP_OK);
+    assert_int_equal(survey_connect(&grid, &config, 0, true, &listen_at, &error), MCOMP_OK);
     assert_string_equal(route_text(grid, 0, PROCESS_HOME), "192.0.2.1:7100");
     assert_string_equal(route_text(grid, 0, PROCESS_SECOND), "127.0.0.1:7200");
     mcomp_close(grid);
