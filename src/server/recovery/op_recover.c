@@ -10,7 +10,8 @@
 #include "storage/segment/changes/journaled.h"
 
 #define MARK_BYTES 40u /* maximum size of an encoded JournalMark */
-#define TEXTS_BYTES (sizeof(struct recovery_work) + sizeof(struct recovery_found) - sizeof(struct local_snapshot) + 3 * ERR_TEXT_BYTES + JOURNAL_MARKED * MARK_BYTES)
+#define TEXTS_BYTES \
+    (sizeof(struct recovery_work) + sizeof(struct recovery_found) - sizeof(struct local_snapshot) + 3 * ERR_TEXT_BYTES + JOURNAL_MARKED * MARK_BYTES)
 
 uint64_t size_recover_reply(const struct wire_request *request UNUSED)
 {

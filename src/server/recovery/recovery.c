@@ -653,9 +653,8 @@ static void *recovery_main(void *arg)
             poll_and_decide(recovery, grid);
         }
         mcomp_close(grid);
-        if (!order.choice)
-            continue;
-        advance_order(recovery);
+        if (order.choice)
+            advance_order(recovery);
     }
     return NULL;
 }
