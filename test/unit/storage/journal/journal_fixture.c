@@ -17,16 +17,16 @@ int fixture_setup(void **state)
     const struct journal_facts facts = {.id = FIXTURE_ID, .bytes_id = 7, .redo_bytes = 4096, .segment = "the segment"};
     struct err err;
     *state = fixture;
-    /* Power is only cut here: nothing has to reach a disk. */
-    snprintf(fixture->folder, sizeof fixture->folder, "/dev/shm/mcomp-test-XXXXXX");
-    if (!mkdtemp(fixture->folder))
+    /* Power loss is simulated, so the file need not be on a real disk. */
+    snprintf(fixture->directory, sizeof fixture->directory, "/dev/shm/mcomp-test-XXXXXX");
+    if (!mkdtemp(fixture->directory))
         return -1;
-    snprintf(fixture->path, sizeof fixture->path, "%s/%s", fixture->folder, FIXTURE_NAME);
-    if (journal_create(&fixture->journal, fixture->folder, FIXTURE_NAME, JOURNAL_BYTES_MIN, &facts, &err) != MCOMP_OK) {
+    snprintf(fixture->path, sizeof fixture->path, "%s/%s", fixture->directory, FIXTURE_NAME);
+    if (journal_create(&fixture->journal, fixture->directory, FIXTURE_NAME, JOURNAL_BYTES_MIN, &facts, &err) != MCOMP_OK) {
         print_error("%s\n", err.text);
         return -1;
     }
-    fixture_see_disk(fixture);
+    fixture_mark_durable(fixture);
     return 0;
 }
 
@@ -35,16 +35,16 @@ int fixture_teardown(void **state)
     struct fixture *fixture = *state;
     char command[128];
     fixture_close(fixture);
-    snprintf(command, sizeof command, "rm -rf '%s'", fixture->folder);
+    snprintf(command, sizeof command, "rm -rf '%s'", fixture->directory);
     free(fixture->disk);
     free(fixture);
-    return system(command); /* NOLINT: a path of our own */
+    return system(command); /* NOLINT: the fixture created this path */
 }
 
 void fixture_open(struct fixture *fixture)
 {
     struct err err;
-    assert_ok(journal_open(&fixture->journal, fixture->folder, FIXTURE_NAME, &err), err);
+    assert_ok(journal_open(&fixture->journal, fixture->directory, FIXTURE_NAME, &err), err);
 }
 
 void fixture_close(struct fixture *fixture)
@@ -124,7 +124,7 @@ void fixture_write_file(const struct fixture *fixture, const uint8_t *content, s
     close(fd);
 }
 
-void fixture_see_disk(struct fixture *fixture)
+void fixture_mark_durable(struct fixture *fixture)
 {
     free(fixture->disk);
     fixture->disk = fixture_read_file(fixture, &fixture->disk_bytes);
@@ -134,7 +134,7 @@ void fixture_cut_power(struct fixture *fixture, uint64_t *seed)
 {
     size_t bytes;
     uint8_t *content = fixture_read_file(fixture, &bytes);
-    uint64_t kind = fixture_random(seed) % 3; /* most sectors are new; half of them; few */
+    uint64_t kind = fixture_random(seed) % 3; /* fraction of the sectors that reached the disk: most, half or few */
     assert_int_equal(bytes, fixture->disk_bytes);
     for (size_t at = 0; at < bytes; at += SECTOR) {
         if (memcmp(content + at, fixture->disk + at, SECTOR) == 0)
@@ -147,5 +147,5 @@ void fixture_cut_power(struct fixture *fixture, uint64_t *seed)
     }
     fixture_write_file(fixture, content, bytes);
     free(content);
-    fixture_see_disk(fixture);
+    fixture_mark_durable(fixture);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A journal in a folder of its own, whose records can be told from each other, and a disk that loses power. */
+/** Test fixture: a journal in a temporary directory, recognizable records, and simulated power loss. */
 #ifndef TEST_JOURNAL_FIXTURE_H
 #define TEST_JOURNAL_FIXTURE_H
 
@@ -24,41 +24,41 @@
     } while (0)
 
 struct fixture {
-    char folder[64];
-    char path[96]; /* of the file */
-    struct journal *journal; /* NULL: closed */
-    uint8_t *disk; /* what the disk has for sure, which is all at the last fixture_see_disk() */
+    char directory[64];
+    char path[96]; /* path of the journal file */
+    struct journal *journal; /* NULL while closed */
+    uint8_t *disk; /* durable file contents, as of the last fixture_mark_durable() */
     size_t disk_bytes;
 };
 
-/** cmocka setup: an empty journal of JOURNAL_BYTES_MIN. */
+/** cmocka setup: creates an empty journal of JOURNAL_BYTES_MIN bytes. */
 int fixture_setup(void **state);
 int fixture_teardown(void **state);
 
 void fixture_open(struct fixture *fixture);
 void fixture_close(struct fixture *fixture);
 
-/** Pseudo-random numbers that are the same in every run. *seed is not 0. */
+/** Returns the next number of a deterministic pseudo-random sequence. *seed must not be 0. */
 uint64_t fixture_random(uint64_t *seed);
 
-/** Records that nobody else makes: bytes is a multiple of 8. Good until the next call. */
+/** Returns record data that is unique to `seed`, valid until the next call. `bytes` must be a multiple of 8. */
 const uint8_t *fixture_records(uint64_t seed, size_t bytes);
 
-/** Append them. */
+/** Appends a block with the data of fixture_records(). */
 void fixture_append(struct fixture *fixture, uint32_t flags, uint64_t seed, size_t bytes);
 void fixture_sync(struct fixture *fixture);
 
-/** Read the next block, which must be this one; or the end. */
+/** Asserts that the next block has the data of fixture_records(). fixture_expect_end() asserts that no block is left. */
 void fixture_expect(struct fixture *fixture, uint64_t seed, size_t bytes);
 void fixture_expect_end(struct fixture *fixture);
 
-/** The file as it is now. Returns its bytes, to be freed. */
+/** Returns the current contents of the journal file. The caller frees them. */
 uint8_t *fixture_read_file(const struct fixture *fixture, size_t *bytes);
 void fixture_write_file(const struct fixture *fixture, const uint8_t *content, size_t bytes);
 
-/** All that was written is on the disk now. */
-void fixture_see_disk(struct fixture *fixture);
-/** Each sector that was written since is old, new, or, seldom, zero. The journal must be closed. */
+/** Treats everything written so far as durable. */
+void fixture_mark_durable(struct fixture *fixture);
+/** Simulates power loss: each sector changed since fixture_mark_durable() ends up old, new or, rarely, zeroed. The journal must be closed. */
 void fixture_cut_power(struct fixture *fixture, uint64_t *seed);
 
 #endif

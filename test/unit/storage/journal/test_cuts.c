@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Power cuts and kills: what was synced is there, in order and without a gap, and nothing that does not belong there. */
+/** Journal recovery after power loss or SIGKILL: all synced blocks survive, in order and without gaps, and no stale block appears. */
 #include "journal_fixture.h"
 
 #include <stdio.h>
@@ -7,11 +7,11 @@
 #include <string.h>
 
 #define SECTOR 512u
-#define TAIL 6u /* blocks that are written after the last sync */
+#define TAIL 6u /* blocks written after the last sync */
 
-/* ---- the end ---- */
+/* ---- finding the end of the journal ---- */
 
-/* Read all. The first `synced` blocks must be there, and nothing but the next ones may follow. Returns how many. */
+/* Reads the journal and returns the number of blocks. The first `synced` blocks must be present; the later ones may follow, in order. */
 static unsigned read_blocks(struct fixture *fixture, const size_t *bytes, unsigned synced, unsigned all)
 {
     struct journal_block block;
@@ -30,15 +30,15 @@ static unsigned read_blocks(struct fixture *fixture, const size_t *bytes, unsign
     return count;
 }
 
-enum harm { HARM_ZERO, HARM_OLD, HARM_ZERO_SECTOR, HARM_OLD_SECTOR, HARMS };
+enum fault { FAULT_ZERO, FAULT_OLD, FAULT_ZERO_SECTOR, FAULT_OLD_SECTOR, FAULT_KINDS };
 
-/* The file as it is when power is cut, and all from this sector on, or the sector alone, was not written. */
-static void harm(struct fixture *fixture, const uint8_t *now, enum harm harm, size_t at)
+/* Simulates a power loss in which the sector at offset `at`, or everything from there on, was not written. */
+static void inject_fault(struct fixture *fixture, const uint8_t *now, enum fault fault, size_t at)
 {
-    size_t bytes = fixture->disk_bytes, from = harm >= HARM_ZERO_SECTOR ? SECTOR : bytes - at;
+    size_t bytes = fixture->disk_bytes, from = fault >= FAULT_ZERO_SECTOR ? SECTOR : bytes - at;
     uint8_t *content = malloc(bytes);
     memcpy(content, now, bytes);
-    if (harm == HARM_OLD || harm == HARM_OLD_SECTOR)
+    if (fault == FAULT_OLD || fault == FAULT_OLD_SECTOR)
         memcpy(content + at, fixture->disk + at, from);
     else
         memset(content + at, 0, from);
@@ -46,26 +46,26 @@ static void harm(struct fixture *fixture, const uint8_t *now, enum harm harm, si
     free(content);
 }
 
-/* Where old blocks are that look like the next ones: the same sizes, and the same positions. */
-static void leave_old_blocks(struct fixture *fixture, const size_t *bytes, unsigned count)
+/* Leaves stale blocks in the file with the same sizes and positions as the blocks that will be appended next. */
+static void write_stale_blocks(struct fixture *fixture, const size_t *bytes, unsigned count)
 {
     for (unsigned i = 0; i < count; i++)
         fixture_append(fixture, 0, 1000 + i, bytes[i]);
     fixture_sync(fixture);
     fixture_close(fixture);
-    fixture_see_disk(fixture);
+    fixture_mark_durable(fixture);
     fixture_open(fixture);
     struct err err;
-    assert_ok(journal_resume(fixture->journal, 0, &err), err); /* killed before it was synced */
+    assert_ok(journal_resume(fixture->journal, 0, &err), err); /* as if killed before the sync */
 }
 
-static void end_is_before_what_was_not_written(void **state)
+static void replay_stops_before_unwritten_sectors(void **state)
 {
     struct fixture *fixture = *state;
     const size_t bytes[] = {16, 8000, 4096 - 128, 0, 5000, 24, 12000, 8};
     const unsigned all = sizeof bytes / sizeof bytes[0], synced = all - TAIL;
     unsigned seen[sizeof bytes / sizeof bytes[0] + 1] = {0};
-    leave_old_blocks(fixture, bytes, all);
+    write_stale_blocks(fixture, bytes, all);
     for (unsigned i = 0; i < synced; i++)
         fixture_append(fixture, 0, i + 1, bytes[i]);
     fixture_sync(fixture);
@@ -79,8 +79,8 @@ static void end_is_before_what_was_not_written(void **state)
     uint8_t *now = fixture_read_file(fixture, &file_bytes);
     fixture_close(fixture);
     for (size_t at = begin; at < end; at += SECTOR)
-        for (int how = 0; how < HARMS; how++) {
-            harm(fixture, now, (enum harm)how, at);
+        for (int how = 0; how < FAULT_KINDS; how++) {
+            inject_fault(fixture, now, (enum fault)how, at);
             seen[read_blocks(fixture, bytes, synced, all)]++;
         }
     free(now);
@@ -88,7 +88,7 @@ static void end_is_before_what_was_not_written(void **state)
         assert_true(seen[i] > 0);
 }
 
-static void damage_is_not_taken_for_the_end(void **state)
+static void corruption_is_not_mistaken_for_the_end(void **state)
 {
     struct fixture *fixture = *state;
     struct journal_block block;
@@ -100,7 +100,7 @@ static void damage_is_not_taken_for_the_end(void **state)
     size_t last = journal_synced(fixture->journal), file_bytes;
     uint8_t *now = fixture_read_file(fixture, &file_bytes);
     fixture_close(fixture);
-    fixture_see_disk(fixture);
+    fixture_mark_durable(fixture);
     for (size_t at = JOURNAL_FIRST; at < last; at += SECTOR) {
         bool end = false;
         enum mcomp_status code = MCOMP_OK;
@@ -118,18 +118,18 @@ static void damage_is_not_taken_for_the_end(void **state)
     free(now);
 }
 
-/* A power cut tears the page that is being written. The other page has the old header or, if it was written first, the new one. */
-static void torn_header_leaves_the_other_page(void **state)
+/* Power loss tears the header page being written. The other page has the old header, or the new one if it was written first. */
+static void torn_header_falls_back_to_other_page(void **state)
 {
     struct fixture *fixture = *state;
-    struct journal_facts facts = *journal_facts(fixture->journal);
+    struct journal_facts info = *journal_facts(fixture->journal);
     struct err err;
-    for (uint64_t turn = 1; turn < 9; turn++) {
-        size_t bytes, torn = turn % 2 * JOURNAL_PAGE, other = JOURNAL_PAGE - torn;
-        bool other_is_new = turn & 2;
+    for (uint64_t round = 1; round < 9; round++) {
+        size_t bytes, torn = round % 2 * JOURNAL_PAGE, other = JOURNAL_PAGE - torn;
+        bool other_is_new = round & 2;
         uint8_t *before = fixture_read_file(fixture, &bytes);
-        facts.redo_bytes = 4096 + turn;
-        assert_ok(journal_note(fixture->journal, &facts, &err), err);
+        info.redo_bytes = 4096 + round;
+        assert_ok(journal_note(fixture->journal, &info, &err), err);
         uint8_t *after = fixture_read_file(fixture, &bytes);
         fixture_close(fixture);
         memset(after + torn + 16, 0, SECTOR - 16);
@@ -139,12 +139,12 @@ static void torn_header_leaves_the_other_page(void **state)
         free(before);
         free(after);
         fixture_open(fixture);
-        assert_int_equal(journal_facts(fixture->journal)->redo_bytes, 4096 + turn - !other_is_new);
-        assert_ok(journal_note(fixture->journal, &facts, &err), err);
+        assert_int_equal(journal_facts(fixture->journal)->redo_bytes, 4096 + round - !other_is_new);
+        assert_ok(journal_note(fixture->journal, &info, &err), err);
     }
 }
 
-/* ---- a long life ---- */
+/* ---- randomized simulation ---- */
 
 #define BLOCKS_MAX 4096u
 
@@ -154,175 +154,176 @@ struct block {
     uint32_t flags;
 };
 
-/* What is written, and what was promised. */
-struct life {
+/* Model of the journal: the blocks that were appended, and how many of them must survive. */
+struct model {
     struct fixture *fixture;
     uint64_t random;
-    struct block block[BLOCKS_MAX]; /* from the base on */
-    unsigned count, synced;         /* of them */
-    unsigned promised;              /* as synced, but not between FILL and FULL */
-    struct journal_place begin;     /* of the next base; offset 0: there is none */
-    unsigned begin_at;              /* the block there */
+    struct block block[BLOCKS_MAX]; /* blocks since the current base */
+    unsigned count, synced;         /* number of blocks appended, and synced */
+    unsigned guaranteed;              /* like `synced`, but excludes blocks after a FILL that has no FULL yet */
+    struct journal_place begin;     /* start of the base in progress; offset 0 if there is none */
+    unsigned begin_at;              /* index of that base's first block */
     unsigned cuts, kills, bases;
 };
 
-static bool fills(const struct life *life)
+static bool is_in_gap(const struct model *model)
 {
     bool open = false;
-    for (unsigned i = 0; i < life->count; i++)
-        open = (open || life->block[i].flags & JOURNAL_FILL) && !(life->block[i].flags & JOURNAL_FULL);
+    for (unsigned i = 0; i < model->count; i++)
+        open = (open || model->block[i].flags & JOURNAL_FILL) && !(model->block[i].flags & JOURNAL_FULL);
     return open;
 }
 
-static void append(struct life *life, uint32_t flags)
+static void append(struct model *model, uint32_t flags)
 {
-    struct block *block = &life->block[life->count];
+    struct block *block = &model->block[model->count];
     struct err err;
-    uint64_t size = fixture_random(&life->random) % 100;
-    *block = (struct block){.seed = fixture_random(&life->random) >> 8, .position = journal_next(life->fixture->journal)->position, .flags = flags};
-    block->bytes = fixture_random(&life->random) % (size < 60 ? 500 : size < 98 ? 9000 : 200000) / 8 * 8;
-    enum mcomp_status code = journal_append(life->fixture->journal, flags, fixture_records(block->seed, block->bytes), block->bytes, &err);
+    uint64_t size = fixture_random(&model->random) % 100;
+    *block = (struct block){.seed = fixture_random(&model->random) >> 8, .position = journal_next(model->fixture->journal)->position, .flags = flags};
+    block->bytes = fixture_random(&model->random) % (size < 60 ? 500 : size < 98 ? 9000 : 200000) / 8 * 8;
+    enum mcomp_status code = journal_append(model->fixture->journal, flags, fixture_records(block->seed, block->bytes), block->bytes, &err);
     assert_true(code == MCOMP_OK || (code == MCOMP_RESOURCE_EXHAUSTED && err.sys_errno == 0));
-    life->count += code == MCOMP_OK;
+    model->count += code == MCOMP_OK;
 }
 
-static void sync_it(struct life *life)
+static void sync_journal(struct model *model)
 {
-    fixture_sync(life->fixture);
-    fixture_see_disk(life->fixture);
-    life->synced = life->count;
-    if (!fills(life))
-        life->promised = life->count;
+    fixture_sync(model->fixture);
+    fixture_mark_durable(model->fixture);
+    model->synced = model->count;
+    if (!is_in_gap(model))
+        model->guaranteed = model->count;
 }
 
-/* The header names the new base. */
-static void take_base(struct life *life)
+/* Updates the model once the header points to the new base. */
+static void switch_to_new_base(struct model *model)
 {
-    unsigned first = life->begin_at;
-    memmove(life->block, life->block + first, (life->count - first) * sizeof life->block[0]);
-    life->count -= first;
-    life->synced -= first;
-    life->promised -= first;
-    life->begin.offset = 0;
-    life->bases++;
+    unsigned first = model->begin_at;
+    memmove(model->block, model->block + first, (model->count - first) * sizeof model->block[0]);
+    model->count -= first;
+    model->synced -= first;
+    model->guaranteed -= first;
+    model->begin.offset = 0;
+    model->bases++;
 }
 
-static void begin_base(struct life *life)
+static void start_base(struct model *model)
 {
-    sync_it(life);
-    life->begin = *journal_next(life->fixture->journal);
-    life->begin_at = life->count;
+    sync_journal(model);
+    model->begin = *journal_next(model->fixture->journal);
+    model->begin_at = model->count;
 }
 
-/* Without life: power is cut before that is on the disk for sure. */
-static void end_base(struct life *life, bool lives)
+/* Completes the base. If `durable` is false, power fails while the header is being written. */
+static void finish_base(struct model *model, bool durable)
 {
-    struct journal_facts facts = *journal_facts(life->fixture->journal);
+    struct journal_facts info = *journal_facts(model->fixture->journal);
     struct err err;
-    sync_it(life);
-    facts.base = life->begin;
-    facts.base_end = journal_next(life->fixture->journal)->position;
-    assert_ok(journal_note(life->fixture->journal, &facts, &err), err);
-    if (!lives) { /* the pages are synced one after the other, so only one is in doubt */
+    sync_journal(model);
+    info.base = model->begin;
+    info.base_end = journal_next(model->fixture->journal)->position;
+    assert_ok(journal_note(model->fixture->journal, &info, &err), err);
+    if (!durable) { /* the header pages are synced one at a time, so only one is in doubt */
         size_t bytes;
-        uint8_t *content = fixture_read_file(life->fixture, &bytes);
-        if (fixture_random(&life->random) % 2) {
-            memcpy(life->fixture->disk, content, JOURNAL_PAGE);
+        uint8_t *content = fixture_read_file(model->fixture, &bytes);
+        if (fixture_random(&model->random) % 2) {
+            memcpy(model->fixture->disk, content, JOURNAL_PAGE);
         } else {
-            memcpy(content, life->fixture->disk, JOURNAL_PAGE);
-            fixture_write_file(life->fixture, content, bytes);
+            memcpy(content, model->fixture->disk, JOURNAL_PAGE);
+            fixture_write_file(model->fixture, content, bytes);
         }
         free(content);
         return;
     }
-    fixture_see_disk(life->fixture);
-    take_base(life);
+    fixture_mark_durable(model->fixture);
+    switch_to_new_base(model);
 }
 
-static void kill_it(struct life *life)
+static void simulate_kill(struct model *model)
 {
-    struct fixture *fixture = life->fixture;
+    struct fixture *fixture = model->fixture;
     struct err err;
     uint64_t last = journal_synced(fixture->journal);
     fixture_close(fixture);
     fixture_open(fixture);
     assert_ok(journal_resume(fixture->journal, last, &err), err);
-    life->count = life->synced;
-    life->begin.offset = 0;
-    life->kills++;
-    append(life, JOURNAL_FILL);
+    model->count = model->synced;
+    model->begin.offset = 0;
+    model->kills++;
+    append(model, JOURNAL_FILL);
 }
 
-static void cut_power(struct life *life)
+static void cut_power(struct model *model)
 {
-    struct fixture *fixture = life->fixture;
+    struct fixture *fixture = model->fixture;
     struct journal_block block;
     struct err err;
     unsigned at = 0;
     fixture_close(fixture);
-    fixture_cut_power(fixture, &life->random);
+    fixture_cut_power(fixture, &model->random);
     fixture_open(fixture);
-    if (life->begin.offset && journal_facts(fixture->journal)->base.offset == life->begin.offset)
-        take_base(life);
+    if (model->begin.offset && journal_facts(fixture->journal)->base.offset == model->begin.offset)
+        switch_to_new_base(model);
     for (bool end = false;; at++) {
         assert_ok(journal_read(fixture->journal, &block, &end, &err), err);
         if (end)
             break;
-        assert_true(at < life->count);
-        assert_int_equal(block.position, life->block[at].position);
-        assert_int_equal(block.bytes, life->block[at].bytes);
-        assert_memory_equal(block.records, fixture_records(life->block[at].seed, block.bytes), block.bytes);
+        assert_true(at < model->count);
+        assert_int_equal(block.position, model->block[at].position);
+        assert_int_equal(block.bytes, model->block[at].bytes);
+        assert_memory_equal(block.records, fixture_records(model->block[at].seed, block.bytes), block.bytes);
     }
-    assert_true(at >= life->promised);
-    life->count = life->synced = life->promised = at;
-    assert_false(fills(life)); /* a replay never ends there */
-    life->begin.offset = 0;
-    life->cuts++;
+    assert_true(at >= model->guaranteed);
+    model->count = model->synced = model->guaranteed = at;
+    assert_false(is_in_gap(model)); /* replay never ends inside a gap */
+    model->begin.offset = 0;
+    model->cuts++;
 }
 
-static void live(struct life *life)
+static void run_random_step(struct model *model)
 {
-    uint64_t what = fixture_random(&life->random) % 100;
-    bool full = life->count + 10 > BLOCKS_MAX || journal_room(life->fixture->journal) < journal_bytes(life->fixture->journal) / 2, open = fills(life);
+    uint64_t what = fixture_random(&model->random) % 100;
+    bool full = model->count + 10 > BLOCKS_MAX || journal_room(model->fixture->journal) < journal_bytes(model->fixture->journal) / 2, open = is_in_gap(model);
     if (what < 3) {
-        cut_power(life);
+        cut_power(model);
     } else if (what < 6) {
-        kill_it(life);
+        simulate_kill(model);
     } else if (what < 30) {
-        sync_it(life);
+        sync_journal(model);
     } else if (open && (full || what < 45)) {
-        append(life, JOURNAL_FULL);
+        append(model, JOURNAL_FULL);
     } else if (!open && (full || what < 34)) {
-        bool lives = fixture_random(&life->random) % 4 != 0, begun = life->begin.offset != 0;
+        bool durable = fixture_random(&model->random) % 4 != 0, begun = model->begin.offset != 0;
         if (begun)
-            end_base(life, lives);
+            finish_base(model, durable);
         else
-            begin_base(life);
-        if (begun && !lives)
-            cut_power(life);
+            start_base(model);
+        if (begun && !durable)
+            cut_power(model);
     } else {
-        append(life, 0);
+        append(model, 0);
     }
 }
 
-static void all_that_was_promised_outlives_cuts_and_kills(void **state)
+static void synced_blocks_survive_power_loss_and_kills(void **state)
 {
-    struct life *life = calloc(1, sizeof *life);
+    struct model *model = calloc(1, sizeof *model);
     const char *scale = getenv("MCOMP_TEST_SCALE");
     unsigned rounds = (unsigned)(20000 * (scale ? strtod(scale, NULL) : 1)) + 300;
-    life->fixture = *state;
-    life->random = 88172645463325252u;
+    model->fixture = *state;
+    model->random = 88172645463325252u;
     for (unsigned i = 0; i < rounds; i++)
-        live(life);
-    print_message("%u cuts, %u kills, %u bases\n", life->cuts, life->kills, life->bases);
-    assert_true(life->bases > rounds / 1000);
-    free(life);
+        run_random_step(model);
+    print_message("%u cuts, %u kills, %u bases\n", model->cuts, model->kills, model->bases);
+    assert_true(model->bases > rounds / 1000);
+    free(model);
 }
 
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, fixture_setup, fixture_teardown)
-    const struct CMUnitTest tests[] = {TEST(end_is_before_what_was_not_written), TEST(damage_is_not_taken_for_the_end), TEST(torn_header_leaves_the_other_page),
-                                       TEST(all_that_was_promised_outlives_cuts_and_kills)};
+    const struct CMUnitTest tests[] = {TEST(replay_stops_before_unwritten_sectors),
+                                       TEST(corruption_is_not_mistaken_for_the_end), TEST(torn_header_falls_back_to_other_page),
+                                       TEST(synced_blocks_survive_power_loss_and_kills)};
     return cmocka_run_group_tests_name("journal-cuts", tests, NULL, NULL);
 }

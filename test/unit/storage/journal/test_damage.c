@@ -78,7 +78,7 @@ static enum mcomp_status replay(const struct fixture *fixture, const char *name,
     struct err err;
     bool end = false;
     unsigned i = 0;
-    enum mcomp_status code = journal_open(&journal, fixture->folder, name, &err);
+    enum mcomp_status code = journal_open(&journal, fixture->directory, name, &err);
     if (code != MCOMP_OK)
         return code;
     *position = journal_facts(journal)->base.position;
@@ -94,7 +94,7 @@ static enum mcomp_status replay(const struct fixture *fixture, const char *name,
     return code;
 }
 
-/** Returns the new size of the file. */
+/** Applies one random corruption to `content`. Returns the new file size. */
 static size_t damage(uint8_t *content, size_t bytes, size_t used, uint64_t *seed)
 {
     size_t at = fixture_random(seed) % (fixture_random(seed) % 8 ? used : JOURNAL_FIRST), sector = at / SECTOR * SECTOR;
@@ -105,7 +105,7 @@ static size_t damage(uint8_t *content, size_t bytes, size_t used, uint64_t *seed
     case 1:
         memset(content + sector, 0, SECTOR);
         return bytes;
-    case 2: /* a write that went to the wrong place */
+    case 2: /* a misdirected write */
         memmove(content + at / JOURNAL_PAGE * JOURNAL_PAGE, content + fixture_random(seed) % used / JOURNAL_PAGE * JOURNAL_PAGE, JOURNAL_PAGE);
         return bytes;
     case 3: /* an unfinished copy into a preallocated file */
@@ -118,16 +118,16 @@ static size_t damage(uint8_t *content, size_t bytes, size_t used, uint64_t *seed
     }
 }
 
-/** Returns true if a part was usable. */
+/** Salvages the damaged journal and checks the result. Returns true if a prefix was usable. */
 static bool check_salvage(struct fixture *fixture, const struct history *history)
 {
     struct journal_scan scan;
     struct err err;
     uint64_t position = 0;
-    assert_ok(journal_scan(&scan, fixture->folder, FIXTURE_NAME, 0, 0, &err), err);
+    assert_ok(journal_scan(&scan, fixture->directory, FIXTURE_NAME, 0, 0, &err), err);
     assert_int_equal(scan.damage.code, MCOMP_DATA_LOSS);
     if (scan.start.base.offset) {
-        assert_ok(journal_copy_usable(&scan, fixture->folder, COPY_NAME, 99, &err), err);
+        assert_ok(journal_copy_usable(&scan, fixture->directory, COPY_NAME, 99, &err), err);
         assert_int_equal(replay(fixture, COPY_NAME, history, &position), MCOMP_OK);
         assert_true(position >= scan.start.end);
         assert_true(position + scan.lost_bytes >= history->position[history->count]);
@@ -206,7 +206,7 @@ static void lost_header_of_a_long_block_is_found_by_later_blocks(void **state)
     facts.redo_bytes = 6u << 20;
     assert_ok(journal_resize(fixture->journal, 24 * JOURNAL_BYTES_MIN, &err), err);
     assert_ok(journal_note(fixture->journal, &facts, &err), err);
-    for (unsigned i = 0; i < 3; i++) /* one sync for all, so they promise nothing about each other */
+    for (unsigned i = 0; i < 3; i++) /* one sync covers all three, so none proves that another is durable */
         append(fixture, &history, 0, 6u << 20);
     fixture_sync(fixture);
     append(fixture, &history, 0, 8);
@@ -218,7 +218,7 @@ static void lost_header_of_a_long_block_is_found_by_later_blocks(void **state)
     assert_int_equal(replay(fixture, FIXTURE_NAME, &history, &position), MCOMP_DATA_LOSS);
 }
 
-/** Gives both header pages the form that version 0.3.0 wrote. */
+/** Rewrites both header pages in the format of version 0.3.0. */
 static void downgrade_header(uint8_t *content)
 {
     struct journal_header *pages = (void *)content;
@@ -229,7 +229,7 @@ static void downgrade_header(uint8_t *content)
     }
 }
 
-static void old_format_opens_and_its_damage_is_noticed(void **state)
+static void old_format_opens_and_damage_is_detected(void **state)
 {
     struct fixture *fixture = *state;
     struct history history;
@@ -252,7 +252,7 @@ static void old_format_opens_and_its_damage_is_noticed(void **state)
     free(content);
 }
 
-static void changes_to_an_open_file_are_noticed(void **state)
+static void external_changes_to_open_file_are_detected(void **state)
 {
     struct fixture *fixture = *state;
     struct err err;
@@ -279,7 +279,7 @@ int main(void)
                                        TEST(random_damage_in_a_wrapped_journal),
                                        TEST(damage_in_the_newest_base_is_salvaged_from_an_older_one),
                                        TEST(lost_header_of_a_long_block_is_found_by_later_blocks),
-                                       TEST(old_format_opens_and_its_damage_is_noticed),
-                                       TEST(changes_to_an_open_file_are_noticed)};
+                                       TEST(old_format_opens_and_damage_is_detected),
+                                       TEST(external_changes_to_open_file_are_detected)};
     return cmocka_run_group_tests_name("journal-damage", tests, NULL, NULL);
 }

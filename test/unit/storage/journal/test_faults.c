@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Disks that are full, fail, are interrupted or do half of what they were asked: the linker puts our system calls before the C library's. */
+/** Journal I/O with a full disk, I/O errors, EINTR and short transfers. The linker wraps the system calls to inject the faults. */
 #include "journal_fixture.h"
 
 #include <errno.h>
@@ -18,10 +18,10 @@ int __real_posix_fallocate(int fd, off_t offset, off_t bytes);
 int __wrap_posix_fallocate(int fd, off_t offset, off_t bytes);
 
 static struct {
-    uint64_t seed;     /* not 0: interrupt, and do less than asked, at random */
-    int calls_left;    /* after so many calls that write or sync, the next one fails; -1: never */
+    uint64_t seed;     /* if not 0, inject EINTR and short transfers at random */
+    int calls_left;    /* writes and syncs that succeed before one fails; -1 for no failure */
     int reason;
-    int read_errno;    /* 0: works */
+    int read_errno;    /* errno for pread(), or 0 to succeed */
     int allocate_errno;
 } fault;
 
@@ -32,7 +32,7 @@ static int setup(void **state)
     return fixture_setup(state);
 }
 
-static bool interrupted(void)
+static bool inject_eintr(void)
 {
     if (!fault.seed || fixture_random(&fault.seed) % 3 != 0)
         return false;
@@ -40,7 +40,7 @@ static bool interrupted(void)
     return true;
 }
 
-static bool fails(void)
+static bool inject_failure(void)
 {
     if (fault.calls_left != 0) {
         fault.calls_left -= fault.calls_left > 0;
@@ -53,7 +53,7 @@ static bool fails(void)
 
 ssize_t __wrap_pwritev(int fd, const struct iovec *parts, int count, off_t offset)
 {
-    if (interrupted() || fails())
+    if (inject_eintr() || inject_failure())
         return -1;
     if (!fault.seed)
         return __real_pwritev(fd, parts, count, offset);
@@ -67,7 +67,7 @@ ssize_t __wrap_pwritev(int fd, const struct iovec *parts, int count, off_t offse
 
 ssize_t __wrap_pread(int fd, void *data, size_t bytes, off_t offset)
 {
-    if (interrupted())
+    if (inject_eintr())
         return -1;
     errno = fault.read_errno;
     return fault.read_errno ? -1 : __real_pread(fd, data, fault.seed && bytes > 1 ? bytes / 2 : bytes, offset);
@@ -75,22 +75,22 @@ ssize_t __wrap_pread(int fd, void *data, size_t bytes, off_t offset)
 
 int __wrap_fdatasync(int fd)
 {
-    return interrupted() || fails() ? -1 : __real_fdatasync(fd);
+    return inject_eintr() || inject_failure() ? -1 : __real_fdatasync(fd);
 }
 
 int __wrap_posix_fallocate(int fd, off_t offset, off_t bytes)
 {
-    return interrupted() ? EINTR : fault.allocate_errno ? fault.allocate_errno : __real_posix_fallocate(fd, offset, bytes);
+    return inject_eintr() ? EINTR : fault.allocate_errno ? fault.allocate_errno : __real_posix_fallocate(fd, offset, bytes);
 }
 
-static void interrupted_calls_go_on(void **state)
+static void interrupted_calls_are_retried(void **state)
 {
     struct fixture *fixture = *state;
     const struct journal_facts facts = {.id = 9};
     struct err err;
     fault.seed = 5;
     fixture_close(fixture);
-    assert_ok(journal_create(&fixture->journal, fixture->folder, FIXTURE_NAME, JOURNAL_BYTES_MIN, &facts, &err), err);
+    assert_ok(journal_create(&fixture->journal, fixture->directory, FIXTURE_NAME, JOURNAL_BYTES_MIN, &facts, &err), err);
     for (unsigned i = 0; i < 50; i++)
         fixture_append(fixture, 0, i, 8 * i * i);
     fixture_sync(fixture);
@@ -101,7 +101,7 @@ static void interrupted_calls_go_on(void **state)
     fixture_expect_end(fixture);
 }
 
-/* After an error, what was not synced is void: the same records are appended again. Whatever fails, nothing is missing in the end. */
+/* An error discards the unsynced blocks, and the caller appends them again. No record is lost, whichever call fails. */
 static void records_are_written_again_after_an_error(void **state)
 {
     struct fixture *fixture = *state;
@@ -136,7 +136,7 @@ static void records_are_written_again_after_an_error(void **state)
     fixture_expect_end(fixture);
 }
 
-static void header_is_whole_after_an_error(void **state)
+static void header_is_intact_after_write_error(void **state)
 {
     struct fixture *fixture = *state;
     struct journal_facts facts = *journal_facts(fixture->journal);
@@ -154,7 +154,7 @@ static void header_is_whole_after_an_error(void **state)
     assert_int_equal(journal_facts(fixture->journal)->redo_bytes, 77);
 }
 
-static void unreadable_disk_is_not_the_end(void **state)
+static void read_error_is_not_mistaken_for_the_end(void **state)
 {
     struct fixture *fixture = *state;
     struct journal *journal;
@@ -164,7 +164,7 @@ static void unreadable_disk_is_not_the_end(void **state)
     fixture_append(fixture, 0, 1, 104);
     fault.read_errno = EIO;
     fixture_close(fixture);
-    assert_int_equal(journal_open(&journal, fixture->folder, FIXTURE_NAME, &err), MCOMP_INTERNAL);
+    assert_int_equal(journal_open(&journal, fixture->directory, FIXTURE_NAME, &err), MCOMP_INTERNAL);
     fault.read_errno = 0;
     fixture_open(fixture);
     fault.read_errno = EIO;
@@ -174,7 +174,7 @@ static void unreadable_disk_is_not_the_end(void **state)
     fixture_expect(fixture, 1, 104);
 }
 
-static void full_disk_is_named_with_what_is_missing(void **state)
+static void disk_full_error_reports_required_size(void **state)
 {
     struct fixture *fixture = *state;
     const struct journal_facts facts = {.id = 9};
@@ -182,24 +182,24 @@ static void full_disk_is_named_with_what_is_missing(void **state)
     struct err err;
     char name[300];
     fault.allocate_errno = ENOSPC;
-    assert_int_equal(journal_create(&journal, fixture->folder, "other", 5 * JOURNAL_BYTES_MIN, &facts, &err), MCOMP_RESOURCE_EXHAUSTED);
+    assert_int_equal(journal_create(&journal, fixture->directory, "other", 5 * JOURNAL_BYTES_MIN, &facts, &err), MCOMP_RESOURCE_EXHAUSTED);
     assert_non_null(strstr(err.text, "needs 5242880 bytes"));
-    snprintf(name, sizeof name, "%s/other.new", fixture->folder);
+    snprintf(name, sizeof name, "%s/other.new", fixture->directory);
     assert_int_not_equal(access(name, F_OK), 0);
     assert_int_equal(journal_resize(fixture->journal, 5 * JOURNAL_BYTES_MIN, &err), MCOMP_RESOURCE_EXHAUSTED);
-    fixture_append(fixture, 0, 1, 104); /* it goes on with its old size */
+    fixture_append(fixture, 0, 1, 104); /* the journal still works at its old size */
     fixture_sync(fixture);
 }
 
-/* To find out by allocating would take all the room from others for a moment. */
-static void room_is_looked_for_before_it_is_taken(void **state)
+/* Probing by allocation would briefly fill the disk for other processes. */
+static void free_space_is_checked_before_allocating(void **state)
 {
     struct fixture *fixture = *state;
     const struct journal_facts facts = {.id = 9};
     struct journal *journal;
     struct err err;
     fault.allocate_errno = EIO;
-    assert_int_equal(journal_create(&journal, fixture->folder, "other", UINT64_C(1) << 60, &facts, &err), MCOMP_RESOURCE_EXHAUSTED);
+    assert_int_equal(journal_create(&journal, fixture->directory, "other", UINT64_C(1) << 60, &facts, &err), MCOMP_RESOURCE_EXHAUSTED);
     assert_int_equal(journal_resize(fixture->journal, UINT64_C(1) << 60, &err), MCOMP_RESOURCE_EXHAUSTED);
 }
 
@@ -207,9 +207,9 @@ int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, fixture_teardown)
     const struct CMUnitTest tests[] = {
-        TEST(interrupted_calls_go_on),        TEST(records_are_written_again_after_an_error), TEST(header_is_whole_after_an_error),
-        TEST(unreadable_disk_is_not_the_end), TEST(full_disk_is_named_with_what_is_missing),
-        TEST(room_is_looked_for_before_it_is_taken),
+        TEST(interrupted_calls_are_retried),        TEST(records_are_written_again_after_an_error), TEST(header_is_intact_after_write_error),
+        TEST(read_error_is_not_mistaken_for_the_end), TEST(disk_full_error_reports_required_size),
+        TEST(free_space_is_checked_before_allocating),
     };
     return cmocka_run_group_tests_name("journal-faults", tests, NULL, NULL);
 }

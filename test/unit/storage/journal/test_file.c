@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A journal's file: what is appended is read, room, bases, and files that are not as they should be. */
+/** The journal file: appending and reading, wraparound, bases, resizing, and invalid files. */
 #include "journal_fixture.h"
 
 #include <stdlib.h>
@@ -9,7 +9,7 @@
 
 #include "base/crc32c.h"
 
-static void what_was_appended_is_read(void **state)
+static void appended_blocks_are_read_back(void **state)
 {
     struct fixture *fixture = *state;
     const size_t bytes[] = {8, 0, 4096 - 128, 4096 - 120, 300000, 64, 16};
@@ -20,16 +20,16 @@ static void what_was_appended_is_read(void **state)
     assert_int_equal(journal_next(fixture->journal)->position, 8 + 3968 + 3976 + 300000 + 64 + 16);
     fixture_close(fixture);
     assert_true(stat(fixture->path, &st) == 0 && (st.st_mode & 0777) == 0600 && (uint64_t)st.st_size == JOURNAL_BYTES_MIN);
-    for (unsigned turn = 0; turn < 2; turn++) { /* new blocks come behind those that were read */
+    for (unsigned pass = 0; pass < 2; pass++) { /* new blocks are appended after those that were read */
         fixture_open(fixture);
         assert_int_equal(journal_facts(fixture->journal)->bytes_id, 7);
         assert_string_equal((const char *)journal_facts(fixture->journal)->segment, "the segment");
         for (unsigned i = 0; i < 7; i++)
             fixture_expect(fixture, i, bytes[i]);
-        if (turn == 1)
+        if (pass == 1)
             fixture_expect(fixture, 7, 100000);
         fixture_expect_end(fixture);
-        if (turn == 0)
+        if (pass == 0)
             fixture_append(fixture, 0, 7, 100000);
         fixture_close(fixture);
     }
@@ -43,7 +43,7 @@ static void expect_base(struct fixture *fixture, uint64_t seed)
     fixture_expect(fixture, seed, 50000);
 }
 
-static void file_is_a_ring_that_keeps_the_base(void **state)
+static void wraparound_preserves_the_base(void **state)
 {
     struct fixture *fixture = *state;
     struct err err;
@@ -57,7 +57,7 @@ static void file_is_a_ring_that_keeps_the_base(void **state)
         fixture_append(fixture, 0, seed++, 50000);
         fixture_sync(fixture);
         assert_ok(journal_note(fixture->journal, &facts, &err), err);
-        while (journal_room(fixture->journal) > 150000) /* for the next base */
+        while (journal_room(fixture->journal) > 150000) /* leave space for the next base */
             fixture_append(fixture, 0, seed++, 30000 + 8 * lap);
         fixture_sync(fixture);
         fixture_close(fixture);
@@ -77,7 +77,7 @@ static void file_is_a_ring_that_keeps_the_base(void **state)
     expect_base(fixture, first);
 }
 
-static void replay_does_not_end_in_what_fills_a_gap(void **state)
+static void replay_stops_before_incomplete_gap_fill(void **state)
 {
     struct fixture *fixture = *state;
     fixture_append(fixture, 0, 1, 104);
@@ -106,7 +106,7 @@ static void replay_does_not_end_in_what_fills_a_gap(void **state)
     fixture_expect_end(fixture);
 }
 
-static void unfinished_base_is_not_one(void **state)
+static void incomplete_base_is_data_loss(void **state)
 {
     struct fixture *fixture = *state;
     struct journal_facts facts = *journal_facts(fixture->journal);
@@ -119,14 +119,14 @@ static void unfinished_base_is_not_one(void **state)
     facts.base_end = facts.base.position + 208;
     fixture_append(fixture, 0, 2, 104);
     fixture_sync(fixture);
-    assert_ok(journal_note(fixture->journal, &facts, &err), err); /* which a sound server does only when all is there */
+    assert_ok(journal_note(fixture->journal, &facts, &err), err); /* a real server does this only once the base is complete */
     fixture_close(fixture);
     fixture_open(fixture);
     fixture_expect(fixture, 2, 104);
     assert_int_equal(journal_read(fixture->journal, &block, &end, &err), MCOMP_DATA_LOSS);
 }
 
-static void size_can_change(void **state)
+static void journal_can_be_resized(void **state)
 {
     struct fixture *fixture = *state;
     struct journal_facts facts = *journal_facts(fixture->journal);
@@ -137,7 +137,7 @@ static void size_can_change(void **state)
     assert_ok(journal_resize(fixture->journal, 3 * JOURNAL_BYTES_MIN, &err), err);
     for (unsigned i = 0; i < 20; i++)
         fixture_append(fixture, 0, seed++, 50000);
-    assert_ok(journal_resize(fixture->journal, JOURNAL_BYTES_MIN, &err), err); /* not yet */
+    assert_ok(journal_resize(fixture->journal, JOURNAL_BYTES_MIN, &err), err); /* cannot shrink yet */
     assert_int_equal(journal_bytes(fixture->journal), 3 * JOURNAL_BYTES_MIN - JOURNAL_FIRST);
     fixture_sync(fixture);
     fixture_close(fixture);
@@ -166,13 +166,13 @@ static void size_can_change(void **state)
     fixture_expect_end(fixture);
 }
 
-/* ---- files that are not as they should be ---- */
+/* ---- invalid files ---- */
 
-static void refuse(struct fixture *fixture, enum mcomp_status code, const char *text)
+static void expect_open_error(struct fixture *fixture, enum mcomp_status code, const char *text)
 {
     struct journal *journal;
     struct err err;
-    assert_int_equal(journal_open(&journal, fixture->folder, FIXTURE_NAME, &err), code);
+    assert_int_equal(journal_open(&journal, fixture->directory, FIXTURE_NAME, &err), code);
     assert_null(journal);
     assert_non_null(strstr(err.text, text));
 }
@@ -188,32 +188,32 @@ static void change_header(struct fixture *fixture, size_t at, uint8_t value)
     free(content);
 }
 
-static void other_files_are_refused(void **state)
+static void invalid_files_are_rejected(void **state)
 {
     struct fixture *fixture = *state;
     size_t bytes;
-    refuse(fixture, MCOMP_FAILED_PRECONDITION, "another process uses");
+    expect_open_error(fixture, MCOMP_FAILED_PRECONDITION, "another process uses");
     fixture_close(fixture);
     uint8_t *content = fixture_read_file(fixture, &bytes);
     change_header(fixture, offsetof(struct journal_header, format), 2);
-    refuse(fixture, MCOMP_UNIMPLEMENTED, "later version");
+    expect_open_error(fixture, MCOMP_UNIMPLEMENTED, "later version");
     fixture_write_file(fixture, content, bytes);
     change_header(fixture, offsetof(struct journal_header, needs), 1);
-    refuse(fixture, MCOMP_UNIMPLEMENTED, "later version");
+    expect_open_error(fixture, MCOMP_UNIMPLEMENTED, "later version");
     fixture_write_file(fixture, content, bytes);
     change_header(fixture, offsetof(struct journal_header, base_offset), 1);
-    refuse(fixture, MCOMP_DATA_LOSS, "is damaged");
+    expect_open_error(fixture, MCOMP_DATA_LOSS, "is damaged");
     fixture_write_file(fixture, content, 5000);
-    refuse(fixture, MCOMP_DATA_LOSS, "too short");
+    expect_open_error(fixture, MCOMP_DATA_LOSS, "too short");
     memset(content, 1, 2 * JOURNAL_PAGE);
     fixture_write_file(fixture, content, bytes);
-    refuse(fixture, MCOMP_DATA_LOSS, "header");
+    expect_open_error(fixture, MCOMP_DATA_LOSS, "header");
     assert_int_equal(unlink(fixture->path), 0);
-    refuse(fixture, MCOMP_NOT_FOUND, fixture->path);
+    expect_open_error(fixture, MCOMP_NOT_FOUND, fixture->path);
     free(content);
 }
 
-static void block_of_a_later_version_is_refused(void **state)
+static void block_from_newer_version_is_rejected(void **state)
 {
     struct fixture *fixture = *state;
     struct journal_block block;
@@ -229,12 +229,12 @@ static void journal_can_be_removed(void **state)
 {
     struct fixture *fixture = *state;
     struct err err;
-    assert_ok(journal_remove(fixture->folder, FIXTURE_NAME, &err), err);
+    assert_ok(journal_remove(fixture->directory, FIXTURE_NAME, &err), err);
     assert_int_not_equal(access(fixture->path, F_OK), 0);
-    assert_ok(journal_remove(fixture->folder, FIXTURE_NAME, &err), err);
+    assert_ok(journal_remove(fixture->directory, FIXTURE_NAME, &err), err);
 }
 
-static void missing_last_block_is_noticed(void **state)
+static void missing_last_block_is_detected(void **state)
 {
     struct fixture *fixture = *state;
     struct err err;
@@ -251,15 +251,15 @@ int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, fixture_setup, fixture_teardown)
     const struct CMUnitTest tests[] = {
-        TEST(what_was_appended_is_read),
-        TEST(file_is_a_ring_that_keeps_the_base),
-        TEST(replay_does_not_end_in_what_fills_a_gap),
-        TEST(unfinished_base_is_not_one),
-        TEST(size_can_change),
-        TEST(other_files_are_refused),
-        TEST(block_of_a_later_version_is_refused),
+        TEST(appended_blocks_are_read_back),
+        TEST(wraparound_preserves_the_base),
+        TEST(replay_stops_before_incomplete_gap_fill),
+        TEST(incomplete_base_is_data_loss),
+        TEST(journal_can_be_resized),
+        TEST(invalid_files_are_rejected),
+        TEST(block_from_newer_version_is_rejected),
         TEST(journal_can_be_removed),
-        TEST(missing_last_block_is_noticed),
+        TEST(missing_last_block_is_detected),
     };
     return cmocka_run_group_tests_name("journal-file", tests, NULL, NULL);
 }

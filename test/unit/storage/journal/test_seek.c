@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The past: what another process reads of a journal, up to a time, while the journal is written. */
+/** Point-in-time reads: another process reads the journal up to a given time while the server is writing it. */
 #include "journal_fixture.h"
 
 #include <string.h>
@@ -9,7 +9,7 @@
 #define BASE 50000u
 #define OTHER 30000u
 
-/** A time between what was written and what comes. */
+/** Returns a timestamp later than every block written so far. */
 static uint64_t now(void)
 {
     uint64_t begin_ns = clock_utc_ns(), end_ns;
@@ -19,8 +19,8 @@ static uint64_t now(void)
     return end_ns;
 }
 
-/** A base of one block. Returns when it was whole. */
-static uint64_t make_base(struct fixture *fixture, uint64_t seed)
+/** Writes a base that consists of one block. Returns the time at which it was complete. */
+static uint64_t write_base(struct fixture *fixture, uint64_t seed)
 {
     struct journal_facts facts = *journal_facts(fixture->journal);
     struct err err;
@@ -34,8 +34,8 @@ static uint64_t make_base(struct fixture *fixture, uint64_t seed)
     return start.served_ns;
 }
 
-/** As fixture_expect(), for an open one. */
-static void expect(struct journal *journal, uint64_t seed, size_t bytes)
+/** Like fixture_expect(), but reads from the given journal. */
+static void expect_block(struct journal *journal, uint64_t seed, size_t bytes)
 {
     struct journal_block block;
     struct err err;
@@ -59,130 +59,130 @@ static struct journal *open_past(const struct fixture *fixture, uint64_t until_n
 {
     struct journal *past;
     struct err err;
-    assert_ok(journal_open_past(&past, fixture->folder, FIXTURE_NAME, until_ns, &err), err);
+    assert_ok(journal_open_past(&past, fixture->directory, FIXTURE_NAME, until_ns, &err), err);
     return past;
 }
 
-static void each_time_has_what_was_written_until_then(void **state)
+static void reader_sees_blocks_up_to_requested_time(void **state)
 {
     struct fixture *fixture = *state;
     uint64_t time_ns[6];
     struct journal *past;
     struct err err;
-    assert_int_equal(journal_open_past(&past, fixture->folder, FIXTURE_NAME, now(), &err), MCOMP_NOT_FOUND);
+    assert_int_equal(journal_open_past(&past, fixture->directory, FIXTURE_NAME, now(), &err), MCOMP_NOT_FOUND);
     uint64_t before_ns = now();
-    make_base(fixture, 100);
+    write_base(fixture, 100);
     for (unsigned i = 0; i < 6; i++) {
         if (i == 3)
-            make_base(fixture, 101);
+            write_base(fixture, 101);
         fixture_append(fixture, 0, i, 800);
         time_ns[i] = now();
     }
     fixture_sync(fixture);
     for (unsigned i = 0; i < 6; i++) {
         past = open_past(fixture, time_ns[i]);
-        expect(past, i < 3 ? 100 : 101, BASE);
+        expect_block(past, i < 3 ? 100 : 101, BASE);
         for (unsigned j = i < 3 ? 0 : 3; j <= i; j++)
-            expect(past, j, 800);
+            expect_block(past, j, 800);
         expect_end(past);
         journal_close(past);
     }
-    assert_int_equal(journal_open_past(&past, fixture->folder, FIXTURE_NAME, before_ns, &err), MCOMP_OUT_OF_RANGE);
+    assert_int_equal(journal_open_past(&past, fixture->directory, FIXTURE_NAME, before_ns, &err), MCOMP_OUT_OF_RANGE);
     assert_non_null(strstr(err.text, "has had all data since"));
 }
 
-/** A server was killed: until its journal had all again, nobody was told anything new. */
-static void time_in_a_gap_shows_what_was_before_it(void **state)
+/** After a kill, the server acknowledges no change until the gap in its journal is filled. */
+static void time_in_gap_returns_state_before_gap(void **state)
 {
     struct fixture *fixture = *state;
-    make_base(fixture, 100);
+    write_base(fixture, 100);
     fixture_append(fixture, 0, 1, 800);
     fixture_append(fixture, JOURNAL_FILL, 2, 800);
     uint64_t within_ns = now();
     fixture_append(fixture, JOURNAL_FILL | JOURNAL_FULL, 3, 800);
-    uint64_t behind_ns = now();
+    uint64_t after_ns = now();
     fixture_sync(fixture);
     struct journal *past = open_past(fixture, within_ns);
-    expect(past, 100, BASE);
-    expect(past, 1, 800);
+    expect_block(past, 100, BASE);
+    expect_block(past, 1, 800);
     expect_end(past);
     journal_close(past);
-    past = open_past(fixture, behind_ns);
-    expect(past, 100, BASE);
+    past = open_past(fixture, after_ns);
+    expect_block(past, 100, BASE);
     for (unsigned i = 1; i <= 3; i++)
-        expect(past, i, 800);
+        expect_block(past, i, 800);
     expect_end(past);
     journal_close(past);
 }
 
-static void blocks_that_come_while_it_is_read_are_found(void **state)
+static void reader_sees_blocks_appended_after_open(void **state)
 {
     struct fixture *fixture = *state;
-    make_base(fixture, 100);
+    write_base(fixture, 100);
     struct journal *past = open_past(fixture, UINT64_MAX);
-    expect(past, 100, BASE);
+    expect_block(past, 100, BASE);
     for (unsigned i = 0; i < 20; i++) {
         expect_end(past);
         fixture_append(fixture, 0, 2 * i, 800);
         fixture_append(fixture, 0, 2 * i + 1, 8000);
         fixture_sync(fixture);
-        expect(past, 2 * i, 800);
-        expect(past, 2 * i + 1, 8000);
+        expect_block(past, 2 * i, 800);
+        expect_block(past, 2 * i + 1, 8000);
     }
     journal_close(past);
 }
 
-/** The file is a ring. As long as a base is there, all times from then on are; and each that is not is refused. */
-static void old_bases_count_until_they_are_overwritten(void **state)
+/** The file is a ring. Every time since the oldest surviving base can be read; earlier times are rejected. */
+static void old_bases_are_readable_until_overwritten(void **state)
 {
     struct fixture *fixture = *state;
     uint64_t since_ns[40], seen_ns, refused = 0, served = 0, seed = 0;
     struct err err;
     for (unsigned lap = 0; lap < 40; lap++) {
-        since_ns[lap] = make_base(fixture, 1000 + lap);
+        since_ns[lap] = write_base(fixture, 1000 + lap);
         for (unsigned i = 0; i < 6; i++)
             fixture_append(fixture, 0, seed++, OTHER);
         fixture_sync(fixture);
-        assert_ok(journal_get_past(fixture->folder, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
+        assert_ok(journal_get_past(fixture->directory, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
         for (unsigned i = 0; i <= lap; i++) {
             struct journal *past;
             if (since_ns[i] < seen_ns) {
-                assert_int_equal(journal_open_past(&past, fixture->folder, FIXTURE_NAME, since_ns[i], &err), MCOMP_OUT_OF_RANGE);
+                assert_int_equal(journal_open_past(&past, fixture->directory, FIXTURE_NAME, since_ns[i], &err), MCOMP_OUT_OF_RANGE);
                 assert_non_null(strstr(err.text, "A larger journal_size keeps more"));
                 refused++;
                 continue;
             }
             past = open_past(fixture, since_ns[i]);
-            expect(past, 1000 + i, BASE);
+            expect_block(past, 1000 + i, BASE);
             expect_end(past);
             journal_close(past);
             served++;
         }
     }
-    assert_true(refused > 0 && served >= 3 * 37); /* four bases and what is between them fit into the file */
+    assert_true(refused > 0 && served >= 3 * 37); /* the file holds four bases and the changes between them */
 }
 
-static void reader_notices_that_it_was_overtaken(void **state)
+static void reader_detects_overwritten_blocks(void **state)
 {
     struct fixture *fixture = *state;
     struct journal_block block;
     struct err err;
     enum mcomp_status code = MCOMP_OK;
     bool end = false;
-    make_base(fixture, 100);
+    write_base(fixture, 100);
     for (unsigned i = 0; i < 6; i++)
         fixture_append(fixture, 0, i, OTHER);
     uint64_t until_ns = now();
     fixture_sync(fixture);
     struct journal *past = open_past(fixture, until_ns);
-    expect(past, 100, BASE);
+    expect_block(past, 100, BASE);
     for (unsigned lap = 0; lap < 8; lap++) {
-        make_base(fixture, 200 + lap);
+        write_base(fixture, 200 + lap);
         for (unsigned i = 0; i < 6; i++)
             fixture_append(fixture, 0, 100 + i, OTHER);
         fixture_sync(fixture);
     }
-    while (code == MCOMP_OK && !end) /* some may have been read before */
+    while (code == MCOMP_OK && !end) /* some blocks may already be buffered */
         code = journal_read(past, &block, &end, &err);
     if (code != MCOMP_OK)
         assert_int_equal(code, MCOMP_OUT_OF_RANGE);
@@ -203,9 +203,9 @@ static void expect_mark(const struct fixture *fixture, uint64_t until_ns, uint64
     struct err err;
     size_t seen = 0;
     bool is_final;
-    assert_ok(journal_open_mark(&past, fixture->folder, FIXTURE_NAME, until_ns, &found, &is_final, &err), err);
+    assert_ok(journal_open_mark(&past, fixture->directory, FIXTURE_NAME, until_ns, &found, &is_final, &err), err);
     assert_int_equal(found.last_ns, shown_ns);
-    expect(past, base, BASE);
+    expect_block(past, base, BASE);
     for (bool end = false; !end;) {
         assert_ok(journal_read(past, &block, &end, &err), err);
         seen += end ? 0 : block.bytes;
@@ -214,16 +214,16 @@ static void expect_mark(const struct fixture *fixture, uint64_t until_ns, uint64
     journal_close(past);
 }
 
-static void mark_shows_what_was_recorded_before_it(void **state)
+static void reading_to_mark_returns_earlier_records(void **state)
 {
     struct fixture *fixture = *state;
     struct journal_mark found;
     struct journal *past;
     struct err err;
-    make_base(fixture, 100);
+    write_base(fixture, 100);
     uint64_t begin = journal_next(fixture->journal)->position, t = now();
-    append_marked(fixture, 1, (struct journal_mark){t + 10, t + 10, begin}); /* before the first of its records */
-    append_marked(fixture, 2, (struct journal_mark){t + 20, t + 20, begin + 1200}); /* in the middle */
+    append_marked(fixture, 1, (struct journal_mark){t + 10, t + 10, begin}); /* before the block's first record */
+    append_marked(fixture, 2, (struct journal_mark){t + 20, t + 20, begin + 1200}); /* in the middle of the block */
     append_marked(fixture, 3, (struct journal_mark){t + 30, t + 50, begin + 2400}); /* nothing changed from 30 to 50 */
     fixture_append(fixture, 0, 4, 800);
     fixture_sync(fixture);
@@ -232,14 +232,14 @@ static void mark_shows_what_was_recorded_before_it(void **state)
     expect_mark(fixture, t + 29, t + 20, 100, 1200);
     expect_mark(fixture, t + 40, t + 40, 100, 2400);
     expect_mark(fixture, t + 999, t + 50, 100, 2400);
-    assert_int_equal(journal_open_mark(&past, fixture->folder, FIXTURE_NAME, t + 9, &found, &(bool){false}, &err), MCOMP_OUT_OF_RANGE);
-    uint64_t since_ns = make_base(fixture, 101);
+    assert_int_equal(journal_open_mark(&past, fixture->directory, FIXTURE_NAME, t + 9, &found, &(bool){false}, &err), MCOMP_OUT_OF_RANGE);
+    uint64_t since_ns = write_base(fixture, 101);
     fixture_append(fixture, 0, 5, 800);
     fixture_sync(fixture);
-    expect_mark(fixture, since_ns, t + 50, 100, 2400); /* from the base before, which is older than the mark */
+    expect_mark(fixture, since_ns, t + 50, 100, 2400); /* uses the previous base, which is older than the mark */
 }
 
-static void newest_marks_are_found_to_come_back(void **state)
+static void newest_marks_are_listed_for_recovery(void **state)
 {
     struct fixture *fixture = *state;
     struct journal_marked marks[JOURNAL_MARKED];
@@ -248,32 +248,32 @@ static void newest_marks_are_found_to_come_back(void **state)
     struct err err;
     uint64_t age_ns;
     uint32_t count;
-    assert_int_equal(journal_get_marks(fixture->folder, FIXTURE_NAME, marks, &count, &age_ns, &err), MCOMP_NOT_FOUND);
-    make_base(fixture, 100);
+    assert_int_equal(journal_get_marks(fixture->directory, FIXTURE_NAME, marks, &count, &age_ns, &err), MCOMP_NOT_FOUND);
+    write_base(fixture, 100);
     uint64_t begin = journal_next(fixture->journal)->position;
-    for (uint32_t i = 1; i <= 2 * JOURNAL_MARKED; i++) /* each tells of the moment before its records */
+    for (uint32_t i = 1; i <= 2 * JOURNAL_MARKED; i++) /* each mark points to the start of its block */
         append_marked(fixture, i, (struct journal_mark){i * 10, i * 10, begin + (i - 1) * 800});
-    make_base(fixture, 101);
+    write_base(fixture, 101);
     uint64_t end = journal_next(fixture->journal)->position;
     append_marked(fixture, 5, (struct journal_mark){900, 900, end});
-    journal_add_mark(fixture->journal, &(struct journal_mark){900, 950, end}); /* the same moment, once more */
+    journal_add_mark(fixture->journal, &(struct journal_mark){900, 950, end}); /* extends the same mark */
     fixture_append(fixture, 0, 6, 800);
     fixture_append(fixture, JOURNAL_FILL, 7, 800);
-    fixture_append(fixture, JOURNAL_FILL | JOURNAL_FULL, 8, 800); /* is no change */
+    fixture_append(fixture, JOURNAL_FILL | JOURNAL_FULL, 8, 800); /* does not count as a change */
     fixture_sync(fixture);
-    assert_ok(journal_get_marks(fixture->folder, FIXTURE_NAME, marks, &count, &age_ns, &err), err);
+    assert_ok(journal_get_marks(fixture->directory, FIXTURE_NAME, marks, &count, &age_ns, &err), err);
     assert_int_equal(count, JOURNAL_MARKED);
     assert_true(age_ns > 0);
     assert_int_equal(marks[0].mark.first_ns, 900);
     assert_int_equal(marks[0].mark.last_ns, 950);
-    assert_int_equal(marks[0].later_ns, 0); /* its own block is the last with changes */
+    assert_int_equal(marks[0].later_ns, 0); /* the mark's block is the last one with changes */
     for (uint32_t i = 1; i < count; i++) {
         assert_int_equal(marks[i].mark.last_ns, (2 * JOURNAL_MARKED + 1 - i) * 10);
         assert_true(marks[i].later_ns > 0);
     }
     for (uint32_t i = 0, blocks = 0; i < count; i++, blocks = 0) {
-        assert_ok(journal_open_marked(&past, fixture->folder, FIXTURE_NAME, &marks[i].mark, &err), err);
-        expect(past, i == 0 ? 101 : 100, BASE);
+        assert_ok(journal_open_marked(&past, fixture->directory, FIXTURE_NAME, &marks[i].mark, &err), err);
+        expect_block(past, i == 0 ? 101 : 100, BASE);
         for (bool end_comes = false; !end_comes; blocks++)
             assert_ok(journal_read(past, &block, &end_comes, &err), err);
         assert_int_equal(blocks - 1, i == 0 ? 0 : 2 * JOURNAL_MARKED - i);
@@ -287,31 +287,31 @@ static void base_that_the_writer_skipped_is_not_offered(void **state)
     struct fixture *fixture = *state;
     uint64_t end = journal_bytes(fixture->journal), seen_ns;
     struct err err;
-    make_base(fixture, 100);
+    write_base(fixture, 100);
     for (unsigned lap = 0; lap < 2; lap++) {
         while (journal_next(fixture->journal)->offset < end / 2)
             fixture_append(fixture, 0, 1, 8000);
-        uint64_t middle_ns = make_base(fixture, 101);
+        uint64_t middle_ns = write_base(fixture, 101);
         while (journal_next(fixture->journal)->offset < end - (lap ? 4 : 2) * BASE)
             fixture_append(fixture, 0, 2, 8000);
         if (lap == 0)
-            make_base(fixture, 102);
+            write_base(fixture, 102);
         fixture_append(fixture, 0, 3, 5 * BASE);
         fixture_sync(fixture);
         assert_true(journal_next(fixture->journal)->offset < end / 2);
-        assert_ok(journal_get_past(fixture->folder, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
+        assert_ok(journal_get_past(fixture->directory, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
         assert_int_equal(seen_ns, middle_ns);
     }
 }
 
-static void time_of_a_restore_is_no_loss(void **state)
+static void blocks_written_during_restore_do_not_count_as_lost(void **state)
 {
     struct fixture *fixture = *state;
     struct journal_marked marks[JOURNAL_MARKED];
     struct err err;
     uint64_t age_ns;
     uint32_t count;
-    make_base(fixture, 100);
+    write_base(fixture, 100);
     append_marked(fixture, 1, (struct journal_mark){10, 10, journal_next(fixture->journal)->position});
     journal_set_paused(fixture->journal, true);
     fixture_append(fixture, 0, 2, 800);
@@ -319,30 +319,30 @@ static void time_of_a_restore_is_no_loss(void **state)
     journal_set_paused(fixture->journal, false);
     fixture_append(fixture, 0, 4, 800);
     fixture_sync(fixture);
-    assert_ok(journal_get_marks(fixture->folder, FIXTURE_NAME, marks, &count, &age_ns, &err), err);
+    assert_ok(journal_get_marks(fixture->directory, FIXTURE_NAME, marks, &count, &age_ns, &err), err);
     assert_int_equal(count, 1);
     assert_int_equal(marks[0].later_ns, 0);
 }
 
-static void journal_that_was_switched_off_knows_no_later_time(void **state)
+static void disabled_journal_rejects_later_times(void **state)
 {
     struct fixture *fixture = *state;
     struct journal_block block;
     struct err err;
     bool end;
-    uint64_t since_ns = make_base(fixture, 100);
+    uint64_t since_ns = write_base(fixture, 100);
     fixture_append(fixture, 0, 1, 800);
     fixture_sync(fixture);
     struct journal_facts facts = *journal_facts(fixture->journal);
     facts.ended = true;
     assert_ok(journal_note(fixture->journal, &facts, &err), err);
     struct journal *past = open_past(fixture, since_ns);
-    expect(past, 100, BASE);
+    expect_block(past, 100, BASE);
     expect_end(past);
     journal_close(past);
     past = open_past(fixture, now());
-    expect(past, 100, BASE);
-    expect(past, 1, 800);
+    expect_block(past, 100, BASE);
+    expect_block(past, 1, 800);
     assert_int_equal(journal_read(past, &block, &end, &err), MCOMP_OUT_OF_RANGE);
     journal_close(past);
 }
@@ -351,15 +351,15 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(base_that_the_writer_skipped_is_not_offered, fixture_setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(time_of_a_restore_is_no_loss, fixture_setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(journal_that_was_switched_off_knows_no_later_time, fixture_setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(each_time_has_what_was_written_until_then, fixture_setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(time_in_a_gap_shows_what_was_before_it, fixture_setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(blocks_that_come_while_it_is_read_are_found, fixture_setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(old_bases_count_until_they_are_overwritten, fixture_setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(reader_notices_that_it_was_overtaken, fixture_setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(newest_marks_are_found_to_come_back, fixture_setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(mark_shows_what_was_recorded_before_it, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(blocks_written_during_restore_do_not_count_as_lost, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(disabled_journal_rejects_later_times, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(reader_sees_blocks_up_to_requested_time, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(time_in_gap_returns_state_before_gap, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(reader_sees_blocks_appended_after_open, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(old_bases_are_readable_until_overwritten, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(reader_detects_overwritten_blocks, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(newest_marks_are_listed_for_recovery, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(reading_to_mark_returns_earlier_records, fixture_setup, fixture_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

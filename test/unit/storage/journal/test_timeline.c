@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Wall times are translated to steady times exactly, or refused, whatever steps the clock has made. */
+/** Wall-clock times are either mapped exactly to steady time or rejected, however the clock was stepped. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -31,7 +31,7 @@ static bool observe(struct timeline *timeline, uint64_t last_s, uint64_t now_s, 
     return timeline_observe(timeline, T0 + last_s * S, T0 + now_s * S, (uint64_t)-ahead_s * S, measured);
 }
 
-static void time_that_was_shown_twice_is_refused(void **state)
+static void ambiguous_time_is_rejected(void **state)
 {
     struct timeline timeline = {0};
     (void)state;
@@ -39,7 +39,7 @@ static void time_that_was_shown_twice_is_refused(void **state)
     assert_false(observe(&timeline, 998, 999, 0, true));
     assert_true(observe(&timeline, 999, 1000, -100, true));
     assert_int_equal(resolve(&timeline, 800, false, 950), 800);
-    assert_int_equal(resolve(&timeline, 980, false, 950), 980); /* it has not come again yet */
+    assert_int_equal(resolve(&timeline, 980, false, 950), 980); /* the clock has not reached 980 a second time yet */
     assert_int_equal(resolve(&timeline, 920, false, 950), REFUSED);
     assert_non_null(strstr(err.text, "@-130s or @-30s"));
     assert_int_equal(resolve(&timeline, 950 - 130, true, 950), 920);
@@ -50,7 +50,7 @@ static void time_that_was_shown_twice_is_refused(void **state)
     assert_int_equal(timeline_to_utc(&timeline, T0 + 920 * S), T0 + 920 * S);
 }
 
-static void time_that_was_skipped_is_refused(void **state)
+static void skipped_time_is_rejected(void **state)
 {
     struct timeline timeline = {0};
     (void)state;
@@ -62,7 +62,7 @@ static void time_that_was_skipped_is_refused(void **state)
     assert_int_equal(resolve(&timeline, 900, false, 1200), 900);
 }
 
-/** The clock seems to have run for the whole hour, but nobody saw it show those times. */
+/** The clock appears to have run for the whole hour, but the server never observed those times. */
 static void clock_that_boots_an_hour_ahead_makes_nothing_ambiguous(void **state)
 {
     struct timeline timeline = {0};
@@ -75,8 +75,8 @@ static void clock_that_boots_an_hour_ahead_makes_nothing_ambiguous(void **state)
     assert_int_equal(resolve(&timeline, 900, true, 1300), 900);
 }
 
-/** Each second that resolves is one at which the clock showed that time, and all that are promised do resolve. */
-static void random_steps_never_give_another_time(void **state)
+/** A time resolves only to the second at which the clock showed it, and every time since timeline_resolves_since() does resolve. */
+static void random_clock_steps_never_resolve_wrongly(void **state)
 {
     enum { SECONDS = 600 };
     (void)state;
@@ -103,10 +103,10 @@ static void random_steps_never_give_another_time(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(time_that_was_shown_twice_is_refused),
-        cmocka_unit_test(time_that_was_skipped_is_refused),
+        cmocka_unit_test(ambiguous_time_is_rejected),
+        cmocka_unit_test(skipped_time_is_rejected),
         cmocka_unit_test(clock_that_boots_an_hour_ahead_makes_nothing_ambiguous),
-        cmocka_unit_test(random_steps_never_give_another_time),
+        cmocka_unit_test(random_clock_steps_never_resolve_wrongly),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

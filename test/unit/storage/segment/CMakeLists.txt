@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# What these tests share, compiled once.
+# Helpers shared by these tests, compiled once.
 add_library(segment_fixture STATIC fixture.c actor.c follower.c tape.c)
 target_link_libraries(segment_fixture PUBLIC mcomp_segment PRIVATE mcomp_flags PkgConfig::CMOCKA)
 if(NOT MCOMP_SANITIZE)
@@ -35,7 +35,7 @@ mcomp_unit_test(segment_annex txn/test_overflow.c LINK segment_fixture mcomp_seg
 mcomp_unit_test(segment_changes changes/test_changes.c LINK segment_fixture mcomp_segment)
 mcomp_unit_test(segment_journaled changes/test_journaled.c LINK segment_fixture mcomp_segment)
 mcomp_unit_test(segment_transaction_recovery txn/test_transaction_recovery.c LINK segment_fixture mcomp_segment)
-if(NOT MCOMP_SANITIZE) # they stop after each instruction, which are to be those of the released code
+if(NOT MCOMP_SANITIZE) # these tests single-step the code, so they need the instructions of a release build
   mcomp_unit_test(segment_steps test_steps.c LINK segment_fixture mcomp_segment)
   mcomp_unit_test(segment_capture_steps capture/test_capture_steps.c LINK segment_fixture mcomp_segment)
   mcomp_unit_test(segment_transaction_steps txn/test_transaction_steps.c LINK segment_fixture mcomp_segment)
@@ -47,8 +47,8 @@ if(NOT MCOMP_SANITIZE) # they stop after each instruction, which are to be those
     unit-segment_changes_steps unit-segment_journaled_steps)
 endif()
 
-# The segment's code with pauses between its steps, and with a defect each that the test must see: sources with these switches are compiled into the
-# program, which then takes only the others from the library.
+# Builds of the segment code with pauses between its steps, or with an injected defect that the test must catch. The sources with these switches are
+# compiled into the test program, which links only the others from the library.
 get_target_property(segment_sources mcomp_segment SOURCES)
 set(with_switches)
 foreach(source ${segment_sources})
@@ -62,7 +62,7 @@ function(capture_stress_test name)
   target_compile_definitions(test_${name} PRIVATE SEGMENT_TEST_PAUSE=1 ${ARGN})
 endfunction()
 capture_stress_test(segment_capture_stress)
-set_tests_properties(unit-segment_capture_stress PROPERTIES COST 100) # it waits for its turn thousands of times
+set_tests_properties(unit-segment_capture_stress PROPERTIES COST 100) # waits for the scheduler thousands of times
 mcomp_unit_test(segment_transaction_stress txn/test_transaction_stress.c LINK segment_fixture mcomp_segment)
 if(NOT MCOMP_SANITIZE)
   capture_stress_test(segment_broken_cas_once SEGMENT_BROKEN_CAS_ONCE=1)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A thread that does all that a server's threads do to a segment: writes, adds, swaps, transactions, sessions. */
+/** An actor is a test thread that applies random operations to a segment, as server threads do: writes, adds, CAS, transactions and session changes. */
 #ifndef TEST_SEGMENT_ACTOR_H
 #define TEST_SEGMENT_ACTOR_H
 
@@ -16,18 +16,18 @@ struct actor {
     uint8_t answer[2 * FIXTURE_REDO_BYTES];
 };
 
-/** What they write: the bytes that begin anywhere in it. All zero until it is made. */
-extern uint8_t actor_noise[FIXTURE_REDO_BYTES];
-void actor_make_noise(void);
+/** Source data for the actors' writes. All zeros until actor_init_data() is called. */
+extern uint8_t actor_data[FIXTURE_REDO_BYTES];
+void actor_init_data(void);
 
-/** A random number. */
-uint64_t actor_pick(struct actor *actor, uint64_t below);
+/** Returns a random number less than `below`. */
+uint64_t actor_random(struct actor *actor, uint64_t below);
 
-/** To be freed. What it does depends only on its writer. */
-struct actor *actor_make(struct segment *segment, uint32_t writer, uint32_t steps);
-/** For pthread_create(). */
+/** Creates an actor, which the caller frees. Its random sequence is seeded from `writer`. */
+struct actor *actor_create(struct segment *segment, uint32_t writer, uint32_t steps);
+/** Thread entry point: performs the actor's steps. */
 void *actor_main(void *actor);
-/** Commit or abort what it has prepared. */
+/** Randomly commits or aborts the actor's prepared transaction. */
 void actor_decide(struct actor *actor);
 
 #endif

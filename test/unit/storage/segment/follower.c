@@ -30,9 +30,9 @@ int follower_setup(void **state)
     follower->options.second = follower->options.copies = follower->options.follow = true;
     follower->options.redo_bytes = changes_record_max(FIXTURE_REDO_BYTES);
     open_copy(follower);
-    segment_follow(follower->copy, FOLLOWER_REIGN, 0);
+    segment_follow(follower->copy, FOLLOWER_EPOCH, 0);
     *state = follower;
-    if (segment_changes_open(follower->fixture->segment, FOLLOWER_ROOM, NULL, &err) != MCOMP_OK)
+    if (segment_changes_open(follower->fixture->segment, FOLLOWER_RING_BYTES, NULL, &err) != MCOMP_OK)
         return -1;
     follower->applied = segment_changes_start(follower->fixture->segment, true);
     return 0;
@@ -48,14 +48,14 @@ int follower_teardown(void **state)
     return segment_remove(fixture->grid, fixture->options.node | SEGMENT_SECOND, &err) | fixture_teardown((void **)&fixture);
 }
 
-bool follower_take(struct follower *follower, size_t most)
+bool follower_consume(struct follower *follower, size_t max_bytes)
 {
     struct err err;
     const uint8_t *records;
-    size_t bytes = segment_changes_get(follower->fixture->segment, follower->applied, most, &records);
+    size_t bytes = segment_changes_get(follower->fixture->segment, follower->applied, max_bytes, &records);
     if (bytes == 0)
         return false;
-    if (segment_apply(follower->copy, FOLLOWER_REIGN, follower->applied, records, bytes, &err) != MCOMP_OK) {
+    if (segment_apply(follower->copy, FOLLOWER_EPOCH, follower->applied, records, bytes, &err) != MCOMP_OK) {
         print_error("%s\n", err.text);
         abort();
     }
@@ -69,9 +69,9 @@ bool follower_take(struct follower *follower, size_t most)
     return true;
 }
 
-void follower_take_all(struct follower *follower)
+void follower_consume_all(struct follower *follower)
 {
-    while (follower_take(follower, 100000))
+    while (follower_consume(follower, 100000))
         continue;
 }
 
@@ -80,16 +80,16 @@ void *follower_main(void *arg)
     struct follower *follower = arg;
     uint64_t random = 5;
     for (;;) {
-        bool all = atomic_load(&follower->all);
-        if (!atomic_load(&follower->leaves) && follower_take(follower, fixture_random(&random) % 300000))
+        bool all = atomic_load(&follower->drain);
+        if (!atomic_load(&follower->stop) && follower_consume(follower, fixture_random(&random) % 300000))
             continue;
-        if (all || atomic_load(&follower->leaves))
+        if (all || atomic_load(&follower->stop))
             return NULL;
         sched_yield();
     }
 }
 
-/* ---- filling ---- */
+/* ---- resync ---- */
 
 static uint8_t *section_start(const struct segment *segment, enum layout_kind kind, uint64_t *bytes)
 {
@@ -99,7 +99,7 @@ static uint8_t *section_start(const struct segment *segment, enum layout_kind ki
     return segment->object.base + section->offset;
 }
 
-void follower_spoil(struct follower *follower, uint64_t random)
+void follower_corrupt(struct follower *follower, uint64_t random)
 {
     static const enum layout_kind kinds[] = {LAYOUT_DATA, LAYOUT_WRITES, LAYOUT_TRANSACTIONS};
     for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
@@ -110,10 +110,10 @@ void follower_spoil(struct follower *follower, uint64_t random)
     }
     for (uint64_t at = 0; at < FIXTURE_BYTES; at += STRIPE_BYTES)
         follower->copy->bytes[at + 77] ^= 4;
-    follower->was_spoiled = true;
+    follower->was_corrupted = true;
 }
 
-void follower_fill(struct follower *follower)
+void follower_resync(struct follower *follower)
 {
     struct segment *segment = follower->fixture->segment;
     struct err err;
@@ -128,21 +128,21 @@ void follower_fill(struct follower *follower)
     segment_fill_end(segment);
 }
 
-/* ---- comparing ---- */
+/* ---- comparison ---- */
 
 static void assert_lane(const struct follower *follower, uint64_t number)
 {
-    const struct sessions *is = &follower->fixture->segment->sessions, *copied = &follower->copy->sessions;
-    struct layout_lane *lane = lane_at(is, number), *lane_copied = lane_at(copied, number);
+    const struct sessions *original = &follower->fixture->segment->sessions, *copied = &follower->copy->sessions;
+    struct layout_lane *lane = lane_at(original, number), *lane_copied = lane_at(copied, number);
     struct lane_body body, body_copied;
     uint64_t word = lane_get(lane);
     assert_int_equal(word, lane_get(lane_copied));
     if (!lane_has_body(word))
         return;
-    lane_body_get(is, lane, word, &body);
+    lane_body_get(original, lane, word, &body);
     lane_body_get(copied, lane_copied, word, &body_copied);
     assert_true(lane_body_bytes(&body) == lane_body_bytes(&body_copied) && body.lock_count == body_copied.lock_count);
-    if (body.page != ANNEX_NONE && overflow_at(&is->overflow, body.page)->forgotten)
+    if (body.page != ANNEX_NONE && overflow_at(&original->overflow, body.page)->forgotten)
         return;
     assert_memory_equal(body.participants, body_copied.participants, body.participant_count * sizeof *body.participants);
     assert_memory_equal(body.locks, body_copied.locks, body.lock_count * sizeof *body.locks);
@@ -153,10 +153,10 @@ static void assert_lane(const struct follower *follower, uint64_t number)
 
 static void assert_sessions(const struct follower *follower)
 {
-    const struct sessions *is = &follower->fixture->segment->sessions, *copied = &follower->copy->sessions;
-    for (uint32_t i = 0; i < is->count; i++) {
-        assert_int_equal(is->table[i].generation, copied->table[i].generation);
-        for (uint64_t lane = 0; lane < LANES && is->table[i].generation != 0; lane++)
+    const struct sessions *original = &follower->fixture->segment->sessions, *copied = &follower->copy->sessions;
+    for (uint32_t i = 0; i < original->count; i++) {
+        assert_int_equal(original->table[i].generation, copied->table[i].generation);
+        for (uint64_t lane = 0; lane < LANES && original->table[i].generation != 0; lane++)
             assert_lane(follower, i * (uint64_t)LANES + lane);
     }
 }
@@ -165,52 +165,52 @@ static void assert_section(const struct follower *follower, enum layout_kind kin
 {
     const struct segment *segment = follower->fixture->segment;
     uint64_t bytes;
-    const uint8_t *is = section_start(segment, kind, &bytes), *copied = section_start(follower->copy, kind, &bytes);
+    const uint8_t *original = section_start(segment, kind, &bytes), *copied = section_start(follower->copy, kind, &bytes);
     for (uint64_t i = 0; i < bytes; i++)
-        if (is[i] != copied[i])
-            fail_msg("byte %lu of section %d is %u, in the copy %u", (unsigned long)i, kind, is[i], copied[i]);
+        if (original[i] != copied[i])
+            fail_msg("byte %lu of section %d is %u, in the copy %u", (unsigned long)i, kind, original[i], copied[i]);
 }
 
-/* What one annex has is in the other. A hole is zeros. */
-static void assert_annex(const struct overflow *overflow, const struct overflow *copied)
+/* Asserts that `copied` contains all data of `overflow`. Holes read as zeros. */
+static void assert_overflow(const struct overflow *overflow, const struct overflow *copied)
 {
-    uint8_t is[PAGE_BYTES], there[PAGE_BYTES];
+    uint8_t original[PAGE_BYTES], actual[PAGE_BYTES];
     for (off_t at = 0, end; overflow->fd >= 0 && (at = lseek(overflow->fd, at, SEEK_DATA)) >= 0; at = end) {
         end = at + PAGE_BYTES;
-        memset(there, 0, sizeof there);
-        assert_int_equal(pread(overflow->fd, is, sizeof is, at), sizeof is);
-        assert_true(copied->fd < 0 || pread(copied->fd, there, sizeof there, at) == sizeof there);
-        assert_memory_equal(is, there, sizeof is);
+        memset(actual, 0, sizeof actual);
+        assert_int_equal(pread(overflow->fd, original, sizeof original, at), sizeof original);
+        assert_true(copied->fd < 0 || pread(copied->fd, actual, sizeof actual, at) == sizeof actual);
+        assert_memory_equal(original, actual, sizeof original);
     }
 }
 
 void follower_assert_equal(struct follower *follower)
 {
     const struct segment *segment = follower->fixture->segment, *copy = follower->copy;
-    const struct layout_header *is = segment->header, *copied = copy->header;
+    const struct layout_header *original = segment->header, *copied = copy->header;
     uint64_t reign;
     assert_int_equal(follower->applied, segment_changes_end(segment));
     assert_int_equal(segment_applied(copy, &reign), follower->applied);
-    assert_int_equal(reign, FOLLOWER_REIGN);
+    assert_int_equal(reign, FOLLOWER_EPOCH);
     assert_section(follower, LAYOUT_DATA);
     assert_section(follower, LAYOUT_WRITES);
     assert_sessions(follower);
-    if (!follower->was_spoiled)
+    if (!follower->was_corrupted)
         assert_section(follower, LAYOUT_TRANSACTIONS);
     for (uint32_t i = CHANGE_ROUND; i <= CHANGE_OWNER; i++)
-        assert_memory_equal((const uint8_t *)is + change_fields[i].offset, (const uint8_t *)copied + change_fields[i].offset, change_fields[i].bytes);
-    assert_int_equal(is->cap_word >> 1, copied->cap_word >> 1);
+        assert_memory_equal((const uint8_t *)original + change_fields[i].offset, (const uint8_t *)copied + change_fields[i].offset, change_fields[i].bytes);
+    assert_int_equal(original->cap_word >> 1, copied->cap_word >> 1);
     assert_int_equal(copied->cap_word & 1, 0);
-    assert_int_equal(copied->copy.bytes_id, is->fixed.id);
-    if (follower->was_spoiled)
+    assert_int_equal(copied->copy.bytes_id, original->fixed.id);
+    if (follower->was_corrupted)
         return;
-    assert_annex(&segment->sessions.overflow, &copy->sessions.overflow);
-    assert_annex(&copy->sessions.overflow, &segment->sessions.overflow);
+    assert_overflow(&segment->sessions.overflow, &copy->sessions.overflow);
+    assert_overflow(&copy->sessions.overflow, &segment->sessions.overflow);
 }
 
-/* ---- taking over ---- */
+/* ---- takeover ---- */
 
-/* Copy what is not zero. */
+/* Copies a shared memory object, preserving holes. */
 static void copy_object(int from, int to)
 {
     static uint8_t bytes[1u << 20];
@@ -225,13 +225,13 @@ static void copy_object(int from, int to)
     }
 }
 
-/* One of the copy's objects, as it was. */
+/* Saved contents of one of the copy's shared memory objects. */
 struct saved {
     char path[160];
-    int fd; /* -1: there was none */
+    int fd; /* -1 if the object did not exist */
 };
 
-static struct saved save(const struct follower *follower, const char *end)
+static struct saved save_object(const struct follower *follower, const char *end)
 {
     struct saved saved = {.fd = -1};
     snprintf(saved.path, sizeof saved.path, "/dev/shm/mcomp.%s.1.second%s", follower->options.grid, end);
@@ -245,7 +245,7 @@ static struct saved save(const struct follower *follower, const char *end)
     return saved;
 }
 
-static void put_back(const struct saved *saved)
+static void restore_object(const struct saved *saved)
 {
     if (saved->fd < 0) {
         unlink(saved->path);
@@ -258,7 +258,7 @@ static void put_back(const struct saved *saved)
     close(saved->fd);
 }
 
-void follower_assert_refused(struct follower *follower)
+void follower_assert_takeover_fails(struct follower *follower)
 {
     struct err err;
     segment_close(follower->copy);
@@ -272,13 +272,13 @@ void follower_assert_refused(struct follower *follower)
 uint32_t follower_check_takeover(struct follower *follower)
 {
     segment_close(follower->copy);
-    struct saved object = save(follower, ""), overflow = save(follower, OBJECT_RECORDS);
+    struct saved object = save_object(follower, ""), overflow = save_object(follower, OBJECT_RECORDS);
     follower->options.follow = false;
     open_copy(follower);
     uint32_t prepared = txn_prepared(follower->copy);
     segment_close(follower->copy);
-    put_back(&object);
-    put_back(&overflow);
+    restore_object(&object);
+    restore_object(&overflow);
     follower->options.follow = true;
     open_copy(follower);
     return prepared;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A segment that records its changes, and a copy that follows. */
+/** Test fixture: a segment that records its changes, and a backup copy that applies them. */
 #ifndef TEST_SEGMENT_FOLLOWER_H
 #define TEST_SEGMENT_FOLLOWER_H
 
@@ -7,40 +7,40 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/recording.h"
 
-#define FOLLOWER_REIGN 7u
-#define FOLLOWER_ROOM (UINT64_C(4) << 20)
+#define FOLLOWER_EPOCH 7u
+#define FOLLOWER_RING_BYTES (UINT64_C(4) << 20)
 
 struct follower {
-    struct fixture *fixture;        /* the segment: node 1 */
-    struct segment_options options; /* the copy's: that of the node's second process */
+    struct fixture *fixture;        /* the primary segment, of node 1 */
+    struct segment_options options; /* options of the copy, which belongs to the node's second process */
     struct segment *copy;
     _Atomic uint64_t applied;
-    _Atomic bool all; /* no record will come any more */
-    _Atomic bool leaves; /* it takes none any more */
-    _Atomic bool differs[FIXTURE_STRIPES + 1]; /* stripes that the copy has found different */
-    bool was_spoiled; /* what nobody uses may differ */
+    _Atomic bool drain; /* tells follower_main() to exit once all records are applied */
+    _Atomic bool stop; /* tells follower_main() to exit immediately */
+    _Atomic bool differs[FIXTURE_STRIPES + 1]; /* stripes whose checksum differed in the copy */
+    bool was_corrupted; /* if true, unused bytes of the copy may differ */
 };
 
 int follower_setup(void **state);
 int follower_teardown(void **state);
 
-/** Take up to `most` bytes of records, but at least one, and apply them. False: there is none. */
-bool follower_take(struct follower *follower, size_t most);
-void follower_take_all(struct follower *follower);
-/** A thread that takes records until it has all, or leaves. */
+/** Consumes and applies up to `max_bytes` of records, but at least one record. Returns false if none is available. */
+bool follower_consume(struct follower *follower, size_t max_bytes);
+void follower_consume_all(struct follower *follower);
+/** Thread entry point: applies records until `drain` or `stop` tells it to exit. */
 void *follower_main(void *follower);
 
-/** Put anything at all into the copy. */
-void follower_spoil(struct follower *follower, uint64_t random);
-/** Fill the copy, while somebody else takes the records. */
-void follower_fill(struct follower *follower);
+/** Flips bits in the copy, including one in every stripe. */
+void follower_corrupt(struct follower *follower, uint64_t random);
+/** Resyncs the copy. Another thread must be consuming the records. */
+void follower_resync(struct follower *follower);
 
-/** Every byte that belongs to the segment, and not to its server, is the same in both. */
+/** Asserts that the copy equals the segment, except for state that is private to a server. */
 void follower_assert_equal(struct follower *follower);
 
-/** Open the copy as a server does that takes it over, and put it back as it was. Returns how many transactions are prepared in it. */
+/** Opens the copy as a server does on takeover, then restores its previous contents. Returns the number of prepared transactions in it. */
 uint32_t follower_check_takeover(struct follower *follower);
-/** Nobody can take it over as it is. */
-void follower_assert_refused(struct follower *follower);
+/** Asserts that a server cannot take over the copy in its current state. */
+void follower_assert_takeover_fails(struct follower *follower);
 
 #endif

@@ -8,8 +8,8 @@
 
 #include "txn.h"
 
-#define PREPARED_PLACE (2 * STRIPE_BYTES - 50)
-#define WRITTEN_PLACE (3 * STRIPE_BYTES - 100)
+#define PREPARED_OFFSET (2 * STRIPE_BYTES - 50)
+#define WRITTEN_OFFSET (3 * STRIPE_BYTES - 100)
 
 struct layout_header *golden_load(struct fixture *fixture)
 {
@@ -45,7 +45,7 @@ static void expect_pattern(uint8_t *image, uint64_t offset, uint64_t length)
         image[i] = (uint8_t)(i * 7 + i / 251);
 }
 
-/* What the lane of a client has; its session is found again by the client's name. */
+/* Asserts the state of a client's lane. The session is looked up by the client's name. */
 static void assert_lane(struct segment *segment, uint8_t client, enum lane_state state, enum lane_reason reason)
 {
     struct lane_id id = txn_open(segment, client);
@@ -56,7 +56,7 @@ static void assert_lane(struct segment *segment, uint8_t client, enum lane_state
     assert_int_equal(view.reason, reason);
 }
 
-void golden_assert_whole(struct fixture *fixture)
+void golden_assert_intact(struct fixture *fixture)
 {
     static uint8_t expected[FIXTURE_BYTES], found[FIXTURE_BYTES];
     struct segment *segment = fixture->segment;
@@ -66,10 +66,10 @@ void golden_assert_whole(struct fixture *fixture)
     expect_pattern(expected, FIXTURE_BYTES - 1000, 1000);
     expected[12288] = 15;
     memcpy(expected + 16384, "executed", 8);
-    memset(expected + WRITTEN_PLACE, 'w', 300);
+    memset(expected + WRITTEN_OFFSET, 'w', 300);
     memset(expected + 24576, 'c', 200);
 
-    assert_int_equal(segment_read(segment, PREPARED_PLACE, 100, found, true), SEGMENT_LOCKED);
+    assert_int_equal(segment_read(segment, PREPARED_OFFSET, 100, found, true), SEGMENT_LOCKED);
     struct lane_id prepared = txn_open(segment, 2);
     assert_lane(segment, 1, LANE_COMMITTED, LANE_REASON_NONE);
     assert_lane(segment, 2, LANE_PREPARED, LANE_REASON_NONE);
@@ -81,7 +81,7 @@ void golden_assert_whole(struct fixture *fixture)
 
     prepared.sequence--;
     txn_decide(segment, 0, &prepared, true);
-    memset(expected + PREPARED_PLACE, 'p', 100);
+    memset(expected + PREPARED_OFFSET, 'p', 100);
     DONE(segment_read(segment, 0, FIXTURE_BYTES, found, true));
     assert_memory_equal(found, expected, FIXTURE_BYTES);
 }

@@ -13,7 +13,7 @@
 
 #define TAPE_BYTES (256u << 20)
 
-static void start(struct tape *tape)
+static void start_recording(struct tape *tape)
 {
     assert_int_equal(segment_changes_start(tape->fixture->segment, true), tape->synced);
     tape->end = tape->synced;
@@ -23,7 +23,7 @@ static void open_changes(const struct tape *tape)
 {
     struct err err;
     fixture_open(tape->fixture);
-    assert_int_equal(segment_changes_open(tape->fixture->segment, FOLLOWER_ROOM, NULL, &err), MCOMP_OK);
+    assert_int_equal(segment_changes_open(tape->fixture->segment, FOLLOWER_RING_BYTES, NULL, &err), MCOMP_OK);
 }
 
 int tape_setup(void **state)
@@ -36,8 +36,8 @@ int tape_setup(void **state)
     tape->fixture->options.journal = true;
     open_changes(tape);
     segment_journal_begin(tape->fixture->segment, TAPE_ID);
-    start(tape);
-    tape_renew(tape);
+    start_recording(tape);
+    tape_compact(tape);
     return 0;
 }
 
@@ -50,11 +50,11 @@ int tape_teardown(void **state)
     return fixture_teardown((void **)&fixture);
 }
 
-static bool take(struct tape *tape, size_t most)
+static bool consume(struct tape *tape, size_t max_bytes)
 {
     struct segment *segment = tape->fixture->segment;
     const uint8_t *records;
-    size_t bytes = segment_changes_get(segment, tape->end, most, &records);
+    size_t bytes = segment_changes_get(segment, tape->end, max_bytes, &records);
     MC_ASSERT(tape->end + bytes - tape->first <= TAPE_BYTES);
     memcpy(tape->records + (tape->end - tape->first), records, bytes);
     tape->end += bytes;
@@ -64,57 +64,57 @@ static bool take(struct tape *tape, size_t most)
     return bytes > 0;
 }
 
-void tape_take(struct tape *tape)
+void tape_consume(struct tape *tape)
 {
-    while (take(tape, 1 << 20))
+    while (consume(tape, 1 << 20))
         continue;
 }
 
-static void *take_on(void *arg)
+static void *consumer_main(void *arg)
 {
     struct tape *tape = arg;
-    while (!atomic_load(&tape->over))
-        if (!take(tape, 20000))
+    while (!atomic_load(&tape->stop))
+        if (!consume(tape, 20000))
             sched_yield();
     return NULL;
 }
 
-void tape_run(struct tape *tape)
+void tape_start_consumer(struct tape *tape)
 {
-    atomic_store(&tape->over, false);
-    assert_int_equal(pthread_create(&tape->taker, NULL, take_on, tape), 0);
-    tape->runs = true;
+    atomic_store(&tape->stop, false);
+    assert_int_equal(pthread_create(&tape->consumer, NULL, consumer_main, tape), 0);
+    tape->running = true;
 }
 
-void tape_rest(struct tape *tape)
+void tape_stop_consumer(struct tape *tape)
 {
-    atomic_store(&tape->over, true);
-    pthread_join(tape->taker, NULL);
-    tape->runs = false;
-    tape_take(tape);
+    atomic_store(&tape->stop, true);
+    pthread_join(tape->consumer, NULL);
+    tape->running = false;
+    tape_consume(tape);
 }
 
 void tape_sync(struct tape *tape)
 {
-    tape_take(tape);
+    tape_consume(tape);
     tape->synced = tape->end;
 }
 
-uint64_t tape_make_base(struct tape *tape)
+uint64_t tape_write_base(struct tape *tape)
 {
     struct segment *segment = tape->fixture->segment;
     uint64_t begin = segment_changes_end(segment);
     for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++) {
         (void)segment_journal_fill_base(segment, stripe);
-        if (!tape->runs)
-            tape_take(tape);
+        if (!tape->running)
+            tape_consume(tape);
     }
     segment_fill_sessions(segment);
     segment_journal_fill_header(segment);
     return begin;
 }
 
-void tape_forget(struct tape *tape, uint64_t base)
+void tape_discard_before(struct tape *tape, uint64_t base)
 {
     tape_sync(tape);
     memmove(tape->records, tape->records + (base - tape->first), tape->end - base);
@@ -126,17 +126,17 @@ uint32_t tape_open(struct tape *tape)
     open_changes(tape);
     assert_int_equal(segment_journal_get(tape->fixture->segment).id, TAPE_ID);
     uint32_t lacking = segment_journal_resume(tape->fixture->segment, tape->synced);
-    start(tape);
+    start_recording(tape);
     return lacking;
 }
 
-void tape_fill(struct tape *tape)
+void tape_fill_gap(struct tape *tape)
 {
     struct segment *segment = tape->fixture->segment;
     for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++) {
         (void)segment_journal_fill(segment, stripe);
-        if (!tape->runs)
-            tape_take(tape);
+        if (!tape->running)
+            tape_consume(tape);
     }
     segment_fill_sessions(segment);
     segment_journal_fill_header(segment);
@@ -147,7 +147,7 @@ static uint8_t *get_part(void *bytes, uint64_t index)
     return (uint8_t *)bytes + index * SEGMENT_PAST_PART_BYTES;
 }
 
-/** The data alone, as it is made for those who look at the past. */
+/** Asserts that point-in-time replay, which rebuilds only the data, matches the segment. */
 static void assert_past(const struct tape *tape)
 {
     const struct segment *segment = tape->fixture->segment;
@@ -170,15 +170,15 @@ static void assert_past(const struct tape *tape)
 
 void tape_assert_replay(struct tape *tape)
 {
-    struct follower follower = {.fixture = tape->fixture, .options = tape->fixture->options, .applied = tape->end, .was_spoiled = true};
+    struct follower follower = {.fixture = tape->fixture, .options = tape->fixture->options, .applied = tape->end, .was_corrupted = true};
     struct err err;
-    tape_take(tape);
+    tape_consume(tape);
     atomic_store(&follower.applied, tape->end);
     follower.options.second = follower.options.follow = follower.options.replay = true;
     follower.options.redo_bytes = changes_record_max(FIXTURE_REDO_BYTES);
     assert_int_equal(segment_open(&follower.copy, &follower.options, &err), MCOMP_OK);
-    segment_follow(follower.copy, FOLLOWER_REIGN, tape->first);
-    if (segment_apply(follower.copy, FOLLOWER_REIGN, tape->first, tape->records, tape->end - tape->first, &err) != MCOMP_OK)
+    segment_follow(follower.copy, FOLLOWER_EPOCH, tape->first);
+    if (segment_apply(follower.copy, FOLLOWER_EPOCH, tape->first, tape->records, tape->end - tape->first, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
     follower_assert_equal(&follower);
     assert_past(tape);

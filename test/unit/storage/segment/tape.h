@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A segment with a journal, which is memory of the test: servers are killed, and the segment is made anew from what the journal had. */
+/** Test fixture: a segment with an in-memory journal (the tape), for killing servers and rebuilding the segment by replay. */
 #ifndef TEST_SEGMENT_TAPE_H
 #define TEST_SEGMENT_TAPE_H
 
@@ -12,45 +12,44 @@
 
 struct tape {
     struct fixture *fixture;
-    uint8_t *records;   /* owned */
-    uint64_t first;     /* position of the first: the base begins there */
-    uint64_t end;       /* position behind the last */
-    uint64_t synced;    /* all before it is on the disk */
-    uint64_t ends[TAPE_ENDS]; /* places between records, the last of which is ends[count % TAPE_ENDS - 1] */
+    uint8_t *records;   /* the journal's records; owned */
+    uint64_t first;     /* position of the first record, where the base starts */
+    uint64_t end;       /* position after the last record */
+    uint64_t synced;    /* records before this position count as durable */
+    uint64_t ends[TAPE_ENDS]; /* ring of recent record boundaries; the newest is at (end_count - 1) % TAPE_ENDS */
     uint64_t end_count;
-    pthread_t taker;
-    bool runs;
-    _Atomic bool over;
+    pthread_t consumer;
+    bool running;
+    _Atomic bool stop;
 };
 
-/** cmocka setup and teardown: a segment whose journal has a base. */
+/** cmocka setup and teardown for a segment whose journal has a base. */
 int tape_setup(void **state);
 int tape_teardown(void **state);
 
-/** Take all records there are. They are on the disk when `synced` says so. */
-void tape_take(struct tape *tape);
+/** Moves all pending records to the tape. tape_sync() also marks them durable. */
+void tape_consume(struct tape *tape);
 void tape_sync(struct tape *tape);
 
-/** A thread takes all records until the end, and notices places up to which they may be synced. */
-void tape_run(struct tape *tape);
-void tape_rest(struct tape *tape);
+/** Starts and stops a thread that consumes records and saves possible sync points in `ends`. */
+void tape_start_consumer(struct tape *tape);
+void tape_stop_consumer(struct tape *tape);
 
-/** Record everything anew. Returns where that begins. */
-uint64_t tape_make_base(struct tape *tape);
-/** All that was taken is on the disk, and what was before the base is forgotten. */
-void tape_forget(struct tape *tape, uint64_t base);
-static inline void tape_renew(struct tape *tape)
+/** Records a new base. Returns its start position. */
+uint64_t tape_write_base(struct tape *tape);
+/** Syncs the tape and discards the records before `base`. */
+void tape_discard_before(struct tape *tape, uint64_t base);
+static inline void tape_compact(struct tape *tape)
 {
-    tape_forget(tape, tape_make_base(tape));
+    tape_discard_before(tape, tape_write_base(tape));
 }
 
-/** The segment is closed, or its server was killed: what was not synced is lost. Open it as the next server does. Returns how many stripes the journal
- *  lacks. */
+/** Opens the segment as the next server would after a close or a kill, dropping unsynced records. Returns the number of stripes missing from the journal. */
 uint32_t tape_open(struct tape *tape);
-/** Record what it lacks. */
-void tape_fill(struct tape *tape);
+/** Records everything that is missing from the journal. */
+void tape_fill_gap(struct tape *tape);
 
-/** Make a segment from the journal, which must be the same as the node's, and open it as a server does. */
+/** Rebuilds a segment from the journal, asserts that it equals the node's segment, and opens it as a server would. */
 void tape_assert_replay(struct tape *tape);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Who breaks the contract of the segment's operations ends there, and not later with damaged bytes. */
+/** Misusing the segment API fails an assertion immediately, instead of corrupting data. */
 #include "storage/segment/contract.h"
 #include "txn.h"
 
@@ -9,15 +9,15 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-/* A child does it to the segment that it has inherited. Does it end by an assertion? */
-static bool is_refused(void (*misuse)(struct segment *segment), struct segment *segment)
+/* Runs `misuse` in a child process. Returns true if the child aborts. */
+static bool misuse_aborts(void (*misuse)(struct segment *segment), struct segment *segment)
 {
     pid_t child = fork();
     assert_true(child >= 0);
     if (child == 0) {
         const struct rlimit none = {0, 0};
         (void)setrlimit(RLIMIT_CORE, &none);
-        (void)signal(SIGABRT, SIG_DFL); /* cmocka has a handler of its own */
+        (void)signal(SIGABRT, SIG_DFL); /* cmocka installs its own handler */
         misuse(segment);
         _exit(0);
     }
@@ -26,13 +26,13 @@ static bool is_refused(void (*misuse)(struct segment *segment), struct segment *
     return WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT;
 }
 
-static void read_behind_the_end(struct segment *segment)
+static void read_past_end(struct segment *segment)
 {
     uint8_t buf[2];
     (void)!segment_read(segment, FIXTURE_BYTES - 1, 2, buf, false);
 }
 
-static void write_behind_the_end(struct segment *segment)
+static void write_past_end(struct segment *segment)
 {
     (void)!segment_write(segment, 0, UINT64_MAX, 2, "ab", false);
 }
@@ -43,13 +43,13 @@ static void write_with_a_record_in_use(struct segment *segment)
     (void)!segment_write(segment, 1, 0, 2, "ab", false);
 }
 
-static void wait_for_oneself(struct segment *segment)
+static void deadlock_on_own_stripe(struct segment *segment)
 {
     (void)!segment_hold_try(segment, 0, 1);
     (void)!segment_write(segment, 0, 0, 2, "ab", true);
 }
 
-static void execute_without_the_session(struct segment *segment)
+static void execute_without_session_lock(struct segment *segment)
 {
     struct lane_id id = txn_open(segment, 1);
     struct segment_items items = {.count = 0};
@@ -57,20 +57,20 @@ static void execute_without_the_session(struct segment *segment)
     (void)!segment_execute(segment, 0, &id, &items, &view, false);
 }
 
-static void misuse_is_refused(void **state)
+static void misuse_fails_an_assertion(void **state)
 {
     struct segment *segment = ((struct fixture *)*state)->segment;
-    assert_true(is_refused(read_behind_the_end, segment));
-    assert_true(is_refused(write_behind_the_end, segment));
+    assert_true(misuse_aborts(read_past_end, segment));
+    assert_true(misuse_aborts(write_past_end, segment));
     if (!MC_DEBUG)
         return;
-    assert_true(is_refused(write_with_a_record_in_use, segment));
-    assert_true(is_refused(wait_for_oneself, segment));
-    assert_true(is_refused(execute_without_the_session, segment));
+    assert_true(misuse_aborts(write_with_a_record_in_use, segment));
+    assert_true(misuse_aborts(deadlock_on_own_stripe, segment));
+    assert_true(misuse_aborts(execute_without_session_lock, segment));
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(misuse_is_refused, fixture_setup_open, fixture_teardown)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test_setup_teardown(misuse_fails_an_assertion, fixture_setup_open, fixture_teardown)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Segments of release 0.1 are taken over, and given back. */
+/** Upgrading segments from the format of release 0.1, and downgrading them again. */
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
@@ -9,28 +9,28 @@
 #include "storage/segment/object.h"
 #include "txn.h"
 
-static void segment_of_the_first_release_is_taken_over(void **state)
+static void v1_segment_is_upgraded(void **state)
 {
     struct fixture *fixture = *state;
     struct segment_info info;
     struct layout_header *header = golden_load(fixture);
     uint64_t id = header->fixed.id;
     const uint8_t *written = fixture_data(fixture) + 3 * STRIPE_BYTES - 100;
-    assert_true(written[10] == 'w' && written[299] == 0); /* killed in the middle indeed */
+    assert_true(written[10] == 'w' && written[299] == 0); /* the kill really interrupted this write */
     fixture_open(fixture);
     info = segment_info(fixture->segment);
     assert_int_equal(info.writes_finished, 2);
     assert_int_equal(info.attach_count, 2);
     assert_true(info.id == id && !info.created);
     assert_int_equal(header->fixed.version, LAYOUT_VERSION);
-    golden_assert_whole(fixture);
+    golden_assert_intact(fixture);
     fixture_close(fixture);
     fixture_open(fixture);
     info = segment_info(fixture->segment);
     assert_int_equal(info.writes_finished, 0);
 }
 
-static void marks_of_restores_and_losses_are_taken_over(void **state)
+static void upgrade_preserves_restore_and_loss_state(void **state)
 {
     struct fixture *fixture = *state;
     struct segment_restore restore;
@@ -52,7 +52,7 @@ static void marks_of_restores_and_losses_are_taken_over(void **state)
     assert_int_equal(atomic_load(&header->reading.allowed) & 1u, 1);
 }
 
-/* What cannot be taken over stays as it was: the former release can still have it. */
+/* A segment that cannot be upgraded is left unchanged, so that the previous release can still open it. */
 static void refused_segment_keeps_its_format(void **state)
 {
     struct fixture *fixture = *state;
@@ -66,7 +66,7 @@ static void refused_segment_keeps_its_format(void **state)
     assert_int_equal(header->fixed.version, LAYOUT_VERSION_OLD);
     redo->data_bytes ^= 1;
     fixture_open(fixture);
-    golden_assert_whole(fixture);
+    golden_assert_intact(fixture);
 }
 
 static void snapshot_process_stays_attached_during_the_upgrade(void **state)
@@ -78,7 +78,7 @@ static void snapshot_process_stays_attached_during_the_upgrade(void **state)
     struct capture *capture = fixture_capture_open(fixture);
     assert_int_equal(capture_max_round(capture), 77);
     fixture_open(fixture);
-    golden_assert_whole(fixture);
+    golden_assert_intact(fixture);
     fixture_cut(fixture, 78);
     assert_int_equal(fixture_capture(capture, 78, FIXTURE_BYTES, image, &err), MCOMP_OK);
     assert_true(image[24576] == 'c' && image[12288] == 15);
@@ -86,17 +86,17 @@ static void snapshot_process_stays_attached_during_the_upgrade(void **state)
     capture_close(capture);
 }
 
-/* ---- the way back ---- */
+/* ---- downgrade ---- */
 
-static void downgrade(struct fixture *fixture, enum mcomp_status code, const char *says)
+static void downgrade(struct fixture *fixture, enum mcomp_status code, const char *message)
 {
     struct err err = {.text = ""};
     assert_string_equal(status_name(segment_downgrade(&fixture->options, &err)), status_name(code));
-    if (says && !strstr(err.text, says))
-        fail_msg("\"%s\" is missing in: %s", says, err.text);
+    if (message && !strstr(err.text, message))
+        fail_msg("\"%s\" is missing in: %s", message, err.text);
 }
 
-static void segment_is_given_back_and_taken_over_again(void **state)
+static void segment_can_be_downgraded_and_upgraded_again(void **state)
 {
     struct fixture *fixture = *state;
     struct layout_header *header = golden_load(fixture);
@@ -111,10 +111,10 @@ static void segment_is_given_back_and_taken_over_again(void **state)
     assert_int_equal(header->fixed.checksum, checksum);
     fixture_open(fixture);
     assert_int_equal(header->fixed.version, LAYOUT_VERSION);
-    golden_assert_whole(fixture);
+    golden_assert_intact(fixture);
 }
 
-static void long_transaction_is_not_given_back(void **state)
+static void long_transaction_prevents_downgrade(void **state)
 {
     struct fixture *fixture = *state;
     static uint8_t data[FIXTURE_BYTES];
@@ -132,7 +132,7 @@ static void long_transaction_is_not_given_back(void **state)
 
 /* ---- locks ---- */
 
-/* As a process that may only read the segment. */
+/* Takes the locks that a process with read-only access can take. Returns the descriptor that holds them. */
 static int lock_as_reader(const struct fixture *fixture)
 {
     char path[128];
@@ -144,7 +144,7 @@ static int lock_as_reader(const struct fixture *fixture)
     return fd;
 }
 
-static void reader_keeps_no_server_out(void **state)
+static void reader_cannot_lock_out_server(void **state)
 {
     struct fixture *fixture = *state;
     fixture_open(fixture);
@@ -152,7 +152,7 @@ static void reader_keeps_no_server_out(void **state)
     fixture_close(fixture);
     int fd = lock_as_reader(fixture);
     fixture_open(fixture);
-    fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "in use", NULL); /* a second server is */
+    fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "in use", NULL); /* a second server is still locked out */
     struct capture *capture = fixture_capture_open(fixture);
     capture_close(capture);
     close(fd);
@@ -161,7 +161,7 @@ static void reader_keeps_no_server_out(void **state)
     assert_memory_equal(found, "here", 4);
 }
 
-static void second_server_is_refused_though_the_lock_was_deleted(void **state)
+static void second_server_is_refused_after_lock_file_is_deleted(void **state)
 {
     struct fixture *fixture = *state;
     char path[160];
@@ -174,7 +174,7 @@ static void second_server_is_refused_though_the_lock_was_deleted(void **state)
 }
 
 /* Servers of release 0.1 take these two locks on the segment. */
-static void servers_of_the_first_release_and_this_one_exclude_each_other(void **state)
+static void old_and_new_servers_exclude_each_other(void **state)
 {
     struct fixture *fixture = *state;
     char path[128];
@@ -191,7 +191,7 @@ static void servers_of_the_first_release_and_this_one_exclude_each_other(void **
     fd = open(path, O_RDWR | O_CLOEXEC);
     assert_int_equal(flock(fd, LOCK_EX | LOCK_NB), -1);
     close(fd);
-    golden_assert_whole(fixture);
+    golden_assert_intact(fixture);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, fixture_setup, fixture_teardown)
@@ -199,15 +199,15 @@ static void servers_of_the_first_release_and_this_one_exclude_each_other(void **
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(segment_of_the_first_release_is_taken_over),
-        TEST(marks_of_restores_and_losses_are_taken_over),
+        TEST(v1_segment_is_upgraded),
+        TEST(upgrade_preserves_restore_and_loss_state),
         TEST(refused_segment_keeps_its_format),
         TEST(snapshot_process_stays_attached_during_the_upgrade),
-        TEST(segment_is_given_back_and_taken_over_again),
-        TEST(long_transaction_is_not_given_back),
-        TEST(reader_keeps_no_server_out),
-        TEST(second_server_is_refused_though_the_lock_was_deleted),
-        TEST(servers_of_the_first_release_and_this_one_exclude_each_other),
+        TEST(segment_can_be_downgraded_and_upgraded_again),
+        TEST(long_transaction_prevents_downgrade),
+        TEST(reader_cannot_lock_out_server),
+        TEST(second_server_is_refused_after_lock_file_is_deleted),
+        TEST(old_and_new_servers_exclude_each_other),
     };
     return cmocka_run_group_tests_name("segment-format", tests, NULL, NULL);
 }

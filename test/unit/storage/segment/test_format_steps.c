@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** SIGKILL at every instruction that changes the shared memory while a segment of release 0.1 is taken over, and while it is given back. */
+/** Kills a server at every store to shared memory during an upgrade from the format of release 0.1, and during a downgrade. */
 #include <unistd.h>
 
 #include "golden.h"
@@ -21,10 +21,10 @@ static void act_downgrade(void *arg)
         _exit(1);
 }
 
-/* All that a start of this segment changes. */
+/* Watches every range that opening the golden segment modifies. */
 static void watch(const struct fixture *fixture)
 {
-    const uint64_t places[] = {24576, 2 * STRIPE_BYTES - 100, 3 * STRIPE_BYTES - 150};
+    const uint64_t offsets[] = {24576, 2 * STRIPE_BYTES - 100, 3 * STRIPE_BYTES - 150};
     const struct layout_header *header = (const void *)fixture->map;
     stepper_forget();
     for (uint64_t at = 0; at < 2048; at += 1024)
@@ -32,22 +32,22 @@ static void watch(const struct fixture *fixture)
     stepper_watch(fixture_stripes(fixture), 5 * sizeof(struct stripe));
     for (uint32_t writer = 0; writer < 3; writer++)
         stepper_watch(fixture_record(fixture, writer), 64);
-    for (size_t i = 0; i < sizeof places / sizeof places[0]; i++)
-        stepper_watch(fixture_data(fixture) + places[i], 1024);
+    for (size_t i = 0; i < sizeof offsets / sizeof offsets[0]; i++)
+        stepper_watch(fixture_data(fixture) + offsets[i], 1024);
     for (uint32_t session = 0; session < 4; session++)
         stepper_watch(fixture->map + layout_section(header->fixed.section, header->fixed.section_count, LAYOUT_TRANSACTIONS)->offset +
                           session * sizeof(struct layout_session), 128);
 }
 
-/* What a server of release 0.1 makes of the header: it looks at the version first. */
-static bool old_server_finds_it_whole_or_newer(const struct layout_header *header)
+/* Returns true if a server of release 0.1 would find the header valid or too new, rather than corrupt. It checks the version first. */
+static bool is_valid_or_newer_for_old_server(const struct layout_header *header)
 {
     struct layout_fixed sealed = header->fixed;
     layout_seal(&sealed);
     return header->fixed.version == LAYOUT_VERSION || (header->fixed.version == LAYOUT_VERSION_OLD && sealed.checksum == header->fixed.checksum);
 }
 
-/* What readers without permits rely on: no sequence ever goes back, and the stripes of the prepared transaction are never without a mark. */
+/* Checks what lock-free readers rely on: sequences never decrease, and the stripes of the prepared transaction always stay marked. */
 static void check_sequences(const struct fixture *fixture, uint64_t last[5])
 {
     const struct stripe *stripes = fixture_stripes(fixture);
@@ -59,19 +59,19 @@ static void check_sequences(const struct fixture *fixture, uint64_t last[5])
     assert_true(last[0] > 4 && last[1] > 4);
 }
 
-/* The next server starts on what a kill left. */
-static void check_next(struct fixture *fixture)
+/* Checks that the next server can open the segment that the kill left. */
+static void check_next_server(struct fixture *fixture)
 {
     struct layout_header *header = (void *)fixture->map;
     fixture_open(fixture);
-    golden_assert_whole(fixture);
+    golden_assert_intact(fixture);
     fixture_close(fixture);
     struct layout_fixed sealed = header->fixed;
     layout_seal(&sealed);
     assert_true(header->fixed.version == LAYOUT_VERSION && sealed.checksum == header->fixed.checksum);
 }
 
-static void upgrade_is_finished_by_the_next_server_wherever_it_is_killed(void **state)
+static void next_server_completes_interrupted_upgrade(void **state)
 {
     struct fixture *fixture = *state;
     const struct layout_header *header = golden_load(fixture);
@@ -81,20 +81,20 @@ static void upgrade_is_finished_by_the_next_server_wherever_it_is_killed(void **
     size_t states = stepper_collect(fixture, act_open, fixture);
     for (size_t i = 0; i < states; i++) {
         stepper_put_back(i);
-        if (!old_server_finds_it_whole_or_newer(header))
+        if (!is_valid_or_newer_for_old_server(header))
             fail_msg("killed at change %zu: damaged for the former release", i);
         struct layout_fixed sealed = header->fixed;
         layout_seal(&sealed);
         old += header->fixed.version == LAYOUT_VERSION_OLD;
         between += header->fixed.checksum != sealed.checksum;
         check_sequences(fixture, sequences);
-        check_next(fixture);
+        check_next_server(fixture);
     }
     print_message("upgrade: killed at %zu points, %zu before the format changed, %zu in the middle of that\n", states, old, between);
     assert_true(old >= 15 && between == 1 && states > old + 10);
 }
 
-static void downgrade_can_be_repeated_wherever_it_is_killed(void **state)
+static void interrupted_downgrade_can_be_repeated(void **state)
 {
     struct fixture *fixture = *state;
     struct err err;
@@ -106,13 +106,13 @@ static void downgrade_can_be_repeated_wherever_it_is_killed(void **state)
     assert_int_equal(header->fixed.version, LAYOUT_VERSION_OLD);
     for (size_t i = 0; i < states; i++) {
         stepper_put_back(i);
-        assert_true(old_server_finds_it_whole_or_newer(header));
-        check_next(fixture);
+        assert_true(is_valid_or_newer_for_old_server(header));
+        check_next_server(fixture);
         stepper_put_back(i);
         assert_int_equal(segment_downgrade(&fixture->options, &err), MCOMP_OK);
-        assert_true(header->fixed.version == LAYOUT_VERSION_OLD && old_server_finds_it_whole_or_newer(header));
+        assert_true(header->fixed.version == LAYOUT_VERSION_OLD && is_valid_or_newer_for_old_server(header));
     }
-    assert_int_equal(states, 3); /* as it was, and after each of two stores */
+    assert_int_equal(states, 3); /* the initial state, and one after each of two stores */
 }
 
 static int setup(void **state)
@@ -129,8 +129,8 @@ static int teardown(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(upgrade_is_finished_by_the_next_server_wherever_it_is_killed, setup, teardown),
-        cmocka_unit_test_setup_teardown(downgrade_can_be_repeated_wherever_it_is_killed, setup, teardown),
+        cmocka_unit_test_setup_teardown(next_server_completes_interrupted_upgrade, setup, teardown),
+        cmocka_unit_test_setup_teardown(interrupted_downgrade_can_be_repeated, setup, teardown),
     };
     return cmocka_run_group_tests_name("segment-format-steps", tests, NULL, NULL);
 }

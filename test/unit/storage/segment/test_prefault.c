@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What depends on the size of a segment: memory is allocated once, and its pages are mapped while others use them. */
+/** Allocating and prefaulting large segments: memory is allocated once, and pages are mapped in the background while the segment is in use. */
 #include "fixture.h"
 
 #include <errno.h>
@@ -18,7 +18,7 @@
 #include "storage/segment/internal.h"
 #include "storage/segment/prefault.h"
 
-#define LARGE_BYTES (UINT64_C(72) << 20) /* more than one thread allocates at once */
+#define LARGE_BYTES (UINT64_C(72) << 20) /* large enough to be allocated by several threads */
 #define HOLE_AT (UINT64_C(31) << 20)
 #define HOLE_BYTES (UINT64_C(5) << 20)
 #define TRIES 100
@@ -33,8 +33,8 @@ static int setup(void **state)
     return 0;
 }
 
-/** Sum of a line of smaps, such as "Rss", for the segment. */
-static uint64_t sum_of(const struct fixture *fixture, const char *name)
+/** Returns the sum, in bytes, of an smaps field such as "Rss:" over the segment's mappings. */
+static uint64_t sum_smaps_field(const struct fixture *fixture, const char *name)
 {
     char line[512], path[128];
     uint64_t kib, all = 0;
@@ -52,13 +52,13 @@ static uint64_t sum_of(const struct fixture *fixture, const char *name)
     return all;
 }
 
-/** How much of the segment this process has mapped. */
+/** Returns how many bytes of the segment are resident in this process's mappings. */
 static uint64_t mapped_bytes(const struct fixture *fixture)
 {
-    return sum_of(fixture, "Rss:");
+    return sum_smaps_field(fixture, "Rss:");
 }
 
-static bool has_all_memory(const struct fixture *fixture)
+static bool is_fully_allocated(const struct fixture *fixture)
 {
     char path[128];
     struct stat st;
@@ -66,7 +66,7 @@ static bool has_all_memory(const struct fixture *fixture)
     return (uint64_t)st.st_blocks * 512 >= (uint64_t)st.st_size && (uint64_t)st.st_size > LARGE_BYTES;
 }
 
-/** Can a huge page of shared memory be had now? */
+/** Returns true if the kernel can provide a huge page of shared memory right now. */
 static bool has_huge_page(void)
 {
     int fd = memfd_create("huge", MFD_CLOEXEC);
@@ -88,7 +88,7 @@ static void new_memory_consists_of_huge_pages(void **state)
     char path[128];
     fixture_needs_populate();
     fixture_open(fixture);
-    for (int i = 0; sum_of(fixture, "ShmemPmdMapped:") == 0; i++) { /* the kernel may have had none at that time */
+    for (int i = 0; sum_smaps_field(fixture, "ShmemPmdMapped:") == 0; i++) { /* the kernel may have been out of huge pages */
         if (!has_huge_page())
             skip();
         assert_true(i < TRIES);
@@ -98,23 +98,23 @@ static void new_memory_consists_of_huge_pages(void **state)
     }
 }
 
-static void opening_again_maps_no_more_than_it_needs(void **state)
+static void reopening_maps_only_needed_pages(void **state)
 {
     struct fixture *fixture = *state;
     fixture_needs_populate();
     fixture_open(fixture);
-    assert_true(has_all_memory(fixture));
+    assert_true(is_fully_allocated(fixture));
     fixture_close(fixture);
     fixture_open(fixture);
     assert_true(mapped_bytes(fixture) < LARGE_BYTES / 4);
     fixture_close(fixture);
-    fixture->options.writers++; /* it grows, and only by what is new */
+    fixture->options.writers++; /* the segment grows, and only the new part is touched */
     fixture_open(fixture);
-    assert_true(has_all_memory(fixture));
+    assert_true(is_fully_allocated(fixture));
     assert_true(mapped_bytes(fixture) < LARGE_BYTES / 4);
 }
 
-static void pages_are_mapped_behind_the_back(void **state)
+static void pages_are_prefaulted_in_background(void **state)
 {
     struct fixture *fixture = *state;
     fixture_needs_populate();
@@ -132,8 +132,8 @@ static void pages_are_mapped_behind_the_back(void **state)
     assert_int_equal(found, word);
 }
 
-/** As a copy of the file may have them, that leaves out zeros. */
-static void holes_get_memory(void **state)
+/** A sparse copy of the segment's file can have holes. */
+static void holes_are_allocated_on_open(void **state)
 {
     struct fixture *fixture = *state;
     fixture_needs_populate();
@@ -144,12 +144,12 @@ static void holes_get_memory(void **state)
     assert_true(fd >= 0);
     assert_int_equal(fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)HOLE_AT, (off_t)HOLE_BYTES), 0);
     close(fd);
-    assert_false(has_all_memory(fixture));
+    assert_false(is_fully_allocated(fixture));
     fixture_open(fixture);
-    assert_true(has_all_memory(fixture));
+    assert_true(is_fully_allocated(fixture));
 }
 
-static void end_of_the_process_does_not_wait_for_memory(void **state)
+static void sigterm_aborts_allocation(void **state)
 {
     struct fixture *fixture = *state;
     fixture_needs_populate();
@@ -170,8 +170,8 @@ static void end_of_the_process_does_not_wait_for_memory(void **state)
     fixture_open(fixture);
 }
 
-/** Its handler is called although the thread takes no signals of others. */
-static void missing_memory_ends_no_thread(void **state)
+/** The SIGBUS handler must run even in a thread that blocks asynchronous signals. */
+static void unbacked_page_does_not_crash_thread(void **state)
 {
     struct fixture *fixture = *state;
     fixture_needs_populate();
@@ -192,7 +192,7 @@ static void missing_memory_ends_no_thread(void **state)
     close(fd);
 }
 
-/** A segment that is made from a journal has all of its memory, too, but the kernel clears no page that is filled at once. */
+/** A segment rebuilt from a journal is fully allocated too, but writing through the descriptor saves the kernel from zeroing the pages first. */
 static void memory_can_be_filled_without_being_mapped(void **state)
 {
     struct fixture *fixture = *state;
@@ -201,32 +201,32 @@ static void memory_can_be_filled_without_being_mapped(void **state)
     fixture->options.follow = fixture->options.replay = true;
     fixture_open(fixture);
     struct object *object = &fixture->segment->object;
-    uint64_t place = (uint64_t)(fixture->segment->bytes - object->base) + HOLE_AT + 50;
-    assert_true(has_all_memory(fixture));
+    uint64_t offset = (uint64_t)(fixture->segment->bytes - object->base) + HOLE_AT + 50;
+    assert_true(is_fully_allocated(fixture));
     uint64_t mapped = mapped_bytes(fixture);
     memset(bytes, 'x', sizeof bytes);
-    object_write(object, place, bytes, sizeof bytes);
+    object_write(object, offset, bytes, sizeof bytes);
     assert_true(mapped_bytes(fixture) < mapped + sizeof bytes); /* other threads may have mapped a page */
-    assert_memory_equal(object->base + place, bytes, sizeof bytes);
-    assert_int_equal(object->base[place - 1] | object->base[place + sizeof bytes], 0);
+    assert_memory_equal(object->base + offset, bytes, sizeof bytes);
+    assert_int_equal(object->base[offset - 1] | object->base[offset + sizeof bytes], 0);
 
-    struct object refuses = *object;
-    refuses.fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
+    struct object read_only = *object;
+    read_only.fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
     memset(bytes, 'y', sizeof bytes);
-    object_write(&refuses, place, bytes, sizeof bytes);
-    assert_memory_equal(object->base + place, bytes, sizeof bytes);
-    close(refuses.fd);
+    object_write(&read_only, offset, bytes, sizeof bytes);
+    assert_memory_equal(object->base + offset, bytes, sizeof bytes);
+    close(read_only.fd);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(new_memory_consists_of_huge_pages, setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(opening_again_maps_no_more_than_it_needs, setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(pages_are_mapped_behind_the_back, setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(reopening_maps_only_needed_pages, setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(pages_are_prefaulted_in_background, setup, fixture_teardown),
         cmocka_unit_test_setup_teardown(memory_can_be_filled_without_being_mapped, setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(holes_get_memory, setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(end_of_the_process_does_not_wait_for_memory, setup, fixture_teardown),
-        cmocka_unit_test_setup_teardown(missing_memory_ends_no_thread, setup, fixture_teardown)};
+        cmocka_unit_test_setup_teardown(holes_are_allocated_on_open, setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(sigterm_aborts_allocation, setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(unbacked_page_does_not_crash_thread, setup, fixture_teardown)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# What these tests share, compiled once.
+# Helpers shared by these tests, compiled once.
 add_library(snapshot_fixture STATIC file_fixture.c)
 target_link_libraries(snapshot_fixture PUBLIC mcomp_snapshot PRIVATE mcomp_flags PkgConfig::CMOCKA)
 target_include_directories(snapshot_fixture PRIVATE ${PROJECT_SOURCE_DIR}/test INTERFACE ${CMAKE_CURRENT_SOURCE_DIR})

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Sets of addresses, compared with one flag for each address. */
+/** Address range sets, checked against a model with one flag per address. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -20,7 +20,7 @@ static void add_random(struct snapshot_ranges *set, bool model[SIZE], unsigned *
     memset(model + start, true, length);
 }
 
-static void set_has_exactly_what_was_added(void **state)
+static void range_set_matches_model(void **state)
 {
     (void)state;
     for (unsigned round = 0, seed = 1; round < 50; round++) {
@@ -39,7 +39,7 @@ static void set_has_exactly_what_was_added(void **state)
     }
 }
 
-static void joining_ranges_loses_no_address(void **state)
+static void merging_ranges_loses_no_address(void **state)
 {
     struct snapshot_ranges set = {0}, part;
     bool model[SIZE] = {0};
@@ -58,8 +58,8 @@ static void joining_ranges_loses_no_address(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(set_has_exactly_what_was_added),
-        cmocka_unit_test(joining_ranges_loses_no_address),
+        cmocka_unit_test(range_set_matches_model),
+        cmocka_unit_test(merging_ranges_loses_no_address),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

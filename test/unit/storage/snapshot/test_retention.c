@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Which snapshots stay. */
+/** The snapshot retention policy. */
 #include "unit/storage/snapshot/file_fixture.h"
 
 #include <stdio.h>
@@ -11,52 +11,52 @@
 #define DAY (24 * HOUR)
 #define FILES_MAX 400u
 
-/** A folder: files, the newest first. */
-struct folder {
+/** Model of a snapshot directory, newest file first. */
+struct directory {
     struct snapshot_entry entry[FILES_MAX];
     size_t count;
 };
 
-static void add(struct folder *folder, const struct snapshot_entry *entry)
+static void add(struct directory *directory, const struct snapshot_entry *entry)
 {
-    assert_true(folder->count < FILES_MAX);
-    memmove(&folder->entry[1], &folder->entry[0], folder->count++ * sizeof *entry);
-    folder->entry[0] = *entry;
+    assert_true(directory->count < FILES_MAX);
+    memmove(&directory->entry[1], &directory->entry[0], directory->count++ * sizeof *entry);
+    directory->entry[0] = *entry;
 }
 
-/** What snapshot_retain does with the files. */
-static void prune(struct folder *folder, const struct retention *retention)
+/** Removes the files that snapshot_retain() would delete. */
+static void prune(struct directory *directory, const struct retention *retention)
 {
     uint8_t reasons[FILES_MAX];
     size_t kept = 0;
-    retention_choose(retention, folder->entry, folder->count, reasons);
-    for (size_t i = 0; i < folder->count; i++)
+    retention_choose(retention, directory->entry, directory->count, reasons);
+    for (size_t i = 0; i < directory->count; i++)
         if (reasons[i])
-            folder->entry[kept++] = folder->entry[i];
-    folder->count = kept;
+            directory->entry[kept++] = directory->entry[i];
+    directory->count = kept;
 }
 
-/* The last 5, one an hour for a day, one a day for a month. */
-static void a_month_of_snapshots(void **state)
+/* Keeps the newest 5 snapshots, one per hour for a day, and one per day for a month. */
+static void hourly_and_daily_snapshots_are_retained(void **state)
 {
-    static struct folder folder;
+    static struct directory directory;
     const struct retention retention = {.keep = 5, .hourly = 24, .daily = 30};
     const uint64_t last = FIXTURE_UTC_NS / DAY * DAY + DAY - HOUR / 6; /* 23:50 */
     (void)state;
-    folder.count = 0;
+    directory.count = 0;
     for (uint32_t i = 1; i <= 60 * 24 * 6; i++) { /* every 10 minutes, for 60 days */
-        add(&folder, &(struct snapshot_entry){.sound = true, .round = i << 8, .cut_utc_ns = last - (60 * 24 * 6 - i) * (HOUR / 6)});
-        prune(&folder, &retention);
+        add(&directory, &(struct snapshot_entry){.sound = true, .round = i << 8, .cut_utc_ns = last - (60 * 24 * 6 - i) * (HOUR / 6)});
+        prune(&directory, &retention);
     }
-    assert_int_equal(folder.count, 5 + 23 + 29); /* the last of its hour and day is one of the last 5 */
-    for (size_t i = 0; i < folder.count; i++) {
-        uint64_t age = last - folder.entry[i].cut_utc_ns;
+    assert_int_equal(directory.count, 5 + 23 + 29); /* the newest hourly and daily snapshots are among the newest 5 */
+    for (size_t i = 0; i < directory.count; i++) {
+        uint64_t age = last - directory.entry[i].cut_utc_ns;
         assert_int_equal(age, i < 5 ? i * (HOUR / 6) : i < 28 ? (i - 4) * HOUR : (i - 27) * DAY);
     }
 }
 
-/** The same choice as its description has it, file by file. */
-static uint8_t expected(const struct retention *retention, const struct folder *all, size_t at)
+/** Reference implementation of the policy. Returns the reasons to retain file `at`. */
+static uint8_t expected_reasons(const struct retention *retention, const struct directory *all, size_t at)
 {
     const struct snapshot_entry *file = &all->entry[at];
     const struct snapshot_entry *newest = NULL;
@@ -92,17 +92,17 @@ static uint8_t expected(const struct retention *retention, const struct folder *
     return reasons;
 }
 
-static uint32_t pick(uint64_t *seed, uint32_t below)
+static uint32_t random_below(uint64_t *seed, uint32_t below)
 {
     return (uint32_t)(random_next(seed) % below);
 }
 
-/** One folder with a clock that jumps, damaged files and losses of memory, pruned after each file: what stays must be what stays of all files at once. */
-static void run(uint64_t seed)
+/** Simulates clock jumps, damaged files and memory losses. Pruning after each snapshot must retain the same files as pruning once at the end. */
+static void run_simulation(uint64_t seed)
 {
-    static struct folder all, pruned;
+    static struct directory all, pruned;
     const uint64_t begin = seed;
-    const struct retention retention = {.keep = 1 + pick(&seed, 6), .hourly = pick(&seed, 12), .daily = pick(&seed, 8)};
+    const struct retention retention = {.keep = 1 + random_below(&seed, 6), .hourly = random_below(&seed, 12), .daily = random_below(&seed, 8)};
     const uint64_t step = HOUR / 12 << random_next(&seed) % 8;
     uint64_t now = FIXTURE_UTC_NS;
     struct losses losses = {0};
@@ -122,7 +122,7 @@ static void run(uint64_t seed)
         size_t at = 0;
         retention_choose(&retention, all.entry, all.count, reasons);
         for (size_t j = 0; j < all.count; j++) {
-            if (reasons[j] != expected(&retention, &all, j))
+            if (reasons[j] != expected_reasons(&retention, &all, j))
                 fail_msg("seed %llu, file %u: round %x has reasons %x", (unsigned long long)begin, i, all.entry[j].round, reasons[j]);
             if (reasons[j] && (at == pruned.count || pruned.entry[at++].round != all.entry[j].round))
                 fail_msg("seed %llu, file %u: round %x is gone", (unsigned long long)begin, i, all.entry[j].round);
@@ -131,38 +131,38 @@ static void run(uint64_t seed)
     }
 }
 
-static void any_clock_and_any_damage(void **state)
+static void pruning_matches_model_despite_clock_jumps_and_damage(void **state)
 {
     (void)state;
     for (uint64_t seed = 1; seed <= 60; seed++)
-        run(seed * 7919);
+        run_simulation(seed * 7919);
 }
 
-/* Snapshots that a user asks for push out older ones of the same user, and no others. */
-static void users_push_out_their_own(void **state)
+/* A user's snapshots evict only older snapshots of the same user. */
+static void users_evict_only_their_own_snapshots(void **state)
 {
-    static struct folder folder;
+    static struct directory directory;
     const struct retention retention = {.keep = 3};
     (void)state;
-    folder.count = 0;
+    directory.count = 0;
     for (uint32_t i = 1; i <= 40; i++) {
         struct snapshot_entry entry = {.sound = true, .round = i << 8, .cut_utc_ns = FIXTURE_UTC_NS + i};
         snprintf(entry.user, sizeof entry.user, "%s", i <= 4 ? "" : i == 5 ? "ana" : "bo");
-        add(&folder, &entry);
-        prune(&folder, &retention);
+        add(&directory, &entry);
+        prune(&directory, &retention);
     }
     const uint32_t rounds[] = {40, 39, 38, 5, 4, 3, 2};
-    assert_int_equal(folder.count, sizeof rounds / sizeof *rounds);
-    for (size_t i = 0; i < folder.count; i++)
-        assert_int_equal(folder.entry[i].round >> 8, rounds[i]);
+    assert_int_equal(directory.count, sizeof rounds / sizeof *rounds);
+    for (size_t i = 0; i < directory.count; i++)
+        assert_int_equal(directory.entry[i].round >> 8, rounds[i]);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_month_of_snapshots),
-        cmocka_unit_test(any_clock_and_any_damage),
-        cmocka_unit_test(users_push_out_their_own),
+        cmocka_unit_test(hourly_and_daily_snapshots_are_retained),
+        cmocka_unit_test(pruning_matches_model_despite_clock_jumps_and_damage),
+        cmocka_unit_test(users_evict_only_their_own_snapshots),
     };
     return cmocka_run_group_tests_name("retention of snapshots", tests, NULL, NULL);
 }

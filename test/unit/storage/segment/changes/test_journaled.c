@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A journal has what a segment needs to be made anew, whatever threads did to it, and whatever was lost when its server was killed. */
+/** A segment can be rebuilt from its journal after any concurrent workload, even if a kill lost unsynced records. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,14 +11,14 @@
 #define THREADS 3u
 #define STEPS (UNDER_TSAN || UNDER_ASAN ? 300u : 1000u)
 
-/* Actors work while the main thread calls `meanwhile`, and others take the records. */
-static void run(struct tape *tape, uint64_t seed, void (*meanwhile)(struct tape *tape, uint64_t seed))
+/* Runs actors and a consumer thread while the main thread calls `meanwhile`. */
+static void run_actors(struct tape *tape, uint64_t seed, void (*meanwhile)(struct tape *tape, uint64_t seed))
 {
     struct actor *actors[THREADS];
     pthread_t threads[THREADS];
-    tape_run(tape);
+    tape_start_consumer(tape);
     for (uint32_t i = 0; i < THREADS; i++) {
-        actors[i] = actor_make(tape->fixture->segment, i, STEPS);
+        actors[i] = actor_create(tape->fixture->segment, i, STEPS);
         actors[i]->random += 100 * seed;
         assert_int_equal(pthread_create(&threads[i], NULL, actor_main, actors[i]), 0);
     }
@@ -27,25 +27,25 @@ static void run(struct tape *tape, uint64_t seed, void (*meanwhile)(struct tape 
         pthread_join(threads[i], NULL);
         free(actors[i]);
     }
-    tape_rest(tape);
+    tape_stop_consumer(tape);
 }
 
-static uint64_t base; /* where the last one began */
+static uint64_t base; /* start position of the latest base */
 
-static void make_bases(struct tape *tape, uint64_t seed)
+static void write_bases(struct tape *tape, uint64_t seed)
 {
     for (uint64_t i = 0; i < 1 + seed % 3; i++)
-        base = tape_make_base(tape);
-    segment_changes_prefault(tape->fixture->segment); /* changes no record */
+        base = tape_write_base(tape);
+    segment_changes_prefault(tape->fixture->segment); /* must not change any record */
 }
 
 static void fill_gap(struct tape *tape, uint64_t seed)
 {
     (void)seed;
-    tape_fill(tape);
+    tape_fill_gap(tape);
 }
 
-/* The server is killed, and only a part of the last records was synced. */
+/* Simulates a kill that loses some of the latest records, and reopens the segment. Returns the number of stripes missing from the journal. */
 static uint32_t kill_server(struct tape *tape, uint64_t *random)
 {
     uint64_t behind = fixture_random(random) % (TAPE_ENDS - 1), count = tape->end_count;
@@ -55,19 +55,19 @@ static uint32_t kill_server(struct tape *tape, uint64_t *random)
     return tape_open(tape);
 }
 
-static void segment_is_made_again_after_any_life(void **state)
+static void replay_rebuilds_segment_after_random_workload(void **state)
 {
     struct tape *tape = *state;
     uint64_t random = 5;
     uint32_t lacked = 0;
     for (uint64_t round = 1; round <= fixture_rounds(12) || lacked == 0; round++) {
-        run(tape, round, make_bases);
-        tape_assert_replay(tape); /* from an old base, through unfinished ones */
+        run_actors(tape, round, write_bases);
+        tape_assert_replay(tape); /* starts at an old base and passes incomplete ones */
         if (round % 2)
-            tape_forget(tape, base);
+            tape_discard_before(tape, base);
         tape_assert_replay(tape);
         lacked += kill_server(tape, &random);
-        run(tape, round, fill_gap); /* clients do not wait for that */
+        run_actors(tape, round, fill_gap); /* clients do not wait for the gap to be filled */
         tape_assert_replay(tape);
         tape_sync(tape);
     }
@@ -75,7 +75,7 @@ static void segment_is_made_again_after_any_life(void **state)
     assert_true(lacked > 0);
 }
 
-static void write_does_not_hide_what_the_journal_lacks(void **state)
+static void later_write_does_not_hide_journal_gap(void **state)
 {
     struct tape *tape = *state;
     struct segment *segment = tape->fixture->segment;
@@ -85,33 +85,33 @@ static void write_does_not_hide_what_the_journal_lacks(void **state)
     segment = tape->fixture->segment;
     DONE(segment_write(segment, 0, 3000, 20, "this one comes later", true));
     tape_sync(tape);
-    fixture_close(tape->fixture); /* killed before it has filled the gap */
+    fixture_close(tape->fixture); /* killed before the gap is filled */
     assert_int_equal(tape_open(tape), 1);
     assert_true(segment_journal_fill(tape->fixture->segment, 0));
     assert_false(segment_journal_fill(tape->fixture->segment, 0));
-    tape_fill(tape);
+    tape_fill_gap(tape);
     tape_assert_replay(tape);
     tape_sync(tape);
     fixture_close(tape->fixture);
     assert_int_equal(tape_open(tape), 0);
 }
 
-/* Of what was never written, there is nothing to record. */
-static void base_leaves_out_what_was_never_written(void **state)
+/* A stripe that was never written needs no record. */
+static void base_omits_unwritten_stripes(void **state)
 {
     struct tape *tape = *state;
     struct segment *segment = tape->fixture->segment;
     assert_false(segment_journal_fill_base(segment, 1));
-    DONE(segment_write(segment, 0, STRIPE_BYTES + 5000, 4, "\0\0\0\0", true)); /* its counters count */
+    DONE(segment_write(segment, 0, STRIPE_BYTES + 5000, 4, "\0\0\0\0", true)); /* changes only the write counters */
     assert_true(segment_journal_fill_base(segment, 1));
     assert_false(segment_journal_fill_base(segment, 2));
-    tape_renew(tape);
+    tape_compact(tape);
     assert_true(tape->end - tape->first < 2 * STRIPE_BYTES);
     tape_assert_replay(tape);
 }
 
-/* A restore at a server's start makes no records. */
-static void restore_without_records_is_noticed(void **state)
+/* A restore at server startup produces no change records. */
+static void unrecorded_restore_is_detected(void **state)
 {
     struct tape *tape = *state;
     fixture_close(tape->fixture);
@@ -122,37 +122,37 @@ static void restore_without_records_is_noticed(void **state)
     segment_restored(tape->fixture->segment);
     fixture_close(tape->fixture);
     assert_int_equal(tape_open(tape), 2);
-    tape_fill(tape);
+    tape_fill_gap(tape);
     tape_assert_replay(tape);
 }
 
-/* ---- power is cut while a base is made ---- */
+/* ---- power loss while a base is being written ---- */
 
 #define SLOTS 8u
-#define SLOT_BYTES 7000u /* a writer fills one with equal bytes */
+#define SLOT_BYTES 7000u /* each write fills a slot with one byte value */
 #define FILLS (UNDER_TSAN || UNDER_ASAN ? 300u : 6000u)
 
-struct painter {
+struct slot_writer {
     struct segment *segment;
     uint32_t writer;
     _Atomic uint32_t *left;
 };
 
-static void *paint(void *arg)
+static void *write_slots(void *arg)
 {
-    struct painter *painter = arg;
-    uint64_t random = painter->writer + 1;
+    struct slot_writer *slot_writer = arg;
+    uint64_t random = slot_writer->writer + 1;
     uint8_t bytes[SLOT_BYTES];
     for (uint32_t i = 0; i < FILLS; i++) {
         memset(bytes, (int)i, sizeof bytes);
-        DONE(segment_write(painter->segment, painter->writer, fixture_random(&random) % SLOTS * SLOT_BYTES, sizeof bytes, bytes, true));
+        DONE(segment_write(slot_writer->segment, slot_writer->writer, fixture_random(&random) % SLOTS * SLOT_BYTES, sizeof bytes, bytes, true));
     }
-    atomic_fetch_sub(painter->left, 1);
+    atomic_fetch_sub(slot_writer->left, 1);
     return NULL;
 }
 
-/* After each record: any of them may be the last that was synced. */
-static void assert_painted_at_all_times(struct tape *tape)
+/* Replays the journal and asserts after each record that no slot is torn, since any record could be the last one synced. */
+static void assert_no_torn_slots(struct tape *tape)
 {
     struct fixture *fixture = tape->fixture;
     struct err err;
@@ -173,29 +173,29 @@ static void assert_painted_at_all_times(struct tape *tape)
     }
 }
 
-static void base_shows_each_write_as_a_whole(void **state)
+static void base_contains_no_torn_writes(void **state)
 {
     struct tape *tape = *state;
     pthread_t threads[2];
     _Atomic uint32_t left = 2;
-    struct painter painters[2] = {{tape->fixture->segment, 0, &left}, {tape->fixture->segment, 1, &left}};
+    struct slot_writer slot_writers[2] = {{tape->fixture->segment, 0, &left}, {tape->fixture->segment, 1, &left}};
     DONE(segment_write(tape->fixture->segment, 0, 0, 1, "", true));
-    tape_run(tape);
+    tape_start_consumer(tape);
     for (uint32_t i = 0; i < 2; i++)
-        assert_int_equal(pthread_create(&threads[i], NULL, paint, &painters[i]), 0);
+        assert_int_equal(pthread_create(&threads[i], NULL, write_slots, &slot_writers[i]), 0);
     uint32_t times = 0;
     for (; atomic_load(&left) > 0 && times < FILLS / 2; times++)
         assert_true(segment_journal_fill_base(tape->fixture->segment, 0));
     for (uint32_t i = 0; i < 2; i++)
         pthread_join(threads[i], NULL);
-    tape_rest(tape);
+    tape_stop_consumer(tape);
     print_message("recorded %u times\n", times);
-    assert_painted_at_all_times(tape);
+    assert_no_torn_slots(tape);
 }
 
-/* ---- who may open it ---- */
+/* ---- opening a journaled segment ---- */
 
-static void only_who_goes_on_with_the_journal_may_open_it(void **state)
+static void journaled_segment_requires_journal_to_open(void **state)
 {
     struct tape *tape = *state;
     struct fixture *fixture = tape->fixture;
@@ -233,25 +233,25 @@ static void unfinished_replay_can_only_be_removed(void **state)
     assert_int_equal(segment_apply(fixture->segment, SEGMENT_REPLAY_REIGN, tape->first, tape->records, tape->end - tape->first, &err), MCOMP_OK);
     fixture_close(fixture);
     fixture->options.follow = fixture->options.replay = false;
-    fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "not whole", NULL); /* though its header says that all is there */
+    fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "not whole", NULL); /* even though the header shows that all records were applied */
     assert_int_equal(segment_find(fixture->grid, fixture->options.node, &found, &err), MCOMP_OK);
     assert_true(found.replaying);
 }
 
-/* All nodes go back to a mark: the journal has more, until its gap has been filled. */
-static void segment_goes_back_to_a_mark(void **state)
+/* When the grid rolls back to a mark, the journal is ahead of the segment until the gap is filled. */
+static void segment_rolls_back_to_mark(void **state)
 {
     struct tape *tape = *state;
     struct fixture *fixture = tape->fixture;
     struct segment_restore restore;
     struct err err;
     segment_set_max_round(fixture->segment, 600);
-    run(tape, 3, make_bases);
+    run_actors(tape, 3, write_bases);
     uint64_t marked = tape->end, size = segment_size(fixture->segment);
     uint8_t *bytes = malloc(size);
     assert_non_null(bytes);
     memcpy(bytes, fixture->segment->bytes, size);
-    run(tape, 4, make_bases);
+    run_actors(tape, 4, write_bases);
     assert_memory_not_equal(bytes, fixture->segment->bytes, size);
     segment_set_max_round(fixture->segment, 700);
     tape_sync(tape);
@@ -274,14 +274,14 @@ static void segment_goes_back_to_a_mark(void **state)
     assert_int_equal(segment_restore_get(fixture->segment, &restore), SEGMENT_RESTORE_COMPLETE);
     assert_int_equal(restore.id, 12345);
     assert_int_equal(restore.round, 600);
-    assert_int_equal(segment_max_round(fixture->segment), 700); /* no number is used twice */
+    assert_int_equal(segment_max_round(fixture->segment), 700); /* round numbers are never reused */
     assert_true(atomic_load(&fixture->segment->header->transaction_generation) > generation);
     assert_int_equal(txn_prepared(fixture->segment), 0);
-    tape_fill(tape);
+    tape_fill_gap(tape);
     tape_assert_replay(tape);
 }
 
-static void last_block_is_kept(void **state)
+static void last_block_offset_survives_restart(void **state)
 {
     struct tape *tape = *state;
     segment_journal_set_last(tape->fixture->segment, 8192);
@@ -294,16 +294,16 @@ int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, tape_setup, tape_teardown)
     const struct CMUnitTest tests[] = {
-        TEST(segment_is_made_again_after_any_life),
-        TEST(base_shows_each_write_as_a_whole),
-        TEST(write_does_not_hide_what_the_journal_lacks),
-        TEST(base_leaves_out_what_was_never_written),
-        TEST(restore_without_records_is_noticed),
-        TEST(only_who_goes_on_with_the_journal_may_open_it),
+        TEST(replay_rebuilds_segment_after_random_workload),
+        TEST(base_contains_no_torn_writes),
+        TEST(later_write_does_not_hide_journal_gap),
+        TEST(base_omits_unwritten_stripes),
+        TEST(unrecorded_restore_is_detected),
+        TEST(journaled_segment_requires_journal_to_open),
         TEST(unfinished_replay_can_only_be_removed),
-        TEST(segment_goes_back_to_a_mark),
-        TEST(last_block_is_kept),
+        TEST(segment_rolls_back_to_mark),
+        TEST(last_block_offset_survives_restart),
     };
-    actor_make_noise();
+    actor_init_data();
     return cmocka_run_group_tests_name("segment-journaled", tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Transactions whose records are too long for the segment's own room: what is in the annex, across restarts, and for servers that do not know of it. */
+/** Transactions whose lane records spill into the overflow area: their contents, restarts, and compatibility with older servers. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -18,7 +18,7 @@ static void fill(uint8_t seed)
         data[i] = (uint8_t)(i * 7 + i / 251 + seed);
 }
 
-static bool annex_is_there(const struct fixture *fixture)
+static bool overflow_file_exists(const struct fixture *fixture)
 {
     char path[128];
     snprintf(path, sizeof path, "/dev/shm/mcomp.%s.1" OBJECT_RECORDS, fixture->grid);
@@ -32,7 +32,7 @@ static void assert_bytes(struct fixture *fixture, uint64_t length)
     assert_memory_equal(found, data, length);
 }
 
-/** Read what is there, and write something else. */
+/** Prepares a transaction that reads and overwrites LONG_BYTES bytes. */
 static struct lane_id prepare_long(struct fixture *fixture, uint8_t client)
 {
     struct lane_id id = txn_open(fixture->segment, client);
@@ -66,7 +66,7 @@ static void long_writes_survive_restarts(void **state)
     }
 }
 
-static void answer_is_kept_until_the_lane_goes_on(void **state)
+static void result_is_retained_until_lane_is_reused(void **state)
 {
     struct fixture *fixture = *state;
     uint64_t bytes;
@@ -83,16 +83,16 @@ static void answer_is_kept_until_the_lane_goes_on(void **state)
     assert_int_equal(bytes, LONG_BYTES);
     assert_memory_equal(found, data, LONG_BYTES);
     segment_session_unlock(fixture->segment, id.session);
-    assert_true(annex_is_there(fixture));
+    assert_true(overflow_file_exists(fixture));
     id.sequence++;
     txn_prepare_write(fixture->segment, &id, 0, 1, "x", LANE_REASON_NONE);
     txn_decide(fixture->segment, 0, &id, true);
     fixture_close(fixture);
-    assert_false(annex_is_there(fixture)); /* nothing is left in it */
+    assert_false(overflow_file_exists(fixture)); /* the overflow area was empty, so it was deleted */
     fixture_open(fixture);
 }
 
-static void commit_that_was_interrupted_is_finished(void **state)
+static void interrupted_commit_is_completed(void **state)
 {
     struct fixture *fixture = *state;
     fill(3);
@@ -105,8 +105,8 @@ static void commit_that_was_interrupted_is_finished(void **state)
     assert_bytes(fixture, LONG_BYTES);
 }
 
-/* Killed between the end of the commit and the return of what it needs no more. */
-static void room_of_a_commit_is_given_back_once(void **state)
+/* Simulates a kill after the commit completes but before its redo pages are freed. */
+static void committed_pages_are_freed_once(void **state)
 {
     struct fixture *fixture = *state;
     struct lane_id id = prepare_long(fixture, 1);
@@ -116,23 +116,23 @@ static void room_of_a_commit_is_given_back_once(void **state)
     fixture_open(fixture);
     struct sessions *sessions = &fixture->segment->sessions;
     uint32_t kept = sessions->overflow.pages_used;
-    assert_in_range(kept, LONG_BYTES / PAGE_BYTES, LONG_BYTES / PAGE_BYTES + 1); /* the answer */
-    sessions->prepared_ns[(uint64_t)id.session * LANES + id.lane] = 0; /* as if it were long ago */
+    assert_in_range(kept, LONG_BYTES / PAGE_BYTES, LONG_BYTES / PAGE_BYTES + 1); /* only the result is retained */
+    sessions->prepared_ns[(uint64_t)id.session * LANES + id.lane] = 0; /* make the record look old */
     assert_true(sessions_make_room(sessions, UINT32_MAX));
     fill(4);
-    struct lane_id other = prepare_long(fixture, 2); /* gets that room */
+    struct lane_id other = prepare_long(fixture, 2); /* reuses the freed pages */
     id.sequence++;
-    txn_prepare_write(fixture->segment, &id, LONG_BYTES, 1, "x", LANE_REASON_NONE); /* the former record ends */
+    txn_prepare_write(fixture->segment, &id, LONG_BYTES, 1, "x", LANE_REASON_NONE); /* releases the lane's previous record */
     txn_decide(fixture->segment, 0, &other, true);
     assert_bytes(fixture, LONG_BYTES);
 }
 
-static void older_servers_find_a_record_that_they_know(void **state)
+static void committed_lane_is_readable_by_old_servers(void **state)
 {
     struct fixture *fixture = *state;
     struct lane_id id = prepare_long(fixture, 1);
     const struct layout_lane *lane = lane_at(&fixture->segment->sessions, (uint64_t)id.session * LANES + id.lane);
-    assert_true((atomic_load(&lane->word) & 15) > LANE_ABORTED); /* not yet: they would commit without the writes, and so have to refuse */
+    assert_true((atomic_load(&lane->word) & 15) > LANE_ABORTED); /* while prepared, old servers must reject the lane, or they would commit without its writes */
     txn_decide(fixture->segment, 0, &id, true);
     assert_int_equal(atomic_load(&lane->word), lane_word(id.sequence, LANE_COMMITTED, LANE_REASON_NONE));
     assert_int_equal(lane->participant_count, 2);
@@ -142,7 +142,7 @@ static void older_servers_find_a_record_that_they_know(void **state)
     assert_int_equal(lane->first_unit, LAYOUT_INLINE);
 }
 
-static void segment_without_its_annex_is_refused(void **state)
+static void missing_overflow_file_is_data_loss(void **state)
 {
     struct fixture *fixture = *state;
     char path[128];
@@ -153,7 +153,7 @@ static void segment_without_its_annex_is_refused(void **state)
     fixture_open_fails(fixture, MCOMP_DATA_LOSS, "lane 0", "missing", NULL);
 }
 
-static void answers_of_long_ago_make_room(void **state)
+static void old_results_are_evicted_when_full(void **state)
 {
     struct fixture *fixture = *state;
     struct segment *segment = fixture->segment;
@@ -170,18 +170,18 @@ static void answers_of_long_ago_make_room(void **state)
         DONE(txn_execute(segment, 0, &id, &items, &view));
         if (view.state != LANE_COMMITTED)
             break;
-        segment->sessions.prepared_ns[(uint64_t)id.session * LANES + id.lane] = UINT64_MAX / 2; /* it does not grow old meanwhile */
+        segment->sessions.prepared_ns[(uint64_t)id.session * LANES + id.lane] = UINT64_MAX / 2; /* keep the record from aging during the test */
     }
     assert_int_equal(view.reason, LANE_MEMORY);
     for (uint32_t i = 0; i < segment->sessions.count * LANES; i++)
-        segment->sessions.prepared_ns[i] = 0; /* as if it were long ago */
+        segment->sessions.prepared_ns[i] = 0; /* make the record look old */
     id.sequence++;
     DONE(txn_execute(segment, 0, &id, &items, &view));
     assert_int_equal(view.state, LANE_COMMITTED);
     segment_session_lock(segment, first.session);
     assert_null(segment_lane_answer(segment, first.session, 0, &bytes));
     segment_session_unlock(segment, first.session);
-    assert_int_equal(txn_view(segment, &first).state, LANE_COMMITTED); /* that is not forgotten */
+    assert_int_equal(txn_view(segment, &first).state, LANE_COMMITTED); /* the outcome is still known */
     fixture_close(fixture);
     fixture_open(fixture);
     segment_session_lock(fixture->segment, first.session);
@@ -189,7 +189,7 @@ static void answers_of_long_ago_make_room(void **state)
     segment_session_unlock(fixture->segment, first.session);
 }
 
-/* The earlier server had a longer max_message, so there is less room for records of changes now than this one needs. */
+/* The previous server had a larger max_message, so this transaction's change record exceeds the ring size that is now requested. */
 static void long_record_of_an_earlier_server_is_recorded(void **state)
 {
     static const uint8_t bytes[8 * FIXTURE_BYTES];
@@ -213,12 +213,12 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(long_writes_survive_restarts, fixture_setup_open, fixture_teardown),
-        cmocka_unit_test_setup_teardown(answer_is_kept_until_the_lane_goes_on, fixture_setup_open, fixture_teardown),
-        cmocka_unit_test_setup_teardown(commit_that_was_interrupted_is_finished, fixture_setup_open, fixture_teardown),
-        cmocka_unit_test_setup_teardown(room_of_a_commit_is_given_back_once, fixture_setup_open, fixture_teardown),
-        cmocka_unit_test_setup_teardown(older_servers_find_a_record_that_they_know, fixture_setup_open, fixture_teardown),
-        cmocka_unit_test_setup_teardown(segment_without_its_annex_is_refused, fixture_setup_open, fixture_teardown),
-        cmocka_unit_test_setup_teardown(answers_of_long_ago_make_room, fixture_setup_open, fixture_teardown),
+        cmocka_unit_test_setup_teardown(result_is_retained_until_lane_is_reused, fixture_setup_open, fixture_teardown),
+        cmocka_unit_test_setup_teardown(interrupted_commit_is_completed, fixture_setup_open, fixture_teardown),
+        cmocka_unit_test_setup_teardown(committed_pages_are_freed_once, fixture_setup_open, fixture_teardown),
+        cmocka_unit_test_setup_teardown(committed_lane_is_readable_by_old_servers, fixture_setup_open, fixture_teardown),
+        cmocka_unit_test_setup_teardown(missing_overflow_file_is_data_loss, fixture_setup_open, fixture_teardown),
+        cmocka_unit_test_setup_teardown(old_results_are_evicted_when_full, fixture_setup_open, fixture_teardown),
         cmocka_unit_test_setup_teardown(long_record_of_an_earlier_server_is_recorded, fixture_setup, fixture_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
