@@ -9,20 +9,20 @@
 
 #include "server/conn/fair_queue.h"
 
-static void lines_take_turns(void **state)
+static void lines_are_served_round_robin(void **state)
 {
     struct fair_queue queue = {0};
-    struct fair_line greedy = {0}, poor = {0};
+    struct fair_line greedy = {0}, light = {0};
     struct fair_item many[4], few[2];
     (void)state;
     assert_null(fair_take(&queue));
     for (int i = 0; i < 4; i++)
         fair_put(&queue, &greedy, &many[i]);
-    fair_put(&queue, &poor, &few[0]);
+    fair_put(&queue, &light, &few[0]);
     assert_ptr_equal(fair_take(&queue), &many[0]);
     assert_ptr_equal(fair_take(&queue), &few[0]);
     assert_ptr_equal(fair_take(&queue), &many[1]);
-    fair_put(&queue, &poor, &few[1]); /* its line was empty */
+    fair_put(&queue, &light, &few[1]); /* its line had become empty */
     assert_ptr_equal(fair_take(&queue), &many[2]);
     assert_ptr_equal(fair_take(&queue), &few[1]);
     assert_ptr_equal(fair_take(&queue), &many[3]);
@@ -33,6 +33,6 @@ static void lines_take_turns(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(lines_take_turns)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(lines_are_served_round_robin)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -13,7 +13,7 @@
 #define SECOND (1000 * MS)
 #define BEGIN (77 * SECOND + 123 * MS)
 
-static void in_time_is_not_late(void **state)
+static void punctual_timer_has_no_delay(void **state)
 {
     struct delay delay = {0};
     uint64_t due_ns = 0;
@@ -26,7 +26,7 @@ static void in_time_is_not_late(void **state)
     }
 }
 
-static void worst_delay_is_told_for_ten_seconds(void **state)
+static void worst_delay_is_reported_for_ten_seconds(void **state)
 {
     struct delay delay = {0};
     uint64_t due_ns = 0;
@@ -41,7 +41,7 @@ static void worst_delay_is_told_for_ten_seconds(void **state)
     assert_int_equal(delay_worst_ns(&delay, BEGIN + 60 * SECOND), 0);
 }
 
-static void timers_of_a_thread_do_not_disturb_each_other(void **state)
+static void timers_are_tracked_independently(void **state)
 {
     struct delay delay = {0};
     uint64_t slow = 0, quick = 0;
@@ -57,7 +57,7 @@ static void timers_of_a_thread_do_not_disturb_each_other(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(in_time_is_not_late), cmocka_unit_test(worst_delay_is_told_for_ten_seconds),
-                                       cmocka_unit_test(timers_of_a_thread_do_not_disturb_each_other)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(punctual_timer_has_no_delay), cmocka_unit_test(worst_delay_is_reported_for_ten_seconds),
+                                       cmocka_unit_test(timers_are_tracked_independently)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

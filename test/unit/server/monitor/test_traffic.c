@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What each client reads and writes is counted by kind, and summed up by user also when the connection is gone. */
+/** Each client's requests and bytes are counted by kind, and per-user totals outlive the connections. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,24 +14,24 @@
 
 static void assert_traffic(const struct traffic *traffic, uint64_t reads, uint64_t read_bytes, uint64_t writes, uint64_t written_bytes, uint64_t others)
 {
-    const uint64_t wanted[TRAFFIC_KINDS] = {reads, read_bytes, writes, written_bytes, others};
+    const uint64_t expected[TRAFFIC_KINDS] = {reads, read_bytes, writes, written_bytes, others};
     for (uint32_t i = 0; i < TRAFFIC_KINDS; i++)
-        assert_int_equal(stat_get(&traffic->count[i]), wanted[i]);
+        assert_int_equal(stat_get(&traffic->count[i]), expected[i]);
 }
 
-static void requests_count_by_what_they_do(void **state)
+static void requests_are_counted_by_kind(void **state)
 {
     (void)state;
     struct traffic traffic = {0};
     struct wire_txn txn = {.item_count = 4, .of_kind = {1, 1, 1, 1}, .length = {100, 20, 3, 8}},
-                    looks = {.item_count = 2, .of_kind = {1, 1}, .length = {100, 20}},
+                    reads_only = {.item_count = 2, .of_kind = {1, 1}, .length = {100, 20}},
                     nothing = {.item_count = 0};
     const struct wire_request read = {.op = WIRE_OP_READ}, swap = {.op = WIRE_OP_COMPARE_AND_SWAP}, map = {.op = WIRE_OP_MAP},
-                              changing = {.op = WIRE_OP_EXECUTE, .txn = &txn}, looking = {.op = WIRE_OP_MULTI, .txn = &looks},
+                              changing = {.op = WIRE_OP_EXECUTE, .txn = &txn}, reading = {.op = WIRE_OP_MULTI, .txn = &reads_only},
                               deciding = {.op = WIRE_OP_DECIDE, .txn = &nothing};
     traffic_count_request(&traffic, &read, true, 10);
     assert_traffic(&traffic, 1, 10, 0, 0, 0);
-    traffic_count_request(&traffic, &read, false, 10); /* refused */
+    traffic_count_request(&traffic, &read, false, 10); /* rejected, so no bytes are counted */
     assert_traffic(&traffic, 2, 10, 0, 0, 0);
     traffic_count_request(&traffic, &swap, true, 8);
     assert_traffic(&traffic, 2, 10, 1, 8, 0);
@@ -39,15 +39,15 @@ static void requests_count_by_what_they_do(void **state)
     assert_traffic(&traffic, 2, 10, 1, 8, 1);
     traffic_count_request(&traffic, &changing, true, 131);
     assert_traffic(&traffic, 2, 30, 2, 19, 1);
-    traffic_count_request(&traffic, &changing, false, 131); /* it did not take place */
+    traffic_count_request(&traffic, &changing, false, 131); /* aborted, so no bytes are counted */
     assert_traffic(&traffic, 2, 30, 3, 19, 1);
-    traffic_count_request(&traffic, &looking, true, 120);
+    traffic_count_request(&traffic, &reading, true, 120);
     assert_traffic(&traffic, 3, 50, 3, 19, 1);
     traffic_count_request(&traffic, &deciding, true, 0);
     assert_traffic(&traffic, 3, 50, 3, 19, 2);
 }
 
-static void the_rate_is_that_of_the_last_seconds(void **state)
+static void rate_covers_the_last_seconds(void **state)
 {
     (void)state;
     struct traffic traffic = {0};
@@ -60,19 +60,19 @@ static void the_rate_is_that_of_the_last_seconds(void **state)
         traffic_measure(&meter, &traffic, now += SECOND);
         assert_traffic(&meter.rate, 0, 0, 10, 4096, 0);
     }
-    for (int i = 0; i < 11; i++) /* then it does nothing for ten seconds */
+    for (int i = 0; i < 11; i++) /* idle for ten seconds */
         traffic_measure(&meter, &traffic, now += SECOND);
     assert_traffic(&meter.rate, 0, 0, 0, 0, 0);
 }
 
-static bool note(struct connected_user *user, void *arg)
+static bool append_program_initial(struct connected_user *user, void *arg)
 {
     char *seen = arg;
     strncat(seen, user->program, 1);
     return strcmp(user->program, "c") != 0;
 }
 
-static void connections_are_told_in_their_order(void **state)
+static void connections_are_listed_in_order(void **state)
 {
     (void)state;
     static struct connected_user users[4];
@@ -85,18 +85,18 @@ static void connections_are_told_in_their_order(void **state)
         connected_users_enter(&users[i], &client);
         connected_users_introduce(&users[i], &hello);
     }
-    connected_users_each(users[0].connection, note, seen);
-    assert_string_equal(seen, "bc"); /* until the call says that it is enough */
+    connected_users_each(users[0].connection, append_program_initial, seen);
+    assert_string_equal(seen, "bc"); /* the callback stops the iteration at "c" */
     connected_users_leave(&users[1]);
     connected_users_leave(&users[1]);
     seen[0] = 0;
-    connected_users_each(0, note, seen);
+    connected_users_each(0, append_program_initial, seen);
     assert_string_equal(seen, "ac");
     for (int i = 0; i < 4; i++)
         connected_users_leave(&users[i]);
 }
 
-static void texts_of_clients_are_made_harmless(void **state)
+static void client_strings_are_sanitized(void **state)
 {
     (void)state;
     struct connected_user user = {0};
@@ -105,7 +105,7 @@ static void texts_of_clients_are_made_harmless(void **state)
     memset(longest, 'x', sizeof longest);
     longest[sizeof longest - 1] = 0;
     hello.program = (char *)"\033[31mred\n\xff";
-    hello.client = longest; /* an old client says only this */
+    hello.client = longest; /* old clients send only this field */
     connected_users_introduce(&user, &hello);
     assert_string_equal(user.program, "\\x1b[31mred\\n\\xff");
     assert_int_equal(strlen(user.library), CLIENT_TEXT_BYTES - 1);
@@ -120,11 +120,11 @@ static const struct user_sum *find(const struct user_sum *sums, size_t count, co
     return NULL;
 }
 
-static void sums_outlive_connections_and_are_few(void **state)
+static void user_totals_persist_and_are_bounded(void **state)
 {
     (void)state;
     static struct user_sum sums[USERS_COUNTED_MAX + 2];
-    assert_int_equal(connected_users_sum(sums), 0); /* without TLS */
+    assert_int_equal(connected_users_sum(sums), 0); /* connections without TLS have no user */
     for (uint32_t i = 0; i < 2 * USERS_COUNTED_MAX; i++) {
         struct identity who = {.role = i % 2 ? IDENTITY_NODE : IDENTITY_USER, .node = i};
         struct connected_user user = {0};
@@ -132,7 +132,7 @@ static void sums_outlive_connections_and_are_few(void **state)
         connected_users_enter(&user, &(struct oplog_client){.who = connected_users_number(&who)});
         traffic_count(&user.traffic, TRAFFIC_READS, 1, 10);
         connected_users_leave(&user);
-        connected_users_count(&user, &(struct traffic){{1, 10}}); /* a worker was not done with it */
+        connected_users_count(&user, &(struct traffic){{1, 10}}); /* a worker finishes after the connection has closed */
     }
     size_t count = connected_users_sum(sums);
     assert_int_equal(count, USERS_COUNTED_MAX + 2);
@@ -152,9 +152,9 @@ static void sums_outlive_connections_and_are_few(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(requests_count_by_what_they_do),      cmocka_unit_test(the_rate_is_that_of_the_last_seconds),
-        cmocka_unit_test(connections_are_told_in_their_order), cmocka_unit_test(texts_of_clients_are_made_harmless),
-        cmocka_unit_test(sums_outlive_connections_and_are_few),
+        cmocka_unit_test(requests_are_counted_by_kind),      cmocka_unit_test(rate_covers_the_last_seconds),
+        cmocka_unit_test(connections_are_listed_in_order), cmocka_unit_test(client_strings_are_sanitized),
+        cmocka_unit_test(user_totals_persist_and_are_bounded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Which snapshot a grid comes back with, when somebody has gone back to one: also where this machine has only a copy of it. */
+/** After a rollback to a snapshot, recovery picks that snapshot, even if this machine has only a copy of it. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -21,20 +21,20 @@ static uint64_t identity_of(const char *path)
     return identity;
 }
 
-static void save(const struct array *array, const char *folder, const char *name, uint32_t round)
+static void save(const struct array *array, const char *directory, const char *name, uint32_t round)
 {
     struct snapshot_writer *writer;
     struct err err;
     Mcomp__Snapshot__V1__Header header;
     uint64_t bytes;
     header_fill(&header, GRID, round);
-    assert_ok(snapshot_writer_open(&writer, folder, name, K, NODES, &err), err);
+    assert_ok(snapshot_writer_open(&writer, directory, name, K, NODES, &err), err);
     array_put(array, writer, false);
     assert_ok(snapshot_writer_commit(writer, &header, &bytes, &err), err);
 }
 
-/** As snapshot processes do it: chunk by chunk, in the order of addresses. */
-static void copy(const char *from, const char *folder, const char *name)
+/** Copies a snapshot as mcomp-snapd does: chunk by chunk, in address order. */
+static void copy(const char *from, const char *directory, const char *name)
 {
     struct snapshot_reader *reader;
     struct snapshot_writer *writer;
@@ -43,7 +43,7 @@ static void copy(const char *from, const char *folder, const char *name)
     uint64_t bytes, at = 0;
     bool found;
     assert_ok(snapshot_reader_open(&reader, from, &err), err);
-    assert_ok(snapshot_writer_open(&writer, folder, name, K, NODES, &err), err);
+    assert_ok(snapshot_writer_open(&writer, directory, name, K, NODES, &err), err);
     for (;;) {
         assert_ok(snapshot_reader_chunk(reader, at, &chunk, &found, &err), err);
         if (!found)
@@ -57,45 +57,45 @@ static void copy(const char *from, const char *folder, const char *name)
     snapshot_reader_close(reader);
 }
 
-static void what_was_chosen_is_known_by_its_copies(void **state)
+static void rollback_target_is_recognized_by_its_copy(void **state)
 {
-    const char *folder = *state;
-    char wanted[SNAPSHOT_NAME_BYTES], unwanted[SNAPSHOT_NAME_BYTES], copies[4096];
+    const char *directory = *state;
+    char target[SNAPSHOT_NAME_BYTES], newer[SNAPSHOT_NAME_BYTES], copies[4096];
     struct config config = {.grid = GRID, .segment_size = K, .nodes = NODES};
     struct array array = array_make(K, NODES);
     struct saved_bad bad = {0};
     struct local_snapshot saved;
     fill_random(array.bytes, array_size(&array), 1);
-    snapshot_name(wanted, GRID, FIXTURE_ROUND, FIXTURE_UTC_NS);
-    snapshot_name(unwanted, GRID, FIXTURE_ROUND + 1, FIXTURE_UTC_NS);
-    save(&array, folder, wanted, FIXTURE_ROUND);
-    save(&array, folder, unwanted, FIXTURE_ROUND + 1);
-    snprintf(copies, sizeof copies, "%s", path_in(folder, "copies"));
-    copy(path_in(folder, wanted), copies, wanted);
-    copy(path_in(folder, unwanted), copies, unwanted);
-    uint64_t chosen = identity_of(path_in(folder, wanted));
-    assert_int_not_equal(identity_of(path_in(copies, wanted)), chosen); /* its chunks are in another order */
+    snapshot_name(target, GRID, FIXTURE_ROUND, FIXTURE_UTC_NS);
+    snapshot_name(newer, GRID, FIXTURE_ROUND + 1, FIXTURE_UTC_NS);
+    save(&array, directory, target, FIXTURE_ROUND);
+    save(&array, directory, newer, FIXTURE_ROUND + 1);
+    snprintf(copies, sizeof copies, "%s", path_in(directory, "copies"));
+    copy(path_in(directory, target), copies, target);
+    copy(path_in(directory, newer), copies, newer);
+    uint64_t chosen = identity_of(path_in(directory, target));
+    assert_int_not_equal(identity_of(path_in(copies, target)), chosen); /* the copy has its chunks in a different order */
 
     struct note_back back = {.file = chosen, .round = FIXTURE_ROUND + 1};
     snprintf(config.snapshot.directory, sizeof config.snapshot.directory, "%s", copies);
     saved_find(&config, &bad, &back, &saved);
     assert_int_equal(saved.round, FIXTURE_ROUND);
-    back.file = identity_of(path_in(copies, wanted));
-    snprintf(config.snapshot.directory, sizeof config.snapshot.directory, "%s", folder);
+    back.file = identity_of(path_in(copies, target));
+    snprintf(config.snapshot.directory, sizeof config.snapshot.directory, "%s", directory);
     saved_find(&config, &bad, &back, &saved);
     assert_int_equal(saved.round, FIXTURE_ROUND);
-    back.file = 0; /* to no file at all: neither is wanted */
+    back.file = 0; /* a rollback to no file excludes both snapshots */
     saved_find(&config, &bad, &back, &saved);
     assert_int_equal(saved.round, 0);
     assert_string_not_equal(saved.problem, "");
     array_free(&array);
-    assert_int_equal(unlink(path_in(copies, wanted)) + unlink(path_in(copies, unwanted)) + rmdir(copies), 0);
+    assert_int_equal(unlink(path_in(copies, target)) + unlink(path_in(copies, newer)) + rmdir(copies), 0);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(what_was_chosen_is_known_by_its_copies, folder_begin, folder_end),
+        cmocka_unit_test_setup_teardown(rollback_target_is_recognized_by_its_copy, folder_begin, folder_end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Whole grids whose nodes lose their memory, die and come back at any step of a recovery, from seeds. Each node asks the others one by one, so what it
- *  decides on may be old; servers obey the rules of docs/protocol.md, "Restoring".
+/** Seeded simulation of grids whose nodes lose their memory, crash and restart at any step of a recovery. Each node polls the others one by one, so it
+ *  may decide on stale information. Servers follow the rules in docs/protocol.md, "Restoring". In some runs the nodes start unchanged since the newest
+ *  snapshot, and are written to occasionally.
  *
- *  In some, nodes have changed nothing since the newest snapshot, and are written to now and then.
+ *  Invariants at each step: all served data has the same version; recovery never modifies served data; zeros are served only if no snapshot exists; and
+ *  if a node is restored while others serve, their first write is later than its loss.
  *
- *  Checked at each step: all that is served is of one moment; a recovery never touches what is served; zeros are served only where no snapshot is; when a node
- *  comes back with a snapshot while others serve, their first write is later than the loss.
- *  And in the end, when nothing fails any more, the grid serves, unless a person has to decide. MCOMP_SEED=N runs one seed, and tells each step. */
+ *  Once the faults stop, the grid must end up serving, unless an operator has to decide. MCOMP_SEED=N runs one seed and traces each step. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -23,21 +23,21 @@
 #define SEEDS 30000u
 #define NODES 4u
 #define FILES 3u
-#define FAULTS 6u        /* of a run */
-#define STEPS 400u       /* with faults */
-#define QUIET_STEPS 3000u /* without */
-#define LIVE 1u          /* the moment of what was served before anything was lost */
+#define FAULTS 6u        /* maximum per run */
+#define STEPS 400u       /* steps with faults */
+#define QUIET_STEPS 3000u /* steps without faults */
+#define LIVE 1u          /* version of the data that was served before any loss */
 #define ZEROS 2u
-#define FIRST_ROUND 10u  /* moments from here on are snapshots */
+#define FIRST_ROUND 10u  /* versions from here on are snapshot rounds */
 
-/** What the thread of a node is doing. */
+/** State of a node's recovery thread. */
 struct driver {
-    enum { LOOKING, FINDING, BEGINNING, CHECKING, STORING, COMPLETING, SERVING } phase;
-    bool returns;     /* others serve: only those in `only` are restored, if the others are unchanged */
+    enum { POLLING, FINDING, BEGINNING, CHECKING, STORING, COMPLETING, SERVING } phase;
+    bool is_partial;     /* other nodes are serving: restore just those in `only`, provided that the rest are unchanged */
     bool only[NODES];
-    uint32_t at; /* node */
+    uint32_t at; /* the node being processed */
     uint64_t id;
-    uint32_t moment;
+    uint32_t version;
     struct decide_node seen[NODES];
 };
 
@@ -46,12 +46,12 @@ struct node {
     bool lost;
     enum decide_bytes bytes;
     uint64_t restore_id;
-    uint32_t moment;           /* of the bytes, as far as they are of one */
-    uint32_t unchanged_since;  /* the snapshot that has the same bytes; 0: none */
-    uint32_t lost_step, write_step; /* when the memory was lost last, and of the first write since the snapshot; 0: there was none */
-    uint64_t session;          /* restore under way in this server; 0: none */
-    uint32_t client;           /* of the session: node whose thread it is; NODES: gone */
-    uint32_t rounds[FILES];    /* snapshots on its disk; 0: none */
+    uint32_t version;           /* version of the node's data, if it is consistent */
+    uint32_t unchanged_since;  /* round of the snapshot with identical data, or 0 */
+    uint32_t lost_step, write_step; /* steps of the last memory loss and of the first write since the snapshot, or 0 */
+    uint64_t session;          /* ID of the restore in progress on this server, or 0 */
+    uint32_t client;           /* node whose thread owns the session, or NODES if it has disconnected */
+    uint32_t rounds[FILES];    /* snapshots on the node's disk; 0 is an empty slot */
     bool damaged[FILES], found_damaged[FILES];
     struct driver driver;
 };
@@ -61,22 +61,22 @@ struct grid {
     uint32_t count;
     uint64_t random, ids;
     uint32_t step;
-    uint32_t same;  /* round of the newest snapshot, whose bytes all nodes had at the beginning; 0: they had others */
+    uint32_t initial_round;  /* round of the newest snapshot if all nodes matched it initially, or 0 */
     bool written;
-    bool loud;
+    bool verbose;
 };
 
-static uint32_t draw(struct grid *grid, uint32_t below)
+static uint32_t random_below(struct grid *grid, uint32_t below)
 {
     grid->random = grid->random * 6364136223846793005u + 1442695040888963407u;
     return (uint32_t)(grid->random >> 33) % below;
 }
 
-#define TELL(grid, ...) ((grid)->loud ? (void)printf(__VA_ARGS__) : (void)0)
+#define TRACE(grid, ...) ((grid)->verbose ? (void)printf(__VA_ARGS__) : (void)0)
 
 /* ---- servers ---- */
 
-static void leave(struct grid *grid, uint32_t client)
+static void disconnect_client(struct grid *grid, uint32_t client)
 {
     for (uint32_t i = 0; i < grid->count; i++)
         if (grid->nodes[i].session && grid->nodes[i].client == client)
@@ -85,11 +85,11 @@ static void leave(struct grid *grid, uint32_t client)
 
 static void restart_driver(struct grid *grid, uint32_t node)
 {
-    leave(grid, node);
+    disconnect_client(grid, node);
     grid->nodes[node].driver = (struct driver){0};
 }
 
-static bool begin(struct node *node, uint64_t id, uint32_t client)
+static bool begin_restore(struct node *node, uint64_t id, uint32_t client)
 {
     if (!node->up || node->bytes == DECIDE_SERVED || (node->session && node->client != NODES && node->session != id))
         return false;
@@ -98,14 +98,14 @@ static bool begin(struct node *node, uint64_t id, uint32_t client)
     return true;
 }
 
-static bool store(struct node *node, uint64_t id, uint32_t moment)
+static bool store(struct node *node, uint64_t id, uint32_t version)
 {
     if (!node->up || node->session != id)
         return false;
     assert_int_not_equal(node->bytes, DECIDE_SERVED);
     node->bytes = DECIDE_PART;
     node->restore_id = id;
-    node->moment = moment;
+    node->version = version;
     node->unchanged_since = 0;
     return true;
 }
@@ -123,7 +123,7 @@ static bool serve(struct node *node, uint64_t id)
     if (!node->up || node->restore_id != id || node->bytes == DECIDE_PART || (node->session && node->session != id))
         return false;
     if (node->bytes != DECIDE_SERVED) {
-        node->unchanged_since = node->moment >= FIRST_ROUND ? node->moment : 0;
+        node->unchanged_since = node->version >= FIRST_ROUND ? node->version : 0;
         node->write_step = 0;
     }
     node->bytes = DECIDE_SERVED;
@@ -132,17 +132,17 @@ static bool serve(struct node *node, uint64_t id)
     return true;
 }
 
-/** A node has come back while others served: is what is served of one moment, but for writes behind that? */
-static void check_return(const struct grid *grid, const struct node *node, const bool *only)
+/** Checks a node that recovered while others were serving: their first write since the snapshot must be later than its loss. */
+static void check_partial_restore(const struct grid *grid, const struct node *node, const bool *only)
 {
     for (uint32_t i = 0; i < grid->count; i++)
         if (!only[i] && grid->nodes[i].bytes == DECIDE_SERVED)
             assert_true(grid->nodes[i].write_step == 0 || grid->nodes[i].write_step > node->lost_step);
 }
 
-/* ---- the threads of nodes ---- */
+/* ---- recovery threads ---- */
 
-static uint32_t newest(const struct node *node, bool *problem)
+static uint32_t newest_snapshot(const struct node *node, bool *problem)
 {
     uint32_t found = 0;
     *problem = false;
@@ -154,21 +154,21 @@ static uint32_t newest(const struct node *node, bool *problem)
     return found;
 }
 
-/** Others serve, and may have changed nothing: then the node with the newest snapshot is to bring it. */
-static void ask_holder(struct grid *grid, const struct decide_node *seen)
+/** If the serving nodes are unchanged since the newest snapshot, tells the node that holds it to restore the lost ones. */
+static void request_partial_restore(struct grid *grid, const struct decide_node *seen)
 {
     uint32_t holder;
     bool problem;
     if (!decide_unchanged(seen, grid->count, &holder))
         return;
     struct node *node = &grid->nodes[holder];
-    if (!node->up || node->driver.phase != LOOKING || newest(node, &problem) != seen[holder].saved_round)
+    if (!node->up || node->driver.phase != POLLING || newest_snapshot(node, &problem) != seen[holder].saved_round)
         return;
-    node->driver = (struct driver){.phase = FINDING, .returns = true, .id = ++grid->ids, .moment = seen[holder].saved_round};
-    TELL(grid, "node %u: to bring %u, as restore %u\n", holder, node->driver.moment, (unsigned)node->driver.id);
+    node->driver = (struct driver){.phase = FINDING, .is_partial = true, .id = ++grid->ids, .version = seen[holder].saved_round};
+    TRACE(grid, "node %u: to bring %u, as restore %u\n", holder, node->driver.version, (unsigned)node->driver.id);
 }
 
-static void look(struct grid *grid, uint32_t self)
+static void poll_next_node(struct grid *grid, uint32_t self)
 {
     struct driver *driver = &grid->nodes[self].driver;
     const struct node *node = &grid->nodes[driver->at];
@@ -179,7 +179,7 @@ static void look(struct grid *grid, uint32_t self)
                                                     .bytes = node->bytes,
                                                     .restore_id = node->restore_id,
                                                     .unchanged_since = node->bytes == DECIDE_SERVED ? node->unchanged_since : 0,
-                                                    .saved_round = newest(node, &problem)};
+                                                    .saved_round = newest_snapshot(node, &problem)};
     driver->seen[driver->at].saved_problem = problem;
     if (++driver->at < grid->count)
         return;
@@ -188,38 +188,38 @@ static void look(struct grid *grid, uint32_t self)
     struct driver before = *driver;
     *driver = (struct driver){0};
     if (decision.step == DECIDE_ASK)
-        ask_holder(grid, before.seen);
+        request_partial_restore(grid, before.seen);
     if (decision.step == DECIDE_FINISH)
         *driver = (struct driver){.phase = SERVING, .id = id};
     if (decision.step == DECIDE_RESTORE || decision.step == DECIDE_ZEROS)
         *driver = (struct driver){
-            .phase = BEGINNING, .id = ++grid->ids, .moment = decision.step == DECIDE_ZEROS ? ZEROS : newest(&grid->nodes[self], &problem)};
-    if (driver->phase != LOOKING)
-        TELL(grid, "node %u: step %d, restore %u of moment %u\n", self, (int)decision.step, (unsigned)driver->id, driver->moment);
+            .phase = BEGINNING, .id = ++grid->ids, .version = decision.step == DECIDE_ZEROS ? ZEROS : newest_snapshot(&grid->nodes[self], &problem)};
+    if (driver->phase != POLLING)
+        TRACE(grid, "node %u: step %d, restore %u of moment %u\n", self, (int)decision.step, (unsigned)driver->id, driver->version);
 }
 
-/** The file turns out to be damaged in the middle. */
+/** Returns true if the snapshot being restored turns out to be damaged, and records that. */
 static bool is_damaged(struct grid *grid, uint32_t self)
 {
     struct node *node = &grid->nodes[self];
     bool damaged = false;
     for (uint32_t i = 0; i < FILES; i++)
-        if (node->rounds[i] == node->driver.moment && node->damaged[i])
+        if (node->rounds[i] == node->driver.version && node->damaged[i])
             damaged = node->found_damaged[i] = true;
     return damaged;
 }
 
-static bool is_unchanged(const struct node *node, uint32_t moment)
+static bool is_unchanged(const struct node *node, uint32_t version)
 {
-    const struct decide_node said = {.answered = node->up,
+    const struct decide_node reported = {.answered = node->up,
                                      .restoring = node->session && node->client != NODES,
                                      .bytes = node->bytes,
                                      .unchanged_since = node->bytes == DECIDE_SERVED ? node->unchanged_since : 0};
-    return decide_is_unchanged(&said, moment);
+    return decide_is_unchanged(&reported, version);
 }
 
-/** The next step of a restore, at the node that it has come to. */
-static bool restore(struct grid *grid, uint32_t self)
+/** Performs the current restore phase on the current node. Returns false if it fails. */
+static bool run_restore_step(struct grid *grid, uint32_t self)
 {
     struct driver *driver = &grid->nodes[self].driver;
     struct node *node = &grid->nodes[driver->at];
@@ -229,38 +229,38 @@ static bool restore(struct grid *grid, uint32_t self)
         return true;
     }
     if (driver->phase == CHECKING)
-        return !driver->returns || driver->only[driver->at] || is_unchanged(node, driver->moment);
-    if (driver->returns && !driver->only[driver->at])
+        return !driver->is_partial || driver->only[driver->at] || is_unchanged(node, driver->version);
+    if (driver->is_partial && !driver->only[driver->at])
         return true;
     switch (driver->phase) {
     case BEGINNING:
-        ok = begin(node, driver->id, self);
+        ok = begin_restore(node, driver->id, self);
         break;
     case STORING:
-        ok = store(node, driver->id, driver->moment) && !(driver->at == grid->count - 1 && is_damaged(grid, self));
+        ok = store(node, driver->id, driver->version) && !(driver->at == grid->count - 1 && is_damaged(grid, self));
         break;
     case COMPLETING:
         ok = complete(node, driver->id);
         break;
     default:
         ok = serve(node, driver->id);
-        if (ok && driver->returns)
-            check_return(grid, node, driver->only);
+        if (ok && driver->is_partial)
+            check_partial_restore(grid, node, driver->only);
         break;
     }
     return ok;
 }
 
-static void drive(struct grid *grid, uint32_t self)
+static void step_driver(struct grid *grid, uint32_t self)
 {
     struct driver *driver = &grid->nodes[self].driver;
-    if (driver->phase == LOOKING) {
-        look(grid, self);
+    if (driver->phase == POLLING) {
+        poll_next_node(grid, self);
         return;
     }
-    bool ok = restore(grid, self);
+    bool ok = run_restore_step(grid, self);
     if (!ok || (driver->at == grid->count - 1 && driver->phase == SERVING)) {
-        TELL(grid, "node %u: %s in phase %d at node %u\n", self, ok ? "done" : "refused", (int)driver->phase, driver->at);
+        TRACE(grid, "node %u: %s in phase %d at node %u\n", self, ok ? "done" : "refused", (int)driver->phase, driver->at);
         restart_driver(grid, self);
     } else if (++driver->at == grid->count) {
         driver->at = 0;
@@ -270,14 +270,14 @@ static void drive(struct grid *grid, uint32_t self)
 
 /* ---- faults ---- */
 
-static void hit(struct grid *grid)
+static void inject_fault(struct grid *grid)
 {
-    uint32_t i = draw(grid, grid->count);
+    uint32_t i = random_below(grid, grid->count);
     struct node *node = &grid->nodes[i];
-    bool lose = draw(grid, 2);
+    bool lose = random_below(grid, 2);
     restart_driver(grid, i);
     node->session = 0;
-    node->up = draw(grid, 2);
+    node->up = random_below(grid, 2);
     if (lose) {
         node->lost = true;
         node->bytes = DECIDE_PART;
@@ -285,7 +285,7 @@ static void hit(struct grid *grid)
         node->unchanged_since = 0;
         node->lost_step = grid->step;
     }
-    TELL(grid, "node %u: %s, %s\n", i, lose ? "lost its memory" : "its server was killed", node->up ? "is back" : "is down");
+    TRACE(grid, "node %u: %s, %s\n", i, lose ? "lost its memory" : "its server was killed", node->up ? "is back" : "is down");
 }
 
 static void write_to(struct grid *grid, uint32_t i)
@@ -296,12 +296,12 @@ static void write_to(struct grid *grid, uint32_t i)
     node->unchanged_since = 0;
     node->write_step = node->write_step ? node->write_step : grid->step;
     grid->written = true;
-    TELL(grid, "node %u: was written to\n", i);
+    TRACE(grid, "node %u: was written to\n", i);
 }
 
-static void check(const struct grid *grid)
+static void check_invariants(const struct grid *grid)
 {
-    uint32_t moment = 0, snapshots = 0;
+    uint32_t version = 0, snapshots = 0;
     for (uint32_t i = 0; i < grid->count; i++)
         for (uint32_t f = 0; f < FILES; f++)
             snapshots += grid->nodes[i].rounds[f] != 0;
@@ -309,9 +309,9 @@ static void check(const struct grid *grid)
         const struct node *node = &grid->nodes[i];
         if (node->bytes != DECIDE_SERVED)
             continue;
-        assert_true(moment == 0 || node->moment == moment);
-        assert_true(node->moment != ZEROS || snapshots == 0);
-        moment = node->moment;
+        assert_true(version == 0 || node->version == version);
+        assert_true(node->version != ZEROS || snapshots == 0);
+        version = node->version;
     }
 }
 
@@ -322,76 +322,77 @@ static void check_end(const struct grid *grid)
     for (uint32_t i = 0; i < grid->count; i++) {
         serving += grid->nodes[i].bytes == DECIDE_SERVED;
         part += grid->nodes[i].bytes == DECIDE_PART;
-        usable += newest(&grid->nodes[i], &problem) != 0;
+        usable += newest_snapshot(&grid->nodes[i], &problem) != 0;
         snapshots += problem;
     }
-    assert_true(serving > 0 || (!usable && snapshots)); /* else a person has to look at the snapshots */
-    assert_true(serving == grid->count || part > 0 || grid->written); /* else a person chooses */
-    for (uint32_t i = 0; i < grid->count && grid->same && !grid->written; i++)
+    assert_true(serving > 0 || (!usable && snapshots)); /* the grid serves, unless all snapshots are damaged */
+    assert_true(serving == grid->count || part > 0 || grid->written); /* only an operator's decision may be outstanding */
+    for (uint32_t i = 0; i < grid->count && grid->initial_round && !grid->written; i++)
         for (uint32_t f = 0; f < FILES; f++)
-            assert_true(serving == grid->count || grid->nodes[i].rounds[f] != grid->same || grid->nodes[i].damaged[f]); /* there was nothing to choose */
+            /* an unchanged grid needs no operator */
+            assert_true(serving == grid->count || grid->nodes[i].rounds[f] != grid->initial_round || grid->nodes[i].damaged[f]);
 }
 
-/** All nodes have the bytes of the newest snapshot. */
-static void begin_unchanged(struct grid *grid)
+/** Starts all nodes with the data of the newest snapshot. */
+static void start_unchanged(struct grid *grid)
 {
     for (uint32_t i = 0; i < grid->count; i++)
         for (uint32_t f = 0; f < FILES; f++)
-            grid->same = grid->nodes[i].rounds[f] > grid->same ? grid->nodes[i].rounds[f] : grid->same;
-    for (uint32_t i = 0; i < grid->count && grid->same; i++)
-        grid->nodes[i].moment = grid->nodes[i].unchanged_since = grid->same;
+            grid->initial_round = grid->nodes[i].rounds[f] > grid->initial_round ? grid->nodes[i].rounds[f] : grid->initial_round;
+    for (uint32_t i = 0; i < grid->count && grid->initial_round; i++)
+        grid->nodes[i].version = grid->nodes[i].unchanged_since = grid->initial_round;
 }
 
-static void run(uint64_t number, bool loud)
+static void simulate(uint64_t number, bool verbose)
 {
-    struct grid grid = {.random = number * 77777, .loud = loud};
-    grid.count = 1 + draw(&grid, NODES);
-    bool all_at_once = draw(&grid, 2), saved = draw(&grid, 4);
+    struct grid grid = {.random = number * 77777, .verbose = verbose};
+    grid.count = 1 + random_below(&grid, NODES);
+    bool all_at_once = random_below(&grid, 2), saved = random_below(&grid, 4);
     for (uint32_t i = 0; i < grid.count; i++) {
         struct node *node = &grid.nodes[i];
-        *node = (struct node){.up = true, .moment = LIVE, .lost = all_at_once, .bytes = all_at_once ? DECIDE_PART : DECIDE_SERVED};
+        *node = (struct node){.up = true, .version = LIVE, .lost = all_at_once, .bytes = all_at_once ? DECIDE_PART : DECIDE_SERVED};
         for (uint32_t f = 0; f < FILES && saved; f++) {
-            node->rounds[f] = draw(&grid, 2) ? FIRST_ROUND + 2 * f + draw(&grid, 2) : 0;
-            node->damaged[f] = draw(&grid, 4) == 0;
+            node->rounds[f] = random_below(&grid, 2) ? FIRST_ROUND + 2 * f + random_below(&grid, 2) : 0;
+            node->damaged[f] = random_below(&grid, 4) == 0;
         }
     }
-    uint32_t faults = draw(&grid, FAULTS + 1);
-    if (draw(&grid, 2))
-        begin_unchanged(&grid);
-    bool writes = draw(&grid, 2);
+    uint32_t faults = random_below(&grid, FAULTS + 1);
+    if (random_below(&grid, 2))
+        start_unchanged(&grid);
+    bool writes = random_below(&grid, 2);
     for (uint32_t step = 0; step < STEPS + QUIET_STEPS; step++) {
-        uint32_t i = draw(&grid, grid.count);
+        uint32_t i = random_below(&grid, grid.count);
         grid.step = step + 1;
-        if (step < STEPS && writes && draw(&grid, STEPS / FAULTS) == 0)
-            write_to(&grid, draw(&grid, grid.count));
-        if (step < STEPS && faults > 0 && draw(&grid, STEPS / FAULTS) == 0) {
+        if (step < STEPS && writes && random_below(&grid, STEPS / FAULTS) == 0)
+            write_to(&grid, random_below(&grid, grid.count));
+        if (step < STEPS && faults > 0 && random_below(&grid, STEPS / FAULTS) == 0) {
             faults--;
-            hit(&grid);
+            inject_fault(&grid);
         }
         if (step == STEPS)
             for (uint32_t n = 0; n < grid.count; n++)
                 grid.nodes[n].up = true;
-        if (grid.nodes[i].up && (grid.nodes[i].bytes != DECIDE_SERVED || grid.nodes[i].driver.phase != LOOKING))
-            drive(&grid, i);
-        check(&grid);
+        if (grid.nodes[i].up && (grid.nodes[i].bytes != DECIDE_SERVED || grid.nodes[i].driver.phase != POLLING))
+            step_driver(&grid, i);
+        check_invariants(&grid);
     }
     check_end(&grid);
 }
 
 static uint64_t seed;
 
-static void grids_come_back(void **state)
+static void grids_recover_from_random_faults(void **state)
 {
     const char *only = getenv("MCOMP_SEED");
     (void)state;
     if (only)
-        run(seed = strtoull(only, NULL, 10), true);
+        simulate(seed = strtoull(only, NULL, 10), true);
     else
         for (seed = 1; seed <= SEEDS; seed++)
-            run(seed, false);
+            simulate(seed, false);
 }
 
-static int tell_seed(void **state)
+static int print_failing_seed(void **state)
 {
     (void)state;
     if (seed <= SEEDS)
@@ -401,6 +402,6 @@ static int tell_seed(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test_teardown(grids_come_back, tell_seed)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test_teardown(grids_recover_from_random_faults, print_failing_seed)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

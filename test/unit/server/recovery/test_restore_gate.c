@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Who may touch the bytes while a restore closes a node, takes it over, gives it up, and opens it. */
+/** The restore gate: access to a node's data while a restore starts, is taken over, is abandoned, or completes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -71,9 +71,9 @@ static bool is_open(struct fixture *fixture)
 
 static enum mcomp_status begin(struct fixture *fixture, uint64_t id)
 {
-    struct segment_restore wanted = {.id = id, .file = 2, .round = 3};
+    struct segment_restore requested = {.id = id, .file = 2, .round = 3};
     struct err err;
-    return restore_gate_begin(fixture->gate, &wanted, false, &err);
+    return restore_gate_begin(fixture->gate, &requested, false, &err);
 }
 
 static enum mcomp_status store(struct fixture *fixture, uint64_t id, uint64_t page, uint64_t zero_pages)
@@ -86,7 +86,7 @@ static enum mcomp_status store(struct fixture *fixture, uint64_t id, uint64_t pa
     return status;
 }
 
-static Mcomp__V1__RestoreState told(struct fixture *fixture, uint64_t *id)
+static Mcomp__V1__RestoreState reported_state(struct fixture *fixture, uint64_t *id)
 {
     Mcomp__V1__StatusResult result = MCOMP__V1__STATUS_RESULT__INIT;
     restore_gate_fill_status(fixture->gate, &result);
@@ -94,14 +94,14 @@ static Mcomp__V1__RestoreState told(struct fixture *fixture, uint64_t *id)
     return result.restore_state;
 }
 
-static void assert_told(struct fixture *fixture, Mcomp__V1__RestoreState state, uint64_t id)
+static void assert_state(struct fixture *fixture, Mcomp__V1__RestoreState state, uint64_t id)
 {
-    uint64_t is;
-    assert_int_equal(told(fixture, &is), state);
-    assert_true(is == id);
+    uint64_t actual_id;
+    assert_int_equal(reported_state(fixture, &actual_id), state);
+    assert_true(actual_id == id);
 }
 
-struct beginner {
+struct begin_call {
     struct fixture *fixture;
     enum mcomp_status status;
     _Atomic bool returned;
@@ -109,35 +109,35 @@ struct beginner {
 
 static void *begin_main(void *arg)
 {
-    struct beginner *beginner = arg;
-    beginner->status = begin(beginner->fixture, 5);
-    atomic_store(&beginner->returned, true);
+    struct begin_call *begin_call = arg;
+    begin_call->status = begin(begin_call->fixture, 5);
+    atomic_store(&begin_call->returned, true);
     return NULL;
 }
 
-/* Whoever is inside when the node closes is waited for. If that were not so, most rounds would show it. */
-static void who_is_inside_is_waited_for(void **state)
+/* A restore waits for threads that are already inside the gate. Most rounds would fail if it did not. */
+static void restore_waits_for_active_requests(void **state)
 {
     struct fixture *fixture = *state;
     for (int i = 0; i < 500; i++) {
-        struct beginner beginner = {.fixture = fixture};
+        struct begin_call begin_call = {.fixture = fixture};
         pthread_t thread;
         restore_gate_claim(fixture->gate, &fixture->claim, 5);
         uint32_t ticket = restore_gate_enter(fixture->gate, 1);
         assert_true(ticket != 0);
-        assert_int_equal(pthread_create(&thread, NULL, begin_main, &beginner), 0);
+        assert_int_equal(pthread_create(&thread, NULL, begin_main, &begin_call), 0);
         while (is_open(fixture))
             sched_yield();
-        assert_false(atomic_load(&beginner.returned));
+        assert_false(atomic_load(&begin_call.returned));
         restore_gate_leave(fixture->gate, 1, ticket);
         pthread_join(thread, NULL);
-        assert_int_equal(beginner.status, MCOMP_OK);
+        assert_int_equal(begin_call.status, MCOMP_OK);
         restore_gate_unclaim(fixture->gate, &fixture->claim);
         assert_true(is_open(fixture));
     }
 }
 
-/** Tell the node to serve; whether that took it back by hand is in by_hand. */
+/** Set by serve(): true if the restore was a manual rollback. */
 static bool by_hand;
 static enum mcomp_status serve(struct fixture *fixture, uint64_t id)
 {
@@ -146,21 +146,21 @@ static enum mcomp_status serve(struct fixture *fixture, uint64_t id)
     return restore_gate_serve(fixture->gate, id, &by_hand, &restore, &err);
 }
 
-/* What brings bytes in place of lost ones never touches a node that has its own. */
-static void a_node_that_serves_refuses_what_is_for_lost_ones(void **state)
+/* Recovery of lost nodes must never overwrite a node that still has its data. */
+static void serving_node_rejects_restore_for_lost_nodes(void **state)
 {
     struct fixture *fixture = *state;
-    struct segment_restore wanted = {.id = 5};
+    struct segment_restore requested = {.id = 5};
     struct err err;
     restore_gate_claim(fixture->gate, &fixture->claim, 5);
-    assert_int_equal(restore_gate_begin(fixture->gate, &wanted, true, &err), MCOMP_FAILED_PRECONDITION);
+    assert_int_equal(restore_gate_begin(fixture->gate, &requested, true, &err), MCOMP_FAILED_PRECONDITION);
     assert_true(is_open(fixture));
     assert_int_equal(begin(fixture, 5), MCOMP_OK);
     assert_int_equal(store(fixture, 5, 0, PAGES), MCOMP_OK);
-    wanted.id = 6;
+    requested.id = 6;
     restore_gate_unclaim(fixture->gate, &fixture->claim);
     restore_gate_claim(fixture->gate, &fixture->claim, 6);
-    assert_int_equal(restore_gate_begin(fixture->gate, &wanted, true, &err), MCOMP_OK); /* now it has none */
+    assert_int_equal(restore_gate_begin(fixture->gate, &requested, true, &err), MCOMP_OK); /* the node's data is incomplete now */
     assert_int_equal(store(fixture, 6, 0, PAGES), MCOMP_OK);
     assert_int_equal(restore_gate_complete(fixture->gate, 6, &err), MCOMP_OK);
     assert_int_equal(serve(fixture, 6), MCOMP_OK);
@@ -168,7 +168,7 @@ static void a_node_that_serves_refuses_what_is_for_lost_ones(void **state)
     restore_gate_unclaim(fixture->gate, &fixture->claim);
 }
 
-static void a_whole_restore(void **state)
+static void restore_passes_through_all_states(void **state)
 {
     struct fixture *fixture = *state;
     struct err err;
@@ -177,15 +177,15 @@ static void a_whole_restore(void **state)
     assert_int_equal(begin(fixture, 5), MCOMP_OK);
     assert_int_equal(begin(fixture, 5), MCOMP_OK);
     assert_false(is_open(fixture));
-    assert_told(fixture, MCOMP__V1__RESTORE_STATE__RESTORE_STATE_BEGUN, 5);
+    assert_state(fixture, MCOMP__V1__RESTORE_STATE__RESTORE_STATE_BEGUN, 5);
     assert_int_equal(store(fixture, 5, 3, PAGES - 3), MCOMP_OK);
-    assert_told(fixture, MCOMP__V1__RESTORE_STATE__RESTORE_STATE_PART, 5);
+    assert_state(fixture, MCOMP__V1__RESTORE_STATE__RESTORE_STATE_PART, 5);
     assert_int_equal(restore_gate_complete(fixture->gate, 5, &err), MCOMP_FAILED_PRECONDITION);
     assert_non_null(strstr(err.text, "3 of 70 pages"));
     assert_int_equal(serve(fixture, 5), MCOMP_FAILED_PRECONDITION);
     assert_int_equal(store(fixture, 5, 0, 4), MCOMP_OK);
     assert_int_equal(restore_gate_complete(fixture->gate, 5, &err), MCOMP_OK);
-    assert_told(fixture, MCOMP__V1__RESTORE_STATE__RESTORE_STATE_COMPLETE, 5);
+    assert_state(fixture, MCOMP__V1__RESTORE_STATE__RESTORE_STATE_COMPLETE, 5);
     assert_int_equal(store(fixture, 5, 0, 1), MCOMP_FAILED_PRECONDITION);
     assert_int_equal(serve(fixture, 6), MCOMP_FAILED_PRECONDITION);
     assert_false(is_open(fixture));
@@ -194,11 +194,11 @@ static void a_whole_restore(void **state)
     assert_int_equal(serve(fixture, 5), MCOMP_OK);
     assert_int_equal(restore_gate_complete(fixture->gate, 5, &err), MCOMP_OK);
     assert_true(is_open(fixture));
-    assert_told(fixture, MCOMP__V1__RESTORE_STATE__RESTORE_STATE_UNSPECIFIED, 5);
-    assert_int_equal(begin(fixture, 5), MCOMP_FAILED_PRECONDITION); /* late, or a number that was used before */
+    assert_state(fixture, MCOMP__V1__RESTORE_STATE__RESTORE_STATE_UNSPECIFIED, 5);
+    assert_int_equal(begin(fixture, 5), MCOMP_FAILED_PRECONDITION); /* a late request, or a reused ID */
 }
 
-static void another_server_serves_no_part(void **state)
+static void partial_restore_is_not_served_after_restart(void **state)
 {
     struct fixture *fixture = *state;
     struct err err;
@@ -220,7 +220,7 @@ static void another_server_serves_no_part(void **state)
     restore_gate_claim(fixture->gate, &fixture->claim, 6);
     assert_int_equal(begin(fixture, 6), MCOMP_OK);
     restore_gate_unclaim(fixture->gate, &fixture->claim);
-    assert_false(is_open(fixture)); /* given up, but not its to open */
+    assert_false(is_open(fixture)); /* abandoning restore 6 leaves the data of restore 5 incomplete */
     restore_gate_claim(fixture->gate, &fixture->claim, 6);
     assert_int_equal(begin(fixture, 6), MCOMP_OK);
     assert_int_equal(store(fixture, 6, 0, PAGES), MCOMP_OK);
@@ -233,13 +233,13 @@ static void another_server_serves_no_part(void **state)
     assert_true(is_open(fixture));
 }
 
-static void one_client_at_a_time(void **state)
+static void only_one_restore_runs_at_a_time(void **state)
 {
     struct fixture *fixture = *state;
     char text[RESTORING_TEXT_BYTES];
     restore_gate_claim(fixture->gate, &fixture->claim, 5);
     restore_gate_claim(fixture->gate, &fixture->other, 6);
-    assert_int_equal(begin(fixture, 7), MCOMP_UNAVAILABLE); /* its connection has gone meanwhile */
+    assert_int_equal(begin(fixture, 7), MCOMP_UNAVAILABLE); /* the restore's connection has already closed */
     assert_true(is_open(fixture));
     assert_int_equal(begin(fixture, 5), MCOMP_OK);
     assert_int_equal(begin(fixture, 6), MCOMP_UNAVAILABLE);
@@ -249,7 +249,7 @@ static void one_client_at_a_time(void **state)
     assert_int_equal(begin(fixture, 6), MCOMP_OK);
     assert_int_equal(store(fixture, 5, 0, 1), MCOMP_FAILED_PRECONDITION);
     assert_int_equal(store(fixture, 6, 0, 1), MCOMP_OK);
-    assert_told(fixture, MCOMP__V1__RESTORE_STATE__RESTORE_STATE_PART, 6);
+    assert_state(fixture, MCOMP__V1__RESTORE_STATE__RESTORE_STATE_PART, 6);
 }
 
 static void snapshots_and_restores_exclude_each_other(void **state)
@@ -275,11 +275,11 @@ static void snapshots_and_restores_exclude_each_other(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(who_is_inside_is_waited_for, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_whole_restore, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_node_that_serves_refuses_what_is_for_lost_ones, setup, teardown),
-        cmocka_unit_test_setup_teardown(another_server_serves_no_part, setup, teardown),
-        cmocka_unit_test_setup_teardown(one_client_at_a_time, setup, teardown),
+        cmocka_unit_test_setup_teardown(restore_waits_for_active_requests, setup, teardown),
+        cmocka_unit_test_setup_teardown(restore_passes_through_all_states, setup, teardown),
+        cmocka_unit_test_setup_teardown(serving_node_rejects_restore_for_lost_nodes, setup, teardown),
+        cmocka_unit_test_setup_teardown(partial_restore_is_not_served_after_restart, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_one_restore_runs_at_a_time, setup, teardown),
         cmocka_unit_test_setup_teardown(snapshots_and_restores_exclude_each_other, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The note of a node: what is written is read again, and whatever else stands there still says that the node had bytes. */
+/** A node's state file: it round-trips, and even a damaged file shows that the node once had data. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -20,9 +20,9 @@ static const struct note written = {.back = {3, 0x100}, .snapshots = 1, .segment
 
 static int setup(void **state)
 {
-    char *folder = strdup("/tmp/mcomp-note-XXXXXX");
-    *state = folder;
-    return folder && mkdtemp(folder) ? 0 : -1;
+    char *directory = strdup("/tmp/mcomp-note-XXXXXX");
+    *state = directory;
+    return directory && mkdtemp(directory) ? 0 : -1;
 }
 
 static int teardown(void **state)
@@ -34,7 +34,7 @@ static int teardown(void **state)
     return code;
 }
 
-static void put(const char *path, const char *text, size_t bytes)
+static void write_file(const char *path, const char *text, size_t bytes)
 {
     int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC, 0600);
     assert_true(fd >= 0);
@@ -42,59 +42,59 @@ static void put(const char *path, const char *text, size_t bytes)
     close(fd);
 }
 
-static size_t get(const char *path, char *text, size_t room)
+static size_t read_file(const char *path, char *text, size_t capacity)
 {
     int fd = open(path, O_RDONLY);
     assert_true(fd >= 0);
-    ssize_t bytes = read(fd, text, room);
+    ssize_t bytes = read(fd, text, capacity);
     close(fd);
     assert_true(bytes > 0);
     return (size_t)bytes;
 }
 
-static void it_is_read_as_written(void **state)
+static void state_file_round_trips(void **state)
 {
-    char folder[128];
+    char directory[128];
     struct note note;
     struct err err;
-    snprintf(folder, sizeof folder, "%s/a/b", (char *)*state); /* neither is there */
-    assert_int_equal(note_read(folder, "demo", 3, &note, &err), NOTE_NONE);
-    assert_int_equal(note_write(folder, "demo", 3, &written, &err), MCOMP_OK);
-    assert_int_equal(note_read(folder, "demo", 3, &note, &err), NOTE_WHOLE);
+    snprintf(directory, sizeof directory, "%s/a/b", (char *)*state); /* neither directory exists yet */
+    assert_int_equal(note_read(directory, "demo", 3, &note, &err), NOTE_NONE);
+    assert_int_equal(note_write(directory, "demo", 3, &written, &err), MCOMP_OK);
+    assert_int_equal(note_read(directory, "demo", 3, &note, &err), NOTE_WHOLE);
     assert_memory_equal(&note, &written, sizeof note);
-    assert_int_equal(note_read(folder, "demo", 2, &note, &err), NOTE_NONE);
-    assert_int_equal(note_read(folder, "other", 3, &note, &err), NOTE_NONE);
-    assert_int_equal(note_write(folder, "demo", 3, &(struct note){.segment_id = 1}, &err), MCOMP_OK);
-    assert_int_equal(note_read(folder, "demo", 3, &note, &err), NOTE_WHOLE);
+    assert_int_equal(note_read(directory, "demo", 2, &note, &err), NOTE_NONE);
+    assert_int_equal(note_read(directory, "other", 3, &note, &err), NOTE_NONE);
+    assert_int_equal(note_write(directory, "demo", 3, &(struct note){.segment_id = 1}, &err), MCOMP_OK);
+    assert_int_equal(note_read(directory, "demo", 3, &note, &err), NOTE_WHOLE);
     assert_true(note.segment_id == 1 && note.start[0].file == 0);
-    assert_int_equal(note_remove(folder, "demo", 3, &err), MCOMP_OK);
-    assert_int_equal(note_read(folder, "demo", 3, &note, &err), NOTE_NONE);
-    assert_int_equal(note_remove(folder, "demo", 3, &err), MCOMP_OK);
+    assert_int_equal(note_remove(directory, "demo", 3, &err), MCOMP_OK);
+    assert_int_equal(note_read(directory, "demo", 3, &note, &err), NOTE_NONE);
+    assert_int_equal(note_remove(directory, "demo", 3, &err), MCOMP_OK);
 }
 
-/* Every single changed byte is found, and so is each length at which a file may have been cut. */
-static void damage_is_found(void **state)
+/* Detects a change in any single byte, and truncation at any length. */
+static void damage_is_detected(void **state)
 {
     char path[NOTE_PATH_BYTES], text[512];
     struct note note;
     struct err err;
     assert_int_equal(note_write(*state, "demo", 0, &written, &err), MCOMP_OK);
-    size_t bytes = get(note_path(path, *state, "demo", 0), text, sizeof text);
+    size_t bytes = read_file(note_path(path, *state, "demo", 0), text, sizeof text);
     for (size_t i = 0; i < bytes; i++) {
         text[i] ^= 1;
-        put(path, text, bytes);
+        write_file(path, text, bytes);
         assert_int_equal(note_read(*state, "demo", 0, &note, &err), NOTE_DAMAGED);
         assert_true(note.segment_id == 0 && note.start[0].file == 0);
         text[i] ^= 1;
-        put(path, text, i);
+        write_file(path, text, i);
         assert_int_equal(note_read(*state, "demo", 0, &note, &err), NOTE_DAMAGED);
     }
-    put(path, text, bytes);
+    write_file(path, text, bytes);
     assert_int_equal(note_read(*state, "demo", 0, &note, &err), NOTE_WHOLE);
 }
 
-/* Something is there that is no file: so something was known of the node. */
-static void a_folder_in_its_place(void **state)
+/* A directory at the file's path counts as a damaged state file, not as a missing one. */
+static void directory_in_place_of_file_is_damage(void **state)
 {
     char path[NOTE_PATH_BYTES];
     struct note note;
@@ -105,27 +105,27 @@ static void a_folder_in_its_place(void **state)
     assert_non_null(strstr(err.text, path));
 }
 
-static void a_file_in_place_of_the_folder(void **state)
+static void file_in_place_of_directory_fails_writes(void **state)
 {
-    char folder[128];
+    char directory[128];
     struct note note;
     struct err err;
-    snprintf(folder, sizeof folder, "%s/file", (char *)*state);
-    put(folder, "x", 1);
-    assert_int_equal(note_read(folder, "demo", 0, &note, &err), NOTE_NONE);
-    assert_int_not_equal(note_write(folder, "demo", 0, &written, &err), MCOMP_OK);
-    assert_int_equal(note_remove(folder, "demo", 0, &err), MCOMP_OK);
+    snprintf(directory, sizeof directory, "%s/file", (char *)*state);
+    write_file(directory, "x", 1);
+    assert_int_equal(note_read(directory, "demo", 0, &note, &err), NOTE_NONE);
+    assert_int_not_equal(note_write(directory, "demo", 0, &written, &err), MCOMP_OK);
+    assert_int_equal(note_remove(directory, "demo", 0, &err), MCOMP_OK);
 }
 
-/* A file system without room: the former note stays whole. */
-static void a_full_disk_leaves_the_former_note(void **state)
+/* A failed write, as on a full disk, leaves the previous file intact. */
+static void failed_write_keeps_previous_file(void **state)
 {
     char path[NOTE_PATH_BYTES], temporary[NOTE_PATH_BYTES + 8];
     struct note note;
     struct err err;
     assert_int_equal(note_write(*state, "demo", 0, &written, &err), MCOMP_OK);
     snprintf(temporary, sizeof temporary, "%s.tmp", note_path(path, *state, "demo", 0));
-    assert_int_equal(mkdir(temporary, 0700), 0); /* it cannot be written either */
+    assert_int_equal(mkdir(temporary, 0700), 0); /* makes writing the temporary file fail */
     assert_int_not_equal(note_write(*state, "demo", 0, &(struct note){.segment_id = 1}, &err), MCOMP_OK);
     assert_int_equal(note_read(*state, "demo", 0, &note, &err), NOTE_WHOLE);
     assert_memory_equal(&note, &written, sizeof note);
@@ -134,11 +134,11 @@ static void a_full_disk_leaves_the_former_note(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(it_is_read_as_written, setup, teardown),
-        cmocka_unit_test_setup_teardown(damage_is_found, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_folder_in_its_place, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_in_place_of_the_folder, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_full_disk_leaves_the_former_note, setup, teardown),
+        cmocka_unit_test_setup_teardown(state_file_round_trips, setup, teardown),
+        cmocka_unit_test_setup_teardown(damage_is_detected, setup, teardown),
+        cmocka_unit_test_setup_teardown(directory_in_place_of_file_is_damage, setup, teardown),
+        cmocka_unit_test_setup_teardown(file_in_place_of_directory_fails_writes, setup, teardown),
+        cmocka_unit_test_setup_teardown(failed_write_keeps_previous_file, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

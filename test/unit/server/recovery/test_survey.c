@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What nodes are asked, and what their answers are taken for. */
+/** Querying the nodes during recovery, and interpreting their responses. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,8 +11,8 @@
 #include "client/conn/route.h"
 #include "server/recovery/survey.h"
 
-/** The fake server is one of the first release: it refuses Recover, and answers StatusQuery. */
-static void a_look_for_snapshots_may_take_longer_and_earlier_versions_tell_nothing(void **state)
+/** The fake server acts like release 0.1: it rejects Recover but responds to StatusQuery. */
+static void snapshot_query_has_longer_timeout_and_handles_old_servers(void **state)
 {
     const struct fake_step steps[] = {{.action = FAKE_STATUS, .status = MCOMP_UNIMPLEMENTED}, {.action = FAKE_ANSWER},
                                       {.action = FAKE_STATUS, .status = MCOMP_UNIMPLEMENTED}, {.action = FAKE_ANSWER}};
@@ -20,29 +20,29 @@ static void a_look_for_snapshots_may_take_longer_and_earlier_versions_tell_nothi
     struct fake_grid fake;
     struct mcomp *grid;
     struct mcomp_error error;
-    struct survey asking;
+    struct survey survey;
     (void)state;
     assert_true(fake_grid_open(&fake, 1, 1 << 20, ""));
     fake_server_script(fake.servers[0], steps, sizeof steps / sizeof *steps);
     assert_int_equal(mcomp_open(&grid, fake.config_path, NULL, &error), MCOMP_OK);
-    assert_true(survey_open(&asking, grid));
+    assert_true(survey_open(&survey, grid));
 
-    survey_query_all(&asking, false, &stop);
-    assert_true(asking.nodes[0].answered && !asking.nodes[0].saved_problem);
-    survey_query_all(&asking, true, &stop);
-    assert_true(asking.nodes[0].answered && asking.nodes[0].saved_problem); /* it may have some */
-    struct fake_seen quick = fake_server_seen(fake.servers[0], 0), look = fake_server_seen(fake.servers[0], 2);
+    survey_query_all(&survey, false, &stop);
+    assert_true(survey.nodes[0].answered && !survey.nodes[0].saved_problem);
+    survey_query_all(&survey, true, &stop);
+    assert_true(survey.nodes[0].answered && survey.nodes[0].saved_problem); /* an old server may have snapshots that it cannot report */
+    struct fake_seen quick = fake_server_seen(fake.servers[0], 0), scan = fake_server_seen(fake.servers[0], 2);
     assert_int_equal(quick.op, WIRE_OP_RECOVER);
-    assert_int_equal(look.op, WIRE_OP_RECOVER);
-    assert_true(look.timeout_ms >= 5 * quick.timeout_ms); /* a disk may be slow, and have many files */
+    assert_int_equal(scan.op, WIRE_OP_RECOVER);
+    assert_true(scan.timeout_ms >= 5 * quick.timeout_ms); /* the disk may be slow and have many files */
 
-    survey_close(&asking);
+    survey_close(&survey);
     mcomp_close(grid);
     fake_grid_close(&fake);
 }
 
-/** A process finds itself where it listens, and its partner where the configuration has it. */
-static void each_of_two_processes_finds_the_other(void **state)
+/** A process reaches itself at its listen address, and the other process at the configured address. */
+static void both_processes_of_a_node_are_addressed(void **state)
 {
     struct config_node node = {.address = {"192.0.2.1", 7100, "192.0.2.1:7100"}, .second_address = {"192.0.2.2", 7110, "192.0.2.2:7110"}};
     const struct config config = {.grid = "fake", .segment_size = 1 << 20, .nodes = 1, .node = &node, .copies = 2, .server.max_message = 1 << 20};
@@ -63,8 +63,8 @@ static void each_of_two_processes_finds_the_other(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_look_for_snapshots_may_take_longer_and_earlier_versions_tell_nothing),
-        cmocka_unit_test(each_of_two_processes_finds_the_other),
+        cmocka_unit_test(snapshot_query_has_longer_timeout_and_handles_old_servers),
+        cmocka_unit_test(both_processes_of_a_node_are_addressed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -13,7 +13,7 @@
 
 #define STRIPES_MAX 64u
 
-static void answer(struct peer *peer, const Mcomp__Copies__V1__Request *request)
+static void handle_request(struct peer *peer, const Mcomp__Copies__V1__Request *request)
 {
     Mcomp__Copies__V1__Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
     Mcomp__Copies__V1__RecordsResult result = MCOMP__COPIES__V1__RECORDS_RESULT__INIT;
@@ -22,7 +22,7 @@ static void answer(struct peer *peer, const Mcomp__Copies__V1__Request *request)
     uint64_t reign;
     struct err err;
     response.id = request->id;
-    if (atomic_load(&peer->full) && records->records.len > 0) {
+    if (atomic_load(&peer->out_of_memory) && records->records.len > 0) {
         response.status = wire_status_put(MCOMP_RESOURCE_EXHAUSTED);
         response.message = (char *)"no memory";
         stream_send(&peer->stream, outgoing_message(&response.base));
@@ -35,7 +35,7 @@ static void answer(struct peer *peer, const Mcomp__Copies__V1__Request *request)
     }
     if (records->anew) {
         segment_follow(peer->copy, records->reign, records->first);
-        atomic_fetch_add(&peer->fillings, 1);
+        atomic_fetch_add(&peer->resyncs, 1);
     }
     if (records->records.len > 0)
         MC_ASSERT(segment_apply(peer->copy, records->reign, records->first, records->records.data, records->records.len, &err) == MCOMP_OK);
@@ -52,13 +52,13 @@ static void answer(struct peer *peer, const Mcomp__Copies__V1__Request *request)
 static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
 {
     struct peer *peer = arg;
-    if (atomic_load(&peer->silent)) {
-        atomic_fetch_add(&peer->kept, 1);
-        sem_wait(&peer->go_on);
+    if (atomic_load(&peer->paused)) {
+        atomic_fetch_add(&peer->stalls, 1);
+        sem_wait(&peer->resume);
     }
     Mcomp__Copies__V1__Request *request = mcomp__copies__v1__request__unpack(NULL, bytes, body);
     MC_ASSERT(request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_RECORDS);
-    answer(peer, request);
+    handle_request(peer, request);
     mcomp__copies__v1__request__free_unpacked(request, NULL);
 }
 
@@ -87,7 +87,7 @@ static void watch_cb(struct ev_loop *loop, ev_timer *watcher, int events)
 {
     struct peer *peer = watcher->data;
     (void)events;
-    if (atomic_exchange(&peer->cut, false))
+    if (atomic_exchange(&peer->disconnect, false))
         stream_close(&peer->stream);
     if (atomic_load(&peer->stop))
         ev_break(loop, EVBREAK_ALL);
@@ -108,13 +108,13 @@ void peer_open(struct peer *peer, struct segment *copy)
     peer->listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     MC_ASSERT(peer->listener >= 0 && bind(peer->listener, (struct sockaddr *)&address, bytes) == 0);
     MC_ASSERT(getsockname(peer->listener, (struct sockaddr *)&address, &bytes) == 0);
-    sem_init(&peer->go_on, 0, 0);
+    sem_init(&peer->resume, 0, 0);
     peer->port = ntohs(address.sin_port);
 }
 
 void peer_start(struct peer *peer)
 {
-    MC_ASSERT(!peer->runs && listen(peer->listener, 8) == 0);
+    MC_ASSERT(!peer->running && listen(peer->listener, 8) == 0);
     atomic_store(&peer->stop, false);
     peer->loop = ev_loop_new(EVFLAG_AUTO);
     ev_io_init(&peer->accepting, accept_cb, peer->listener, EV_READ);
@@ -122,31 +122,31 @@ void peer_start(struct peer *peer)
     peer->accepting.data = peer->watch.data = peer;
     ev_io_start(peer->loop, &peer->accepting);
     ev_timer_start(peer->loop, &peer->watch);
-    peer->runs = pthread_create(&peer->thread, NULL, peer_main, peer) == 0;
-    MC_ASSERT(peer->runs);
+    peer->running = pthread_create(&peer->thread, NULL, peer_main, peer) == 0;
+    MC_ASSERT(peer->running);
 }
 
-void peer_go_on(struct peer *peer)
+void peer_resume(struct peer *peer)
 {
-    atomic_store(&peer->silent, false);
-    sem_post(&peer->go_on);
+    atomic_store(&peer->paused, false);
+    sem_post(&peer->resume);
 }
 
 void peer_stop(struct peer *peer)
 {
-    if (!peer->runs)
+    if (!peer->running)
         return;
     atomic_store(&peer->stop, true);
-    peer_go_on(peer);
+    peer_resume(peer);
     pthread_join(peer->thread, NULL);
     stream_close(&peer->stream);
     ev_loop_destroy(peer->loop);
-    peer->runs = false;
+    peer->running = false;
 }
 
 void peer_close(struct peer *peer)
 {
     peer_stop(peer);
     close(peer->listener);
-    sem_destroy(&peer->go_on);
+    sem_destroy(&peer->resume);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The other process of a node as a thread: takes the records of a primary, and can be silent, or cut off. */
+/** A fake backup process that runs as a thread. It applies a primary's records, and can be paused or disconnected. */
 #ifndef TEST_SERVER_PARTNER_PEER_H
 #define TEST_SERVER_PARTNER_PEER_H
 
@@ -14,34 +14,34 @@
 #include "storage/segment/segment.h"
 
 struct peer {
-    struct segment *copy;     /* borrowed; the thread's while it runs */
-    int listener;             /* bound; listens once the thread runs */
+    struct segment *copy;     /* borrowed; only the thread uses it while running */
+    int listener;             /* bound socket; listens once the thread is started */
     uint16_t port;
     pthread_t thread;
-    bool runs;
+    bool running;
     struct ev_loop *loop;
     ev_io accepting;
     ev_timer watch;
-    struct stream stream;     /* the last connection */
-    _Atomic bool silent;      /* the thread stands still with each message, until `go_on` is posted */
-    sem_t go_on;
-    _Atomic uint32_t kept;    /* messages with which it has stood still */
-    _Atomic bool cut;         /* close the connection once */
-    _Atomic bool full;        /* it greets back, but has no memory for what it is sent */
+    struct stream stream;     /* the latest connection */
+    _Atomic bool paused;      /* if true, the thread blocks on each message until `resume` is posted */
+    sem_t resume;
+    _Atomic uint32_t stalls;    /* number of messages on which the thread has blocked */
+    _Atomic bool disconnect;         /* set to close the connection once */
+    _Atomic bool out_of_memory;        /* if true, the handshake succeeds but records are rejected */
     _Atomic bool stop;
-    /* what the primary has said first, on the last connection */
+    /* Fields of the primary's handshake on the latest connection. */
     _Atomic uint64_t reign, row;
     _Atomic bool second;
     _Atomic uint32_t connections, ended;
-    _Atomic uint32_t fillings; /* how often the copy was to begin anew */
+    _Atomic uint32_t resyncs; /* number of resyncs that the primary has started */
 };
 
-/** Reserve a port of this machine: who connects there is refused until the thread runs. */
+/** Reserves a loopback port. Connections are refused until peer_start(). */
 void peer_open(struct peer *peer, struct segment *copy);
 void peer_start(struct peer *peer);
 void peer_stop(struct peer *peer);
-/** Be silent no more. */
-void peer_go_on(struct peer *peer);
+/** Unpauses the thread. */
+void peer_resume(struct peer *peer);
 void peer_close(struct peer *peer);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A process of a node with copies = 2, whose council is this test: it is told hundreds of times that it serves the node, or does not. */
+/** A process of a node with copies = 2 changes roles hundreds of times, directed by a mock council. */
 #include <arpa/inet.h>
 #include <dirent.h>
 #include <errno.h>
@@ -29,15 +29,15 @@
 #include "server/server.h"
 #include "net/wire/wire.h"
 
-#define CHANGES 300 /* times MCOMP_TEST_SCALE: each maps the memory anew */
-#define SETTLED 20 /* changes after which the process has all that it needs */
-#define PASSING 16 /* threads and files that may be there for a moment: to map memory, or to ask other machines. Leaks are more after so many changes */
-#define PATIENCE_NS UINT64_C(60000000000)
+#define CHANGES 300 /* scaled by MCOMP_TEST_SCALE, because each role change remaps the segment */
+#define WARMUP_CHANGES 20 /* role changes until resource usage is stable */
+#define SLACK 16 /* allowance for short-lived threads and descriptors (prefaulting, queries to other nodes); a leak would exceed it */
+#define TIMEOUT_NS UINT64_C(60000000000)
 
-/* ---- the council ---- */
+/* ---- mock council ---- */
 
 struct council_member {
-    pthread_mutex_t lock; /* guards what follows */
+    pthread_mutex_t lock; /* protects the fields below */
     struct council_member_options options;
     struct council_row row;
     uint32_t starts;
@@ -93,8 +93,8 @@ void council_member_close(struct council_member *self)
     (void)self;
 }
 
-/** An entry: this process serves the node, alone, or the other one does. */
-static void decide(bool serves)
+/** Publishes a council entry that makes this process the primary, without a backup, if `serves` is true, and otherwise the other process. */
+static void assign_role(bool serves)
 {
     pthread_mutex_lock(&council_member.lock);
     council_member.row.entry++;
@@ -109,7 +109,7 @@ static void decide(bool serves)
 
 static int port;
 
-static int reach(void)
+static int connect_to_server(void)
 {
     struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -119,8 +119,8 @@ static int reach(void)
     return -1;
 }
 
-/** Say Hello. Returns the status; 0: nobody has answered. *fd: the connection, if the answer was OK. */
-static uint32_t greet(int *fd)
+/** Connects and sends Hello. Returns the response's status, or 0 if there is none. Sets *fd to the connection if the status is OK, else to -1. */
+static uint32_t send_hello(int *fd)
 {
     Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
     Mcomp__V1__Hello hello = MCOMP__V1__HELLO__INIT;
@@ -132,7 +132,7 @@ static uint32_t greet(int *fd)
     request.id = 7;
     request.op_case = MCOMP__V1__REQUEST__OP_HELLO;
     request.hello = &hello;
-    *fd = reach();
+    *fd = connect_to_server();
     ssize_t n = *fd < 0 ? -1 : send(*fd, bytes, (size_t)(wire_put_message(bytes, &request.base) - bytes), MSG_NOSIGNAL);
     n = n > 0 ? recv(*fd, bytes, sizeof bytes, 0) : n;
     if (n > 0 && wire_frame_peek(bytes, (size_t)n, sizeof bytes, &header, &body) == WIRE_FRAME_WHOLE) {
@@ -147,13 +147,13 @@ static uint32_t greet(int *fd)
     return status;
 }
 
-/** Wait until the process answers as its role says. Returns a connection to the server, which is to be closed; -1: it serves nobody. */
-static int wait_until_it(bool serves)
+/** Waits until the process responds according to its role. Returns a connection for the caller to close, or -1 if the process is not serving. */
+static int wait_for_role(bool serves)
 {
-    uint32_t wanted = serves ? MCOMP__V1__STATUS__STATUS_OK : MCOMP__V1__STATUS__STATUS_UNAVAILABLE;
-    uint64_t end_ns = clock_mono_ns() + PATIENCE_NS;
+    uint32_t target = serves ? MCOMP__V1__STATUS__STATUS_OK : MCOMP__V1__STATUS__STATUS_UNAVAILABLE;
+    uint64_t end_ns = clock_mono_ns() + TIMEOUT_NS;
     int fd;
-    while (greet(&fd) != wanted) {
+    while (send_hello(&fd) != target) {
         assert_true(clock_mono_ns() < end_ns);
         if (fd >= 0)
             close(fd);
@@ -164,9 +164,9 @@ static int wait_until_it(bool serves)
 
 /* ---- the test ---- */
 
-static unsigned count_of(const char *folder)
+static unsigned count_entries(const char *directory)
 {
-    DIR *open = opendir(folder);
+    DIR *open = opendir(directory);
     unsigned count = 0;
     assert_non_null(open);
     while (readdir(open))
@@ -175,39 +175,39 @@ static unsigned count_of(const char *folder)
     return count;
 }
 
-/** How many times it changes: always some more than it needs to settle. */
-static int changes(void)
+/** Returns the number of role changes to run, which is at least twice WARMUP_CHANGES. */
+static int role_change_count(void)
 {
     const char *scale = getenv("MCOMP_TEST_SCALE");
-    double wanted = CHANGES * (scale && *scale ? strtod(scale, NULL) : 1);
-    return wanted < 2 * SETTLED ? 2 * SETTLED : (int)wanted;
+    double target = CHANGES * (scale && *scale ? strtod(scale, NULL) : 1);
+    return target < 2 * WARMUP_CHANGES ? 2 * WARMUP_CHANGES : (int)target;
 }
 
-static void *drive(void *unused)
+static void *driver_main(void *unused)
 {
     unsigned files = 0, threads = 0;
-    int last = changes();
+    int last = role_change_count();
     (void)unused;
-    while (reach() < 0) /* the listener is the last that it opens; the connection stays, as that of a client who says nothing */
+    while (connect_to_server() < 0) /* the listener opens last; this connection stays open as an idle client */
         sched_yield();
-    decide(false);
-    assert_int_equal(wait_until_it(false), -1); /* so --restore is not for it, also when it serves later */
+    assign_role(false);
+    assert_int_equal(wait_for_role(false), -1); /* having started as a backup, the process must ignore --restore */
     for (int i = 0; i < last; i++) {
-        bool serves = i % 3 != 2; /* also from one reign to the next */
-        decide(serves);
-        int fd = wait_until_it(serves);
-        if (i == SETTLED) {
-            files = count_of("/proc/self/fd");
-            threads = count_of("/proc/self/task");
+        bool serves = i % 3 != 2; /* includes changes from one epoch as primary to the next */
+        assign_role(serves);
+        int fd = wait_for_role(serves);
+        if (i == WARMUP_CHANGES) {
+            files = count_entries("/proc/self/fd");
+            threads = count_entries("/proc/self/task");
         }
-        if (i > SETTLED && i % 3 == SETTLED % 3) {
-            assert_in_range(count_of("/proc/self/fd"), 0, files + PASSING);
-            assert_in_range(count_of("/proc/self/task"), 0, threads + PASSING);
+        if (i > WARMUP_CHANGES && i % 3 == WARMUP_CHANGES % 3) {
+            assert_in_range(count_entries("/proc/self/fd"), 0, files + SLACK);
+            assert_in_range(count_entries("/proc/self/task"), 0, threads + SLACK);
         }
         if (fd < 0)
             continue;
         char byte;
-        decide(serves); /* another reign: who is connected is cut off */
+        assign_role(serves); /* a new epoch disconnects all clients */
         assert_true(recv(fd, &byte, 1, 0) <= 0);
         close(fd);
     }
@@ -215,8 +215,8 @@ static void *drive(void *unused)
     return NULL;
 }
 
-/** Memory that another process may have newer bytes of, so that the council decides who serves. */
-static void make_marked_memory(const struct config *config)
+/** Creates a segment marked as replicated, so that the council must decide which process serves. */
+static void create_marked_segment(const struct config *config)
 {
     const struct segment_options options = server_segment_options(config, 0, COUNCIL_HOME);
     struct segment *segment;
@@ -227,9 +227,9 @@ static void make_marked_memory(const struct config *config)
     segment_close(segment);
 }
 
-static void a_process_changes_its_role_again_and_again(void **state)
+static void repeated_role_changes_leak_nothing(void **state)
 {
-    char text[1024], folder[] = "/tmp/mcomp-role-XXXXXX", grid[64];
+    char text[1024], directory[] = "/tmp/mcomp-role-XXXXXX", grid[64];
     struct config config;
     struct err err;
     pthread_t driver;
@@ -237,21 +237,21 @@ static void a_process_changes_its_role_again_and_again(void **state)
     socklen_t bytes = sizeof at;
     int held = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), on = 1;
     (void)state;
-    assert_non_null(mkdtemp(folder));
+    assert_non_null(mkdtemp(directory));
     assert_int_equal(setsockopt(held, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on), 0);
     assert_int_equal(bind(held, (struct sockaddr *)&at, sizeof at), 0);
     assert_int_equal(getsockname(held, (struct sockaddr *)&at, &bytes), 0);
     port = ntohs(at.sin_port);
     snprintf(grid, sizeof grid, "role-%d", getpid());
     int n = snprintf(text, sizeof text, "grid = \"%s\" segment_size = \"1MiB\" nodes = 1 copies = 2 state = \"%s\"\n"
-                     "node 0 { address = \"127.0.0.1:%d\" second_address = \"127.0.0.1:1\" }\n", grid, folder, port);
+                     "node 0 { address = \"127.0.0.1:%d\" second_address = \"127.0.0.1:1\" }\n", grid, directory, port);
     assert_int_equal(setenv(CONFIG_FEW_NODES, "1", 1), 0);
     if (config_parse(&config, "test.cfg", text, (size_t)n, stderr, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
-    make_marked_memory(&config);
+    create_marked_segment(&config);
     const struct failover_options options = {.config = &config, .node = 0, .side = COUNCIL_HOME, .listen_at = &config.node[0].address,
                                          .restore_path = "/nonexistent/snapshot"};
-    assert_int_equal(pthread_create(&driver, NULL, drive, NULL), 0);
+    assert_int_equal(pthread_create(&driver, NULL, driver_main, NULL), 0);
     if (failover_run(&options, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
     pthread_join(driver, NULL);
@@ -259,12 +259,12 @@ static void a_process_changes_its_role_again_and_again(void **state)
     assert_int_equal(segment_remove(grid, 0, &err), MCOMP_OK);
     config_free(&config);
     close(held);
-    snprintf(text, sizeof text, "rm -r %s", folder);
+    snprintf(text, sizeof text, "rm -r %s", directory);
     assert_int_equal(system(text), 0);
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(a_process_changes_its_role_again_and_again)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(repeated_role_changes_leak_nothing)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A primary and its partner, with a council that does what the test says: when answers wait, for what, and when they must not be given. */
+/** A primary with a fake backup and a mock council: when replies wait, what they wait for, and when they must not be sent. */
 #include "follower.h"
 
 #include <semaphore.h>
@@ -15,10 +15,10 @@
 #include "server/request/feed.h"
 #include "server/replication/primary.h"
 
-#define WRITES (UNDER_TSAN || UNDER_ASAN ? 200u : 5000u) /* between two things that happen, at most */
-#define WAIT_S 60u /* for what must happen; a machine may be busy */
+#define WRITES (UNDER_TSAN || UNDER_ASAN ? 200u : 5000u) /* maximum number of writes between two events */
+#define WAIT_S 60u /* generous, because the machine may be busy */
 
-struct world {
+struct env {
     struct follower follower;
     struct config config;
     struct config_node node[3];
@@ -26,65 +26,65 @@ struct world {
     struct feed *feed;
     struct primary *primary;
     struct council_row row;
-    sem_t news; /* posted when more is confirmed, or another wish is made */
+    sem_t event; /* posted on each confirmation and each proposal */
     _Atomic enum council_kind wish;
-    _Atomic uint64_t seen; /* entry that the wish is about */
+    _Atomic uint64_t seen; /* the council entry that the proposal is based on */
 };
 
 static void confirmed_cb(void *arg)
 {
-    struct world *world = arg;
-    sem_post(&world->news);
+    struct env *env = arg;
+    sem_post(&env->event);
 }
 
-static void wish_cb(void *arg, enum council_kind wish, uint64_t seen)
+static void proposal_cb(void *arg, enum council_kind wish, uint64_t seen)
 {
-    struct world *world = arg;
-    atomic_store(&world->seen, seen);
-    atomic_store(&world->wish, wish);
-    sem_post(&world->news);
+    struct env *env = arg;
+    atomic_store(&env->seen, seen);
+    atomic_store(&env->wish, wish);
+    sem_post(&env->event);
 }
 
-/** Wait for news, or look without for what nobody tells. */
-static void rest(struct world *world)
+/** Waits for an event, but at most 1 ms, so that callers can also poll. */
+static void wait_for_event(struct env *env)
 {
     struct timespec until;
     clock_gettime(CLOCK_REALTIME, &until);
     until.tv_nsec += 1000000;
     until.tv_sec += until.tv_nsec / 1000000000;
     until.tv_nsec %= 1000000000;
-    (void)sem_timedwait(&world->news, &until);
+    (void)sem_timedwait(&env->event, &until);
 }
 
-/* ---- the council ---- */
+/* ---- mock council ---- */
 
-static void set_row(struct world *world, bool has_backup)
+static void set_row(struct env *env, bool has_backup)
 {
-    world->row.entry++;
-    world->row.has_backup = has_backup;
-    primary_set_row(world->primary, &world->row);
+    env->row.entry++;
+    env->row.has_backup = has_backup;
+    primary_set_row(env->primary, &env->row);
 }
 
 #define WAIT_FOR(condition) \
     do { \
         uint64_t until_ns = clock_mono_ns() + WAIT_S * UINT64_C(1000000000); \
         while (!(condition) && clock_mono_ns() < until_ns) \
-            rest(world); \
+            wait_for_event(env); \
         if (!(condition)) \
             fail_msg("in vain: %s", #condition); \
     } while (0)
 
-static void expect_wish(struct world *world, enum council_kind wish)
+static void expect_proposal(struct env *env, enum council_kind wish)
 {
-    WAIT_FOR(atomic_load(&world->wish) == wish && atomic_load(&world->seen) == world->row.entry);
+    WAIT_FOR(atomic_load(&env->wish) == wish && atomic_load(&env->seen) == env->row.entry);
 }
 
-/* ---- life ---- */
+/* ---- setup and teardown ---- */
 
 static int setup(void **state)
 {
-    struct world *world = calloc(1, sizeof *world);
-    struct follower *follower = &world->follower;
+    struct env *env = calloc(1, sizeof *env);
+    struct follower *follower = &env->follower;
     struct err err;
     if (fixture_setup_open((void **)&follower->fixture) != 0)
         return -1;
@@ -93,426 +93,426 @@ static int setup(void **state)
     follower->options.redo_bytes = changes_record_max(FIXTURE_REDO_BYTES);
     if (segment_open(&follower->copy, &follower->options, &err) != MCOMP_OK)
         return -1;
-    peer_open(&world->peer, follower->copy);
-    snprintf(world->config.grid, sizeof world->config.grid, "%s", follower->fixture->grid);
-    world->config.nodes = 3;
-    world->config.node = world->node;
-    world->config.segment_size = FIXTURE_BYTES;
-    world->config.server.max_message = FIXTURE_REDO_BYTES;
-    world->config.copies = 2;
-    struct config_endpoint here = {.host = "127.0.0.1", .port = world->peer.port};
+    peer_open(&env->peer, follower->copy);
+    snprintf(env->config.grid, sizeof env->config.grid, "%s", follower->fixture->grid);
+    env->config.nodes = 3;
+    env->config.node = env->node;
+    env->config.segment_size = FIXTURE_BYTES;
+    env->config.server.max_message = FIXTURE_REDO_BYTES;
+    env->config.copies = 2;
+    struct config_endpoint here = {.host = "127.0.0.1", .port = env->peer.port};
     snprintf(here.text, sizeof here.text, "127.0.0.1:%u", here.port);
-    world->node[1].second_address = here;
-    world->row = (struct council_row){.entry = 5, .reign = FOLLOWER_REIGN, .side = COUNCIL_HOME};
-    sem_init(&world->news, 0, 0);
-    *state = world;
+    env->node[1].second_address = here;
+    env->row = (struct council_row){.entry = 5, .reign = FOLLOWER_EPOCH, .side = COUNCIL_HOME};
+    sem_init(&env->event, 0, 0);
+    *state = env;
     return 0;
 }
 
-static void open_partner(struct world *world, const struct council_row *row)
+static void open_primary(struct env *env, const struct council_row *row)
 {
     struct err err;
-    struct segment *segment = world->follower.fixture->segment;
-    const struct feed_options feed = {.config = &world->config, .segment = segment, .confirmed = confirmed_cb, .arg = world};
-    assert_int_equal(feed_open(&world->feed, &feed, &err), MCOMP_OK);
+    struct segment *segment = env->follower.fixture->segment;
+    const struct feed_options feed = {.config = &env->config, .segment = segment, .confirmed = confirmed_cb, .arg = env};
+    assert_int_equal(feed_open(&env->feed, &feed, &err), MCOMP_OK);
     const struct primary_options options = {
-        .config = &world->config, .node = 1, .side = COUNCIL_HOME, .row = *row, .segment = segment, .feed = world->feed, .wish = wish_cb, .arg = world};
-    assert_int_equal(primary_open(&world->primary, &options, &err), MCOMP_OK);
-    assert_int_equal(primary_start(world->primary, &err), MCOMP_OK);
+        .config = &env->config, .node = 1, .side = COUNCIL_HOME, .row = *row, .segment = segment, .feed = env->feed, .wish = proposal_cb, .arg = env};
+    assert_int_equal(primary_open(&env->primary, &options, &err), MCOMP_OK);
+    assert_int_equal(primary_start(env->primary, &err), MCOMP_OK);
 }
 
-static void close_partner(struct world *world)
+static void close_primary(struct env *env)
 {
-    primary_free(world->primary);
-    feed_close(world->feed);
+    primary_free(env->primary);
+    feed_close(env->feed);
 }
 
-static void stop_partner(struct world *world)
+static void stop_primary(struct env *env)
 {
-    feed_begin_stop(world->feed);
-    primary_begin_stop(world->primary);
-    primary_stop(world->primary);
+    feed_begin_stop(env->feed);
+    primary_begin_stop(env->primary);
+    primary_stop(env->primary);
 }
 
 static int teardown(void **state)
 {
-    struct world *world = *state;
-    struct fixture *fixture = world->follower.fixture;
+    struct env *env = *state;
+    struct fixture *fixture = env->follower.fixture;
     struct err err;
-    peer_go_on(&world->peer);
-    stop_partner(world);
-    close_partner(world);
-    peer_close(&world->peer);
-    sem_destroy(&world->news);
-    segment_close(world->follower.copy);
-    free(world);
+    peer_resume(&env->peer);
+    stop_primary(env);
+    close_primary(env);
+    peer_close(&env->peer);
+    sem_destroy(&env->event);
+    segment_close(env->follower.copy);
+    free(env);
     return segment_remove(fixture->grid, fixture->options.node | SEGMENT_SECOND, &err) | fixture_teardown((void **)&fixture);
 }
 
-/** With a follower. */
-static void pair(struct world *world)
+/** Starts the primary and the peer, and waits until the peer is the backup. */
+static void start_paired(struct env *env)
 {
-    peer_start(&world->peer);
-    open_partner(world, &world->row);
-    expect_wish(world, COUNCIL_BACKUP);
-    set_row(world, true);
-    assert_int_equal(primary_mode(world->primary), PARTNER_PAIRED);
+    peer_start(&env->peer);
+    open_primary(env, &env->row);
+    expect_proposal(env, COUNCIL_BACKUP);
+    set_row(env, true);
+    assert_int_equal(primary_mode(env->primary), PARTNER_PAIRED);
 }
 
-static struct feed_ticket ask(struct world *world, bool spins)
+static struct feed_ticket request_confirmation(struct env *env, bool spins)
 {
-    return feed_ask(world->feed, feed_position(world->feed), spins);
+    return feed_ask(env->feed, feed_position(env->feed), spins);
 }
 
-static bool is_confirmed(struct world *world)
+static bool is_confirmed(struct env *env)
 {
-    struct feed_ticket ticket = ask(world, false);
-    return feed_has_confirmed(world->feed, &ticket);
+    struct feed_ticket ticket = request_confirmation(env, false);
+    return feed_has_confirmed(env->feed, &ticket);
 }
 
-static void write_word(struct world *world, uint64_t word)
+static void write_word(struct env *env, uint64_t word)
 {
-    DONE(segment_write(world->follower.fixture->segment, 0, 8 * (word % 1000), sizeof word, &word, true));
+    DONE(segment_write(env->follower.fixture->segment, 0, 8 * (word % 1000), sizeof word, &word, true));
 }
 
-static void assert_equal(struct world *world)
+static void assert_copies_equal(struct env *env)
 {
-    struct follower *follower = &world->follower;
+    struct follower *follower = &env->follower;
     uint64_t reign;
-    assert_true(feed_wait(world->feed));
-    peer_stop(&world->peer);
+    assert_true(feed_wait(env->feed));
+    peer_stop(&env->peer);
     follower->applied = segment_applied(follower->copy, &reign);
-    follower->was_spoiled = true; /* what nobody uses may differ */
+    follower->was_corrupted = true; /* unused bytes may differ */
     follower_assert_equal(follower);
     assert_false(segment_is_filling(follower->copy));
 }
 
 /* ---- tests ---- */
 
-static void who_is_alone_waits_for_nothing_and_records_nothing(void **state)
+static void lone_primary_neither_waits_nor_records(void **state)
 {
-    struct world *world = *state;
-    struct segment *segment = world->follower.fixture->segment;
-    open_partner(world, &world->row);
+    struct env *env = *state;
+    struct segment *segment = env->follower.fixture->segment;
+    open_primary(env, &env->row);
     for (uint64_t i = 0; i < 1000; i++) {
-        write_word(world, i);
-        assert_true(is_confirmed(world));
-        assert_true(feed_wait(world->feed));
+        write_word(env, i);
+        assert_true(is_confirmed(env));
+        assert_true(feed_wait(env->feed));
     }
     assert_int_equal(segment_changes_end(segment), 0);
-    assert_int_equal(primary_mode(world->primary), PARTNER_ALONE);
-    assert_int_equal(atomic_load(&world->wish), COUNCIL_NOTHING);
+    assert_int_equal(primary_mode(env->primary), PARTNER_ALONE);
+    assert_int_equal(atomic_load(&env->wish), COUNCIL_NOTHING);
     assert_int_equal(segment->header->needs & LAYOUT_NEEDS_COPY, 0);
 }
 
-static void nobody_is_filled_before_the_council_is_heard(void **state)
+static void resync_waits_for_council_row(void **state)
 {
-    struct world *world = *state;
+    struct env *env = *state;
     const struct council_row none = {0};
-    peer_start(&world->peer);
-    open_partner(world, &none);
-    assert_true(is_confirmed(world));
-    primary_set_row(world->primary, &world->row);
-    expect_wish(world, COUNCIL_BACKUP);
-    assert_int_equal(atomic_load(&world->peer.connections), 1);
-    assert_false(feed_is_over(world->feed));
+    peer_start(&env->peer);
+    open_primary(env, &none);
+    assert_true(is_confirmed(env));
+    primary_set_row(env->primary, &env->row);
+    expect_proposal(env, COUNCIL_BACKUP);
+    assert_int_equal(atomic_load(&env->peer.connections), 1);
+    assert_false(feed_is_over(env->feed));
 }
 
-static void partner_becomes_the_backup_when_it_has_all(void **state)
+static void peer_becomes_backup_once_in_sync(void **state)
 {
-    struct world *world = *state;
+    struct env *env = *state;
     for (uint64_t i = 0; i < 1000; i++)
-        write_word(world, i * 77);
-    pair(world);
-    assert_true(world->follower.fixture->segment->header->needs & LAYOUT_NEEDS_COPY);
-    assert_int_equal(atomic_load(&world->peer.reign), FOLLOWER_REIGN);
-    assert_int_equal(atomic_load(&world->peer.row), 5);
-    assert_false(atomic_load(&world->peer.second));
-    write_word(world, 5);
-    assert_true(feed_wait(world->feed));
-    assert_equal(world);
+        write_word(env, i * 77);
+    start_paired(env);
+    assert_true(env->follower.fixture->segment->header->needs & LAYOUT_NEEDS_COPY);
+    assert_int_equal(atomic_load(&env->peer.reign), FOLLOWER_EPOCH);
+    assert_int_equal(atomic_load(&env->peer.row), 5);
+    assert_false(atomic_load(&env->peer.second));
+    write_word(env, 5);
+    assert_true(feed_wait(env->feed));
+    assert_copies_equal(env);
 }
 
-/* As an I/O thread does, in place of the partner's. */
-static void who_asks_can_look_for_the_answer(void **state)
+/* Polls for confirmations as an I/O thread does, instead of relying on the replication thread. */
+static void caller_can_poll_for_confirmation(void **state)
 {
-    struct world *world = *state;
-    pair(world);
+    struct env *env = *state;
+    start_paired(env);
     for (uint64_t i = 0; i < 3000; i++) {
-        write_word(world, i);
-        struct feed_ticket ticket = ask(world, true);
-        while (!feed_has_confirmed(world->feed, &ticket))
-            primary_look(world->primary);
+        write_word(env, i);
+        struct feed_ticket ticket = request_confirmation(env, true);
+        while (!feed_has_confirmed(env->feed, &ticket))
+            primary_look(env->primary);
     }
-    /* He may stop at any time: then the partner's thread looks. */
+    /* The caller may stop polling at any time; the replication thread then takes over. */
     for (uint64_t i = 0; i < 300; i++) {
-        write_word(world, i);
-        struct feed_ticket ticket = ask(world, true);
-        for (uint64_t looks = 0; looks < i % 3; looks++)
-            primary_look(world->primary);
-        primary_look_no_more(world->primary);
-        WAIT_FOR(feed_has_confirmed(world->feed, &ticket));
+        write_word(env, i);
+        struct feed_ticket ticket = request_confirmation(env, true);
+        for (uint64_t polls = 0; polls < i % 3; polls++)
+            primary_look(env->primary);
+        primary_look_no_more(env->primary);
+        WAIT_FOR(feed_has_confirmed(env->feed, &ticket));
     }
-    /* The connection is lost while he looks. */
-    atomic_store(&world->peer.silent, true);
-    write_word(world, 1);
-    struct feed_ticket ticket = ask(world, true);
-    WAIT_FOR(atomic_load(&world->peer.kept) > 0);
-    atomic_store(&world->peer.cut, true);
-    peer_go_on(&world->peer);
-    while (atomic_load(&world->peer.connections) < 2 || !feed_has_confirmed(world->feed, &ticket))
-        primary_look(world->primary);
-    write_word(world, 2);
-    ticket = ask(world, true);
-    while (!feed_has_confirmed(world->feed, &ticket))
-        primary_look(world->primary);
-    assert_equal(world);
+    /* The connection is lost during polling. */
+    atomic_store(&env->peer.paused, true);
+    write_word(env, 1);
+    struct feed_ticket ticket = request_confirmation(env, true);
+    WAIT_FOR(atomic_load(&env->peer.stalls) > 0);
+    atomic_store(&env->peer.disconnect, true);
+    peer_resume(&env->peer);
+    while (atomic_load(&env->peer.connections) < 2 || !feed_has_confirmed(env->feed, &ticket))
+        primary_look(env->primary);
+    write_word(env, 2);
+    ticket = request_confirmation(env, true);
+    while (!feed_has_confirmed(env->feed, &ticket))
+        primary_look(env->primary);
+    assert_copies_equal(env);
 }
 
-/* His clients may have left: then the follower must not seem to be silent. */
-static void answer_is_heard_though_nobody_looks_for_it(void **state)
+/* The I/O thread may never poll if its clients have left. The backup must not appear unresponsive because of that. */
+static void confirmation_arrives_without_polling(void **state)
 {
-    struct world *world = *state;
-    pair(world);
+    struct env *env = *state;
+    start_paired(env);
     for (uint64_t i = 0; i < 10; i++) {
-        rest(world); /* so that the partner's thread sleeps, as a rule: else it looks by itself */
-        write_word(world, i);
-        struct feed_ticket ticket = ask(world, true);
-        WAIT_FOR(feed_has_confirmed(world->feed, &ticket));
+        wait_for_event(env); /* usually lets the replication thread fall asleep; otherwise it polls anyway */
+        write_word(env, i);
+        struct feed_ticket ticket = request_confirmation(env, true);
+        WAIT_FOR(feed_has_confirmed(env->feed, &ticket));
     }
-    assert_int_equal(atomic_load(&world->wish), COUNCIL_BACKUP);
-    assert_equal(world);
+    assert_int_equal(atomic_load(&env->wish), COUNCIL_BACKUP);
+    assert_copies_equal(env);
 }
 
-/* From the wish on, and as long as nobody has heard of the council's answer. */
-static void answers_wait_before_the_row_has_a_backup(void **state)
+/* Replies wait for the backup as soon as it is proposed, before the council's decision is known. */
+static void replies_wait_once_backup_is_proposed(void **state)
 {
-    struct world *world = *state;
-    peer_start(&world->peer);
-    open_partner(world, &world->row);
-    expect_wish(world, COUNCIL_BACKUP);
-    atomic_store(&world->peer.silent, true);
-    struct feed_ticket ticket = ask(world, false);
-    WAIT_FOR(atomic_load(&world->peer.kept) > 0);
-    assert_false(feed_has_confirmed(world->feed, &ticket));
-    atomic_store(&world->peer.cut, true);
-    peer_go_on(&world->peer);
-    WAIT_FOR(atomic_load(&world->peer.connections) == 2);
-    assert_int_equal(primary_mode(world->primary), PARTNER_HOLDING);
-    WAIT_FOR(feed_has_confirmed(world->feed, &ticket));
-    assert_int_equal(atomic_load(&world->peer.fillings), 1); /* it went on where it was */
+    struct env *env = *state;
+    peer_start(&env->peer);
+    open_primary(env, &env->row);
+    expect_proposal(env, COUNCIL_BACKUP);
+    atomic_store(&env->peer.paused, true);
+    struct feed_ticket ticket = request_confirmation(env, false);
+    WAIT_FOR(atomic_load(&env->peer.stalls) > 0);
+    assert_false(feed_has_confirmed(env->feed, &ticket));
+    atomic_store(&env->peer.disconnect, true);
+    peer_resume(&env->peer);
+    WAIT_FOR(atomic_load(&env->peer.connections) == 2);
+    assert_int_equal(primary_mode(env->primary), PARTNER_HOLDING);
+    WAIT_FOR(feed_has_confirmed(env->feed, &ticket));
+    assert_int_equal(atomic_load(&env->peer.resyncs), 1); /* replication resumed without a resync */
 }
 
-static void silent_backup_is_to_be_removed_and_then_nothing_waits(void **state)
+static void unresponsive_backup_is_removed_and_replies_resume(void **state)
 {
-    struct world *world = *state;
-    pair(world);
-    atomic_store(&world->peer.silent, true);
-    write_word(world, 1);
-    struct feed_ticket ticket = ask(world, false);
-    assert_false(feed_has_confirmed(world->feed, &ticket));
-    expect_wish(world, COUNCIL_OUT);
-    assert_false(feed_has_confirmed(world->feed, &ticket));
-    set_row(world, false);
-    assert_true(feed_has_confirmed(world->feed, &ticket)); /* at once */
-    assert_true(feed_wait(world->feed));
-    WAIT_FOR(!world->follower.fixture->segment->changes);
-    peer_go_on(&world->peer);
-    expect_wish(world, COUNCIL_BACKUP); /* it is filled again */
-    assert_int_equal(atomic_load(&world->peer.fillings), 2);
-    set_row(world, true);
-    assert_equal(world);
+    struct env *env = *state;
+    start_paired(env);
+    atomic_store(&env->peer.paused, true);
+    write_word(env, 1);
+    struct feed_ticket ticket = request_confirmation(env, false);
+    assert_false(feed_has_confirmed(env->feed, &ticket));
+    expect_proposal(env, COUNCIL_OUT);
+    assert_false(feed_has_confirmed(env->feed, &ticket));
+    set_row(env, false);
+    assert_true(feed_has_confirmed(env->feed, &ticket)); /* immediately */
+    assert_true(feed_wait(env->feed));
+    WAIT_FOR(!env->follower.fixture->segment->changes);
+    peer_resume(&env->peer);
+    expect_proposal(env, COUNCIL_BACKUP); /* the backup is resynced */
+    assert_int_equal(atomic_load(&env->peer.resyncs), 2);
+    set_row(env, true);
+    assert_copies_equal(env);
 }
 
-/* Each time that it is reached it greets back, as if all were well. */
-static void backup_without_memory_is_to_be_removed(void **state)
+/* The backup completes every handshake, so it looks healthy after each reconnect. */
+static void backup_out_of_memory_is_removed(void **state)
 {
-    struct world *world = *state;
-    pair(world);
-    atomic_store(&world->peer.full, true);
-    write_word(world, 1);
-    struct feed_ticket ticket = ask(world, false);
-    expect_wish(world, COUNCIL_OUT);
-    assert_false(feed_has_confirmed(world->feed, &ticket));
-    set_row(world, false);
-    assert_true(feed_has_confirmed(world->feed, &ticket));
-    WAIT_FOR(!world->follower.fixture->segment->changes);
-    atomic_store(&world->peer.full, false);
-    expect_wish(world, COUNCIL_BACKUP);
-    set_row(world, true);
-    assert_equal(world);
+    struct env *env = *state;
+    start_paired(env);
+    atomic_store(&env->peer.out_of_memory, true);
+    write_word(env, 1);
+    struct feed_ticket ticket = request_confirmation(env, false);
+    expect_proposal(env, COUNCIL_OUT);
+    assert_false(feed_has_confirmed(env->feed, &ticket));
+    set_row(env, false);
+    assert_true(feed_has_confirmed(env->feed, &ticket));
+    WAIT_FOR(!env->follower.fixture->segment->changes);
+    atomic_store(&env->peer.out_of_memory, false);
+    expect_proposal(env, COUNCIL_BACKUP);
+    set_row(env, true);
+    assert_copies_equal(env);
 }
 
-static void backup_that_comes_back_stays(void **state)
+static void recovered_backup_is_kept(void **state)
 {
-    struct world *world = *state;
-    pair(world);
-    atomic_store(&world->peer.silent, true);
-    struct feed_ticket ticket = ask(world, false);
-    expect_wish(world, COUNCIL_OUT);
-    peer_go_on(&world->peer);
-    expect_wish(world, COUNCIL_NOTHING);
-    WAIT_FOR(feed_has_confirmed(world->feed, &ticket));
-    assert_equal(world);
+    struct env *env = *state;
+    start_paired(env);
+    atomic_store(&env->peer.paused, true);
+    struct feed_ticket ticket = request_confirmation(env, false);
+    expect_proposal(env, COUNCIL_OUT);
+    peer_resume(&env->peer);
+    expect_proposal(env, COUNCIL_NOTHING);
+    WAIT_FOR(feed_has_confirmed(env->feed, &ticket));
+    assert_copies_equal(env);
 }
 
-static void *wait_in_vain(void *arg)
+static void *wait_for_confirmation(void *arg)
 {
-    struct world *world = arg;
-    return feed_wait(world->feed) ? world : NULL;
+    struct env *env = arg;
+    return feed_wait(env->feed) ? env : NULL;
 }
 
-static void replaced_primary_never_says_what_waits(void **state)
+static void replaced_primary_never_sends_pending_replies(void **state)
 {
-    struct world *world = *state;
-    const struct council_row other = {.entry = 99, .reign = 8, .side = COUNCIL_SECOND}, again = {.entry = 100, .reign = FOLLOWER_REIGN};
+    struct env *env = *state;
+    const struct council_row other = {.entry = 99, .reign = 8, .side = COUNCIL_SECOND}, again = {.entry = 100, .reign = FOLLOWER_EPOCH};
     pthread_t thread;
     void *confirmed;
-    pair(world);
-    atomic_store(&world->peer.silent, true);
-    write_word(world, 1);
-    struct feed_ticket ticket = ask(world, false);
-    assert_int_equal(pthread_create(&thread, NULL, wait_in_vain, world), 0);
-    primary_set_row(world->primary, &other);
+    start_paired(env);
+    atomic_store(&env->peer.paused, true);
+    write_word(env, 1);
+    struct feed_ticket ticket = request_confirmation(env, false);
+    assert_int_equal(pthread_create(&thread, NULL, wait_for_confirmation, env), 0);
+    primary_set_row(env->primary, &other);
     pthread_join(thread, &confirmed);
     assert_null(confirmed);
-    assert_true(feed_is_over(world->feed));
-    peer_go_on(&world->peer); /* its answer comes too late */
-    primary_set_row(world->primary, &again);
-    WAIT_FOR(atomic_load(&world->peer.ended) == 1);
-    assert_false(feed_has_confirmed(world->feed, &ticket));
-    assert_false(is_confirmed(world));
+    assert_true(feed_is_over(env->feed));
+    peer_resume(&env->peer); /* the backup's confirmation arrives too late */
+    primary_set_row(env->primary, &again);
+    WAIT_FOR(atomic_load(&env->peer.ended) == 1);
+    assert_false(feed_has_confirmed(env->feed, &ticket));
+    assert_false(is_confirmed(env));
 }
 
-/* Far more than there is room for. */
-static void silent_partner_does_not_hold_up_writers_while_it_is_filled(void **state)
+/* Writes far more than the ring holds. */
+static void stalled_resync_does_not_block_writers(void **state)
 {
-    struct world *world = *state;
+    struct env *env = *state;
     static uint8_t bytes[FIXTURE_REDO_BYTES];
-    atomic_store(&world->peer.silent, true);
-    sem_post(&world->peer.go_on); /* it greets back, and says no more */
-    peer_start(&world->peer);
-    open_partner(world, &world->row);
-    WAIT_FOR(primary_mode(world->primary) == PARTNER_FILLING);
+    atomic_store(&env->peer.paused, true);
+    sem_post(&env->peer.resume); /* respond to the handshake, then block */
+    peer_start(&env->peer);
+    open_primary(env, &env->row);
+    WAIT_FOR(primary_mode(env->primary) == PARTNER_FILLING);
     for (uint32_t i = 0; i < 600; i++)
-        DONE(segment_write(world->follower.fixture->segment, 0, 0, sizeof bytes, bytes, true));
-    assert_int_equal(primary_mode(world->primary), PARTNER_ALONE);
-    assert_int_equal(atomic_load(&world->wish), COUNCIL_NOTHING);
-    peer_go_on(&world->peer);
-    expect_wish(world, COUNCIL_BACKUP);
-    set_row(world, true);
-    assert_equal(world);
+        DONE(segment_write(env->follower.fixture->segment, 0, 0, sizeof bytes, bytes, true));
+    assert_int_equal(primary_mode(env->primary), PARTNER_ALONE);
+    assert_int_equal(atomic_load(&env->wish), COUNCIL_NOTHING);
+    peer_resume(&env->peer);
+    expect_proposal(env, COUNCIL_BACKUP);
+    set_row(env, true);
+    assert_copies_equal(env);
 }
 
-/* After an orderly change of places: both have the same bytes, and records begin at 0. */
-static void reign_can_begin_with_a_backup(void **state)
+/* After an orderly switchover, both copies are equal and record positions start at 0. */
+static void epoch_can_start_with_backup_in_sync(void **state)
 {
-    struct world *world = *state;
-    pair(world);
+    struct env *env = *state;
+    start_paired(env);
     for (uint64_t i = 0; i < 5000; i++)
-        write_word(world, i * 3);
-    assert_true(feed_wait(world->feed));
-    stop_partner(world);
-    assert_true(primary_is_equal(world->primary));
-    close_partner(world);
-    peer_stop(&world->peer);
-    fixture_close(world->follower.fixture);
-    world->follower.fixture->options.copies = true;
-    fixture_open(world->follower.fixture);
-    segment_follow_equal(world->follower.copy, FOLLOWER_REIGN);
-    peer_start(&world->peer);
-    open_partner(world, &world->row);
-    assert_int_equal(primary_mode(world->primary), PARTNER_PAIRED);
+        write_word(env, i * 3);
+    assert_true(feed_wait(env->feed));
+    stop_primary(env);
+    assert_true(primary_is_equal(env->primary));
+    close_primary(env);
+    peer_stop(&env->peer);
+    fixture_close(env->follower.fixture);
+    env->follower.fixture->options.copies = true;
+    fixture_open(env->follower.fixture);
+    segment_follow_equal(env->follower.copy, FOLLOWER_EPOCH);
+    peer_start(&env->peer);
+    open_primary(env, &env->row);
+    assert_int_equal(primary_mode(env->primary), PARTNER_PAIRED);
     for (uint64_t i = 0; i < 5000; i++)
-        write_word(world, i * 7);
-    assert_true(feed_wait(world->feed));
-    assert_int_equal(atomic_load(&world->peer.fillings), 1);
-    assert_equal(world);
+        write_word(env, i * 7);
+    assert_true(feed_wait(env->feed));
+    assert_int_equal(atomic_load(&env->peer.resyncs), 1);
+    assert_copies_equal(env);
 }
 
-static void change_after_the_last_confirmation_is_noticed(void **state)
+static void unconfirmed_change_is_detected(void **state)
 {
-    struct world *world = *state;
-    pair(world);
-    write_word(world, 1);
-    assert_true(feed_wait(world->feed));
-    stop_partner(world);
-    assert_true(primary_is_equal(world->primary));
-    write_word(world, 2);
-    assert_false(primary_is_equal(world->primary));
+    struct env *env = *state;
+    start_paired(env);
+    write_word(env, 1);
+    assert_true(feed_wait(env->feed));
+    stop_primary(env);
+    assert_true(primary_is_equal(env->primary));
+    write_word(env, 2);
+    assert_false(primary_is_equal(env->primary));
 }
 
 struct writer {
-    struct world *world;
+    struct env *env;
     uint32_t number;
     _Atomic bool stop;
     _Atomic uint64_t written;
 };
 
-static void *write_on(void *arg)
+static void *writer_main(void *arg)
 {
     struct writer *writer = arg;
     uint64_t random = writer->number + 1, word;
     static uint8_t bytes[3000];
     for (; !atomic_load(&writer->stop); writer->written++) {
         word = fixture_random(&random);
-        DONE(segment_write(writer->world->follower.fixture->segment, writer->number, word % (FIXTURE_BYTES - sizeof bytes), word % sizeof bytes, bytes, true));
+        DONE(segment_write(writer->env->follower.fixture->segment, writer->number, word % (FIXTURE_BYTES - sizeof bytes), word % sizeof bytes, bytes, true));
         if (writer->written % 16 == 0)
-            MC_ASSERT(feed_wait(writer->world->feed));
+            MC_ASSERT(feed_wait(writer->env->feed));
     }
     return NULL;
 }
 
-static void copy_is_equal_whatever_becomes_of_connections(void **state)
+static void copies_match_despite_random_disconnects(void **state)
 {
-    struct world *world = *state;
-    struct writer writer[2] = {{.world = world}, {.world = world, .number = 1}};
+    struct env *env = *state;
+    struct writer writer[2] = {{.env = env}, {.env = env, .number = 1}};
     pthread_t thread[2];
     uint64_t random = 9;
-    peer_start(&world->peer);
-    open_partner(world, &world->row);
+    peer_start(&env->peer);
+    open_primary(env, &env->row);
     for (uint32_t i = 0; i < 2; i++)
-        assert_int_equal(pthread_create(&thread[i], NULL, write_on, &writer[i]), 0);
+        assert_int_equal(pthread_create(&thread[i], NULL, writer_main, &writer[i]), 0);
     for (uint32_t round = 0; round < fixture_rounds(40); round++) {
         uint64_t until = atomic_load(&writer[0].written) + fixture_random(&random) % WRITES;
         WAIT_FOR(atomic_load(&writer[0].written) >= until);
-        atomic_store(&world->peer.cut, fixture_random(&random) % 2);
-        if (atomic_load(&world->wish) == COUNCIL_BACKUP && atomic_load(&world->seen) == world->row.entry && !world->row.has_backup)
-            set_row(world, true);
-        else if (world->row.has_backup && fixture_random(&random) % 4 == 0)
-            set_row(world, false);
+        atomic_store(&env->peer.disconnect, fixture_random(&random) % 2);
+        if (atomic_load(&env->wish) == COUNCIL_BACKUP && atomic_load(&env->seen) == env->row.entry && !env->row.has_backup)
+            set_row(env, true);
+        else if (env->row.has_backup && fixture_random(&random) % 4 == 0)
+            set_row(env, false);
     }
-    if (!world->row.has_backup) {
-        expect_wish(world, COUNCIL_BACKUP);
-        set_row(world, true);
+    if (!env->row.has_backup) {
+        expect_proposal(env, COUNCIL_BACKUP);
+        set_row(env, true);
     }
     for (uint32_t i = 0; i < 2; i++) {
         atomic_store(&writer[i].stop, true);
         pthread_join(thread[i], NULL);
     }
     print_message("%lu writes, %u connections, filled %u times\n", (unsigned long)(atomic_load(&writer[0].written) + atomic_load(&writer[1].written)),
-                  atomic_load(&world->peer.connections), atomic_load(&world->peer.fillings));
-    assert_equal(world);
+                  atomic_load(&env->peer.connections), atomic_load(&env->peer.resyncs));
+    assert_copies_equal(env);
 }
 
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        TEST(who_is_alone_waits_for_nothing_and_records_nothing),
-        TEST(nobody_is_filled_before_the_council_is_heard),
-        TEST(partner_becomes_the_backup_when_it_has_all),
-        TEST(who_asks_can_look_for_the_answer),
-        TEST(answer_is_heard_though_nobody_looks_for_it),
-        TEST(answers_wait_before_the_row_has_a_backup),
-        TEST(silent_backup_is_to_be_removed_and_then_nothing_waits),
-        TEST(backup_without_memory_is_to_be_removed),
-        TEST(backup_that_comes_back_stays),
-        TEST(replaced_primary_never_says_what_waits),
-        TEST(silent_partner_does_not_hold_up_writers_while_it_is_filled),
-        TEST(reign_can_begin_with_a_backup),
-        TEST(change_after_the_last_confirmation_is_noticed),
-        TEST(copy_is_equal_whatever_becomes_of_connections),
+        TEST(lone_primary_neither_waits_nor_records),
+        TEST(resync_waits_for_council_row),
+        TEST(peer_becomes_backup_once_in_sync),
+        TEST(caller_can_poll_for_confirmation),
+        TEST(confirmation_arrives_without_polling),
+        TEST(replies_wait_once_backup_is_proposed),
+        TEST(unresponsive_backup_is_removed_and_replies_resume),
+        TEST(backup_out_of_memory_is_removed),
+        TEST(recovered_backup_is_kept),
+        TEST(replaced_primary_never_sends_pending_replies),
+        TEST(stalled_resync_does_not_block_writers),
+        TEST(epoch_can_start_with_backup_in_sync),
+        TEST(unconfirmed_change_is_detected),
+        TEST(copies_match_despite_random_disconnects),
     };
     return cmocka_run_group_tests_name("server-partner", tests, NULL, NULL);
 }

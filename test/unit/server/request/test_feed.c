@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Receivers of records, and replies that wait for them.
+/** The feed: receivers of change records, and replies that wait for them.
  *
- *  feed.c is compiled into this file with its atomic operations replaced: before each, the test may let another thread's steps happen. So it tries all places
- *  at which a receiver can become awaited, or cease to be, while a reply asks whether it may leave. */
+ *  This file includes feed.c with a preemption point before each atomic operation, where a test can run another thread's actions. The tests try every
+ *  point at which a receiver can start or stop being awaited while a reply is checking whether it may be sent. */
 #include "fixture.h"
 
 #include <stdatomic.h>
@@ -13,14 +13,14 @@
 #include "server/request/feed.h"
 #include "storage/segment/changes/changes.h"
 
-static void point(void);
+static void preemption_point(void);
 
 #undef atomic_load
 #undef atomic_store
 #undef atomic_fetch_add
-#define atomic_load(object) ({ point(); atomic_load_explicit(object, memory_order_seq_cst); })
-#define atomic_store(object, value) ({ point(); atomic_store_explicit(object, value, memory_order_seq_cst); })
-#define atomic_fetch_add(object, value) ({ point(); atomic_fetch_add_explicit(object, value, memory_order_seq_cst); })
+#define atomic_load(object) ({ preemption_point(); atomic_load_explicit(object, memory_order_seq_cst); })
+#define atomic_store(object, value) ({ preemption_point(); atomic_store_explicit(object, value, memory_order_seq_cst); })
+#define atomic_fetch_add(object, value) ({ preemption_point(); atomic_fetch_add_explicit(object, value, memory_order_seq_cst); })
 #include "server/request/feed.c" /* NOLINT: the code under test, with the names above */
 #undef atomic_load
 #undef atomic_store
@@ -28,69 +28,69 @@ static void point(void);
 #define atomic_load(object) atomic_load_explicit(object, memory_order_seq_cst)
 #define atomic_store(object, value) atomic_store_explicit(object, value, memory_order_seq_cst)
 
-#define POINTS_MAX 40u /* more than any function of the feed has */
+#define POINTS_MAX 40u /* more than any feed function passes */
 
-struct world {
-    struct receiver partner; /* first, so that it is also the world */
+struct env {
+    struct receiver partner; /* must be first: callbacks cast it to struct env */
     struct receiver journal;
     struct fixture *fixture;
     struct config config;
     struct feed *feed;
-    uint32_t hurried; /* how often the partner was */
-    uint32_t told;    /* how often all that waits was to look again */
+    uint32_t wakeups; /* number of times the partner was woken */
+    uint32_t confirmations;    /* number of calls to confirmed_cb() */
 };
 
-/* What another thread does at the points of the one that is interrupted. */
+/* Actions of a simulated second thread, which run at chosen preemption points. */
 static struct {
-    uint32_t passed;             /* points */
-    uint32_t at[2];              /* what happens there; UINT32_MAX: never */
-    void (*act[2])(struct world *world);
-    struct world *world;
+    uint32_t passed;             /* number of points passed so far */
+    uint32_t at[2];              /* the point at which each action runs, or UINT32_MAX for never */
+    void (*act[2])(struct env *env);
+    struct env *env;
 } other;
 
-static void point(void)
+static void preemption_point(void)
 {
     uint32_t here = other.passed++;
     for (uint32_t i = 0; i < 2; i++) {
         if (!other.act[i] || other.at[i] != here)
             continue;
-        void (*act)(struct world *) = other.act[i];
+        void (*act)(struct env *) = other.act[i];
         other.act[i] = NULL;
-        act(other.world); /* its own points come later than all of `at`, or are counted with them: both are places, too */
+        act(other.env); /* the action's own points count too, so the second action may run inside it */
     }
 }
 
-static void interrupt(struct world *world, uint32_t first, void (*act)(struct world *), uint32_t second, void (*then)(struct world *))
+static void inject_actions(struct env *env, uint32_t first, void (*act)(struct env *), uint32_t second, void (*then)(struct env *))
 {
     other.passed = 0;
     other.at[0] = first;
     other.at[1] = second;
     other.act[0] = act;
     other.act[1] = then;
-    other.world = world;
+    other.env = env;
 }
 
-/** What did not happen yet happens now. */
-static void finish(struct world *world)
+/** Runs the injected actions that have not run yet. */
+static void run_remaining_actions(struct env *env)
 {
     for (uint32_t i = 0; i < 2; i++) {
-        void (*act)(struct world *) = other.act[i];
+        void (*act)(struct env *) = other.act[i];
         other.act[i] = NULL;
         if (act)
-            act(world);
+            act(env);
     }
 }
 
-/* ---- life ---- */
+/* ---- setup and teardown ---- */
 
-static void hurry_partner(struct receiver *receiver, bool spins)
+static void wake_partner(struct receiver *receiver, bool spins)
 {
-    struct world *world = (struct world *)receiver;
+    struct env *env = (struct env *)receiver;
     (void)spins;
-    world->hurried++;
+    env->wakeups++;
 }
 
-static void hurry_journal(struct receiver *receiver, bool spins)
+static void wake_journal(struct receiver *receiver, bool spins)
 {
     (void)receiver;
     (void)spins;
@@ -98,326 +98,326 @@ static void hurry_journal(struct receiver *receiver, bool spins)
 
 static void confirmed_cb(void *arg)
 {
-    struct world *world = arg;
-    world->told++;
+    struct env *env = arg;
+    env->confirmations++;
 }
 
 static int setup(void **state)
 {
-    struct world *world = calloc(1, sizeof *world);
+    struct env *env = calloc(1, sizeof *env);
     struct err err;
     memset(&other, 0, sizeof other);
-    if (fixture_setup_open((void **)&world->fixture) != 0)
+    if (fixture_setup_open((void **)&env->fixture) != 0)
         return -1;
-    world->config.segment_size = FIXTURE_BYTES;
-    world->config.server.max_message = FIXTURE_REDO_BYTES;
-    world->partner.hurry = hurry_partner;
-    world->journal = (struct receiver){.hurry = hurry_journal, .needs_all = true, .answered = UINT64_MAX};
-    const struct feed_options options = {.config = &world->config, .segment = world->fixture->segment, .confirmed = confirmed_cb, .arg = world};
-    if (feed_open(&world->feed, &options, &err) != MCOMP_OK)
+    env->config.segment_size = FIXTURE_BYTES;
+    env->config.server.max_message = FIXTURE_REDO_BYTES;
+    env->partner.hurry = wake_partner;
+    env->journal = (struct receiver){.hurry = wake_journal, .needs_all = true, .answered = UINT64_MAX};
+    const struct feed_options options = {.config = &env->config, .segment = env->fixture->segment, .confirmed = confirmed_cb, .arg = env};
+    if (feed_open(&env->feed, &options, &err) != MCOMP_OK)
         return -1;
-    feed_add(world->feed, &world->partner);
-    feed_add(world->feed, &world->journal);
-    *state = world;
+    feed_add(env->feed, &env->partner);
+    feed_add(env->feed, &env->journal);
+    *state = env;
     return 0;
 }
 
 static int teardown(void **state)
 {
-    struct world *world = *state;
-    struct fixture *fixture = world->fixture;
-    feed_close(world->feed);
-    free(world);
+    struct env *env = *state;
+    struct fixture *fixture = env->fixture;
+    feed_close(env->feed);
+    free(env);
     return fixture_teardown((void **)&fixture);
 }
 
-static void write_to(struct world *world, uint64_t offset)
+static void write_to(struct env *env, uint64_t offset)
 {
-    const uint64_t word[2] = {offset, 1}; /* more than a single store */
-    DONE(segment_write(world->fixture->segment, 0, offset, sizeof word, word, true));
+    const uint64_t word[2] = {offset, 1}; /* too long for a single store */
+    DONE(segment_write(env->fixture->segment, 0, offset, sizeof word, word, true));
 }
 
-/** It has taken all records there are, and has answered all questions. */
-static void take_all(struct world *world, struct receiver *receiver)
+/** Makes the receiver consume all records and acknowledge all confirmation requests. */
+static void consume_all(struct env *env, struct receiver *receiver)
 {
-    atomic_store(&receiver->taken, feed_position(world->feed));
+    atomic_store(&receiver->taken, feed_position(env->feed));
     atomic_store(&receiver->has, atomic_load(&receiver->taken));
     if (atomic_load(&receiver->answered) != UINT64_MAX)
-        atomic_store(&receiver->answered, feed_questions(world->feed));
-    feed_advance(world->feed, receiver);
+        atomic_store(&receiver->answered, feed_questions(env->feed));
+    feed_advance(env->feed, receiver);
 }
 
-/* ---- a receiver becomes awaited while a reply asks ---- */
+/* ---- races between feed_await() and a confirmation request ---- */
 
-static uint64_t counts_at; /* it counts when it has the records before this */
+static uint64_t in_sync_at; /* the receiver is in sync once it has the records before this position */
 
-static void await_partner(struct world *world)
+static void await_partner(struct env *env)
 {
-    counts_at = feed_await(world->feed, &world->partner);
+    in_sync_at = feed_await(env->feed, &env->partner);
 }
 
-static void await_partner_no_more(struct world *world)
+static void stop_awaiting_partner(struct env *env)
 {
-    feed_await_no_more(&world->partner);
+    feed_await_no_more(&env->partner);
 }
 
-static void answer(struct world *world)
+static void acknowledge_all(struct env *env)
 {
-    take_all(world, &world->partner);
+    consume_all(env, &env->partner);
 }
 
-/** A reply about the last record asks, while the partner becomes awaited at the first point, and answers all questions up to then at the second. */
-static void ask_while_awaited(struct world *world, uint32_t first, uint32_t second)
+/** Requests confirmation of the last record. The partner becomes awaited at point `first`, and acknowledges everything at point `second`. */
+static void race_request_with_await(struct env *env, uint32_t first, uint32_t second)
 {
-    write_to(world, 64);
-    uint64_t position = feed_position(world->feed);
-    world->hurried = 0;
-    interrupt(world, first, await_partner, second, answer);
-    struct feed_ticket ticket = feed_ask(world->feed, position, false);
+    write_to(env, 64);
+    uint64_t position = feed_position(env->feed);
+    env->wakeups = 0;
+    inject_actions(env, first, await_partner, second, acknowledge_all);
+    struct feed_ticket ticket = feed_ask(env->feed, position, false);
     other.passed = POINTS_MAX;
-    bool left_before = ticket.question == 0;
-    finish(world);
-    if (left_before)
-        assert_true(counts_at >= position);
-    if (world->hurried > 0)
-        answer(world);
-    assert_true(feed_has_confirmed(world->feed, &ticket)); /* else it waits for ever */
-    feed_await_no_more(&world->partner);
+    bool sent_without_waiting = ticket.question == 0;
+    run_remaining_actions(env);
+    if (sent_without_waiting)
+        assert_true(in_sync_at >= position);
+    if (env->wakeups > 0)
+        acknowledge_all(env);
+    assert_true(feed_has_confirmed(env->feed, &ticket)); /* otherwise the reply would wait forever */
+    feed_await_no_more(&env->partner);
 }
 
-static void no_question_is_missed_by_a_receiver_that_becomes_awaited(void **state)
+static void newly_awaited_receiver_misses_no_request(void **state)
 {
-    struct world *world = *state;
-    (void)feed_begin(world->feed, &world->journal, true);
-    (void)feed_begin(world->feed, &world->partner, true);
+    struct env *env = *state;
+    (void)feed_begin(env->feed, &env->journal, true);
+    (void)feed_begin(env->feed, &env->partner, true);
     for (uint32_t with_journal = 0; with_journal < 2; with_journal++) {
         if (with_journal)
-            (void)feed_await(world->feed, &world->journal);
+            (void)feed_await(env->feed, &env->journal);
         for (uint32_t first = 0; first < POINTS_MAX; first++)
             for (uint32_t second = first; second < POINTS_MAX; second++) {
-                take_all(world, &world->journal);
-                atomic_store(&world->journal.has, UINT64_MAX); /* of what is to come, too: this is about the partner */
-                ask_while_awaited(world, first, second);
+                consume_all(env, &env->journal);
+                atomic_store(&env->journal.has, UINT64_MAX); /* covers future records too, so that only the partner matters */
+                race_request_with_await(env, first, second);
             }
     }
 }
 
-static uint64_t sent_up_to; /* by a reply that waited for nothing */
+static uint64_t sent_up_to; /* position of the last reply that was sent without waiting */
 
-static void write_and_reply(struct world *world)
+static void write_and_reply(struct env *env)
 {
-    write_to(world, 128);
-    uint64_t position = feed_position(world->feed);
-    struct feed_ticket ticket = feed_ask(world->feed, position, false);
-    if (feed_has_confirmed(world->feed, &ticket))
+    write_to(env, 128);
+    uint64_t position = feed_position(env->feed);
+    struct feed_ticket ticket = feed_ask(env->feed, position, false);
+    if (feed_has_confirmed(env->feed, &ticket))
         sent_up_to = position;
 }
 
-static void receiver_counts_only_with_all_that_was_sent_without_it(void **state)
+static void await_position_covers_replies_already_sent(void **state)
 {
-    struct world *world = *state;
-    (void)feed_begin(world->feed, &world->partner, true);
+    struct env *env = *state;
+    (void)feed_begin(env->feed, &env->partner, true);
     for (uint32_t at = 0; at < POINTS_MAX; at++) {
         sent_up_to = 0;
-        interrupt(world, at, write_and_reply, UINT32_MAX, NULL);
-        uint64_t position = feed_await(world->feed, &world->partner);
+        inject_actions(env, at, write_and_reply, UINT32_MAX, NULL);
+        uint64_t position = feed_await(env->feed, &env->partner);
         assert_true(position >= sent_up_to);
         assert_true(at > 0 || sent_up_to > 0);
-        interrupt(world, 0, NULL, 0, NULL);
-        feed_await_no_more(&world->partner);
-        take_all(world, &world->partner);
+        inject_actions(env, 0, NULL, 0, NULL);
+        feed_await_no_more(&env->partner);
+        consume_all(env, &env->partner);
     }
 }
 
-static void nothing_waits_for_a_receiver_that_is_awaited_no_more(void **state)
+static void reply_does_not_wait_for_dropped_receiver(void **state)
 {
-    struct world *world = *state;
-    (void)feed_begin(world->feed, &world->partner, true);
+    struct env *env = *state;
+    (void)feed_begin(env->feed, &env->partner, true);
     for (uint32_t at = 0; at < POINTS_MAX; at++) {
-        await_partner(world);
-        write_to(world, 64);
-        interrupt(world, at, await_partner_no_more, UINT32_MAX, NULL);
-        struct feed_ticket ticket = feed_ask(world->feed, feed_position(world->feed), false);
+        await_partner(env);
+        write_to(env, 64);
+        inject_actions(env, at, stop_awaiting_partner, UINT32_MAX, NULL);
+        struct feed_ticket ticket = feed_ask(env->feed, feed_position(env->feed), false);
         other.passed = POINTS_MAX;
-        finish(world);
-        assert_true(feed_has_confirmed(world->feed, &ticket));
+        run_remaining_actions(env);
+        assert_true(feed_has_confirmed(env->feed, &ticket));
     }
 }
 
-/* ---- what is confirmed ---- */
+/* ---- confirmation ---- */
 
 static void reply_waits_for_each_awaited_receiver(void **state)
 {
-    struct world *world = *state;
-    (void)feed_begin(world->feed, &world->journal, true);
-    (void)feed_begin(world->feed, &world->partner, true);
-    write_to(world, 0);
-    struct feed_ticket none = feed_ask(world->feed, feed_position(world->feed), false);
-    assert_true(feed_has_confirmed(world->feed, &none));
-    (void)feed_await(world->feed, &world->journal);
-    (void)feed_await(world->feed, &world->partner);
-    struct feed_ticket ticket = feed_ask(world->feed, feed_position(world->feed), false);
-    assert_int_equal(world->hurried, 1);
-    assert_false(feed_has_confirmed(world->feed, &ticket));
-    atomic_store(&world->partner.has, ticket.position); /* but it did not answer */
-    take_all(world, &world->journal);
-    assert_false(feed_has_confirmed(world->feed, &ticket));
-    take_all(world, &world->partner);
-    assert_int_equal(world->told, 2);
-    assert_true(feed_has_confirmed(world->feed, &ticket));
-    assert_true(feed_has_confirmed(world->feed, &none));
-    write_to(world, 0);
-    ticket = feed_ask(world->feed, feed_position(world->feed), false);
-    take_all(world, &world->partner);
-    assert_false(feed_has_confirmed(world->feed, &ticket));
-    take_all(world, &world->journal);
-    assert_true(feed_has_confirmed(world->feed, &ticket));
+    struct env *env = *state;
+    (void)feed_begin(env->feed, &env->journal, true);
+    (void)feed_begin(env->feed, &env->partner, true);
+    write_to(env, 0);
+    struct feed_ticket none = feed_ask(env->feed, feed_position(env->feed), false);
+    assert_true(feed_has_confirmed(env->feed, &none));
+    (void)feed_await(env->feed, &env->journal);
+    (void)feed_await(env->feed, &env->partner);
+    struct feed_ticket ticket = feed_ask(env->feed, feed_position(env->feed), false);
+    assert_int_equal(env->wakeups, 1);
+    assert_false(feed_has_confirmed(env->feed, &ticket));
+    atomic_store(&env->partner.has, ticket.position); /* has the records, but has not acknowledged the request */
+    consume_all(env, &env->journal);
+    assert_false(feed_has_confirmed(env->feed, &ticket));
+    consume_all(env, &env->partner);
+    assert_int_equal(env->confirmations, 2);
+    assert_true(feed_has_confirmed(env->feed, &ticket));
+    assert_true(feed_has_confirmed(env->feed, &none));
+    write_to(env, 0);
+    ticket = feed_ask(env->feed, feed_position(env->feed), false);
+    consume_all(env, &env->partner);
+    assert_false(feed_has_confirmed(env->feed, &ticket));
+    consume_all(env, &env->journal);
+    assert_true(feed_has_confirmed(env->feed, &ticket));
 }
 
-static void replies_may_be_ahead_of_a_lax_receiver(void **state)
+static void replies_may_run_ahead_of_async_receiver(void **state)
 {
-    struct world *world = *state;
-    (void)feed_begin(world->feed, &world->journal, true);
-    (void)feed_await(world->feed, &world->journal);
-    atomic_store(&world->journal.lax_until_ns, UINT64_MAX);
-    write_to(world, 64);
-    struct feed_ticket ticket = feed_ask(world->feed, feed_position(world->feed), false);
-    assert_true(feed_has_confirmed(world->feed, &ticket));
-    ticket = feed_ask_all(world->feed, feed_position(world->feed), false); /* another node acts on it */
-    assert_false(feed_has_confirmed(world->feed, &ticket));
-    atomic_store(&world->journal.lax_until_ns, 1); /* long ago */
-    ticket = feed_ask(world->feed, feed_position(world->feed), false);
-    assert_false(feed_has_confirmed(world->feed, &ticket));
-    take_all(world, &world->journal);
-    assert_true(feed_has_confirmed(world->feed, &ticket));
-    atomic_store(&world->journal.lax_until_ns, UINT64_MAX);
-    assert_true(feed_wait(world->feed));
-    write_to(world, 64);
-    feed_begin_stop(world->feed); /* it would wait for ever */
-    assert_false(feed_wait(world->feed));
+    struct env *env = *state;
+    (void)feed_begin(env->feed, &env->journal, true);
+    (void)feed_await(env->feed, &env->journal);
+    atomic_store(&env->journal.lax_until_ns, UINT64_MAX);
+    write_to(env, 64);
+    struct feed_ticket ticket = feed_ask(env->feed, feed_position(env->feed), false);
+    assert_true(feed_has_confirmed(env->feed, &ticket));
+    ticket = feed_ask_all(env->feed, feed_position(env->feed), false); /* another node will act on this reply */
+    assert_false(feed_has_confirmed(env->feed, &ticket));
+    atomic_store(&env->journal.lax_until_ns, 1); /* already expired */
+    ticket = feed_ask(env->feed, feed_position(env->feed), false);
+    assert_false(feed_has_confirmed(env->feed, &ticket));
+    consume_all(env, &env->journal);
+    assert_true(feed_has_confirmed(env->feed, &ticket));
+    atomic_store(&env->journal.lax_until_ns, UINT64_MAX);
+    assert_true(feed_wait(env->feed));
+    write_to(env, 64);
+    feed_begin_stop(env->feed); /* otherwise feed_wait() would block forever */
+    assert_false(feed_wait(env->feed));
 }
 
-static void nothing_is_confirmed_when_it_is_over(void **state)
+static void nothing_is_confirmed_after_primary_is_replaced(void **state)
 {
-    struct world *world = *state;
-    (void)feed_begin(world->feed, &world->partner, true);
-    await_partner(world);
-    struct feed_ticket before = feed_ask(world->feed, feed_position(world->feed), false);
-    feed_set_over(world->feed);
-    take_all(world, &world->partner);
-    assert_true(feed_is_over(world->feed));
-    assert_false(feed_has_confirmed(world->feed, &before));
-    feed_await_no_more(&world->partner);
-    assert_false(feed_has_confirmed(world->feed, &before));
-    struct feed_ticket after = feed_ask(world->feed, feed_position(world->feed), false);
-    assert_false(feed_has_confirmed(world->feed, &after));
-    assert_false(feed_wait(world->feed));
+    struct env *env = *state;
+    (void)feed_begin(env->feed, &env->partner, true);
+    await_partner(env);
+    struct feed_ticket before = feed_ask(env->feed, feed_position(env->feed), false);
+    feed_set_over(env->feed);
+    consume_all(env, &env->partner);
+    assert_true(feed_is_over(env->feed));
+    assert_false(feed_has_confirmed(env->feed, &before));
+    feed_await_no_more(&env->partner);
+    assert_false(feed_has_confirmed(env->feed, &before));
+    struct feed_ticket after = feed_ask(env->feed, feed_position(env->feed), false);
+    assert_false(feed_has_confirmed(env->feed, &after));
+    assert_false(feed_wait(env->feed));
 }
 
-static void who_waits_is_let_go_when_the_server_stops(void **state)
+static void shutdown_releases_waiters(void **state)
 {
-    struct world *world = *state;
-    (void)feed_begin(world->feed, &world->partner, true);
+    struct env *env = *state;
+    (void)feed_begin(env->feed, &env->partner, true);
     assert_true(feed_wait(NULL));
-    assert_true(feed_wait(world->feed));
-    await_partner(world);
-    feed_begin_stop(world->feed);
-    assert_false(feed_wait(world->feed));
+    assert_true(feed_wait(env->feed));
+    await_partner(env);
+    feed_begin_stop(env->feed);
+    assert_false(feed_wait(env->feed));
     feed_begin_stop(NULL);
 }
 
 /* ---- the ring ---- */
 
-/** Bytes of records from there on. */
-static uint64_t records(struct world *world, const struct receiver *receiver)
+/** Returns the number of record bytes that the receiver has not consumed yet. */
+static uint64_t pending_bytes(struct env *env, const struct receiver *receiver)
 {
     const uint8_t *at;
-    return segment_changes_get(world->fixture->segment, atomic_load(&receiver->taken), SIZE_MAX, &at);
+    return segment_changes_get(env->fixture->segment, atomic_load(&receiver->taken), SIZE_MAX, &at);
 }
 
-static void ring_keeps_what_one_receiver_needs(void **state)
+static void ring_retains_records_for_slowest_receiver(void **state)
 {
-    struct world *world = *state;
-    (void)feed_begin(world->feed, &world->journal, true);
-    uint64_t first = feed_begin(world->feed, &world->partner, true);
-    assert_int_equal(first, feed_position(world->feed));
+    struct env *env = *state;
+    (void)feed_begin(env->feed, &env->journal, true);
+    uint64_t first = feed_begin(env->feed, &env->partner, true);
+    assert_int_equal(first, feed_position(env->feed));
     for (uint64_t i = 0; i < 100; i++)
-        write_to(world, 16 * i);
-    uint64_t bytes = records(world, &world->partner);
-    assert_true(bytes > 0 && bytes == feed_position(world->feed) - first);
-    take_all(world, &world->journal);
-    assert_int_equal(records(world, &world->partner), bytes);
-    feed_end(world->feed, &world->partner);
-    write_to(world, 0); /* the journal's alone */
-    assert_true(records(world, &world->journal) > 0 && records(world, &world->journal) < bytes);
-    feed_end(world->feed, &world->journal);
-    uint64_t end = feed_position(world->feed);
-    write_to(world, 0);
-    assert_int_equal(feed_position(world->feed), end); /* nothing is recorded */
+        write_to(env, 16 * i);
+    uint64_t bytes = pending_bytes(env, &env->partner);
+    assert_true(bytes > 0 && bytes == feed_position(env->feed) - first);
+    consume_all(env, &env->journal);
+    assert_int_equal(pending_bytes(env, &env->partner), bytes);
+    feed_end(env->feed, &env->partner);
+    write_to(env, 0); /* recorded only for the journal */
+    assert_true(pending_bytes(env, &env->journal) > 0 && pending_bytes(env, &env->journal) < bytes);
+    feed_end(env->feed, &env->journal);
+    uint64_t end = feed_position(env->feed);
+    write_to(env, 0);
+    assert_int_equal(feed_position(env->feed), end); /* nothing is recorded */
 }
 
-/* Far more than there is room for. */
-static void slow_receiver_that_is_abandoned_holds_up_nothing(void **state)
+/* Writes far more than the ring holds. */
+static void abandoned_receiver_does_not_block_writers(void **state)
 {
-    struct world *world = *state;
+    struct env *env = *state;
     static uint8_t bytes[FIXTURE_REDO_BYTES];
-    (void)feed_begin(world->feed, &world->journal, true);
-    (void)feed_begin(world->feed, &world->partner, true);
-    write_to(world, 0);
-    feed_abandon(world->feed, &world->partner);
+    (void)feed_begin(env->feed, &env->journal, true);
+    (void)feed_begin(env->feed, &env->partner, true);
+    write_to(env, 0);
+    feed_abandon(env->feed, &env->partner);
     for (uint32_t i = 0; i < 600; i++) {
-        DONE(segment_write(world->fixture->segment, 0, 0, sizeof bytes, bytes, true));
-        assert_true(records(world, &world->journal) >= sizeof bytes);
-        take_all(world, &world->journal);
+        DONE(segment_write(env->fixture->segment, 0, 0, sizeof bytes, bytes, true));
+        assert_true(pending_bytes(env, &env->journal) >= sizeof bytes);
+        consume_all(env, &env->journal);
     }
-    feed_abandon(world->feed, &world->journal);
+    feed_abandon(env->feed, &env->journal);
     for (uint32_t i = 0; i < 600; i++)
-        DONE(segment_write(world->fixture->segment, 0, 0, sizeof bytes, bytes, true));
-    assert_true(feed_position(world->feed) > atomic_load(&world->journal.taken)); /* it still shows that there were changes */
+        DONE(segment_write(env->fixture->segment, 0, 0, sizeof bytes, bytes, true));
+    assert_true(feed_position(env->feed) > atomic_load(&env->journal.taken)); /* the position still advances */
 }
 
-static uint64_t recorded_by_write(struct world *world)
+static uint64_t recorded_by_write(struct env *env)
 {
-    uint64_t before = feed_position(world->feed);
-    write_to(world, 0);
-    return feed_position(world->feed) - before;
+    uint64_t before = feed_position(env->feed);
+    write_to(env, 0);
+    return feed_position(env->feed) - before;
 }
 
-static void changes_that_a_copy_does_not_need_yet_are_recorded_for_others(void **state)
+static void journal_gets_changes_that_resync_would_skip(void **state)
 {
-    struct world *world = *state;
-    struct segment *segment = world->fixture->segment;
-    (void)feed_begin(world->feed, &world->partner, false);
+    struct env *env = *state;
+    struct segment *segment = env->fixture->segment;
+    (void)feed_begin(env->feed, &env->partner, false);
     segment_fill_begin(segment);
-    assert_int_equal(recorded_by_write(world), 0);
-    (void)feed_begin(world->feed, &world->journal, false);
-    assert_true(recorded_by_write(world) > 0);
-    feed_end(world->feed, &world->journal);
-    assert_int_equal(recorded_by_write(world), 0);
+    assert_int_equal(recorded_by_write(env), 0);
+    (void)feed_begin(env->feed, &env->journal, false);
+    assert_true(recorded_by_write(env) > 0);
+    feed_end(env->feed, &env->journal);
+    assert_int_equal(recorded_by_write(env), 0);
     segment_fill_end(segment);
-    assert_true(recorded_by_write(world) > 0);
-    feed_end(world->feed, &world->partner);
-    /* The other way round: a copy is filled beside a journal. */
-    (void)feed_begin(world->feed, &world->journal, true);
-    (void)feed_begin(world->feed, &world->partner, false);
+    assert_true(recorded_by_write(env) > 0);
+    feed_end(env->feed, &env->partner);
+    /* The reverse order: a resync starts while the journal is already receiving. */
+    (void)feed_begin(env->feed, &env->journal, true);
+    (void)feed_begin(env->feed, &env->partner, false);
     segment_fill_begin(segment);
-    assert_true(recorded_by_write(world) > 0);
+    assert_true(recorded_by_write(env) > 0);
 }
 
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        TEST(no_question_is_missed_by_a_receiver_that_becomes_awaited),
-        TEST(receiver_counts_only_with_all_that_was_sent_without_it),
-        TEST(nothing_waits_for_a_receiver_that_is_awaited_no_more),
+        TEST(newly_awaited_receiver_misses_no_request),
+        TEST(await_position_covers_replies_already_sent),
+        TEST(reply_does_not_wait_for_dropped_receiver),
         TEST(reply_waits_for_each_awaited_receiver),
-        TEST(replies_may_be_ahead_of_a_lax_receiver),
-        TEST(nothing_is_confirmed_when_it_is_over),
-        TEST(who_waits_is_let_go_when_the_server_stops),
-        TEST(ring_keeps_what_one_receiver_needs),
-        TEST(slow_receiver_that_is_abandoned_holds_up_nothing),
-        TEST(changes_that_a_copy_does_not_need_yet_are_recorded_for_others),
+        TEST(replies_may_run_ahead_of_async_receiver),
+        TEST(nothing_is_confirmed_after_primary_is_replaced),
+        TEST(shutdown_releases_waiters),
+        TEST(ring_retains_records_for_slowest_receiver),
+        TEST(abandoned_receiver_does_not_block_writers),
+        TEST(journal_gets_changes_that_resync_would_skip),
     };
     return cmocka_run_group_tests_name("copies-feed", tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Each operation of the protocol has a row in the server's table, and shows to users as it always has. */
+/** Every protocol operation has a row in the server's table, and its user-visible properties do not change. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,10 +10,10 @@
 #include "base/varint.h"
 #include "server/request/operations.h"
 
-/** What users see of an operation: names in logs, statistics and metrics; the counter of `mcomp status`; the operation log; and what docs/protocol.md says
- *  about repeating it. */
-static const struct seen {
-    const char *field; /* of Request */
+/** User-visible properties of an operation: its name in logs, statistics and metrics, its counter in `mcomp status`, whether it appears in the operation
+ *  log, and whether docs/protocol.md allows repeating it. */
+static const struct expected {
+    const char *field; /* field name in Request */
     const char *name, *counter;
     bool logged, repeatable;
 } all[] = {
@@ -57,7 +57,7 @@ static const struct seen {
     {"log_read", "log-read", "other", true, true},
 };
 
-static const struct seen *seen_of(const char *field)
+static const struct expected *find_expected(const char *field)
 {
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         if (strcmp(all[i].field, field) == 0)
@@ -66,7 +66,7 @@ static const struct seen *seen_of(const char *field)
     return NULL;
 }
 
-/** A message with this field alone, which is an empty message. */
+/** Encodes a message that contains only `field`, set to an empty submessage. Returns its length. */
 static size_t put_empty(uint8_t *out, const ProtobufCFieldDescriptor *field)
 {
     uint8_t *end = varint_put(out, (uint64_t)field->id << 3 | 2);
@@ -87,15 +87,15 @@ static void each_operation_has_a_row(void **state)
         uint8_t body[8];
         if (!(field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF))
             continue;
-        const struct seen *seen = seen_of(field->name);
+        const struct expected *expected = find_expected(field->name);
         assert_true(wire_request_decode(&decoded, body, put_empty(body, field), &arena));
         const struct operation *operation = &server_operations[decoded.op];
         if (decoded.op == WIRE_OP_NONE || !operation->name)
             fail_msg("the server has no row for the operation %s (src/server/request/operations.c), or src/net/wire/fields.h none for its field", field->name);
-        assert_string_equal(operation->name, seen->name);
-        assert_int_equal(operation->counter, protobuf_c_message_descriptor_get_field_by_name(status, seen->counter)->offset);
-        assert_int_equal((operation->is & OP_LOGGED) != 0, seen->logged);
-        assert_int_equal((operation->is & OP_REPEATABLE) != 0, seen->repeatable);
+        assert_string_equal(operation->name, expected->name);
+        assert_int_equal(operation->counter, protobuf_c_message_descriptor_get_field_by_name(status, expected->counter)->offset);
+        assert_int_equal((operation->is & OP_LOGGED) != 0, expected->logged);
+        assert_int_equal((operation->is & OP_REPEATABLE) != 0, expected->repeatable);
         assert_true(operation->check && operation->payload && operation->reply && operation->run);
         arena_reset(&arena);
         found++;
@@ -104,7 +104,7 @@ static void each_operation_has_a_row(void **state)
     arena_close(&arena);
 }
 
-/** A result stands at the number of its request; that of transactions at the number of the first of them. */
+/** A result has the same field number as its request. Transactions share the number of the first transaction request. */
 static void each_result_names_its_operation(void **state)
 {
     const ProtobufCMessageDescriptor *request = &mcomp__v1__request__descriptor, *response = &mcomp__v1__response__descriptor;
@@ -113,21 +113,21 @@ static void each_result_names_its_operation(void **state)
     arena_init(&arena);
     for (unsigned i = 0; i < response->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &response->fields[i];
-        struct wire_response answer;
+        struct wire_response reply;
         struct wire_request decoded;
         uint8_t body[8];
         if (!(field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF))
             continue;
         size_t bytes = put_empty(body, field);
-        assert_true(wire_response_decode(&answer, body, bytes, &arena));
+        assert_true(wire_response_decode(&reply, body, bytes, &arena));
         if (strcmp(field->name, "wrong_node") == 0) {
-            assert_int_equal(answer.result, WIRE_OP_NONE);
+            assert_int_equal(reply.result, WIRE_OP_NONE);
             continue;
         }
         assert_non_null(protobuf_c_message_descriptor_get_field(request, field->id));
         assert_true(wire_request_decode(&decoded, body, bytes, &arena));
-        assert_int_equal(answer.result, decoded.op);
-        assert_int_not_equal(answer.result, WIRE_OP_NONE);
+        assert_int_equal(reply.result, decoded.op);
+        assert_int_not_equal(reply.result, WIRE_OP_NONE);
         arena_reset(&arena);
     }
     arena_close(&arena);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** When a session counts as forsaken: its client is silent, its connection is gone, its server was another, or others want a session. */
+/** When a session counts as abandoned: its client is idle, its connection has closed, the server has restarted, or other clients need sessions. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -54,7 +54,7 @@ static int teardown(void **state)
     return segment_remove(fixture->grid, 0, &err) == MCOMP_OK ? 0 : -1;
 }
 
-/** The session of client number `client` of a tenant, opened over connection CONN; UINT32_MAX: there is none free. */
+/** Opens a session for a tenant's client on connection CONN. Returns UINT32_MAX if no session is free. */
 static uint32_t open_for(struct fixture *fixture, uint64_t tenant, uint32_t client)
 {
     uint8_t name[SEGMENT_CLIENT_BYTES] = {0};
@@ -73,22 +73,22 @@ static uint32_t open_session(struct fixture *fixture, uint32_t client)
     return open_for(fixture, 1, client);
 }
 
-/** Is it forsaken when so much time has passed since its client was heard? */
-static bool forsaken_after(const struct fixture *fixture, uint32_t session, uint64_t silent_ns)
+/** Returns true if the session is abandoned `idle_ns` after the last contact with its client. */
+static bool abandoned_after(const struct fixture *fixture, uint32_t session, uint64_t idle_ns)
 {
-    return txn_sessions_is_forsaken(fixture->sessions, session, txn_sessions_contact_ns(fixture->sessions, session) + silent_ns);
+    return txn_sessions_is_forsaken(fixture->sessions, session, txn_sessions_contact_ns(fixture->sessions, session) + idle_ns);
 }
 
-static void silent_client_keeps_it_for_a_minute(void **state)
+static void idle_client_keeps_session_for_a_minute(void **state)
 {
     struct fixture *fixture = *state;
     uint32_t session = open_session(fixture, 1);
-    assert_false(forsaken_after(fixture, session, 59 * SECOND_NS));
-    assert_true(forsaken_after(fixture, session, 61 * SECOND_NS));
-    assert_false(forsaken_after(fixture, session + 1, 61 * SECOND_NS)); /* nobody's */
+    assert_false(abandoned_after(fixture, session, 59 * SECOND_NS));
+    assert_true(abandoned_after(fixture, session, 61 * SECOND_NS));
+    assert_false(abandoned_after(fixture, session + 1, 61 * SECOND_NS)); /* not in use */
 }
 
-static void lost_client_keeps_it_for_5_seconds(void **state)
+static void disconnected_client_keeps_session_for_5_seconds(void **state)
 {
     struct fixture *fixture = *state;
     uint32_t session = open_session(fixture, 1);
@@ -97,63 +97,63 @@ static void lost_client_keeps_it_for_5_seconds(void **state)
     assert_true(txn_sessions_is_lost(fixture->sessions, session));
     assert_false(txn_sessions_is_forsaken(fixture->sessions, session, lost_ns + 4 * SECOND_NS));
     assert_true(txn_sessions_is_forsaken(fixture->sessions, session, lost_ns + 6 * SECOND_NS));
-    txn_sessions_touch(fixture->sessions, session, CONN + 1, false); /* another node asks */
+    txn_sessions_touch(fixture->sessions, session, CONN + 1, false); /* a request from another node, not from the client */
     assert_true(txn_sessions_is_forsaken(fixture->sessions, session, lost_ns + 6 * SECOND_NS));
     txn_sessions_touch(fixture->sessions, session, CONN + 1, true);
-    assert_false(forsaken_after(fixture, session, 59 * SECOND_NS));
+    assert_false(abandoned_after(fixture, session, 59 * SECOND_NS));
 }
 
-static void end_of_the_server_is_the_end_of_its_connections(void **state)
+static void restart_counts_as_disconnect(void **state)
 {
     struct fixture *fixture = *state;
     uint32_t gone = open_session(fixture, 1), back = open_session(fixture, 2);
     txn_sessions_close(fixture->sessions);
     open_txns(fixture);
     assert_true(txn_sessions_is_lost(fixture->sessions, gone));
-    assert_false(forsaken_after(fixture, gone, 4 * SECOND_NS));
-    assert_true(forsaken_after(fixture, gone, 6 * SECOND_NS));
+    assert_false(abandoned_after(fixture, gone, 4 * SECOND_NS));
+    assert_true(abandoned_after(fixture, gone, 6 * SECOND_NS));
     assert_int_equal(open_session(fixture, 2), back);
-    assert_false(forsaken_after(fixture, back, 59 * SECOND_NS));
+    assert_false(abandoned_after(fixture, back, 59 * SECOND_NS));
 }
 
-static void silent_clients_make_room_for_others(void **state)
+static void idle_sessions_expire_sooner_when_full(void **state)
 {
     struct fixture *fixture = *state;
-    uint32_t most = segment_session_limit(fixture->segment);
-    for (uint32_t i = 0; i < most; i++)
-        assert_true(open_session(fixture, i) < most);
-    assert_false(forsaken_after(fixture, 0, 6 * SECOND_NS));
-    assert_int_equal(open_session(fixture, most), UINT32_MAX);
-    assert_false(forsaken_after(fixture, 0, 4 * SECOND_NS));
-    assert_true(forsaken_after(fixture, 0, 6 * SECOND_NS));
-    assert_false(txn_sessions_is_forsaken(fixture->sessions, 0, clock_mono_ns() + 30 * SECOND_NS)); /* nobody has asked for long */
+    uint32_t limit = segment_session_limit(fixture->segment);
+    for (uint32_t i = 0; i < limit; i++)
+        assert_true(open_session(fixture, i) < limit);
+    assert_false(abandoned_after(fixture, 0, 6 * SECOND_NS));
+    assert_int_equal(open_session(fixture, limit), UINT32_MAX);
+    assert_false(abandoned_after(fixture, 0, 4 * SECOND_NS));
+    assert_true(abandoned_after(fixture, 0, 6 * SECOND_NS));
+    assert_false(txn_sessions_is_forsaken(fixture->sessions, 0, clock_mono_ns() + 30 * SECOND_NS)); /* no client has asked for a session recently */
 }
 
-static void tenant_with_most_gives_way(void **state)
+static void largest_tenant_loses_sessions_first(void **state)
 {
     struct fixture *fixture = *state;
-    uint32_t most = segment_session_limit(fixture->segment), client = 0;
-    while (client < most)
-        assert_true(open_for(fixture, 1, client++) < most);
-    for (uint32_t i = 0; i < most / 2; i++)
-        assert_true(open_for(fixture, 2, client++) < most);
-    assert_int_equal(open_for(fixture, 2, client++), UINT32_MAX); /* both have the same */
+    uint32_t limit = segment_session_limit(fixture->segment), client = 0;
+    while (client < limit)
+        assert_true(open_for(fixture, 1, client++) < limit);
+    for (uint32_t i = 0; i < limit / 2; i++)
+        assert_true(open_for(fixture, 2, client++) < limit);
+    assert_int_equal(open_for(fixture, 2, client++), UINT32_MAX); /* both tenants now have equally many */
     assert_int_equal(open_for(fixture, 1, client++), UINT32_MAX);
-    assert_true(open_for(fixture, 3, client++) < most);
+    assert_true(open_for(fixture, 3, client++) < limit);
 }
 
-static void what_a_lost_client_may_ask_about_stays(void **state)
+static void disconnected_sessions_are_not_evicted(void **state)
 {
     struct fixture *fixture = *state;
-    uint32_t most = segment_session_limit(fixture->segment);
-    for (uint32_t i = 0; i < most; i++)
-        assert_true(open_for(fixture, 1, i) < most);
+    uint32_t limit = segment_session_limit(fixture->segment);
+    for (uint32_t i = 0; i < limit; i++)
+        assert_true(open_for(fixture, 1, i) < limit);
     txn_sessions_lose(fixture->sessions, CONN, clock_mono_ns());
-    assert_int_equal(open_for(fixture, 2, most), UINT32_MAX);
+    assert_int_equal(open_for(fixture, 2, limit), UINT32_MAX);
 }
 
-/** Carry out a message about the session's lane 0, in a transaction without items that this node shares with another one. */
-static enum txn_says act(struct fixture *fixture, uint32_t session, enum txn_message message, uint64_t sequence)
+/** Executes `message` on the session's lane 0, for an empty transaction shared with one other node. Returns the outcome. */
+static enum txn_says execute_message(struct fixture *fixture, uint32_t session, enum txn_message message, uint64_t sequence)
 {
     struct lane_view view;
     struct segment_items items = {0};
@@ -168,36 +168,36 @@ static enum txn_says act(struct fixture *fixture, uint32_t session, enum txn_mes
     return said.answer.says;
 }
 
-static void what_other_nodes_may_ask_about_is_collected_first(void **state)
+static void multi_node_sessions_are_revoked_before_reuse(void **state)
 {
     struct fixture *fixture = *state;
-    uint32_t most = segment_session_limit(fixture->segment), revoked = 0;
-    for (uint32_t i = 0; i < most; i++) {
+    uint32_t limit = segment_session_limit(fixture->segment), revoked = 0;
+    for (uint32_t i = 0; i < limit; i++) {
         uint32_t session = open_for(fixture, 1, i);
-        assert_int_equal(act(fixture, session, TXN_PREPARE, 1), TXN_PREPARED);
-        assert_int_equal(act(fixture, session, TXN_COMMIT, 1), TXN_COMMITTED);
-        assert_false(forsaken_after(fixture, session, SECOND_NS));
+        assert_int_equal(execute_message(fixture, session, TXN_PREPARE, 1), TXN_PREPARED);
+        assert_int_equal(execute_message(fixture, session, TXN_COMMIT, 1), TXN_COMMITTED);
+        assert_false(abandoned_after(fixture, session, SECOND_NS));
     }
-    assert_int_equal(open_for(fixture, 2, most), UINT32_MAX);
-    for (uint32_t i = 0; i < most; i++) {
-        bool soon = forsaken_after(fixture, i, SECOND_NS);
+    assert_int_equal(open_for(fixture, 2, limit), UINT32_MAX);
+    for (uint32_t i = 0; i < limit; i++) {
+        bool soon = abandoned_after(fixture, i, SECOND_NS);
         revoked += soon;
-        assert_int_equal(act(fixture, i, TXN_COMMIT, 1), TXN_COMMITTED); /* what has begun goes on */
-        assert_int_equal(act(fixture, i, TXN_PREPARE, 2), soon ? TXN_NO_SESSION : TXN_PREPARED);
+        assert_int_equal(execute_message(fixture, i, TXN_COMMIT, 1), TXN_COMMITTED); /* a transaction in progress may finish */
+        assert_int_equal(execute_message(fixture, i, TXN_PREPARE, 2), soon ? TXN_NO_SESSION : TXN_PREPARED);
     }
-    assert_in_range(revoked, 1, most / 2);
+    assert_in_range(revoked, 1, limit / 2);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(silent_client_keeps_it_for_a_minute, setup, teardown),
-        cmocka_unit_test_setup_teardown(lost_client_keeps_it_for_5_seconds, setup, teardown),
-        cmocka_unit_test_setup_teardown(end_of_the_server_is_the_end_of_its_connections, setup, teardown),
-        cmocka_unit_test_setup_teardown(silent_clients_make_room_for_others, setup, teardown),
-        cmocka_unit_test_setup_teardown(tenant_with_most_gives_way, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_a_lost_client_may_ask_about_stays, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_other_nodes_may_ask_about_is_collected_first, setup, teardown),
+        cmocka_unit_test_setup_teardown(idle_client_keeps_session_for_a_minute, setup, teardown),
+        cmocka_unit_test_setup_teardown(disconnected_client_keeps_session_for_5_seconds, setup, teardown),
+        cmocka_unit_test_setup_teardown(restart_counts_as_disconnect, setup, teardown),
+        cmocka_unit_test_setup_teardown(idle_sessions_expire_sooner_when_full, setup, teardown),
+        cmocka_unit_test_setup_teardown(largest_tenant_loses_sessions_first, setup, teardown),
+        cmocka_unit_test_setup_teardown(disconnected_sessions_are_not_evicted, setup, teardown),
+        cmocka_unit_test_setup_teardown(multi_node_sessions_are_revoked_before_reuse, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

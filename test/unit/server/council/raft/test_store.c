@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A voter's files, damaged at random places: the store opens with every durable vote and entry, or is refused and left untouched. */
+/** Random corruption of a voter's files: the store either opens with every durable vote and entry, or fails to open and leaves the files untouched. */
 /* clang-format off: cmocka.h needs these before it */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -25,7 +25,7 @@ struct file {
 };
 
 struct fixture {
-    char folder[64];
+    char directory[64];
     struct file log, watermark, early_log;
 };
 
@@ -37,9 +37,9 @@ static uint64_t next_random(uint64_t *seed)
     return *seed;
 }
 
-static void load(struct file *file, const char *folder, const char *name)
+static void load(struct file *file, const char *directory, const char *name)
 {
-    snprintf(file->path, sizeof file->path, "%s/%s", folder, name);
+    snprintf(file->path, sizeof file->path, "%s/%s", directory, name);
     FILE *stream = fopen(file->path, "rb");
     assert_non_null(stream);
     file->bytes = fread(file->content, 1, sizeof file->content, stream);
@@ -61,18 +61,18 @@ static int setup(void **state)
     struct store store;
     struct err err;
     *state = fixture;
-    snprintf(fixture->folder, sizeof fixture->folder, "/dev/shm/mcomp-test-XXXXXX");
-    assert_non_null(mkdtemp(fixture->folder));
-    assert_int_equal(store_open(&store, fixture->folder, "grid", 1, &err), MCOMP_OK);
+    snprintf(fixture->directory, sizeof fixture->directory, "/dev/shm/mcomp-test-XXXXXX");
+    assert_non_null(mkdtemp(fixture->directory));
+    assert_int_equal(store_open(&store, fixture->directory, "grid", 1, &err), MCOMP_OK);
     for (uint64_t index = 1; index <= ENTRIES; index++) {
         assert_true(store_set_vote(&store, index / 4, 7) && store_put(&store, index, index / 4, 1, &index, sizeof index));
         assert_int_equal(store_sync(&store, &err), MCOMP_OK);
         if (index == ENTRIES - 1)
-            load(&fixture->early_log, fixture->folder, "log");
+            load(&fixture->early_log, fixture->directory, "log");
     }
     store_close(&store);
-    load(&fixture->log, fixture->folder, "log");
-    load(&fixture->watermark, fixture->folder, "watermark");
+    load(&fixture->log, fixture->directory, "log");
+    load(&fixture->watermark, fixture->directory, "watermark");
     return 0;
 }
 
@@ -81,22 +81,22 @@ static int teardown(void **state)
     struct fixture *fixture = *state;
     (void)unlink(fixture->log.path);
     (void)unlink(fixture->watermark.path);
-    int rc = rmdir(fixture->folder);
+    int rc = rmdir(fixture->directory);
     free(fixture);
     return rc;
 }
 
-/** Writes both files and opens the store. Returns true if it has everything, and false if it is refused. */
-static bool opens(const struct fixture *fixture, const struct file *log, const struct file *watermark)
+/** Writes both files and opens the store. Returns true if it opens, with all entries intact, and false if it is rejected. */
+static bool try_open(const struct fixture *fixture, const struct file *log, const struct file *watermark)
 {
     struct store store;
     struct file after;
     struct err err;
     save(log);
     save(watermark);
-    if (store_open(&store, fixture->folder, "grid", 1, &err) != MCOMP_OK) {
+    if (store_open(&store, fixture->directory, "grid", 1, &err) != MCOMP_OK) {
         assert_non_null(strstr(err.text, log->path));
-        load(&after, fixture->folder, "log");
+        load(&after, fixture->directory, "log");
         assert_true(after.bytes == log->bytes && memcmp(after.content, log->content, log->bytes) == 0);
         return false;
     }
@@ -108,7 +108,7 @@ static bool opens(const struct fixture *fixture, const struct file *log, const s
     return true;
 }
 
-static struct file damaged(const struct file *intact, uint64_t *seed)
+static struct file corrupt_copy(const struct file *intact, uint64_t *seed)
 {
     struct file file = *intact;
     size_t at = next_random(seed) % file.bytes;
@@ -128,24 +128,24 @@ static void damaged_log_never_loses_an_entry(void **state)
     uint64_t seed = 1;
     unsigned refused = 0;
     for (unsigned round = 0; round < 2000; round++) {
-        struct file log = damaged(&fixture->log, &seed);
-        refused += !opens(fixture, &log, &fixture->watermark);
+        struct file log = corrupt_copy(&fixture->log, &seed);
+        refused += !try_open(fixture, &log, &fixture->watermark);
     }
     assert_true(refused > 1900);
-    assert_false(opens(fixture, &fixture->early_log, &fixture->watermark));
+    assert_false(try_open(fixture, &fixture->early_log, &fixture->watermark));
 }
 
-static void damaged_watermark_does_no_harm(void **state)
+static void damaged_watermark_is_tolerated(void **state)
 {
     const struct fixture *fixture = *state;
     uint64_t seed = 2;
     for (unsigned round = 0; round < 200; round++) {
-        struct file watermark = damaged(&fixture->watermark, &seed);
-        assert_true(opens(fixture, &fixture->log, &watermark));
+        struct file watermark = corrupt_copy(&fixture->watermark, &seed);
+        assert_true(try_open(fixture, &fixture->log, &watermark));
     }
 }
 
-/** A folder of an older version has no watermark. */
+/** A directory written by an older version has no watermark. */
 static void damage_before_a_valid_frame_needs_no_watermark(void **state)
 {
     const struct fixture *fixture = *state;
@@ -154,7 +154,7 @@ static void damage_before_a_valid_frame_needs_no_watermark(void **state)
     for (size_t at = 0; at < fixture->early_log.bytes; at++) {
         struct file log = fixture->log;
         log.content[at] ^= 0x40;
-        assert_false(opens(fixture, &log, &none));
+        assert_false(try_open(fixture, &log, &none));
     }
 }
 
@@ -166,13 +166,13 @@ static void torn_frame_is_dropped(void **state)
         struct file log = fixture->log;
         memcpy(log.content + log.bytes, fixture->log.content + fixture->early_log.bytes, written);
         log.bytes += written;
-        assert_true(opens(fixture, &log, &fixture->watermark));
+        assert_true(try_open(fixture, &log, &fixture->watermark));
     }
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(damaged_log_never_loses_an_entry), cmocka_unit_test(damaged_watermark_does_no_harm),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(damaged_log_never_loses_an_entry), cmocka_unit_test(damaged_watermark_is_tolerated),
                                        cmocka_unit_test(damage_before_a_valid_frame_needs_no_watermark), cmocka_unit_test(torn_frame_is_dropped)};
     return cmocka_run_group_tests_name("council-log", tests, setup, teardown);
 }
