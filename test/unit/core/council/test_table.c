@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Entries make rows; both survive as bytes, and nothing else is taken for them. */
+/** The council table: how entries change rows, and how both are encoded, decoded and validated. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,14 +14,14 @@
 
 #define NODES 3u
 
-static struct council_table table_of(uint32_t nodes)
+static struct council_table create_table(uint32_t nodes)
 {
     struct council_table table;
     assert_true(table_open(&table, nodes));
     return table;
 }
 
-/** About node 1, based on its newest row. Reigns and starts are numbers that did not exist before. */
+/** Applies an entry for node 1, based on its newest row, with fresh epoch and start numbers. Returns true if it took effect. */
 static bool apply(struct council_table *table, enum council_kind kind, enum council_side side)
 {
     uint64_t number = table->last + 1;
@@ -36,10 +36,10 @@ static void assert_row(const struct council_table *table, enum council_side side
     assert_int_equal(row->reign, reign);
 }
 
-/** Home is the primary, in the reign of entry 1, and the second process its backup. */
-static struct council_table paired(void)
+/** Returns a table in which the home process is the primary, in the epoch of entry 1, and the second process is its backup. */
+static struct council_table create_paired(void)
 {
-    struct council_table table = table_of(NODES);
+    struct council_table table = create_table(NODES);
     assert_true(apply(&table, COUNCIL_START, COUNCIL_HOME));
     assert_true(apply(&table, COUNCIL_BACKUP, COUNCIL_HOME));
     assert_row(&table, COUNCIL_HOME, true, 1001);
@@ -47,12 +47,12 @@ static struct council_table paired(void)
     return table;
 }
 
-static void a_node_begins_alone_at_home(void **state)
+static void node_starts_at_home_without_backup(void **state)
 {
     (void)state;
-    struct council_table table = table_of(NODES);
+    struct council_table table = create_table(NODES);
     assert_row(&table, COUNCIL_HOME, false, 0);
-    assert_false(apply(&table, COUNCIL_BACKUP, COUNCIL_HOME)); /* it has not started */
+    assert_false(apply(&table, COUNCIL_BACKUP, COUNCIL_HOME)); /* the home process has not started */
     assert_true(apply(&table, COUNCIL_START, COUNCIL_SECOND));
     assert_row(&table, COUNCIL_HOME, false, 0);
     assert_false(apply(&table, COUNCIL_BACKUP, COUNCIL_SECOND));
@@ -63,27 +63,27 @@ static void a_node_begins_alone_at_home(void **state)
     table_close(&table);
 }
 
-static void the_partner_keeps_the_node(void **state)
+static void surviving_process_serves_the_node(void **state)
 {
     (void)state;
     static const enum council_kind kinds[] = {COUNCIL_OUT, COUNCIL_START};
     for (unsigned i = 0; i < 2; i++) {
-        struct council_table table = paired();
+        struct council_table table = create_paired();
         assert_true(apply(&table, kinds[i], COUNCIL_HOME));
         assert_row(&table, COUNCIL_SECOND, false, 1003);
         assert_true(table.row[1].had_backup);
         table_close(&table);
-        table = paired();
+        table = create_paired();
         assert_true(apply(&table, kinds[i], COUNCIL_SECOND));
-        assert_row(&table, COUNCIL_HOME, false, 1001); /* the same reign */
+        assert_row(&table, COUNCIL_HOME, false, 1001); /* the epoch is unchanged */
         table_close(&table);
     }
 }
 
-static void a_last_copy_stays(void **state)
+static void last_copy_cannot_be_removed(void **state)
 {
     (void)state;
-    struct council_table table = paired();
+    struct council_table table = create_paired();
     assert_true(apply(&table, COUNCIL_OUT, COUNCIL_HOME));
     assert_false(apply(&table, COUNCIL_OUT, COUNCIL_SECOND));
     assert_false(apply(&table, COUNCIL_OUT, COUNCIL_HOME));
@@ -94,37 +94,37 @@ static void a_last_copy_stays(void **state)
     table_close(&table);
 }
 
-static void sides_change_in_a_new_reign(void **state)
+static void switchover_starts_new_epoch(void **state)
 {
     (void)state;
-    struct council_table table = paired();
-    assert_false(apply(&table, COUNCIL_SWITCH, COUNCIL_SECOND)); /* only the primary can wish it */
+    struct council_table table = create_paired();
+    assert_false(apply(&table, COUNCIL_SWITCH, COUNCIL_SECOND)); /* only the primary may request a switchover */
     assert_true(apply(&table, COUNCIL_SWITCH, COUNCIL_HOME));
     assert_row(&table, COUNCIL_SECOND, true, 1004);
     table_close(&table);
 }
 
-static void an_entry_about_an_older_row_is_void(void **state)
+static void entry_based_on_stale_row_has_no_effect(void **state)
 {
     (void)state;
     for (int kind = COUNCIL_OUT; kind <= COUNCIL_FOUND; kind++) {
-        struct council_table table = paired();
+        struct council_table table = create_paired();
         struct council_entry entry = {(enum council_kind)kind, 1, COUNCIL_HOME, 1, kind == COUNCIL_START ? 7 : 0, 8};
         struct council_row row = table.row[1];
         assert_false(table_takes(&table, &entry));
         assert_false(table_apply(&table, &entry));
         assert_int_equal(table.row[1].entry, row.entry);
-        assert_int_equal(table.row[1].last, 3); /* the judge sees that it was void */
+        assert_int_equal(table.row[1].last, 3); /* tells the leader that the entry had no effect */
         assert_row(&table, COUNCIL_HOME, true, 1001);
         table_close(&table);
     }
 }
 
 /** A request from before a restart cannot take effect after it, even if the restart changed nothing else. */
-static void a_start_always_counts_once(void **state)
+static void start_takes_effect_exactly_once(void **state)
 {
     (void)state;
-    struct council_table table = table_of(NODES);
+    struct council_table table = create_table(NODES);
     assert_true(apply(&table, COUNCIL_START, COUNCIL_HOME));
     struct council_entry backup = {COUNCIL_BACKUP, 1, COUNCIL_HOME, table.row[1].entry, 0, 5};
     assert_true(table_takes(&table, &backup));
@@ -138,25 +138,25 @@ static void a_start_always_counts_once(void **state)
     table_close(&table);
 }
 
-static void nonsense_is_void(void **state)
+static void invalid_entries_have_no_effect(void **state)
 {
     (void)state;
-    struct council_table table = paired();
-    const struct council_entry nonsense[] = {
+    struct council_table table = create_paired();
+    const struct council_entry invalid[] = {
         {COUNCIL_NOTHING, 1, COUNCIL_HOME, 2, 0, 9},     {(enum council_kind)5, 1, COUNCIL_HOME, 2, 0, 9}, {COUNCIL_OUT, NODES, COUNCIL_HOME, 0, 0, 9},
         {COUNCIL_OUT, 1, (enum council_side)2, 2, 0, 9}, {COUNCIL_OUT, 1, COUNCIL_HOME, 2, 0, 0},          {COUNCIL_START, 1, COUNCIL_HOME, 2, 0, 9},
         {COUNCIL_OUT, 1, COUNCIL_HOME, 2, 1, 9},         {COUNCIL_OUT, 1, COUNCIL_HOME, 3, 0, 9},
     };
-    for (unsigned i = 0; i < sizeof nonsense / sizeof *nonsense; i++) {
-        assert_false(table_takes(&table, &nonsense[i]));
-        assert_false(table_apply(&table, &nonsense[i]));
+    for (unsigned i = 0; i < sizeof invalid / sizeof *invalid; i++) {
+        assert_false(table_takes(&table, &invalid[i]));
+        assert_false(table_apply(&table, &invalid[i]));
         assert_row(&table, COUNCIL_HOME, true, 1001);
-        assert_int_equal(table.last, 3 + i); /* but it has a number, for everybody */
+        assert_int_equal(table.last, 3 + i); /* an invalid entry still uses up an index */
     }
     table_close(&table);
 }
 
-/* ---- as bytes ---- */
+/* ---- encoding ---- */
 
 static struct council_entry random_entry(struct rng *rng)
 {
@@ -171,7 +171,7 @@ static struct council_entry random_entry(struct rng *rng)
     };
 }
 
-static void entries_survive_as_bytes(void **state)
+static void entries_round_trip(void **state)
 {
     (void)state;
     struct rng rng = {1};
@@ -189,7 +189,7 @@ static void entries_survive_as_bytes(void **state)
         assert_false(council_entry_get(&read, bytes, COUNCIL_ENTRY_BYTES - 1));
         assert_false(council_entry_get(&read, bytes, sizeof bytes));
         bytes[rng_below(&rng, COUNCIL_ENTRY_BYTES)] ^= (uint8_t)(1u << rng_below(&rng, 8));
-        if (council_entry_get(&read, bytes, COUNCIL_ENTRY_BYTES)) { /* then it is another entry, and has no second form */
+        if (council_entry_get(&read, bytes, COUNCIL_ENTRY_BYTES)) { /* if it decodes, the encoding must be canonical */
             council_entry_put(again, &read);
             assert_memory_equal(again, bytes, sizeof again);
         }
@@ -206,28 +206,28 @@ static void assert_same_bytes(const struct council_table *table, const uint8_t *
     free(again);
 }
 
-/** A long life of a few nodes, most of whose entries count. */
-static struct council_table lived(struct rng *rng)
+/** Returns a table after a random sequence of entries, most of them based on the newest row. */
+static struct council_table random_table(struct rng *rng)
 {
-    struct council_table table = table_of(NODES);
+    struct council_table table = create_table(NODES);
     for (unsigned i = rng_below(rng, 60); i > 0; i--) {
         struct council_entry entry = random_entry(rng);
         entry.node %= NODES + 1;
         if (entry.node < NODES && rng_chance(rng, 900))
             entry.seen = table.row[entry.node].entry;
-        bool takes = table_takes(&table, &entry);
-        assert_int_equal(table_apply(&table, &entry), takes);
+        bool accepted = table_takes(&table, &entry);
+        assert_int_equal(table_apply(&table, &entry), accepted);
     }
     return table;
 }
 
-static void tables_survive_as_bytes(void **state)
+static void tables_round_trip(void **state)
 {
     (void)state;
     struct rng rng = {2};
     uint8_t bytes[512];
     for (unsigned i = 0; i < 5000; i++) {
-        struct council_table table = lived(&rng), other = lived(&rng), larger = table_of(NODES + 1);
+        struct council_table table = random_table(&rng), other = random_table(&rng), larger = create_table(NODES + 1);
         size_t count = table_bytes(&table);
         assert_true(count <= sizeof bytes);
         table_put(&table, bytes);
@@ -235,7 +235,7 @@ static void tables_survive_as_bytes(void **state)
         assert_false(table_get(&other, bytes, count - 1));
         assert_true(table_get(&other, bytes, count));
         assert_same_bytes(&other, bytes, count);
-        /* Damaged: refused without a trace, or another table that makes sense. */
+        /* Corrupt bytes are either rejected, leaving the table unchanged, or decode to another valid table. */
         bytes[rng_below(&rng, (uint32_t)count)] ^= (uint8_t)(1u << rng_below(&rng, 8));
         if (table_get(&other, bytes, count)) {
             assert_same_bytes(&other, bytes, count);
@@ -249,11 +249,11 @@ static void tables_survive_as_bytes(void **state)
     }
 }
 
-static void random_bytes_are_neither(void **state)
+static void random_bytes_are_rejected(void **state)
 {
     (void)state;
     struct rng rng = {3};
-    struct council_table table = table_of(NODES);
+    struct council_table table = create_table(NODES);
     uint8_t bytes[512];
     for (unsigned i = 0; i < 100000; i++) {
         size_t count = rng_chance(&rng, 500) ? table_bytes(&table) : rng_chance(&rng, 500) ? COUNCIL_ENTRY_BYTES : rng_below(&rng, sizeof bytes);
@@ -270,16 +270,16 @@ static void random_bytes_are_neither(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_node_begins_alone_at_home),
-        cmocka_unit_test(the_partner_keeps_the_node),
-        cmocka_unit_test(a_last_copy_stays),
-        cmocka_unit_test(sides_change_in_a_new_reign),
-        cmocka_unit_test(an_entry_about_an_older_row_is_void),
-        cmocka_unit_test(a_start_always_counts_once),
-        cmocka_unit_test(nonsense_is_void),
-        cmocka_unit_test(entries_survive_as_bytes),
-        cmocka_unit_test(tables_survive_as_bytes),
-        cmocka_unit_test(random_bytes_are_neither),
+        cmocka_unit_test(node_starts_at_home_without_backup),
+        cmocka_unit_test(surviving_process_serves_the_node),
+        cmocka_unit_test(last_copy_cannot_be_removed),
+        cmocka_unit_test(switchover_starts_new_epoch),
+        cmocka_unit_test(entry_based_on_stale_row_has_no_effect),
+        cmocka_unit_test(start_takes_effect_exactly_once),
+        cmocka_unit_test(invalid_entries_have_no_effect),
+        cmocka_unit_test(entries_round_trip),
+        cmocka_unit_test(tables_round_trip),
+        cmocka_unit_test(random_bytes_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A node's memory and its owners, without a server. */
+/** Test fixture: a node's lock words and its lock owner table, without a server. */
 #ifndef TEST_OWNER_NODE_H
 #define TEST_OWNER_NODE_H
 
@@ -16,8 +16,8 @@
 #define SECOND (1000 * MS)
 #define WORDS 4u
 
-/** What a request that waits was told. */
-struct told {
+/** The results delivered to a waiting request. */
+struct reply {
     int count;
     enum owners_says says;
     struct owners_taken taken;
@@ -28,9 +28,9 @@ struct told {
 struct node {
     struct owners *owners;
     uint64_t now_ns, word[WORDS], memory, numbers;
-    bool frozen; /* words cannot be changed, */
-    bool locked; /* nor read */
-    bool replaced; /* since the last server had them */
+    bool frozen; /* if true, lock words cannot be written */
+    bool locked; /* if true, lock words can be neither read nor written */
+    bool replaced; /* the memory was replaced since the previous server ran */
     uint32_t changes;
 };
 
@@ -41,31 +41,31 @@ static inline bool node_read(void *arg, uint64_t address, uint64_t *found)
     return !node->locked;
 }
 
-static inline bool node_swap(void *arg, uint64_t address, uint64_t *found, uint64_t wanted)
+static inline bool node_swap(void *arg, uint64_t address, uint64_t *found, uint64_t desired)
 {
     struct node *node = arg;
     uint64_t *word = &node->word[address / 8];
     if (node->frozen || node->locked)
         return false;
     if (*word == *found) {
-        node->changes += *word != wanted;
-        *word = wanted;
+        node->changes += *word != desired;
+        *word = desired;
     } else {
         *found = *word;
     }
     return true;
 }
 
-/** As the segment does it: what was reserved stays so when the server is another. */
-static inline uint64_t node_reserve(void *arg, uint64_t least, uint64_t count)
+/** Reserves fencing numbers. As in a segment, reservations survive a server restart. */
+static inline uint64_t node_reserve(void *arg, uint64_t minimum, uint64_t count)
 {
     struct node *node = arg;
-    uint64_t first = least > node->numbers ? least : node->numbers + 1;
+    uint64_t first = minimum > node->numbers ? minimum : node->numbers + 1;
     node->numbers = first + count - 1;
     return first;
 }
 
-/** Start the server, or another one with the memory that is there. */
+/** Starts or restarts the simulated server, keeping the node's memory. */
 static inline void node_start(struct node *node, struct owners_calls calls, uint64_t grace_ns)
 {
     struct err err;
@@ -79,8 +79,8 @@ static inline void node_start(struct node *node, struct owners_calls calls, uint
     assert_int_equal(owners_open(&node->owners, &options, node->now_ns, &err), MCOMP_OK);
 }
 
-/** Let time pass, with a call whenever something is due. */
-static inline void node_pass(struct node *node, uint64_t ns)
+/** Advances the clock by `ns`, calling owners_tick() at each deadline. */
+static inline void node_advance(struct node *node, uint64_t ns)
 {
     uint64_t end_ns = node->now_ns + ns;
     while (owners_due_ns(node->owners) <= end_ns) {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Names of the regions of a dictionary on several nodes. */
+/** Region names for the parts of a dictionary that spans several nodes. */
 /* clang-format off: cmocka.h needs these before it */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -10,26 +10,26 @@
 
 #include "core/regions/format.h"
 
-static void test_names(void **state)
+static void part_names_round_trip(void **state)
 {
     static const struct {
-        const char *whole, *name;
+        const char *base_name, *name;
         uint32_t part;
     } cases[] = {{"dict/one", "dict/one", 0}, {"dict/one", "dict-1/one", 1}, {"dict/one", "dict-255/one", 255}, {"dict/a/dict-2/b", "dict-3/a/dict-2/b", 3}};
-    char name[MCOMP_REGION_NAME_BYTES], whole[MCOMP_REGION_NAME_BYTES];
+    char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES];
     struct err err;
     (void)state;
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        assert_int_equal(region_name_part(cases[i].whole, cases[i].part, name, &err), MCOMP_OK);
+        assert_int_equal(region_name_part(cases[i].base_name, cases[i].part, name, &err), MCOMP_OK);
         assert_string_equal(name, cases[i].name);
         assert_true(region_is_for_structure(name));
-        assert_int_equal(region_later_part(name, whole), cases[i].part);
+        assert_int_equal(region_later_part(name, base_name), cases[i].part);
         if (cases[i].part)
-            assert_string_equal(whole, cases[i].whole);
+            assert_string_equal(base_name, cases[i].base_name);
     }
 }
 
-static void test_other_names(void **state)
+static void malformed_part_names_are_rejected(void **state)
 {
     static const char *const names[] = {"dict-0/one", "dict-01/one", "dict-256/one", "dict-4294967297/one", "dict-1/", "dict-1", "dict-/one", "dict-x/one",
                                         "dict-1x/one", "dicts/one", "jobs-1/one", "my/dict-1/one", "d"};
@@ -40,40 +40,42 @@ static void test_other_names(void **state)
     }
 }
 
-/** Which regions are parts, and not data of programs that chose such a name. */
-static void test_regions(void **state)
+/** Distinguishes real parts from application regions that happen to have such a name. */
+static void part_needs_matching_attributes(void **state)
 {
     const struct mcomp_region_info part = {.name = "dict-1/one", .alignment = 65536, .one_node = 1};
     struct mcomp_region_info others[] = {part, part, part, part, part};
-    char whole[MCOMP_REGION_NAME_BYTES];
+    char base_name[MCOMP_REGION_NAME_BYTES];
     (void)state;
-    assert_int_equal(region_part_of(&part, whole), 1);
-    assert_string_equal(whole, "dict/one");
+    assert_int_equal(region_part_of(&part, base_name), 1);
+    assert_string_equal(base_name, "dict/one");
     others[0].name[4] = '/';
     others[1].alignment = 4096;
     others[2].one_node = 0;
     others[3].in_place = 1;
     others[4].type[0] = '<';
     for (size_t i = 0; i < sizeof others / sizeof *others; i++)
-        assert_int_equal(region_part_of(&others[i], whole), 0);
+        assert_int_equal(region_part_of(&others[i], base_name), 0);
 }
 
-static void test_longest(void **state)
+static void name_length_is_limited(void **state)
 {
-    char whole[MCOMP_REGION_NAME_BYTES] = "dict/", name[MCOMP_REGION_NAME_BYTES];
+    char base_name[MCOMP_REGION_NAME_BYTES] = "dict/", name[MCOMP_REGION_NAME_BYTES];
     struct err err;
     (void)state;
-    memset(whole + 5, 'n', 55);
-    assert_int_equal(region_name_part(whole, 255, name, &err), MCOMP_OK);
+    memset(base_name + 5, 'n', 55);
+    assert_int_equal(region_name_part(base_name, 255, name, &err), MCOMP_OK);
     assert_int_equal(strlen(name), MCOMP_REGION_NAME_BYTES - 1);
-    whole[60] = 'n';
-    assert_int_equal(region_name_part(whole, 255, name, &err), MCOMP_INVALID_ARGUMENT);
+    base_name[60] = 'n';
+    assert_int_equal(region_name_part(base_name, 255, name, &err), MCOMP_INVALID_ARGUMENT);
     assert_non_null(strstr(err.text, "up to 55 characters"));
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_names), cmocka_unit_test(test_other_names), cmocka_unit_test(test_regions),
-                                       cmocka_unit_test(test_longest)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(part_names_round_trip),
+                                       cmocka_unit_test(malformed_part_names_are_rejected),
+                                       cmocka_unit_test(part_needs_matching_attributes),
+                                       cmocka_unit_test(name_length_is_limited)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Placing regions, against a search that looks at each address; and directories of any bytes. */
+/** Region placement, checked against a brute-force search, and decoding of corrupt directory entries. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,8 +13,8 @@
 
 #define SEGMENT (8 * REGION_PAGE_BYTES)
 #define NODES 3u
-#define PLACES 16u
-#define UNIT 256u /* sizes and addresses are multiples */
+#define SLOTS 16u
+#define UNIT 256u /* all sizes and addresses are multiples of this */
 #define ROUNDS 3000u
 
 static uint64_t random_below(uint64_t bound)
@@ -31,52 +31,52 @@ static bool is_free(const struct region_directory *directory, const struct regio
     return !region_meets(directory, at, at + bytes, NULL) && !(used->from < at + bytes && used->to > at);
 }
 
-/** The lowest address in [from, to), one after the other. */
-static uint64_t search(const struct region_directory *directory, const struct region_wish *wish, const struct region_span *used, uint64_t from, uint64_t to)
+/** Returns the lowest address in [from, to) at which the region fits, or UINT64_MAX, by trying each one. */
+static uint64_t search(const struct region_directory *directory, const struct region_wish *spec, const struct region_span *used, uint64_t from, uint64_t to)
 {
-    for (uint64_t at = from; at + wish->bytes <= to; at += UNIT) {
-        if (at % wish->alignment == 0 && is_free(directory, used, at, wish->bytes))
+    for (uint64_t at = from; at + spec->bytes <= to; at += UNIT) {
+        if (at % spec->alignment == 0 && is_free(directory, used, at, spec->bytes))
             return at;
     }
     return UINT64_MAX;
 }
 
-static uint64_t search_all(const struct region_directory *directory, const struct region_wish *wish, const struct region_span *used)
+static uint64_t search_all(const struct region_directory *directory, const struct region_wish *spec, const struct region_span *used)
 {
     uint64_t end = region_directory_begin(directory);
     for (uint64_t node = 0; node < NODES; node++) {
-        uint64_t border = (node + 1) * SEGMENT;
-        if (wish->node != MCOMP_NO_NODE && wish->node != node)
+        uint64_t node_end = (node + 1) * SEGMENT;
+        if (spec->node != MCOMP_NO_NODE && spec->node != node)
             continue;
-        uint64_t at = search(directory, wish, used, node * SEGMENT, border < end ? border : end);
+        uint64_t at = search(directory, spec, used, node * SEGMENT, node_end < end ? node_end : end);
         if (at != UINT64_MAX)
             return at;
     }
-    return wish->node == MCOMP_NO_NODE ? search(directory, wish, used, 0, end) : UINT64_MAX;
+    return spec->node == MCOMP_NO_NODE ? search(directory, spec, used, 0, end) : UINT64_MAX;
 }
 
-/* Goal: the address is the first that fits, on one node if there is one.
- * Method: regions come and go at random, and each place is compared with that of a search that knows no shortcuts. */
-static void regions_go_to_the_first_address_that_fits(void **state)
+/* A region gets the first address that fits, within one node if possible. Creates and drops regions at random, and compares each address with that of the
+ * brute-force search. */
+static void placement_is_first_fit(void **state)
 {
     (void)state;
-    struct region_entry entries[PLACES];
-    struct region_directory directory = {SEGMENT * NODES, SEGMENT, {.places = PLACES}, entries, 0};
+    struct region_entry entries[SLOTS];
+    struct region_directory directory = {SEGMENT * NODES, SEGMENT, {.places = SLOTS}, entries, 0};
     size_t placed = 0, refused = 0;
     for (unsigned round = 0; round < ROUNDS; round++) {
-        struct region_wish wish = {(1 + random_below(round % 7 ? 40 : 200)) * UNIT, UNIT << random_below(5), MCOMP_NO_NODE};
+        struct region_wish spec = {(1 + random_below(round % 7 ? 40 : 200)) * UNIT, UNIT << random_below(5), MCOMP_NO_NODE};
         if (random_below(2))
-            wish.node = (uint32_t)random_below(NODES);
+            spec.node = (uint32_t)random_below(NODES);
         uint64_t from = random_below(SEGMENT * NODES / UNIT) * UNIT, address;
         struct region_span used = {from, from + random_below(20) * UNIT};
-        bool found = region_place(&directory, &wish, &used, 1, &address);
-        assert_true(address == search_all(&directory, &wish, &used));
+        bool found = region_place(&directory, &spec, &used, 1, &address);
+        assert_true(address == search_all(&directory, &spec, &used));
         assert_int_equal(found, address != UINT64_MAX);
         placed += found;
         refused += !found;
-        if (found && directory.count < PLACES) {
-            entries[directory.count++] = (struct region_entry){.state = REGION_IN_USE, .info = {.address = address, .bytes = wish.bytes}};
-        } else if (directory.count > 0) { /* one leaves */
+        if (found && directory.count < SLOTS) {
+            entries[directory.count++] = (struct region_entry){.state = REGION_IN_USE, .info = {.address = address, .bytes = spec.bytes}};
+        } else if (directory.count > 0) { /* drop a random region */
             entries[random_below(directory.count)] = entries[directory.count - 1];
             directory.count--;
         }
@@ -84,7 +84,7 @@ static void regions_go_to_the_first_address_that_fits(void **state)
     assert_true(placed > ROUNDS / 10 && refused > ROUNDS / 100);
 }
 
-static void directories_take_a_sixteenth_of_a_node_at_most(void **state)
+static void directory_uses_at_most_a_sixteenth_of_a_node(void **state)
 {
     (void)state;
     assert_int_equal(region_places_for(REGION_PAGE_BYTES), 0);
@@ -94,11 +94,11 @@ static void directories_take_a_sixteenth_of_a_node_at_most(void **state)
     assert_int_equal(region_places_for(UINT64_C(1) << 50), REGION_PLACES_MAX);
 }
 
-/* Goal: whatever somebody wrote over an entry, what is taken for one is within bounds. */
+/* However an entry is corrupted, it is either rejected or decodes to values that are within bounds. */
 static void damaged_entries_are_refused_or_harmless(void **state)
 {
     (void)state;
-    const struct region_entry whole = {.state = REGION_IN_USE, .info = {.name = "prices", .type = "<f8", .dimensions = 2, .shape = {10, 3}, .id = 7,
+    const struct region_entry intact = {.state = REGION_IN_USE, .info = {.name = "prices", .type = "<f8", .dimensions = 2, .shape = {10, 3}, .id = 7,
                                                                          .address = 4096, .bytes = 240, .alignment = 64}};
     const uint64_t limit = SEGMENT * NODES;
     size_t refused = 0;
@@ -106,7 +106,7 @@ static void damaged_entries_are_refused_or_harmless(void **state)
         uint8_t bytes[REGION_ENTRY_BYTES];
         struct region_entry entry = {0};
         struct err err;
-        region_entry_encode(&whole, bytes);
+        region_entry_encode(&intact, bytes);
         for (uint64_t changes = 1 + random_below(3); changes > 0; changes--)
             bytes[random_below(sizeof bytes)] = (uint8_t)random_below(256);
         if (region_entry_decode(bytes, limit, &entry, &err) != MCOMP_OK) {
@@ -122,8 +122,8 @@ static void damaged_entries_are_refused_or_harmless(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(regions_go_to_the_first_address_that_fits),
-        cmocka_unit_test(directories_take_a_sixteenth_of_a_node_at_most),
+        cmocka_unit_test(placement_is_first_fit),
+        cmocka_unit_test(directory_uses_at_most_a_sixteenth_of_a_node),
         cmocka_unit_test(damaged_entries_are_refused_or_harmless),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
