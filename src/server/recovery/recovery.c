@@ -280,7 +280,7 @@ static void restore_all(struct recovery *recovery, struct mcomp *grid, bool from
         return; /* the file was deleted or found damaged; retry at the next poll */
     recovery->total = mcomp_size(grid);
     recovery->what = describe_restore(what, from_snapshot ? "all nodes lost their memory, and get" : "all nodes lost their memory, have no snapshot, and get",
-                              from_snapshot ? &found.saved : NULL);
+                                      from_snapshot ? &found.saved : NULL);
     if (from_snapshot && found.elsewhere) {
         delegate_restore(recovery, MCOMP_RECOVER_ALL, &found);
         return;

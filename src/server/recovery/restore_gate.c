@@ -281,7 +281,7 @@ static void mark_stored_locked(struct restore_gate *gate, uint64_t offset, uint6
 }
 
 enum mcomp_status restore_gate_store(struct restore_gate *gate, uint64_t id, uint64_t offset, uint64_t length, const void *data, uint64_t zero_bytes,
-                                  bool try, bool *busy, struct err *err)
+                                     bool try, bool *busy, struct err *err)
 {
     *busy = false;
     pthread_mutex_lock(&gate->lock);

@@ -72,7 +72,7 @@ MUST_CHECK enum mcomp_status restore_gate_begin(struct restore_gate *gate, const
 /** Stores `length` bytes at `offset`, followed by `zero_bytes` zeros. The range must be page-aligned and inside the segment. If `try` is set and the call
  *  would block, it stores nothing, sets *busy and returns OK. Errors: FAILED_PRECONDITION if the restore is unknown or complete. */
 MUST_CHECK enum mcomp_status restore_gate_store(struct restore_gate *gate, uint64_t id, uint64_t offset, uint64_t length, const void *data,
-                                             uint64_t zero_bytes, bool try, bool *busy, struct err *err);
+                                                uint64_t zero_bytes, bool try, bool *busy, struct err *err);
 
 /** Marks the restore as complete. Idempotent. Errors: FAILED_PRECONDITION if the restore is unknown or a page is missing. */
 MUST_CHECK enum mcomp_status restore_gate_complete(struct restore_gate *gate, uint64_t id, struct err *err);

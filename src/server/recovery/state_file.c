@@ -24,7 +24,8 @@
 
 static const char *format_path(char path[NOTE_PATH_BYTES], const char *dir, const char *grid, uint32_t node, const char *suffix)
 {
-    int bytes = snprintf(path, NOTE_PATH_BYTES, "%s/%s.%" PRIu32 "%s.%s", dir, grid, node & ~NOTE_SECOND, node & NOTE_SECOND ? ".second" : "", suffix);
+    int bytes = snprintf(path, NOTE_PATH_BYTES, "%s/%s.%" PRIu32 "%s.%s", dir, grid, node & ~NOTE_SECOND,
+                         node & NOTE_SECOND ? ".second" : "", suffix);
     MC_ASSERT(bytes > 0 && (size_t)bytes < NOTE_PATH_BYTES);
     return path;
 }

@@ -273,7 +273,7 @@ const struct snapshot_ranges *rebuild_ranges(const struct rebuild *rebuild)
 }
 
 enum mcomp_status rebuild_start(struct rebuild **out, const struct snapd *snapd, struct timeline_query query,
-                               const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg, struct err *err)
+                                const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg, struct err *err)
 {
     struct rebuild *rebuild = calloc(1, sizeof *rebuild);
     *out = NULL;

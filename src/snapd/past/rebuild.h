@@ -16,7 +16,7 @@ struct snapd;
 /** Starts rebuilding the windows that overlap `ranges`, which is copied. `snapd` is borrowed. The thread calls `ended` when it has finished. Errors:
  *  RESOURCE_EXHAUSTED, and those of pthread_create(3). */
 MUST_CHECK enum mcomp_status rebuild_start(struct rebuild **rebuild, const struct snapd *snapd, struct timeline_query query,
-                                          const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg, struct err *err);
+                                           const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg, struct err *err);
 
 /** Returns the ranges that were given to rebuild_start(). */
 const struct snapshot_ranges *rebuild_ranges(const struct rebuild *rebuild);

@@ -156,7 +156,7 @@ bool segment_is_filling(const struct segment *segment)
 
 /* Applies as many complete records as fit into the redo record, and sets *done to their total size. */
 static enum mcomp_status apply_batch(struct segment *segment, uint64_t reign, uint64_t first, const uint8_t *records, size_t bytes, size_t *done,
-                                    struct err *err)
+                                     struct err *err)
 {
     struct follow_record *follow = (void *)redo_of(segment, 0);
     uint64_t room = segment->redo_stride - sizeof *follow, length;
