@@ -143,11 +143,11 @@ void offer_on_answer(struct files *files, const struct exchange_response *respon
         return;
     }
     CopyResult *result = NULL;
+    if (response->status == MCOMP_OK && response->result == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_COPY)
+        result = mcomp__snapshot__v1__copy_result__unpack(NULL, response->bytes, response->data);
     if (response->status != MCOMP_OK)
         err_set(&err, response->status, "%.*s", (int)response->text_bytes, response->text);
-    else if (response->result == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_COPY)
-        result = mcomp__snapshot__v1__copy_result__unpack(NULL, response->bytes, response->data);
-    else
+    else if (!result)
         err_set(&err, MCOMP_INTERNAL, "its answer does not match the request");
     if (!result) {
         finish_offer(files, response->status == MCOMP_DATA_LOSS ? COPIES_GONE : COPIES_FAILED, &err, now_ns);
