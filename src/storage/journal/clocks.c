@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The steady clock that stamps blocks and bases, and the parts of the header that relate steady times to the wall clock. */
-#include <fcntl.h>
 #include <string.h>
-#include <unistd.h>
 
-#include "base/crc32c.h"
 #include "base/steady_clock.h"
+#include "base/system_time.h"
 #include "storage/journal/internal.h"
 
 static uint64_t later_of(uint64_t a_ns, uint64_t b_ns)
@@ -13,22 +11,11 @@ static uint64_t later_of(uint64_t a_ns, uint64_t b_ns)
     return a_ns > b_ns ? a_ns : b_ns;
 }
 
-/** Returns a number that changes with each boot of the machine, or 0 if the kernel does not tell. */
-static uint64_t read_boot_id(void)
-{
-    char text[36];
-    int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
-    bool has_text = fd >= 0 && read(fd, text, sizeof text) == (ssize_t)sizeof text;
-    if (fd >= 0)
-        close(fd);
-    return has_text ? (uint64_t)crc32c(0, text, sizeof text / 2) << 32 | crc32c(0, text + sizeof text / 2, sizeof text / 2) : 0;
-}
-
 /** Returns true if the clock in the header was started since the last boot, and so has kept running. */
 static bool is_same_boot(const struct journal_clocks *clocks, uint64_t boot_id, uint64_t last_ns)
 {
     int64_t elapsed_ns = (int64_t)(clock_ns(CLOCK_BOOTTIME) + clocks->origin_ns - last_ns);
-    return boot_id && boot_id == clocks->boot_id && elapsed_ns >= -STEADY_CLOCK_TOLERANCE_NS;
+    return boot_id == clocks->boot_id && elapsed_ns >= -STEADY_CLOCK_TOLERANCE_NS;
 }
 
 uint64_t journal_now(struct journal *journal)
@@ -37,7 +24,7 @@ uint64_t journal_now(struct journal *journal)
     uint64_t last_ns = later_of(journal->now_ns, journal->last_ns);
     bool measured = true;
     if (!journal->has_clock) {
-        uint64_t boot_id = read_boot_id();
+        uint64_t boot_id = system_boot_id();
         last_ns = later_of(later_of(last_ns, journal->facts.start[0].since_ns), timeline_newest_ns(&clocks->blocks));
         measured = is_same_boot(clocks, boot_id, last_ns);
         clocks->boot_id = boot_id;
