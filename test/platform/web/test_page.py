@@ -126,6 +126,16 @@ class Page(unittest.TestCase):
         page.wait(f"{BODY}.includes('mail 149')", "the second page")
         self.assertEqual(page.errors, [])
 
+    def test_breadcrumbs_name_the_opened_region(self):
+        for name, size in (("first", "128KiB"), ("second", "640KiB")):
+            self.grid.mcomp("region", "create", name, size, "--node", "0")
+        page = self.open()
+        page.wait("document.querySelectorAll('#places option').length === 2", "the regions")
+        self.search(page, "first")  # the map centres on the enclosing square, whose middle belongs to the second region
+        idle(1)
+        self.assertRegex(page.run(TEXT.format("crumbs")), "node 0›first$")
+        self.assertEqual(page.errors, [])
+
     def test_a_log_that_grows(self):
         self.grid.mcomp("log", "append", "orders", "apples for ana")
         page = self.open()

@@ -2,8 +2,8 @@
 /** The page's entry point: connects the map, the panel and the timeline, and handles keyboard and pointer input. */
 import { pollGrid, initToken, grid, isLive, listen, loadGridInfo, regionAt, sleep, setProblem } from "./grid.js";
 import { pollHealth } from "./health.js";
-import { addressAtScreen, centreAddress, describeAddress, initMap, isZoomedOut, kinds, mapCallbacks, pan, ramp, recolour, redraw, showAll, showRange,
-  showsBytes, showsUnknown, squareBytes, zoom } from "./map.js";
+import { addressAtScreen, centreAddress, describeAddress, focusedRange, initMap, isZoomedOut, kinds, mapCallbacks, pan, ramp, recolour, redraw, showAll,
+  showRange, showsBytes, showsUnknown, squareBytes, zoom } from "./map.js";
 import { pollSoon, colouredBy, pollMemory, memory } from "./memory.js";
 import { drawPanel, initPanel, openTab, rebuildPanel, shown } from "./panel.js";
 import { $, bytes, dateTime, el, hex, errorText, setText, escapeText } from "./text.js";
@@ -16,11 +16,11 @@ const TYPING_MS = 1200, CLICK_PX = 5, RECONNECT_MS = 3000;
 /* ---- breadcrumbs and legend ---- */
 
 function drawCrumbs() {
-  const at = centreAddress(), steps = [{ name: `All ${bytes(grid.total)}`, go: showAll }];
+  const [at, end] = focusedRange(), steps = [{ name: `All ${bytes(grid.total)}`, go: showAll }];
   if (!isZoomedOut() && at >= 0) {
     const node = Math.floor(at / grid.node_bytes), region = grid.regions[regionAt(at)];
     steps.push({ name: `node ${node}`, go: () => { showRange(node * grid.node_bytes, (node + 1) * grid.node_bytes); } });
-    if (region)
+    if (region && end <= region.end)
       steps.push({ name: escapeText(region.name, 40), go: () => { showRange(region.at, region.end); } });
   }
   const text = steps.map((step) => step.name).join("|"), crumbs = $("crumbs");

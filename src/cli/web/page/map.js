@@ -18,6 +18,7 @@ const MIN_SQUARE = 2.2, MAX_SQUARES = 120000, MAX_PAGES = 250, ANIMATION_MS = 35
 /** @type {import("./layout.js").Layout} */ let lay;
 /** @type {import("./colours.js").Colours} */ let colours;
 /** @type {any} */ let animation = null;
+/** @type {number[] | null} the address range that showRange() has fitted, until the view moves again */ let fitted = null;
 let width = 0, height = 0, dpr = 1, is_dirty = true, has_hatching = false;
 
 /** The viewport: `x` and `y` are the map coordinates of its centre, and `side` is the zoom in pixels per byte. */
@@ -35,6 +36,8 @@ const toScreen = (x, y) => [(x - view.x) * view.side + width / 2, (y - view.y) *
 export const addressAtScreen = (x, y) => addressAt(lay, (x - width / 2) / view.side + view.x, (y - height / 2) / view.side + view.y);
 /** Returns the address at the centre of the viewport, or -1. */
 export const centreAddress = () => addressAtScreen(width / 2, height / 2);
+/** Returns the address range [from, end) that the user is looking at: the fitted range, or else the byte at the centre. */
+export const focusedRange = () => fitted ?? [centreAddress(), centreAddress() + 1];
 
 /** Limits a viewport's zoom and position, so that memory stays in view. @param {{x: number, y: number, side: number}} to */
 function clampView(to) {
@@ -45,8 +48,9 @@ function clampView(to) {
   return { side, x: clamp(to.x, half_x, lay.width - half_x, allView().x), y: clamp(to.y, half_y, lay.height - half_y, allView().y) };
 }
 
-/** @param {{x: number, y: number, side: number}} to @param {boolean} [at_once] */
-export function animateTo(to, at_once = false) {
+/** @param {{x: number, y: number, side: number}} to @param {boolean} [at_once] @param {number[] | null} [range] the addresses that `to` is meant to show */
+export function animateTo(to, at_once = false, range = null) {
+  fitted = range;
   const end = clampView(to);
   animation = at_once || matchMedia("(prefers-reduced-motion: reduce)").matches ? null : { from: { ...view }, to: end, start: performance.now() };
   if (!animation)
@@ -57,7 +61,7 @@ export function animateTo(to, at_once = false) {
 /** Zooms to fit an address range. @param {number} from @param {number} end */
 export function showRange(from, end) {
   const [x, y, wide, high] = boundingBox(lay, from, end);
-  animateTo({ x: x + wide / 2, y: y + high / 2, side: Math.min(width / wide, height / high) * 0.9 });
+  animateTo({ x: x + wide / 2, y: y + high / 2, side: Math.min(width / wide, height / high) * 0.9 }, false, [from, end]);
 }
 export const showAll = () => { animateTo(allView()); };
 
